@@ -5,6 +5,7 @@ use crate::evidence;
 use crate::handle::{ChangeOutcome, Outcome, RefusedBecause};
 use crate::limits::{
     INPUT_BATCH_MAX, LOG_BACKLOG_BYTES_MAX, LOG_BACKLOG_RECORDS_MAX, ROUTE_RETRY_INTERVAL,
+    SLOW_APPLY,
 };
 use crate::link::Link;
 use crate::log_thread::{Completion, LogEnd};
@@ -127,7 +128,7 @@ impl<S: ReplicatedState> Driver<S> {
         let mut sleep = Box::pin(sleep_until(Instant::now()));
         self.carry_out()?;
         let ended = loop {
-            let to_apply = self.replica.borrow_mut().apply(self.clock.now())?;
+            let to_apply = self.apply()?;
             self.finish_batch()?;
             // The sleep is moved only when it would end too late; if too early, it starts again.
             let deadline = self.next_deadline();
@@ -167,20 +168,31 @@ impl<S: ReplicatedState> Driver<S> {
         Ok(())
     }
 
+    /// Applies some entries; whether more wait. Reports what keeps the replica from its peers for long.
+    fn apply(&mut self) -> Result<bool, NodeError> {
+        let start = Instant::now();
+        let to_apply = self.replica.borrow_mut().apply(self.clock.now())?;
+        let took = start.elapsed();
+        if took > SLOW_APPLY {
+            tracing::warn!(ms = took.as_millis(), "the tree was slow");
+        }
+        Ok(to_apply)
+    }
+
     fn handle(&mut self, batch: &mut Vec<Input>) -> Result<Flow, NodeError> {
         self.take_completions()?;
+        let arrived = Instant::now();
         for input in batch.drain(..) {
             match input {
                 Input::Request { request, reply } => {
-                    let number = self.requests.open(request, reply, Instant::now());
+                    let number = self.requests.open(request, reply, arrived);
                     if let Some(number) = number {
                         self.route(number)?;
                     }
                 }
                 Input::ReadHere { query, reply } => {
                     let request = ForwardRequest::Read(query.clone());
-                    if let Some(number) = self.requests.open(request, reply.into(), Instant::now())
-                    {
+                    if let Some(number) = self.requests.open(request, reply.into(), arrived) {
                         self.read_here(number, query)?;
                     }
                 }
@@ -255,7 +267,8 @@ impl<S: ReplicatedState> Driver<S> {
             | Frame::Answered(_)
             | Frame::Hello(_)
             | Frame::Group(_)
-            | Frame::Machine(_) => {}
+            | Frame::Machine(_)
+            | Frame::Repair(_) => {}
         }
         Ok(())
     }

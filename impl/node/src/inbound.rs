@@ -4,6 +4,7 @@ use crate::driver::Input;
 use crate::limits::{
     ACCEPT_RETRY_DELAY, HELLO_TIMEOUT, INBOUND_CONNECTIONS_MAX, READ_BUFFER_BYTES,
 };
+use crate::repair::Asker;
 use crate::transport::{self, Connection, PeerTls};
 use bytes::BytesMut;
 use ringleader_core::ids::ReplicaId;
@@ -38,6 +39,8 @@ enum Closed {
     SecondHello,
     #[error("this node has no group {0}")]
     NoGroup(u32),
+    #[error("the peer asks for a repair")]
+    Repair,
     #[error("this node is stopping")]
     Stopping,
 }
@@ -55,6 +58,8 @@ pub(crate) struct Inbound {
     /// One for each group.
     inputs: Vec<mpsc::Sender<Input>>,
     speakers: Speakers,
+    /// Takes over the connections of those who ask for a repair.
+    askers: Option<mpsc::Sender<Asker>>,
 }
 
 impl Inbound {
@@ -64,7 +69,11 @@ impl Inbound {
         tls: Option<PeerTls>,
         inputs: Vec<mpsc::Sender<Input>>,
     ) -> Self {
-        Self { id, known, tls, inputs, speakers: Speakers::default() }
+        Self { id, known, tls, inputs, speakers: Speakers::default(), askers: None }
+    }
+
+    pub(crate) fn with_repairs(self, askers: mpsc::Sender<Asker>) -> Self {
+        Self { askers: Some(askers), ..self }
     }
 
     /// Accepts until the node stops.
@@ -136,6 +145,13 @@ impl Inbound {
                     | Frame::Machine(_) => {
                         frames.push(frame);
                     }
+                    Frame::Repair(group) => {
+                        if let Some(askers) = &self.askers {
+                            // Whoever is turned away asks again.
+                            let _ = askers.try_send(Asker { from, group, stream });
+                        }
+                        return Closed::Repair;
+                    }
                     Frame::Group(group) => {
                         let frames = std::mem::take(&mut frames);
                         if !hand_on(inputs, from, incarnation, frames).await {
@@ -182,7 +198,8 @@ async fn greeting(stream: &mut Connection, bytes: &mut BytesMut) -> Result<Hello
                 | Frame::Forward(_)
                 | Frame::Answered(_)
                 | Frame::Group(_)
-                | Frame::Machine(_),
+                | Frame::Machine(_)
+                | Frame::Repair(_),
             ) => {
                 return Err(Closed::NoHello);
             }
@@ -192,7 +209,7 @@ async fn greeting(stream: &mut Connection, bytes: &mut BytesMut) -> Result<Hello
 }
 
 /// Reads what is there; the end of the stream is an error.
-async fn read_some(stream: &mut Connection, bytes: &mut BytesMut) -> io::Result<()> {
+pub(crate) async fn read_some(stream: &mut Connection, bytes: &mut BytesMut) -> io::Result<()> {
     bytes.reserve(READ_BUFFER_BYTES);
     if stream.read_buf(bytes).await? == 0 {
         return Err(io::ErrorKind::UnexpectedEof.into());

@@ -25,6 +25,7 @@
 //!
 //! Modules: [`limits`], [`Handle`], [`Pipe`] and [`Reader`] (what a server holds), `driver` (the core task), `requests` (what
 //! is open), `link`, `inbound` and `transport` (peers), `log_thread`, `log_tasks`, `clock`, `evidence`.
+//! [`repair`] carries a copy of the state to a damaged node.
 //! [`machine`] runs any other machine on the same links, listener, log thread and clock.
 
 #![forbid(unsafe_code)]
@@ -41,6 +42,7 @@ mod log_thread;
 pub mod machine;
 mod pipe;
 mod reader;
+pub mod repair;
 mod requests;
 mod start;
 mod transport;

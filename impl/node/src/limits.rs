@@ -77,3 +77,16 @@ pub const CLIENT_REQUESTS_MAX: usize = 8192;
 /// Effects of a [`crate::machine::Process`] that wait for its disk or its host, above which it takes no
 /// further input: 64 MiB if all are messages of the greatest length.
 pub const WAITING_EFFECTS_MAX: usize = 1024;
+
+/// How often a leader looks whether the copy for a repair is ready, and tells who waits for it.
+pub const REPAIR_POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+/// Either end of a repair gives up on the other after this silence: the leader's write may take
+/// [`REQUEST_TIMEOUT`].
+pub const REPAIR_SILENCE_MAX: Duration = REQUEST_TIMEOUT.saturating_mul(2);
+
+/// Nodes that wait for a copy while another gets one: a minority of the largest group.
+pub const REPAIRS_WAITING_MAX: usize = 3;
+
+/// To apply one batch of entries for longer is worth a warning: a third of the usual election timeout.
+pub const SLOW_APPLY: Duration = Duration::from_millis(100);

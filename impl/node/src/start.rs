@@ -4,11 +4,12 @@ use crate::clock::{Clock, Skew};
 use crate::driver::{Backlog, Driver};
 use crate::handle::Handle;
 use crate::inbound::Inbound;
-use crate::limits::{INPUTS_MAX, STORED_READS_MAX};
+use crate::limits::{INPUTS_MAX, REPAIRS_WAITING_MAX, STORED_READS_MAX};
 use crate::link::Link;
 use crate::log_tasks::{read_stored, trim_log};
 use crate::log_thread;
 use crate::reader::Reader;
+use crate::repair;
 use crate::requests::Requests;
 use crate::transport::PeerTls;
 use ringleader_core::group::Config;
@@ -94,6 +95,12 @@ pub struct Hosted<S: ReplicatedState> {
     pub reader: Reader<S>,
 }
 
+impl<S: ReplicatedState> Clone for Hosted<S> {
+    fn clone(&self) -> Self {
+        Self { handle: self.handle.clone(), reader: self.reader.clone() }
+    }
+}
+
 /// Starts a node from what its disk holds: a replica for each state, in as many groups of the same nodes.
 /// They share the log, the links and the thread; whoever leads one group need not lead another. Its
 /// tasks live on the current `LocalSet`.
@@ -128,7 +135,9 @@ pub fn start<S: ReplicatedState + 'static>(
     if let Some(first) = inputs.first() {
         tasks.spawn_local(trim_log(trimmed, wal.trimmer(), first.clone()));
     }
-    tasks.spawn_local(Inbound::new(id, known, tls, inputs.clone()).run(listener));
+    let (askers, asked) = mpsc::channel(REPAIRS_WAITING_MAX);
+    let inbound = Inbound::new(id, known, tls, inputs.clone()).with_repairs(askers);
+    tasks.spawn_local(inbound.run(listener));
     let stored = wal.reader();
     let logs = log_thread::start(wal, states.len()).map_err(NodeError::Thread)?;
     let (mut drivers, mut replicas) = (JoinSet::new(), Vec::new());
@@ -173,6 +182,7 @@ pub fn start<S: ReplicatedState + 'static>(
         drivers.spawn_local(driver.run(receiver));
         replicas.push(Hosted { handle: Handle { id, inputs, status: standing }, reader });
     }
+    tasks.spawn_local(repair::serve(asked, replicas.clone()));
     let running = Box::pin(async move {
         let ended = all_ended(drivers).await;
         // Sockets and log are free again when this returns.

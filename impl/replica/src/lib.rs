@@ -18,7 +18,7 @@
 //!
 //! Modules: [`state`] is what the log is for, [`action`] the vocabulary, [`Replica`] the interpreter,
 //! [`stored`] how entries are read back from the log for a peer that lags, `snapshots` how the state is
-//! sent and received instead, `base` what of the log may go, [`recovery`] the start.
+//! sent and received instead, `base` what of the log may go, [`recovery`] the start, [`repair`] that of a damaged replica.
 //! [`flight`] remembers what the machine was told, [`conformance`] tests drivers that others wrote.
 //! Drivers share [`timers`] and [`group_commit`].
 //!
@@ -37,6 +37,7 @@ pub mod limits;
 mod log_batch;
 mod outbox;
 pub mod recovery;
+pub mod repair;
 mod replica;
 mod snapshots;
 pub mod state;

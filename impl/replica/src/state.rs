@@ -35,6 +35,13 @@ pub trait ReplicatedState:
         self.apply(index, command).map(drop)
     }
 
+    /// A command that changes nothing but [`ReplicatedState::applied`]. Without one a [`crate::repair`]
+    /// waits for the next write of a client.
+    #[must_use]
+    fn no_op() -> Option<Command> {
+        None
+    }
+
     /// Answers a query from what is applied so far.
     ///
     /// # Errors

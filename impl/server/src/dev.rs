@@ -74,10 +74,7 @@ struct Cluster {
 }
 
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()
-        .map_err(|error| Failure::Configuration(format!("cannot start a runtime: {error}")))?;
+    let runtime = crate::serve::runtime()?;
     runtime.block_on(dev(arguments))
 }
 

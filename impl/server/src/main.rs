@@ -1,6 +1,6 @@
 //! The `ringleader` binary: configuration, storage, the HTTP listener, and their wiring.
 //!
-//! Exit codes: 0 asked to stop; 2 configuration or arguments; 3 no answer (`status`, `members`); 4 storage
+//! Exit codes: 0 asked to stop; 2 configuration or arguments; 3 no answer (`status`, `members`, `repair`); 4 storage
 //! failed; 101 a bug of ours.
 
 #![forbid(unsafe_code)]
@@ -18,6 +18,7 @@ mod members;
 mod metrics;
 mod native;
 mod random;
+mod repair;
 mod serve;
 mod service;
 mod state;
@@ -49,6 +50,8 @@ enum Command {
     Status(status::Arguments),
     /// Add a replica to the group, or take one out of it.
     Members(members::Arguments),
+    /// Make the damaged or lost store of a node anew, from its peers.
+    Repair(repair::Arguments),
     /// Go once more through what a replica was told last, step by step.
     Flight(flight::Arguments),
 }
@@ -60,6 +63,7 @@ fn main() -> ExitCode {
         Command::Config(arguments) => config::run(&arguments),
         Command::Status(arguments) => status::run(&arguments),
         Command::Members(arguments) => members::run(&arguments),
+        Command::Repair(arguments) => repair::run(&arguments),
         Command::Flight(arguments) => flight::run(&arguments),
     };
     match ended {

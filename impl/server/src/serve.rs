@@ -39,7 +39,7 @@ pub(crate) struct Arguments {
     /// The node's configuration, in TOML.
     #[arg(long, value_name = "FILE")]
     config: PathBuf,
-    /// Make the node's store: for its first start only. A node that lost its store must not start.
+    /// Make the node's store: for its first start only. A node that lost its store needs `repair`.
     #[arg(long)]
     bootstrap: bool,
     /// Stop when standard input ends: when whoever started the node is gone.
@@ -60,17 +60,21 @@ pub(crate) struct Arguments {
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     start_log();
     let config = Config::load(&arguments.config, &arguments.flags)?;
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()
-        .map_err(|error| Failure::Configuration(format!("cannot start a runtime: {error}")))?;
     // Dropped by a panic, it would wait for the read of standard input, and the process would stay.
-    let runtime = ManuallyDrop::new(runtime);
+    let runtime = ManuallyDrop::new(runtime()?);
     let tasks = LocalSet::new();
     let ended = tasks.block_on(&runtime, serve(arguments, &config));
     // Reads from the log that are still running have nobody left to report to.
     ManuallyDrop::into_inner(runtime).shutdown_background();
     ended
+}
+
+/// A runtime on this thread.
+pub(crate) fn runtime() -> Result<tokio::runtime::Runtime, Failure> {
+    tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()
+        .map_err(|error| Failure::Configuration(format!("cannot start a runtime: {error}")))
 }
 
 fn start_log() {

@@ -9,10 +9,9 @@ use ringleader_table::{self as table, Found, Tables};
 use ringleader_wire::limits::{ANSWER_LENGTH_MAX, COMMAND_LENGTH_MAX};
 use ringleader_wire::{Command, codec};
 use serde::{Deserialize, Serialize};
-use std::time::{Duration, Instant};
 
-/// A third of the shortest election timeout.
-const SLOW: Duration = Duration::from_millis(100);
+/// A command without an effect.
+pub(crate) const NO_OP: table::Command = table::Command::Follow { limit: 0 };
 
 /// What a query yields.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -56,7 +55,7 @@ impl TableState {
         let Ok(command) = codec::decode(command.as_bytes(), COMMAND_LENGTH_MAX) else {
             return Ok(CommandAnswer::NotUnderstood);
         };
-        let applied = timed("apply", || self.tables.apply(index, &command));
+        let applied = self.tables.apply(index, &command);
         applied.map(CommandAnswer::Applied).map_err(StateError::new)
     }
 }
@@ -75,6 +74,10 @@ impl ReplicatedState for TableState {
 
     fn apply_unasked(&mut self, index: LogIndex, command: &Command) -> Result<(), StateError> {
         self.answered(index, command).map(drop)
+    }
+
+    fn no_op() -> Option<Command> {
+        encoded(&NO_OP).ok()
     }
 
     fn read(&self, query: &Command) -> Result<Command, StateError> {
@@ -123,17 +126,6 @@ impl ReplicatedState for TableState {
         tracing::info!(upto = upto.0, "installing a state");
         self.tables.install(upto).map_err(StateError::new)
     }
-}
-
-/// Reports what keeps the replica from its peers for a good part of an election timeout.
-fn timed<T>(action: &'static str, work: impl FnOnce() -> T) -> T {
-    let start = Instant::now();
-    let done = work();
-    let took = start.elapsed();
-    if took > SLOW {
-        tracing::warn!(action, ms = took.as_millis(), "the tree was slow");
-    }
-    done
 }
 
 fn encoded<T: Serialize>(answer: &T) -> Result<Command, StateError> {

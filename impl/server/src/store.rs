@@ -5,6 +5,7 @@
 //! DATA_DIR/log/           the write-ahead log
 //! DATA_DIR/tree.redb      the tree; can be built again from the log as long as that is whole
 //! DATA_DIR/tree-1.redb    that of the second group, and so on, if the node takes part in several
+//! DATA_DIR/repair/        a store that is being copied from peers; damaged-N/ one that it replaced
 //! ```
 //!
 //! A log that is gone may have held a vote or an acknowledged entry, and an empty one looks like
@@ -14,6 +15,10 @@
 //! `node.toml` is the mark of a store that is finished: the log is made before it, the tree after
 //! it. Without it, a log in which nothing was ever written, and no tree, are what an interrupted
 //! first start leaves. It promised nothing, and `--bootstrap` goes on with it.
+
+mod renewal;
+
+pub(crate) use renewal::Renewal;
 
 use crate::config::Config;
 use crate::exit::Failure;
@@ -35,10 +40,11 @@ use std::sync::Arc;
 /// What to do about a damaged tree.
 const REBUILD_ADVICE: &str = "the log is whole: move the file away and start again to rebuild it";
 
-/// What to do if the log does not hold all that the tree held.
-const REPLACE_ADVICE: &str = "the log was trimmed, so only other replicas hold all of it: take this \
-                              one out of its group (ringleader members --remove) and add a \
-                              replica with a new id in its place";
+/// What to do if only other replicas hold what this one has promised.
+const REPAIR_ADVICE: &str = "`ringleader repair` makes the store anew from its peers";
+
+const IDENTITY: &str = "node.toml";
+const LOG: &str = "log";
 
 /// The file of a group's tree.
 fn tree_name(group: u32) -> String {
@@ -161,11 +167,15 @@ struct Directory<'a>(&'a Path);
 
 impl Directory<'_> {
     fn identity(&self) -> PathBuf {
-        self.0.join("node.toml")
+        self.0.join(IDENTITY)
     }
 
     fn log(&self) -> PathBuf {
-        self.0.join("log")
+        self.0.join(LOG)
+    }
+
+    fn renewal(&self) -> PathBuf {
+        self.0.join("repair")
     }
 
     fn tree(&self) -> PathBuf {
@@ -183,7 +193,13 @@ impl Directory<'_> {
 
     fn open_log(&self, owner: u8, faults: Option<&Injected>) -> Result<(Wal, Recovered), Failure> {
         let disk = with_faults(self.disk()?, faults).map_err(|it| self.failed("open:", it))?;
-        Wal::open(&disk, wal_options(owner)).map_err(|it| self.failed("log:", it))
+        Wal::open(&disk, wal_options(owner)).map_err(|error| {
+            if matches!(error, OpenError::Damaged(_) | OpenError::NotFound) {
+                self.failed("log:", format!("{error}; {REPAIR_ADVICE}"))
+            } else {
+                self.failed("log:", error)
+            }
+        })
     }
 
     /// Where the trees are. It is locked by whoever has it open.
@@ -202,7 +218,7 @@ impl Directory<'_> {
         let tree = TreeEngine::open_on(disk, name, options);
         let tree = tree.map_err(|error| {
             if let TreeError::Damaged { found } = error {
-                let advice = if log_is_whole() { REBUILD_ADVICE } else { REPLACE_ADVICE };
+                let advice = if log_is_whole() { REBUILD_ADVICE } else { REPAIR_ADVICE };
                 self.failed(&format!("{name} is damaged:"), format!("{found}; {advice}"))
             } else {
                 self.failed(&format!("{name}:"), error)
@@ -229,9 +245,12 @@ impl Directory<'_> {
     /// Without `node.toml`: refuses what is more than the beginning of a store.
     fn refuse_wiped(&self, owner: u8) -> Result<(), Failure> {
         let wiped = |left| {
-            let lost = format!("but there is {left}: the node was wiped in part");
+            let lost = format!("but there is {left}: the node was wiped in part; {REPAIR_ADVICE}");
             self.failed("node.toml is missing,", lost)
         };
+        if self.renewal().exists() {
+            return Err(self.failed("a repair did not finish:", "run `ringleader repair` again"));
+        }
         if self.tree().exists() {
             return Err(wiped("a tree"));
         }
@@ -274,7 +293,8 @@ impl Directory<'_> {
         let text = match fs::read_to_string(self.identity()) {
             Ok(text) if self.log().exists() => text,
             Ok(_) => {
-                return Err(self.failed("the log is missing:", "the node was wiped in part"));
+                let lost = format!("the node was wiped in part; {REPAIR_ADVICE}");
+                return Err(self.failed("the log is missing:", lost));
             }
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
                 self.refuse_wiped(expected.id)?;
@@ -303,9 +323,10 @@ impl Directory<'_> {
         }
         self.failed(
             "there is no store:",
-            "if this node has never been started, start it with --bootstrap; if it has, what it \
-             voted and acknowledged is lost, and it must not start: take it out of its group \
-             (ringleader members --remove) and add a replica with a new id in its place",
+            format!(
+                "if this node has never been started, start it with --bootstrap; if it has, what \
+                 it voted and acknowledged is lost, and it must not start: {REPAIR_ADVICE}"
+            ),
         )
     }
 }
@@ -315,7 +336,7 @@ mod tests {
     use super::*;
     use crate::config::Replica;
 
-    fn config(directory: &Path, id: u8) -> Config {
+    pub(super) fn config(directory: &Path, id: u8) -> Config {
         let replica = |id| Replica { id, address: "127.0.0.1:1".to_owned() };
         Config {
             id,
@@ -337,7 +358,7 @@ mod tests {
         }
     }
 
-    fn refused(config: &Config, start: Start) -> Failure {
+    pub(super) fn refused(config: &Config, start: Start) -> Failure {
         Store::open(config, start, None).err().expect("this store must not open")
     }
 
@@ -364,7 +385,7 @@ mod tests {
         assert!(!exists(&config.data_dir), "a refused start leaves nothing behind");
     }
 
-    fn made(config: &Config) -> Store {
+    pub(super) fn made(config: &Config) -> Store {
         Store::open(config, Start::First, None).map_err(|it| it.to_string()).unwrap()
     }
 
@@ -388,7 +409,8 @@ mod tests {
             }
             let lost = refused(&config, Start::Again);
             assert!(matches!(&lost, Failure::Storage(_)), "{parts:?}: {lost}");
-            assert!(lost.to_string().ends_with("the node was wiped in part"), "{parts:?}: {lost}");
+            let expected = format!("the node was wiped in part; {REPAIR_ADVICE}");
+            assert!(lost.to_string().ends_with(&expected), "{parts:?}: {lost}");
             refused(&config, Start::First);
         }
     }

@@ -4,7 +4,7 @@
 
 use crate::limits::{SILENCE_MAX, UPKEEP_INTERVAL};
 use crate::service::unix_ms;
-use crate::state::ReadAnswer;
+use crate::state::{NO_OP, ReadAnswer};
 use ringleader_node::{Handle, Outcome};
 use ringleader_replica::Role;
 use ringleader_table::{Command, Found, Read};
@@ -24,7 +24,7 @@ pub(crate) async fn run(node: Handle, all: Vec<Handle>) {
             // The others' records cannot be trimmed while this group's last ones lie before them.
             let is_silent = node.status().last == own && entries() > everybodys;
             if leads && is_silent {
-                propose(&node, &Command::Follow { limit: 0 }).await;
+                propose(&node, &NO_OP).await;
             }
             (own, everybodys, looked) = (node.status().last, entries(), Instant::now());
         }

@@ -1,5 +1,5 @@
 //! Nodes as processes: their logs stay short under load, and a node whose disk is lost is replaced by
-//! a new one, which gets the state instead of a log that nobody has any more.
+//! a new one, which gets the state instead of a log that nobody has any more; or it is repaired.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod port;
@@ -35,7 +35,7 @@ struct Cluster {
 
 impl Cluster {
     /// Configurations in which all four know each other, and three are the group's first members.
-    fn configured() -> Self {
+    fn configured(groups: u8) -> Self {
         let directory = tempfile::tempdir().unwrap();
         let ports: Vec<u16> = IDS.iter().map(|_| port::free()).collect();
         let mut replicas = String::new();
@@ -49,7 +49,7 @@ impl Cluster {
             let text = format!(
                 "id = {id}\ndata_dir = \"data-{id}\"\nmembers = [0, 1, 2]\n\
                  api_address = \"127.0.0.1:{port}\"\npeer_address = \"127.0.0.1:{peer}\"\n\
-                 checkpoint_bytes = 1048576\n{replicas}"
+                 checkpoint_bytes = 1048576\ngroups = {groups}\n{replicas}"
             );
             std::fs::write(directory.path().join(format!("{id}.toml")), text).unwrap();
         }
@@ -104,6 +104,13 @@ impl Cluster {
     fn status(&self, id: u8) -> serde_json::Value {
         let (_, status) = self.ask(id, "GET /ringleader/status", "", "");
         serde_json::from_str(&status).unwrap()
+    }
+
+    /// Runs the program, and demands its exit code and some of its words.
+    fn ends(&self, line: &str, code: i32, words: &str) {
+        let output = ringleader(self.directory.path()).args(line.split(' ')).output().unwrap();
+        let said = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+        assert!(output.status.code() == Some(code) && said.contains(words), "{line}: {said}");
     }
 
     fn members(&self, change: &str, id: u8) -> String {
@@ -163,7 +170,7 @@ const TABLE: &str = r#"{"TableName":"songs","BillingMode":"PAY_PER_REQUEST",
 
 #[test]
 fn a_node_that_lost_its_disk_is_replaced_and_logs_stay_short() {
-    let cluster = Cluster::configured();
+    let cluster = Cluster::configured(1);
     let mut nodes: Vec<Node> = (0..3).map(|id| cluster.start(id, &["--bootstrap"])).collect();
     cluster.call(0, "CreateTable", TABLE);
     // Some 100 MB of log: six segments of 16 MiB, if none went.
@@ -202,11 +209,51 @@ fn a_node_that_lost_its_disk_is_replaced_and_logs_stay_short() {
     drop(nodes.remove(0));
     cluster.put(3, count + 2, 10);
     assert!(cluster.call(1, "ListTables", "{}").contains("songs"));
-    // The lost one must not come back as itself.
-    let again = ringleader(cluster.directory.path())
-        .args(["serve", "--config", "2.toml"])
-        .output()
-        .unwrap();
-    assert_eq!(again.status.code(), Some(4));
-    assert!(String::from_utf8(again.stderr).unwrap().contains("ringleader members --remove"));
+    // The lost one must not just start again.
+    cluster.ends("serve --config 2.toml", 4, "there is no store");
+}
+
+#[test]
+fn each_node_in_turn_is_damaged_and_repaired_and_nothing_is_lost() {
+    let cluster = Cluster::configured(2);
+    let data = |name: &str| cluster.directory.path().join(name);
+    let mut nodes = [0, 1, 2].map(|id| Some(cluster.start(id, &["--bootstrap"])));
+    cluster.call(0, "CreateTable", TABLE);
+    // A state of several parts.
+    for key in 0..10 {
+        cluster.put(0, key, 200_000);
+    }
+    while !cluster.holds(0, 9) {
+        std::thread::yield_now();
+    }
+    cluster.ends("repair --config 0.toml", 2, "stop the node first");
+    for id in 0..3_u8 {
+        nodes[usize::from(id)] = None;
+        match id {
+            0 => flip_a_bit(&data("data-0/log/000000000000.wal")),
+            1 => std::fs::write(data("data-1/node.toml"), "?").unwrap(),
+            _ => std::fs::remove_dir_all(data("data-2")).unwrap(),
+        }
+        let found = ["damaged at byte", "node.toml", "there is no store"][usize::from(id)];
+        cluster.ends(&format!("serve --config {id}.toml"), 4, found);
+        // From the second turn on this needs the vote and the copy of a node that was repaired.
+        cluster.put((id + 1) % 3, 10 + u32::from(id), 10);
+        cluster.ends(&format!("repair --config {id}.toml"), 0, "is repaired");
+        nodes[usize::from(id)] = Some(cluster.start(id, &[]));
+        assert!((0..=10 + u32::from(id)).all(|key| cluster.holds(id, key)));
+    }
+    assert!(data("data-0/damaged-1/log").exists());
+    // One peer is no majority, even if it still leads. The old store stays as it is.
+    (nodes[1], nodes[2]) = (None, None);
+    cluster.ends("repair --config 2.toml --wait 0", 3, "a majority must run");
+    nodes[2] = Some(cluster.start(2, &[]));
+    cluster.put(2, 13, 10);
+}
+
+/// In the first item that a segment holds.
+fn flip_a_bit(segment: &Path) {
+    let mut bytes = std::fs::read(segment).unwrap();
+    let at = bytes.windows(4).position(|it| it == b"vvvv").unwrap();
+    bytes[at] ^= 1;
+    std::fs::write(segment, bytes).unwrap();
 }

@@ -9,13 +9,14 @@ use crate::random::Random;
 use crate::state::TableState;
 use crate::turn::describe;
 use ringleader_core::group::{
-    AnnounceCommit, AtElection, Config, Durable, Group, Lease, Log, Timing, Trim,
+    AnnounceCommit, AtElection, Config, Durable, Group, Lease, Log, SnapshotMark, Timing, Trim,
 };
 use ringleader_core::ids::{LogIndex, ReplicaId, Tick};
 use ringleader_core::quorum::ReplicaSet;
 use ringleader_replica::group_commit::{STREAM, Written, write_group};
 use ringleader_replica::{
-    Action, Event, FoundLog, LogRecord, Replica, StoredReader, Timers, Tuning,
+    Action, Event, FoundLog, LogRecord, Replica, ReplicatedState, Staging, StateError,
+    StateSnapshot, StoredReader, Timers, Tuning, repair,
 };
 use ringleader_storage::disk::{Disk, Fault as DiskFault, Loss, SimulatedDisk};
 use ringleader_storage::engine::{Folding, TreeEngine, TreeError, TreeOptions};
@@ -131,7 +132,7 @@ pub(crate) enum Presence {
     Spare,
     /// It runs, or may start again.
     Here,
-    /// Its log or its disks are gone: it is not coming back.
+    /// Its log or its disks are gone: it comes back only by a repair.
     Lost,
 }
 
@@ -316,6 +317,37 @@ impl Node {
             actions: Vec::new(),
         }));
         Ok(Started::Runs { tree_rebuilt })
+    }
+
+    /// Gives a lost node new disks, with a copy of a peer's state on them.
+    ///
+    /// # Errors
+    /// When the peer cannot read its state. The node stays lost.
+    pub(crate) fn restore(
+        &mut self,
+        mark: SnapshotMark,
+        mut copy: impl StateSnapshot,
+    ) -> Result<(), StateError> {
+        const NEW: &str = "a new disk works";
+        (self.log_disk, self.tree_disk) = (SimulatedDisk::new(), empty_tree().copied());
+        self.lift_disk_faults();
+        let (mut state, _) = self.open_tree(false).expect(NEW).expect(NEW);
+        for part in 0..u32::MAX {
+            let (content, last) = copy.next_part()?;
+            assert_eq!(state.stage(part, &content).expect(NEW), Staging::Done);
+            if last {
+                break;
+            }
+        }
+        let records = repair::restore(&mut state, mark).expect(NEW);
+        let disk: Arc<dyn Disk> = Arc::new(self.log_disk.clone());
+        let (mut wal, _) = Wal::open_or_create(&disk, self.log_options).expect(NEW);
+        let written = write_group(&mut wal, STREAM, &records).expect(NEW);
+        let installed = std::mem::take(&mut self.promised).installed;
+        self.promised.keep(&records, written.positions.into_iter(), None);
+        self.promised.installed = installed;
+        (self.left_in_flight, self.presence) = (None, Presence::Here);
+        Ok(())
     }
 
     /// Opens the tree. A damaged one is built again from a whole log, as the server advises; from another

@@ -1,5 +1,5 @@
-//! Whoever looks after the group: lets new nodes take the places of those that are gone, and now and
-//! then of some that are well. It sees what the leader says, and nothing else.
+//! Whoever looks after the group: repairs nodes that are damaged, or lets new ones take their places,
+//! and now and then those of some that are well. It sees what the leader says, and nothing else.
 
 use crate::node::{Node, Presence};
 use crate::oracle::Violation;
@@ -8,6 +8,7 @@ use ringleader_core::group::{Change, Group};
 use ringleader_core::ids::ReplicaId;
 use ringleader_core::quorum::ReplicaSet;
 use ringleader_replica::Event;
+use ringleader_replica::repair::{Donation, Offer};
 use ringleader_wire::Command;
 
 /// One in so many looks leads to something.
@@ -23,6 +24,18 @@ pub(crate) struct Operator {
     pub(crate) swaps: u32,
     /// How many of the spare nodes have taken part.
     joined: u8,
+    /// A copy that is being prepared.
+    repair: Option<Repair>,
+    /// How many nodes were repaired.
+    pub(crate) repairs: u64,
+}
+
+/// A lost node has asked a process of another for a copy.
+#[derive(Debug)]
+struct Repair {
+    lost: usize,
+    donor: (usize, u32),
+    donation: Donation,
 }
 
 impl World {
@@ -60,6 +73,10 @@ impl World {
 
     /// Looks after the group.
     pub(crate) fn operate(&mut self) -> Result<(), Violation> {
+        // In the other runs a lost node stays so. In these a replacement may be under way as well.
+        if self.plan.seed % 2 == 1 {
+            self.repair()?;
+        }
         if self.plan.spares == 0 || self.random.below(ACTS_EVERY) > 0 {
             return Ok(());
         }
@@ -87,6 +104,40 @@ impl World {
             self.start(at)?;
         }
         self.ask_change(Change::Add(ReplicaId(spare)))
+    }
+
+    /// Has a lost node ask any other for a copy: one that only believes that it leads, too.
+    fn ask_for_copy(&mut self) -> Option<Repair> {
+        let gone = self.operator.gone.map(usize::from);
+        let lost = gone.filter(|&at| self.nodes[at].presence == Presence::Lost)?;
+        let at = self.random.index(self.nodes.len());
+        let donation = self.nodes[at].process.as_ref()?.replica.donation()?;
+        Some(Repair { lost, donor: (at, self.nodes[at].incarnation), donation })
+    }
+
+    /// Takes the next step of a repair.
+    fn repair(&mut self) -> Result<(), Violation> {
+        let Some(mut repair) = self.operator.repair.take().or_else(|| self.ask_for_copy()) else {
+            return Ok(());
+        };
+        let (at, incarnation) = repair.donor;
+        let Some(process) = self.process_of(at, incarnation) else { return Ok(()) };
+        let copy = match process.replica.donate(&mut repair.donation) {
+            Ok(Offer::NotYet) => {
+                self.operator.repair = Some(repair);
+                return Ok(());
+            }
+            Ok(Offer::Deposed) => return Ok(()),
+            Ok(Offer::Ready(mark, snapshot)) => self.nodes[repair.lost].restore(mark, snapshot),
+            Err(error) => Err(error),
+        };
+        if let Err(error) = copy {
+            return self.storage_failed(at, &error.to_string());
+        }
+        self.operator.repairs += 1;
+        self.tell(repair.lost, || format!("is repaired from node {at}"));
+        self.start(repair.lost)?;
+        self.oracle.check_group(&self.nodes)
     }
 
     fn ask_change(&mut self, change: Change) -> Result<(), Violation> {

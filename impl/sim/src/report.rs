@@ -30,6 +30,8 @@ pub struct Report {
     pub trims: u64,
     /// Snapshots that logs began with.
     pub snapshots: u64,
+    /// Nodes that were repaired from a peer.
+    pub repairs: u64,
     /// Faults that had an effect.
     pub faults: FaultCounts,
     /// The promise that was broken first.
@@ -69,6 +71,8 @@ pub struct Sum {
     pub trims: u64,
     /// The sum of [`Report::snapshots`].
     pub snapshots: u64,
+    /// The sum of [`Report::repairs`].
+    pub repairs: u64,
     /// The sum of [`Report::faults`].
     pub faults: FaultCounts,
     /// The fewest judged operations of a run.
@@ -97,6 +101,7 @@ impl Sum {
         self.changes += report.changes;
         self.trims += report.trims;
         self.snapshots += report.snapshots;
+        self.repairs += report.repairs;
         self.faults += report.faults;
         self.digest = self.digest.rotate_left(7) ^ report.digest;
     }

@@ -559,6 +559,7 @@ impl World {
             changes: self.oracle.changes(),
             trims: self.trims,
             snapshots: self.nodes.iter().map(|node| node.promised.installed).sum(),
+            repairs: self.operator.repairs,
             faults: self.counts,
             violation,
         }

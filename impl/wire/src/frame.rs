@@ -26,8 +26,8 @@ use std::ops::RangeInclusive;
 pub const MAGIC: [u8; 2] = *b"RL";
 
 /// The versions of frames that are understood. The second one has [`Frame::Group`], the third
-/// [`Frame::Machine`].
-pub const VERSIONS: RangeInclusive<u8> = 1..=3;
+/// [`Frame::Machine`], the fourth [`Frame::Repair`].
+pub const VERSIONS: RangeInclusive<u8> = 1..=4;
 
 /// Magic, version, type, length, checksum.
 pub const HEADER_LENGTH: usize = 12;
@@ -123,6 +123,10 @@ pub enum Frame {
     Group(GroupNumber),
     /// A message of another machine than the replication group: see [`crate::machine`].
     Machine(Command),
+    /// After the greeting: the speaker's replica of this group is silent, and wants a copy of the state.
+    /// The leader answers on the same connection: with the same frame while it prepares one, then with
+    /// [`Message::SnapshotPart`]s. Any other node closes it.
+    Repair(GroupNumber),
 }
 
 /// A stream that does not hold frames of ours.
@@ -182,6 +186,7 @@ pub(crate) mod kind {
     pub(super) const ANSWERED: u8 = 4;
     pub(super) const GROUP: u8 = 5;
     pub(super) const MACHINE: u8 = 6;
+    pub(super) const REPAIR: u8 = 7;
     /// See [`crate::exchange`].
     pub(crate) const REQUEST: u8 = 16;
     pub(crate) const ANSWER: u8 = 17;
@@ -191,6 +196,7 @@ pub(crate) mod kind {
         match kind {
             GROUP => 2,
             MACHINE => 3,
+            REPAIR => 4,
             _ => 1,
         }
     }
@@ -209,6 +215,7 @@ pub fn encode_into(frame: &Frame, bytes: &mut Vec<u8>) {
         Frame::Answered(answered) => encode_payload(kind::ANSWERED, answered, bytes),
         Frame::Group(group) => encode_payload(kind::GROUP, group, bytes),
         Frame::Machine(message) => encode_payload(kind::MACHINE, message, bytes),
+        Frame::Repair(group) => encode_payload(kind::REPAIR, group, bytes),
     }
 }
 
@@ -252,7 +259,7 @@ fn checksum_of(header: &[u8], payload: &[u8]) -> u32 {
 /// # Errors
 /// When the bytes cannot be the start of a frame: the connection is of no further use.
 pub fn take(bytes: &mut BytesMut) -> Result<Option<Frame>, FrameError> {
-    let Some((kind, payload)) = take_payload(bytes, kind::HELLO..=kind::MACHINE)? else {
+    let Some((kind, payload)) = take_payload(bytes, kind::HELLO..=kind::REPAIR)? else {
         return Ok(None);
     };
     let limit = FRAME_PAYLOAD_LENGTH_MAX;
@@ -263,6 +270,7 @@ pub fn take(bytes: &mut BytesMut) -> Result<Option<Frame>, FrameError> {
         kind::ANSWERED => Frame::Answered(codec::decode(&payload, limit)?),
         kind::GROUP => Frame::Group(codec::decode(&payload, limit)?),
         kind::MACHINE => Frame::Machine(codec::decode(&payload, limit)?),
+        kind::REPAIR => Frame::Repair(codec::decode(&payload, limit)?),
         found => return Err(FrameError::Type { found }),
     }))
 }

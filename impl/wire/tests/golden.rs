@@ -119,6 +119,7 @@ fn frames_have_these_bytes() {
         Frame::Machine(machine::encode_message(&7_u8).unwrap()),
         "524c 03 06 09000000 dcdb0fe6 0100000000000000 07",
     );
+    check(Frame::Repair(GroupNumber(3)), "524c 04 07 04000000 d4c1b01a 03000000");
 }
 
 #[test]

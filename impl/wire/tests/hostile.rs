@@ -15,7 +15,7 @@ fn vote() -> Vec<u8> {
 }
 
 /// Every type of frame: those between nodes, a request, an answer.
-const KINDS: [u8; 8] = [1, 2, 3, 4, 5, 6, 16, 17];
+const KINDS: [u8; 9] = [1, 2, 3, 4, 5, 6, 7, 16, 17];
 
 /// Decodes, and demands that at no moment more than 1 MiB and 16 times the input is allocated.
 fn bounded<T>(bytes: &[u8], decode: impl FnOnce(&mut BytesMut) -> T) -> T {
@@ -105,7 +105,7 @@ fn a_frame_is_refused_as_soon_as_it_cannot_be_one() {
     check(b"GE", "a frame starts with [47, 45] instead of [52, 4c]");
     let mut bytes = vote();
     bytes[2] = 9;
-    check(&bytes, "frame version 9 is not one of the supported 1 to 3");
+    check(&bytes, "frame version 9 is not one of the supported 1 to 4");
     let mut bytes = vote();
     bytes[3] = 77;
     check(&bytes, "frame type 77 is unknown");

@@ -6,7 +6,7 @@
 mod logs;
 pub(crate) mod timed;
 
-use crate::group::{Clients, GroupProtocol, Members, Timed};
+use crate::group::{AfterLoss, Clients, GroupProtocol, Members, Timed};
 use crate::node::Fsync;
 use crate::protocol::{Bounded, Kind, Protocol};
 use crate::search::{self, Options, Progress, Report};
@@ -55,6 +55,7 @@ pub(crate) const fn group(terms: u64, commands: u8) -> GroupProtocol {
         time: Timed::OFF,
         log_replicas: 0,
         mortal: 0,
+        after_loss: AfterLoss::Gone,
         retries: 0,
         clients: Clients::Unrelated,
     }

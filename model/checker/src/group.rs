@@ -6,6 +6,7 @@ pub(crate) mod members;
 mod promises;
 mod properties;
 pub(crate) mod pull;
+mod repair;
 mod sessions;
 mod state;
 mod timed;
@@ -13,6 +14,7 @@ mod tokens;
 
 pub use members::Members;
 pub(crate) use members::{is_changed, is_settled};
+pub use repair::AfterLoss;
 pub use timed::{Timed, a_majority_is_led, could_be_led};
 pub use tokens::{Clients, Seen};
 
@@ -72,6 +74,8 @@ pub struct GroupProtocol {
     pub log_replicas: u8,
     /// Which replicas may lose their disks, as a bit mask.
     pub mortal: u8,
+    /// What becomes of them then.
+    pub after_loss: AfterLoss,
     /// How often clients send a command again, or end their sessions.
     pub retries: u8,
     /// Whether one client makes all requests.
@@ -89,6 +93,7 @@ pub struct Host {
     applied: LogIndex,
     /// What the state machine holds, where logs do not hold everything.
     storage: state::Storage,
+    donation: repair::Donation,
 }
 
 /// What a step tells the world.
@@ -260,6 +265,16 @@ impl Protocol for GroupProtocol {
         }
     }
 
+    fn host_hears(
+        &self,
+        node: &mut Node<Self>,
+        from: ReplicaId,
+        message: &Message<Value>,
+        out: &mut Outbox<Self>,
+    ) -> bool {
+        repair::hear(self, node, (from, message), out)
+    }
+
     fn on_answer(&self, id: RequestId, answer: Answer, out: &mut Outbox<Self>) {
         out.mark(3);
         out.events.push(Event::Ended(id, answer));
@@ -429,6 +444,9 @@ impl Protocol for GroupProtocol {
         (to, view): (&Node<Self>, &View),
         may_crash: bool,
     ) -> Concern {
+        if let Some(concern) = repair::concerns(self, message, to) {
+            return concern;
+        }
         let minds_leader = promises::leader_matters(self);
         let may_pull = self.log_replicas != 0;
         let to =
@@ -443,7 +461,9 @@ impl Protocol for GroupProtocol {
         to: ReplicaId,
         may_crash: bool,
     ) -> bool {
-        concerns::sender((&from.machine, view), message, to, may_crash)
+        // An objection is spent by its sender's later term, which that may forget.
+        matches!(message, Message::Rejected { .. }) && repair::may_forget(self, from)
+            || concerns::sender((&from.machine, view), message, to, may_crash)
     }
 
     fn gist(
@@ -580,7 +600,7 @@ impl Protocol for GroupProtocol {
     }
 
     fn describe_message(&self, message: &Message<Value>) -> String {
-        describe_message(message)
+        repair::describe(message).unwrap_or_else(|| describe_message(message))
     }
 
     fn describe_request(&self, request: &Request<Value>) -> String {
@@ -635,7 +655,7 @@ fn apply(
     out: &mut Outbox<GroupProtocol>,
 ) {
     let log = node.intended_disk().log;
-    if protocol.trim == Trim::BelowEveryCheckpoint {
+    if protocol.trim == Trim::BelowEveryCheckpoint || protocol.after_loss == AfterLoss::Repaired {
         node.host.storage.apply(&log, (node.host.applied, upto));
     }
     node.host.applied = upto;

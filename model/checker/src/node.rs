@@ -433,8 +433,10 @@ impl<P: Protocol> Node<P> {
             }
             Stimulus::Deliver { from, .. } if node.deaf_to.contains(*from) => return node,
             Stimulus::Deliver { from, message } => {
-                let (from, message) = (*from, message.clone());
-                node.feed(protocol, Input::Receive { from, message }, out);
+                if !protocol.host_hears(&mut node, *from, message, out) {
+                    let (from, message) = (*from, message.clone());
+                    node.feed(protocol, Input::Receive { from, message }, out);
+                }
             }
             Stimulus::Persist => node.persist_oldest(protocol, out),
             Stimulus::Crash => node = node.crash(protocol, out),
@@ -479,7 +481,8 @@ impl<P: Protocol> Node<P> {
         }
     }
 
-    fn crash(self, protocol: &P, out: &mut Outbox<P>) -> Self {
+    /// It starts again from what is durable.
+    pub(crate) fn crash(self, protocol: &P, out: &mut Outbox<P>) -> Self {
         if !self.pending.is_empty() {
             out.mark(MARK_LOST_WRITE);
         }

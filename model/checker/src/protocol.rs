@@ -65,6 +65,16 @@ pub trait Protocol: Explored + Ord {
         _out: &mut Outbox<Self>,
     ) {
     }
+    /// Takes a message that is for the host and not for its machine; false if it is no such one.
+    fn host_hears(
+        &self,
+        _node: &mut Node<Self>,
+        _from: ReplicaId,
+        _message: &<Self::Machine as Machine>::Message,
+        _out: &mut Outbox<Self>,
+    ) -> bool {
+        false
+    }
     /// A request ended in the machine. Without it nobody notices.
     fn on_answer(
         &self,

@@ -81,6 +81,7 @@ fn the_group_with_each_of_its_options() {
         ("shrink", 3, 1, 1, 1),
         ("snapshot", 3, 1, 1, 1),
         ("wiped", 3, 1, 1, 0),
+        ("repair", 3, 1, 2, 0),
         ("lease", 2, 2, 1, 1),
         ("lease-reads", 2, 2, 1, 0),
         ("transfer", 2, 2, 1, 0),

@@ -17,7 +17,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::task::{JoinSet, spawn_local};
 
 /// A version, the last type of frame that it had, and a number of groups that it could run.
-const OLDER: [(u8, u8, usize); 2] = [(1, 4, 1), (2, 5, 2)];
+const OLDER: [(u8, u8, usize); 3] = [(1, 4, 1), (2, 5, 2), (3, 6, 2)];
 
 async fn relay(from: TcpListener, to: String, version: u8, kind_max: u8) -> io::Result<()> {
     let (mut from, _) = from.accept().await?;

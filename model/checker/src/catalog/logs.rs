@@ -5,11 +5,11 @@ use super::{
     CALM, CRASH, Entry, LATE_LEADER, LOST_WRITE, OWN_STEP, PERSIST, REPLACED, bounds, group,
     is_within_bounds,
 };
-use crate::group::{Clients, GroupProtocol, Members, Timed, is_changed, is_settled};
+use crate::group::{AfterLoss, Clients, GroupProtocol, Members, Timed, is_changed, is_settled};
 use crate::node::Fsync;
 use crate::trap::Goal;
 use crate::world::{Bounds, State, World};
-use ringleader_core::group::{AtElection, Change, Trim};
+use ringleader_core::group::{AnnounceCommit, AtElection, Change, Trim};
 use ringleader_core::ids::ReplicaId;
 
 /// Three replicas, a fourth joins, and the first leaves.
@@ -178,7 +178,18 @@ pub(super) fn log_replicas() -> Vec<Entry> {
             )
         },
         entry("wiped", "a replica whose disk was wiped", wiped, 0, &NO_CRASH, 28_342),
+        entry("repair", "it comes back as itself, from a copy", repaired(2, 2), 0, &CALM, 219_460),
     ]
+}
+
+/// The first replica may lose its disk at any time, and is repaired.
+fn repaired(terms: u64, commands: u8) -> GroupProtocol {
+    GroupProtocol {
+        mortal: 0b001,
+        after_loss: AfterLoss::Repaired,
+        announce_commit: AnnounceCommit::WithNextAppend,
+        ..group(terms, commands)
+    }
 }
 
 /// The last two terms are in reserve: one campaign finds out what is lacking, the next one wins, and

@@ -1,6 +1,8 @@
 //! What must hold of the replication group in every state, and what some state must show.
 
-use super::{Clients, GroupProtocol, members, pull, sessions, state, timed, tokens};
+use super::{
+    AfterLoss, Clients, GroupProtocol, members, pull, repair, sessions, state, timed, tokens,
+};
 use crate::node::Node;
 use crate::protocol::{Kind, Property, Snapshot};
 use ringleader_core::group::{Trim, invariant};
@@ -22,6 +24,9 @@ pub(super) fn of(protocol: &GroupProtocol) -> Vec<Property<GroupProtocol>> {
     if protocol.mortal != 0 {
         properties.retain(|it| it.name != "COMMIT-1" && !it.name.starts_with("every command"));
         properties.extend(state::survival());
+    }
+    if protocol.after_loss == AfterLoss::Repaired {
+        properties.extend(repair::properties());
     }
     if protocol.retries > 0 {
         properties.extend(sessions::properties());

@@ -2,7 +2,7 @@
 //! disk, and set aside as a snapshot. Each transition is a step of its own, with crashes between.
 
 use super::concerns::{Command, To};
-use super::{GroupProtocol, always, sometimes};
+use super::{AfterLoss, GroupProtocol, always, repair, sometimes};
 use crate::history::Value;
 use crate::node::{Node, Outbox};
 use crate::protocol::{Concern, Property, Snapshot};
@@ -29,6 +29,8 @@ pub(crate) struct Storage {
     swap: Option<SnapshotMark>,
     /// The disk was wiped.
     wiped: bool,
+    /// It was, and holds a copy from a peer since.
+    repaired: bool,
 }
 
 /// What a host does in its own time, by number.
@@ -36,8 +38,27 @@ const CHECKPOINT: u8 = 0;
 const FLUSH: u8 = 1;
 const SWAP: u8 = 2;
 const WIPE: u8 = 3;
+const DONATE: u8 = 4;
 
 impl Storage {
+    pub(super) fn is_wiped(&self) -> bool {
+        self.wiped
+    }
+
+    pub(super) fn is_repaired(&self) -> bool {
+        self.repaired
+    }
+
+    /// What is applied.
+    pub(super) fn commands(&self) -> &[Value] {
+        &self.applied
+    }
+
+    /// Holds nothing but a peer's state up to an entry, durably.
+    pub(super) fn restore(&mut self, upto: LogIndex, commands: &[Value]) {
+        *self = Self { stored: (upto, commands.to_vec()), repaired: true, ..Self::default() };
+    }
+
     /// The same under other names.
     pub(super) fn rename(&self, name: &dyn Fn(ReplicaId) -> ReplicaId) -> Self {
         let mut renamed = self.clone();
@@ -64,31 +85,33 @@ impl Storage {
 
 /// What a crash leaves of a host, and up to where its storage holds the state.
 pub(super) fn after_crash(node: &Node<GroupProtocol>) -> (super::Host, LogIndex) {
-    let Storage { stored, staged, .. } = node.host.storage.clone();
+    let Storage { stored, staged, repaired, .. } = node.host.storage.clone();
     // What is set aside and not named by the log is of no use.
     let begins = node.disk.log.start();
     let staged = staged.filter(|(mark, _)| mark.end == begins);
     let (checkpointed, commands) = stored.clone();
-    let storage = Storage { applied: commands, stored, staged, ..Storage::default() };
+    let storage = Storage { applied: commands, stored, staged, repaired, ..Storage::default() };
     (super::Host { applied: checkpointed, storage, ..super::Host::default() }, checkpointed)
 }
 
 /// What this host may do next, in its own time.
 pub(super) fn chores(protocol: &GroupProtocol, node: &Node<GroupProtocol>) -> Vec<u8> {
-    let Storage { stored, staging, swap, .. } = &node.host.storage;
+    let Storage { stored, staging, swap, wiped, repaired, .. } = &node.host.storage;
     let mut chores = Vec::new();
-    if protocol.trim == Trim::BelowEveryCheckpoint {
-        if swap.is_none() && node.host.applied > stored.0 {
-            chores.push(CHECKPOINT);
-        }
-        if staging.as_ref().is_some_and(|(.., complete)| *complete) {
-            chores.push(FLUSH);
-        }
-        if swap.is_some() {
-            chores.push(SWAP);
-        }
+    let trims = protocol.trim == Trim::BelowEveryCheckpoint;
+    if trims && swap.is_none() && node.host.applied > stored.0 {
+        chores.push(CHECKPOINT);
     }
-    if protocol.mortal & 1 << node.id.0 != 0 && !node.host.storage.wiped {
+    if staging.as_ref().is_some_and(|(.., complete)| *complete) {
+        chores.push(FLUSH);
+    }
+    if swap.is_some() {
+        chores.push(SWAP);
+    }
+    if repair::offer(node).is_some() {
+        chores.push(DONATE);
+    }
+    if protocol.mortal & 1 << node.id.0 != 0 && !wiped && !repaired {
         chores.push(WIPE);
     }
     chores
@@ -104,7 +127,13 @@ pub(super) fn do_chore(
     if chore == WIPE {
         node.wipe(protocol, out);
         node.host.storage.wiped = true;
+        if protocol.after_loss == AfterLoss::Repaired {
+            repair::ask(protocol, node.id, out);
+        }
         return;
+    }
+    if chore == DONATE {
+        return repair::donate(node, out);
     }
     let applied = node.host.applied;
     let storage = &mut node.host.storage;
@@ -139,6 +168,7 @@ pub(super) fn describe_chore(chore: u8) -> String {
         CHECKPOINT => "its storage holds what is applied",
         FLUSH => "a snapshot is set aside, durably",
         WIPE => "its disk is wiped",
+        DONATE => "copies its state",
         _ => "the snapshot takes the state's place",
     }
     .to_owned()

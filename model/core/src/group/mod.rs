@@ -31,8 +31,8 @@
 //! * `COMMIT-2` a leader's log holds every entry committed in an earlier term.
 //! * `COMMIT-3` no two replicas commit different entries at one index.
 //! * `APPLY-1` a replica applies only what is committed and durable in its own log.
-//! * `DISK-1` a replica whose disk was wiped says nothing any more. Whoever takes its place has an id
-//!   of its own, and joins by a change of members.
+//! * `DISK-1` a replica whose disk was wiped says nothing until it is repaired (`repair`, `REPAIR-1`).
+//!   Whoever takes its place instead has an id of its own, and joins by a change of members.
 //! * `READ-1` a read returns the effect of every write that was answered before it was asked.
 //! * `READ-2` an eventual read returns what some committed prefix of the log wrote.
 //! * `PREVOTE-1`, `PREVOTE-2` (`pre_vote`) peers are asked before a campaign.
@@ -51,6 +51,7 @@ mod membership;
 mod message;
 mod pre_vote;
 mod read_index;
+mod repair;
 mod replication;
 pub mod session;
 mod snapshot;
@@ -64,6 +65,7 @@ pub use config::{AnnounceCommit, AtElection, Config};
 pub use log::{Entry, Log, Payload};
 pub use membership::{Change, ChangeRefusal, Membership};
 pub use message::{Answer, Ask, Durable, Message, Request, Timer, Told, Write};
+pub use repair::Fence;
 pub use replication::{Flow, Progress};
 pub use snapshot::{SnapshotMark, Trim};
 pub use symmetry::Rename;

@@ -58,8 +58,9 @@ pub struct SnapshotMark {
 }
 
 impl SnapshotMark {
-    /// What every snapshot of a correct leader satisfies.
-    fn is_well_formed(&self, term: Term) -> bool {
+    /// What every snapshot of a correct leader of `term` satisfies.
+    #[must_use]
+    pub fn is_well_formed(&self, term: Term) -> bool {
         let LogEnd { term: of_end, index } = self.end;
         (LogIndex(1)..=INDEX_MAX).contains(&index)
             && (Term(1)..=term).contains(&of_end)
@@ -252,7 +253,7 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
     }
 
     /// The snapshot that this replica can offer: the state as its storage durably holds it.
-    fn own_mark(&self, index: LogIndex) -> Option<SnapshotMark> {
+    pub(super) fn own_mark(&self, index: LogIndex) -> Option<SnapshotMark> {
         let term = self.log.term_at(index)?;
         let (members_index, members) = self
             .log

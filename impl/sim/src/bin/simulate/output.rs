@@ -41,8 +41,8 @@ pub(crate) fn text(
     )?;
     writeln!(
         out,
-        "{} logs trimmed, {} snapshots installed, {} changes of members",
-        sum.trims, sum.snapshots, sum.changes
+        "{} logs trimmed, {} snapshots installed, {} changes of members, {} nodes repaired",
+        sum.trims, sum.snapshots, sum.changes, sum.repairs
     )?;
     writeln!(
         out,
@@ -130,6 +130,7 @@ pub(crate) fn json(
         "changes": sum.changes,
         "trims": sum.trims,
         "snapshots": sum.snapshots,
+        "repairs": sum.repairs,
         "operations_least": sum.operations_least,
         "faults_least": sum.faults_least,
         "faults": faults,

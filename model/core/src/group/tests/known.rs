@@ -171,3 +171,22 @@ fn a_leader_is_heard_by_a_majority_or_steps_down() {
     one.step(Input::Timer(Timer::Quorum));
     assert!(!one.replica.is_leader());
 }
+
+#[test]
+fn a_copy_repairs_once_it_holds_an_entry_beyond_the_fence() {
+    assert_eq!(One::start(&config(), 1, &[1]).0.replica.fence(), None, "a follower sets none");
+    let mut one = One::leads_with(&config(), 1, &[]);
+    let fence = one.replica.fence().unwrap();
+    assert_eq!(fence.term(), Term(1));
+    one.step(Input::Request { id: RequestId(1), request: Request::Write('x') });
+    one.persist();
+    one.hears(1, appended(1, 2));
+    let copy =
+        |one: &One, upto| one.replica.repair_mark(fence, LogIndex(upto)).map(|it| it.end.index.0);
+    assert_eq!([0, 1, 2].map(|upto| copy(&one, upto)), [None, None, Some(2)]);
+    // A later leader may have appended its entry before the fence was set.
+    let mut later = One::leads_with(&config(), 2, &[1]);
+    later.persist();
+    later.hears(1, appended(2, 2));
+    assert_eq!(copy(&later, 2), None);
+}

@@ -1,0 +1,119 @@
+//! `ringleader repair`: a new store for a node that is stopped, from the leaders of its groups.
+
+use crate::config::Config;
+use crate::exit::Failure;
+use crate::flags::Flags;
+use crate::random::Random;
+use crate::state::TableState;
+use crate::store::Renewal;
+use crate::tls::NodeTls;
+use ringleader_core::group::SnapshotMark;
+use ringleader_core::ids::ReplicaId;
+use ringleader_node::PeerTls;
+use ringleader_node::repair::{RepairError, fetch};
+use ringleader_replica::group_commit::write_group;
+use ringleader_replica::repair::restore;
+use ringleader_wire::frame::{GroupNumber, Hello, Incarnation};
+use std::fmt::Display;
+use std::path::PathBuf;
+use std::time::{Duration, Instant};
+
+/// Wait before the peers are asked again: an election.
+const RETRY_DELAY: Duration = Duration::from_millis(300);
+
+/// How often a long copy says how far it is.
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
+
+/// Make the damaged or lost store of a node anew, from its peers.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Example:
+  ringleader repair --config node-2.toml && ringleader serve --config node-2.toml
+
+The node must be stopped, and a majority of its group must run without it. It keeps its id.
+Nothing of the old store is read or deleted: once the copy is whole, it moves to DATA_DIR/damaged-N.
+A repair that was interrupted can be run again.
+Exit codes: 0 repaired, 2 configuration, 3 no peer gave a copy, 4 storage.")]
+pub(crate) struct Arguments {
+    /// The node's configuration, in TOML.
+    #[arg(long, value_name = "FILE")]
+    config: PathBuf,
+    /// For how long to ask again while no peer gives a copy.
+    #[arg(long, value_name = "SECONDS", default_value_t = 30)]
+    wait: u64,
+    #[command(flatten)]
+    flags: Flags,
+}
+
+pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
+    let config = Config::load(&arguments.config, &arguments.flags)?;
+    let tls = config.peer_tls.as_ref().map(NodeTls::load).transpose()?;
+    let runtime = crate::serve::runtime()?;
+    // A node whose directory was taken from under it holds no lock that we could see, but its port.
+    let address = config.peer_address;
+    let _port = std::net::TcpListener::bind(address).map_err(|error| {
+        Failure::Configuration(format!("peer_address {address}: {error}: stop the node first"))
+    })?;
+    let mut renewal = Renewal::begin(&config)?;
+    let peers = Peers { config: &config, tls, patience: Duration::from_secs(arguments.wait) };
+    for (group, state) in (0..).zip(&mut renewal.store.states) {
+        let mark = runtime.block_on(peers.copy(group, state))?;
+        let records = restore(state, mark).map_err(|it| in_storage(&config, it))?;
+        write_group(&mut renewal.store.wal, group.into(), &records)
+            .map_err(|it| in_storage(&config, it))?;
+    }
+    if let Some(kept) = renewal.finish()? {
+        println!("the old store is in {}; nothing needs it", kept.display());
+    }
+    println!("node {} is repaired: start it without --bootstrap", config.id);
+    Ok(())
+}
+
+fn in_storage(config: &Config, error: impl Display) -> Failure {
+    Failure::Storage(format!("storage {}: {error}", config.data_dir.display()))
+}
+
+/// Those who can be asked.
+struct Peers<'c> {
+    config: &'c Config,
+    tls: Option<PeerTls>,
+    patience: Duration,
+}
+
+impl Peers<'_> {
+    /// Asks one after another, until one has given a whole copy of a group's state.
+    async fn copy(&self, group: u32, state: &mut TableState) -> Result<SnapshotMark, Failure> {
+        let (from, incarnation) = (ReplicaId(self.config.id), Incarnation(Random::seeded().next()));
+        let begun = Instant::now();
+        loop {
+            let mut said = vec![format!(
+                "group {group}: no peer gave a copy; a majority must run without this node"
+            )];
+            for (to, address) in self.config.peers().into_iter().filter(|(to, _)| *to != from) {
+                let question = (Hello { from, to, incarnation }, GroupNumber(group));
+                match fetch((&address, self.tls.as_ref()), question, state, progress(group)).await {
+                    Ok(mark) => {
+                        let (peer, upto) = (to.0, mark.end.index.0);
+                        eprintln!("group {group}: copied from node {peer}, up to entry {upto}");
+                        return Ok(mark);
+                    }
+                    Err(RepairError::State(error)) => return Err(in_storage(self.config, error)),
+                    Err(error) => said.push(format!("node {} at {address}: {error}", to.0)),
+                }
+            }
+            if begun.elapsed() >= self.patience {
+                return Err(Failure::NoAnswer(said.join("\n  ")));
+            }
+            tokio::time::sleep(RETRY_DELAY).await;
+        }
+    }
+}
+
+fn progress(group: u32) -> impl FnMut(usize) {
+    let mut said = Instant::now();
+    move |bytes| {
+        if said.elapsed() >= PROGRESS_INTERVAL {
+            said = Instant::now();
+            eprintln!("group {group}: {} MiB so far", bytes >> 20);
+        }
+    }
+}

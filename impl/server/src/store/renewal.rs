@@ -1,0 +1,121 @@
+//! A new store beside one that is damaged or lost, and the exchange of the two.
+//!
+//! The new one is made in `DATA_DIR/repair`. Once it is whole, the old one moves to `DATA_DIR/damaged-N`,
+//! `node.toml` first, and the new one into its place, `node.toml` last. So a node starts from all of the
+//! one, all of the other, or not at all; and then the next repair begins anew.
+
+use super::{Directory, IDENTITY, Identity, LOG, Start, Store, tree_name};
+use crate::config::Config;
+use crate::exit::Failure;
+use ringleader_storage::disk::Disk;
+use std::fs;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+/// A store that is being made for a node that had one.
+pub(crate) struct Renewal<'c> {
+    /// Empty at first.
+    pub(crate) store: Store,
+    config: &'c Config,
+    /// Keeps the node from starting, and a second repair.
+    lock: Arc<dyn Disk>,
+}
+
+impl<'c> Renewal<'c> {
+    pub(crate) fn begin(config: &'c Config) -> Result<Self, Failure> {
+        let directory = Directory(&config.data_dir);
+        let lock = directory.tree_disk(None)?;
+        // Anything may be wrong with the old store, but it must not be that of another node.
+        let checked = directory.check_identity(&Identity::of(config));
+        if let Err(foreign @ Failure::Configuration(_)) = checked {
+            return Err(foreign);
+        }
+        let data_dir = directory.renewal();
+        if data_dir.exists() {
+            fs::remove_dir_all(&data_dir).map_err(|it| directory.failed("remove repair:", it))?;
+        }
+        let store = Store::open(&Config { data_dir, ..config.clone() }, Start::First, None)?;
+        Ok(Self { store, config, lock })
+    }
+
+    /// Puts the new store in the place of the old one. Says where that is now, if there was any of it.
+    pub(crate) fn finish(self) -> Result<Option<PathBuf>, Failure> {
+        let Self { store, config, lock: _lock } = self;
+        drop(store);
+        let directory = Directory(&config.data_dir);
+        let places = (1..u32::MAX).map(|number| config.data_dir.join(format!("damaged-{number}")));
+        let aside = { places }.find(|it| !it.exists()).expect("no directory has so many names");
+        let moved = moves(config, &aside).iter().try_for_each(|(from, to)| rename(from, to));
+        let done = moved.and_then(|()| fs::remove_dir_all(directory.renewal()));
+        done.map_err(|it| directory.failed("exchange the stores:", it))?;
+        Ok(aside.exists().then_some(aside))
+    }
+}
+
+/// What moves where, in order.
+fn moves(config: &Config, aside: &Path) -> Vec<(PathBuf, PathBuf)> {
+    let (here, new) = (&config.data_dir, Directory(&config.data_dir).renewal());
+    let trees = (0..config.groups).map(tree_name);
+    let names = [IDENTITY, LOG].map(str::to_owned).into_iter().chain(trees);
+    let old = names.clone().map(|name| (here.join(&name), aside.join(&name)));
+    let new = names.rev().map(|name| (new.join(&name), here.join(&name)));
+    old.filter(|(from, _)| from.exists()).chain(new).collect()
+}
+
+/// Durably, so that a power failure keeps the order of the moves.
+fn rename(from: &Path, to: &Path) -> io::Result<()> {
+    to.parent().map_or(Ok(()), fs::create_dir_all)?;
+    fs::rename(from, to)?;
+    let mut parents = [to, from].into_iter().filter_map(Path::parent);
+    parents.try_for_each(|parent| fs::File::open(parent)?.sync_all())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::tests::{config, made, refused};
+    use super::*;
+
+    fn with_records(store: &mut Store, count: usize) {
+        for _ in 0..count {
+            store.wal.append(0, b"a record");
+        }
+        store.wal.commit().unwrap();
+    }
+
+    #[test]
+    fn an_exchange_that_is_cut_anywhere_leaves_one_store_or_none_and_can_be_made_again() {
+        for done in 0..=6 {
+            let directory = tempfile::tempdir().unwrap();
+            let config = config(directory.path(), 0);
+            let records = || Store::open(&config, Start::Again, None).map(|it| it.recovered.count);
+            with_records(&mut made(&config), 1);
+            with_records(&mut Renewal::begin(&config).unwrap().store, 2);
+            for (from, to) in &moves(&config, &config.data_dir.join("damaged-1"))[..done] {
+                rename(from, to).unwrap();
+            }
+            match done {
+                0 => assert_eq!(records().unwrap(), 1),
+                6 => assert_eq!(records().unwrap(), 2),
+                _ => {
+                    assert!(records().unwrap_err().to_string().contains("a repair did not finish"));
+                }
+            }
+            refused(&config, Start::First);
+            let mut again = Renewal::begin(&config).unwrap();
+            with_records(&mut again.store, 3);
+            again.finish().unwrap();
+            assert_eq!(records().unwrap(), 3, "after {done} moves");
+        }
+    }
+
+    #[test]
+    fn a_store_that_is_in_use_or_of_another_node_is_left_alone() {
+        let directory = tempfile::tempdir().unwrap();
+        let error = |id| Renewal::begin(&config(directory.path(), id)).err().unwrap().to_string();
+        let running = made(&config(directory.path(), 0));
+        assert!(error(0).contains("in use by another process"));
+        drop(running);
+        assert!(error(1).contains("belongs to replica 0"));
+    }
+}
