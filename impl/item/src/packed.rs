@@ -439,6 +439,13 @@ impl<'a> Reader<'a> {
         core::str::from_utf8(slice).or_else(|_| self.fail(Flaw::Utf8))
     }
 
+    /// The same for who needs no `str`: most text is ASCII, which is found out much faster.
+    fn text_bytes(&mut self) -> Result<&'a [u8], PackedError> {
+        let slice = self.slice()?;
+        let is_text = slice.is_ascii() || core::str::from_utf8(slice).is_ok();
+        if is_text { Ok(slice) } else { self.fail(Flaw::Utf8) }
+    }
+
     fn number(&mut self) -> Result<Number, PackedError> {
         let negative = match self.byte()? {
             0 => false,
@@ -509,7 +516,7 @@ impl<'a> Reader<'a> {
     /// the bytes that it counts, as [`AttributeValue::size`] does.
     fn skip_value(&mut self, depth: usize) -> Result<usize, PackedError> {
         match self.byte()? {
-            TAG_S => self.text().map(str::len),
+            TAG_S => self.text_bytes().map(<[u8]>::len),
             TAG_N => Ok(self.number()?.size()),
             TAG_B => self.slice().map(<[u8]>::len),
             TAG_FALSE | TAG_TRUE | TAG_NULL => Ok(1),

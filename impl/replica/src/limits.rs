@@ -13,6 +13,10 @@ pub const APPLY_ENTRIES_MAX: u64 = 1024;
 /// Applied entries kept in memory for peers that lag: three seconds of 20,000 writes a second.
 pub const WINDOW_ENTRIES_MAX: usize = 1 << 16;
 
+/// Those of them that stay although no peer is known to lack them: for a follower that comes to lead.
+/// Memory that is used again soon is still in the processor's cache.
+pub const WINDOW_ENTRIES_MIN: usize = 1 << 10;
+
 /// Bytes of commands kept for the same purpose.
 pub const WINDOW_BYTES_MAX: usize = 32 << 20;
 

@@ -253,6 +253,9 @@ impl<S: ReplicatedState> Replica<S> {
             while self.applied < upto {
                 self.apply_next()?;
             }
+            let peers = self.group.voters().iter().chain(self.group.newcomer());
+            let matched = peers.filter_map(|peer| Some(self.group.progress(peer)?.matched));
+            self.stored.held_by_all(matched.min().unwrap_or(upto));
             self.feed(now, Input::Told(Told::Applied(upto)))?;
             self.answer_reads()?;
         }

@@ -10,7 +10,9 @@
 //! positions   1@L1  65@L2  129@L3            then            1@L1  65@L2  71@L4
 //! ```
 
-use crate::limits::{POSITION_STRIDE, SKIPPED_BYTES_MAX, WINDOW_BYTES_MAX, WINDOW_ENTRIES_MAX};
+use crate::limits::{
+    POSITION_STRIDE, SKIPPED_BYTES_MAX, WINDOW_BYTES_MAX, WINDOW_ENTRIES_MAX, WINDOW_ENTRIES_MIN,
+};
 use crate::outbox::Outbox;
 use ringleader_core::group::{Entry, Message, Write};
 use ringleader_core::ids::{LogEnd, LogIndex, ReplicaId, Term};
@@ -300,7 +302,17 @@ impl Stored {
         self.end = index;
         self.bytes += length_of(std::slice::from_ref(&entry));
         self.window.push_back(entry);
-        while self.window.len() > WINDOW_ENTRIES_MAX || self.bytes > WINDOW_BYTES_MAX {
+        self.shrink_to(WINDOW_ENTRIES_MAX);
+    }
+
+    /// No peer is known to lack an entry up to this one.
+    pub(crate) fn held_by_all(&mut self, upto: LogIndex) {
+        let lacking = usize::try_from(self.end.0.saturating_sub(upto.0)).unwrap_or(usize::MAX);
+        self.shrink_to(lacking.max(WINDOW_ENTRIES_MIN));
+    }
+
+    fn shrink_to(&mut self, entries: usize) {
+        while self.window.len() > entries || self.bytes > WINDOW_BYTES_MAX {
             let Some(oldest) = self.window.pop_front() else { return };
             self.bytes -= length_of(std::slice::from_ref(&oldest));
         }
@@ -383,6 +395,20 @@ mod tests {
         positions.record(LogIndex(2), 1, Lsn(20 + SKIPPED_BYTES_MAX));
         positions.trim(LogIndex(2));
         assert_eq!(positions.needed_after(LogIndex(2)), Lsn(20 + SKIPPED_BYTES_MAX));
+    }
+
+    #[test]
+    fn memory_holds_what_a_peer_lacks_and_a_little_more() {
+        let mut stored = Stored::default();
+        for index in 1..=3_000 {
+            let payload = ringleader_core::group::Payload::NoOp;
+            stored.keep(LogIndex(index), Entry { term: Term(1), payload });
+        }
+        for (held, kept_after) in [(500, 500), (3_000, 3_000 - WINDOW_ENTRIES_MIN as u64)] {
+            stored.held_by_all(LogIndex(held));
+            let has = |prev| stored.in_memory(LogIndex(prev), LogIndex(3_000)).is_some();
+            assert!(has(kept_after) && !has(kept_after - 1));
+        }
     }
 
     #[test]

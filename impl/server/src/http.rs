@@ -229,6 +229,8 @@ async fn converse(
     let mut http = http1::Builder::new();
     // That is for `idle` to watch.
     http.header_read_timeout(None);
+    // To listen for the end of a connection while its request is open takes a new buffer each time.
+    http.half_close(true);
     http.max_buf_size(HEADER_BYTES_MAX);
     let connection = http.serve_connection(TokioIo::new(stream), answer);
     if let Err(error) = watcher.watch(connection).await {
@@ -330,46 +332,10 @@ impl Server {
 
     async fn answer_api(&self, request: Request<Incoming>) -> Response<Full<Bytes>> {
         let begun = Instant::now();
-        let (parts, body) = request.into_parts();
-        let mut reading = pin!(self.read_body(&parts, body));
-        // Most bodies come with their headers, and need no timer.
-        let read = match poll_fn(|context| Poll::Ready(reading.as_mut().poll(context))).await {
-            Poll::Ready(read) => Ok(read),
-            Poll::Pending => timeout(BODY_TIMEOUT, reading).await,
-        };
-        let (operation, answer) = match read {
-            Ok(Ok(body)) => self.answer_body(&parts, body).await,
-            Ok(Err(error)) => (NO_OPERATION, Reply::failed(&error)),
-            Err(_) => {
-                let seconds = BODY_TIMEOUT.as_secs();
-                let message = format!("The body did not arrive within {seconds} s");
-                let error = ApiError::new(ErrorKind::Serialization, message);
-                (NO_OPERATION, Reply::failed(&error))
-            }
-        };
-        self.metrics.count(operation, answer.status, begun.elapsed());
-        self.api_response(answer, coding::accepts_gzip(&parts.headers))
-    }
-
-    /// Returns the operation's name as well.
-    async fn answer_body(&self, parts: &Parts, body: ReadBody<'_>) -> (&'static str, Reply) {
-        let target = parts.headers.get(&TARGET).and_then(|it| it.to_str().ok());
-        let parsed = ringleader_api::parse(target.unwrap_or_default(), &body.content);
-        let operation = parsed.as_ref().map_or(NO_OPERATION, ringleader_api::Request::operation);
-        let told_to_all = |error: &ApiError| {
-            matches!(error.kind(), ErrorKind::Serialization | ErrorKind::UnknownOperation)
-        };
-        if let Some(verifier) = &self.verifier
-            && !parsed.as_ref().is_err_and(told_to_all)
-        {
-            let query = parts.uri.query().unwrap_or_default();
-            let now = unix_ms() / 1_000;
-            if let Err(error) = verifier.verify(query, &parts.headers, &body.sent, now) {
-                return (operation, Reply::failed(&error));
-            }
-        }
-        let answered = match parsed {
-            Ok(request) => match self.service.answer_at_once(&request) {
+        let accepts_gzip = coding::accepts_gzip(request.headers());
+        let (operation, understood) = self.understand(request).await;
+        let answered = match understood {
+            Ok((request, _units)) => match self.service.answer_at_once(&request) {
                 Some(body) => {
                     // First the others that have arrived are read: then their answers go out one right after
                     // the other, and wake a client that waits for them once instead of each time.
@@ -384,7 +350,47 @@ impl Server {
             Ok(body) => Reply { status: StatusCode::OK, body },
             Err(error) => Reply::failed(&error),
         };
-        (operation, reply)
+        self.metrics.count(operation, reply.status, begun.elapsed());
+        self.api_response(reply, accepts_gzip)
+    }
+
+    /// Reads and translates a request. Its headers and bytes are let go before it waits for its answer.
+    async fn understand(&self, request: Request<Incoming>) -> Understood<'_> {
+        let (parts, body) = request.into_parts();
+        let mut reading = pin!(self.read_body(&parts, body));
+        // Most bodies come with their headers, and need no timer.
+        let read = match poll_fn(|context| Poll::Ready(reading.as_mut().poll(context))).await {
+            Poll::Ready(read) => Ok(read),
+            Poll::Pending => Box::pin(timeout(BODY_TIMEOUT, reading)).await,
+        };
+        match read {
+            Ok(Ok(body)) => self.translate(&parts, body),
+            Ok(Err(error)) => (NO_OPERATION, Err(error)),
+            Err(_) => {
+                let seconds = BODY_TIMEOUT.as_secs();
+                let message = format!("The body did not arrive within {seconds} s");
+                (NO_OPERATION, Err(ApiError::new(ErrorKind::Serialization, message)))
+            }
+        }
+    }
+
+    fn translate<'a>(&self, parts: &Parts, body: ReadBody<'a>) -> Understood<'a> {
+        let target = parts.headers.get(&TARGET).and_then(|it| it.to_str().ok());
+        let parsed = ringleader_api::parse(target.unwrap_or_default(), &body.content);
+        let operation = parsed.as_ref().map_or(NO_OPERATION, ringleader_api::Request::operation);
+        let told_to_all = |error: &ApiError| {
+            matches!(error.kind(), ErrorKind::Serialization | ErrorKind::UnknownOperation)
+        };
+        if let Some(verifier) = &self.verifier
+            && !parsed.as_ref().is_err_and(told_to_all)
+        {
+            let query = parts.uri.query().unwrap_or_default();
+            let now = unix_ms() / 1_000;
+            if let Err(error) = verifier.verify(query, &parts.headers, &body.sent, now) {
+                return (operation, Err(error));
+            }
+        }
+        (operation, parsed.map(|request| (request, body.units)))
     }
 
     /// Reads and inflates a body of at most the API's length.
@@ -421,7 +427,7 @@ impl Server {
                 Err(BodyError::Damaged) => return Err(damaged("The body is not gzip".to_owned())),
             },
         };
-        Ok(ReadBody { sent, content, _units: units })
+        Ok(ReadBody { sent, content, units })
     }
 
     fn api_response(&self, reply: Reply, accepts_gzip: bool) -> Response<Full<Bytes>> {
@@ -451,9 +457,13 @@ impl Server {
 struct ReadBody<'a> {
     sent: Bytes,
     content: Bytes,
-    /// Held as long as the bytes are.
-    _units: SemaphorePermit<'a>,
+    /// Held as long as the bytes are, or what is made of them.
+    units: SemaphorePermit<'a>,
 }
+
+/// The name of an operation; and its request, with the room that this takes.
+type Understood<'a> =
+    (&'static str, Result<(ringleader_api::Request, SemaphorePermit<'a>), ApiError>);
 
 /// What an API request is answered.
 struct Reply {

@@ -73,6 +73,8 @@ impl Draft {
     pub(crate) fn count(&mut self, counted: Counted, change: CountChange) {
         match self.count_changes.iter_mut().find(|(known, _)| *known == counted) {
             Some((_, sum)) => *sum = sum.then(change),
+            // An item replaces one of its size: the count need not be written.
+            None if change == CountChange::Add { items: 0, bytes: 0 } => {}
             None => self.count_changes.push((counted, change)),
         }
     }

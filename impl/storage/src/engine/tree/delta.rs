@@ -22,9 +22,26 @@ const SPARE_MAX: usize = 32;
 pub(super) struct Delta {
     values: HashMap<Arc<[u8]>, Option<Vec<u8>>>,
     /// The same keys, for whoever wants them in order.
-    order: BTreeSet<Arc<[u8]>>,
+    order: BTreeSet<Ordered>,
     /// Keys, values and overhead.
     pub(super) bytes: usize,
+}
+
+/// A key in the order of its bytes. Its beginning is at hand, so that most comparisons need not fetch it:
+/// enough for a table's id and most of a token.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Ordered {
+    /// Filled up with zeros.
+    head: [u64; 3],
+    key: Arc<[u8]>,
+}
+
+impl Ordered {
+    fn new(key: &[u8]) -> Self {
+        let mut head = [[0; 8]; 3];
+        head.as_flattened_mut().iter_mut().zip(key).for_each(|(to, from)| *to = *from);
+        Self { head: head.map(u64::from_be_bytes), key: key.into() }
+    }
 }
 
 /// A key and its newest value in a delta.
@@ -60,23 +77,24 @@ impl Delta {
             }
             (None, value) => {
                 self.bytes += key.len() + ENTRY_OVERHEAD;
-                let key: Arc<[u8]> = key.into();
-                self.order.insert(Arc::clone(&key));
-                self.values.insert(key, value.map(<[u8]>::to_vec));
+                let ordered = Ordered::new(key);
+                self.values.insert(Arc::clone(&ordered.key), value.map(<[u8]>::to_vec));
+                self.order.insert(ordered);
             }
         }
     }
 
     /// All keys in ascending order.
     pub(super) fn entries(&self) -> impl Iterator<Item = Entry<'_>> {
-        self.order.iter().map(|key| self.entry(key))
+        self.order.iter().map(|it| self.entry(&it.key))
     }
 
     pub(super) fn range(
         &self,
         range: (Bound<&[u8]>, Bound<&[u8]>),
     ) -> impl DoubleEndedIterator<Item = Entry<'_>> {
-        self.order.range::<[u8], _>(range).map(|key| self.entry(key))
+        let range = (range.0.map(Ordered::new), range.1.map(Ordered::new));
+        self.order.range(range).map(|it| self.entry(&it.key))
     }
 
     fn entry<'d>(&'d self, key: &'d [u8]) -> Entry<'d> {
@@ -165,6 +183,17 @@ pub(super) fn merge<'d>(
 mod tests {
     use super::*;
     use std::collections::BTreeMap;
+
+    proptest::proptest! {
+        #[test]
+        fn keys_are_in_the_order_of_their_bytes(
+            common in 0_usize..30,
+            ends in proptest::array::uniform2(proptest::collection::vec(0_u8..3, 0..4)),
+        ) {
+            let [one, other] = ends.map(|end| [vec![0; common], end].concat());
+            assert_eq!(Ordered::new(&one).cmp(&Ordered::new(&other)), one.cmp(&other));
+        }
+    }
 
     #[test]
     fn what_a_delta_counts_is_what_it_holds() {
