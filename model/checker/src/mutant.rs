@@ -278,7 +278,7 @@ impl Workshop {
     ///
     /// If cargo cannot be started, or does not build it.
     pub fn build(&self, package: &str, binary: &str) -> Result<PathBuf> {
-        self.cargo(&["build", "--package", package, "--bin", binary])?;
+        self.cargo(&["build", "--profile", "mutant", "--package", package, "--bin", binary])?;
         Ok(self.target.join("mutant").join(format!("{binary}{}", std::env::consts::EXE_SUFFIX)))
     }
 
@@ -288,6 +288,7 @@ impl Workshop {
     ///
     /// If cargo cannot be started, the test does not build, or there is no such test.
     pub fn passes(&self, test: &Test, mutant: Option<usize>) -> Result<bool> {
+        // In the profile of all tests: fully optimised they take far longer to build than to run.
         let mut arguments = vec!["test", "--package", &test.package];
         match test.target.as_str() {
             "lib" => arguments.push("--lib"),
@@ -309,8 +310,7 @@ impl Workshop {
     fn command(&self, arguments: &[&str]) -> Command {
         let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
         let mut command = Command::new(cargo);
-        let (verb, rest) = arguments.split_first().unwrap_or((&"", &[]));
-        command.arg(verb).args(["--profile", "mutant"]).args(rest);
+        command.args(arguments).env("CARGO_PROFILE_TEST_DEBUG", "false");
         command.current_dir(&self.copy).env("CARGO_TARGET_DIR", &self.target);
         command.stdin(Stdio::null()).stderr(Stdio::piped()).stdout(Stdio::piped());
         command

@@ -116,14 +116,20 @@ impl Mutants {
             alone.clear();
         }
         // First those of the build that is there.
-        let numbered = together.into_iter().map(|(number, mutant)| (mutant, Some(number)));
-        let all = numbered.chain(alone.iter().map(|(_, mutant)| (*mutant, None)));
-        let tried = all.map(|it| self.attempt(&workshop, it)).collect::<Result<Vec<_>>>()?;
-        ensure!(!tried.is_empty(), "no mutant was tried: none is as asked for");
-        if !alone.is_empty() {
-            workshop.restore()?;
-            control(&workshop, &mutants).context("after the last mutant")?;
+        let mut tried = Vec::new();
+        for (number, mutant) in together {
+            tried.push(self.attempt(&workshop, (mutant, Some(number)))?);
         }
+        if !alone.is_empty() {
+            control(&workshop, &mutants).context("after the mutants of one build")?;
+            let alone: Vec<Mutant> = alone.into_iter().map(|(_, it)| it.clone()).collect();
+            for mutant in &alone {
+                tried.push(self.attempt(&workshop, (mutant, None))?);
+            }
+            workshop.restore()?;
+            control(&workshop, &alone).context("after the last mutant")?;
+        }
+        ensure!(!tried.is_empty(), "no mutant was tried: none is as asked for");
         if self.json {
             say(&format!("{:#}\n", document(&tried)))?;
         } else {
