@@ -9,7 +9,7 @@ use crate::transport::{self, Connection, PeerTls};
 use bytes::BytesMut;
 use ringleader_core::ids::ReplicaId;
 use ringleader_core::quorum::ReplicaSet;
-use ringleader_wire::frame::{self, Frame, FrameError, GroupNumber, Hello, Incarnation};
+use ringleader_wire::frame::{self, Frame, FrameError, GroupNumber, Hello, Incarnation, Repair};
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::io;
@@ -145,10 +145,10 @@ impl Inbound {
                     | Frame::Machine(_) => {
                         frames.push(frame);
                     }
-                    Frame::Repair(group) => {
-                        if let Some(askers) = &self.askers {
+                    Frame::Repair(said) => {
+                        if let (Repair::Asks(group, layout), Some(askers)) = (said, &self.askers) {
                             // Whoever is turned away asks again.
-                            let _ = askers.try_send(Asker { from, group, stream });
+                            let _ = askers.try_send(Asker { from, group, layout, stream });
                         }
                         return Closed::Repair;
                     }

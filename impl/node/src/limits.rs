@@ -85,8 +85,8 @@ pub const REPAIR_POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// [`REQUEST_TIMEOUT`].
 pub const REPAIR_SILENCE_MAX: Duration = REQUEST_TIMEOUT.saturating_mul(2);
 
-/// Nodes that wait for a copy while another gets one: a minority of the largest group.
-pub const REPAIRS_WAITING_MAX: usize = 3;
+/// Nodes that get a copy at once: a minority of the largest group. Each keeps a checkpoint's pages in use.
+pub const REPAIRS_MAX: usize = 3;
 
 /// To apply one batch of entries for longer is worth a warning: a third of the usual election timeout.
 pub const SLOW_APPLY: Duration = Duration::from_millis(100);

@@ -2,19 +2,21 @@
 //! peer port. The answer comes on the connection that asked, so it is never that of an earlier question.
 
 use crate::inbound::read_some;
-use crate::limits::{REPAIR_POLL_INTERVAL, REPAIR_SILENCE_MAX};
+use crate::limits::{REPAIR_POLL_INTERVAL, REPAIR_SILENCE_MAX, REPAIRS_MAX};
 use crate::start::Hosted;
 use crate::transport::{self, Connection, PeerTls};
 use bytes::BytesMut;
 use ringleader_core::group::{Message, SnapshotMark};
 use ringleader_core::ids::ReplicaId;
+use ringleader_core::quorum::ReplicaSet;
 use ringleader_replica::repair::Offer;
 use ringleader_replica::{ReplicatedState, Staging, StateError, StateSnapshot};
-use ringleader_wire::frame::{self, Frame, FrameError, GroupNumber, Hello};
+use ringleader_wire::frame::{self, Frame, FrameError, GroupNumber, Hello, Layout, Repair};
 use std::io;
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 use tokio::sync::mpsc;
+use tokio::task::JoinSet;
 use tokio::time::error::Elapsed;
 use tokio::time::{sleep, timeout};
 
@@ -31,6 +33,12 @@ pub enum RepairError {
     /// The node that was asked has no copy to give.
     #[error("does not lead the group")]
     NotLeader,
+    /// The two nodes are not configured alike.
+    #[error(
+        "has groups = {} and members = {:?}, unlike this configuration",
+        .0.groups, .0.first_members.iter().map(|it| it.0).collect::<Vec<_>>()
+    )]
+    Differs(Layout),
     /// What came are no frames.
     #[error("{0}")]
     Frame(#[from] FrameError),
@@ -46,6 +54,7 @@ pub enum RepairError {
 pub(crate) struct Asker {
     pub(crate) from: ReplicaId,
     pub(crate) group: GroupNumber,
+    pub(crate) layout: Layout,
     pub(crate) stream: Connection,
 }
 
@@ -57,7 +66,7 @@ pub(crate) struct Asker {
 /// When that peer gives no whole copy: another one may. After [`RepairError::State`] none will help.
 pub async fn fetch(
     (address, tls): (&str, Option<&PeerTls>),
-    (hello, group): (Hello, GroupNumber),
+    (hello, group, layout): (Hello, GroupNumber, Layout),
     state: &mut impl ReplicatedState,
     mut progress: impl FnMut(usize),
 ) -> Result<SnapshotMark, RepairError> {
@@ -65,20 +74,20 @@ pub async fn fetch(
         async { transport::to_peer(TcpStream::connect(address).await?, address, tls).await };
     let mut stream = timeout(REPAIR_SILENCE_MAX, connecting).await??;
     say(&mut stream, &Frame::Hello(hello)).await?;
-    say(&mut stream, &Frame::Repair(group)).await?;
+    say(&mut stream, &Frame::Repair(Repair::Asks(group, layout))).await?;
     let (mut bytes, mut next, mut length) = (BytesMut::new(), 0, 0);
     loop {
         let Some(frame) = frame::take(&mut bytes)? else {
-            match timeout(REPAIR_SILENCE_MAX, read_some(&mut stream, &mut bytes)).await? {
-                Err(error) if error.kind() == io::ErrorKind::UnexpectedEof && next == 0 => {
-                    return Err(RepairError::NotLeader);
-                }
-                read => read?,
-            }
+            timeout(REPAIR_SILENCE_MAX, read_some(&mut stream, &mut bytes)).await??;
             continue;
         };
-        if frame == Frame::Repair(group) {
-            continue;
+        if let Frame::Repair(said) = frame {
+            match said {
+                Repair::Preparing => continue,
+                Repair::NotLeader => return Err(RepairError::NotLeader),
+                Repair::Differs(layout) => return Err(RepairError::Differs(layout)),
+                Repair::Asks(..) => return Err(RepairError::Part(next)),
+            }
         }
         let Frame::Message(Message::SnapshotPart { term, mark, part, last, content }) = frame
         else {
@@ -97,19 +106,34 @@ pub async fn fetch(
     }
 }
 
-/// Serves those who ask, one at a time: a copy keeps a checkpoint's pages from being used again.
-pub(crate) async fn serve<S: ReplicatedState>(
+/// Serves those who ask, until the node stops.
+pub(crate) async fn serve<S: ReplicatedState + 'static>(
     mut askers: mpsc::Receiver<Asker>,
+    first_members: ReplicaSet,
     replicas: Vec<Hosted<S>>,
 ) {
+    let layout =
+        Layout { groups: u32::try_from(replicas.len()).unwrap_or(u32::MAX), first_members };
+    let mut copies = JoinSet::new();
     while let Some(mut asker) = askers.recv().await {
-        let (peer, group) = (asker.from.0, asker.group.0);
-        let Some(hosted) = replicas.get(group as usize) else { continue };
-        match donate(hosted, &mut asker).await {
-            Ok(()) => tracing::info!(peer, group, "sent a copy of the state for a repair"),
-            Err(RepairError::NotLeader) => {}
-            Err(error) => tracing::warn!(peer, group, %error, "a copy for a repair failed"),
+        if copies.len() >= REPAIRS_MAX {
+            copies.join_next().await;
         }
+        let (peer, group) = (asker.from.0, asker.group.0);
+        let hosted = replicas.get(group as usize).filter(|_| asker.layout == layout).cloned();
+        copies.spawn_local(async move {
+            let refusal = match hosted {
+                None => Repair::Differs(layout),
+                Some(hosted) => match donate(&hosted, &mut asker).await {
+                    Ok(()) => return tracing::info!(peer, group, "sent a copy for a repair"),
+                    Err(RepairError::NotLeader) => Repair::NotLeader,
+                    // After a failed checkpoint the core task fails at its next look, and ends the node.
+                    Err(error) => return tracing::error!(peer, group, %error, "a copy failed"),
+                },
+            };
+            // Whoever asked may be gone.
+            let _ = say(&mut asker.stream, &Frame::Repair(refusal)).await;
+        });
     }
 }
 
@@ -138,7 +162,7 @@ async fn prepare<S: ReplicatedState>(
     let mut donation = replica()?.borrow().donation().ok_or(RepairError::NotLeader)?;
     let mut no_op = S::no_op();
     loop {
-        say(&mut to.stream, &Frame::Repair(to.group)).await?;
+        say(&mut to.stream, &Frame::Repair(Repair::Preparing)).await?;
         if let Some(command) = no_op.clone()
             && matches!(hosted.handle.write(command).await, crate::Outcome::Done(_))
         {

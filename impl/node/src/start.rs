@@ -4,7 +4,7 @@ use crate::clock::{Clock, Skew};
 use crate::driver::{Backlog, Driver};
 use crate::handle::Handle;
 use crate::inbound::Inbound;
-use crate::limits::{INPUTS_MAX, REPAIRS_WAITING_MAX, STORED_READS_MAX};
+use crate::limits::{INPUTS_MAX, REPAIRS_MAX, STORED_READS_MAX};
 use crate::link::Link;
 use crate::log_tasks::{read_stored, trim_log};
 use crate::log_thread;
@@ -135,7 +135,7 @@ pub fn start<S: ReplicatedState + 'static>(
     if let Some(first) = inputs.first() {
         tasks.spawn_local(trim_log(trimmed, wal.trimmer(), first.clone()));
     }
-    let (askers, asked) = mpsc::channel(REPAIRS_WAITING_MAX);
+    let (askers, asked) = mpsc::channel(REPAIRS_MAX);
     let inbound = Inbound::new(id, known, tls, inputs.clone()).with_repairs(askers);
     tasks.spawn_local(inbound.run(listener));
     let stored = wal.reader();
@@ -182,7 +182,7 @@ pub fn start<S: ReplicatedState + 'static>(
         drivers.spawn_local(driver.run(receiver));
         replicas.push(Hosted { handle: Handle { id, inputs, status: standing }, reader });
     }
-    tasks.spawn_local(repair::serve(asked, replicas.clone()));
+    tasks.spawn_local(repair::serve(asked, config.voters, replicas.clone()));
     let running = Box::pin(async move {
         let ended = all_ended(drivers).await;
         // Sockets and log are free again when this returns.

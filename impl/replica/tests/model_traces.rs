@@ -102,7 +102,9 @@ fn again(protocol: &GroupProtocol, calls: Vec<(ReplicaId, Call<GroupProtocol>)>)
 #[test]
 fn random_runs_of_every_model_are_the_servers_too() {
     let rows = [ladder::quick(), ladder::standard(), ladder::deep()];
-    for entry in [catalog::quick(), catalog::standard()].into_iter().chain(rows).flatten() {
+    for entry in
+        [catalog::quick(), catalog::standard(), catalog::deep()].into_iter().chain(rows).flatten()
+    {
         let world = entry.world_with_names();
         let calls = |seed| again(world.protocol(), walk(&world, seed, STEPS));
         let total: usize = (0..RUNS).map(calls).sum();

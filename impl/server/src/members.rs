@@ -15,7 +15,8 @@ const TIMEOUT: Duration = Duration::from_secs(30);
   ringleader members --remove 2 --endpoint http://127.0.0.1:8000 --endpoint http://127.0.0.1:8001
   ringleader members --add 3 --endpoint http://127.0.0.1:8000 --endpoint http://127.0.0.1:8001
 
-To replace a replica whose disk is lost: give the new one an id that was never used, name it in the
+A node whose disk is lost needs no change of members: see `ringleader repair`.
+To replace one whose machine is gone: give the new one an id that was never used, name it in the
 `replicas` of every node's configuration (and the group's first `members`, which stay), restart the
 nodes one after another, start the new one with --bootstrap, add it, then remove the lost one.
 Only the leader changes the group, and a node takes this request only from its own machine: name all

@@ -5,7 +5,7 @@ use crate::exit::Failure;
 use crate::flags::Flags;
 use crate::random::Random;
 use crate::state::TableState;
-use crate::store::Renewal;
+use crate::store::{Renewal, Store};
 use crate::tls::NodeTls;
 use ringleader_core::group::SnapshotMark;
 use ringleader_core::ids::ReplicaId;
@@ -13,7 +13,7 @@ use ringleader_node::PeerTls;
 use ringleader_node::repair::{RepairError, fetch};
 use ringleader_replica::group_commit::write_group;
 use ringleader_replica::repair::restore;
-use ringleader_wire::frame::{GroupNumber, Hello, Incarnation};
+use ringleader_wire::frame::{GroupNumber, Hello, Incarnation, Layout};
 use std::fmt::Display;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -30,7 +30,7 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
   ringleader repair --config node-2.toml && ringleader serve --config node-2.toml
 
 The node must be stopped, and a majority of its group must run without it. It keeps its id.
-Nothing of the old store is read or deleted: once the copy is whole, it moves to DATA_DIR/damaged-N.
+Nothing of the old store is used or deleted: once the copy is whole, it moves to DATA_DIR/damaged-N.
 A repair that was interrupted can be run again.
 Exit codes: 0 repaired, 2 configuration, 3 no peer gave a copy, 4 storage.")]
 pub(crate) struct Arguments {
@@ -55,11 +55,9 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     })?;
     let mut renewal = Renewal::begin(&config)?;
     let peers = Peers { config: &config, tls, patience: Duration::from_secs(arguments.wait) };
-    for (group, state) in (0..).zip(&mut renewal.store.states) {
-        let mark = runtime.block_on(peers.copy(group, state))?;
-        let records = restore(state, mark).map_err(|it| in_storage(&config, it))?;
-        write_group(&mut renewal.store.wal, group.into(), &records)
-            .map_err(|it| in_storage(&config, it))?;
+    if let Err(failure) = runtime.block_on(peers.fill(&mut renewal.store)) {
+        renewal.abandon();
+        return Err(failure);
     }
     if let Some(kept) = renewal.finish()? {
         println!("the old store is in {}; nothing needs it", kept.display());
@@ -80,16 +78,29 @@ struct Peers<'c> {
 }
 
 impl Peers<'_> {
+    /// Gives an empty store the state of each group, and a log that begins with it.
+    async fn fill(&self, store: &mut Store) -> Result<(), Failure> {
+        for (group, state) in (0..).zip(&mut store.states) {
+            let mark = self.copy(group, state).await?;
+            let records = restore(state, mark).map_err(|it| in_storage(self.config, it))?;
+            let written = write_group(&mut store.wal, group.into(), &records);
+            written.map_err(|it| in_storage(self.config, it))?;
+        }
+        Ok(())
+    }
+
     /// Asks one after another, until one has given a whole copy of a group's state.
     async fn copy(&self, group: u32, state: &mut TableState) -> Result<SnapshotMark, Failure> {
         let (from, incarnation) = (ReplicaId(self.config.id), Incarnation(Random::seeded().next()));
+        let layout =
+            Layout { groups: self.config.groups, first_members: self.config.group().voters };
         let begun = Instant::now();
         loop {
             let mut said = vec![format!(
                 "group {group}: no peer gave a copy; a majority must run without this node"
             )];
             for (to, address) in self.config.peers().into_iter().filter(|(to, _)| *to != from) {
-                let question = (Hello { from, to, incarnation }, GroupNumber(group));
+                let question = (Hello { from, to, incarnation }, GroupNumber(group), layout);
                 match fetch((&address, self.tls.as_ref()), question, state, progress(group)).await {
                     Ok(mark) => {
                         let (peer, upto) = (to.0, mark.end.index.0);
@@ -97,6 +108,9 @@ impl Peers<'_> {
                         return Ok(mark);
                     }
                     Err(RepairError::State(error)) => return Err(in_storage(self.config, error)),
+                    Err(error @ RepairError::Differs(_)) => {
+                        return Err(Failure::Configuration(format!("node {} {error}", to.0)));
+                    }
                     Err(error) => said.push(format!("node {} at {address}: {error}", to.0)),
                 }
             }

@@ -8,11 +8,11 @@ use crate::groups::Groups;
 use crate::http;
 use crate::random::Random;
 use crate::service::Service;
-use crate::store::{Start, Store};
+use crate::store::{REPAIR_ADVICE, Start, Store};
 use crate::tls::{ApiTls, NodeTls};
 use crate::upkeep;
 use ringleader_api::Place;
-use ringleader_node::{Options, Started};
+use ringleader_node::{NodeError, Options, Started};
 use ringleader_replica::flight::Replay;
 use std::convert::Infallible;
 use std::io::{self, IsTerminal, Write as _};
@@ -107,8 +107,10 @@ async fn serve(arguments: &Arguments, config: &Config) -> Result<(), Failure> {
         skew: faults.as_ref().map(|it| it.skew.clone()),
         evidence: Some(config.data_dir.clone()),
     };
-    let in_storage = |error: ringleader_node::NodeError| {
-        Failure::Storage(format!("storage {}: {error}", config.data_dir.display()))
+    let in_storage = |error: NodeError| {
+        let found = format!("storage {}: {error}", config.data_dir.display());
+        let is_damage = matches!(error, NodeError::Recover(_));
+        Failure::Storage(if is_damage { format!("{found}; {REPAIR_ADVICE}") } else { found })
     };
     let Started { replicas, running } =
         ringleader_node::start(options, store.wal, &store.recovered, store.states, peers)

@@ -41,7 +41,7 @@ use std::sync::Arc;
 const REBUILD_ADVICE: &str = "the log is whole: move the file away and start again to rebuild it";
 
 /// What to do if only other replicas hold what this one has promised.
-const REPAIR_ADVICE: &str = "`ringleader repair` makes the store anew from its peers";
+pub(crate) const REPAIR_ADVICE: &str = "`ringleader repair` makes the store anew from its peers";
 
 const IDENTITY: &str = "node.toml";
 const LOG: &str = "log";
@@ -302,8 +302,9 @@ impl Directory<'_> {
             }
             Err(error) => return Err(self.failed("read node.toml:", error)),
         };
-        let found: Identity =
-            toml::from_str(&text).map_err(|it| self.failed("node.toml:", it.message()))?;
+        let found: Identity = toml::from_str(&text).map_err(|it| {
+            self.failed("node.toml:", format!("{}; {REPAIR_ADVICE}", it.message()))
+        })?;
         if found != *expected {
             return Err(Failure::Configuration(format!(
                 "{} belongs to {found}, the configuration says {expected}",

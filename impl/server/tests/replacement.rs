@@ -243,8 +243,14 @@ fn each_node_in_turn_is_damaged_and_repaired_and_nothing_is_lost() {
         assert!((0..=10 + u32::from(id)).all(|key| cluster.holds(id, key)));
     }
     assert!(data("data-0/damaged-1/log").exists());
+    // With fewer groups than its peers it would look for tables where they are not.
+    nodes[2] = None;
+    let text = std::fs::read_to_string(data("2.toml")).unwrap().replace("data-2", "new");
+    std::fs::write(data("wrong.toml"), text.replace("groups = 2", "groups = 1")).unwrap();
+    cluster.ends("repair --config wrong.toml", 2, "has groups = 2 and members = [0, 1, 2]");
+    assert!(!data("new/repair").exists());
     // One peer is no majority, even if it still leads. The old store stays as it is.
-    (nodes[1], nodes[2]) = (None, None);
+    nodes[1] = None;
     cluster.ends("repair --config 2.toml --wait 0", 3, "a majority must run");
     nodes[2] = Some(cluster.start(2, &[]));
     cluster.put(2, 13, 10);

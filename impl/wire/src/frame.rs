@@ -19,6 +19,7 @@ use crate::limits::FRAME_PAYLOAD_LENGTH_MAX;
 use bytes::{Buf, Bytes, BytesMut};
 use ringleader_core::group::Message;
 use ringleader_core::ids::ReplicaId;
+use ringleader_core::quorum::ReplicaSet;
 use serde::{Deserialize, Serialize};
 use std::ops::RangeInclusive;
 
@@ -107,6 +108,28 @@ pub enum ForwardOutcome {
     Unknown,
 }
 
+/// What all nodes of a cluster were told alike at their first start.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Layout {
+    /// How many groups they run.
+    pub groups: u32,
+    /// The members with which those began.
+    pub first_members: ReplicaSet,
+}
+
+/// What is said before the copy for a repair, which comes as [`Message::SnapshotPart`]s.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Repair {
+    /// After the greeting: the speaker's replica of this group is silent, and wants a copy.
+    Asks(GroupNumber, Layout),
+    /// The leader is at it.
+    Preparing,
+    /// The node that was asked does not lead the group, or no longer.
+    NotLeader,
+    /// It has this layout, which is not that of the question.
+    Differs(Layout),
+}
+
 /// What travels between nodes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Frame {
@@ -123,10 +146,8 @@ pub enum Frame {
     Group(GroupNumber),
     /// A message of another machine than the replication group: see [`crate::machine`].
     Machine(Command),
-    /// After the greeting: the speaker's replica of this group is silent, and wants a copy of the state.
-    /// The leader answers on the same connection: with the same frame while it prepares one, then with
-    /// [`Message::SnapshotPart`]s. Any other node closes it.
-    Repair(GroupNumber),
+    /// A node with a damaged store to a peer, and back on the same connection.
+    Repair(Repair),
 }
 
 /// A stream that does not hold frames of ours.
@@ -215,7 +236,7 @@ pub fn encode_into(frame: &Frame, bytes: &mut Vec<u8>) {
         Frame::Answered(answered) => encode_payload(kind::ANSWERED, answered, bytes),
         Frame::Group(group) => encode_payload(kind::GROUP, group, bytes),
         Frame::Machine(message) => encode_payload(kind::MACHINE, message, bytes),
-        Frame::Repair(group) => encode_payload(kind::REPAIR, group, bytes),
+        Frame::Repair(said) => encode_payload(kind::REPAIR, said, bytes),
     }
 }
 

@@ -119,7 +119,12 @@ fn frames_have_these_bytes() {
         Frame::Machine(machine::encode_message(&7_u8).unwrap()),
         "524c 03 06 09000000 dcdb0fe6 0100000000000000 07",
     );
-    check(Frame::Repair(GroupNumber(3)), "524c 04 07 04000000 d4c1b01a 03000000");
+    let layout =
+        frame::Layout { groups: 2, first_members: ringleader_core::quorum::ReplicaSet::first(3) };
+    check(
+        Frame::Repair(frame::Repair::Asks(GroupNumber(1), layout)),
+        "524c 04 07 14000000 f208709a 00000000 01000000 02000000 0700000000000000",
+    );
 }
 
 #[test]

@@ -115,6 +115,12 @@ pub fn standard() -> Vec<Entry> {
         .collect()
 }
 
+/// Those of the `deep` tier that are no such rows.
+#[must_use]
+pub fn deep() -> Vec<Entry> {
+    logs::deep()
+}
+
 /// Alone there is nobody to talk to, and nobody else to lead.
 const ALONE: [&str; 7] = [
     "deliver",

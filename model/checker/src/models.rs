@@ -144,7 +144,7 @@ pub fn standard() -> Vec<Box<dyn Listed>> {
 /// The models of the `deep` tier: hours.
 #[must_use]
 pub fn deep() -> Vec<Box<dyn Listed>> {
-    listed(ladder::deep()).collect()
+    listed(catalog::deep()).chain(listed(ladder::deep())).collect()
 }
 
 fn listed<P: Bounded>(entries: Vec<Entry<P>>) -> impl Iterator<Item = Box<dyn Listed>> {

@@ -256,7 +256,8 @@ impl<P: Protocol> Node<P> {
         node
     }
 
-    /// Its disk is wiped, and it starts again: what its machine asks for then is its last word.
+    /// Its disk is wiped, and it starts again: what its machine asks for then is its last word,
+    /// unless its host repairs it.
     pub fn wipe(&mut self, protocol: &P, out: &mut Outbox<P>) {
         let durable = <M<P> as Machine>::Durable::default();
         let recovered = Recovered { durable: durable.clone(), wiped: true, ..Recovered::default() };

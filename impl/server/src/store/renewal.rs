@@ -10,6 +10,7 @@ use crate::exit::Failure;
 use ringleader_storage::disk::Disk;
 use std::fs;
 use std::io;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -31,12 +32,27 @@ impl<'c> Renewal<'c> {
         if let Err(foreign @ Failure::Configuration(_)) = checked {
             return Err(foreign);
         }
+        let (log, device) =
+            (directory.log(), |path: &Path| fs::metadata(path).ok().map(|it| it.dev()));
+        if log.is_symlink() || log.exists() && device(&log) != device(&config.data_dir) {
+            return Err(Failure::Configuration(format!(
+                "{} is a link or a mount point: take it away, repair, then move the new log there",
+                log.display()
+            )));
+        }
         let data_dir = directory.renewal();
         if data_dir.exists() {
             fs::remove_dir_all(&data_dir).map_err(|it| directory.failed("remove repair:", it))?;
         }
         let store = Store::open(&Config { data_dir, ..config.clone() }, Start::First, None)?;
         Ok(Self { store, config, lock })
+    }
+
+    /// Leaves the directory as it was.
+    pub(crate) fn abandon(self) {
+        drop(self.store);
+        // What stays, the next repair removes.
+        let _ = fs::remove_dir_all(Directory(&self.config.data_dir).renewal());
     }
 
     /// Puts the new store in the place of the old one. Says where that is now, if there was any of it.
@@ -110,12 +126,16 @@ mod tests {
     }
 
     #[test]
-    fn a_store_that_is_in_use_or_of_another_node_is_left_alone() {
+    fn a_store_that_is_in_use_or_of_another_node_or_on_two_disks_is_left_alone() {
         let directory = tempfile::tempdir().unwrap();
         let error = |id| Renewal::begin(&config(directory.path(), id)).err().unwrap().to_string();
         let running = made(&config(directory.path(), 0));
         assert!(error(0).contains("in use by another process"));
         drop(running);
         assert!(error(1).contains("belongs to replica 0"));
+        let [log, elsewhere] = ["node/log", "elsewhere"].map(|it| directory.path().join(it));
+        fs::rename(&log, &elsewhere).unwrap();
+        std::os::unix::fs::symlink(elsewhere, log).unwrap();
+        assert!(error(0).contains("is a link or a mount point"));
     }
 }

@@ -182,6 +182,21 @@ pub(super) fn log_replicas() -> Vec<Entry> {
     ]
 }
 
+/// Repairs at larger bounds, named like the rows of [`crate::ladder`].
+pub(super) fn deep() -> Vec<Entry> {
+    let row = |name, (replicas, terms, commands), pinned| {
+        let protocol = GroupProtocol { replicas, ..repaired(terms, commands) };
+        let unreachable: &[&str] = if commands < 2 { &NO_CRASH } else { &CALM };
+        entry(name, "a replica loses its disk and is repaired", protocol, 0, unreachable, pinned)
+    };
+    vec![
+        row("repair-r3-t3-c3", (3, 3, 3), 0),
+        row("repair-r3-t4-c2", (3, 4, 2), 0),
+        row("repair-r4-t2-c2", (4, 2, 2), 0),
+        row("repair-r5-t2-c1", (5, 2, 1), 0),
+    ]
+}
+
 /// The first replica may lose its disk at any time, and is repaired.
 fn repaired(terms: u64, commands: u8) -> GroupProtocol {
     GroupProtocol {

@@ -27,6 +27,10 @@ pub(super) fn of(protocol: &GroupProtocol) -> Vec<Property<GroupProtocol>> {
     }
     if protocol.after_loss == AfterLoss::Repaired {
         properties.extend(repair::properties());
+        // No log is trimmed here, but one begins with a snapshot.
+        let of_states = ["SNAPSHOT-1", "SNAPSHOT-2", "SNAPSHOT-4"];
+        properties
+            .extend(state::properties().into_iter().filter(|it| of_states.contains(&it.name)));
     }
     if protocol.retries > 0 {
         properties.extend(sessions::properties());

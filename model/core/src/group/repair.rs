@@ -19,7 +19,8 @@
 //! Differences: one commit takes the place of a poll of the peers; the whole state is copied, not what is
 //! damaged; a majority must be well.
 //!
-//! * `REPAIR-1` a repaired replica counts like any other: all invariants hold with it among the voters.
+//! * `REPAIR-1` a repaired replica counts like any other: `COMMIT-1` holds with it among the voters. Like a
+//!   newcomer's, its log begins with a snapshot: should it lead, it sends one to whoever lags behind that.
 
 use super::{Group, SnapshotMark, Write};
 use crate::ids::{LogIndex, Term};

@@ -3,7 +3,7 @@
 //!
 //! A log is trimmed only below the *checkpointed* index of every storage replica that votes: what the
 //! state machine's storage durably holds, never what is merely applied. So every voter can be
-//! served from the log of any other, and only a newcomer needs a snapshot.
+//! served from the log of any other that did not begin with a snapshot (a newcomer's, or a repaired one).
 //!
 //! ```text
 //! leader                                    newcomer
@@ -29,7 +29,7 @@
 //! * `SNAPSHOT-1` a log begins at most where the replica's own storage, or a snapshot that is durably
 //!   staged there, ends.
 //! * `SNAPSHOT-2` what a replica's state holds is what the committed entries up to there say.
-//! * `SNAPSHOT-3` no voter's log begins above the checkpoint of a storage replica that votes.
+//! * `SNAPSHOT-3` no voter trims its log above the checkpoint of a storage replica that votes.
 //! * `SNAPSHOT-4` a log that durably begins with a snapshot has asked for its state, also after a
 //!   crash.
 
