@@ -178,33 +178,36 @@ pub(super) fn log_replicas() -> Vec<Entry> {
             )
         },
         entry("wiped", "a replica whose disk was wiped", wiped, 0, &NO_CRASH, 28_342),
-        entry("repair", "it comes back as itself, from a copy", repaired(2, 2), 0, &CALM, 219_460),
+        entry(
+            "repair",
+            "it comes back as itself, from a copy",
+            repaired(2, 2),
+            0,
+            &CALM,
+            1_107_242,
+        ),
     ]
 }
 
 /// Repairs at larger bounds, named like the rows of [`crate::ladder`].
 pub(super) fn deep() -> Vec<Entry> {
     let row = |name, (replicas, terms, commands), pinned| {
-        let protocol = GroupProtocol { replicas, ..repaired(terms, commands) };
+        let announce_commit = AnnounceCommit::WithNextAppend;
+        let protocol = GroupProtocol { replicas, announce_commit, ..repaired(terms, commands) };
         let unreachable: &[&str] = if commands < 2 { &NO_CRASH } else { &CALM };
         entry(name, "a replica loses its disk and is repaired", protocol, 0, unreachable, pinned)
     };
     vec![
-        row("repair-r3-t3-c3", (3, 3, 3), 0),
-        row("repair-r3-t4-c2", (3, 4, 2), 0),
-        row("repair-r4-t2-c2", (4, 2, 2), 0),
-        row("repair-r5-t2-c1", (5, 2, 1), 0),
+        row("repair-r3-t3-c3", (3, 3, 3), 60_761_922),
+        row("repair-r3-t4-c2", (3, 4, 2), 196_343_160),
+        row("repair-r4-t2-c2", (4, 2, 2), 10_878_568),
+        row("repair-r5-t2-c1", (5, 2, 1), 265_730_470),
     ]
 }
 
 /// The first replica may lose its disk at any time, and is repaired.
 fn repaired(terms: u64, commands: u8) -> GroupProtocol {
-    GroupProtocol {
-        mortal: 0b001,
-        after_loss: AfterLoss::Repaired,
-        announce_commit: AnnounceCommit::WithNextAppend,
-        ..group(terms, commands)
-    }
+    GroupProtocol { mortal: 0b001, after_loss: AfterLoss::Repaired, ..group(terms, commands) }
 }
 
 /// The last two terms are in reserve: one campaign finds out what is lacking, the next one wins, and
