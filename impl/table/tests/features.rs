@@ -438,6 +438,11 @@ fn a_new_index_is_paid_for_as_its_table_is() {
     let missing = TableChangeError::IndexThroughputMissing(index("by-shelf"));
     assert_eq!(create(None, provisioned), Some(missing));
     assert_eq!(create(units, provisioned), None);
+    // Also where the table was provisioned before.
+    let another = IndexUpdate::Create(global("by-row", "row", IndexProjection::All));
+    let answer = run(&mut tables, &Command::UpdateTable(update(vec![another])));
+    let missing = TableChangeError::IndexThroughputMissing(index("by-row"));
+    assert_eq!(answer, Answer::Refused(Refusal::Change(missing)));
 }
 
 #[test]
