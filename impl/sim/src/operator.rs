@@ -4,8 +4,8 @@
 use crate::node::{Node, Presence};
 use crate::oracle::Violation;
 use crate::world::{OPERATOR, World};
-use ringleader_core::group::{Change, Group};
-use ringleader_core::ids::ReplicaId;
+use ringleader_core::group::{Change, Group, Message, Payload};
+use ringleader_core::ids::{LogIndex, ReplicaId};
 use ringleader_core::quorum::ReplicaSet;
 use ringleader_replica::Event;
 use ringleader_replica::repair::{Donation, Offer};
@@ -179,9 +179,27 @@ impl World {
             [durable, held, with_newcomer]
         };
         let here = self.nodes.iter().filter(|node| node.is_here());
-        for (at, voters) in here.flat_map(of_node).flatten() {
+        for (at, voters) in here.flat_map(of_node).flatten().chain(self.under_way()) {
             if at > committed_at && !all.contains(&voters) {
                 all.push(voters);
+            }
+        }
+        all
+    }
+
+    /// Configurations in appends that nobody has looked at yet. Their leader may have lost its own copy.
+    fn under_way(&self) -> Vec<(LogIndex, ReplicaSet)> {
+        let processes = self.nodes.iter().filter_map(|node| node.process.as_ref());
+        let arrived = processes.flat_map(|it| &it.inbox).filter_map(|event| {
+            if let Event::Receive { message, .. } = event { Some(message) } else { None }
+        });
+        let mut all = Vec::new();
+        for message in self.envelopes.iter().map(|it| &it.message).chain(arrived) {
+            let Message::Append { prev, entries, .. } = message else { continue };
+            for (index, entry) in (prev.index.0 + 1..).zip(entries) {
+                if let Payload::Members(members) = &entry.payload {
+                    all.push((LogIndex(index), members.voters));
+                }
             }
         }
         all

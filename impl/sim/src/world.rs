@@ -76,7 +76,7 @@ pub(crate) struct World {
     pub(crate) queue: Queue,
     pub(crate) nodes: Vec<Node>,
     pub(crate) network: Network,
-    envelopes: Slots<Envelope>,
+    pub(crate) envelopes: Slots<Envelope>,
     answers: Slots<(u8, u32, Outcome)>,
     pub(crate) clients: Vec<Client>,
     pub(crate) history: History,

@@ -76,3 +76,10 @@ fn a_target_that_leads_is_hit() {
     assert_eq!(report.violation, None);
     assert!(report.faults[FaultKind::Kill] >= 3 && report.terms >= 4, "{report:?}");
 }
+
+/// A leader sends a fourth member's configuration and loses power just before the heal: two are too few.
+#[test]
+fn the_heal_counts_a_configuration_that_is_only_on_its_way() {
+    let plan = Plan::of_seed(1_073_857, Size { operations: 600, faults: 8 });
+    assert_eq!(run(&plan).violation, None);
+}
