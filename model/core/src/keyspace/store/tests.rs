@@ -221,6 +221,26 @@ fn a_partition_that_ends_keeps_its_members() {
     assert_eq!(node.answers.pop(), Some((8, Answer::Refused)));
 }
 
+#[test]
+fn a_partition_that_goes_on_takes_members() {
+    let mut node = Node::leading();
+    node.put(PARENT, 1, 1);
+    let request = Request { partition: PARENT, access: Access::Change(Change::Add(ReplicaId(1))) };
+    node.step(Input::Request { id: RequestId(8), request });
+    assert_eq!(node.answers, [], "not refused");
+    assert!(!node.sent.is_empty(), "the newcomer is sent the log");
+}
+
+/// The configuration names those of the first partition, which may have changed before the split.
+#[test]
+fn a_child_has_the_voters_that_it_began_with() {
+    let mut node = Node::leading();
+    node.split(500);
+    let mut node = Node::start(node.disk, 3);
+    node.elect(LEFT);
+    assert_eq!(node.put(LEFT, 1, 2), Answer::Value(Some(2)), "one is a majority of one");
+}
+
 /// Two groups, one disk: what one of them says waits for its own I/O, by the node's number.
 #[test]
 fn groups_share_the_order_of_their_writes() {
