@@ -38,7 +38,7 @@ impl fmt::Display for At<'_> {
                 write!(f, "{}{rest}", first.to_ascii_lowercase())
             }
             Self::Element(parent, index) => write!(f, "{parent}.{}.member", index + 1),
-            Self::Entry(parent, name) => write!(f, "{parent}.{name}.member"),
+            Self::Entry(parent, name) => write!(f, "{parent}.{name:.SHOWN_MAX$}.member"),
         }
     }
 }

@@ -3,6 +3,7 @@
 
 use crate::Place;
 use crate::value::{push_item, push_list, push_text};
+use ringleader_item::allowance::Exceeded;
 use ringleader_item::{CancellationReason, PackedItem, Refusal, TableChangeError, TableName};
 use std::fmt;
 
@@ -156,7 +157,7 @@ impl ApiError {
     /// An error of a kind, in words.
     #[must_use]
     pub fn new(kind: ErrorKind, message: impl Into<String>) -> Self {
-        Self { kind, message: message.into(), detail: Detail::Nothing }
+        Self { kind, message: shortened(message.into()), detail: Detail::Nothing }
     }
 
     pub(crate) fn validation(message: impl Into<String>) -> Self {
@@ -272,6 +273,22 @@ fn push_reason(out: &mut String, reason: &CancellationReason) {
         push_item(out, item);
     }
     out.push('}');
+}
+
+/// Bytes of a message, at most. It may repeat parts of a request many times, and escapes take six bytes.
+pub(crate) const MESSAGE_LENGTH_MAX: usize = 48 << 10;
+
+fn shortened(message: String) -> String {
+    if message.len() <= MESSAGE_LENGTH_MAX {
+        return message;
+    }
+    [&message[..message.floor_char_boundary(MESSAGE_LENGTH_MAX)], "..."].concat()
+}
+
+impl From<Exceeded> for ApiError {
+    fn from(exceeded: Exceeded) -> Self {
+        Self::validation(format!("The request is too large: {exceeded}"))
+    }
 }
 
 /// What a table refuses, in the API's words for a request that names one table.

@@ -5,8 +5,13 @@ use crate::ApiError;
 use crate::constraint::Violations;
 use crate::json::Json;
 use crate::shape;
+use ringleader_item::allowance::{self, ELEMENT_SIZE};
 use std::borrow::Cow;
 use std::fmt::Display;
+
+/// Bytes of allowance for what is made of one element of a parameter, such as a part of a transaction,
+/// in vectors that double. Its maps, lists and expressions count by themselves.
+const PART_SIZE: usize = 1_024;
 
 /// Names and what stands under them.
 pub(crate) type Members<'a> = Vec<(Cow<'a, str>, Json<'a>)>;
@@ -21,7 +26,10 @@ impl<'a> Fields<'a> {
     /// The members of a structure of the given type.
     pub(crate) fn of(json: Json<'a>, type_name: impl Display) -> Result<Self, ApiError> {
         match json {
-            Json::Object(members) => Ok(Self { members, violations: Violations::default() }),
+            Json::Object(members) => {
+                allowance::take(PART_SIZE)?;
+                Ok(Self { members, violations: Violations::default() })
+            }
             Json::List(_) => Err(unrecognized_collection(&format!(
                 "class com.amazonaws.dynamodb.v20120810.{type_name}"
             ))),
@@ -143,7 +151,10 @@ fn long(json: &Json<'_>) -> Result<i64, ApiError> {
 
 pub(crate) fn list<'a>(json: Json<'a>, type_name: &str) -> Result<Vec<Json<'a>>, ApiError> {
     match json {
-        Json::List(elements) => Ok(elements),
+        Json::List(elements) => {
+            allowance::take((elements.len() + 1) * ELEMENT_SIZE)?;
+            Ok(elements)
+        }
         Json::Object(_) => Err(structure_not_expected()),
         Json::Null | Json::Bool(_) | Json::Integer(_) | Json::Decimal(_) | Json::Text(_) => {
             Err(ApiError::serialization(format!("Unexpected field type, expected {type_name}")))
@@ -153,7 +164,10 @@ pub(crate) fn list<'a>(json: Json<'a>, type_name: &str) -> Result<Vec<Json<'a>>,
 
 pub(crate) fn map(json: Json<'_>, value_type: impl Display) -> Result<Members<'_>, ApiError> {
     match json {
-        Json::Object(members) => Ok(members),
+        Json::Object(members) => {
+            allowance::take(allowance::of_map(members.len()))?;
+            Ok(members)
+        }
         Json::List(_) => {
             Err(unrecognized_collection(&format!("java.util.Map<java.lang.String, {value_type}>")))
         }

@@ -6,6 +6,7 @@
 //! [`ringleader_item::limits::NESTING_MAX`]) and bounds the recursion on this tree.
 
 use crate::ApiError;
+use ringleader_item::allowance;
 use serde::de::{Deserialize, DeserializeSeed, Deserializer, Error, MapAccess, SeqAccess, Visitor};
 use std::borrow::Cow;
 use std::cell::Cell;
@@ -111,7 +112,7 @@ impl<'de> Visitor<'de> for Tree<'_> {
     fn visit_seq<A: SeqAccess<'de>>(self, mut list: A) -> Result<Json<'de>, A::Error> {
         let mut elements = Vec::new();
         while let Some(element) = list.next_element_seed(self)? {
-            elements.push(element);
+            push(&mut elements, element, 4)?;
         }
         Ok(Json::List(elements))
     }
@@ -119,12 +120,25 @@ impl<'de> Visitor<'de> for Tree<'_> {
     fn visit_map<A: MapAccess<'de>>(self, mut object: A) -> Result<Json<'de>, A::Error> {
         // Most objects are attribute values, which have one member; the outermost has the parameters.
         let is_outermost = self.0.get() == NODES_MAX - 1;
-        let mut members = Vec::with_capacity(if is_outermost { 8 } else { 1 });
+        let mut members = Vec::new();
         while let Some(Name(name)) = object.next_key()? {
-            members.push((name, object.next_value_seed(self)?));
+            let member = (name, object.next_value_seed(self)?);
+            push(&mut members, member, if is_outermost { 8 } else { 1 })?;
         }
         Ok(Json::Object(members))
     }
+}
+
+/// Appends within the allowance to a vector that begins with room for `first`.
+fn push<T, E: Error>(all: &mut Vec<T>, one: T, first: usize) -> Result<(), E> {
+    if all.len() == all.capacity() {
+        let more = all.len().max(first);
+        // Half as much again: while it doubles, its old memory is still there.
+        allowance::take((more + all.len() / 2) * size_of::<T>()).map_err(E::custom)?;
+        all.reserve_exact(more);
+    }
+    all.push(one);
+    Ok(())
 }
 
 /// A member's name, borrowed if it has no escapes.

@@ -4,10 +4,11 @@
 //! The operations that are asked often have a form of their own, with items as they are stored; all
 //! others travel as JSON inside it, and so are read by the same rules as over HTTP.
 
-use crate::ApiError;
+use crate::header::TARGET_PREFIX;
+use crate::{ApiError, Request};
 use ring::hmac;
-use ringleader_item::limits::ITEM_SIZE_MAX;
-use ringleader_item::{Delete, Get, PackedItem, Put};
+use ringleader_item::limits::{ITEM_SIZE_MAX, STRUCTURE_SIZE_MAX};
+use ringleader_item::{Delete, Get, PackedItem, Put, allowance};
 use serde::{Deserialize, Serialize};
 
 /// What this protocol is called where a TLS connection begins (ALPN, RFC 7301).
@@ -28,6 +29,34 @@ pub fn proof(secret_key: &str, challenge: &Challenge) -> [u8; 32] {
     let mut proof = [0; 32];
     proof.copy_from_slice(context.sign().as_ref());
     proof
+}
+
+/// Of the 16 bytes that a frame may allocate for each of its own, structure has so many; the rest is
+/// for copies of texts.
+const STRUCTURE_PER_BYTE: usize = 8;
+
+/// Translates what a [`NativeRequest::Json`] carries, within 1 MiB and 16 times its length.
+///
+/// # Errors
+/// Those of [`crate::parse`], and one for a request of too many small parts.
+pub fn parse_json(operation: &str, body: &[u8]) -> Result<Request, ApiError> {
+    let target = format!("{TARGET_PREFIX}{operation}");
+    let limit = STRUCTURE_SIZE_MAX + STRUCTURE_PER_BYTE * body.len();
+    within(limit, || crate::request::translate(&target, body))?
+}
+
+/// Runs `decode`, which deserializes a [`NativeRequest`], within the same bound.
+///
+/// # Errors
+/// For a request of too many small parts.
+pub fn decoding<T>(decode: impl FnOnce() -> T) -> Result<T, ApiError> {
+    within(STRUCTURE_SIZE_MAX, decode)
+}
+
+fn within<T>(limit: usize, read: impl FnOnce() -> T) -> Result<T, ApiError> {
+    allowance::within(limit, read).map_err(|exceeded| {
+        ApiError::validation(format!("The request is too large: {exceeded}; HTTP allows more"))
+    })
 }
 
 /// What a client asks. New ones are added at the end: the order is the wire form.

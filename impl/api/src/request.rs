@@ -16,6 +16,8 @@ use crate::fields::Fields;
 use crate::header::TARGET_PREFIX;
 use crate::json::Json;
 use crate::{ApiError, ErrorKind};
+use ringleader_item::allowance;
+use ringleader_item::limits::HTTP_STRUCTURE_SIZE_MAX;
 use ringleader_item::{
     BatchGet, BatchWrite, Delete, Get, ListTables, Put, Query, Scan, TableDefinition, TableName,
     TagTable, TransactGet, TransactWrite, UntagTable, Update, UpdateTable, UpdateTimeToLive,
@@ -101,6 +103,9 @@ impl Request {
     }
 }
 
+/// Bytes of an unknown target that its error repeats.
+const TARGET_SHOWN_MAX: usize = 256;
+
 /// Operations of the service that this server does not have yet.
 const KNOWN_OPERATIONS: &[&str] = &[
     "BatchExecuteStatement",
@@ -145,6 +150,11 @@ const KNOWN_OPERATIONS: &[&str] = &[
 /// # Errors
 /// The answer to give, for a request that can be refused without looking at a table.
 pub fn parse(target: &str, body: &[u8]) -> Result<Request, ApiError> {
+    allowance::within(HTTP_STRUCTURE_SIZE_MAX, || translate(target, body))?
+}
+
+/// [`parse`] within the allowance of whoever calls.
+pub(crate) fn translate(target: &str, body: &[u8]) -> Result<Request, ApiError> {
     let operation = target.strip_prefix(TARGET_PREFIX).unwrap_or_default();
     let read = match operation {
         "CreateTable" => |fields| create_table::create(fields).map(Request::CreateTable),
@@ -174,6 +184,7 @@ pub fn parse(target: &str, body: &[u8]) -> Result<Request, ApiError> {
             return Err(ApiError::new(ErrorKind::UnknownOperation, message));
         }
         _ => {
+            let target = &target[..target.floor_char_boundary(TARGET_SHOWN_MAX)];
             let message = format!("There is no operation {target:?}");
             return Err(ApiError::new(ErrorKind::UnknownOperation, message));
         }

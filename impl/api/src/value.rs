@@ -4,6 +4,7 @@
 //! reader answers the former at once and remembers only the first of the latter.
 
 use crate::ApiError;
+use crate::error::MESSAGE_LENGTH_MAX;
 use crate::fields::{boolean, list, map, text};
 use crate::json::Json;
 use base64::Engine as _;
@@ -11,7 +12,7 @@ use base64::engine::general_purpose::STANDARD;
 use ringleader_item::limits::NESTING_MAX;
 use ringleader_item::number::NumberError;
 use ringleader_item::packed::{Container, PackedSink, Scalar};
-use ringleader_item::{AttributeValue, Item, Number, PackedItem, UpdateError};
+use ringleader_item::{AttributeValue, Item, Number, PackedItem, UpdateError, allowance};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 
@@ -178,7 +179,7 @@ impl ValueReader {
     }
 
     fn text_set(&mut self, json: Json<'_>) -> Result<AttributeValue, ApiError> {
-        let elements = list(json, "java.util.List")?;
+        let elements = members_of_set(json)?;
         let texts = elements.into_iter().map(|json| text(json).map(String::from));
         let texts = texts.collect::<Result<Vec<_>, _>>()?;
         if texts.is_empty() {
@@ -186,7 +187,9 @@ impl ValueReader {
         }
         let set: BTreeSet<String> = texts.iter().cloned().collect();
         if set.len() < texts.len() {
+            drop(set);
             let all = texts.join(", ");
+            let all = &all[..all.floor_char_boundary(MESSAGE_LENGTH_MAX)];
             return Ok(
                 self.invalid(format!("{INVALID}Input collection [{all}] contains duplicates."))
             );
@@ -195,7 +198,7 @@ impl ValueReader {
     }
 
     fn number_set(&mut self, json: Json<'_>) -> Result<AttributeValue, ApiError> {
-        let elements = list(json, "java.util.List")?;
+        let elements = members_of_set(json)?;
         let mut set = BTreeSet::new();
         let count = elements.len();
         for element in elements {
@@ -213,7 +216,7 @@ impl ValueReader {
     }
 
     fn byte_set(&mut self, json: Json<'_>) -> Result<AttributeValue, ApiError> {
-        let elements = list(json, "java.util.List")?;
+        let elements = members_of_set(json)?;
         let elements = elements.into_iter().map(bytes).collect::<Result<Vec<_>, _>>()?;
         if elements.is_empty() {
             return Ok(self.invalid(format!("{INVALID}Binary sets should not be empty")));
@@ -227,6 +230,12 @@ impl ValueReader {
         }
         Ok(AttributeValue::Bs(set))
     }
+}
+
+fn members_of_set(json: Json<'_>) -> Result<Vec<Json<'_>>, ApiError> {
+    let members = list(json, "java.util.List")?;
+    allowance::take(allowance::of_map(members.len()))?;
+    Ok(members)
 }
 
 /// Strict base64: padded, no other character, no stray bits at the end.

@@ -1,51 +1,101 @@
-//! A limit on the memory that deserializing builds for maps, lists, sets and paths.
+//! A limit on the memory that reading a request builds for maps, lists, sets and paths.
 //!
 //! A map of one entry is four bytes when packed and a node of a B-tree in memory, so that a limit on
 //! bytes alone lets a client ask for gigabytes. Texts and bytes take what they take on the wire, and
 //! are not counted. Serde hands no context down: what is left is kept by the thread.
 
 use crate::AttributeValue;
-use crate::limits::STRUCTURE_SIZE_MAX;
 use crate::packed::{Container, PackedSink, Scalar};
 use serde::de::{Deserialize, Deserializer, Error, SeqAccess, Visitor};
 use std::cell::Cell;
 
 thread_local! {
-    /// Bytes that are left; nothing outside [`within`].
-    static LEFT: Cell<Option<usize>> = const { Cell::new(None) };
+    /// Nothing outside [`within`].
+    static ACCOUNT: Cell<Option<Account>> = const { Cell::new(None) };
+}
+
+/// In bytes.
+#[derive(Clone, Copy)]
+struct Account {
+    limit: usize,
+    spent: usize,
+}
+
+/// A request needs more than its allowance.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("its maps, lists, sets and expressions need more than {limit} bytes of memory")]
+pub struct Exceeded {
+    /// The allowance, in bytes.
+    pub limit: usize,
 }
 
 /// An entry of a map, or a member of a set: nodes of a B-tree may be less than half full.
 const ENTRY_SIZE: usize = 3 * size_of::<(String, AttributeValue)>();
 /// The first node of a B-tree, which has room for eleven entries.
-pub(crate) const NODE_SIZE: usize = 4 * ENTRY_SIZE;
+pub const NODE_SIZE: usize = 4 * ENTRY_SIZE;
 /// An element of a vector that doubles, while its old memory is still there.
-const ELEMENT_SIZE: usize = 3 * size_of::<AttributeValue>();
+pub const ELEMENT_SIZE: usize = 3 * size_of::<AttributeValue>();
 
-/// Runs `decode`, in which deserializing fails rather than build more than [`STRUCTURE_SIZE_MAX`]
-/// bytes of structure. For requests of clients; never for commands of a log, which must be applied.
-pub fn within<T>(decode: impl FnOnce() -> T) -> T {
-    /// Lifts the limit, also when `decode` panics.
-    struct Restore(Option<usize>);
+/// Runs `read`, which fails rather than build more than `limit` bytes of structure. For requests of
+/// clients; never for commands of a log, which must be applied.
+///
+/// # Errors
+/// When it came to that, whatever `read` made of the failure.
+pub fn within<T>(limit: usize, read: impl FnOnce() -> T) -> Result<T, Exceeded> {
+    /// Lifts the limit, also when `read` panics.
+    struct Restore(Option<Account>);
     impl Drop for Restore {
         fn drop(&mut self) {
-            LEFT.set(self.0);
+            ACCOUNT.set(self.0);
         }
     }
-    let _restore = Restore(LEFT.replace(Some(STRUCTURE_SIZE_MAX)));
-    decode()
+    let _restore = Restore(ACCOUNT.replace(Some(Account { limit, spent: 0 })));
+    let found = read();
+    take(0).map(|()| found)
 }
 
-/// Takes from the allowance, if there is one, what is about to be built.
+/// Takes from the allowance, if there is one, the bytes that are about to be built.
+///
+/// # Errors
+/// When fewer are left, and from then on.
+#[inline]
+pub fn take(bytes: usize) -> Result<(), Exceeded> {
+    let Some(Account { limit, spent }) = ACCOUNT.get() else { return Ok(()) };
+    let spent = spent.saturating_add(bytes);
+    ACCOUNT.set(Some(Account { limit, spent }));
+    if spent <= limit { Ok(()) } else { Err(Exceeded { limit }) }
+}
+
+/// [`take`] while deserializing; the size is worked out only if there is an allowance.
 pub(crate) fn spend<E: Error>(size: impl FnOnce() -> usize) -> Result<(), E> {
-    let Some(left) = LEFT.get() else { return Ok(()) };
-    let left = left.checked_sub(size()).ok_or_else(|| {
-        E::custom(format_args!(
-            "its maps, lists, sets and paths need more than {STRUCTURE_SIZE_MAX} bytes of memory"
-        ))
-    })?;
-    LEFT.set(Some(left));
-    Ok(())
+    if ACCOUNT.get().is_none() { Ok(()) } else { take(size()).map_err(E::custom) }
+}
+
+/// An upper bound of the bytes that a map or a set of so many entries takes beside their texts.
+#[must_use]
+pub const fn of_map(entries: usize) -> usize {
+    match entries {
+        0 => 0,
+        1..=11 => NODE_SIZE,
+        _ => NODE_SIZE + entries * ENTRY_SIZE,
+    }
+}
+
+/// An upper bound of the bytes that a copy of a value takes, its texts included.
+#[must_use]
+pub fn of_copy(value: &AttributeValue) -> usize {
+    use AttributeValue::{B, Bool, Bs, L, M, N, Ns, Null, S, Ss};
+    match value {
+        M(map) => {
+            let entries = map.iter().map(|(name, value)| name.len() + of_copy(value));
+            of_map(map.len()) + entries.sum::<usize>()
+        }
+        L(list) => size_of_val(&list[..]) + list.iter().map(of_copy).sum::<usize>(),
+        Ss(set) => of_map(set.len()) + value.size(),
+        Ns(set) => of_map(set.len()),
+        Bs(set) => of_map(set.len()) + value.size(),
+        S(_) | N(_) | B(_) | Bool(_) | Null => value.size(),
+    }
 }
 
 /// Deserializes a sequence whose elements are far larger in memory than on the wire.

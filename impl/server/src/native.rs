@@ -12,9 +12,8 @@ use crate::service::Stored;
 use bytes::BytesMut;
 use hyper::StatusCode;
 use ring::rand::{SecureRandom as _, SystemRandom};
-use ringleader_api::native::{Challenge, NativeAnswer, NativeRequest, StoredItem};
-use ringleader_api::{Answer, ApiError, ErrorKind, header};
-use ringleader_item::allowance;
+use ringleader_api::native::{self, Challenge, NativeAnswer, NativeRequest, StoredItem};
+use ringleader_api::{Answer, ApiError, ErrorKind};
 use ringleader_item::{Get, PackedItem};
 use ringleader_node::{Outcome, Pipe};
 use ringleader_replica::Role;
@@ -220,10 +219,8 @@ impl<'a> Conversation<'a> {
             let message = "This node wants to know who asks: sign in first";
             return Err(ApiError::new(ErrorKind::MissingAuthenticationToken, message));
         }
-        let request: NativeRequest = allowance::within(|| {
-            codec::decode(content, COMMAND_LENGTH_MAX)
-        })
-        .map_err(|error| {
+        let decoded = native::decoding(|| codec::decode(content, COMMAND_LENGTH_MAX))?;
+        let request: NativeRequest = decoded.map_err(|error| {
             ApiError::new(ErrorKind::Serialization, format!("The request cannot be read: {error}"))
         })?;
         request.check()?;
@@ -307,8 +304,7 @@ impl<'a> Conversation<'a> {
     fn json(&mut self, number: u64, operation: String, body: Vec<u8>) {
         let server = Rc::clone(self.server);
         self.tasks.spawn_local(async move {
-            let target = format!("{}{operation}", header::TARGET_PREFIX);
-            let answered = match ringleader_api::parse(&target, &body) {
+            let answered = match native::parse_json(&operation, &body) {
                 Ok(request) => server.service.answer(request).await,
                 Err(error) => Err(error),
             };

@@ -2,10 +2,10 @@
 //! `impl/wire/tests/hostile.rs`; see `docs/decisions/structure-has-an-allowance.md`.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
-use ringleader_api::native::NativeRequest;
+use ringleader_api::native::{self, NativeRequest};
 use ringleader_item::{
     AttributeValue, Condition, Get, Item, Operand, Path, PathElement, Predicate, Projection, Step,
-    TableName, allowance,
+    TableName,
 };
 use ringleader_wire::codec;
 use ringleader_wire::limits::COMMAND_LENGTH_MAX;
@@ -17,11 +17,13 @@ fn encoded(request: &NativeRequest) -> Vec<u8> {
 /// Demands that decoding allocates at most 1 MiB and 16 times the bytes; the error, if there is one.
 fn check<T: serde::de::DeserializeOwned>(bytes: &[u8]) -> Option<String> {
     let mut error = None;
-    let decode =
-        || error = allowance::within(|| codec::decode::<T>(bytes, COMMAND_LENGTH_MAX)).err();
+    let decode = || match native::decoding(|| codec::decode::<T>(bytes, COMMAND_LENGTH_MAX)) {
+        Ok(decoded) => error = decoded.err().map(|it| it.to_string()),
+        Err(refused) => error = Some(refused.to_string()),
+    };
     let (length, peak) = (bytes.len() as u64, allocation_counter::measure(decode).bytes_max);
     assert!(peak <= (1 << 20) + 16 * length, "{length} bytes allocated {peak}");
-    error.map(|it| it.to_string())
+    error
 }
 
 /// A value of a hundred parts is taken, one of 10,000 is refused, and none exceeds the bound.

@@ -8,7 +8,15 @@ use super::reserved::is_reserved;
 use super::token::{Token, TokenKind, tokens};
 use super::wording::Wrong;
 use ringleader_item::limits::{EXPRESSION_SIZE_MAX, PATH_LENGTH_MAX};
-use ringleader_item::{AttributeValue, Path, PathElement};
+use ringleader_item::{AttributeValue, Path, PathElement, allowance};
+
+/// Bytes of allowance for what is made of one word.
+const WORD_SIZE: usize = 128;
+
+/// Takes from the allowance of the request.
+pub(super) fn spend(bytes: usize) -> Result<(), String> {
+    allowance::take(bytes).map_err(|error| error.to_string())
+}
 
 /// The words of an expression, read from front to back.
 pub(super) struct Cursor<'t, 'p, 'r> {
@@ -32,6 +40,7 @@ impl<'t, 'p, 'r> Cursor<'t, 'p, 'r> {
         if tokens.is_empty() {
             return Err(Wrong::Empty.into());
         }
+        spend(tokens.len() * WORD_SIZE)?;
         Ok(Self { tokens, next: 0, placeholders, meaning: None })
     }
 
@@ -104,7 +113,10 @@ impl<'t, 'p, 'r> Cursor<'t, 'p, 'r> {
         let is_value = |token: &Token<'_>| token.kind == TokenKind::ValuePlaceholder;
         let Some(token) = self.peek(0).filter(is_value) else { return Err(self.syntax_error()) };
         self.next += 1;
-        let value = self.placeholders.value(token.text).cloned();
+        let value = self.placeholders.value(token.text);
+        // A key condition copies it once more.
+        spend(2 * value.map_or(0, allowance::of_copy))?;
+        let value = value.cloned();
         if value.is_none() {
             self.mean(&Wrong::UndefinedValue(token.text));
         }
@@ -150,7 +162,10 @@ impl<'t, 'p, 'r> Cursor<'t, 'p, 'r> {
             }
             TokenKind::NamePlaceholder => {
                 self.next += 1;
-                let name = self.placeholders.name(token.text).map(str::to_owned);
+                let name = self.placeholders.name(token.text);
+                // A projection keeps it three times, and an error's text more often while it is made.
+                spend(8 * name.map_or(0, str::len))?;
+                let name = name.map(str::to_owned);
                 if name.is_none() {
                     self.mean(&Wrong::UndefinedName(token.text));
                 }

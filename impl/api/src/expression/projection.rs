@@ -1,9 +1,10 @@
 //! Projection expressions: paths, separated by commas.
 
-use super::cursor::Cursor;
+use super::cursor::{Cursor, spend};
 use super::placeholders::Placeholders;
 use super::wording::Wrong;
 use crate::ApiError;
+use ringleader_item::allowance::NODE_SIZE;
 use ringleader_item::projection::first_clash;
 use ringleader_item::{Path, Projection};
 
@@ -29,6 +30,7 @@ fn paths(mut cursor: Cursor<'_, '_, '_>) -> Result<Vec<Path>, String> {
         cursor.require_sign(",")?;
     }
     cursor.finish()?;
+    spend(paths.iter().map(|path| NODE_SIZE * path.elements.len()).sum())?;
     Ok(paths)
 }
 

@@ -152,7 +152,7 @@ pub(super) fn write(fields: &mut Fields<'_>) -> Result<TransactWrite, ApiError> 
 pub(super) fn get(fields: &mut Fields<'_>) -> Result<TransactGet, ApiError> {
     let mut values = ValueReader::default();
     let elements = fields.list("TransactItems")?.unwrap_or_default();
-    let mut texts = Vec::with_capacity(elements.len());
+    let mut texts = Vec::new();
     for json in elements {
         let mut element = Fields::of(json, "TransactGetItem")?;
         let Some(mut fields) = element.structure("Get", "Get")? else { continue };

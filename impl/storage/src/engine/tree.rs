@@ -43,6 +43,7 @@ use crate::disk::{Disk, DiskFile};
 
 mod delta;
 mod fold;
+mod order;
 mod stage;
 
 const ITEMS: TableDefinition<&[u8], &[u8]> = TableDefinition::new("items");
@@ -438,14 +439,14 @@ impl TreeEngine {
     /// Folds when the delta is large, and waits for the fold before it when it is too large.
     fn fold_if_large(&mut self) -> Result<(), TreeError> {
         let limit = self.options.delta_bytes_max;
-        if self.delta.bytes < limit {
+        if self.delta.bytes() < limit {
             return Ok(());
         }
         self.poll()?;
-        if self.delta.bytes >= limit.saturating_mul(DELTAS_MAX) {
+        if self.delta.bytes() >= limit.saturating_mul(DELTAS_MAX) {
             self.wait()?;
         }
-        if self.frozen.is_none() && self.delta.bytes >= limit { self.fold() } else { Ok(()) }
+        if self.frozen.is_none() && self.delta.bytes() >= limit { self.fold() } else { Ok(()) }
     }
 }
 
@@ -459,8 +460,8 @@ impl Engine for TreeEngine {
     fn look<T>(&self, key: &[u8], see: impl FnOnce(Option<&[u8]>) -> T) -> Result<T, TreeError> {
         self.usable()?;
         let frozen = || self.frozen.as_ref().and_then(|frozen| frozen.delta.get(key));
-        if let Some(value) = self.delta.get(key).or_else(frozen) {
-            return Ok(see(value.as_deref()));
+        if let Some((_, value)) = self.delta.get(key).or_else(frozen) {
+            return Ok(see(value));
         }
         let stored = self.checkpoint.items.get(key).map_err(tree)?;
         Ok(see(stored.as_ref().map(AccessGuard::value)))

@@ -1,18 +1,86 @@
 //! Changes in memory that the tree does not hold yet, and how they look over it.
+//!
+//! Keys and values stand in one arena, each value right behind its key until it outgrows its room. So a
+//! change allocates nothing of its own, and a delta of millions is freed at once.
 
 use std::cmp::Ordering;
-use std::collections::{BTreeSet, HashMap};
+use std::hash::{BuildHasher, RandomState};
 use std::iter::Peekable;
 use std::ops::Bound;
-use std::sync::Arc;
 
+use hashbrown::HashTable;
+
+use super::order::Order;
 use super::{StoredEntry, TreeError, tree};
 
-/// What a key in a delta costs beside its bytes: its places in both collections, allocations.
+/// What a key in a delta costs beside its bytes: its header, and its places in both indexes.
 const ENTRY_OVERHEAD: usize = 128;
 
-/// Bytes that a value may leave unused of the place of the one before it, beside its own length.
-const SPARE_MAX: usize = 32;
+/// What stands before a key in the arena: the fields of a [`Header`].
+const HEADER_LENGTH: usize = 4 * size_of::<usize>();
+
+/// For the length of a value: there is none.
+const DELETED: usize = usize::MAX;
+
+#[derive(Clone, Copy)]
+struct Header {
+    key_length: usize,
+    value_at: usize,
+    /// At most `room`, or [`DELETED`].
+    value_length: usize,
+    /// Bytes from `value_at` on that belong to this key.
+    room: usize,
+}
+
+/// Headers, keys and values. An entry is named by where its header begins.
+#[derive(Debug, Default)]
+struct Arena(Vec<u8>);
+
+impl Arena {
+    fn header(&self, at: usize) -> Header {
+        let (words, _) = self.0[at..at + HEADER_LENGTH].as_chunks();
+        let word = |nth: usize| usize::from_ne_bytes(words[nth]);
+        Header { key_length: word(0), value_at: word(1), value_length: word(2), room: word(3) }
+    }
+
+    fn set_header(&mut self, at: usize, header: Header) {
+        let words = [header.key_length, header.value_at, header.value_length, header.room];
+        let bytes = words.map(usize::to_ne_bytes);
+        self.0[at..at + HEADER_LENGTH].copy_from_slice(bytes.as_flattened());
+    }
+
+    fn key(&self, at: usize) -> &[u8] {
+        &self.0[at + HEADER_LENGTH..][..self.header(at).key_length]
+    }
+
+    fn value(&self, at: usize) -> Option<&[u8]> {
+        let Header { value_at, value_length, .. } = self.header(at);
+        (value_length != DELETED).then(|| &self.0[value_at..][..value_length])
+    }
+
+    /// Adds a key without a value.
+    fn add(&mut self, key: &[u8]) -> usize {
+        let (at, key_length) = (self.0.len(), key.len());
+        self.0.resize(at + HEADER_LENGTH, 0);
+        self.0.extend_from_slice(key);
+        self.set_header(at, Header { key_length, value_at: 0, value_length: DELETED, room: 0 });
+        at
+    }
+
+    fn set_value(&mut self, at: usize, value: Option<&[u8]>) {
+        let mut header = self.header(at);
+        header.value_length = value.map_or(DELETED, <[u8]>::len);
+        let value = value.unwrap_or_default();
+        if value.len() > header.room {
+            // Half as much again, so that a value which grows by little does not move each time.
+            header.room = value.len().max(header.room + header.room / 2);
+            header.value_at = self.0.len();
+            self.0.resize(header.value_at + header.room, 0);
+        }
+        self.0[header.value_at..][..value.len()].copy_from_slice(value);
+        self.set_header(at, header);
+    }
+}
 
 /// Keys with their newest value; `None` is a deleted key.
 ///
@@ -20,85 +88,64 @@ const SPARE_MAX: usize = 32;
 /// comparing it with other keys, which begin alike.
 #[derive(Debug, Default)]
 pub(super) struct Delta {
-    values: HashMap<Arc<[u8]>, Option<Vec<u8>>>,
-    /// The same keys, for whoever wants them in order.
-    order: BTreeSet<Ordered>,
-    /// Keys, values and overhead.
-    pub(super) bytes: usize,
-}
-
-/// A key in the order of its bytes. Its beginning is at hand, so that most comparisons need not fetch it:
-/// enough for a table's id and most of a token.
-#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct Ordered {
-    /// Filled up with zeros.
-    head: [u64; 3],
-    key: Arc<[u8]>,
-}
-
-impl Ordered {
-    fn new(key: &[u8]) -> Self {
-        let mut head = [[0; 8]; 3];
-        head.as_flattened_mut().iter_mut().zip(key).for_each(|(to, from)| *to = *from);
-        Self { head: head.map(u64::from_be_bytes), key: key.into() }
-    }
+    arena: Arena,
+    /// Each entry with the hash of its key: growing does not fetch the keys.
+    table: HashTable<(u64, usize)>,
+    /// Clients choose the keys: they must not know it.
+    hasher: RandomState,
+    /// The same entries, for whoever wants them in order.
+    order: Order,
 }
 
 /// A key and its newest value in a delta.
-pub(super) type Entry<'d> = (&'d [u8], &'d Option<Vec<u8>>);
+pub(super) type Entry<'d> = (&'d [u8], Option<&'d [u8]>);
 
 impl Delta {
-    /// One with room for as many keys as this one has: growing takes a while when it is large.
+    /// One with room for as much as this one has: growing takes a while when it is large.
     pub(super) fn next(&self) -> Self {
-        Self { values: HashMap::with_capacity(self.values.len()), ..Self::default() }
+        let arena = Arena(Vec::with_capacity(self.arena.0.len()));
+        Self { arena, table: HashTable::with_capacity(self.table.len()), ..Self::default() }
+    }
+
+    /// The memory in use: keys, values, the room that values have left, and overhead.
+    pub(super) fn bytes(&self) -> usize {
+        self.arena.0.len() + self.table.len() * (ENTRY_OVERHEAD - HEADER_LENGTH)
     }
 
     /// What a key was set to, if it was.
-    pub(super) fn get(&self, key: &[u8]) -> Option<&Option<Vec<u8>>> {
-        self.values.get(key)
+    pub(super) fn get(&self, key: &[u8]) -> Option<Entry<'_>> {
+        self.find(self.hasher.hash_one(key), key).map(|at| self.entry(at))
     }
 
     pub(super) fn set(&mut self, key: &[u8], value: Option<&[u8]>) {
-        let size = |value: Option<&[u8]>| value.map_or(0, <[u8]>::len);
-        self.bytes += size(value);
-        match (self.values.get_mut(key), value) {
-            // Most writes replace a value that was written lately, by one that has room in its place and
-            // leaves little of it over, which is not counted.
-            (Some(Some(old)), Some(new))
-                if (new.len()..=2 * new.len() + SPARE_MAX).contains(&old.capacity()) =>
-            {
-                self.bytes -= old.len();
-                old.clear();
-                old.extend_from_slice(new);
-            }
-            (Some(old), value) => {
-                self.bytes -= size(old.as_deref());
-                *old = value.map(<[u8]>::to_vec);
-            }
-            (None, value) => {
-                self.bytes += key.len() + ENTRY_OVERHEAD;
-                let ordered = Ordered::new(key);
-                self.values.insert(Arc::clone(&ordered.key), value.map(<[u8]>::to_vec));
-                self.order.insert(ordered);
-            }
-        }
+        let hash = self.hasher.hash_one(key);
+        let at = self.find(hash, key).unwrap_or_else(|| {
+            let at = self.arena.add(key);
+            self.table.insert_unique(hash, (hash, at), |it| it.0);
+            self.order.insert(at, |at| self.arena.key(at));
+            at
+        });
+        self.arena.set_value(at, value);
     }
 
     /// All keys in ascending order.
     pub(super) fn entries(&self) -> impl Iterator<Item = Entry<'_>> {
-        self.order.iter().map(|it| self.entry(&it.key))
+        self.range((Bound::Unbounded, Bound::Unbounded))
     }
 
     pub(super) fn range(
         &self,
         range: (Bound<&[u8]>, Bound<&[u8]>),
     ) -> impl DoubleEndedIterator<Item = Entry<'_>> {
-        let range = (range.0.map(Ordered::new), range.1.map(Ordered::new));
-        self.order.range(range).map(|it| self.entry(&it.key))
+        self.order.range(range, |at| self.arena.key(at)).map(|at| self.entry(at))
     }
 
-    fn entry<'d>(&'d self, key: &'d [u8]) -> Entry<'d> {
-        (key, &self.values[key])
+    fn find(&self, hash: u64, key: &[u8]) -> Option<usize> {
+        self.table.find(hash, |it| it.0 == hash && self.arena.key(it.1) == key).map(|it| it.1)
+    }
+
+    fn entry(&self, at: usize) -> Entry<'_> {
+        (self.arena.key(at), self.arena.value(at))
     }
 }
 
@@ -182,41 +229,45 @@ pub(super) fn merge<'d>(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use proptest::prelude::*;
+    use proptest::{collection::vec, option};
     use std::collections::BTreeMap;
 
-    proptest::proptest! {
+    proptest! {
         #[test]
-        fn keys_are_in_the_order_of_their_bytes(
-            common in 0_usize..30,
-            ends in proptest::array::uniform2(proptest::collection::vec(0_u8..3, 0..4)),
+        fn values_grow_shrink_and_go_as_in_a_map(
+            changes in vec((vec(0_u8..2, 0..3), option::of(vec(any::<u8>(), 0..40))), 0..100),
         ) {
-            let [one, other] = ends.map(|end| [vec![0; common], end].concat());
-            assert_eq!(Ordered::new(&one).cmp(&Ordered::new(&other)), one.cmp(&other));
+            let (mut delta, mut expected) = (Delta::default(), BTreeMap::new());
+            for (key, value) in &changes {
+                assert_eq!(delta.get(key).map(|it| it.1), expected.insert(&key[..], value.as_deref()));
+                delta.set(key, value.as_deref());
+                assert!(delta.entries().eq(expected.clone()));
+            }
         }
     }
 
     #[test]
     fn what_a_delta_counts_is_what_it_holds() {
-        let (mut delta, mut expected) = (Delta::default(), BTreeMap::new());
-        let mut random = 1_u64;
-        for _ in 0..10_000 {
-            random = random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
-            let [key, kind, low, high, fill, ..] = (random >> 24).to_le_bytes();
-            let key = [key & 15];
-            let length_max = [10, 200, 3_000][usize::from(kind) % 3];
-            let length = usize::from(u16::from_le_bytes([low, high])) % length_max;
-            let value = (kind >> 5 > 0).then(|| vec![fill; length]);
-            delta.set(&key, value.as_deref());
-            expected.insert(key.to_vec(), value);
-            let held: BTreeMap<_, _> =
-                delta.entries().map(|(key, value)| (key.to_vec(), value.clone())).collect();
-            assert_eq!(held, expected);
-            let of = |value: &Option<Vec<u8>>| value.as_ref().map_or(0, Vec::len);
-            let held: usize = expected.values().map(|value| 1 + of(value) + ENTRY_OVERHEAD).sum();
-            assert_eq!(delta.bytes, held);
-            for value in delta.values.values().flatten() {
-                assert!(value.capacity() <= 2 * value.len() + SPARE_MAX, "{}", value.capacity());
-            }
+        // Keys without an order, and ascending ones, which leave their index half empty.
+        for step in [0x9E37_79B9_7F4A_7C15_u64, 1] {
+            let mut delta = Delta::default();
+            let fill = || {
+                for number in 0..20_000 {
+                    delta.set(&step.wrapping_mul(number).to_be_bytes(), Some(&[0; 10]));
+                }
+                // Pages that nobody has touched are not in memory.
+                delta.arena.0.shrink_to_fit();
+            };
+            let held = usize::try_from(allocation_counter::measure(fill).bytes_current).unwrap();
+            assert!((held..held * 5 / 4).contains(&delta.bytes()), "{held}, {}", delta.bytes());
         }
+    }
+
+    #[test]
+    fn a_value_that_grows_leaves_little_behind_and_that_counts() {
+        let mut delta = Delta::default();
+        (0..=1_000).for_each(|length| delta.set(b"key", Some(&vec![0; length])));
+        assert!((3_000..4_700).contains(&delta.bytes()), "{}", delta.bytes());
     }
 }

@@ -50,7 +50,7 @@ pub(super) fn fold(
             let mut items = transaction.open_table(ITEMS).map_err(tree)?;
             for (key, value) in entries.by_ref().take(keys_max.max(1)) {
                 match value {
-                    Some(value) => items.insert(key, value.as_slice()),
+                    Some(value) => items.insert(key, value),
                     None => items.remove(key),
                 }
                 .map_err(tree)?;
