@@ -11,10 +11,11 @@ All clusters keep their data on the same disk; only the one that is asked has an
 leader is asked, over the native protocol and over gRPC, by the same program with the same clients;
 over HTTP, in which a connection carries one request at a time, by wrk with signed requests. Printed
 are medians with their extremes; a ratio is the median of the ratios of each round. Bytes are those
-that all three nodes gave to the disk for an operation.
+that all three nodes gave to the disk for an operation. While one client asks, the cores are kept awake.
 """
 
 import argparse
+import contextlib
 import json
 import os
 import pathlib
@@ -95,7 +96,7 @@ class Ringleader(Cluster):
         port = next(it for it in range(18000, 60000, 10) if all(is_free(it + node) for node in range(3)))
         self.out = directory / "output"
         with open(self.out, "w") as out:
-            command = [TARGET / "ringleader", "dev", "--port", str(port), "--data", directory / "data", *options]
+            command = [arguments.server, "dev", "--port", str(port), "--data", directory / "data", *options]
             self.process = subprocess.Popen(command, stdout=out, stderr=out)
         nodes = wait_for("ringleader", self.nodes)
         self.servers = [process for _, process in nodes]
@@ -217,12 +218,27 @@ def shown(values):
     return f"{middle:,.0f} ({low:,.0f} - {high:,.0f})"
 
 
+@contextlib.contextmanager
+def awake():
+    """Keeps every core from sleeping, at a priority that yields to anybody. To wake a virtual core takes
+    longer than a request, and a server that wastes more time meets fewer sleeping ones."""
+    spin = ["chrt", "--idle", "0", "sh", "-c", "while :; do :; done"]
+    spinners = [subprocess.Popen(["taskset", "-c", str(it), *spin]) for it in os.sched_getaffinity(0)]
+    try:
+        yield
+    finally:
+        for spinner in spinners:
+            spinner.kill()
+            spinner.wait()
+
+
 def compare(title, ours, theirs, question, other=None):
     """Asks both in turn, the second one something else if that is given."""
     rounds = {cluster.name: [] for cluster in (ours, theirs)}
-    for _ in range(arguments.rounds):
-        rounds[ours.name].append(ours.ask(question))
-        rounds[theirs.name].append(theirs.ask(question if other is None else other))
+    with awake() if "--clients" in question else contextlib.nullcontext():
+        for _ in range(arguments.rounds):
+            rounds[ours.name].append(ours.ask(question))
+            rounds[theirs.name].append(theirs.ask(question if other is None else other))
     print(f"\n{title}; load {os.getloadavg()[0]:.1f}\n")
     print("| | " + " | ".join(COLUMNS) + " |\n|" + "---|" * (len(COLUMNS) + 1))
     for name, found in rounds.items():
@@ -259,7 +275,9 @@ def main():
                     compare(title, signed, etcd, question)
         if arguments.keys:
             many = ["--put", "--keys", str(arguments.keys)]
-            native.ask([*many, "--seconds", str(arguments.keys / 60_000)])
+            native.ask([*many, "--fill"])
+            # Long enough for folds and checkpoints to be in it.
+            many += ["--seconds", str(max(arguments.seconds, arguments.keys / 300_000))]
             compare(f"puts of {arguments.keys:,} keys, of {KEYS:,} in etcd", native, etcd, many, ["--put"])
     finally:
         for cluster in clusters:
@@ -272,7 +290,8 @@ parser.add_argument("--seconds", type=float, default=5, help="of each measuremen
 parser.add_argument("--rounds", type=int, default=5, help="measurements of each cluster")
 parser.add_argument("--only", default="", help="only measurements whose title has this in it; half: the last")
 parser.add_argument("--http", action="store_true", help="also over HTTP with signatures")
-parser.add_argument("--keys", type=int, default=0, help="also puts spread over so many keys, after a while of them")
+parser.add_argument("--keys", type=int, default=0, help="also puts spread over so many keys, once all are stored")
+parser.add_argument("--server", default=TARGET / "ringleader", help="the program, if it is another build")
 parser.add_argument("--directory", help="where both keep their data, instead of the temporary one")
 arguments = parser.parse_args()
 if __name__ == "__main__":

@@ -34,6 +34,9 @@ use crate::servers::Used;
 
 const TABLE: &str = "load";
 
+/// Those that store every key before a run.
+const FILLING_CLIENTS: usize = 256;
+
 /// Wait for one answer.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -52,6 +55,9 @@ struct Arguments {
     /// Write instead of reading.
     #[arg(long)]
     put: bool,
+    /// Store every key first, as before reading.
+    #[arg(long)]
+    fill: bool,
     /// Clients that ask at the same time.
     #[arg(long, default_value_t = 256)]
     clients: usize,
@@ -219,7 +225,7 @@ async fn measure(arguments: Arguments) -> Result<()> {
         connections.push(Connection::open(arguments.protocol, arguments.address).await?);
     }
     connections[0].prepare().await?;
-    if !arguments.put {
+    if arguments.fill || !arguments.put {
         fill(&connections, &arguments).await?;
     }
     let counted = Duration::from_secs_f64(arguments.seconds);
@@ -253,19 +259,22 @@ async fn measure(arguments: Arguments) -> Result<()> {
     Ok(())
 }
 
-/// Stores every key once, so that there is something to read.
+/// Stores every key once.
 async fn fill(connections: &[Connection], arguments: &Arguments) -> Result<()> {
     let value = "v".repeat(arguments.value_bytes);
-    for keys in (0..arguments.keys).collect::<Vec<_>>().chunks(32) {
-        let mut puts = JoinSet::new();
-        for key in keys {
-            let connection = connections[usize::try_from(*key)? % connections.len()].clone();
-            let (key, value) = (*key, value.clone());
-            puts.spawn_local(async move { connection.put(key, &value).await });
-        }
-        while let Some(put) = puts.join_next().await {
-            put?.context("while storing what is to be read")?;
-        }
+    let mut clients = JoinSet::new();
+    for (first, connection) in (0..).zip(connections.iter().cycle().take(FILLING_CLIENTS)) {
+        let (connection, value) = (connection.clone(), value.clone());
+        let keys = (first..arguments.keys).step_by(FILLING_CLIENTS);
+        clients.spawn_local(async move {
+            for key in keys {
+                connection.put(key, &value).await?;
+            }
+            anyhow::Ok(())
+        });
+    }
+    while let Some(ended) = clients.join_next().await {
+        ended?.context("while storing every key")?;
     }
     Ok(())
 }
