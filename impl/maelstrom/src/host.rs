@@ -186,6 +186,8 @@ impl Host {
                 actions.push(Action::Readable { id });
             }
             Ask::ReadReady { id, index } => self.reads.entry(index).or_default().push(id),
+            // There are no log replicas here.
+            Ask::SendPulled { .. } => {}
             Ask::SendRange { to, term, prev, last, commit } => {
                 let entries = self.log.get(place(prev.index)..place(last.index));
                 let entries = entries.map(<[_]>::to_vec).unwrap_or_default();

@@ -314,6 +314,9 @@ impl<S: ReplicatedState> Driver<S> {
     /// Has this replica answer a query from what it has applied. Should it not, the request goes on
     /// as a strong read, which is an eventual one as well.
     fn read_here(&mut self, number: Number, query: Command) -> Result<(), NodeError> {
+        if self.replica.borrow().group().is_log_replica() {
+            return self.route(number);
+        }
         if let Some(client) = self.requests.client(number) {
             client.stage = Stage::Here;
         }
@@ -371,7 +374,10 @@ impl<S: ReplicatedState> Driver<S> {
         let to = {
             let replica = self.replica.borrow();
             let held = |&peer: &ReplicaId| replica.group().progress(peer).map(|it| it.matched);
-            reachable.filter(|peer| held(peer).is_some()).max_by_key(held)
+            let may_lead = replica.group().members().storage_voters();
+            reachable
+                .filter(|peer| may_lead.contains(*peer) && held(peer).is_some())
+                .max_by_key(held)
         };
         let Some(to) = to else { return Ok(()) };
         self.hand_over = Some(HandOver { to, _done: done });

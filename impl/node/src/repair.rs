@@ -31,7 +31,7 @@ pub enum RepairError {
     #[error("silent for {} s", REPAIR_SILENCE_MAX.as_secs())]
     Silent(#[from] Elapsed),
     /// The node that was asked has no copy to give.
-    #[error("does not lead the group")]
+    #[error("does not lead the group, or has no copy to give")]
     NotLeader,
     /// The two nodes are not configured alike.
     #[error(
@@ -60,14 +60,14 @@ pub(crate) struct Asker {
 
 /// Asks the peer at `address` for a copy of a group's state, and stages all of it in `state`; `progress`
 /// hears how many bytes have come. The replica that `hello` names must not run until it starts from what
-/// [`ringleader_replica::repair::restore`] makes of this.
+/// [`ringleader_replica::repair::restore`] makes of this. A log replica has no state, and needs only the mark.
 ///
 /// # Errors
 /// When that peer gives no whole copy: another one may. After [`RepairError::State`] none will help.
 pub async fn fetch(
     (address, tls): (&str, Option<&PeerTls>),
     (hello, group, layout): (Hello, GroupNumber, Layout),
-    state: &mut impl ReplicatedState,
+    mut state: Option<&mut impl ReplicatedState>,
     mut progress: impl FnMut(usize),
 ) -> Result<SnapshotMark, RepairError> {
     let connecting =
@@ -94,8 +94,11 @@ pub async fn fetch(
             return Err(RepairError::Part(next));
         };
         let [content] = &content[..] else { return Err(RepairError::Part(next)) };
-        let fits = part == next && mark.is_well_formed(term);
-        if !fits || state.stage(part, content)? == Staging::Refused {
+        if part != next || !mark.is_well_formed(term) {
+            return Err(RepairError::Part(next));
+        }
+        let Some(state) = &mut state else { return Ok(mark) };
+        if state.stage(part, content)? == Staging::Refused {
             return Err(RepairError::Part(next));
         }
         (next, length) = (next.saturating_add(1), length + content.len());
@@ -159,7 +162,7 @@ async fn prepare<S: ReplicatedState>(
     to: &mut Asker,
 ) -> Result<(SnapshotMark, S::Snapshot), RepairError> {
     let replica = || hosted.reader.replica.upgrade().ok_or(RepairError::NotLeader);
-    let mut donation = replica()?.borrow().donation().ok_or(RepairError::NotLeader)?;
+    let mut donation = replica()?.borrow().donation(to.from).ok_or(RepairError::NotLeader)?;
     let mut no_op = S::no_op();
     loop {
         say(&mut to.stream, &Frame::Repair(Repair::Preparing)).await?;
@@ -172,7 +175,7 @@ async fn prepare<S: ReplicatedState>(
         match offer {
             Offer::NotYet => sleep(REPAIR_POLL_INTERVAL).await,
             Offer::Ready(mark, snapshot) => return Ok((mark, snapshot)),
-            Offer::Deposed => return Err(RepairError::NotLeader),
+            Offer::Withdrawn => return Err(RepairError::NotLeader),
         }
     }
 }

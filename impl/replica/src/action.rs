@@ -205,4 +205,9 @@ pub struct Status {
     pub start: LogIndex,
     /// Who takes part in the group.
     pub voters: ReplicaSet,
+    /// Those of them that hold a log and no state.
+    pub log_replicas: ReplicaSet,
+    /// Its group and its configuration differ on whether it is one of those. It goes on voting, for
+    /// without it there may be no majority to remove it.
+    pub is_of_another_kind: bool,
 }

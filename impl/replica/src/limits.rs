@@ -36,6 +36,10 @@ pub const CHECKPOINT_BYTES: usize = 32 << 20;
 /// more than a segment is kept that is not needed.
 pub const BASE_INTERVAL_BYTES: usize = 4 << 20;
 
+/// A base takes 12 bytes for each entry that is not applied. With more of them, as after a restart with a
+/// large `checkpoint_bytes`, it might not fit in a record, and is left out: the next one does as well.
+pub const BASE_ENTRIES_MAX: u64 = 1 << 18;
+
 /// While a newcomer catches up, logs are not trimmed for so many bytes of commands, so that it finds
 /// what follows its snapshot: half a minute of 10,000 writes a second of 1 KB.
 pub const HELD_BACK_BYTES: usize = 256 << 20;

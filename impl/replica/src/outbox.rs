@@ -66,6 +66,10 @@ fn merge(last: &mut Message<Command>, next: &mut Message<Command>) -> bool {
 
 /// Adds a message, an append that is too long for a frame as several that follow each other.
 fn split_into(messages: &mut Vec<Message<Command>>, mut message: Message<Command>) {
+    if let Message::Pulled { entries, .. } = &mut message {
+        // The candidate asks for the rest.
+        entries.truncate(count_fitting(entries));
+    }
     while let Message::Append { term, prev, entries, commit } = &mut message {
         let fitting = count_fitting(entries);
         if fitting == entries.len() {

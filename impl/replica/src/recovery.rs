@@ -140,12 +140,13 @@ pub(crate) struct OnDisk {
 
 /// Folds the records of one stream, in order. Payloads up to `checkpointed` are in the state
 /// machine and are not kept; they are dropped one by one and not by releasing the log, which may
-/// still shrink below that index further on.
+/// still shrink below that index further on. A log replica has no checkpoint: it drops what a base says
+/// it had released, which is committed.
 ///
 /// Of a log that was trimmed, records count from the first base on.
 pub(crate) fn fold<R: IntoIterator<Item = Result<Record, ReadError>>>(
     log: FoundLog<R>,
-    checkpointed: LogIndex,
+    checkpointed: Option<LogIndex>,
 ) -> Result<OnDisk, RecoverError> {
     let mut disk = OnDisk {
         durable: Durable::default(),
@@ -164,6 +165,8 @@ pub(crate) fn fold<R: IntoIterator<Item = Result<Record, ReadError>>>(
                     disk.positions.begin_after(base.log.last());
                     disk.durable = base;
                     begun = true;
+                } else if checkpointed.is_none() {
+                    disk.durable.log.release(base.log.released());
                 }
                 disk.bases.found(position);
             }
@@ -175,7 +178,7 @@ pub(crate) fn fold<R: IntoIterator<Item = Result<Record, ReadError>>>(
     if !begun {
         return Err(RecoverError::NoBase);
     }
-    if checkpointed > last {
+    if let Some(checkpointed) = checkpointed.filter(|it| *it > last) {
         return Err(RecoverError::LogBehindState { applied: checkpointed.0, last: last.0 });
     }
     Ok(disk)
@@ -192,17 +195,18 @@ impl OnDisk {
         &mut self,
         mut write: Write<Command>,
         position: Lsn,
-        checkpointed: LogIndex,
+        checkpointed: Option<LogIndex>,
     ) -> Result<(), RecoverError> {
         match &mut write {
             Write::Append { after, entries } => {
                 check_follows(&self.durable, *after, entries, position)?;
                 self.positions.record(*after, entries.len() as u64, position);
-                drop_payloads(*after, entries, checkpointed);
+                drop_payloads(*after, entries, checkpointed.unwrap_or_default());
             }
             Write::Ballot { .. } => {}
             Write::Trim { upto } => {
                 let log = &self.durable.log;
+                let checkpointed = checkpointed.unwrap_or(log.last());
                 if !(log.start().index..=log.last()).contains(upto) || *upto > checkpointed {
                     let (first, last) = (log.start().index.next().0, log.last().0);
                     let (upto, applied) = (upto.0, checkpointed.0);

@@ -7,13 +7,14 @@ use crate::action::LogRecord;
 use crate::replica::Replica;
 use crate::state::{ReplicatedState, StateError};
 use ringleader_core::group::{Fence, Group, SnapshotMark};
-use ringleader_core::ids::IoNumber;
+use ringleader_core::ids::{IoNumber, ReplicaId};
 use ringleader_wire::record;
 
 /// A copy that a leader prepares for one replica.
 #[derive(Debug)]
 pub struct Donation {
     fence: Fence,
+    is_for_a_log_replica: bool,
     checkpoint_is_begun: bool,
 }
 
@@ -24,15 +25,20 @@ pub enum Offer<N> {
     NotYet,
     /// This state repairs the replica.
     Ready(SnapshotMark, N),
-    /// This replica leads that term no more: another one has to be asked.
-    Deposed,
+    /// This replica leads that term no more, or a storage replica lags behind what a log replica would skip.
+    Withdrawn,
 }
 
 impl<S: ReplicatedState> Replica<S> {
     /// Begins a copy for a replica that is silent by now. Nothing unless this one leads.
     #[must_use]
-    pub fn donation(&self) -> Option<Donation> {
-        self.group.fence().map(|fence| Donation { fence, checkpoint_is_begun: false })
+    pub fn donation(&self, to: ReplicaId) -> Option<Donation> {
+        let is_for_a_log_replica = self.group.members().log_replicas.contains(to);
+        self.group.fence().map(|fence| Donation {
+            fence,
+            is_for_a_log_replica,
+            checkpoint_is_begun: false,
+        })
     }
 
     /// Goes on with a copy; to be called every now and then.
@@ -42,7 +48,7 @@ impl<S: ReplicatedState> Replica<S> {
     pub fn donate(&mut self, donation: &mut Donation) -> Result<Offer<S::Snapshot>, StateError> {
         let fence = donation.fence;
         if self.is_halted() || self.group.fence().map(Fence::term) != Some(fence.term()) {
-            return Ok(Offer::Deposed);
+            return Ok(Offer::Withdrawn);
         }
         let is_fresh = self.group.repair_mark(fence, self.state.applied()).is_some();
         if is_fresh && !std::mem::replace(&mut donation.checkpoint_is_begun, true) {
@@ -50,6 +56,9 @@ impl<S: ReplicatedState> Replica<S> {
             self.state.begin_checkpoint()?;
         }
         Ok(match self.group.repair_mark(fence, self.state.checkpointed()?) {
+            Some(_) if donation.is_for_a_log_replica && !self.group.may_repair_a_log(fence) => {
+                Offer::Withdrawn
+            }
             Some(mark) => Offer::Ready(mark, self.state.snapshot()?),
             None => Offer::NotYet,
         })
@@ -66,6 +75,12 @@ pub fn restore(
 ) -> Result<[LogRecord; 2], StateError> {
     state.finish_staging(mark.end.index)?;
     state.install(mark.end.index)?;
+    Ok(restore_log(mark))
+}
+
+/// What an empty log must hold: all that a log replica needs.
+#[must_use]
+pub fn restore_log(mark: SnapshotMark) -> [LogRecord; 2] {
     let writes = Group::repair_writes(mark);
-    Ok(writes.map(|write| LogRecord { io: IoNumber::NONE, bytes: record::encode(&write) }))
+    writes.map(|write| LogRecord { io: IoNumber::NONE, bytes: record::encode(&write) })
 }

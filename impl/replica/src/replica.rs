@@ -5,8 +5,8 @@ use crate::barrier::Barrier;
 use crate::base::Bases;
 use crate::flight::{Deviation, Flight, Replay};
 use crate::limits::{
-    APPLY_ENTRIES_MAX, BASE_INTERVAL_BYTES, CHECKPOINT_BYTES, HELD_BACK_BYTES, LOG_PER_CHECKPOINT,
-    OPEN_REQUESTS_MAX,
+    APPLY_ENTRIES_MAX, BASE_ENTRIES_MAX, BASE_INTERVAL_BYTES, CHECKPOINT_BYTES, HELD_BACK_BYTES,
+    LOG_PER_CHECKPOINT, OPEN_REQUESTS_MAX,
 };
 use crate::log_batch::{Extent, LogBatch};
 use crate::outbox::Outbox;
@@ -15,10 +15,12 @@ use crate::snapshots::Snapshots;
 use crate::state::{ReplicatedState, StateError};
 use crate::stored::Stored;
 use ringleader_core::group::{
-    Answer, Ask, Config, Durable, Group, Message, Payload, Request, Told, Trim, Write, invariant,
+    Answer, Ask, Change, Config, Durable, Group, Message, Payload, Request, Told, Trim, Write,
+    invariant,
 };
 use ringleader_core::ids::{IoNumber, LogEnd, LogIndex, ReplicaId, RequestId, Term, Tick};
 use ringleader_core::machine::{Effect, Effects, Input, Machine, Recovered};
+use ringleader_core::quorum::ReplicaSet;
 use ringleader_storage::wal::{Lsn, ReadError, Record};
 use ringleader_wire::limits::{COMMAND_LENGTH_MAX, ENTRIES_LENGTH_MAX, ENTRY_OVERHEAD};
 use ringleader_wire::recording::Recording;
@@ -80,6 +82,8 @@ pub struct Replica<S: ReplicatedState> {
     pub(crate) state: S,
     pub(crate) tuning: Tuning,
     trim: Trim,
+    /// Who is a log replica, or joins as one.
+    log_replicas: ReplicaSet,
     effects: Effects<Group<Command>>,
     /// Effects that wait for an I/O.
     held: Barrier<Held>,
@@ -128,8 +132,9 @@ impl<S: ReplicatedState> Replica<S> {
         log: FoundLog<R>,
         now: Tick,
     ) -> Result<Self, RecoverError> {
-        let checkpointed = state.applied();
-        let OnDisk { durable, positions, bases } = fold(log, checkpointed)?;
+        let held = (!config.log_replicas.contains(config.id)).then(|| state.applied());
+        let checkpointed = held.unwrap_or_default();
+        let OnDisk { durable, positions, bases } = fold(log, held)?;
         let start = durable.log.start().index;
         let mut effects = Effects::new();
         let group = Group::recover(
@@ -145,6 +150,7 @@ impl<S: ReplicatedState> Replica<S> {
             state,
             tuning,
             trim: config.trim,
+            log_replicas: config.log_replicas,
             effects,
             held: Barrier::new(),
             open: BTreeMap::new(),
@@ -196,12 +202,20 @@ impl<S: ReplicatedState> Replica<S> {
                 self.request(now, id, Asked::Read { query }, Request::Read)
             }
             Event::ReadEventual { id, query } => {
-                self.request(now, id, Asked::Read { query }, Request::ReadEventual)
+                // Who has no state says who leads.
+                let has_state = !self.group.is_log_replica();
+                let request = if has_state { Request::ReadEventual } else { Request::Read };
+                self.request(now, id, Asked::Read { query }, request)
             }
             Event::Transfer { id, to } => {
                 self.request(now, id, Asked::Transfer, Request::Transfer { to })
             }
-            Event::Change { id, change } => {
+            Event::Change { id, mut change } => {
+                if let Change::Add(new) = change
+                    && self.log_replicas.contains(new)
+                {
+                    change = Change::AddLog(new);
+                }
                 self.request(now, id, Asked::Change, Request::Change(change))
             }
             Event::Durable { io, positions } => self.on_durable(now, io, &positions),
@@ -248,6 +262,9 @@ impl<S: ReplicatedState> Replica<S> {
         if self.halted.is_some() {
             return Ok(false);
         }
+        if self.group.is_log_replica() {
+            return self.release_committed(now).map(|()| false);
+        }
         if self.applied < self.apply_upto {
             let upto = LogIndex(self.apply_upto.0.min(self.applied.0 + APPLY_ENTRIES_MAX));
             while self.applied < upto {
@@ -261,6 +278,22 @@ impl<S: ReplicatedState> Replica<S> {
         }
         self.poll_checkpoint(now)?;
         Ok(self.applied < self.apply_upto)
+    }
+
+    fn is_of_another_kind(&self) -> bool {
+        let (members, id) = (self.group.members(), self.group.id());
+        members.voters.contains(id)
+            && members.log_replicas.contains(id) != self.group.is_log_replica()
+    }
+
+    /// A log replica keeps what is committed on its disk only: nothing is trimmed while a storage replica
+    /// is down.
+    fn release_committed(&mut self, now: Tick) -> Result<(), StateError> {
+        let upto = self.group.releasable();
+        if upto <= self.group.log().released() {
+            return Ok(());
+        }
+        self.feed(now, Input::Told(Told::Applied(upto)))
     }
 
     /// Moves everything that is to be done to `actions`.
@@ -284,8 +317,9 @@ impl<S: ReplicatedState> Replica<S> {
             actions.push(Action::Log(record));
         }
         // Behind all records, which led to what the machine now holds.
-        if let Some(io) = base_after {
-            let (term, vote, log) = (self.group.term(), self.group.vote(), self.group.log());
+        let (term, vote, log) = (self.group.term(), self.group.vote(), self.group.log());
+        if let Some(io) = base_after.filter(|_| log.last().0 - log.released().0 <= BASE_ENTRIES_MAX)
+        {
             let bytes = record::encode_base(Durable { term, vote, log: log.clone() });
             let io = self.records.back().map_or(io, |(last, _)| *last);
             self.records.push_back((io, Extent::Base));
@@ -323,6 +357,8 @@ impl<S: ReplicatedState> Replica<S> {
             last: group.log().last(),
             start: group.log().start().index,
             voters: group.voters(),
+            log_replicas: group.members().log_replicas,
+            is_of_another_kind: self.is_of_another_kind(),
         }
     }
 
@@ -507,6 +543,11 @@ impl<S: ReplicatedState> Replica<S> {
             Ask::ReadReady { id, index } => self.reads.entry(index).or_default().push(id),
             Ask::SendRange { to, term, prev, last, commit } => {
                 self.send_stored(to, term, (prev, last), commit);
+            }
+            Ask::SendPulled { to, term, prev, last, log_end } => {
+                let mut range = self.stored.range(to, term, (prev, last), last.index);
+                range.pulled_from = Some(log_end);
+                self.actions.push(Action::SendStored(range));
             }
             Ask::SendSnapshot { to, term, mark, part } => {
                 return self.send_snapshot((to, term), (mark, part));

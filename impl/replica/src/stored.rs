@@ -17,7 +17,8 @@ use crate::outbox::Outbox;
 use ringleader_core::group::{Entry, Message, Write};
 use ringleader_core::ids::{LogEnd, LogIndex, ReplicaId, Term};
 use ringleader_storage::wal::{Lsn, ReadError, Record, Records, WalReader};
-use ringleader_wire::record::{self, Logged, length_of};
+use ringleader_wire::limits::ENTRIES_LENGTH_MAX;
+use ringleader_wire::record::{self, Logged, entry_length, length_of};
 use ringleader_wire::{Command, DecodeError};
 use std::collections::VecDeque;
 
@@ -34,6 +35,8 @@ pub struct StoredRange {
     pub last: LogEnd,
     /// The leader's commit index.
     pub commit: LogIndex,
+    /// Where the log ends, if a candidate pulls these entries.
+    pub(crate) pulled_from: Option<LogEnd>,
     /// Where to find the entries.
     parts: Vec<Part>,
 }
@@ -69,12 +72,17 @@ impl StoredRange {
         let wanted = self.last.index.0 - self.prev.index.0;
         let complete = entries.len() as u64 == wanted
             && entries.last().is_some_and(|last| last.term == self.last.term);
-        if !complete {
+        let is_a_beginning = self.pulled_from.is_some() && !entries.is_empty();
+        if !complete && !is_a_beginning {
             return Vec::new();
         }
         let (term, prev, commit) = (self.term, self.prev, self.commit);
         let mut outbox = Outbox::default();
-        outbox.push(self.to, Message::Append { term, prev, entries, commit });
+        let message = match self.pulled_from {
+            None => Message::Append { term, prev, entries, commit },
+            Some(log_end) => Message::Pulled { term, prev, entries, log_end, commit },
+        };
+        outbox.push(self.to, message);
         outbox.drain().map(|(_, message)| message).collect()
     }
 }
@@ -133,34 +141,33 @@ impl StoredReader {
     /// # Errors
     /// When the log cannot be read: the node has lost what it promised to keep.
     pub fn read(&mut self, range: &StoredRange) -> Result<Vec<Message<Command>>, StoredError> {
-        let mut next = range.prev.index.next();
-        let mut entries = Vec::new();
+        // A candidate gets one message, and asks for the rest.
+        let room = Some(if range.pulled_from.is_some() { ENTRIES_LENGTH_MAX } else { usize::MAX });
+        let mut taken = Taken { next: range.prev.index.next(), entries: Vec::new(), room };
         for part in &range.parts {
-            match self.read_part(part, &mut next, &mut entries) {
+            if taken.room.is_none() {
+                break;
+            }
+            match self.read_part(part, &mut taken) {
                 // It was trimmed since it was asked for.
                 Err(StoredError::Read(ReadError::Trimmed { .. })) => return Ok(Vec::new()),
                 done => done?,
             }
         }
-        Ok(range.messages(entries))
+        Ok(range.messages(taken.entries))
     }
 
-    fn read_part(
-        &mut self,
-        part: &Part,
-        next: &mut LogIndex,
-        entries: &mut Vec<Entry<Command>>,
-    ) -> Result<(), StoredError> {
-        let cursor = self.cursor.take().filter(|cursor| cursor.leads_to(part, *next));
+    fn read_part(&mut self, part: &Part, taken: &mut Taken) -> Result<(), StoredError> {
+        let cursor = self.cursor.take().filter(|cursor| cursor.leads_to(part, taken.next));
         let mut is_fresh = cursor.is_none();
         let mut cursor = cursor.unwrap_or_else(|| self.seek(part));
         loop {
             if let Some(held) = &cursor.held
                 && held.position >= part.position
             {
-                take_from(held, next, part.last, entries);
+                taken.take_from(held, part.last);
             }
-            if *next > part.last {
+            if taken.next > part.last || taken.room.is_none() {
                 break;
             }
             match cursor.records.next() {
@@ -200,17 +207,25 @@ impl StoredReader {
     }
 }
 
-/// Takes from a record the entries from `next` up to `last`.
-fn take_from(
-    found: &Append,
-    next: &mut LogIndex,
-    last: LogIndex,
-    entries: &mut Vec<Entry<Command>>,
-) {
-    for (index, entry) in (found.after.0 + 1..).map(LogIndex).zip(&found.entries) {
-        if index == *next && index <= last {
-            entries.push(entry.clone());
-            *next = index.next();
+/// The entries of a range that were found so far.
+struct Taken {
+    next: LogIndex,
+    entries: Vec<Entry<Command>>,
+    /// Bytes for more; nothing once an entry did not fit. The first one is taken all the same.
+    room: Option<usize>,
+}
+
+impl Taken {
+    /// Takes from a record the entries from `next` up to `last`.
+    fn take_from(&mut self, found: &Append, last: LogIndex) {
+        for (index, entry) in (found.after.0 + 1..).map(LogIndex).zip(&found.entries) {
+            if index == self.next && index <= last {
+                self.room = self.room.and_then(|room| room.checked_sub(entry_length(entry)));
+                if self.room.is_some() || self.entries.is_empty() {
+                    self.entries.push(entry.clone());
+                    self.next = index.next();
+                }
+            }
         }
     }
 }
@@ -343,7 +358,7 @@ impl Stored {
         commit: LogIndex,
     ) -> StoredRange {
         let parts = self.positions.parts(prev.index, last.index);
-        StoredRange { to, term, prev, last, commit, parts }
+        StoredRange { to, term, prev, last, commit, pulled_from: None, parts }
     }
 }
 

@@ -75,6 +75,10 @@ pub(crate) struct Config {
     /// (`ringleader members`).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) members: Option<BTreeSet<u8>>,
+    /// The ids of those replicas, present or future, that hold a log and no tables: they vote and their
+    /// copies count, but they never lead. A replica's kind never changes.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) log_replicas: BTreeSet<u8>,
     /// Over how many replication groups of these members the tables are spread, each table whole in one.
     /// It never changes. One group has one leader; with several the nodes share the work.
     #[serde(default = "groups")]
@@ -215,6 +219,12 @@ impl Config {
         if self.first_members().is_empty() {
             return Err("members: nobody is among them".to_owned());
         }
+        if let Some(id) = self.log_replicas.iter().find(|&&id| id >= ID_END) {
+            return Err(format!("log_replicas: id {id} is not below {ID_END}"));
+        }
+        if self.first_members().is_subset(&self.log_replicas) {
+            return Err("log_replicas: no member is left to hold the tables".to_owned());
+        }
         if !(CHECKPOINT_BYTES_MIN..=CHECKPOINT_BYTES_MAX).contains(&self.checkpoint_bytes) {
             let found = self.checkpoint_bytes;
             return Err(format!(
@@ -290,7 +300,7 @@ impl Config {
             announce_commit: AnnounceCommit::WithNextAppend,
             timing: self.timing(),
             trim: Trim::BelowEveryCheckpoint,
-            log_replicas: ReplicaSet::default(),
+            log_replicas: self.log_replicas.iter().copied().map(ReplicaId).collect(),
         }
     }
 
@@ -396,10 +406,13 @@ mod tests {
         check(
             "id = 1\n        data",
             "id = 1\n        dat = 3\n        data",
-            "dat: unknown field: found `dat`, expected `one of `id`, `data_dir`, `api_address`, `peer_address`, `election_timeout_ms`, `heartbeat_interval_ms`, `checkpoint_bytes`, `cache_bytes`, `region`, `credentials`, `lease`, `members`, `groups`, `api_tls`, `peer_tls`, `replicas``",
+            "dat: unknown field: found `dat`, expected `one of `id`, `data_dir`, `api_address`, `peer_address`, `election_timeout_ms`, `heartbeat_interval_ms`, `checkpoint_bytes`, `cache_bytes`, `region`, `credentials`, `lease`, `members`, `log_replicas`, `groups`, `api_tls`, `peer_tls`, `replicas``",
         );
         let members = format!("members = []\n{GOOD}");
         assert_eq!(load(&members).unwrap_err(), "members: nobody is among them");
+        let logs = |ids| load(&format!("log_replicas = {ids}\n{GOOD}")).unwrap_err();
+        assert_eq!(logs("[0, 1]"), "log_replicas: no member is left to hold the tables");
+        assert_eq!(logs("[64]"), "log_replicas: id 64 is not below 64");
         let slow = format!("heartbeat_interval_ms = 200\n{GOOD}");
         let expected = "election_timeout_ms: 300 is less than two heartbeats of 200 ms";
         assert_eq!(load(&slow).unwrap_err(), expected);

@@ -220,6 +220,7 @@ fn configurations(data: &Path, arguments: &Arguments, nodes: u8) -> Result<Vec<C
             peer_tls: None,
             lease: true,
             members: None,
+            log_replicas: [].into(),
             groups: arguments.groups,
             replicas: replicas.clone(),
         };

@@ -272,6 +272,9 @@ struct StatusDocument {
     log_start: u64,
     /// Who takes part in the group.
     members: Vec<u8>,
+    /// Those of them that hold no tables.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    log_replicas: Vec<u8>,
     #[serde(skip_serializing_if = "Option::is_none")]
     faults: Option<Toll>,
     /// The same of the node's other groups, from the second on.
@@ -562,6 +565,7 @@ fn document_of(node: &Handle) -> StatusDocument {
         last: status.last.0,
         log_start: status.start.0,
         members: status.voters.iter().map(|it| it.0).collect(),
+        log_replicas: status.log_replicas.iter().map(|it| it.0).collect(),
         faults: None,
         groups: Vec::new(),
     }

@@ -19,6 +19,7 @@ A node whose disk is lost needs no change of members: see `ringleader repair`.
 To replace one whose machine is gone: give the new one an id that was never used, name it in the
 `replicas` of every node's configuration (and the group's first `members`, which stay), restart the
 nodes one after another, start the new one with --bootstrap, add it, then remove the lost one.
+An id that stands in `log_replicas` joins as a log replica: it copies no tables.
 Only the leader changes the group, and a node takes this request only from its own machine: name all
 endpoints that are here. A new replica first catches up; `ringleader status` shows the members.
 Exit codes: 0 done, 2 refused or arguments, 3 begun and not done, unknown, or no leader answered.")]

@@ -12,7 +12,7 @@ use ringleader_core::ids::ReplicaId;
 use ringleader_node::PeerTls;
 use ringleader_node::repair::{RepairError, fetch};
 use ringleader_replica::group_commit::write_group;
-use ringleader_replica::repair::restore;
+use ringleader_replica::repair::{restore, restore_log};
 use ringleader_wire::frame::{GroupNumber, Hello, Incarnation, Layout};
 use std::fmt::Display;
 use std::path::PathBuf;
@@ -81,8 +81,12 @@ impl Peers<'_> {
     /// Gives an empty store the state of each group, and a log that begins with it.
     async fn fill(&self, store: &mut Store) -> Result<(), Failure> {
         for (group, state) in (0..).zip(&mut store.states) {
-            let mark = self.copy(group, state).await?;
-            let records = restore(state, mark).map_err(|it| in_storage(self.config, it))?;
+            let records = if self.config.log_replicas.contains(&self.config.id) {
+                restore_log(self.copy(group, None).await?)
+            } else {
+                let mark = self.copy(group, Some(state)).await?;
+                restore(state, mark).map_err(|it| in_storage(self.config, it))?
+            };
             let written = write_group(&mut store.wal, group.into(), &records);
             written.map_err(|it| in_storage(self.config, it))?;
         }
@@ -90,17 +94,23 @@ impl Peers<'_> {
     }
 
     /// Asks one after another, until one has given a whole copy of a group's state.
-    async fn copy(&self, group: u32, state: &mut TableState) -> Result<SnapshotMark, Failure> {
+    async fn copy(
+        &self,
+        group: u32,
+        mut state: Option<&mut TableState>,
+    ) -> Result<SnapshotMark, Failure> {
         let (from, incarnation) = (ReplicaId(self.config.id), Incarnation(Random::seeded().next()));
         let layout =
             Layout { groups: self.config.groups, first_members: self.config.group().voters };
         let begun = Instant::now();
         loop {
             let mut said = vec![format!(
-                "group {group}: no peer gave a copy; a majority must run without this node"
+                "group {group}: no peer gave a copy; a majority must run without this node, \
+                 and for a log replica every member with tables"
             )];
             for (to, address) in self.config.peers().into_iter().filter(|(to, _)| *to != from) {
                 let question = (Hello { from, to, incarnation }, GroupNumber(group), layout);
+                let state = state.as_deref_mut();
                 match fetch((&address, self.tls.as_ref()), question, state, progress(group)).await {
                     Ok(mark) => {
                         let (peer, upto) = (to.0, mark.end.index.0);

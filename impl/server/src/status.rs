@@ -82,6 +82,8 @@ fn in_words(status: &Value) -> String {
     let [id, role, term, leader] = ["id", "role", "term", "leader"].map(field);
     let [commit, applied, last] = ["commit", "applied", "last"].map(field);
     let [start, members] = ["log_start", "members"].map(field);
+    let logs = status.get("log_replicas").map(|ids| format!(" (log only: {ids})"));
+    let members = members + &logs.unwrap_or_default();
     format!(
         "node {id}  {role} in term {term}, leader {leader}, members {members}, \
          commit {commit}, applied {applied}, log after {start} up to {last}"

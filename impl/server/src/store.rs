@@ -62,6 +62,9 @@ struct Identity {
     /// How many groups they are.
     #[serde(default = "crate::config::groups", skip_serializing_if = "is_one")]
     groups: u32,
+    /// Those of these members, and of itself, that hold no tables.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    log_replicas: Vec<u8>,
 }
 
 #[expect(clippy::trivially_copy_pass_by_ref, reason = "the form that serde takes")]
@@ -71,8 +74,11 @@ fn is_one(groups: &u32) -> bool {
 
 impl fmt::Display for Identity {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { id, group, groups } = self;
+        let Self { id, group, groups, log_replicas } = self;
         write!(f, "replica {id} of group {group:?}")?;
+        if !log_replicas.is_empty() {
+            write!(f, " with log_replicas {log_replicas:?}")?;
+        }
         if *groups > 1 { write!(f, ", which are {groups}") } else { Ok(()) }
     }
 }
@@ -145,8 +151,10 @@ fn wal_options(owner: u8) -> wal::Options {
 
 impl Identity {
     fn of(config: &Config) -> Self {
-        let group = config.first_members().into_iter().collect();
-        Self { id: config.id, group, groups: config.groups }
+        let group: Vec<u8> = config.first_members().into_iter().collect();
+        let is_fixed = |id: &u8| *id == config.id || group.contains(id);
+        let log_replicas = config.log_replicas.iter().copied().filter(is_fixed).collect();
+        Self { id: config.id, group, groups: config.groups, log_replicas }
     }
 }
 
@@ -352,6 +360,7 @@ mod tests {
             credentials: None,
             lease: true,
             members: None,
+            log_replicas: [].into(),
             groups: 1,
             api_tls: None,
             peer_tls: None,

@@ -1,5 +1,6 @@
 //! Nodes as processes: their logs stay short under load, and a node whose disk is lost is replaced by
-//! a new one, which gets the state instead of a log that nobody has any more; or it is repaired.
+//! a new one, which gets the state instead of a log that nobody has any more; or it is repaired;
+//! or a log replica stands in.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod port;
@@ -35,7 +36,7 @@ struct Cluster {
 
 impl Cluster {
     /// Configurations in which all four know each other, and three are the group's first members.
-    fn configured(groups: u8) -> Self {
+    fn configured(settings: &str) -> Self {
         let directory = tempfile::tempdir().unwrap();
         let ports: Vec<u16> = IDS.iter().map(|_| port::free()).collect();
         let mut replicas = String::new();
@@ -49,7 +50,7 @@ impl Cluster {
             let text = format!(
                 "id = {id}\ndata_dir = \"data-{id}\"\nmembers = [0, 1, 2]\n\
                  api_address = \"127.0.0.1:{port}\"\npeer_address = \"127.0.0.1:{peer}\"\n\
-                 checkpoint_bytes = 1048576\ngroups = {groups}\n{replicas}"
+                 checkpoint_bytes = 1048576\n{settings}\n{replicas}"
             );
             std::fs::write(directory.path().join(format!("{id}.toml")), text).unwrap();
         }
@@ -151,6 +152,12 @@ impl Cluster {
         status == 200 && answer.contains("\"Item\"")
     }
 
+    fn forget_log_replicas(&self, id: u8) {
+        let path = self.directory.path().join(format!("{id}.toml"));
+        let text = std::fs::read_to_string(&path).unwrap();
+        std::fs::write(path, text.replace("log_replicas", "# log_replicas")).unwrap();
+    }
+
     fn segments(&self, id: u8) -> usize {
         let log: PathBuf = self.directory.path().join(format!("data-{id}")).join("log");
         let names = std::fs::read_dir(log).unwrap().map(|it| it.unwrap().file_name());
@@ -170,7 +177,7 @@ const TABLE: &str = r#"{"TableName":"songs","BillingMode":"PAY_PER_REQUEST",
 
 #[test]
 fn a_node_that_lost_its_disk_is_replaced_and_logs_stay_short() {
-    let cluster = Cluster::configured(1);
+    let cluster = Cluster::configured("");
     let mut nodes: Vec<Node> = (0..3).map(|id| cluster.start(id, &["--bootstrap"])).collect();
     cluster.call(0, "CreateTable", TABLE);
     // Some 100 MB of log: six segments of 16 MiB, if none went.
@@ -215,7 +222,7 @@ fn a_node_that_lost_its_disk_is_replaced_and_logs_stay_short() {
 
 #[test]
 fn each_node_in_turn_is_damaged_and_repaired_and_nothing_is_lost() {
-    let cluster = Cluster::configured(2);
+    let cluster = Cluster::configured("groups = 2");
     let data = |name: &str| cluster.directory.path().join(name);
     let mut nodes = [0, 1, 2].map(|id| Some(cluster.start(id, &["--bootstrap"])));
     cluster.call(0, "CreateTable", TABLE);
@@ -254,6 +261,66 @@ fn each_node_in_turn_is_damaged_and_repaired_and_nothing_is_lost() {
     cluster.ends("repair --config 2.toml --wait 0", 3, "a majority must run");
     nodes[2] = Some(cluster.start(2, &[]));
     cluster.put(2, 13, 10);
+}
+
+#[test]
+fn a_node_that_was_down_pulls_from_a_log_replica_what_nobody_else_has() {
+    let cluster = Cluster::configured("log_replicas = [2]");
+    let mut nodes = [0, 1, 2].map(|id| Some(cluster.start(id, &["--bootstrap"])));
+    cluster.call(2, "CreateTable", TABLE);
+    while cluster.status(2)["log_start"] == 0 {
+        cluster.put(2, 0, 300_000);
+    }
+    nodes[1] = None;
+    // More than a frame takes.
+    (1..30).for_each(|key| cluster.put(2, key, 300_000));
+    (nodes[0], nodes[2]) = (None, None);
+    (nodes[1], nodes[2]) = (Some(cluster.start(1, &[])), Some(cluster.start(2, &[])));
+    cluster.put(1, 30, 10);
+    assert!((0..=30).all(|key| cluster.holds(1, key)));
+    assert!(cluster.holds(2, 30), "the leader answers for it");
+    assert_eq!(cluster.status(2)["applied"], 0);
+    // Its repair copies no tables, and it counts afterwards.
+    nodes[2] = None;
+    nodes[0] = Some(cluster.start(0, &[]));
+    cluster.ends("repair --config 2.toml", 0, "is repaired");
+    nodes[2] = Some(cluster.start(2, &[]));
+    nodes[1] = None;
+    cluster.put(2, 31, 10);
+    let tree = std::fs::metadata(cluster.directory.path().join("data-2/tree.redb")).unwrap();
+    assert!(tree.len() < 4 << 20, "{} bytes", tree.len());
+    nodes[2] = None;
+    cluster.forget_log_replicas(2);
+    cluster.ends("serve --config 2.toml", 2, "with log_replicas [2], the configuration says");
+}
+
+#[test]
+fn a_log_replica_takes_the_place_of_a_node_that_is_gone() {
+    let cluster = Cluster::configured("log_replicas = [3]");
+    let mut nodes = IDS.map(|id| Some(cluster.start(id, &["--bootstrap"])));
+    cluster.call(0, "CreateTable", TABLE);
+    while (0..2).any(|id| cluster.status(id)["log_start"] == 0) {
+        cluster.put(0, 0, 300_000);
+    }
+    nodes[2] = None;
+    cluster.change("--add", 3);
+    cluster.change("--remove", 2);
+    nodes[0] = None;
+    cluster.put(3, 1, 10);
+    let line = format!("status --endpoint 127.0.0.1:{}", cluster.ports[3]);
+    cluster.ends(&line, 0, "leader 1, members [0,1,3] (log only: [3])");
+}
+
+#[test]
+fn a_node_that_is_added_as_another_kind_says_so_and_can_be_removed() {
+    let cluster = Cluster::configured("log_replicas = [3]");
+    (0..3).for_each(|id| cluster.forget_log_replicas(id));
+    let _nodes = [0, 1, 3].map(|id| cluster.start(id, &["--bootstrap"]));
+    cluster.change("--add", 3);
+    while !cluster.ask(3, "GET /readyz", "", "").1.contains("the other kind") {
+        std::thread::yield_now();
+    }
+    cluster.change("--remove", 3);
 }
 
 /// In the first item that a segment holds.

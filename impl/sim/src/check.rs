@@ -85,7 +85,7 @@ impl World {
                 }
                 continue;
             }
-            if healed && status.applied != status.last {
+            if healed && !process.progress().1 {
                 let detail = format!("{} after a while of rest", node.describe());
                 return Err(Violation::new("LIVENESS", detail));
             }

@@ -50,7 +50,7 @@ fn config(plan: &Plan, id: ReplicaId) -> Config {
             lease: Some(Lease { span: Tick(election * 2 / 3), drift: DRIFT }),
         },
         trim: Trim::BelowEveryCheckpoint,
-        log_replicas: ReplicaSet::default(),
+        log_replicas: plan.log_replicas,
     }
 }
 
@@ -332,14 +332,18 @@ impl Node {
         (self.log_disk, self.tree_disk) = (SimulatedDisk::new(), empty_tree().copied());
         self.lift_disk_faults();
         let (mut state, _) = self.open_tree(false).expect(NEW).expect(NEW);
-        for part in 0..u32::MAX {
-            let (content, last) = copy.next_part()?;
-            assert_eq!(state.stage(part, &content).expect(NEW), Staging::Done);
-            if last {
-                break;
+        let records = if self.config.log_replicas.contains(self.id) {
+            repair::restore_log(mark)
+        } else {
+            for part in 0..u32::MAX {
+                let (content, last) = copy.next_part()?;
+                assert_eq!(state.stage(part, &content).expect(NEW), Staging::Done);
+                if last {
+                    break;
+                }
             }
-        }
-        let records = repair::restore(&mut state, mark).expect(NEW);
+            repair::restore(&mut state, mark).expect(NEW)
+        };
         let disk: Arc<dyn Disk> = Arc::new(self.log_disk.clone());
         let (mut wal, _) = Wal::open_or_create(&disk, self.log_options).expect(NEW);
         let written = write_group(&mut wal, STREAM, &records).expect(NEW);
@@ -512,6 +516,15 @@ impl Node {
 }
 
 impl Process {
+    /// How many entries it is done with, and whether those are all that it holds. It has applied them, or
+    /// knows as a log replica that they are committed.
+    pub(crate) fn progress(&self) -> (u64, bool) {
+        let status = self.replica.status();
+        let done =
+            if self.replica.group().is_log_replica() { status.commit } else { status.applied };
+        (done.0, done == status.last)
+    }
+
     /// Ends it in the middle of whatever it does. A tree that is dropped is closed, which is much work
     /// for a disk that takes nothing any more; redb leaves it out while a panic unwinds.
     fn dies(self: Box<Self>) {

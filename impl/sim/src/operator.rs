@@ -111,7 +111,7 @@ impl World {
         let gone = self.operator.gone.map(usize::from);
         let lost = gone.filter(|&at| self.nodes[at].presence == Presence::Lost)?;
         let at = self.random.index(self.nodes.len());
-        let donation = self.nodes[at].process.as_ref()?.replica.donation()?;
+        let donation = self.nodes[at].process.as_ref()?.replica.donation(self.nodes[lost].id)?;
         Some(Repair { lost, donor: (at, self.nodes[at].incarnation), donation })
     }
 
@@ -127,7 +127,7 @@ impl World {
                 self.operator.repair = Some(repair);
                 return Ok(());
             }
-            Ok(Offer::Deposed) => return Ok(()),
+            Ok(Offer::Withdrawn) => return Ok(()),
             Ok(Offer::Ready(mark, snapshot)) => self.nodes[repair.lost].restore(mark, snapshot),
             Err(error) => Err(error),
         };
@@ -195,7 +195,11 @@ impl World {
         });
         let mut all = Vec::new();
         for message in self.envelopes.iter().map(|it| &it.message).chain(arrived) {
-            let Message::Append { prev, entries, .. } = message else { continue };
+            let (Message::Append { prev, entries, .. } | Message::Pulled { prev, entries, .. }) =
+                message
+            else {
+                continue;
+            };
             for (index, entry) in (prev.index.0 + 1..).zip(entries) {
                 if let Payload::Members(members) = &entry.payload {
                     all.push((LogIndex(index), members.voters));

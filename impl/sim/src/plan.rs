@@ -6,6 +6,8 @@
 
 use crate::clock::{RATE_MAX, RATE_MIN};
 use crate::random::Random;
+use ringleader_core::ids::ReplicaId;
+use ringleader_core::quorum::ReplicaSet;
 use ringleader_replica::Tuning;
 
 /// One millisecond of virtual time, in microseconds.
@@ -36,6 +38,8 @@ pub struct Plan {
     pub nodes: u8,
     /// Nodes that can take the place of one; none in half of the runs, in which members stay.
     pub spares: u8,
+    /// Those of both that hold a log and no state: a minority, and none in most runs.
+    pub log_replicas: ReplicaSet,
     /// Clients, each with one operation at a time.
     pub clients: u8,
     /// Items.
@@ -283,6 +287,7 @@ impl Plan {
             seed,
             nodes,
             spares,
+            log_replicas: log_replicas(&mut Random::fork(seed, 9), nodes, spares),
             clients,
             keys: random.pick(&[2, 5, 12]),
             network: network(&mut random),
@@ -430,6 +435,16 @@ fn limits(random: &mut Random) -> Limits {
             ..Tuning::default()
         },
     }
+}
+
+/// Some of the first members, or the first that joins.
+fn log_replicas(random: &mut Random, nodes: u8, spares: u8) -> ReplicaSet {
+    let ids = match random.below(6) {
+        0 => nodes - nodes / 2..nodes,
+        1 if spares > 0 => nodes..nodes + 1,
+        _ => 0..0,
+    };
+    ids.map(ReplicaId).collect()
 }
 
 fn small(number: u64) -> u8 {

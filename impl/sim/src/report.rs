@@ -32,6 +32,8 @@ pub struct Report {
     pub snapshots: u64,
     /// Nodes that were repaired from a peer.
     pub repairs: u64,
+    /// How often entries that a candidate pulled arrived.
+    pub pulls: u64,
     /// Faults that had an effect.
     pub faults: FaultCounts,
     /// The promise that was broken first.
@@ -73,6 +75,8 @@ pub struct Sum {
     pub snapshots: u64,
     /// The sum of [`Report::repairs`].
     pub repairs: u64,
+    /// The sum of [`Report::pulls`].
+    pub pulls: u64,
     /// The sum of [`Report::faults`].
     pub faults: FaultCounts,
     /// The fewest judged operations of a run.
@@ -102,6 +106,7 @@ impl Sum {
         self.trims += report.trims;
         self.snapshots += report.snapshots;
         self.repairs += report.repairs;
+        self.pulls += report.pulls;
         self.faults += report.faults;
         self.digest = self.digest.rotate_left(7) ^ report.digest;
     }

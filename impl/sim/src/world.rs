@@ -16,7 +16,7 @@ use crate::queue::{Happening, Queue, Slots};
 use crate::random::Random;
 use crate::report::Report;
 use crate::story::{self, Recorder};
-use ringleader_core::group::Group;
+use ringleader_core::group::{Group, Message};
 use ringleader_core::ids::RequestId;
 use ringleader_core::quorum::ReplicaSet;
 use ringleader_replica::{Event, Outcome};
@@ -88,6 +88,8 @@ pub(crate) struct World {
     pub(crate) operator: Operator,
     /// How often a log was trimmed.
     pub(crate) trims: u64,
+    /// How often entries that a candidate pulled arrived.
+    pulls: u64,
     /// Whether there is a table.
     table_made: bool,
     asked_by_us: u32,
@@ -116,6 +118,7 @@ impl World {
             reachable: (0..plan.nodes).collect(),
             operator: Operator::default(),
             trims: 0,
+            pulls: 0,
             table_made: false,
             asked_by_us: 0,
             digest: Digest::new(),
@@ -251,6 +254,7 @@ impl World {
             let (what, dull) = story::words(&message);
             recorder.step(to.0, Some(from.0), what, dull);
         }
+        self.pulls += u64::from(matches!(message, Message::Pulled { .. }));
         process.inbox.push_back(Event::Receive { from, message });
         self.turn(at)
     }
@@ -417,14 +421,13 @@ impl World {
 
     fn applied(&self) -> u64 {
         let processes = self.nodes.iter().filter_map(|node| node.process.as_ref());
-        processes.map(|process| process.replica.status().applied.0).sum()
+        processes.map(|process| process.progress().0).sum()
     }
 
     /// Whether a healed node has not applied all that it holds.
     fn somebody_lags(&self) -> bool {
         let healed = self.nodes.iter().filter(|node| self.reachable.contains(&node.id.0));
-        let mut statuses = healed.filter_map(|node| Some(node.process.as_ref()?.replica.status()));
-        statuses.any(|status| status.applied != status.last)
+        healed.filter_map(|node| node.process.as_ref()).any(|process| !process.progress().1)
     }
 
     fn all_done(&self, first: usize) -> bool {
@@ -560,6 +563,7 @@ impl World {
             trims: self.trims,
             snapshots: self.nodes.iter().map(|node| node.promised.installed).sum(),
             repairs: self.operator.repairs,
+            pulls: self.pulls,
             faults: self.counts,
             violation,
         }

@@ -1,6 +1,7 @@
 //! Whole runs: the same seed is the same run, a batch holds and has seen faults, a plan that cannot
 //! hold is found out and becomes a short story.
 
+use ringleader_core::quorum::ReplicaSet;
 use ringleader_sim::plan::{Fault, MS, Planned, Target};
 use ringleader_sim::{FaultKind, Plan, Size, Sum, run, run_and_tell, run_seed, shrink};
 use ringleader_trace::{Trace, diagram};
@@ -43,7 +44,7 @@ fn a_batch_of_seeds_holds_and_most_faults_came() {
     assert!(sum.operations_least >= 120 && sum.terms > 300, "{sum:?}");
     // `cargo sim --seeds 500` demands every kind.
     assert!(sum.trims > 20 && sum.snapshots > 4 && sum.changes > 40, "{sum:?}");
-    assert!(sum.repairs > 4, "{sum:?}");
+    assert!(sum.repairs > 4 && sum.pulls > 20, "{sum:?}");
     let missing: Vec<FaultKind> = sum.faults.missing().collect();
     assert!(missing.is_empty(), "{missing:?} never had an effect");
 }
@@ -81,5 +82,5 @@ fn a_target_that_leads_is_hit() {
 #[test]
 fn the_heal_counts_a_configuration_that_is_only_on_its_way() {
     let plan = Plan::of_seed(1_073_857, Size { operations: 600, faults: 8 });
-    assert_eq!(run(&plan).violation, None);
+    assert_eq!(run(&Plan { log_replicas: ReplicaSet::default(), ..plan }).violation, None);
 }

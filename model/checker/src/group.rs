@@ -252,11 +252,13 @@ impl Protocol for GroupProtocol {
                 answer_reads(node, out);
             }
             Ask::SendRange { to, term, prev, last, commit } => {
-                let log = node.intended_disk().log;
-                if holds(&log, prev) && holds(&log, last) {
-                    let entries = log.entries_after(prev.index, last.index.0 - prev.index.0);
-                    out.sends.push((to, Message::Append { term, prev, entries, commit }));
-                }
+                let append = |entries| (to, Message::Append { term, prev, entries, commit });
+                out.sends.extend(stored(node, prev, last).map(append));
+            }
+            Ask::SendPulled { to, term, prev, last, log_end } => {
+                let commit = last.index;
+                let pulled = |entries| Message::Pulled { term, prev, entries, log_end, commit };
+                out.sends.extend(stored(node, prev, last).map(|it| (to, pulled(it))));
             }
             Ask::SendSnapshot { to, term, mark, part } => {
                 state::send(node, (to, term), (mark, part), out);
@@ -280,6 +282,12 @@ impl Protocol for GroupProtocol {
         out.events.push(Event::Ended(id, answer));
     }
 
+    fn tells_unasked(&self, machine: &Group<Value>) -> Option<Told> {
+        let upto = machine.releasable();
+        let lets_go = machine.is_log_replica() && !machine.is_halted();
+        (lets_go && upto > machine.log().released()).then_some(Told::Applied(upto))
+    }
+
     fn after_step(&self, before: &Group<Value>, node: &Node<Self>, out: &mut Outbox<Self>) {
         let after = &node.machine;
         if self.cut_anywhere {
@@ -292,8 +300,8 @@ impl Protocol for GroupProtocol {
         // Against the disk itself, not against what the machine believes of it.
         let applied = after.applying();
         // While a snapshot is installed the log begins beyond the state.
-        if !after.is_installing() && node.disk.log.term_at(applied) != after.log().term_at(applied)
-        {
+        let has_state = !after.is_installing() && !after.is_log_replica();
+        if has_state && node.disk.log.term_at(applied) != after.log().term_at(applied) {
             out.violate("APPLY-1: what is applied is on the disk");
         }
         if after.is_leader() && node.disk.term != after.term() {
@@ -700,4 +708,15 @@ fn answer_reads(node: &mut Node<GroupProtocol>, out: &mut Outbox<GroupProtocol>)
 
 fn holds(log: &Log<Value>, end: LogEnd) -> bool {
     log.term_at(end.index) == Some(end.term)
+}
+
+/// The entries after `prev` up to `last`, if the disk of a node holds both.
+fn stored(
+    node: &Node<GroupProtocol>,
+    prev: LogEnd,
+    last: LogEnd,
+) -> Option<Vec<ringleader_core::group::Entry<Value>>> {
+    let log = node.intended_disk().log;
+    let count = last.index.0 - prev.index.0;
+    (holds(&log, prev) && holds(&log, last)).then(|| log.entries_after(prev.index, count))
 }

@@ -568,6 +568,7 @@ impl<P: Protocol> Node<P> {
         out: &mut Outbox<P>,
     ) {
         self.carry_out(protocol, effects, out);
+        out.tell.extend(protocol.tells_unasked(&self.machine));
         while let Some(told) = out.tell.pop_front() {
             let mut effects = self.call(Input::Told(told), out);
             self.carry_out(protocol, &mut effects, out);

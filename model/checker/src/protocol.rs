@@ -57,6 +57,11 @@ pub trait Protocol: Explored + Ord {
 
     // What follows may be left out by a protocol that has no use for it.
 
+    /// What the host tells its machine after a step without having been asked anything.
+    fn tells_unasked(&self, _machine: &Self::Machine) -> Option<<Self::Machine as Machine>::Told> {
+        None
+    }
+
     /// Carries out what a machine asks of its host. Without it the host does nothing.
     fn on_ask(
         &self,

@@ -189,6 +189,8 @@ impl Host {
             Ask::AnswerFrom { id, index } => drop(self.writes.insert(index, id)),
             Ask::ReadReady { id, index } if index <= self.applied => self.done(id),
             Ask::ReadReady { id, index } => self.reads.entry(index).or_default().push(id),
+            // There are no log replicas here.
+            Ask::SendPulled { .. } => {}
             Ask::SendRange { to, term, prev, last, commit } => {
                 let entries = self.log.get(place(prev.index)..place(last.index));
                 let entries = entries.map(<[_]>::to_vec).unwrap_or_default();

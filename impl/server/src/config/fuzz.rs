@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 
 const SETTINGS: &str = "id data_dir api_address peer_address election_timeout_ms \
     heartbeat_interval_ms checkpoint_bytes cache_bytes region credentials lease members groups \
-    api_tls peer_tls replicas";
+    log_replicas api_tls peer_tls replicas";
 
 /// Every type of TOML, and numbers at the limits of the settings and of their types.
 const VALUES: &str = r#"-1 0 1 2 63 64 255 256 60000 65536 1073741824 4294967296

@@ -36,6 +36,10 @@ pub(super) fn live(status: &Status) -> (StatusCode, &'static str) {
 pub(super) fn ready(status: &Status) -> (StatusCode, &'static str) {
     match (status.role, status.leader) {
         (Role::Halted, _) => STOPPED,
+        _ if status.is_of_another_kind => (
+            StatusCode::SERVICE_UNAVAILABLE,
+            "log_replicas: its group takes it for the other kind; remove it, and use a new id",
+        ),
         (_, None) => (StatusCode::SERVICE_UNAVAILABLE, "no leader is known"),
         (Role::Leader | Role::Candidate | Role::Follower, Some(_)) => (StatusCode::OK, "ready"),
     }
@@ -57,6 +61,8 @@ mod tests {
             last: LogIndex(1),
             start: LogIndex(0),
             voters: ReplicaSet::first(3),
+            log_replicas: ReplicaSet::default(),
+            is_of_another_kind: false,
         };
         (live(&status).0.as_u16(), ready(&status).0.as_u16())
     }

@@ -79,6 +79,7 @@ async fn start_groups(
         checkpoint_bytes: 1 << 20,
         cache_bytes: 1 << 20,
         members: None,
+        log_replicas: [].into(),
         groups,
         credentials: None,
         api_tls: None,

@@ -99,14 +99,14 @@ pub(super) fn standard() -> Vec<Entry> {
                          an entry at a time, the last two terms in reserve";
     vec![
         entry("join-crash", join_question, join, 1, &NO_CONFLICT, 5_328_373),
-        entry("pull-conflict", conflict_question, conflict, 1, calm_crash, 700_582),
+        entry("pull-conflict", conflict_question, conflict, 1, calm_crash, 2_310_971),
         Entry {
             goal: Some(Goal {
                 name: "PROGRESS-1",
                 reached: super::is_good,
                 judged: is_well_within_bounds,
             }),
-            ..entry("pull-trap", trap_question, trap, 0, &[], 1_277_386)
+            ..entry("pull-trap", trap_question, trap, 0, &[], 2_584_595)
         },
     ]
 }
@@ -136,7 +136,7 @@ pub(super) fn snapshots() -> Vec<Entry> {
             1,
             Fsync::Immediate,
             &ONE_TERM_OF_TWO,
-            56_558,
+            54_962,
         ),
         entry(
             "snapshot-slow",
@@ -145,7 +145,7 @@ pub(super) fn snapshots() -> Vec<Entry> {
             0,
             OWN_STEP,
             &SLOW_TERM_OF_TWO,
-            45_609,
+            42_585,
         ),
     ]
 }
@@ -155,6 +155,7 @@ pub(super) fn log_replicas() -> Vec<Entry> {
     let third_is_a_log =
         |terms, commands| GroupProtocol { log_replicas: 0b100, ..group(terms, commands) };
     let first_is_lost = GroupProtocol { mortal: 0b001, ..third_is_a_log(3, 1) };
+    let trimmed = GroupProtocol { trim: Trim::BelowEveryCheckpoint, ..third_is_a_log(2, 2) };
     let wiped = GroupProtocol { mortal: 0b001, ..group(2, 1) };
     vec![
         entry(
@@ -163,9 +164,9 @@ pub(super) fn log_replicas() -> Vec<Entry> {
             third_is_a_log(3, 1),
             1,
             &NO_CONFLICT,
-            57_064,
+            60_111,
         ),
-        entry("pull-lost", "the same, and one disk is lost", first_is_lost, 0, &NO_CRASH, 186_532),
+        entry("pull-lost", "the same, and one disk is lost", first_is_lost, 0, &NO_CRASH, 190_128),
         Entry {
             bounds: bounds(0, OWN_STEP),
             ..entry(
@@ -174,9 +175,10 @@ pub(super) fn log_replicas() -> Vec<Entry> {
                 third_is_a_log(2, 2),
                 0,
                 &[CRASH, LOST_WRITE],
-                348_869,
+                868_326,
             )
         },
+        entry("pull-trimmed", "pulling from a log that begins later", trimmed, 0, &CALM, 675_571),
         entry("wiped", "a replica whose disk was wiped", wiped, 0, &NO_CRASH, 28_342),
         entry(
             "repair",
@@ -251,7 +253,7 @@ pub(super) fn wider() -> Vec<Entry> {
     vec![
         entry("two-sessions", two_question, two, 0, &CALM, 183_837),
         in_turn(entry("log-joins", joins_question, joins, 2, &IN_TURN_CRASH, 2_375_350)),
-        in_turn(entry("pull-of-five", five_question, five, 0, &IN_TURN_ONE_ENTRY, 474_898)),
+        in_turn(entry("pull-of-five", five_question, five, 0, &IN_TURN_ONE_ENTRY, 475_757)),
     ]
 }
 

@@ -64,10 +64,11 @@ pub(crate) fn describe_message<C: Display + Debug>(message: &Message<C>) -> Stri
             format!("Refused t{}, log ends {}", term.0, describe_end(log_end))
         }
         Message::Pull { term, after } => format!("Pull t{} after {}", term.0, describe_end(after)),
-        Message::Pulled { term, prev, entries, log_end } => {
+        Message::Pulled { term, prev, entries, log_end, commit } => {
             let entries: Vec<String> = entries.iter().map(describe_entry).collect();
             let (prev, log_end) = (describe_end(prev), describe_end(log_end));
-            format!("Pulled t{} after {prev} [{}], log ends {log_end}", term.0, entries.join(" "))
+            let (term, entries, commit) = (term.0, entries.join(" "), commit.0);
+            format!("Pulled t{term} after {prev} [{entries}], log ends {log_end}, commit {commit}")
         }
         Message::Staged { term, end, parts } => {
             format!("Staged t{} {parts} parts of {}", term.0, end.0)

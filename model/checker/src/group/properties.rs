@@ -19,7 +19,7 @@ pub(super) fn of(protocol: &GroupProtocol) -> Vec<Property<GroupProtocol>> {
         properties.extend(members::properties(protocol));
     }
     if protocol.trim == Trim::BelowEveryCheckpoint {
-        properties.extend(state::properties());
+        properties.extend(state::properties(protocol));
     }
     if protocol.mortal != 0 {
         properties.retain(|it| it.name != "COMMIT-1" && !it.name.starts_with("every command"));
@@ -29,8 +29,9 @@ pub(super) fn of(protocol: &GroupProtocol) -> Vec<Property<GroupProtocol>> {
         properties.extend(repair::properties());
         // No log is trimmed here, but one begins with a snapshot.
         let of_states = ["SNAPSHOT-1", "SNAPSHOT-2", "SNAPSHOT-4"];
-        properties
-            .extend(state::properties().into_iter().filter(|it| of_states.contains(&it.name)));
+        properties.extend(
+            state::properties(protocol).into_iter().filter(|it| of_states.contains(&it.name)),
+        );
     }
     if protocol.retries > 0 {
         properties.extend(sessions::properties());

@@ -32,6 +32,8 @@ pub(super) fn campaigns<C: Command>(machine: &Group<C>, message: &Message<C>) ->
 /// judge: to forget what it ought to ignore would hide that it does not.)
 pub(super) fn concerns<C: Command>(message: &Message<C>, to: &Group<C>) -> Concern {
     match message {
+        // Who has polled may campaign for it, now or when it polls again.
+        Message::Refused { .. } if to.polls() > 0 => Concern::Acts,
         Message::Refused { .. } | Message::Pulled { .. } => {
             Concern::acts_or_spent(campaigns(to, message))
         }

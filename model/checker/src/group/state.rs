@@ -208,6 +208,7 @@ pub(super) fn receive(node: &mut Node<GroupProtocol>, ask: Ask<Value>) {
         | Ask::AnswerFrom { .. }
         | Ask::ReadReady { .. }
         | Ask::SendRange { .. }
+        | Ask::SendPulled { .. }
         | Ask::SendSnapshot { .. } => unreachable!("the caller asks for nothing else"),
     }
 }
@@ -238,14 +239,15 @@ fn committed_commands(it: &Snapshot<'_, GroupProtocol>, upto: LogIndex) -> Optio
 }
 
 /// What must hold where logs are trimmed.
-pub(super) fn properties() -> Vec<Property<GroupProtocol>> {
-    vec![
+pub(super) fn properties(protocol: &GroupProtocol) -> Vec<Property<GroupProtocol>> {
+    let mut properties = vec![
         always("SNAPSHOT-1", |_, it| {
             let named = |name: &str| name.starts_with("SNAPSHOT-1");
             let covered = |node: &Node<GroupProtocol>| {
                 let Storage { stored, staged, .. } = &node.host.storage;
                 let begins = node.disk.log.start();
-                begins.index <= stored.0
+                node.machine.is_log_replica()
+                    || begins.index <= stored.0
                     || staged.as_ref().is_some_and(|(mark, _)| mark.end == begins)
             };
             it.nodes.iter().all(|node| covered(node)) && super::unbroken(it, named)
@@ -265,7 +267,9 @@ pub(super) fn properties() -> Vec<Property<GroupProtocol>> {
             };
             let stored = it.nodes.iter().filter(votes).map(|node| node.host.storage.stored.0);
             let floor = stored.min().unwrap_or_default();
-            it.nodes.iter().filter(votes).all(|node| node.disk.log.start().index <= floor)
+            let mut first =
+                it.nodes.iter().filter(|it| it.machine.first_members().voters.contains(it.id));
+            first.all(|node| node.disk.log.start().index <= floor)
         }),
         always("SNAPSHOT-4", |_, it| {
             it.nodes.iter().all(|node| {
@@ -276,15 +280,21 @@ pub(super) fn properties() -> Vec<Property<GroupProtocol>> {
         sometimes("a log was trimmed", |_, it| {
             it.nodes.iter().any(|node| node.disk.log.start().index > LogIndex::ZERO)
         }),
-        sometimes("a snapshot was installed, and its replica takes part", |_, it| {
-            it.nodes.iter().any(|node| {
-                let (begins, first) = (node.disk.log.start(), it.ghost.committed.first());
-                let entered = !node.machine.first_members().voters.contains(node.id);
-                let in_effect = node.machine.voters().contains(node.id);
-                entered && in_effect && begins.index > LogIndex::ZERO && first.is_some()
-            })
-        }),
-    ]
+    ];
+    if protocol.members.may_change() {
+        properties.push(sometimes(
+            "a snapshot was installed, and its replica takes part",
+            |_, it| {
+                it.nodes.iter().any(|node| {
+                    let (begins, first) = (node.disk.log.start(), it.ghost.committed.first());
+                    let entered = !node.machine.first_members().voters.contains(node.id);
+                    let in_effect = node.machine.voters().contains(node.id);
+                    entered && in_effect && begins.index > LogIndex::ZERO && first.is_some()
+                })
+            },
+        ));
+    }
+    properties
 }
 
 /// What a message about checkpoints and snapshots still means.

@@ -29,6 +29,10 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
             return;
         }
         let waits = self.hears_leader(self.time.now) || self.is_bound(self.time.now);
+        if !waits && self.is_log_replica() && self.config.timing.evidence.is_some() {
+            // Others forget a silent leader when they begin to poll.
+            self.forget_leader();
+        }
         if waits || !self.may_campaign() {
             self.arm_election(effects);
         } else if self.config.timing.evidence.is_some() {

@@ -32,9 +32,9 @@
 //! * `PULL-1` a log replica never leads or campaigns.
 //! * `PULL-2` a log replica answers no read, and applies nothing.
 
-use super::{Group, Message, Role};
+use super::{Ask, Campaign, Group, Message, Role};
 use crate::ids::{IoNumber, LogEnd, LogIndex, ReplicaId};
-use crate::machine::Effects;
+use crate::machine::{Effect, Effects};
 use alloc::vec::Vec;
 use core::fmt::Debug;
 use core::hash::Hash;
@@ -44,6 +44,12 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
     #[must_use]
     pub fn is_log_replica(&self) -> bool {
         self.config.log_replicas.contains(self.config.id)
+    }
+
+    /// Up to where this replica may be told [`super::Told::Applied`].
+    #[must_use]
+    pub fn releasable(&self) -> LogIndex {
+        if self.is_log_replica() { self.commit.min(self.disk.end()) } else { self.applying }
     }
 
     /// We do not vote for a candidate. Where log replicas vote, it may need what we hold: it knows
@@ -69,6 +75,10 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         log_end: LogEnd,
         effects: &mut Effects<Self>,
     ) {
+        if self.is_asking() && self.is_later_than_ours(log_end) {
+            // Only candidates pull. No majority is waited for: what we lack may say who the members are.
+            return self.campaign(Campaign::OfOurOwn, effects);
+        }
         if matches!(self.role, Role::Candidate { .. })
             && self.is_later_than_ours(log_end)
             && let Some(term) = self.log.term_at(self.commit)
@@ -77,24 +87,33 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         }
     }
 
-    /// A candidate asks for what follows an entry. Whoever does not hold that entry cannot help.
+    /// A candidate asks for what follows an entry. Whoever does not hold that entry cannot help. If our log
+    /// begins later, the candidate may hold its beginning without knowing that it is committed.
     pub(super) fn on_pull(&mut self, from: ReplicaId, after: LogEnd, effects: &mut Effects<Self>) {
-        let last = LogIndex(
-            self.log.last().0.min(after.index.0.saturating_add(self.config.append_entries_max)),
-        );
-        let held =
-            after.index >= self.log.released() && self.log.term_at(after.index) == Some(after.term);
-        if held && last > after.index {
-            let entries = self.log.entries_after(after.index, self.config.append_entries_max);
-            let log_end = self.log.end();
-            let pulled = Message::Pulled { term: self.term, prev: after, entries, log_end };
-            // What we hold and have not flushed is no promise: the candidate flushes it itself.
-            effects.send(from, pulled, IoNumber::NONE);
+        let prev = if after.index < self.log.start().index { self.log.start() } else { after };
+        if self.log.term_at(prev.index) != Some(prev.term) || prev.index == self.log.last() {
+            return;
         }
+        let (term, log_end, count) = (self.term, self.log.end(), self.config.append_entries_max);
+        if prev.index < self.log.released() {
+            let last = LogIndex(prev.index.0.saturating_add(count)).min(self.log.released());
+            let last = self.log_end_at(last);
+            // Whoever has a state, and is so far ahead, leads sooner itself.
+            if self.is_log_replica() {
+                effects.push(Effect::Ask(Ask::SendPulled { to: from, term, prev, last, log_end }));
+            }
+            return;
+        }
+        let entries = self.log.entries_after(prev.index, count);
+        // What is in memory here fits in the candidate's: it need not be applied yet.
+        let pulled = Message::Pulled { term, prev, entries, log_end, commit: LogIndex::ZERO };
+        // What we hold and have not flushed is no promise: the candidate flushes it itself.
+        effects.send(from, pulled, IoNumber::NONE);
     }
 
     /// Entries that a voter holds after `prev`, in a log that ends at `log_end`: taken if that log is
-    /// a later one, however many of its entries come at once. If more follow, they are asked for.
+    /// a later one, however many of its entries come at once. If more follow, they are asked for,
+    /// and the campaign lasts. What is committed is applied: a log may be longer than memory.
     ///
     /// Between two such messages our log may be an earlier one than before. That takes nothing back
     /// that counts: whoever's log is later holds all that is committed, so whatever conflicts with it
@@ -103,7 +122,7 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         &mut self,
         from: ReplicaId,
         (prev, entries): (LogEnd, Vec<super::Entry<C>>),
-        log_end: LogEnd,
+        (log_end, commit): (LogEnd, LogIndex),
         effects: &mut Effects<Self>,
     ) {
         let well_formed = super::replication::is_well_formed(self.term, prev, &entries);
@@ -115,13 +134,17 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         let end = LogEnd { term: last.term, index: LogIndex(prev.index.0 + entries.len() as u64) };
         if self.is_later_than_ours(log_end) {
             self.take_entries(prev.index, entries, effects);
+            self.commit = self.commit.max(commit.min(end.index));
+            self.apply_committed(effects);
             if end.index < log_end.index {
+                self.arm_election(effects);
                 self.pull(from, end, effects);
             }
         }
     }
 
+    /// No faster than our disk takes what was pulled.
     fn pull(&self, from: ReplicaId, after: LogEnd, effects: &mut Effects<Self>) {
-        effects.send(from, Message::Pull { term: self.term, after }, IoNumber::NONE);
+        effects.send(from, Message::Pull { term: self.term, after }, self.disk.everything());
     }
 }

@@ -246,10 +246,17 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
                 None => Some(ChangeRefusal::NoChange),
                 Some(next) => {
                     let removes = matches!(change, Change::Remove(_));
-                    (removes && !self.holds_enough(next)).then_some(ChangeRefusal::TooFewCopies)
+                    (removes && !self.may_be_left(next)).then_some(ChangeRefusal::TooFewCopies)
                 }
             }
         }
+    }
+
+    /// Whether these members do without any other. A log replica acknowledges all that comes before the
+    /// beginning of its log without holding it, so the storage replicas count by themselves, too.
+    fn may_be_left(&self, members: Membership) -> bool {
+        let storage = Membership { voters: members.storage_voters(), ..members };
+        self.holds_enough(members) && self.holds_enough(storage)
     }
 
     /// Whether a majority of this configuration durably holds what is committed (`MEMBER-2`).

@@ -155,6 +155,8 @@ pub enum Message<C> {
         entries: Vec<Entry<C>>,
         /// Where the whole log ends.
         log_end: LogEnd,
+        /// It is committed at least up to here.
+        commit: LogIndex,
     },
 }
 
@@ -379,13 +381,28 @@ pub enum Ask<C> {
         /// Which snapshot.
         mark: SnapshotMark,
     },
+    /// As [`Ask::SendRange`], for a [`Message::Pulled`] that is committed up to `last`. It may carry only
+    /// the first of these entries. Only a log replica asks it.
+    SendPulled {
+        /// The candidate.
+        to: ReplicaId,
+        /// Its term.
+        term: Term,
+        /// The entry before the first to send.
+        prev: LogEnd,
+        /// The last entry to send.
+        last: LogEnd,
+        /// Where the whole log ends.
+        log_end: LogEnd,
+    },
 }
 
 /// What the host tells its replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum Told {
-    /// The state machine has applied every entry up to here.
+    /// The state machine has applied every entry up to here. A log replica has none, and is told so of
+    /// entries that are committed and durable, to keep them on its disk only.
     Applied(LogIndex),
     /// The state machine's storage durably holds the state up to here.
     Checkpointed(LogIndex),
@@ -434,8 +451,8 @@ impl<C> Message<C> {
             Self::Staged { term, end, parts } => Message::Staged { term, end, parts },
             Self::Refused { term, log_end } => Message::Refused { term, log_end },
             Self::Pull { term, after } => Message::Pull { term, after },
-            Self::Pulled { term, prev, entries, log_end } => {
-                Message::Pulled { term, prev, entries: each(entries, change), log_end }
+            Self::Pulled { term, prev, entries, log_end, commit } => {
+                Message::Pulled { term, prev, entries: each(entries, change), log_end, commit }
             }
         }
     }
@@ -490,6 +507,9 @@ impl<C> Ask<C> {
                 Ask::Stage { mark, part, content, last }
             }
             Self::Install { mark } => Ask::Install { mark },
+            Self::SendPulled { to, term, prev, last, log_end } => {
+                Ask::SendPulled { to, term, prev, last, log_end }
+            }
         }
     }
 }

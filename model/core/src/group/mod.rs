@@ -227,7 +227,7 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Machine for Group<C> {
             term,
             vote,
             disk: Durability::recovered(log.last()),
-            commit: applied.max(log.start().index),
+            commit: log.released(),
             log,
             applying: applied,
             snapshots,
@@ -348,8 +348,8 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
             Message::Staged { end, parts, .. } => self.on_peer_staged(from, (end, parts), effects),
             Message::Refused { log_end, .. } => self.on_refused(from, log_end, effects),
             Message::Pull { after, .. } => self.on_pull(from, after, effects),
-            Message::Pulled { prev, entries, log_end, .. } => {
-                self.on_pulled(from, (prev, entries), log_end, effects);
+            Message::Pulled { prev, entries, log_end, commit, .. } => {
+                self.on_pulled(from, (prev, entries), (log_end, commit), effects);
             }
             Message::NewerTerm { .. } => {} // Its term was all it had to say.
         }

@@ -14,10 +14,11 @@
 //! Differences from the source:
 //! * A poll is numbered within its term, and only answers to the last one count: an old answer
 //!   says what a peer missed then.
-//! * Whoever refuses is silent: a refusal would be acted on like a loss.
+//! * Whoever refuses is silent: a refusal would be acted on like a loss. Only a log replica speaks.
 //!
 //! * `PREVOTE-1` who agrees to a campaign hears no leader, and leads nothing.
-//! * `PREVOTE-2` a campaign that no leader asked for begins with the agreement of a majority.
+//! * `PREVOTE-2` a campaign that no leader asked for begins with the agreement of a majority, or in order
+//!   to pull from a log replica that misses the leader too.
 
 use super::{Campaign, Group, Message, Role};
 use crate::ids::{IoNumber, LogEnd, ReplicaId, Tick};
@@ -68,7 +69,8 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         self.count_agreement(effects);
     }
 
-    /// Agrees if we miss the leader too, and would vote for this log.
+    /// Agrees if we miss the leader too, and would vote for this log. A log replica says so if its log is
+    /// later: it cannot lead instead, so that somebody must pull.
     pub(super) fn on_request_pre_vote(
         &mut self,
         from: ReplicaId,
@@ -77,10 +79,14 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         effects: &mut Effects<Self>,
     ) {
         let now = self.time.now;
-        if self.hears_leader(now) || self.is_bound(now) || self.log.end() > log_end {
+        if self.hears_leader(now) || self.is_bound(now) {
             return;
         }
-        effects.send(from, Message::PreVote { term: self.term, poll }, IoNumber::NONE);
+        if self.log.end() <= log_end {
+            effects.send(from, Message::PreVote { term: self.term, poll }, IoNumber::NONE);
+        } else if self.is_log_replica() {
+            self.refuse_vote(from, effects);
+        }
     }
 
     /// A peer misses the leader too.

@@ -63,6 +63,14 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         (mark.end.term == fence.term && mark.end.index > fence.last).then_some(mark)
     }
 
+    /// Whether the mark alone repairs a log replica. It will count as holding what came before without
+    /// holding any of it, so every storage replica must.
+    #[must_use]
+    pub fn may_repair_a_log(&self, fence: Fence) -> bool {
+        let mut others = self.storage_voters().without(self.config.id).iter();
+        others.all(|peer| self.progress(peer).is_some_and(|it| it.matched >= fence.last))
+    }
+
     /// All that the log of a repaired replica holds, beside the state at `mark`.
     #[must_use]
     pub fn repair_writes(mark: SnapshotMark) -> [Write<C>; 2] {

@@ -176,8 +176,8 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         last
     }
 
-    fn log_end_at(&self, index: LogIndex) -> LogEnd {
-        let term = self.log.term_at(index).expect("a leader sends only entries of its own log");
+    pub(super) fn log_end_at(&self, index: LogIndex) -> LogEnd {
+        let term = self.log.term_at(index).expect("a replica sends only entries of its own log");
         LogEnd { term, index }
     }
 
@@ -426,7 +426,7 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
 
     /// The state machine holds these entries now; peers that lag get them from the disk.
     pub(super) fn on_applied(&mut self, index: LogIndex) {
-        assert!(index <= self.applying, "APPLY-1: applied {} unasked", index.0);
+        assert!(index <= self.releasable(), "APPLY-1: applied {} unasked", index.0);
         if index > self.log.released() {
             self.log.release(index);
         }

@@ -205,6 +205,10 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         let Some(term) = self.log.term_at(index) else { return };
         let end = LogEnd { term, index };
         if self.trim_to(end, effects) {
+            // They hold it, even if their acknowledgements were lost: none needs the state for that.
+            for peer in self.storage_voters().iter() {
+                self.on_appended(peer, index, effects);
+            }
             self.say_trim(effects);
         }
     }

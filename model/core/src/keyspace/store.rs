@@ -394,6 +394,7 @@ impl<V: Clone + Debug + Eq + Ord + Hash> Store<V> {
                 // Nothing leaves these logs, so that nobody lacks what is in no log.
                 Effect::Ask(
                     Ask::SendRange { .. }
+                    | Ask::SendPulled { .. }
                     | Ask::SendSnapshot { .. }
                     | Ask::Stage { .. }
                     | Ask::Install { .. },

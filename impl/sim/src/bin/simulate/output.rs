@@ -41,8 +41,8 @@ pub(crate) fn text(
     )?;
     writeln!(
         out,
-        "{} logs trimmed, {} snapshots installed, {} changes of members, {} nodes repaired",
-        sum.trims, sum.snapshots, sum.changes, sum.repairs
+        "{} logs trimmed, {} snapshots installed, {} changes of members, {} nodes repaired, {} pulls",
+        sum.trims, sum.snapshots, sum.changes, sum.repairs, sum.pulls
     )?;
     writeln!(
         out,
@@ -131,6 +131,7 @@ pub(crate) fn json(
         "trims": sum.trims,
         "snapshots": sum.snapshots,
         "repairs": sum.repairs,
+        "pulls": sum.pulls,
         "operations_least": sum.operations_least,
         "faults_least": sum.faults_least,
         "faults": faults,

@@ -239,7 +239,7 @@ impl Stimulus {
                 Input::Persisted(disk.persisted)
             }
             Self::Apply(part) => {
-                Input::Told(Told::Applied(LogIndex(share(replica.applying().0, *part))))
+                Input::Told(Told::Applied(LogIndex(share(replica.releasable().0, *part))))
             }
             Self::Checkpoint(part) => {
                 Input::Told(Told::Checkpointed(LogIndex(share(replica.applying().0, *part))))
@@ -299,7 +299,7 @@ impl Said {
                 let entries = self.entries(prev, term);
                 let of_end = Term(self.other.resolve(end.term.0));
                 let log_end = LogEnd { term: of_end, index: LogIndex(index.0.saturating_add(2)) };
-                Message::Pulled { term, prev, entries, log_end }
+                Message::Pulled { term, prev, entries, log_end, commit: log_end.index }
             }
             14 => Message::Staged { term, end: index, parts: 1 },
             _ => [
@@ -489,6 +489,9 @@ fn under(name: &dyn Fn(ReplicaId) -> ReplicaId, effect: Effect<Replica>) -> Effe
             let answer = Answer::NotLeader { leader: leader.map(name) };
             Effect::Answer { id, answer, after }
         }
+        Effect::Ask(Ask::SendPulled { to, term, prev, last, log_end }) => {
+            Effect::Ask(Ask::SendPulled { to: name(to), term, prev, last, log_end })
+        }
         Effect::Ask(Ask::SendRange { to, term, prev, last, commit }) => {
             Effect::Ask(Ask::SendRange { to: name(to), term, prev, last, commit })
         }
@@ -522,7 +525,9 @@ fn told_under(name: &dyn Fn(ReplicaId) -> ReplicaId, told: Told) -> Told {
 fn receiver(effect: &Effect<Replica>) -> Option<ReplicaId> {
     match *effect {
         Effect::Send { to, .. }
-        | Effect::Ask(Ask::SendRange { to, .. } | Ask::SendSnapshot { to, .. }) => Some(to),
+        | Effect::Ask(
+            Ask::SendRange { to, .. } | Ask::SendPulled { to, .. } | Ask::SendSnapshot { to, .. },
+        ) => Some(to),
         Effect::Write { .. }
         | Effect::Answer { .. }
         | Effect::Arm { .. }

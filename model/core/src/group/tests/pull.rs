@@ -1,10 +1,13 @@
 //! Pulling, condition by condition, in the order of [`crate::group::log_replica`]. Replica 0 is a
 //! candidate, replica 2 a log replica.
 
-use super::paper::{Happened, One, candidate, end, follower, request_vote};
+use super::paper::{Happened, One, append, appended, candidate, end, follower, request_vote};
 use super::world::config;
-use crate::group::{Answer, Config, Entry, Group, Message, Payload, Request, Write};
-use crate::ids::{IoNumber, LogEnd, LogIndex, ReplicaId, RequestId, Term};
+use crate::group::{
+    Answer, Ask, Change, ChangeRefusal, Config, Entry, Group, Message, Payload, Request, Timer,
+    Timing, Told, Trim, Write,
+};
+use crate::ids::{IoNumber, LogEnd, LogIndex, ReplicaId, RequestId, Term, Tick};
 use crate::machine::{Effect, Input};
 use crate::quorum::ReplicaSet;
 use alloc::vec;
@@ -32,7 +35,13 @@ fn refused(term: u64, log_end: LogEnd) -> Message<char> {
 fn pulled(term: u64, prev: LogEnd, terms: &[u64]) -> Message<char> {
     let index = LogIndex(prev.index.0.saturating_add(terms.len() as u64));
     let log_end = LogEnd { term: Term(*terms.last().unwrap()), index };
-    Message::Pulled { term: Term(term), prev, entries: entries(terms), log_end }
+    Message::Pulled {
+        term: Term(term),
+        prev,
+        entries: entries(terms),
+        log_end,
+        commit: LogIndex(0),
+    }
 }
 
 fn sent(happened: &Happened) -> Vec<(u8, Message<char>, u64)> {
@@ -78,7 +87,17 @@ fn whoever_holds_the_entry_gives_what_follows_it() {
     let pull = |after| Message::Pull { term: Term(4), after };
     let mut voter = log_replica(4, &[1, 1, 3]);
     let gives = |prev, entries| {
-        vec![(0, Message::Pulled { term: Term(4), prev, entries, log_end: end(3, 3) }, 0)]
+        vec![(
+            0,
+            Message::Pulled {
+                term: Term(4),
+                prev,
+                entries,
+                log_end: end(3, 3),
+                commit: LogIndex(0),
+            },
+            0,
+        )]
     };
     let own = |terms: &[u64]| -> Vec<_> {
         let entry = |&term: &u64| Entry { term: Term(term), payload: Payload::Command('a') };
@@ -120,11 +139,13 @@ fn what_does_not_fit_is_asked_for() {
         prev,
         entries: entries(terms),
         log_end: end(4, 3),
+        commit: LogIndex(0),
     };
-    let ask = |after| [(2, Message::Pull { term: Term(4), after }, 0)];
-    assert_eq!(sent(&one.hears(2, part(end(0, 0), &[1, 1]))), ask(end(2, 1)));
+    // Each question waits for the write before it.
+    let ask = |after, io| [(2, Message::Pull { term: Term(4), after }, io)];
+    assert_eq!(sent(&one.hears(2, part(end(0, 0), &[1, 1]))), ask(end(2, 1), 0));
     assert_eq!(one.terms(), [1, 1, 2]);
-    assert_eq!(sent(&one.hears(2, part(end(2, 1), &[1]))), ask(end(3, 1)));
+    assert_eq!(sent(&one.hears(2, part(end(2, 1), &[1]))), ask(end(3, 1), 2));
     assert_eq!(one.terms(), [1, 1, 1]);
     assert_eq!(sent(&one.hears(2, part(end(3, 1), &[3]))), []);
     assert_eq!(one.terms(), [1, 1, 1, 3]);
@@ -161,7 +182,7 @@ fn votes_compare_what_is_in_memory() {
     one.hears(2, pulled(4, end(0, 0), &[1, 3]));
     let said = sent(&one.hears(1, request_vote(5, end(2, 2))));
     assert_eq!(said, [(1, refused(5, end(2, 3)), 0)]);
-    let asked = sent(&one.step(Input::Timer(crate::group::Timer::Election)));
+    let asked = sent(&one.step(Input::Timer(Timer::Election)));
     let requests = [1, 2].map(|peer| (peer, request_vote(6, end(2, 3)), 4));
     assert_eq!(asked, requests);
 }
@@ -170,7 +191,7 @@ fn votes_compare_what_is_in_memory() {
 #[test]
 fn a_log_replica_neither_leads_nor_answers() {
     let mut log_only = log_replica(4, &[1, 3]);
-    log_only.step(Input::Timer(crate::group::Timer::Election));
+    log_only.step(Input::Timer(Timer::Election));
     assert_eq!(log_only.role(), follower(4));
     log_only.hears(0, Message::TakeOver { term: Term(4) });
     assert_eq!(log_only.role(), follower(4));
@@ -181,4 +202,87 @@ fn a_log_replica_neither_leads_nor_answers() {
         };
         assert!(matches!(answer, Answer::NotLeader { .. } | Answer::Refused), "{answer:?}");
     }
+}
+
+fn polling(id: u8, log: &[u64]) -> One {
+    let timing = Timing { evidence: Some(Tick(0)), ..Timing::default() };
+    let (id, voters) = (ReplicaId(id), ReplicaSet::first(4));
+    One::start(&Config { id, voters, timing, ..with_a_log_replica() }, 4, log).0
+}
+
+/// Two of four are no majority, but the entry that is lacking may have removed one.
+#[test]
+fn whoever_polls_a_log_replica_with_a_later_log_campaigns_to_pull_it() {
+    let poll = Message::RequestPreVote { term: Term(4), poll: 1, log_end: end(1, 1) };
+    assert_eq!(sent(&polling(1, &[1, 3]).hears(0, poll.clone())), []);
+    assert_eq!(sent(&polling(2, &[1, 3]).hears(0, poll)), [(0, refused(4, end(2, 3)), 0)]);
+    let mut one = polling(0, &[1]);
+    one.step(Input::Timer(Timer::Election));
+    assert_eq!(one.hears(2, refused(4, end(1, 1))), []);
+    one.hears(2, refused(4, end(2, 3)));
+    assert_eq!(one.role(), candidate(5));
+}
+
+#[test]
+fn a_log_replica_forgets_a_silent_leader() {
+    let mut one = polling(2, &[]);
+    one.hears(0, append(4, end(0, 0), &[], 0));
+    assert_eq!(one.replica.leader(), Some(ReplicaId(0)));
+    one.step(Input::Timer(Timer::Election));
+    assert_eq!(one.replica.leader(), None);
+}
+
+#[test]
+fn a_log_replica_is_repaired_once_every_state_holds_what_it_will_lack() {
+    let mut one = One::leads_with(&with_a_log_replica(), 1, &[]);
+    let fence = one.replica.fence().unwrap();
+    assert!(!one.replica.may_repair_a_log(fence));
+    one.hears(1, appended(1, 1));
+    assert!(one.replica.may_repair_a_log(fence));
+}
+
+#[test]
+fn what_a_log_replica_has_let_go_of_is_pulled_from_its_disk() {
+    let (id, trim) = (ReplicaId(2), Trim::BelowEveryCheckpoint);
+    let config = Config { id, trim, append_entries_max: 2, ..with_a_log_replica() };
+    let mut voter = One::start(&config, 4, &[1, 1, 3, 3, 3]).0;
+    voter.hears(1, append(4, end(5, 3), &[4], 6));
+    assert_eq!(voter.replica.releasable(), LogIndex(5), "the last entry is not durable");
+    voter.step(Input::Told(Told::Applied(LogIndex(4))));
+    voter.hears(1, Message::Trim { term: Term(4), end: end(1, 1) });
+    let (to, term, log_end) = (ReplicaId(0), Term(4), end(6, 4));
+    let mut pull = |after| voter.hears(0, Message::Pull { term, after });
+    let read = |prev, last| [Effect::Ask(Ask::SendPulled { to, term, prev, last, log_end })];
+    assert_eq!(pull(end(0, 0)), read(end(1, 1), end(3, 3)), "from where its log begins");
+    assert_eq!(pull(end(1, 2)), [], "another entry is there");
+    assert_eq!(pull(end(3, 3)), read(end(3, 3), end(4, 3)));
+    let from_memory = sent(&pull(end(4, 3)));
+    assert!(matches!(from_memory[..], [(0, Message::Pulled { commit: LogIndex(0), .. }, 0)]));
+}
+
+#[test]
+fn a_long_pull_is_applied_as_it_comes_and_keeps_the_campaign_alive() {
+    let mut one = One::campaigns(&with_a_log_replica(), 4, &[1, 2]);
+    let (term, prev, log_end, commit) = (Term(4), end(0, 0), end(9, 3), LogIndex(8));
+    let part = Message::Pulled { term, prev, entries: entries(&[1]), log_end, commit };
+    let happened = one.hears(2, part);
+    assert_eq!(happened[0], Effect::Ask(Ask::Apply { upto: LogIndex(1) }), "2 is not compared yet");
+    assert!(matches!(happened[1], Effect::Arm { timer: Timer::Election, .. }));
+}
+
+/// Replica 1 lags. Without replica 3 the leader alone might hold what the log replica has skipped.
+#[test]
+fn nobody_is_removed_on_the_word_of_a_log_replica() {
+    let config = Config { voters: ReplicaSet::first(4), ..with_a_log_replica() };
+    let mut one = One::leads_with(&config, 1, &[]);
+    one.persist();
+    one.hears(2, appended(1, 1));
+    one.hears(3, appended(1, 1));
+    let (id, request) = (RequestId(7), Request::Change(Change::Remove(ReplicaId(3))));
+    let answer = Answer::ChangeRefused(ChangeRefusal::TooFewCopies);
+    let refused = one.step(Input::Request { id, request: request.clone() });
+    assert_eq!(refused, [Effect::Answer { id, answer, after: IoNumber::NONE }]);
+    one.hears(1, appended(1, 1));
+    one.step(Input::Request { id, request });
+    assert_eq!(one.replica.voters(), ReplicaSet::first(3));
 }

@@ -230,3 +230,15 @@ fn an_append_may_begin_before_the_log() {
     assert!(matches!(one.replica.log().payload(LogIndex(3)), Some(Payload::Command('a'))));
     assert!(!one.replica.is_halted());
 }
+
+/// Found by the model `pull-trimmed`: the objection is older than the checkpoint.
+#[test]
+fn a_late_objection_brings_no_snapshot_to_a_voter_that_holds_what_was_trimmed() {
+    let mut one = One::leads_with(&trims(), 2, &[1, 1]);
+    one.persist();
+    one.hears(1, Message::Appended { term: Term(2), matched: LogIndex(3) });
+    one.step(Input::Told(Told::Applied(LogIndex(3))));
+    checkpoint(&mut one, 2);
+    let late = Message::Rejected { term: Term(2), prev: LogIndex(2), hint: LogIndex::ZERO };
+    assert_eq!(one.hears(2, late), []);
+}

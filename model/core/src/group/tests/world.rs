@@ -358,6 +358,11 @@ impl<C: Clone + Debug + Eq + Ord + Hash> World<C> {
                 let message = Message::Append { term, prev, entries, commit };
                 self.release(id, Outgoing::Send(to, message));
             }
+            Ask::SendPulled { to, term, prev, last, log_end } => {
+                let entries = node.disk.log.entries_after(prev.index, last.index.0 - prev.index.0);
+                let message = Message::Pulled { term, prev, entries, log_end, commit: last.index };
+                self.release(id, Outgoing::Send(to, message));
+            }
             Ask::SendSnapshot { .. } | Ask::Stage { .. } | Ask::Install { .. } => {
                 self.snapshot(id, ask);
             }
@@ -396,6 +401,7 @@ impl<C: Clone + Debug + Eq + Ord + Hash> World<C> {
             Ask::Apply { .. }
             | Ask::AnswerFrom { .. }
             | Ask::ReadReady { .. }
+            | Ask::SendPulled { .. }
             | Ask::SendRange { .. } => unreachable!("not about snapshots"),
         }
     }
