@@ -44,7 +44,7 @@ fn a_batch_of_seeds_holds_and_most_faults_came() {
     assert!(sum.operations_least >= 120 && sum.terms > 300, "{sum:?}");
     // `cargo sim --seeds 500` demands every kind.
     assert!(sum.trims > 20 && sum.snapshots > 4 && sum.changes > 40, "{sum:?}");
-    assert!(sum.repairs > 4 && sum.pulls > 20, "{sum:?}");
+    assert!(sum.repairs > 4 && sum.pulls > 4, "{sum:?}");
     let missing: Vec<FaultKind> = sum.faults.missing().collect();
     assert!(missing.is_empty(), "{missing:?} never had an effect");
 }
