@@ -55,7 +55,7 @@ pub const TAGS_MAX: usize = 50;
 /// below the 1 MiB that any frame may take.
 pub const STRUCTURE_SIZE_MAX: usize = 768 * 1_024;
 /// Ours: the same for a request over HTTP, with a copy of what a placeholder stands for wherever it is
-/// used. The most intricate item, of 100,000 maps, fits as a placeholder that is used once.
+/// used. A list of 80,000 maps, as large as an item, fits as a placeholder that is used once.
 pub const HTTP_STRUCTURE_SIZE_MAX: usize = 512 * 1_048_576;
 /// Shortest table name.
 pub const TABLE_NAME_LENGTH_MIN: usize = 3;
