@@ -151,6 +151,22 @@ fn segments_are_used_again() {
 }
 
 #[test]
+fn a_steady_log_keeps_its_segments_and_one_that_was_long_gives_them_back() {
+    let disk = SimulatedDisk::new();
+    let mut wal = Wal::create(&shared(&disk), OPTIONS).unwrap();
+    let removed_after = |segments: u8| {
+        for number in 0..2 * segments {
+            wal.append(9, &payload(number));
+            wal.commit().unwrap();
+        }
+        let before = disk.list().unwrap().len();
+        wal.trimmer().trim(wal.durable()).unwrap();
+        before - disk.list().unwrap().len()
+    };
+    assert_eq!([8, 8, 9, 8, 40, 1, 1].map(removed_after), [6, 0, 0, 0, 30, 0, 7]);
+}
+
+#[test]
 fn a_full_disk_does_not_stop_a_log_that_is_trimmed() {
     let disk = SimulatedDisk::new();
     let mut wal = Wal::create(&shared(&disk), OPTIONS).unwrap();

@@ -10,7 +10,7 @@ use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 
-use rustix::fs::{FallocateFlags, OFlags, fallocate};
+use rustix::fs::{FallocateFlags, fallocate};
 use rustix::io::Errno;
 
 use super::{Disk, DiskFile};
@@ -114,8 +114,8 @@ impl DirectoryFile {
     /// path still names it; were it gone, the fallback writes to the descriptor we hold.
     fn direct_descriptor(&self) -> Option<&File> {
         let open = || {
-            let flags = OFlags::DIRECT | OFlags::DSYNC;
-            let flags = i32::try_from(flags.bits()).ok()?;
+            // Not `OFlags::DSYNC`: in rustix 1.1 that is `O_SYNC`, which also waits for the file's times.
+            let flags = libc::O_DIRECT | libc::O_DSYNC;
             OpenOptions::new().write(true).custom_flags(flags).open(&self.path).ok()
         };
         self.direct.get_or_init(open).as_ref()
@@ -170,4 +170,27 @@ fn is_aligned(offset: u64, bytes: &[u8]) -> bool {
     offset.is_multiple_of(DIRECT_ALIGNMENT as u64)
         && bytes.len().is_multiple_of(DIRECT_ALIGNMENT)
         && bytes.as_ptr().addr().is_multiple_of(DIRECT_ALIGNMENT)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn opened(path: &Path) -> DirectoryFile {
+        let file = OpenOptions::new().write(true).open(path).unwrap();
+        DirectoryFile { file, direct: OnceLock::new(), path: path.to_owned() }
+    }
+
+    /// Only a loss of power would show it otherwise.
+    #[test]
+    fn the_kernel_is_asked_for_durability() {
+        let place = tempfile::NamedTempFile::new().unwrap();
+        if let Some(direct) = opened(place.path()).direct_descriptor() {
+            let flags = rustix::fs::fcntl_getfl(direct).unwrap().bits().cast_signed();
+            assert_eq!(flags & libc::O_SYNC, libc::O_DSYNC);
+        }
+        // It takes every write, and refuses every sync.
+        let null = opened(Path::new("/dev/null"));
+        assert!(null.write_at(0, b"x").is_ok() && null.write_durable(0, b"x").is_err());
+    }
 }

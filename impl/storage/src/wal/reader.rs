@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 use super::error::{Damage, ReadError};
 use super::record::{self, Bad, Kind, View};
+use super::trimmer::Spares;
 use super::{BLOCK_LENGTH, Lsn, Options, files};
 use crate::disk::{Disk, DiskFile};
 
@@ -29,8 +30,8 @@ pub(super) struct Shared {
     extent: Mutex<Extent>,
     /// Segments opened so far. A lock for the lookup only; reads run outside it.
     segments: Mutex<BTreeMap<u64, Arc<dyn DiskFile>>>,
-    /// Segments below the first that are still there, to be used again.
-    pub(super) spares: Mutex<Vec<u64>>,
+    /// Locked for the whole of a trim.
+    pub(super) spares: Mutex<Spares>,
 }
 
 /// Where the log begins and ends.

@@ -9,15 +9,38 @@
 //!
 //! Source: the recycled segments of `PostgreSQL`'s and `InnoDB`'s logs.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use super::error::WriteError;
 use super::reader::Shared;
 use super::{Lsn, files};
 
-/// Segments that are kept to be used again: one for the segment that is prepared ahead, one more for
-/// the next.
-const SPARES_MAX: usize = 2;
+/// Segments that are kept beyond those that the trim before has freed: one for the segment that is
+/// prepared ahead, one more for the next.
+const SPARES_EXTRA: usize = 2;
+
+/// Segments below the first that are still there, to be used again.
+#[derive(Debug, Default)]
+pub(super) struct Spares {
+    numbers: Vec<u64>,
+    /// How many the last trim freed.
+    freed: usize,
+}
+
+impl Spares {
+    pub(super) fn take(&mut self) -> Option<u64> {
+        self.numbers.pop()
+    }
+
+    /// Adds segments, and returns those that are too many. A steady log soon needs as many as each trim
+    /// frees, and a new one is written twice; a log that was long once gives its room back.
+    fn add(&mut self, freed: Range<u64>) -> impl Iterator<Item = u64> {
+        let kept = std::mem::replace(&mut self.freed, freed.clone().count()) + SPARES_EXTRA;
+        self.numbers.extend(freed);
+        self.numbers.drain(..self.numbers.len().saturating_sub(kept))
+    }
+}
 
 /// Removes what nobody needs any more from the front of a log. Works beside a running commit and
 /// beside readers, which find that it is gone.
@@ -50,9 +73,7 @@ impl WalTrimmer {
             files::begin_with(disk, options, number)
                 .map_err(|(action, source)| failed(files::IDENTITY_NAME, action, source))?;
             self.shared.publish_first(number);
-            spares.extend(before..number);
-            let count = spares.len().saturating_sub(SPARES_MAX);
-            for old in spares.drain(..count) {
+            for old in spares.add(before..number) {
                 let name = files::segment_name(old);
                 disk.remove(&name).map_err(|source| failed(&name, "remove", source))?;
             }

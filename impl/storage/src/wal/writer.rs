@@ -298,7 +298,7 @@ fn prepare(shared: &Shared, number: u64) -> Prepared {
         Err(error) if error.kind() == ErrorKind::NotFound => {}
         Err(source) => return Err(failed("open", source)),
     }
-    let spare = shared.spares.lock().expect("nothing panics under this lock").pop();
+    let spare = shared.spares.lock().expect("nothing panics under this lock").take();
     if let Some(old) = spare {
         return files::recycle_segment(&shared.disk, options, old, number)
             .map_err(|(action, source)| failed(action, source));
