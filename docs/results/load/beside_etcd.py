@@ -15,8 +15,10 @@ that all three nodes gave to the disk for an operation. While one client asks, t
 """
 
 import argparse
+import concurrent.futures
 import contextlib
 import json
+import mmap
 import os
 import pathlib
 import re
@@ -232,13 +234,48 @@ def awake():
             spinner.wait()
 
 
-def compare(title, ours, theirs, question, other=None):
-    """Asks both in turn, the second one something else if that is given."""
+def write_alone(path):
+    """For two seconds, durable writes of one block as a log makes them. How long each took."""
+    block, whole, took = mmap.mmap(-1, 4096), mmap.mmap(-1, 16 << 20), []
+    file = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_DIRECT | os.O_DSYNC)
+    os.write(file, whole)
+    end = time.monotonic() + 2
+    while (start := time.monotonic()) < end:
+        os.pwrite(file, block, len(took) * len(block) % len(whole))
+        took.append(time.monotonic() - start)
+    os.close(file)
+    return took
+
+
+def describe_disk(directory):
+    with concurrent.futures.ProcessPoolExecutor(3) as writers:
+        took = sorted(sum(writers.map(write_alone, [directory / it for it in "abc"]), []))
+    p50, p999 = (took[int(len(took) * it)] * 1e6 for it in (0.5, 0.999))
+    print(f"The disk alone, three writers of 4 KiB: {len(took) / 6:,.0f} a second each, p50 {p50:,.0f} us, p99.9 {p999:,.0f} us.")
+
+
+def compare_many(ours, theirs):
+    """Asks etcd first, not in turn: a fold goes on after its load, and would slow etcd down."""
+    before = [theirs.ask(["--put"]) for _ in range(arguments.rounds)]
+    many = ["--put", "--keys", str(arguments.keys)]
+    ours.ask([*many, "--fill"])
+    # Long enough for folds and checkpoints to be in it.
+    many += ["--seconds", str(max(arguments.seconds, arguments.keys / 200_000))]
+    rounds = {ours.name: [ours.ask(many) for _ in before], theirs.name: before}
+    report(f"puts of {arguments.keys:,} keys, of {KEYS:,} in etcd", rounds)
+
+
+def compare(title, ours, theirs, question):
+    """Asks both in turn."""
     rounds = {cluster.name: [] for cluster in (ours, theirs)}
     with awake() if "--clients" in question else contextlib.nullcontext():
         for _ in range(arguments.rounds):
             rounds[ours.name].append(ours.ask(question))
-            rounds[theirs.name].append(theirs.ask(question if other is None else other))
+            rounds[theirs.name].append(theirs.ask(question))
+    report(title, rounds)
+
+
+def report(title, rounds):
     print(f"\n{title}; load {os.getloadavg()[0]:.1f}\n")
     print("| | " + " | ".join(COLUMNS) + " |\n|" + "---|" * (len(COLUMNS) + 1))
     for name, found in rounds.items():
@@ -259,6 +296,7 @@ def main():
         return clusters[-1]
 
     try:
+        describe_disk(directory)
         native, etcd = start(Ringleader), start(Etcd)
         for title, question in QUESTIONS:
             if arguments.only in title:
@@ -274,11 +312,7 @@ def main():
                     title = title.replace("256 clients over 16 connections", "256 clients") + ", over HTTP with signatures"
                     compare(title, signed, etcd, question)
         if arguments.keys:
-            many = ["--put", "--keys", str(arguments.keys)]
-            native.ask([*many, "--fill"])
-            # Long enough for folds and checkpoints to be in it.
-            many += ["--seconds", str(max(arguments.seconds, arguments.keys / 300_000))]
-            compare(f"puts of {arguments.keys:,} keys, of {KEYS:,} in etcd", native, etcd, many, ["--put"])
+            compare_many(native, etcd)
     finally:
         for cluster in clusters:
             cluster.stop()

@@ -34,8 +34,9 @@ use crate::servers::Used;
 
 const TABLE: &str = "load";
 
-/// Those that store every key before a run.
-const FILLING_CLIENTS: usize = 256;
+/// Those on each connection that store every key before a run. `h2` takes hundreds of small answers at
+/// once for an attack.
+const FILLING_CLIENTS: usize = 16;
 
 /// Wait for one answer.
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -148,7 +149,9 @@ fn key_of(key: u64) -> String {
 
 /// What was measured.
 struct Measured {
+    /// Also of those that ended too late to be `done`: they may be the slowest.
     micros: Histogram<u64>,
+    done: u64,
     failed: u64,
     first_failure: Option<String>,
 }
@@ -174,7 +177,7 @@ impl Run {
             connection.get(key).await
         };
         let now = Instant::now();
-        if now < self.counts_from || now > self.end {
+        if now < self.counts_from {
             return;
         }
         let mut measured = self.measured.borrow_mut();
@@ -182,6 +185,7 @@ impl Run {
             Ok(()) => {
                 let micros = u64::try_from((now - begun).as_micros()).unwrap();
                 measured.micros.saturating_record(micros);
+                measured.done += u64::from(now <= self.end);
             }
             Err(error) => {
                 measured.failed += 1;
@@ -237,6 +241,7 @@ async fn measure(arguments: Arguments) -> Result<()> {
         end: counts_from + counted,
         measured: RefCell::new(Measured {
             micros: Histogram::new_with_max(60_000_000, 3)?,
+            done: 0,
             failed: 0,
             first_failure: None,
         }),
@@ -263,9 +268,10 @@ async fn measure(arguments: Arguments) -> Result<()> {
 async fn fill(connections: &[Connection], arguments: &Arguments) -> Result<()> {
     let value = "v".repeat(arguments.value_bytes);
     let mut clients = JoinSet::new();
-    for (first, connection) in (0..).zip(connections.iter().cycle().take(FILLING_CLIENTS)) {
+    let count = FILLING_CLIENTS * connections.len();
+    for (first, connection) in (0..).zip(connections.iter().cycle().take(count)) {
         let (connection, value) = (connection.clone(), value.clone());
-        let keys = (first..arguments.keys).step_by(FILLING_CLIENTS);
+        let keys = (first..arguments.keys).step_by(count);
         clients.spawn_local(async move {
             for key in keys {
                 connection.put(key, &value).await?;
@@ -282,7 +288,7 @@ async fn fill(connections: &[Connection], arguments: &Arguments) -> Result<()> {
 #[expect(clippy::cast_precision_loss, reason = "figures of three digits")]
 fn report(run: &Run, used: Used) {
     let measured = run.measured.borrow();
-    let done = measured.micros.len();
+    let done = measured.done;
     // Without processes there is nothing to tell.
     let each = |sum: f64| (!run.arguments.servers.is_empty()).then_some(sum / done as f64);
     let at = |quantile| measured.micros.value_at_quantile(quantile);
