@@ -7,13 +7,13 @@
 use std::hash::{BuildHasher, RandomState};
 use std::io::ErrorKind;
 use std::net::SocketAddr;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use ringleader_api::native::{NativeAnswer, NativeRequest};
 use ringleader_item::{Delete, Get, PackedItem, Put};
 use serde_json::Value;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::access::Access;
 use crate::native::{Native, document, item, json_request};
@@ -38,7 +38,7 @@ const LOOK_AGAIN: Duration = Duration::from_secs(2);
 /// Operations that change nothing begin with one of these.
 const READS: [&str; 7] = ["Get", "Query", "Scan", "BatchGet", "TransactGet", "Describe", "List"];
 
-/// A client of the nodes of one group. Shared by reference; all requests go over one connection.
+/// A client of the nodes of one group. All requests go over one connection, which clones share.
 ///
 /// ```no_run
 /// # async fn example() {
@@ -51,12 +51,14 @@ const READS: [&str; 7] = ["Get", "Query", "Scan", "BatchGet", "TransactGet", "De
 /// assert!(matches!(tables, Outcome::Ok(_)), "{tables:?}");
 /// # }
 /// ```
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Cluster {
     nodes: Vec<SocketAddr>,
     access: Access,
     timeout: Duration,
-    current: Mutex<Current>,
+    current: Arc<Mutex<Current>>,
+    /// Held by who looks for the leader: all others use what that one finds.
+    looking: Arc<tokio::sync::Mutex<()>>,
 }
 
 /// Who is asked.
@@ -79,14 +81,14 @@ impl Cluster {
     pub fn new(nodes: impl IntoIterator<Item = SocketAddr>, timeout: Duration) -> Self {
         let nodes: Vec<SocketAddr> = nodes.into_iter().collect();
         assert!(!nodes.is_empty(), "a group has at least one node");
-        Self { nodes, access: Access::default(), timeout, current: Mutex::default() }
+        let (access, current, looking) = Default::default();
+        Self { nodes, access, timeout, current, looking }
     }
 
     /// Speaks to the nodes in this way.
     #[must_use]
-    pub fn with_access(mut self, access: Access) -> Self {
-        self.access = access;
-        self
+    pub fn with_access(self, access: Access) -> Self {
+        Self { access, ..Self::new(self.nodes, self.timeout) }
     }
 
     /// Reads an item.
@@ -115,6 +117,8 @@ impl Cluster {
         let mut pause = PAUSE_MIN;
         loop {
             let outcome = match self.node(deadline).await {
+                // What is not sent is certain.
+                Ok(_) if left(deadline).is_zero() => Outcome::Refused(too_late()),
                 Ok(node) => {
                     // Finding the node took a part of the time.
                     let left = left(deadline);
@@ -128,11 +132,14 @@ impl Cluster {
                 Outcome::Refused(reason) => reason.is_passing(),
                 Outcome::Unknown(_) => is_read,
             };
-            if !goes_on || left(deadline) <= pause {
+            if goes_on || matches!(outcome, Outcome::Unknown(_)) {
+                self.current().since = None;
+            }
+            let wait = jittered(pause);
+            if !goes_on || left(deadline) <= wait {
                 return outcome;
             }
-            self.current().since = None;
-            sleep(jittered(pause)).await;
+            sleep(wait).await;
             pause = (pause * 2).min(PAUSE_MAX);
         }
     }
@@ -143,51 +150,70 @@ impl Cluster {
 
     /// The node to ask: the one that leads, or else any that answers.
     async fn node(&self, deadline: Instant) -> Result<Native, Reason> {
-        let (known, is_fresh) = {
-            let current = self.current();
-            let is_fresh = current.since.is_some_and(|since| since.elapsed() < LOOK_AGAIN);
-            (current.node.clone().filter(Native::is_connected), is_fresh)
-        };
-        if let Some(node) = known {
-            if is_fresh {
-                return Ok(node);
-            }
-            if node.with_timeout(LOOK_TIMEOUT.min(left(deadline))).leads().await {
-                self.current().since = Some(Instant::now());
-                return Ok(node);
-            }
+        if let Some(node) = self.fresh() {
+            return Ok(node);
         }
-        self.look(deadline).await
+        let found = async {
+            let looking = Arc::clone(&self.looking).lock_owned().await;
+            if let Some(node) = self.fresh() {
+                return Ok(node);
+            }
+            // It outlives the request: whose turn it is has waited longest, and has the least time left.
+            let cluster = self.clone();
+            let search = tokio::spawn(async move {
+                let _looking = looking;
+                cluster.choose().await
+            });
+            search.await.map_err(|error| Reason::new("not connected", error))?
+        };
+        timeout_at(deadline, found).await.map_err(|_| too_late())?
+    }
+
+    /// Keeps the node that is asked if it still leads, and looks for another one otherwise.
+    async fn choose(&self) -> Result<Native, Reason> {
+        let known = self.current().node.take();
+        let node = match known {
+            Some(node) if node.leads().await => node,
+            Some(_) | None => self.look().await?,
+        };
+        let mut current = self.current();
+        (current.node, current.since) = (Some(node.clone()), Some(Instant::now()));
+        Ok(node)
+    }
+
+    /// The node that was found lately, if nothing speaks against it.
+    fn fresh(&self) -> Option<Native> {
+        let current = self.current();
+        let is_fresh = current.since.is_some_and(|since| since.elapsed() < LOOK_AGAIN);
+        current.node.clone().filter(|node| is_fresh && node.is_connected())
     }
 
     /// Asks one node after the other whether it leads.
-    async fn look(&self, deadline: Instant) -> Result<Native, Reason> {
+    async fn look(&self) -> Result<Native, Reason> {
         let first = self.current().next;
-        let (mut any, mut reason) = (None, Reason::new("not connected", "no time was left"));
+        let (mut any, mut reason) = (None, Reason::new("not connected", "no node answers"));
         for step in 0..self.nodes.len() {
             let at = (first + step) % self.nodes.len();
-            let time = LOOK_TIMEOUT.min(left(deadline));
-            match Native::connect_with(self.nodes[at], &self.access, time).await {
-                Ok(node) => {
-                    let leads = node.leads().await;
-                    if leads || any.is_none() {
-                        any = Some((at, node));
-                    }
-                    if leads {
-                        break;
-                    }
-                }
+            // Who is found now is the one to leave next time.
+            self.current().next = at + 1;
+            match Native::connect_with(self.nodes[at], &self.access, LOOK_TIMEOUT).await {
+                Ok(node) => match node.says_it_leads().await {
+                    Some(true) => return Ok(node),
+                    Some(false) => any = any.or(Some(node)),
+                    None => {}
+                },
                 Err(error) if error.kind() == ErrorKind::PermissionDenied => {
                     return Err(Reason::new("not signed in", error));
                 }
                 Err(error) => reason = Reason::new("not connected", error),
             }
         }
-        let Some((at, node)) = any else { return Err(reason) };
-        let mut current = self.current();
-        *current = Current { node: Some(node.clone()), since: Some(Instant::now()), next: at };
-        Ok(node)
+        any.ok_or(reason)
     }
+}
+
+fn too_late() -> Reason {
+    Reason::new("not connected", "no time was left")
 }
 
 fn left(deadline: Instant) -> Duration {

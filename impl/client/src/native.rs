@@ -31,6 +31,9 @@ use crate::outcome::{Outcome, Reason};
 /// Bytes that are read at once.
 const READ_BYTES: usize = 64 << 10;
 
+/// With so many bytes of requests that the node does not take, further ones are refused.
+const UNSENT_BYTES_MAX: usize = 64 << 20;
+
 /// A connection to one node. Clones share it; it is closed with the last one.
 ///
 /// ```no_run
@@ -188,8 +191,14 @@ impl Native {
 
     /// Whether the node leads its group, if it says so within the time for an answer.
     pub async fn leads(&self) -> bool {
+        self.says_it_leads().await == Some(true)
+    }
+
+    /// The same; nothing if the node is silent.
+    pub(crate) async fn says_it_leads(&self) -> Option<bool> {
         let answer = self.ask(&NativeRequest::Leads).await;
-        matches!(answer, Outcome::Ok(NativeAnswer::Leads(true)))
+        let is_silent = matches!(answer, Outcome::Unknown(_));
+        (!is_silent).then_some(matches!(answer, Outcome::Ok(NativeAnswer::Leads(true))))
     }
 
     /// Whether requests can still be asked, as far as is known.
@@ -236,6 +245,10 @@ impl Native {
         let mut state = shared.state();
         if let Some(reason) = &state.broken {
             return Err(Reason::new("not connected", reason));
+        }
+        if state.bytes.len() >= UNSENT_BYTES_MAX {
+            let waiting = format!("{UNSENT_BYTES_MAX} bytes of requests wait to be sent");
+            return Err(Reason::new("congested", waiting));
         }
         state.last += 1;
         let id = state.last;

@@ -54,7 +54,7 @@ pub struct Reason {
 impl Reason {
     /// Whether a refusal is about the moment, not about the request.
     pub(crate) fn is_passing(&self) -> bool {
-        matches!(self.code.as_str(), "not connected" | "ServiceUnavailableException")
+        matches!(self.code.as_str(), "not connected" | "congested" | "ServiceUnavailableException")
     }
 
     pub(crate) fn new(code: impl Into<String>, message: impl fmt::Display) -> Self {

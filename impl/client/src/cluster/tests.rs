@@ -5,7 +5,6 @@ use bytes::BytesMut;
 use ringleader_api::native::{NativeAnswer, NativeRequest};
 use ringleader_item::{Item, TableName};
 use ringleader_wire::{codec, exchange};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
@@ -172,4 +171,33 @@ async fn a_node_that_is_gone_is_passed_over_and_time_ends() {
     assert_eq!(node.asked(), 1);
     let nobody = Cluster::new([gone.address], Duration::from_millis(50)).put(put()).await;
     assert!(matches!(nobody, Outcome::Refused(_)), "{nobody:?}");
+}
+
+#[tokio::test]
+async fn those_who_ask_at_once_look_for_the_leader_once() {
+    let node = FakeNode::start(true, |asked| match asked {
+        0 => Deed::Answer(NativeAnswer::Challenge([7; 32])),
+        1 => Deed::Answer(NativeAnswer::SignedIn),
+        _ => done(),
+    })
+    .await;
+    let cluster = cluster(&[&node]).with_access(Access::default().signing_in("A", "s", None));
+    let stored = tokio::join!(cluster.put(put()), cluster.put(put()));
+    assert_eq!(stored, (Outcome::Ok(None), Outcome::Ok(None)));
+    assert_eq!(node.asked(), 4, "one signs in, and both put");
+}
+
+#[tokio::test]
+async fn requests_for_a_node_that_takes_none_do_not_pile_up() {
+    let deaf = TcpListener::bind("127.0.0.1:0").await.expect("a port is free");
+    let address = deaf.local_addr().expect("it is bound");
+    let node = Native::connect(address, Duration::from_secs(10)).await.expect("it listens");
+    let item = PackedItem::pack(&Item::from([("text", "x".repeat(400_000).as_str().into())]));
+    for _ in 0..1_000 {
+        let put = Put::new(table(), item.clone());
+        if let Outcome::Refused(reason) = node.with_timeout(Duration::ZERO).put(put).await {
+            return assert_eq!(reason.code, "congested");
+        }
+    }
+    panic!("400 MB wait to be sent");
 }
