@@ -243,6 +243,7 @@ fn config(id: ReplicaId, size: u8) -> Config {
             evidence: Some(Tick(250 * MS)),
             quorum_timeout: Some(Tick(1_000 * MS)),
             lease: None,
+            promise: None,
         },
         trim: Trim::Never,
     }

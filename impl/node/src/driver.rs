@@ -4,8 +4,8 @@ use crate::clock::Clock;
 use crate::evidence;
 use crate::handle::{ChangeOutcome, Outcome, RefusedBecause};
 use crate::limits::{
-    INPUT_BATCH_MAX, LOG_BACKLOG_BYTES_MAX, LOG_BACKLOG_RECORDS_MAX, ROUTE_RETRY_INTERVAL,
-    SLOW_APPLY,
+    INPUT_BATCH_MAX, LOG_BACKLOG_BYTES_MAX, LOG_BACKLOG_RECORDS_MAX, LOG_STALL,
+    ROUTE_RETRY_INTERVAL, SLOW_APPLY,
 };
 use crate::link::Link;
 use crate::log_thread::{Completion, LogEnd};
@@ -82,6 +82,8 @@ pub(crate) struct Driver<S: ReplicatedState> {
     pub(crate) evidence: Option<PathBuf>,
     pub(crate) replay: Replay,
     pub(crate) backlog: Backlog,
+    /// While the backlog is long: from when on the disk counts as stalled.
+    pub(crate) stalls_at: Option<Instant>,
     /// When unsent requests are tried again.
     pub(crate) retry_at: Option<Instant>,
     /// The leader when requests were last tried.
@@ -130,6 +132,7 @@ impl<S: ReplicatedState> Driver<S> {
         let ended = loop {
             let to_apply = self.apply()?;
             self.finish_batch()?;
+            let is_stalled = self.watch_disk();
             // The sleep is moved only when it would end too late; if too early, it starts again.
             let deadline = self.next_deadline();
             if deadline.is_some_and(|at| at < sleep.deadline()) || sleep.is_elapsed() {
@@ -138,7 +141,7 @@ impl<S: ReplicatedState> Driver<S> {
             tokio::select! {
                 biased;
                 () = self.log.completed() => {}
-                count = inputs.recv_many(&mut batch, INPUT_BATCH_MAX), if !self.backlog.is_long() => {
+                count = inputs.recv_many(&mut batch, INPUT_BATCH_MAX), if is_stalled || !self.backlog.is_long() => {
                     if count == 0 {
                         break Ok(());
                     }
@@ -151,6 +154,9 @@ impl<S: ReplicatedState> Driver<S> {
                 && let Ok(input) = inputs.try_recv()
             {
                 batch.push(input);
+            }
+            if is_stalled {
+                batch = batch.into_iter().filter_map(turn_away).collect();
             }
             match self.handle(&mut batch) {
                 Ok(Flow::GoOn) => {}
@@ -166,6 +172,13 @@ impl<S: ReplicatedState> Driver<S> {
         ended?;
         self.replica.borrow_mut().checkpoint()?;
         Ok(())
+    }
+
+    /// Whether the disk has stalled. Timers of the replica have us look often enough.
+    fn watch_disk(&mut self) -> bool {
+        let stalls_at = || self.stalls_at.unwrap_or_else(|| Instant::now() + LOG_STALL);
+        self.stalls_at = self.backlog.is_long().then(stalls_at);
+        self.stalls_at.is_some_and(|at| at <= Instant::now())
     }
 
     /// Applies some entries; whether more wait. Reports what keeps the replica from its peers for long.
@@ -235,6 +248,7 @@ impl<S: ReplicatedState> Driver<S> {
                 Completion::Durable(written) => {
                     self.backlog.records -= written.positions.len();
                     self.backlog.bytes -= written.bytes;
+                    self.stalls_at = None;
                     self.step(written.into_event())?;
                 }
                 Completion::Failed(error) => return Err(error.into()),
@@ -530,6 +544,15 @@ impl<S: ReplicatedState> Driver<S> {
         let elapsed = now.saturating_duration_since(self.started).as_micros();
         Tick(u64::try_from(elapsed).expect("a node does not run for 500,000 years"))
     }
+}
+
+/// Refuses or drops an input that may add much to the backlog of a stalled disk; returns any other.
+fn turn_away(input: Input) -> Option<Input> {
+    if let Input::Request { reply, .. } = input {
+        reply.send(Outcome::Refused(RefusedBecause::Stalled));
+        return None;
+    }
+    (!matches!(input, Input::Frames { .. })).then_some(input)
 }
 
 /// A sleep that nothing needs.

@@ -66,6 +66,9 @@ pub enum RefusedBecause {
         crate::limits::CLIENT_REQUESTS_MAX
     )]
     Overloaded,
+    /// This node's disk does not take what waits for it.
+    #[error("the disk of this node has stalled")]
+    Stalled,
     /// No leader could be reached.
     #[error("no leader was reached within {} ms", crate::limits::LEADERLESS_MAX.as_millis())]
     NoLeader,

@@ -21,6 +21,10 @@ pub const LOG_BACKLOG_RECORDS_MAX: usize = LOG_QUEUE_RECORDS_MAX / 4;
 /// a disk that writes 200 MB/s.
 pub const LOG_BACKLOG_BYTES_MAX: usize = 64 << 20;
 
+/// When no input could be taken and no write has ended for so long, the disk has stalled: requests are
+/// refused, and what peers say is dropped.
+pub const LOG_STALL: Duration = Duration::from_secs(1);
+
 /// Bytes that wait for one peer's socket; what does not fit is dropped, as on a network. Holds the
 /// largest number of entries in flight (1,024) at 8 KiB each, and beyond that one of the longest frames.
 pub const LINK_BUFFER_BYTES_MAX: usize = 8 << 20;

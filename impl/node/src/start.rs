@@ -173,6 +173,7 @@ pub fn start<S: ReplicatedState + 'static>(
             hand_over: None,
             changes: BTreeMap::new(),
             backlog: Backlog::default(),
+            stalls_at: None,
             retry_at: None,
             last_leader: None,
             told: BTreeMap::new(),

@@ -36,7 +36,7 @@ pub const CHECKPOINT_BYTES: usize = 32 << 20;
 /// more than a segment is kept that is not needed.
 pub const BASE_INTERVAL_BYTES: usize = 4 << 20;
 
-/// A base takes 12 bytes for each entry that is not applied. With more of them, as after a restart with a
+/// A base takes 20 bytes for each entry that is not applied. With more of them, as after a restart with a
 /// large `checkpoint_bytes`, it might not fit in a record, and is left out: the next one does as well.
 pub const BASE_ENTRIES_MAX: u64 = 1 << 18;
 

@@ -145,6 +145,18 @@ mod tests {
     }
 
     #[test]
+    fn what_is_pulled_is_cut_to_a_frame() {
+        let pulled = |count| Message::Pulled {
+            term: Term(2),
+            prev: LogEnd::default(),
+            entries: vec![entry(400 << 10); count],
+            log_end: LogEnd { term: Term(1), index: LogIndex(3) },
+            commit: LogIndex(0),
+        };
+        assert!(sent([pulled(3)]) == [pulled(2)]);
+    }
+
+    #[test]
     fn an_append_that_is_too_long_becomes_several() {
         let large = || entry(400 << 10);
         let messages = [append(4, vec![large(), large(), large(), entry(1)], 3)];

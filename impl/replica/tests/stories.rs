@@ -12,7 +12,7 @@ use ringleader_core::group::{
 use ringleader_core::ids::{LogEnd, LogIndex, ReplicaId, RequestId, Term, Tick};
 use ringleader_core::quorum::ReplicaSet;
 use ringleader_replica::group_commit::STREAM;
-use ringleader_replica::limits::{APPLY_ENTRIES_MAX, OPEN_REQUESTS_MAX};
+use ringleader_replica::limits::{APPLY_ENTRIES_MAX, BASE_ENTRIES_MAX, OPEN_REQUESTS_MAX};
 use ringleader_replica::{
     Action, Event, FoundLog, Outcome, RecoverError, Refusal, Replica, Role, StoredReader, Tuning,
 };
@@ -489,4 +489,25 @@ fn stored_entries_are_read_back_with_the_terms_they_had() {
     let mut elsewhere = range;
     elsewhere.last.term = Term(1);
     assert_eq!(reader.read(&elsewhere).unwrap(), []);
+}
+
+#[test]
+fn a_base_is_left_out_while_too_much_is_not_applied() {
+    let config = Config { trim: Trim::BelowEveryCheckpoint, ..config(3) };
+    let tuning = Tuning { base_interval_bytes: 1, ..Tuning::default() };
+    let log = FoundLog { records: [], stream: STREAM, trimmed: false };
+    let state = List::restart(&Kept::default());
+    let mut replica = Replica::recover(&config, tuning, state, log, NOW).unwrap();
+    let has_base_after = |count: u64| {
+        let (term, prev) = (Term(1), replica.group().log().end());
+        let entry = |value| Entry { term, payload: Payload::Command(list::append(value)) };
+        let entries = (0..count).map(entry).collect();
+        let message = Message::Append { term, prev, entries, commit: LogIndex(0) };
+        replica.step(NOW, Event::Receive { from: OTHER, message }).unwrap();
+        let mut actions = Vec::new();
+        replica.take_actions(NOW, &mut actions).unwrap();
+        actions.iter().any(|it| matches!(it, Action::Log(it) if it.bytes[0] == record::BASE))
+    };
+    let half = BASE_ENTRIES_MAX / 2;
+    assert_eq!([half, half, 1].map(has_base_after), [true, true, false]);
 }

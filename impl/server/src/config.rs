@@ -33,6 +33,10 @@ const CHECKPOINT_BYTES_MAX: usize = 1 << 30;
 /// corrects the time may bend a clock by a twelfth at most (the default of chrony), by 1/2,000 usually.
 const CLOCK_DRIFT_MAX: Drift = Drift { parts: 1, of: 10 };
 
+/// No node has a longer lease, and every node waits this one out: so reads stay right while nodes differ in
+/// their settings. To lengthen it takes two releases, of which the first only waits longer.
+const LEASE_MAX: Lease = Lease { span: Tick(200_000), drift: CLOCK_DRIFT_MAX };
+
 /// The configuration of one node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -209,6 +213,10 @@ impl Config {
         }
         let mut addresses: BTreeMap<&str, u8> = BTreeMap::new();
         for (&id, &address) in &ids {
+            let (host, port) = address.rsplit_once(':').unwrap_or_default();
+            if host.is_empty() || port.parse::<u16>().is_err() {
+                return Err(format!("replicas: the address {address:?} of {id} is not HOST:PORT"));
+            }
             if let Some(other) = addresses.insert(address, id) {
                 return Err(format!("replicas: {other} and {id} have the same address {address}"));
             }
@@ -305,17 +313,18 @@ impl Config {
     }
 
     /// A leader that fell silent is replaced after an election timeout. Until then everything about
-    /// it has run out: what followers heard from it, after half of that, and its lease.
+    /// it has run out: what followers heard from it, after half of that, and its lease. (With less
+    /// than 245 ms the promise is what takes longest.)
     fn timing(&self) -> Timing {
         let election = self.election_timeout_ms * 1000;
         let evidence = (election / 2).max(self.heartbeat_interval_ms * 2000);
+        let span = Tick(election * 2 / 3).min(LEASE_MAX.span);
         Timing {
             evidence: Some(Tick(evidence)),
             // An election has ended by then: a leader that is alone knows nothing better.
             quorum_timeout: Some(Tick(election * 2)),
-            lease: self
-                .lease
-                .then_some(Lease { span: Tick(election * 2 / 3), drift: CLOCK_DRIFT_MAX }),
+            lease: self.lease.then_some(Lease { span, ..LEASE_MAX }),
+            promise: Some(LEASE_MAX.wait()),
         }
     }
 
@@ -385,6 +394,15 @@ mod tests {
     }
 
     #[test]
+    fn every_node_waits_out_the_lease_of_any_other() {
+        let settings =
+            ["election_timeout_ms = 100", "election_timeout_ms = 60000", "lease = false"];
+        let all = settings.map(|it| load(&format!("{it}\n{GOOD}")).unwrap().timing());
+        let longest = all.iter().filter_map(|it| Some(it.lease?.wait())).max();
+        assert_eq!(all.map(|it| it.promise), [longest; 3]);
+    }
+
+    #[test]
     fn a_replica_that_is_no_first_member_waits() {
         let config = load(&format!("members = [0]\n{GOOD}")).unwrap();
         assert!(!config.group().voters.contains(ReplicaId(1)));
@@ -400,6 +418,7 @@ mod tests {
         check("id = 0", "id = 1", "replicas: an id occurs twice");
         check("id = 0", "id = 64", "replicas: id 64 is not below 64");
         check("7000", "7001", "replicas: 0 and 1 have the same address 127.0.0.1:7001");
+        check(":7000", "", "replicas: the address \"127.0.0.1\" of 0 is not HOST:PORT");
         check("8001", "7001", "api_address: 127.0.0.1:7001 is the peer_address too");
         check("data/1", "", "data_dir: it is empty");
         check("8001", "0", "api_address: port 0 would be another one at each start");

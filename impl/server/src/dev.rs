@@ -279,6 +279,10 @@ async fn start(data: &Path, config: &Config, first: bool) -> Result<Node, Failur
     let binary = std::env::current_exe().map_err(|it| failed(&format!("has no binary: {it}")))?;
     let mut command = Command::new(binary);
     command.arg("serve").arg("--config").arg(config_path(data, id)).arg("--stop-with-stdin");
+    // They would go before the file, and be the same for every node.
+    for own in ["ID", "DATA_DIR", "API_ADDRESS", "PEER_ADDRESS"] {
+        command.env_remove(format!("RINGLEADER_{own}"));
+    }
     if first {
         command.arg("--bootstrap");
     }

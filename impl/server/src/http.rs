@@ -15,9 +15,9 @@ pub(crate) mod signature;
 
 use crate::faults::Toll;
 use crate::limits::{
-    BODY_DISCARDED_MAX, BODY_LENGTH_MAX, BODY_TIMEOUT, BODY_UNIT_LENGTH, BODY_UNITS_MAX,
-    CONNECTIONS_MAX, DRAIN_MAX, HANDSHAKE_TIMEOUT, HEADER_BYTES_MAX, HEADER_TIMEOUT,
-    NATIVE_LONG_REQUESTS_MAX,
+    BODY_DISCARDED_MAX, BODY_LENGTH_MAX, BODY_ROOM_TIMEOUT, BODY_TIMEOUT, BODY_UNIT_LENGTH,
+    BODY_UNITS_MAX, CONNECTIONS_MAX, DRAIN_MAX, HANDSHAKE_TIMEOUT, HEADER_BYTES_MAX,
+    HEADER_TIMEOUT, NATIVE_LONG_REQUESTS_MAX,
 };
 use crate::metrics::{Metrics, SUM_UP_INTERVAL};
 use crate::native;
@@ -414,9 +414,11 @@ impl Server {
         }
         // A compressed body tells nothing about the length of its content.
         let length = if coding == Coding::Gzip { BODY_LENGTH_MAX as u64 } else { announced };
-        let units = length.div_ceil(BODY_UNIT_LENGTH as u64).max(1);
-        let units = u32::try_from(units).expect("the longest body is 256 units");
-        let units = self.body_units.acquire_many(units).await.expect("nobody closes it");
+        let Some(units) = self.room_for(length).await else {
+            discard(body).await;
+            let message = "Too many long requests are in progress on this node";
+            return Err(ApiError::new(ErrorKind::ServiceUnavailable, message));
+        };
         let sent = match collect(body).await {
             Ok(body) if body.len() <= BODY_LENGTH_MAX => body,
             Ok(_) => return Err(too_long()),
@@ -431,6 +433,16 @@ impl Server {
             },
         };
         Ok(ReadBody { sent, content, units })
+    }
+
+    /// Room for a body of this length, unless there is none for long.
+    async fn room_for(&self, length: u64) -> Option<SemaphorePermit<'_>> {
+        let units = length.div_ceil(BODY_UNIT_LENGTH as u64);
+        if units <= 1 {
+            return self.body_units.try_acquire_many(0).ok();
+        }
+        let units = u32::try_from(units).expect("the longest body is 256 units");
+        Box::pin(timeout(BODY_ROOM_TIMEOUT, self.body_units.acquire_many(units))).await.ok()?.ok()
     }
 
     fn api_response(&self, reply: Reply, accepts_gzip: bool) -> Response<Full<Bytes>> {

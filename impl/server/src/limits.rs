@@ -37,8 +37,12 @@ pub(crate) const BODY_DISCARDED_MAX: usize = 4 * BODY_LENGTH_MAX;
 /// Bodies of requests in progress are counted in units of so many bytes.
 pub(crate) const BODY_UNIT_LENGTH: usize = 64 << 10;
 
-/// Units of bodies in progress: 256 MiB of them, whatever the number of connections.
+/// Units of bodies in progress: 256 MiB of them. A body of one unit at most needs none, so that long ones
+/// cannot keep it out: [`CONNECTIONS_MAX`] bounds those, to as much again.
 pub(crate) const BODY_UNITS_MAX: usize = (256 << 20) / BODY_UNIT_LENGTH;
+
+/// Wait for such units: as long as the requests that hold them wait for their answers.
+pub(crate) const BODY_ROOM_TIMEOUT: Duration = ringleader_node::limits::REQUEST_TIMEOUT;
 
 /// Connections of clients that are open at once; one more waits until an idle one has gone. With
 /// 8 KiB of buffers each: 32 MiB; with buffers as large as the longest headers: 256 MiB.
@@ -46,6 +50,12 @@ pub(crate) const CONNECTIONS_MAX: usize = 4096;
 
 /// Requests of one connection of the native protocol that are open at once.
 pub(crate) const NATIVE_REQUESTS_MAX: usize = 1024;
+
+/// Those of them that have a task of their own. Each may end with a long answer.
+pub(crate) const NATIVE_TASKS_MAX: usize = 256;
+
+/// With so many bytes of answers to write, such a connection takes no further request.
+pub(crate) const NATIVE_ANSWERS_BYTES_MAX: usize = 1 << 20;
 
 /// Bytes that such a connection reads at once: some hundred small requests.
 pub(crate) const NATIVE_READ_BYTES: usize = 64 << 10;

@@ -6,7 +6,8 @@
 
 use crate::http::Server;
 use crate::limits::{
-    BODY_TIMEOUT, BODY_UNIT_LENGTH, NATIVE_IDLE_MAX, NATIVE_READ_BYTES, NATIVE_REQUESTS_MAX,
+    BODY_TIMEOUT, BODY_UNIT_LENGTH, NATIVE_ANSWERS_BYTES_MAX, NATIVE_IDLE_MAX, NATIVE_READ_BYTES,
+    NATIVE_REQUESTS_MAX, NATIVE_TASKS_MAX,
 };
 use crate::service::Stored;
 use bytes::BytesMut;
@@ -29,8 +30,8 @@ use std::time::Instant;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::sync::{SemaphorePermit, watch};
-use tokio::task::JoinSet;
-use tokio::time::{MissedTickBehavior, interval, sleep_until};
+use tokio::task::{JoinSet, yield_now};
+use tokio::time::{MissedTickBehavior, interval, sleep_until, timeout};
 
 /// Why a connection was closed.
 #[derive(Debug, thiserror::Error)]
@@ -43,6 +44,8 @@ pub(crate) enum Closed {
     Idle,
     #[error("a long request did not arrive within {} s", BODY_TIMEOUT.as_secs())]
     Slow,
+    #[error("answers were not taken within {} s", BODY_TIMEOUT.as_secs())]
+    Deaf,
     #[error("this node is stopping")]
     Stopping,
 }
@@ -104,16 +107,15 @@ pub(crate) async fn converse(
         if let Err(error) = conversation.take_requests(&mut bytes).await {
             return error.into();
         }
+        let was_full = !conversation.may_ask();
         conversation.tell_ended();
-        if !conversation.answers.is_empty() {
-            if let Err(error) = stream.write_all(&conversation.answers).await {
-                return error.into();
-            }
-            if let Err(error) = stream.flush().await {
-                return error.into();
-            }
-            conversation.answers.clear();
-            conversation.answers.shrink_to(NATIVE_READ_BYTES);
+        if let Err(closed) = conversation.write_answers(&mut stream).await {
+            return closed;
+        }
+        if was_full && conversation.may_ask() {
+            // Whole requests may be left, of which no further byte will remind us.
+            yield_now().await;
+            continue;
         }
         let is_stopping = *stopping.borrow();
         if is_stopping && conversation.open.is_empty() {
@@ -166,16 +168,39 @@ impl<'a> Conversation<'a> {
         }
     }
 
+    /// Whether another request may be begun.
+    fn may_ask(&self) -> bool {
+        self.open.len() < NATIVE_REQUESTS_MAX
+            && self.tasks.len() < NATIVE_TASKS_MAX
+            && self.answers.len() < NATIVE_ANSWERS_BYTES_MAX
+    }
+
+    async fn write_answers(
+        &mut self,
+        stream: &mut (impl AsyncWrite + Unpin),
+    ) -> Result<(), Closed> {
+        for some in self.answers.chunks(NATIVE_ANSWERS_BYTES_MAX) {
+            let written = async {
+                stream.write_all(some).await?;
+                stream.flush().await
+            };
+            timeout(BODY_TIMEOUT, written).await.map_err(|_| Closed::Deaf)??;
+        }
+        self.answers.clear();
+        self.answers.shrink_to(NATIVE_READ_BYTES);
+        Ok(())
+    }
+
     /// Whether more may be read: not while too much is open, nor while there is no room for a long
     /// request of which `arrived` bytes are there.
     async fn make_room(&mut self, arrived: usize) -> bool {
-        let may_ask = self.open.len() < NATIVE_REQUESTS_MAX;
+        let may_ask = self.may_ask();
         if arrived <= BODY_UNIT_LENGTH {
             // What was arriving were many short ones.
             self.units = None;
             return may_ask;
         }
-        if self.units.is_none() {
+        if self.units.is_none() && may_ask {
             let long_requests = &self.server.long_requests;
             self.units = long_requests.try_acquire().ok();
             // To wait is safe only for those who hold nothing.
@@ -187,10 +212,10 @@ impl<'a> Conversation<'a> {
         self.units.is_some() && may_ask
     }
 
-    /// Hands on all requests that have arrived.
+    /// Hands on the requests that have arrived, as far as there is room.
     async fn take_requests(&mut self, bytes: &mut BytesMut) -> Result<(), FrameError> {
         let before = self.last;
-        while self.open.len() < NATIVE_REQUESTS_MAX
+        while self.may_ask()
             && let Some(Exchange { id, content }) = exchange::take_request(bytes)?
         {
             self.last += 1;

@@ -29,6 +29,8 @@ impl Dev {
         let mut process = Command::new(env!("CARGO_BIN_EXE_ringleader"))
             .args(["dev", "--single", "--port", &port.to_string()])
             .args(arguments)
+            // What is meant for one node does not reach those of `dev`.
+            .env("RINGLEADER_ID", "9")
             .current_dir(directory)
             .stdout(Stdio::piped())
             .spawn()

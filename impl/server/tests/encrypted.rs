@@ -36,7 +36,9 @@ struct Node {
 impl Drop for Node {
     fn drop(&mut self) {
         drop(self.stdin.take());
-        let _ = self.process.wait();
+        // A node that stops replays its flight recording, and panics if that deviates.
+        let code = self.process.wait().unwrap().code();
+        assert!(code != Some(101) || std::thread::panicking(), "a node has panicked");
     }
 }
 

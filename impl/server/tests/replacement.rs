@@ -5,6 +5,8 @@
 
 mod port;
 
+use ringleader_client::Outcome;
+use rustix::process::{Pid, Signal, kill_process};
 use std::fmt::Write as _;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{Ipv4Addr, TcpStream};
@@ -24,7 +26,9 @@ struct Node {
 impl Drop for Node {
     fn drop(&mut self) {
         drop(self.stdin.take());
-        let _ = self.process.wait();
+        // A node that stops replays its flight recording, and panics if that deviates.
+        let code = self.process.wait().unwrap().code();
+        assert!(code != Some(101) || std::thread::panicking(), "a node has panicked");
     }
 }
 
@@ -321,6 +325,26 @@ fn a_node_that_is_added_as_another_kind_says_so_and_can_be_removed() {
         std::thread::yield_now();
     }
     cluster.change("--remove", 3);
+}
+
+#[tokio::test]
+async fn a_client_leaves_a_leader_that_is_frozen() {
+    let cluster = Cluster::configured("");
+    let nodes = [0, 1, 2].map(|id| cluster.start(id, &["--bootstrap"]));
+    cluster.call(0, "CreateTable", TABLE);
+    let addresses = cluster.ports[..3].iter().map(|&port| (Ipv4Addr::LOCALHOST, port).into());
+    // Less time than it would give one node to answer.
+    let client = ringleader_client::Cluster::new(addresses, Duration::from_millis(400));
+    let put = serde_json::json!({"TableName": "songs", "Item": {"id": {"S": "a"}}});
+    let store = async || while !matches!(client.call("PutItem", &put).await, Outcome::Ok(_)) {};
+    tokio::time::timeout(Duration::from_secs(30), store()).await.unwrap();
+    let mut in_turn = (0..3).cycle().take(100_000);
+    let leader = in_turn.find(|&id| cluster.status(id)["role"] == "leader").unwrap();
+    let leader = Pid::from_child(&nodes[usize::from(leader)].process);
+    kill_process(leader, Signal::STOP).unwrap();
+    let stored = tokio::time::timeout(Duration::from_secs(30), store()).await;
+    kill_process(leader, Signal::CONT).unwrap();
+    stored.unwrap();
 }
 
 /// In the first item that a segment holds.

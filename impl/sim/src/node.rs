@@ -48,6 +48,7 @@ fn config(plan: &Plan, id: ReplicaId) -> Config {
             evidence: Some(Tick(election / 2)),
             quorum_timeout: Some(Tick(election * 2)),
             lease: Some(Lease { span: Tick(election * 2 / 3), drift: DRIFT }),
+            promise: None,
         },
         trim: Trim::BelowEveryCheckpoint,
         log_replicas: plan.log_replicas,

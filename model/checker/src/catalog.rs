@@ -58,6 +58,7 @@ pub(crate) const fn group(terms: u64, commands: u8) -> GroupProtocol {
         after_loss: AfterLoss::Gone,
         retries: 0,
         clients: Clients::Unrelated,
+        hearsay: true,
     }
 }
 
@@ -110,6 +111,7 @@ pub fn standard() -> Vec<Entry> {
     logs::standard()
         .into_iter()
         .chain(logs::wider())
+        .chain(logs::longer())
         .chain(timed::standard())
         .chain(timed::of_five())
         .collect()
@@ -214,11 +216,6 @@ fn with_calm_disks() -> Vec<Entry> {
         GroupProtocol { reads: 2, announce_commit: AnnounceCommit::WithNextAppend, ..group(2, 2) };
     let cut =
         GroupProtocol { at_election: AtElection::AppendNoOp, append_entries_max: 1, ..group(3, 1) };
-    let with_reserve = GroupProtocol {
-        heartbeats: true,
-        announce_commit: AnnounceCommit::WithNextAppend,
-        ..group(3, 2)
-    };
     vec![
         plain("terms", "many elections: figure 8 of the paper", group(4, 2), 226_214),
         plain("commands", "longer logs", group(2, 3), 40_181),
@@ -240,16 +237,28 @@ fn with_calm_disks() -> Vec<Entry> {
             )
         },
         Entry {
-            goal: Some(Goal { name: "PROGRESS-1", reached: is_good, judged: is_within_bounds }),
+            goal: Some(LED),
             ..plain(
                 "traps",
                 "whether a leader that commits stays possible; the last term and command in reserve",
-                with_reserve,
+                with_reserve(2, 1),
                 1_724,
             )
         },
     ]
 }
+
+/// A group that repeats itself, with one more term and one more command than these.
+const fn with_reserve(terms: u64, commands: u8) -> GroupProtocol {
+    GroupProtocol {
+        heartbeats: true,
+        announce_commit: AnnounceCommit::WithNextAppend,
+        ..group(terms + 1, commands + 1)
+    }
+}
+
+const LED: Goal<GroupProtocol> =
+    Goal { name: "PROGRESS-1", reached: is_good, judged: is_within_bounds };
 
 /// A leader has committed in its own term, and everybody has applied all that it holds.
 fn is_good(world: &World<GroupProtocol>, state: &State) -> bool {

@@ -80,6 +80,8 @@ pub struct GroupProtocol {
     pub retries: u8,
     /// Whether one client makes all requests.
     pub clients: Clients,
+    /// Whether the step *hear* stands for [`Message::NewerTerm`]. Off only where nothing is collected.
+    pub hearsay: bool,
 }
 
 /// What a node's host keeps for its machine.
@@ -192,13 +194,14 @@ impl Bounded for GroupProtocol {
     }
 }
 
-const MARKS: [&str; 6] = [
+const MARKS: [&str; 7] = [
     "a crash lost a write on its way",
     "a follower replaced conflicting entries",
     "a follower objected to an append",
     "a leader was deposed with open requests",
     "an entry was committed before the leader's own write",
     "a candidate gave way to a leader of its term",
+    "a candidate pulled entries",
 ];
 const _: () = assert!(MARK_LOST_WRITE == 0);
 
@@ -233,7 +236,7 @@ impl Protocol for GroupProtocol {
             inflight_entries_max: self.inflight_entries_max,
             at_election: self.at_election,
             announce_commit: self.announce_commit,
-            timing: self.time.timing,
+            timing: self.time.of(id),
             trim: self.trim,
             log_replicas: self.log_only(),
         }
@@ -333,6 +336,10 @@ impl Protocol for GroupProtocol {
             && before.term() == after.term()
         {
             out.mark(5);
+        }
+        if self.log_replicas != 0 && after.is_candidate() && after.log().end() > before.log().end()
+        {
+            out.mark(6);
         }
     }
 
@@ -555,20 +562,25 @@ impl Protocol for GroupProtocol {
     }
 
     fn is_hearsay(&self, message: &Message<Value>) -> bool {
-        !self.time.clocks.is_prompt() && matches!(message, Message::NewerTerm { .. })
+        self.hearsay
+            && !self.time.clocks.is_prompt()
+            && matches!(message, Message::NewerTerm { .. })
     }
 
     /// Stands for [`Message::NewerTerm`], whose only effect is that its receiver learns of a
     /// durable term. More than the protocol does: it may be learned without having asked.
     fn hearsay(&self, from: &Node<Self>) -> Option<Message<Value>> {
-        let hearsay = !self.time.clocks.is_prompt();
-        hearsay.then_some(Message::NewerTerm { term: from.disk.term })
+        Some(Message::NewerTerm { term: from.disk.term }).filter(|it| self.is_hearsay(it))
     }
 
     fn minds_hearsay(&self, to: &Node<Self>, message: &Message<Value>) -> bool {
         let machine = &to.machine;
         let acts_on_term = machine.is_leader() || machine.is_candidate() || machine.is_asking();
         acts_on_term && message.term() > machine.term()
+    }
+
+    fn is_told(&self, from: &Node<Self>, to: &Node<Self>) -> bool {
+        concerns::heartbeat_meets_a_later_term(&to.machine, &from.machine)
     }
 
     fn rename(&self, node: &Node<Self>, name: &dyn Fn(ReplicaId) -> ReplicaId) -> Node<Self> {
@@ -604,7 +616,8 @@ impl Protocol for GroupProtocol {
     }
 
     fn marks(&self) -> &'static [&'static str] {
-        &MARKS
+        // The last needs a log replica.
+        &MARKS[..MARKS.len() - usize::from(self.log_replicas == 0)]
     }
 
     fn describe_message(&self, message: &Message<Value>) -> String {

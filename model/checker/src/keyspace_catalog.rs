@@ -119,7 +119,7 @@ pub fn quick() -> Vec<Entry<KeyspaceProtocol>> {
                 traps,
                 bounds(1, OWN_STEP),
                 &["hear"],
-                24_779,
+                23_023,
             )
         },
     ]

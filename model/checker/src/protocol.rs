@@ -227,6 +227,12 @@ pub trait Protocol: Explored + Ord {
     ) -> bool {
         false
     }
+
+    /// Whether real messages tell `to` the hearsay of `from`, also after all were lost. Only then may it
+    /// lead out of a trap.
+    fn is_told(&self, _from: &Node<Self>, _to: &Node<Self>) -> bool {
+        false
+    }
     /// The same node with every replica renamed: replicas are interchangeable. Messages and
     /// histories must mention no replica but sender and receiver.
     ///

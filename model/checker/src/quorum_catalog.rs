@@ -199,7 +199,7 @@ fn with_crashes() -> Vec<Entry<QuorumProtocol>> {
             slow,
             QuorumProtocol {
                 nodes: 3,
-                rings: vec![ring(1, 2, 134)],
+                rings: vec![ring(1, 2, 0)],
                 ..register(2, vec![client(2, &[write, write])], &[])
             },
             &CRASH_WRITES,
@@ -358,14 +358,13 @@ pub fn refuted() -> Vec<Entry<QuorumProtocol>> {
 pub fn standard() -> Vec<Entry<QuorumProtocol>> {
     let strong = [Linearizable, Regular, ReadYourWrites, MonotonicReads, Eventual];
     let (write, read) = (Mode::AskFirst.write(2, 2), Mode::AskFirst.read(2, 2));
-    let (plain, plain_read) = (Mode::NoRepair.write(3, 3), Mode::NoRepair.read(3, 3));
-    let of_five = QuorumProtocol {
+    let of_five = |mode: Mode, claims: &[Guarantee]| QuorumProtocol {
         nodes: 5,
         rings: vec![ring(1, 5, 0)],
         ..register(
             5,
-            vec![client(3, &[plain]), client(4, &[plain_read, plain_read])],
-            &[Regular, ReadYourWrites, Eventual],
+            vec![client(3, &[mode.write(3, 3)]), client(4, &[mode.read(3, 3); 2])],
+            claims,
         )
     };
     vec![
@@ -376,6 +375,19 @@ pub fn standard() -> Vec<Entry<QuorumProtocol>> {
             &WRITE_BACK,
             183_211,
         ),
-        entry("quorum-of-five", "N=5 R=W=3: one writer, two reads", of_five, &ONE_WRITE, 21_511),
+        entry(
+            "quorum-of-five",
+            "N=5 R=W=3: one writer, two reads",
+            of_five(Mode::NoRepair, &[Regular, ReadYourWrites, Eventual]),
+            &ONE_WRITE,
+            21_511,
+        ),
+        entry(
+            "write-back-of-five",
+            "the same with write-back",
+            of_five(Mode::Blocking, &strong),
+            &WRITE_BACK_ONCE,
+            25_516,
+        ),
     ]
 }

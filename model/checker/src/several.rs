@@ -6,6 +6,7 @@
 
 use ringleader_core::ids::{IoNumber, Tick};
 use ringleader_core::machine::{Effect, Effects, Input, Machine, Recovered};
+use serde::{Deserialize, Serialize};
 
 /// One of two.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -17,7 +18,7 @@ pub enum Either<A, B> {
 }
 
 /// What the disk of a node holds, whichever machine it runs.
-#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Both<A, B> {
     /// What the first machine wrote.
     pub first: A,

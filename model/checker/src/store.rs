@@ -55,7 +55,7 @@ impl Options {
         log_replicas: 0,
         outside: 0,
         change: None,
-        timing: Timing { evidence: None, quorum_timeout: None, lease: None },
+        timing: Timing { evidence: None, quorum_timeout: None, lease: None, promise: None },
         clocks: Clocks::Off,
         in_turn: false,
     };

@@ -82,6 +82,14 @@ pub fn standard() -> Vec<Entry<StoreProtocol>> {
             2_767_556,
         ),
         entry(
+            "split-writes",
+            "two writes, a split and a crash",
+            split(APART, [1, 1], &[Put(1), Put(2)]),
+            (1, Fsync::Immediate),
+            &["hear", "persist", LOST_WRITE],
+            3_933_565,
+        ),
+        entry(
             "split-disk",
             "a split while every fsync is a step of its own",
             split(APART, [1, 1], &[Put(1)]),

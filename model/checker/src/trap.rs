@@ -7,6 +7,9 @@
 //! reserve are judged. Each is judged with all messages in flight removed, or a network that never
 //! forgets would forgive a protocol that never repeats itself.
 //!
+//! The way out may not rest on what nobody can count on: a crash, or hearsay that no message
+//! would bring.
+//!
 //! That a good state *can* be reached needs one way to reach it. Most judged states are settled by
 //! trying a few fair schedules; only those that no schedule saves are explored exhaustively, and
 //! only that search may call one a trap.
@@ -59,7 +62,7 @@ pub fn check<P: Protocol>(
     let deadline = time_limit.and_then(|limit| started.checked_add(limit));
     // First what the bounds proper reach, then what follows once every message was lost.
     let within = |state: &State| (goal.judged)(world, state);
-    let bounded = explore(world, world.init_states(), &within, deadline, progress);
+    let bounded = explore(world, world.init_states(), &|_, _, it| within(it), deadline, progress);
     let mut cleared: FxHashMap<State, u32> = FxHashMap::default();
     for (number, state) in (0..).zip(&bounded.states) {
         let silent = world.without_messages(state).unwrap_or_else(|| state.clone());
@@ -71,7 +74,10 @@ pub fn check<P: Protocol>(
     let count = judged.len();
     judged.retain(|(_, state)| !is_saved_by_a_schedule(world, goal, state));
     let starts = judged.iter().map(|(_, state)| state.clone()).collect();
-    let future = explore(world, starts, &|_| true, deadline, progress);
+    let is_needed = |state: &State, action: &Action, _: &State| {
+        !(goal.reached)(world, state) && is_reliable(world, state, action)
+    };
+    let future = explore(world, starts, &is_needed, deadline, progress);
     let verdict = if bounded.complete && future.complete {
         judge(name, world, goal, &bounded, &judged, &future)
     } else {
@@ -97,6 +103,13 @@ pub fn check<P: Protocol>(
         bytes_max: None,
         collision_odds: None,
     }
+}
+
+/// Whether an action may be part of a way out.
+fn is_reliable<P: Protocol>(world: &World<P>, state: &State, action: &Action) -> bool {
+    let Action::Hear { from, to } = *action else { return !matches!(action, Action::Crash(_)) };
+    let nodes = world.nodes_of(state);
+    world.protocol().is_told(nodes[usize::from(from)], nodes[usize::from(to)])
 }
 
 /// Rounds of a schedule, and deliveries in a round: ample for an election and a few appends among
@@ -141,17 +154,18 @@ fn take_one<P: Protocol>(
 ) -> bool {
     let mut actions = Vec::new();
     world.actions(state, &mut actions);
-    let mut next = actions.iter().filter(|it| kind(it)).map(|it| world.successor(state, it));
+    actions.retain(|it| kind(it) && is_reliable(world, state, it));
+    let mut next = actions.iter().map(|it| world.successor(state, it));
     let Some(next) = next.find_map(|next| next) else { return false };
     *state = next;
     true
 }
 
-/// Explores breadth first, one state of each that differ only in names.
+/// Explores breadth first, one state of each that differ only in names, along the steps that it `follows`.
 fn explore<P: Protocol>(
     world: &World<P>,
     starts: Vec<State>,
-    within: &dyn Fn(&State) -> bool,
+    follows: &dyn Fn(&State, &Action, &State) -> bool,
     deadline: Option<Instant>,
     progress: &mut dyn FnMut(Progress),
 ) -> Graph {
@@ -180,7 +194,7 @@ fn explore<P: Protocol>(
         world.actions(&state, &mut actions);
         for action in actions.drain(..) {
             let next = world.next_state(&state, action.clone());
-            let Some(next) = next.filter(|it| within(it)) else { continue };
+            let Some(next) = next.filter(|it| follows(&state, &action, it)) else { continue };
             let fresh = u32::try_from(graph.states.len()).expect("fewer than 2^32 states");
             let to = *numbers.entry(next.clone()).or_insert(fresh);
             if to == fresh {

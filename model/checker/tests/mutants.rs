@@ -11,7 +11,7 @@ use std::path::Path;
 fn every_mutant_applies_to_the_sources_as_they_are() {
     let root = workspace_root().unwrap();
     let mutants = mutant::all(&root).unwrap();
-    assert!(mutants.len() >= 15, "only {} mutants", mutants.len());
+    assert!(mutants.len() >= 100, "only {} mutants", mutants.len());
     let models = models::all();
     for mutant in mutants {
         let text = std::fs::read_to_string(root.join(&mutant.file)).unwrap();
@@ -42,7 +42,12 @@ fn every_mutant_applies_to_the_sources_as_they_are() {
                         if file.is_file() { file } else { tests.join(target) }
                     }
                 };
-                assert!(holds(&place, &format!("fn {last}(")), "{name}: no test {last}");
+                // A macro makes a test of each story.
+                let is_story = place.join(format!("group/tests/stories/{last}.txt")).is_file();
+                assert!(
+                    is_story || holds(&place, &format!("fn {last}(")),
+                    "{name}: no test {last}"
+                );
             }
         }
     }

@@ -95,6 +95,19 @@ fn the_group_with_each_of_its_options() {
     }
 }
 
+/// The step *hear* may do more than the messages that it stands for, and never less.
+#[test]
+fn hearing_of_a_term_covers_being_told() {
+    for (name, replicas, commands) in [("crash", 2, 1), ("terms", 3, 0), ("evidence", 2, 1)] {
+        let (protocol, bounds) = model(&catalog::quick(), name);
+        let [(told, _), (heard, _)] = [false, true].map(|hearsay| {
+            let protocol = GroupProtocol { replicas, terms: 2, commands, hearsay, ..protocol };
+            reached(&World::new(protocol, Bounds { collect: hearsay, ..bounds }), replica)
+        });
+        assert_eq!(told.difference(&heard).count(), 0, "{name}: states that are lost");
+    }
+}
+
 #[test]
 fn a_candidate_that_pulls() {
     let (protocol, bounds) = model(&catalog::quick(), "pull");

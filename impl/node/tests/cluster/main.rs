@@ -12,12 +12,13 @@ use ringleader_core::group::{
 use ringleader_core::ids::{LogEnd, LogIndex, ReplicaId, Term, Tick};
 use ringleader_core::machine::Effect;
 use ringleader_core::quorum::ReplicaSet;
+use ringleader_node::limits::LOG_BACKLOG_BYTES_MAX;
 use ringleader_node::{
-    Handle, Hosted, NodeError, Options, Outcome, Reader, RefusedBecause, Running, Started,
+    Handle, Hosted, NodeError, Options, Outcome, Pipe, Reader, RefusedBecause, Running, Started,
 };
 use ringleader_replica::flight::retell;
 use ringleader_replica::{ReplicatedState as _, Role, Tuning};
-use ringleader_storage::disk::{Disk, Fault, SimulatedDisk};
+use ringleader_storage::disk::{Disk, DiskFaults, DiskSetting, Fault, FaultyDisk, SimulatedDisk};
 use ringleader_storage::wal::{self, Wal};
 use ringleader_wire::frame::{
     self, Answered, Forward, ForwardOutcome, ForwardRequest, Frame, Hello, Incarnation,
@@ -25,6 +26,7 @@ use ringleader_wire::frame::{
 use ringleader_wire::{Command, recording};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
+use std::slice::from_ref;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -65,6 +67,7 @@ struct Group {
     trim: Trim,
     /// How many voters there are.
     size: u8,
+    segment_length: u64,
     /// Where a replica that stops leaves word.
     evidence: Option<PathBuf>,
 }
@@ -87,7 +90,17 @@ impl Group {
         }
         let (tuning, trim) = (Tuning::default(), Trim::Never);
         let (size, evidence) = (REPLICAS, None);
-        Self { addresses, listeners, disks, election_timeout, tuning, trim, size, evidence }
+        Self {
+            addresses,
+            listeners,
+            disks,
+            election_timeout,
+            tuning,
+            trim,
+            size,
+            segment_length: 1 << 16,
+            evidence,
+        }
     }
 
     fn config(&self, id: ReplicaId) -> Config {
@@ -115,6 +128,7 @@ impl Group {
             evidence: Some(Tick(election / 2)),
             quorum_timeout: Some(Tick(election * 2)),
             lease: Some(Lease { span, drift }),
+            promise: None,
         }
     }
 
@@ -136,8 +150,10 @@ impl Group {
             Some(listener) => listener,
             None => TcpListener::bind(&self.addresses[&id]).await.unwrap(),
         };
-        let options =
-            wal::Options { segment_length: 1 << 16, ..wal::Options::new(u64::from(id.0)) };
+        let options = wal::Options {
+            segment_length: self.segment_length,
+            ..wal::Options::new(u64::from(id.0))
+        };
         let (wal, recovered) = Wal::open_or_create(&self.disks[&id], options).unwrap();
         let peers = self.addresses.clone();
         let incarnation = u64::from(id.0) + 100;
@@ -645,5 +661,32 @@ fn answers_to_an_earlier_process_are_not_taken_for_ours() {
         puppet.answer(&earlier, ForwardOutcome::Done(append(99))).await;
         puppet.answer(&forward, ForwardOutcome::Done(append(0))).await;
         assert_eq!(write.await.unwrap(), Outcome::Done(append(0)));
+    });
+}
+
+#[test]
+fn a_node_whose_disk_stalls_says_so() {
+    on_one_thread(Clock::Real, async {
+        let group = Group::new(Duration::from_millis(100)).await;
+        let mut group = Group { size: 1, segment_length: 8 << 20, ..group };
+        let faults = DiskFaults::default();
+        let disk = FaultyDisk::new(Arc::new(SimulatedDisk::new()), faults.clone()).unwrap();
+        group.disks.insert(ReplicaId(0), Arc::new(disk));
+        let node = group.start(ReplicaId(0)).await;
+        node.write(7).await;
+        let sync_delay = Duration::from_secs(4);
+        faults.set(DiskSetting { sync_delay, sync_fails: true, ..DiskSetting::default() });
+        let (pipe, large) = (Pipe::into(from_ref(&node.handle)), Command::from(vec![0; 1 << 20]));
+        let count = (LOG_BACKLOG_BYTES_MAX / large.len()) as u64;
+        let last = node.handle.status().last.0 + count;
+        for number in 0..count {
+            pipe.write(0, number, large.clone()).await;
+        }
+        while node.handle.status().last.0 < last {
+            tokio::task::yield_now().await;
+        }
+        // From here on only the disk takes time.
+        tokio::time::pause();
+        assert_eq!(node.handle.write(append(8)).await, Outcome::Refused(RefusedBecause::Stalled));
     });
 }

@@ -58,6 +58,7 @@ fn config(id: ReplicaId) -> Config {
             evidence: Some(Tick(100 * MS)),
             quorum_timeout: Some(Tick(400 * MS)),
             lease: None, // every read asks a majority: no clock has to be right
+            promise: None,
         },
         trim: Trim::Never,
     }

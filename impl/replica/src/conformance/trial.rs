@@ -109,6 +109,7 @@ fn config(id: ReplicaId) -> Config {
             evidence: Some(Tick(75 * MS)),
             quorum_timeout: Some(Tick(300 * MS)),
             lease: Some(Lease { span: Tick(100 * MS), drift: Drift { parts: 1, of: 10 } }),
+            promise: None,
         },
         trim: Trim::Never,
     }

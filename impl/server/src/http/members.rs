@@ -2,9 +2,11 @@
 //! group 0.
 //!
 //! Requests of this kind are not signed. They are taken from this machine only: whoever may run
-//! programs here may stop the node as well.
+//! programs here may stop the node as well. A page in a browser here may not, and a proxy on this machine
+//! must not pass `/ringleader/` on.
 
 use crate::groups::Groups;
+use hyper::header::ORIGIN;
 use hyper::{Request, StatusCode};
 use ringleader_core::group::Change;
 use ringleader_core::ids::ReplicaId;
@@ -46,8 +48,8 @@ pub(super) async fn answer<B>(
         reason,
         leader: node.status().leader.map(|it| it.0),
     };
-    let (status, document) = if !from.is_loopback() {
-        let reason = "the members are changed from the node's own machine".to_owned();
+    let (status, document) = if !from.is_loopback() || request.headers().contains_key(ORIGIN) {
+        let reason = "the members are changed from the node's own machine, by no page".to_owned();
         (StatusCode::FORBIDDEN, document("refused", Some(reason)))
     } else if let (Some((change, _)), Some(_)) = (asked, part) {
         tracing::info!(?change, "asked to change the members");

@@ -278,6 +278,37 @@ fn a_body_over_the_limit_is_refused_however_it_is_sent() {
 }
 
 #[test]
+fn long_bodies_that_never_come_do_not_keep_short_ones_out() {
+    with_node(|address| async move {
+        let head = "POST / HTTP/1.1\r\nhost: test\r\nexpect: 100-continue\r\n\
+                    transfer-encoding: chunked\r\n\r\n";
+        let mut silent = Vec::new();
+        for _ in 0..BODY_UNITS_MAX * BODY_UNIT_LENGTH / BODY_LENGTH_MAX {
+            let mut stream = TcpStream::connect(address).await.unwrap();
+            stream.write_all(head.as_bytes()).await.unwrap();
+            // It is told to continue once it has its room.
+            stream.read_u8().await.unwrap();
+            silent.push(stream);
+        }
+        for (length, status) in [(2, "200 "), (BODY_UNIT_LENGTH + 1, "503 ")] {
+            let body = format!("{{{}}}", " ".repeat(length - 2));
+            let answer = status_and_body(address, "ListTables", &body).await;
+            assert!(answer.starts_with(status), "{answer}");
+        }
+    });
+}
+
+#[test]
+fn no_page_changes_the_members() {
+    with_node(|address| async move {
+        let request = b"POST /ringleader/members?remove=0 HTTP/1.1\r\nhost: test\r\n\
+                        origin: http://elsewhere\r\nconnection: close\r\n\r\n";
+        let answer = exchange(address, request).await;
+        assert!(answer.starts_with("HTTP/1.1 403 "), "{answer}");
+    });
+}
+
+#[test]
 fn strangers_on_the_api_port_are_turned_away() {
     with_node(|address| async move {
         let answer = exchange(address, b"\x16\x03\x01\x02\x00 this is no HTTP\r\n\r\n").await;

@@ -40,7 +40,8 @@ impl Service {
         Ok(Answer::BatchGetItem { found, unprocessed, consumed, called: batch.called })
     }
 
-    /// Writes in parts. Once a part is written, those that cannot be are told as unprocessed.
+    /// Writes in parts. Once a part is written, those that cannot be are told as unprocessed: but
+    /// not one of unknown outcome, which may have been.
     pub(super) async fn batch_write(&self, mut batch: BatchWrite) -> Result<Answer, ApiError> {
         let called = std::mem::take(&mut batch.called);
         let BatchWrite { tables, .. } = &mut batch;
@@ -59,7 +60,13 @@ impl Service {
             let command = Command::WriteBatch(part);
             match super::write_all(&self.groups.all()[group], &command).await {
                 Ok(answer) => written.add(answer),
-                Err(error) if at == 0 || error.kind() == ErrorKind::Validation => {
+                Err(error)
+                    if at == 0
+                        || matches!(
+                            error.kind(),
+                            ErrorKind::Validation | ErrorKind::InternalServer
+                        ) =>
+                {
                     return Err(error);
                 }
                 Err(_) => {

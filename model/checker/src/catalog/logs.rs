@@ -69,7 +69,7 @@ pub(super) fn membership() -> Vec<Entry> {
         entry("shrink", "two of three leave, one by one", shrink, 1, &NO_CONFLICT, 37_323),
         Entry {
             goal: Some(Goal { name: "PROGRESS-1", reached: is_good, judged: is_within_bounds }),
-            ..entry("one-leaves", trap, one_leaves, 0, &[], 1_038)
+            ..entry("one-leaves", trap, one_leaves, 0, &[], 1_009)
         },
         Entry {
             goal: Some(Goal { name: "PROGRESS-4", reached: has_read, judged: |_, _| true }),
@@ -111,13 +111,52 @@ pub(super) fn standard() -> Vec<Entry> {
     ]
 }
 
-/// Snapshots: logs begin later, and a newcomer gets the state.
-pub(super) fn snapshots() -> Vec<Entry> {
-    let newcomer = |terms, commands| GroupProtocol {
+/// More terms, and crashes before a search for traps.
+pub(super) fn longer() -> Vec<Entry> {
+    let joined = "whether a newcomer gets the state and takes part, if its leader does not crash";
+    let repeating = GroupProtocol { heartbeats: true, ..newcomer(1, 1) };
+    let deposed = "a newcomer gets the state while leaders change";
+    let leads = "who has pulled from a log that begins later goes on to lead";
+    let trimmed =
+        GroupProtocol { log_replicas: 0b100, trim: Trim::BelowEveryCheckpoint, ..group(3, 1) };
+    vec![
+        after_a_crash("crash-trap", (2, 1), 5_586),
+        Entry {
+            goal: Some(Goal { name: "PROGRESS-5", reached: has_joined, judged: |_, _| true }),
+            ..entry("snapshot-trap", joined, repeating, 1, &[], 409_600)
+        },
+        entry("snapshot-terms", deposed, newcomer(2, 1), 0, &NO_CRASH, 460_309),
+        entry("pull-and-lead", leads, trimmed, 0, &NO_CRASH, 34_892),
+    ]
+}
+
+/// A search for traps within so many terms and commands.
+fn after_a_crash(name: &'static str, (terms, commands): (u64, u8), pinned: usize) -> Entry {
+    let question = "whether a leader that commits stays possible after a crash; with a reserve";
+    let protocol = super::with_reserve(terms, commands);
+    Entry { goal: Some(super::LED), ..entry(name, question, protocol, 1, &[], pinned) }
+}
+
+/// A third replica joins two whose logs are trimmed.
+const fn newcomer(terms: u64, commands: u8) -> GroupProtocol {
+    GroupProtocol {
         trim: Trim::BelowEveryCheckpoint,
         members: Members { outside: 1, plan: ONE_JOINS, in_order: true, requests: 1 },
         ..group(terms, commands)
-    };
+    }
+}
+
+/// A leader that was asked to take the newcomer in has committed that. There is one term: once the leader
+/// has crashed nothing is demanded.
+fn has_joined(world: &World<GroupProtocol>, state: &State) -> bool {
+    let machines = world.nodes_of(state).into_iter().map(|node| &node.machine);
+    let mut leaders = machines.filter(|it| it.is_leader());
+    world.ghost_of(state).changes == 0
+        || leaders.all(|it| it.voters().size() == 3 && it.members_index() <= it.commit())
+}
+
+/// Snapshots: logs begin later, and a newcomer gets the state.
+pub(super) fn snapshots() -> Vec<Entry> {
     let entry = |name, question, protocol, crashes, fsync, unreachable, pinned| Entry {
         name,
         question,
@@ -191,7 +230,7 @@ pub(super) fn log_replicas() -> Vec<Entry> {
     ]
 }
 
-/// Repairs at larger bounds, named like the rows of [`crate::ladder`].
+/// Repairs and traps at larger bounds, named like the rows of [`crate::ladder`].
 pub(super) fn deep() -> Vec<Entry> {
     let row = |name, (replicas, terms, commands), pinned| {
         let announce_commit = AnnounceCommit::WithNextAppend;
@@ -204,6 +243,7 @@ pub(super) fn deep() -> Vec<Entry> {
         row("repair-r3-t4-c2", (3, 4, 2), 196_343_160),
         row("repair-r4-t2-c2", (4, 2, 2), 10_878_568),
         row("repair-r5-t2-c1", (5, 2, 1), 265_730_470),
+        after_a_crash("trap-r3-t3-c2-x1", (3, 2), 723_819),
     ]
 }
 

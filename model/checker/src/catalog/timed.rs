@@ -22,7 +22,7 @@ const STEADY: Clocks = Clocks::Free { fastest: 1, pauses: 0, longest: 7 };
 pub(crate) const fn lease(span: u64, of: u64) -> Timing {
     let drift = Drift { parts: 1, of };
     let lease = Lease { span: Tick(span), drift };
-    Timing { evidence: None, quorum_timeout: None, lease: Some(lease) }
+    Timing { evidence: None, quorum_timeout: None, lease: Some(lease), promise: None }
 }
 
 /// A lease of 3, a wait of 6, clocks of which one may be twice as fast as another.
@@ -30,7 +30,12 @@ const LEASES: Timed = Timed { timing: lease(3, 3), clocks: FREE, rounds: 1, ..Ti
 
 /// A heartbeat each tick, evidence for 2, a campaign after 3 to 6, no quorum for 3.
 const PROMPT: Timed = Timed {
-    timing: Timing { evidence: Some(Tick(2)), quorum_timeout: Some(Tick(3)), lease: None },
+    timing: Timing {
+        evidence: Some(Tick(2)),
+        quorum_timeout: Some(Tick(3)),
+        lease: None,
+        promise: None,
+    },
     clocks: Clocks::Prompt,
     election_timeout: Tick(3),
     polls: 2,
@@ -101,7 +106,10 @@ const ON_TIME_ONLY: [&str; 10] = [
 
 /// The models of the `quick` tier.
 pub(super) fn quick() -> Vec<Entry> {
-    [leases(), hand_overs(), evidence(), must_fail()].into_iter().flatten().collect()
+    [leases(), vec![unlike()], hand_overs(), evidence(), must_fail()]
+        .into_iter()
+        .flatten()
+        .collect()
 }
 
 /// Leases at the full bounds, and together with what else there is.
@@ -117,6 +125,15 @@ pub(super) fn standard() -> Vec<Entry> {
                 "lease-full",
                 "two reads under a lease of 3, by a leader that may be paused",
                 timed(2, 2, 2, paused),
+            )
+        },
+        Entry {
+            goal: Some(super::LED),
+            pinned: 37_094,
+            ..plain(
+                "lease-trap",
+                "whether promises end, so that somebody can lead; the last term and command in reserve",
+                group_at(3, 2, LEASES),
             )
         },
         Entry {
@@ -182,6 +199,18 @@ fn leases() -> Vec<Entry> {
     ]
 }
 
+/// Replicas whose configurations differ.
+fn unlike() -> Entry {
+    let timing = Timing { promise: Some(Tick(6)), ..LEASES.timing };
+    let protocol = timed(2, 1, 0, Timed { timing, in_turn: true, ..LEASES });
+    Entry {
+        bounds: NAMED,
+        unreachable: &IN_TURN_ONE_ENTRY,
+        pinned: 34_631,
+        ..plain("lease-of-one", "a lease that rests on replicas which have none", protocol)
+    }
+}
+
 fn hand_overs() -> Vec<Entry> {
     let transfers = Timed { transfers: 1, in_turn: true, ..LEASES };
     let peeks = Timed { peeks: 1, ..Timed::OFF };
@@ -201,7 +230,7 @@ fn hand_overs() -> Vec<Entry> {
 
 /// Evidence for a tick, and one poll in each term.
 const POLLED: Timed = Timed {
-    timing: Timing { evidence: Some(Tick(1)), quorum_timeout: None, lease: None },
+    timing: Timing { evidence: Some(Tick(1)), quorum_timeout: None, lease: None, promise: None },
     clocks: STEADY,
     polls: 1,
     ..Timed::OFF
@@ -285,7 +314,7 @@ fn evidence() -> Vec<Entry> {
                 reached: a_majority_is_led,
                 judged: could_be_led,
             }),
-            pinned: 3_313,
+            pinned: 2_865,
             ..plain(
                 "cuts",
                 "every set of one-way cuts: whether a majority that can talk is led again",

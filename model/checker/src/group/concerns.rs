@@ -2,9 +2,9 @@
 
 use super::{View, pull, state};
 use crate::protocol::Concern;
-use ringleader_core::group::{self, Durable, Group, Log, Message};
+use ringleader_core::group::{self, Ask, Durable, Group, Log, Message, Timer};
 use ringleader_core::ids::{LogEnd, LogIndex, ReplicaId, Tick};
-use ringleader_core::machine::{Effects, Input, Machine};
+use ringleader_core::machine::{Effect, Effects, Input, Machine};
 use std::fmt::Debug;
 use std::hash::Hash;
 
@@ -119,6 +119,28 @@ pub(crate) fn sender<C: Command>(
         | Message::Pulled { .. }
         | Message::NewerTerm { .. } => false,
     }
+}
+
+/// Whether `peer` answers a heartbeat of `leader` with its later term: both machines are asked.
+pub(super) fn heartbeat_meets_a_later_term<C: Command>(leader: &Group<C>, peer: &Group<C>) -> bool {
+    let said = |machine: &Group<C>, input, receiver| -> Vec<Message<C>> {
+        let mut effects = Effects::new();
+        machine.clone().step(Tick(0), input, &mut effects);
+        let sent = |effect: Effect<Group<C>>| {
+            // What entries the host would add does not matter to a later term.
+            if let Effect::Ask(Ask::SendRange { to, term, prev, commit, .. }) = effect {
+                let entries = Vec::new();
+                return (to == receiver).then_some(Message::Append { term, prev, entries, commit });
+            }
+            let Effect::Send { to, message, .. } = effect else { return None };
+            (to == receiver).then_some(message)
+        };
+        effects.drain().filter_map(sent).collect()
+    };
+    said(leader, Input::Timer(Timer::Heartbeat), peer.id()).into_iter().any(|message| {
+        let answers = said(peer, Input::Receive { from: leader.id(), message }, leader.id());
+        answers.contains(&Message::NewerTerm { term: peer.term() })
+    })
 }
 
 /// Whether a machine takes no notice of a message.

@@ -1,7 +1,7 @@
 //! Log replicas in a world: who they are, and what must hold of them.
 
 use super::concerns::Command;
-use super::{GroupProtocol, always, sometimes, unbroken};
+use super::{GroupProtocol, always, unbroken};
 use crate::node::Node;
 use crate::protocol::{Concern, Property};
 use ringleader_core::group::{Group, Message, Request};
@@ -75,16 +75,6 @@ pub(super) fn properties() -> Vec<Property<GroupProtocol>> {
                 !node.machine.is_log_replica() || node.host.applied == LogIndex::ZERO
             };
             it.nodes.iter().all(|node| idle(node) && shows_nothing(node))
-        }),
-        sometimes("a candidate holds a committed entry that only others were sent", |_, it| {
-            it.nodes.iter().any(|node| {
-                let machine = &node.machine;
-                machine.is_candidate()
-                    && machine.commit() == LogIndex::ZERO
-                    && machine.log().last() > LogIndex::ZERO
-                    && machine.log().end().term < machine.term()
-                    && !it.ghost.committed.is_empty()
-            })
         }),
     ]
 }

@@ -44,7 +44,7 @@ pub struct Timed {
 impl Timed {
     /// No rule about time, no clock.
     pub const OFF: Self = Self {
-        timing: Timing { evidence: None, quorum_timeout: None, lease: None },
+        timing: Timing { evidence: None, quorum_timeout: None, lease: None, promise: None },
         clocks: Clocks::Off,
         election_timeout: Tick(0),
         rounds: 0,
@@ -55,6 +55,12 @@ impl Timed {
         in_turn: false,
         cuts: false,
     };
+
+    /// The rules of one replica. Where a promise is set, replicas differ: only the first has a lease.
+    pub(super) fn of(&self, id: ReplicaId) -> Timing {
+        let lease = self.timing.lease.filter(|_| self.timing.promise.is_none() || id.0 == 0);
+        Timing { lease, ..self.timing }
+    }
 }
 
 /// Eventual reads are numbered from here.

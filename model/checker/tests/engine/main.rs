@@ -73,7 +73,7 @@ fn counts_what_stateright_counts() {
 /// Without symmetry both count the states that the orbits of the representatives add up to.
 #[test]
 fn orbits_add_up_to_the_states_without_symmetry() {
-    for name in ["alone", "even"] {
+    for name in ["alone", "even", "crash", "evidence"] {
         add_up(&entry(name));
     }
     let has_more = |entry: &&Entry<QuorumProtocol>| add_up(entry) > entry.pinned;

@@ -73,8 +73,9 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
     /// Promises to help elect nobody until the leader that is confirmed now cannot be reading
     /// alone any more.
     pub(super) fn bind(&mut self) {
-        if let Some(lease) = self.config.timing.lease {
-            self.time.bound_until = Deadline::after(self.time.now, lease.wait());
+        let own = self.config.timing.lease.map(|lease| lease.wait());
+        if let Some(wait) = own.max(self.config.timing.promise) {
+            self.time.bound_until = Deadline::after(self.time.now, wait);
         }
     }
 

@@ -18,6 +18,10 @@ pub struct Timing {
     pub quorum_timeout: Option<Tick>,
     /// A confirmed leader answers reads alone for a while. Off: every read is confirmed.
     pub lease: Option<Lease>,
+    /// Who confirms a round helps to elect nobody for at least so long, whatever its own `lease`. Where
+    /// replicas may be configured differently, it must be the longest [`Lease::wait`] that any may have.
+    /// Off: all have the same `lease`, for ever.
+    pub promise: Option<Tick>,
 }
 
 /// How long a confirmed leader may read alone.

@@ -108,6 +108,33 @@ fn requests_that_never_end_do_not_keep_others_from_asking_over_http() {
 }
 
 #[test]
+fn requests_wait_while_answers_are_not_taken_and_all_are_answered() {
+    with_node(|address| async move {
+        let large = Put::new(table(), item("a", &"x".repeat(400_000)));
+        assert_eq!(prepared(address).await.put(large).await, Outcome::Ok(None));
+        let (count, mut requests) = (300, Vec::new());
+        let read = NativeRequest::Get(Get { consistent_read: false, ..get("a") });
+        (0..count).for_each(|id| exchange::request_into(id, &read, &mut requests).unwrap());
+        let mut stream = TcpStream::connect(address).await.unwrap();
+        stream.write_all(&requests).await.unwrap();
+        stream.peek(&mut [0]).await.unwrap();
+        let metrics = super::get(address, "/metrics").await;
+        let name = "ringleader_requests_total{operation=\"GetItem\",ended=\"done\"} ";
+        let done = metrics.lines().find_map(|line| line.strip_prefix(name)).unwrap();
+        assert!(done.parse::<u64>().unwrap() < count / 2, "{done} answers are in memory");
+        let mut bytes = BytesMut::new();
+        for _ in 0..count {
+            while exchange::take_answer(&mut bytes).unwrap().is_none() {
+                assert_ne!(
+                    timeout(TIMEOUT, stream.read_buf(&mut bytes)).await.unwrap().unwrap(),
+                    0
+                );
+            }
+        }
+    });
+}
+
+#[test]
 fn what_fails_is_told_as_over_http() {
     with_node(|address| async move {
         let node = connected(address).await;

@@ -27,11 +27,12 @@ pub(crate) struct Check {
     /// Give up after so many seconds per model.
     #[arg(long, value_name = "SECONDS")]
     time_limit: Option<u64>,
-    /// Give up when the process holds so many bytes: a number, or one with K, M or G.
+    /// Give up when the process holds so many bytes: a number, or one with K, M or G. Searches for
+    /// traps have no such limit.
     #[arg(long, value_name = "BYTES", value_parser = bytes)]
     max_memory: Option<usize>,
     /// Go on from this file if it exists, and write it once a minute and when a limit is reached.
-    /// For one model.
+    /// For one model; a search for traps writes none.
     #[arg(long, value_name = "FILE")]
     checkpoint: Option<PathBuf>,
     /// Who searches.

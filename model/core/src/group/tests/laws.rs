@@ -148,7 +148,12 @@ fn timing() -> impl Strategy<Value = Timing> {
     let span = || prop::option::of((0_u64..60).prop_map(Tick));
     (span(), span(), span()).prop_map(|(evidence, quorum_timeout, lease)| {
         let drift = Drift { parts: 1, of: 3 };
-        Timing { evidence, quorum_timeout, lease: lease.map(|span| Lease { span, drift }) }
+        Timing {
+            evidence,
+            quorum_timeout,
+            lease: lease.map(|span| Lease { span, drift }),
+            promise: None,
+        }
     })
 }
 

@@ -83,6 +83,7 @@ fn timing() -> Timing {
         evidence: Some(Tick(60)),
         quorum_timeout: Some(Tick(300)),
         lease: Some(Lease { span: Tick(40), drift }),
+        promise: None,
     }
 }
 

@@ -129,7 +129,7 @@ fn tiny_rings_exhaustively() {
     assert_eq!(check_up_to_rotation(3), 15 * 91 * 66);
 }
 
-/// Four nodes with two tokens each: owners only, up to rotation and to the names of the nodes
+/// Four nodes with two tokens each: up to rotation and to the names of the nodes
 /// after the first.
 #[test]
 fn four_nodes_exhaustively_up_to_rotation_and_names() {
@@ -141,15 +141,7 @@ fn four_nodes_exhaustively_up_to_rotation_and_names() {
         if !(first(1) < first(2) && first(2) < first(3)) {
             return;
         }
-        let ring = ring_with(placed);
-        let mut without = ring.clone();
-        without.remove(3);
-        for position in 0..16_u8 {
-            let token = Token(u128::from(position));
-            let (owner, before) = (ring.owner(token), without.owner(token));
-            assert_eq!(owner, walk(placed, usize::from(position)), "{placed:?} {position}");
-            assert!(owner == before || owner == Some(3), "{placed:?}: {position} moved");
-        }
+        check_placement(placed, 3);
         count += 1;
     });
     assert_eq!(count, 15 * 91 * 66 * 45 / 6);

@@ -4,6 +4,8 @@
 //! way.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+mod others;
+
 use ringleader_checker::group::GroupProtocol;
 use ringleader_checker::node::Call;
 use ringleader_checker::protocol::Protocol;

@@ -1,0 +1,125 @@
+//! The same for the machines that no server runs yet: with values of bytes, and with messages and disks
+//! through their encoded forms.
+
+use super::{RUNS, STEPS, bytes};
+use ringleader_checker::catalog::Entry;
+use ringleader_checker::node::Call;
+use ringleader_checker::protocol::Bounded;
+use ringleader_checker::several::Either;
+use ringleader_checker::walk::walk;
+use ringleader_checker::{keyspace_catalog, quorum_catalog, store_catalog};
+use ringleader_core::ids::Tick;
+use ringleader_core::keyspace::{routing, split, store};
+use ringleader_core::leaderless::quorum::{self, Quorum};
+use ringleader_core::machine::{Effect, Effects, Input, Machine, Recovered};
+use ringleader_wire::{Command, codec};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::fmt;
+
+/// A value of bytes, which is read from the model's and shown like it.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Deserialize)]
+#[serde(from = "u8")]
+struct Value(Command);
+
+impl From<u8> for Value {
+    fn from(value: u8) -> Self {
+        Self(bytes(value))
+    }
+}
+
+impl fmt::Debug for Value {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.as_bytes()[0].fmt(f)
+    }
+}
+
+fn recoded<T: DeserializeOwned>(value: &impl Serialize) -> T {
+    codec::decode(&codec::encode(value, 1 << 16).unwrap(), 1 << 16).unwrap()
+}
+
+/// Makes the runs of a model, whose machine is `A`, again with `B`.
+fn again<A, B>(entry: &Entry<impl Bounded<Machine = A>>, asked: fn(A::Request) -> B::Request)
+where
+    A: Machine<Message: Serialize, Durable: Serialize>,
+    B: Machine<Config = A::Config, Timer = A::Timer, Told = A::Told>,
+    B::Message: DeserializeOwned,
+    B::Durable: DeserializeOwned,
+    Effect<A>: fmt::Debug,
+    Effect<B>: fmt::Debug,
+{
+    let (world, mut machines, mut count) = (entry.world_with_names(), BTreeMap::new(), 0);
+    for (id, call) in (0..RUNS).flat_map(|seed| walk(&world, seed, STEPS)) {
+        let mut happened = Effects::new();
+        let expected = match call {
+            Call::Recover { disk, checkpointed, wiped, effects } => {
+                let disk = Recovered { durable: recoded(&disk), checkpointed, wiped };
+                let config = world.protocol().config(id);
+                machines.insert(id, B::recover(&config, disk, Tick(0), &mut happened));
+                effects
+            }
+            Call::Step { now, input, effects } => {
+                let input = match input {
+                    Input::Timer(timer) => Input::Timer(timer),
+                    Input::Receive { from, message } => {
+                        Input::Receive { from, message: recoded(&message) }
+                    }
+                    Input::Request { id, request } => {
+                        Input::Request { id, request: asked(request) }
+                    }
+                    Input::Persisted(io) => Input::Persisted(io),
+                    Input::Told(told) => Input::Told(told),
+                };
+                machines.get_mut(&id).unwrap().step(now, input, &mut happened);
+                effects
+            }
+            Call::Rebase { now, io } => {
+                machines.get_mut(&id).unwrap().rebase(now, io);
+                continue;
+            }
+        };
+        assert_eq!(format!("{:?}", happened.as_slice()), format!("{expected:?}"), "{}", entry.name);
+        count += expected.len() as u64;
+    }
+    assert!(count > RUNS * 4, "{}: {count} effects in {RUNS} runs say little", entry.name);
+}
+
+#[test]
+fn the_register_with_n_copies() {
+    use quorum::Request::{Read, Write};
+    let all = [quorum_catalog::quick(), quorum_catalog::standard(), quorum_catalog::refuted()];
+    for entry in all.iter().flatten() {
+        again::<_, Quorum<Value>>(entry, |request| match request {
+            Write { value, w, order } => Write { value: value.into(), w, order },
+            Read { r, repair } => Read { r, repair },
+        });
+    }
+}
+
+#[test]
+fn routers_and_owners_of_partitions() {
+    for entry in [keyspace_catalog::quick(), keyspace_catalog::standard()].iter().flatten() {
+        again::<_, Either<routing::Router<Value>, split::Host<Value>>>(entry, |it| match it {
+            Either::First(routing::Request { token, access }) => {
+                Either::First(routing::Request { token, access: recoded(&access) })
+            }
+            Either::Second(change) => Either::Second(change),
+        });
+    }
+}
+
+#[test]
+fn a_split_across_replicas() {
+    use store::Access::{Change, Read, Write};
+    for entry in [store_catalog::quick(), store_catalog::standard()].iter().flatten() {
+        again::<_, store::Store<Value>>(entry, |store::Request { partition, access }| {
+            let access = match access {
+                Write(command) => Write(recoded(&command)),
+                Change(change) => Change(change),
+                Read(token) => Read(token),
+            };
+            store::Request { partition, access }
+        });
+    }
+}
