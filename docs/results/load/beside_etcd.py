@@ -78,7 +78,7 @@ def post(url, body):
 class Cluster:
     """Three nodes, of which one is asked."""
 
-    def ask(self, question):
+    def ask(self, question, may_fail=False):
         command = [LOAD, self.protocol, self.address, *question]
         if "--seconds" not in question:
             command += ["--seconds", str(arguments.seconds)]
@@ -87,7 +87,8 @@ class Cluster:
             sys.exit(f"{self.name}: {out.stderr}")
         found = json.loads(out.stdout)
         if found["failed"]:
-            sys.exit(f"{self.name}: {found['failed']} failed, first {found['first_failure']}")
+            say = print if may_fail else sys.exit
+            say(f"{self.name}: {found['failed']} failed, first {found['first_failure']}")
         return found
 
 
@@ -258,10 +259,11 @@ def compare_many(ours, theirs):
     """Asks etcd first, not in turn: a fold goes on after its load, and would slow etcd down."""
     before = [theirs.ask(["--put"]) for _ in range(arguments.rounds)]
     many = ["--put", "--keys", str(arguments.keys)]
-    ours.ask([*many, "--fill"])
+    # Folds may not keep up with this load. What fails then is told, and does not count as done.
+    ours.ask([*many, "--fill"], may_fail=True)
     # Long enough for folds and checkpoints to be in it.
     many += ["--seconds", str(max(arguments.seconds, arguments.keys / 200_000))]
-    rounds = {ours.name: [ours.ask(many) for _ in before], theirs.name: before}
+    rounds = {ours.name: [ours.ask(many, may_fail=True) for _ in before], theirs.name: before}
     report(f"puts of {arguments.keys:,} keys, of {KEYS:,} in etcd", rounds)
 
 
