@@ -15,8 +15,8 @@ use ringleader_core::ids::{LogIndex, ReplicaId, Tick};
 use ringleader_core::quorum::ReplicaSet;
 use ringleader_replica::group_commit::{STREAM, Written, write_group};
 use ringleader_replica::{
-    Action, Event, FoundLog, LogRecord, Replica, ReplicatedState, Staging, StateError,
-    StateSnapshot, StoredReader, Timers, Tuning, repair,
+    Action, Event, FoundLog, LogRecord, RecoverError, Replica, ReplicatedState, Staging,
+    StateError, StateSnapshot, StoredReader, Timers, Tuning, repair,
 };
 use ringleader_storage::disk::{Disk, Fault as DiskFault, Loss, SimulatedDisk};
 use ringleader_storage::engine::{Folding, TreeEngine, TreeError, TreeOptions};
@@ -28,6 +28,10 @@ use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::{Arc, OnceLock};
 
 const TREE: &str = "tree";
+
+/// The bit of redb's file that says which of two commits is the latest. No checksum covers it: flipped, the
+/// tree is whole and a checkpoint older. Only the log tells, and the node refuses to start as for other damage.
+const LATEST_COMMIT_BIT: u64 = 9 * 8;
 
 /// As in production (`docs/OPTIONS.md`).
 pub(crate) const ELECTION_TIMEOUT: u64 = 300 * MS;
@@ -286,19 +290,24 @@ impl Node {
             let detail = format!("node {}: {}", self.id.0, violation.detail);
             Violation { detail, ..violation }
         })?;
-        let flipped = damage == Damage::Tree && self.flip_in_tree();
+        let flipped = if damage == Damage::Tree { self.flip_in_tree() } else { None };
         let log = FoundLog {
             records: records.into_iter().map(Ok),
             stream: STREAM,
             trimmed: recovered.trimmed,
         };
-        let is_whole = !flipped || matches!(log.clone().is_whole(), Ok(true));
+        let is_whole = flipped.is_none() || matches!(log.clone().is_whole(), Ok(true));
         let (state, tree_rebuilt) = match self.open_tree(!is_whole)? {
             Ok(opened) => opened,
             Err(started) => return Ok(started),
         };
         let local = self.clock.read(now);
         let replica = Replica::recover(&self.config, self.tuning, state, log, local);
+        if flipped == Some(LATEST_COMMIT_BIT) && matches!(replica, Err(RecoverError::Trims { .. }))
+        {
+            self.presence = Presence::Lost;
+            return Ok(Started::Refused { what: Damage::Tree });
+        }
         let replica = replica.map_err(|error| Violation::new("ENGINE-3", error.to_string()))?;
         let seed = self.random.draw();
         self.process = Some(Box::new(Process {
@@ -400,23 +409,23 @@ impl Node {
         true
     }
 
-    /// Flips a bit of the tree. False if there is none.
-    fn flip_in_tree(&mut self) -> bool {
+    /// Flips a bit of the tree, if there is one, and says which.
+    fn flip_in_tree(&mut self) -> Option<u64> {
         let disk: &dyn Disk = &self.tree_disk;
-        let Ok(file) = disk.open(TREE) else { return false };
+        let file = disk.open(TREE).ok()?;
         let length = file.length().unwrap_or(0);
         // The first pages of a small tree are those in use.
         let within = if self.random.chance(700_000) { length.min(64 << 10) } else { length };
         let mut bytes = vec![0; usize::try_from(within).expect("a tree in memory")];
         if within == 0 || file.read_at(0, &mut bytes).is_err() {
-            return false;
+            return None;
         }
         // Most of a page may be empty, and nobody misses what is not there.
         let from = self.random.index(bytes.len());
         let used = (from..bytes.len()).chain(0..from).find(|&at| bytes[at] != 0);
         let bit = 8 * used.unwrap_or(from) as u64 + self.random.below(8);
         self.tree_disk.flip(TREE, bit);
-        true
+        Some(bit)
     }
 
     /// Ends the process. Of a write in flight some may have been done; returns whether one was.

@@ -84,3 +84,9 @@ fn the_heal_counts_a_configuration_that_is_only_on_its_way() {
     let plan = Plan::of_seed(1_073_857, Size { operations: 600, faults: 8 });
     assert_eq!(run(&Plan { log_replicas: ReplicaSet::default(), ..plan }).violation, None);
 }
+
+#[test]
+fn a_tree_that_one_bit_takes_back_by_a_checkpoint_is_refused_and_nothing_is_lost() {
+    let plan = Plan::of_seed(2_043_945, Size { operations: 600, faults: 8 });
+    assert_eq!(run(&plan).violation, None);
+}
