@@ -14,7 +14,7 @@ use ringleader_checker::protocol::Bounded;
 use ringleader_checker::quorum::QuorumProtocol;
 use ringleader_checker::search::{Engine, Options, Verdict};
 use ringleader_checker::world::World;
-use ringleader_checker::{keyspace_catalog, models, quorum_catalog};
+use ringleader_checker::{keyspace_catalog, ladder, models, quorum_catalog, store_catalog};
 use stateright::{Checker, Expectation, Model, Property};
 use std::path::Path;
 use std::time::Duration;
@@ -84,16 +84,38 @@ fn orbits_add_up_to_the_states_without_symmetry() {
     });
 }
 
+/// So they do in every quick model that is explored to its end.
+#[test]
+#[ignore = "many minutes and gigabytes: run with --release --nocapture"]
+fn orbits_add_up_in_the_whole_quick_tier() {
+    fn add_up_each<P: Bounded>(entries: &[Entry<P>]) -> usize {
+        let holding = entries.iter().filter(|it| it.expected.is_none());
+        let sums: Vec<_> = holding.map(add_up).collect();
+        sums.len()
+    }
+    let compared = add_up_each(&quorum_catalog::quick())
+        + add_up_each(&keyspace_catalog::quick())
+        + add_up_each(&store_catalog::quick())
+        + add_up_each(&catalog::quick())
+        + add_up_each(&ladder::quick());
+    let holding = models::quick().into_iter().filter(|it| it.expected().is_none());
+    assert_eq!(compared, holding.count(), "a catalogue is left out");
+}
+
 /// How many states there are without symmetry.
 fn add_up<P: Bounded>(entry: &Entry<P>) -> usize {
     let world = entry.world();
     let representatives = each_state(&world);
     let orbits = representatives.iter().map(|packed| world.orbit_size(&world.unpacked(packed)));
     let sum = orbits.sum::<usize>();
-    let all = explore(&entry.world_with_names(), &Settings::default()).states;
-    assert_eq!(all, sum as u64, "{}", entry.name);
-    let arbiter = entry.world_with_names().checker().spawn_bfs().join();
+    let all = explore(&entry.world_with_names(), &Settings::default());
+    assert_eq!(all.states, sum as u64, "{}", entry.name);
+    let arbiter = entry.world_with_names().checker().threads(2).spawn_bfs().join();
     assert_eq!(arbiter.unique_state_count(), sum, "{}", entry.name);
+    // It counts the first state among what it generated.
+    let steps = arbiter.state_count() as u64 - 1;
+    assert_eq!(steps, all.transitions, "{}", entry.name);
+    println!("{}: {} orbits, {sum} states, {steps} steps", entry.name, representatives.len());
     sum
 }
 
