@@ -6,7 +6,7 @@
 //! | predicate | name | source |
 //! |---|---|---|
 //! | [`replica_is_sound`] | `APPLY-1`, limits of the fields | |
-//! | [`at_most_one_leader_per_term`] | `ELECTION-1` | Raft, figure 3, Election Safety |
+//! | [`at_most_one_leader_per_term`], [`no_term_is_led_twice`] | `ELECTION-1` | Raft, figure 3, Election Safety |
 //! | [`promise_is_durable`] | `ELECTION-2` | Raft, figure 2, persistent state |
 //! | [`logs_match`] | `LOG-4` | Raft, figure 3, Log Matching |
 //! | [`committed_are_durable`] | `COMMIT-1` | Raft, section 5.3 |
@@ -108,9 +108,14 @@ fn leader_takes_part<C: Clone + Debug + Eq + Ord + Hash>(replica: &Group<C>) -> 
 pub fn at_most_one_leader_per_term<C: Clone + Debug + Eq + Ord + Hash>(
     group: &[&Group<C>],
 ) -> bool {
-    group.iter().enumerate().all(|(i, a)| {
-        group[i + 1..].iter().all(|b| !(a.is_leader() && b.is_leader() && a.term == b.term))
-    })
+    no_term_is_led_twice(group.iter().filter(|it| it.is_leader()).map(|leader| leader.term))
+}
+
+/// `ELECTION-1`, given the term of each leader.
+#[must_use]
+pub fn no_term_is_led_twice(mut led: impl Iterator<Item = Term> + Clone) -> bool {
+    core::iter::from_fn(|| Some((led.next()?, led.clone())))
+        .all(|(term, mut others)| others.all(|other| other != term))
 }
 
 /// `ELECTION-2`: what `from` said to `to` binds it also after a crash.
