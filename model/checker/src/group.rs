@@ -14,6 +14,7 @@ mod tokens;
 
 pub use members::Members;
 pub(crate) use members::{is_changed, is_settled};
+pub use properties::Outline;
 pub use repair::AfterLoss;
 pub use timed::{Timed, a_majority_is_led, could_be_led};
 pub use tokens::{Clients, Seen};
@@ -21,9 +22,9 @@ pub use tokens::{Clients, Seen};
 use crate::clock::Clocks;
 use crate::history::{History, Moment, Value};
 use crate::node::{MARK_LOST_WRITE, Node, Outbox};
-use crate::protocol::{Bounded, Concern, Property, Protocol};
+use crate::protocol::{Bounded, Concern, Property, Protocol, always, sometimes};
 use describe::{describe_event, describe_message, describe_node};
-use properties::{always, sometimes, unbroken};
+use properties::unbroken;
 use ringleader_core::group::{
     AnnounceCommit, Answer, Ask, AtElection, Config, Group, Log, Message, Payload, Rename, Request,
     Timer, Told, Trim, invariant,
@@ -211,6 +212,7 @@ impl Protocol for GroupProtocol {
     type Event = Event;
     type Ghost = Ghost;
     type View = View;
+    type Outline = Outline;
 
     fn nodes(&self) -> u8 {
         self.replicas
@@ -447,6 +449,10 @@ impl Protocol for GroupProtocol {
 
     fn view(&self, node: &Node<Self>) -> View {
         View::new(node.intended_disk().log, node.recovered_machine(self))
+    }
+
+    fn outline(&self, (node, view): (&Node<Self>, &View)) -> Outline {
+        Outline::of(self, node, view)
     }
 
     /// Each rule forgets what the receiver will ignore in this state and in every later one, a

@@ -4,9 +4,11 @@
 //! Numbers are given in the order of first sight, which differs between runs when several threads
 //! explore. That changes no verdict and no count: within one run the numbering is injective.
 
-use rustc_hash::FxHashMap;
-use std::hash::Hash;
-use std::sync::{Arc, Mutex, OnceLock};
+use hashbrown::HashTable;
+use rustc_hash::FxBuildHasher;
+use std::borrow::Borrow;
+use std::hash::{BuildHasher, Hash};
+use std::sync::{OnceLock, RwLock, RwLockReadGuard};
 
 /// Slots in the first chunk; each further chunk doubles.
 const FIRST_CHUNK: usize = 1 << 8;
@@ -33,7 +35,7 @@ impl<T> AppendOnly<T> {
     /// What is in slot `index`, if it was filled.
     pub(crate) fn get(&self, index: usize) -> Option<&T> {
         let (chunk, offset) = Self::place(index);
-        self.chunks[chunk].get()?.get(offset)?.get()
+        self.chunks.get(chunk)?.get()?.get(offset)?.get()
     }
 
     fn slot(&self, index: usize) -> &OnceLock<T> {
@@ -56,47 +58,73 @@ impl<T> AppendOnly<T> {
 
 /// Gives equal values equal numbers, and keeps the values.
 pub(crate) struct Interner<T> {
-    numbers: Mutex<FxHashMap<Arc<T>, u32>>,
-    values: AppendOnly<Arc<T>>,
+    /// The hash of each value, and its number.
+    numbers: RwLock<HashTable<(u64, u32)>>,
+    values: AppendOnly<T>,
 }
 
 impl<T: Eq + Hash> Interner<T> {
     pub(crate) fn new() -> Self {
-        Self { numbers: Mutex::new(FxHashMap::default()), values: AppendOnly::new() }
+        Self { numbers: RwLock::default(), values: AppendOnly::new() }
+    }
+
+    fn numbers(&self) -> RwLockReadGuard<'_, HashTable<(u64, u32)>> {
+        self.numbers.read().expect("no thread panics while it numbers")
     }
 
     /// The number of `value`.
     pub(crate) fn number(&self, value: T) -> u32 {
-        let mut numbers = self.numbers.lock().expect("no thread panics while it numbers");
-        if let Some(&number) = numbers.get(&value) {
+        self.number_with::<T, T>(value, |it| it, |_| ())
+    }
+
+    /// The number of `value`. If it is new, it is kept as `own` makes it, and `on_new` hears of it before
+    /// anybody else can.
+    pub(crate) fn number_with<Q: Eq + Hash + ?Sized, V: Borrow<Q>>(
+        &self,
+        value: V,
+        own: impl FnOnce(V) -> T,
+        on_new: impl FnOnce(&T),
+    ) -> u32
+    where
+        T: Borrow<Q>,
+    {
+        let hash = FxBuildHasher.hash_one(value.borrow());
+        let is_it = |number: u32| self.get(number).borrow() == value.borrow();
+        // Values may be large: they are hashed and, as a rule, compared without the lock.
+        let likely = self.numbers().find(hash, |it| it.0 == hash).map(|it| it.1);
+        if let Some(number) = likely.filter(|&number| is_it(number)) {
+            return number;
+        }
+        let mut numbers = self.numbers.write().expect("no thread panics while it numbers");
+        if let Some(&(_, number)) = numbers.find(hash, |it| it.0 == hash && is_it(it.1)) {
             return number;
         }
         let number = u32::try_from(numbers.len()).expect("fewer than 2^32 different values");
-        let value = Arc::new(value);
-        self.values.fill(number as usize, Arc::clone(&value));
-        numbers.insert(value, number);
+        let value = own(value);
+        on_new(&value);
+        self.values.fill(number as usize, value);
+        numbers.insert_unique(hash, (hash, number), |it| it.0);
         number
-    }
-
-    /// The number of `value`, if it has one.
-    pub(crate) fn find(&self, value: &T) -> Option<u32> {
-        let numbers = self.numbers.lock().expect("no thread panics while it numbers");
-        numbers.get(value).copied()
     }
 
     /// The value with this number.
     pub(crate) fn get(&self, number: u32) -> &T {
-        self.values.get(number as usize).expect("only numbers given by `number` are asked for")
+        self.try_get(number).expect("only numbers given by `number` are asked for")
+    }
+
+    /// The value with this number, if there is one.
+    pub(crate) fn try_get(&self, number: u32) -> Option<&T> {
+        self.values.get(number as usize)
     }
 
     /// The values, in the order of their numbers.
     pub(crate) fn values(&self) -> impl Iterator<Item = &T> {
-        (0..self.len()).filter_map(|number| self.values.get(number)).map(AsRef::as_ref)
+        (0..self.len()).filter_map(|number| self.values.get(number))
     }
 
     /// How many different values there are.
     pub(crate) fn len(&self) -> usize {
-        self.numbers.lock().expect("no thread panics while it numbers").len()
+        self.numbers().len()
     }
 }
 

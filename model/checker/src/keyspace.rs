@@ -3,7 +3,7 @@
 
 use crate::history::Value;
 use crate::node::{MARK_LOST_WRITE, Node, Outbox};
-use crate::protocol::{Bounded, Concern, Kind, Property, Protocol, Snapshot};
+use crate::protocol::{Bounded, Concern, Property, Protocol, Snapshot, always, sometimes};
 use crate::quorum_history::{Guarantee, Seen, client_of, request_of, value_of};
 use crate::several::Either;
 use ringleader_core::ids::{ReplicaId, RequestId, Tick};
@@ -135,6 +135,7 @@ impl Protocol for KeyspaceProtocol {
     type Event = Event;
     type Ghost = Ghost;
     type View = View;
+    type Outline = ();
 
     fn nodes(&self) -> u8 {
         self.hosts + self.routers
@@ -350,7 +351,7 @@ impl Protocol for KeyspaceProtocol {
     }
 
     fn properties(&self) -> Vec<Property<Self>> {
-        let mut properties = vec![
+        let mut properties: Vec<Property<Self>> = vec![
             always("OWNER-1", |protocol, it| {
                 protocol.keys.iter().all(|key| owners(it, Token(*key)).count() <= 1)
             }),
@@ -584,20 +585,6 @@ pub(crate) fn owners<'b>(
     token: Token,
 ) -> impl Iterator<Item = &'b Partition<Value>> {
     partitions(it).filter(move |it| it.stage == Stage::Open && it.assignment.range.contains(token))
-}
-
-fn always(
-    name: &'static str,
-    holds: fn(&KeyspaceProtocol, &Snapshot<'_, KeyspaceProtocol>) -> bool,
-) -> Property<KeyspaceProtocol> {
-    Property { name, kind: Kind::Always, holds }
-}
-
-fn sometimes(
-    name: &'static str,
-    holds: fn(&KeyspaceProtocol, &Snapshot<'_, KeyspaceProtocol>) -> bool,
-) -> Property<KeyspaceProtocol> {
-    Property { name, kind: Kind::Sometimes, holds }
 }
 
 fn describe_value(value: Option<Value>) -> String {

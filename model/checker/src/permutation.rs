@@ -99,19 +99,27 @@ impl Permutations {
         self.iter().position(|it| it == names).expect("permutations are a group")
     }
 
-    /// The numbers of the permutations that put `keys`, as far as their names change, in ascending
-    /// order: one, unless some are equal.
+    /// The number of a permutation that puts `keys`, as far as their names change, in ascending order; and
+    /// whether it is the only one, for none are equal.
+    #[inline]
+    pub(crate) fn first_sorting(&self, keys: &[u32]) -> (usize, bool) {
+        // The pairs among the first names are the lowest bits.
+        let changing = self.sorting.len() - 1;
+        let first = self.sorting[pairs(keys, |low, high| low > high) & changing];
+        (first.into(), pairs(keys, |low, high| low == high) & changing == 0)
+    }
+
+    /// The numbers of all that do, given the first.
     ///
     /// # Panics
     ///
     /// If there are fewer keys than names that change.
-    #[inline]
-    pub(crate) fn sorting(&self, keys: &[u32]) -> impl ExactSizeIterator<Item = usize> + use<'_> {
-        // The pairs among the first names are the lowest bits.
-        let changing = self.sorting.len() - 1;
-        let first = usize::from(self.sorting[pairs(keys, |low, high| low > high) & changing]);
-        let are_tied = pairs(keys, |low, high| low == high) & changing != 0;
-        let ties = if are_tied { self.ties(&keys[..self.some], first) } else { 0 };
+    pub(crate) fn every_sorting(
+        &self,
+        keys: &[u32],
+        first: usize,
+    ) -> impl Iterator<Item = usize> + use<'_> {
+        let ties = self.ties(&keys[..self.some], first);
         self.within_ties[ties].iter().map(move |&second| self.in_turn(first, second.into()))
     }
 
@@ -122,7 +130,7 @@ impl Permutations {
             sorted[usize::from(name)] = key;
         }
         let is_tied = |at: usize| usize::from(sorted[at] == sorted[at + 1]);
-        (0..keys.len() - 1).fold(0, |ties, at| ties | is_tied(at) << at)
+        (0..keys.len().saturating_sub(1)).fold(0, |ties, at| ties | is_tied(at) << at)
     }
 }
 
@@ -142,6 +150,13 @@ fn pairs<K: Copy>(keys: &[K], related: impl Fn(K, K) -> bool) -> usize {
 mod tests {
     use super::*;
 
+    fn sorting(permutations: &Permutations, keys: &[u32]) -> Vec<usize> {
+        let (first, is_only) = permutations.first_sorting(keys);
+        let all: Vec<usize> = permutations.every_sorting(keys, first).collect();
+        assert_eq!(is_only, all == [first]);
+        all
+    }
+
     #[test]
     fn permutations_are_all_and_undo_themselves() {
         for (count, size) in [(1, 1), (2, 2), (3, 6), (4, 24), (5, 120)] {
@@ -159,7 +174,7 @@ mod tests {
     fn sorting_finds_every_permutation_that_sorts() {
         let all = Permutations::of(4);
         for keys in (0..256_u32).map(|it| [it & 3, it >> 2 & 3, it >> 4 & 3, it >> 6]) {
-            let mut found: Vec<usize> = all.sorting(&keys).collect();
+            let mut found = sorting(&all, &keys);
             found.sort_unstable();
             let sorts = |number: &usize| {
                 let mut renamed = [0; 4];
@@ -177,9 +192,9 @@ mod tests {
     fn names_that_stay_are_not_sorted() {
         let some = Permutations::of_some(2, 4);
         assert_eq!(some.iter().collect::<Vec<_>>(), [[0, 1, 2, 3], [1, 0, 2, 3]]);
-        assert_eq!(some.sorting(&[7, 5, 3, 1]).collect::<Vec<_>>(), [1]);
+        assert_eq!(sorting(&some, &[7, 5, 3, 1]), [1]);
         let none = Permutations::of_some(0, 3);
         assert_eq!(none.len(), 1);
-        assert_eq!(none.sorting(&[3, 2, 1]).collect::<Vec<_>>(), [0]);
+        assert_eq!(sorting(&none, &[3, 2, 1]), [0]);
     }
 }

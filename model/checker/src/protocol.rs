@@ -39,6 +39,9 @@ pub trait Protocol: Explored + Ord {
     type Ghost: Explored;
     /// Facts about a node that are worked out once per node state.
     type View: Send + Sync + 'static;
+    /// As little of a node as some properties need: many states share it, and so one verdict. `()` if
+    /// every property looks at whole nodes. It mentions no replica that is interchangeable.
+    type Outline: Explored + Default;
 
     /// How many nodes there are.
     fn nodes(&self) -> u8;
@@ -56,6 +59,12 @@ pub trait Protocol: Explored + Ord {
     fn properties(&self) -> Vec<Property<Self>>;
 
     // What follows may be left out by a protocol that has no use for it.
+
+    /// What [`Property::of_outlines`] sees of a node. Only an outline that holds nothing does without.
+    fn outline(&self, _node: (&Node<Self>, &Self::View)) -> Self::Outline {
+        const { assert!(size_of::<Self::Outline>() == 0, "`Protocol::outline` is missing") };
+        Self::Outline::default()
+    }
 
     /// What the host tells its machine after a step without having been asked anything.
     fn tells_unasked(&self, _machine: &Self::Machine) -> Option<<Self::Machine as Machine>::Told> {
@@ -158,6 +167,8 @@ pub trait Protocol: Explored + Ord {
     /// What its receiver says of a message from `from`: whether it may still have an effect, now or
     /// later. Forgetting one that may not changes no reachable node state; every rule names the durable
     /// fact it relies on. Without it none is forgotten.
+    ///
+    /// This and the next two are asked ahead, also of messages that will never go this way.
     fn concerns(
         &self,
         _from: ReplicaId,
@@ -167,8 +178,8 @@ pub trait Protocol: Explored + Ord {
     ) -> Concern {
         Concern::Acts
     }
-    /// Whether the sender may still need what comes of its message to `to`: asked where the receiver
-    /// says [`Concern::Answers`].
+    /// Whether the sender may still need what comes of its message to `to`: that counts where the receiver
+    /// says [`Concern::Answers`] or [`Concern::Teaches`].
     fn awaits(
         &self,
         _from: (&Node<Self>, &Self::View),
@@ -337,8 +348,48 @@ pub struct Property<P: Protocol> {
     pub name: &'static str,
     /// How it is quantified.
     pub kind: Kind,
-    /// The predicate.
-    pub holds: fn(&P, &Snapshot<'_, P>) -> bool,
+    pub(crate) predicate: Predicate<P>,
+}
+
+/// What a property looks at, and whether it holds there.
+pub(crate) enum Predicate<P: Protocol> {
+    Nodes(fn(&P, &Snapshot<'_, P>) -> bool),
+    Outlines(fn(&P, &Outlines<'_, P>) -> bool),
+}
+
+impl<P: Protocol> Property<P> {
+    /// One that needs only the [`Protocol::outline`] of each node, and so is worked out far less often.
+    pub fn of_outlines(
+        name: &'static str,
+        kind: Kind,
+        holds: fn(&P, &Outlines<'_, P>) -> bool,
+    ) -> Self {
+        Self { name, kind, predicate: Predicate::Outlines(holds) }
+    }
+}
+
+/// What must hold in every reachable state.
+pub fn always<P: Protocol>(
+    name: &'static str,
+    holds: fn(&P, &Snapshot<'_, P>) -> bool,
+) -> Property<P> {
+    Property { name, kind: Kind::Always, predicate: Predicate::Nodes(holds) }
+}
+
+/// What some reachable state must show.
+pub fn sometimes<P: Protocol>(
+    name: &'static str,
+    holds: fn(&P, &Snapshot<'_, P>) -> bool,
+) -> Property<P> {
+    Property { name, kind: Kind::Sometimes, predicate: Predicate::Nodes(holds) }
+}
+
+/// What a property of outlines sees.
+pub struct Outlines<'a, P: Protocol> {
+    /// Those of the nodes, by id.
+    pub nodes: Vec<&'a P::Outline>,
+    /// The history.
+    pub ghost: &'a P::Ghost,
 }
 
 /// What a property sees.

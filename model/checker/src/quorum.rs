@@ -3,7 +3,7 @@
 
 use crate::history::Value;
 use crate::node::{MARK_LOST_WRITE, Node, Outbox};
-use crate::protocol::{Bounded, Concern, Kind, Property, Protocol, Snapshot};
+use crate::protocol::{Bounded, Concern, Property, Protocol, Snapshot, always, sometimes};
 use crate::quorum_history::{Guarantee, Seen, client_of, request_of, value_of};
 use ringleader_core::group::Rename;
 use ringleader_core::ids::{ReplicaId, RequestId, Tick};
@@ -116,6 +116,7 @@ impl Protocol for QuorumProtocol {
     type Event = Event;
     type Ghost = Ghost;
     type View = View;
+    type Outline = ();
 
     fn nodes(&self) -> u8 {
         self.nodes
@@ -326,7 +327,7 @@ impl Protocol for QuorumProtocol {
     }
 
     fn properties(&self) -> Vec<Property<Self>> {
-        let mut properties = vec![
+        let mut properties: Vec<Property<Self>> = vec![
             always("MACHINE", |_, it| unbroken(it, "MACHINE")),
             always("COPY-1", |_, it| unbroken(it, "COPY-1")),
             always("COPY-2", |_, it| unbroken(it, "COPY-2")),
@@ -471,20 +472,6 @@ fn versions<'a>(it: &Snapshot<'a, QuorumProtocol>) -> Vec<&'a Version<Value>> {
         node.disk.copy.iter().chain(node.disk.hints.values()).chain(node.machine.copy())
     };
     it.nodes.iter().flat_map(of_node).collect()
-}
-
-fn always(
-    name: &'static str,
-    holds: fn(&QuorumProtocol, &Snapshot<'_, QuorumProtocol>) -> bool,
-) -> Property<QuorumProtocol> {
-    Property { name, kind: Kind::Always, holds }
-}
-
-fn sometimes(
-    name: &'static str,
-    holds: fn(&QuorumProtocol, &Snapshot<'_, QuorumProtocol>) -> bool,
-) -> Property<QuorumProtocol> {
-    Property { name, kind: Kind::Sometimes, holds }
 }
 
 fn unbroken(it: &Snapshot<'_, QuorumProtocol>, prefix: &str) -> bool {

@@ -183,8 +183,7 @@ fn by_own_engine<P: Protocol>(
             judge_vacuity(world, &seen, &coverage, unreachable_marks)
         }
         Ending::Violated { property, path } => {
-            let property = world.property_names()[property].0;
-            let trace = narrate(world, name, property, &actions_of(world, &path));
+            let (property, trace) = told(name, world, property, &path);
             Verdict::Violated { property, trace }
         }
         Ending::OutOfTime | Ending::OutOfMemory => Verdict::Incomplete,
@@ -210,15 +209,25 @@ pub fn roam<P: Protocol>(
     progress: &mut dyn FnMut(u64),
 ) -> (Roamed, Option<(&'static str, Trace)>) {
     let mut roamed = engine::roam(world, how, progress);
-    let violated = roamed.violated.take().map(|(property, path)| {
-        let property = world.property_names()[property].0;
-        (property, narrate(world, name, property, &actions_of(world, &path)))
-    });
+    let violated =
+        roamed.violated.take().map(|(property, path)| told(name, world, property, &path));
     (roamed, violated)
 }
 
-fn actions_of<P: Protocol>(world: &World<P>, path: &[Step]) -> Vec<Action> {
-    path.iter().map(|step| world.action_of(step)).collect()
+/// The name of a property that the engine saw fail, and the way there. The world takes every step again, and
+/// judges the last state itself.
+fn told<P: Protocol>(
+    name: &str,
+    world: &World<P>,
+    property: usize,
+    path: &[Step],
+) -> (&'static str, Trace) {
+    let last =
+        path.last().map_or_else(|| world.init_states().remove(0), |it| world.unpacked(&it.after));
+    let (property, holds) = (world.property_names()[property].0, world.holds(&last, property));
+    assert!(!holds, "the engine saw {property} fail, and the world does not");
+    let actions: Vec<Action> = path.iter().map(|step| world.action_of(step)).collect();
+    (property, narrate(world, name, property, &actions))
 }
 
 /// Counts are kept in 64 bits; nobody visits more states than there are addresses.

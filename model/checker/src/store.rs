@@ -9,7 +9,7 @@ use crate::group::pull::masked;
 use crate::history::Value;
 use crate::keyspace::Asked;
 use crate::node::{Node, Outbox};
-use crate::protocol::{Bounded, Concern, Kind, Property, Protocol, Snapshot};
+use crate::protocol::{Bounded, Concern, Property, Protocol, Snapshot, always, sometimes};
 use crate::quorum_history::{Guarantee, Seen, client_of, request_of, value_of};
 use ringleader_core::group::{
     self, AnnounceCommit, AtElection, Change, Config, Group, Rename, Timing, Trim, invariant,
@@ -172,6 +172,7 @@ impl Protocol for StoreProtocol {
     type Event = Event;
     type Ghost = Ghost;
     type View = Views;
+    type Outline = ();
 
     fn nodes(&self) -> u8 {
         self.replicas
@@ -420,7 +421,7 @@ impl Protocol for StoreProtocol {
     }
 
     fn properties(&self) -> Vec<Property<Self>> {
-        let mut properties = vec![
+        let mut properties: Vec<Property<Self>> = vec![
             always("ELECTION-1", |_, it| {
                 let mut partitions = it.nodes.iter().flat_map(|node| node.machine.replicas());
                 partitions.all(|(id, _)| {
@@ -593,14 +594,4 @@ fn is_taken(node: &StoreNode, id: RequestId, request: &Request<Value>) -> bool {
 
 fn breaks_split(node: &StoreNode) -> bool {
     node.violation.is_some_and(|name| name.starts_with("SPLIT-1"))
-}
-
-type Predicate = fn(&StoreProtocol, &Snapshot<'_, StoreProtocol>) -> bool;
-
-fn always(name: &'static str, holds: Predicate) -> Property<StoreProtocol> {
-    Property { name, kind: Kind::Always, holds }
-}
-
-fn sometimes(name: &'static str, holds: Predicate) -> Property<StoreProtocol> {
-    Property { name, kind: Kind::Sometimes, holds }
 }

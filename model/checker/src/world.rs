@@ -11,35 +11,35 @@
 //! * **Crash and restart** are one step: a node that is down is one to which nothing is delivered.
 //!
 //! A state is a few small integers: nodes, histories, and the bundles of messages between each two
-//! nodes are interned, and the step of a
-//! node in a given state under a given stimulus is worked out once.
+//! nodes are interned, and the step of a node in a given state under a given stimulus is worked out once.
 //!
-//! New numbers are given by one thread at a time: the one that holds the world's *pen*. Everybody
-//! else only looks up, and asks for the pen when something has no number yet. So the order of the
-//! numbers can be repeated, which is what lets a search be resumed (see [`explore`]).
+//! Reading order: `action` says what may happen and `step` what comes of it, with the help of `network`,
+//! `waiting`, `promises` and `symmetry`; `verdict` judges a state. That is the definition, and what stateright
+//! runs. The engine takes the same steps many at a time, by look-ups alone ([`explore`]); `journal` lets
+//! another process go on with them.
 
-#![expect(
-    clippy::inline_always,
-    reason = "a step is many small look-ups: calls cost more than they"
-)]
-
-mod block;
+mod action;
+mod alike;
+mod desk;
 pub mod explore;
+mod journal;
 mod network;
 mod opinion;
-mod plan;
 mod promises;
 mod sheet;
-mod size;
+mod step;
 mod symmetry;
+mod verdict;
 mod waiting;
+
+pub use action::{ACTION_KINDS, Action};
 
 use crate::clock::Clocks;
 use crate::intern::{AppendOnly, Interner};
 use crate::narrate::narrate;
-use crate::node::{Fsync, Node, Outbox, Stimulus};
+use crate::node::{Fsync, Node};
 use crate::permutation::Permutations;
-use crate::protocol::{Kind, Protocol, Snapshot};
+use crate::protocol::{Kind, Protocol};
 use dashmap::DashMap;
 use ringleader_core::ids::ReplicaId;
 use ringleader_core::machine::Machine;
@@ -47,15 +47,17 @@ use ringleader_core::quorum::ReplicaSet;
 use rustc_hash::FxBuildHasher;
 use stateright::{Model, Path, Property};
 use std::fmt::Write as _;
-use std::sync::Mutex;
+use std::hash::Hash;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Mutex, RwLock};
 
-use explore::{Desk, Journal, Unnumbered, recalled};
-use network::{Bundle, EMPTY, LINKS_MAX, Links, bundled, link};
-use plan::{Outcome, UNEVENTFUL};
+use network::{EMPTY, LINKS_MAX, Links, Settled};
+use opinion::Opinions;
 use sheet::Sheet;
-use size::{ANY, ENDS};
-use symmetry::{Place, Renaming};
+use step::{Cause, Outcome};
+use symmetry::{Place, Symmetry};
+
+type Message<P> = <<P as Protocol>::Machine as Machine>::Message;
 
 /// What bounds a world besides its protocol's own limits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -79,9 +81,6 @@ const NOBODY: u32 = u32::MAX;
 /// The numbers of the nodes' states, by id.
 type Numbers = [u32; NODES_MAX];
 
-/// In the key of a step: writes become durable within it.
-const AT_ONCE: u32 = 1 << 31;
-
 /// A message on its way.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Envelope<'w, P: Protocol> {
@@ -104,80 +103,71 @@ pub struct State {
     verdict: u32,
 }
 
-/// Something that may happen in a state.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub enum Action {
-    /// A message arrives.
-    Deliver {
-        /// The sender.
-        from: u8,
-        /// The receiver.
-        to: u8,
-        /// The number of what it says.
-        message: u32,
-    },
-    /// `to` learns from `from` what needs no message.
-    Hear {
-        /// Who knows.
-        from: u8,
-        /// Who learns.
-        to: u8,
-    },
-    /// The oldest write of a node becomes durable.
-    Persist(u8),
-    /// A node crashes and starts again.
-    Crash(u8),
-    /// The n-th armed timer of a node fires.
-    Fire(u8, u8),
-    /// The n-th request that a client may make of a node.
-    Ask(u8, u8),
-    /// Every message on its way is lost. Only in worlds that look for traps.
-    LoseAll,
-    /// The n-th thing that a node's host may do in its own time.
-    Chore(u8, u8),
-    /// Time passes; see [`crate::clock::Clocks::ways`].
-    Pass(u8),
-    /// A node is paused.
-    Pause(u8),
-    /// The links to a node from the nodes in this bit mask are cut.
-    Cut(u8, u8),
-}
+/// What a function of numbers returned, for all threads.
+struct Memo<K, V>(DashMap<K, V, FxBuildHasher>);
 
-impl Action {
-    /// Where it is counted, among [`ACTION_KINDS`].
-    fn kind(&self) -> Option<u8> {
-        match self {
-            Self::Deliver { .. } => Some(0),
-            Self::Hear { .. } => Some(1),
-            Self::Persist(_) => Some(2),
-            Self::Crash(_) => Some(3),
-            Self::Fire(..) => Some(4),
-            Self::Ask(..) => Some(5),
-            Self::Pass(_) => Some(6),
-            Self::Pause(_) => Some(7),
-            Self::Cut(..) => Some(8),
-            Self::Chore(..) => Some(9),
-            Self::LoseAll => None,
-        }
+impl<K: Eq + Hash, V> Default for Memo<K, V> {
+    fn default() -> Self {
+        Self(DashMap::default())
     }
 }
 
-/// The names of the kinds of actions, for coverage.
-pub const ACTION_KINDS: [&str; 10] =
-    ["deliver", "hear", "persist", "crash", "timer", "request", "time", "pause", "cut", "chore"];
+impl<K: Eq + Hash, V: Copy> Memo<K, V> {
+    /// Two threads may do the same work at once: they come to the same numbers.
+    fn recall(&self, key: K, work: impl FnOnce() -> V) -> V {
+        let known = self.0.get(&key).map(|known| *known);
+        known.unwrap_or_else(|| {
+            let value = work();
+            self.0.insert(key, value);
+            value
+        })
+    }
+}
 
-/// What was worked out about node states and bundles, by number.
+/// What was worked out about things that have numbers.
 struct Known<P: Protocol> {
-    /// Indexed by the number of a node's state, like those that follow.
-    views: AppendOnly<P::View>,
+    /// By the number of a node's state, like the next three.
+    views: AppendOnly<Box<P::View>>,
     sheets: AppendOnly<Sheet>,
+    outlines: AppendOnly<u32>,
     places: AppendOnly<Place>,
-    /// Indexed by class: the numbers of one member's images, by permutation.
+    /// By class: the numbers of one member's images, by permutation.
     classes: AppendOnly<Box<[u32]>>,
-    /// Indexed by the number of a bundle.
-    bundles: AppendOnly<Bundle>,
-    /// Indexed by the number of a bundle: the number of the same messages the other way round.
+    /// By bundle: the same messages the other way round.
     flipped: AppendOnly<u32>,
+    steps: Memo<Cause, Outcome>,
+    /// By history and events: the history after them.
+    histories: Memo<[u32; 2], u32>,
+    /// By what was on a link and what was sent there, by the two nodes, and by whether a crash may follow.
+    settled: Memo<([u32; 2], [u32; 2], bool), Settled>,
+    /// By receiver and message: what is left of that.
+    gists: Memo<[u32; 2], Option<u32>>,
+    /// By node, receiver, and needless bundle: the node without it.
+    silenced: Memo<[u32; 3], u32>,
+    /// By node and term: the node without its promises up to then.
+    released: Memo<[u32; 2], u32>,
+    /// By [`verdict::Part`]: which of its properties hold.
+    verdicts: [Memo<verdict::Subject, u32>; 2],
+}
+
+impl<P: Protocol> Known<P> {
+    fn new() -> Self {
+        Self {
+            views: AppendOnly::new(),
+            sheets: AppendOnly::new(),
+            outlines: AppendOnly::new(),
+            places: AppendOnly::new(),
+            classes: AppendOnly::new(),
+            flipped: AppendOnly::new(),
+            steps: Memo::default(),
+            histories: Memo::default(),
+            settled: Memo::default(),
+            gists: Memo::default(),
+            silenced: Memo::default(),
+            released: Memo::default(),
+            verdicts: Default::default(),
+        }
+    }
 }
 
 /// A protocol within bounds. See the module's documentation.
@@ -188,30 +178,22 @@ pub struct World<P: Protocol> {
     forgets_waiting: bool,
     /// [`Protocol::keeps_promises`], where anything is forgotten.
     keeps_promises: bool,
-    nodes: Interner<Node<P>>,
-    known: Known<P>,
-    permutations: Permutations,
-    /// By permutation.
-    renamings: Box<[Renaming]>,
-    messages: Interner<<P::Machine as Machine>::Message>,
+    symmetry: Symmetry,
+    nodes: Interner<Box<Node<P>>>,
+    messages: Interner<Message<P>>,
     bundles: Interner<Box<[u32]>>,
     ghosts: Interner<P::Ghost>,
-    /// By [`World::input_key`].
-    steps: DashMap<[u32; 3], Outcome, FxBuildHasher>,
     /// What steps had to tell, and on which node.
     events: Interner<(ReplicaId, Vec<P::Event>)>,
-    /// By history and events: the history after them.
-    histories: DashMap<[u32; 2], u32, FxBuildHasher>,
-    /// By node, by needless message, and by its receiver: the node without it.
-    silenced: DashMap<[u32; 3], u32, FxBuildHasher>,
-    /// By receiver, and by message of a bundle: what [`World::gist`] worked out.
-    gists: DashMap<[u32; 2], Option<u32>, FxBuildHasher>,
-    /// By node and term: the node without its promises up to then.
-    released: DashMap<[u32; 2], u32, FxBuildHasher>,
-    pen: Mutex<Journal>,
-    /// What [`World::carry`] worked out for those who have no caches of their own.
-    carried: DashMap<[u32; 4], u32, FxBuildHasher>,
-    verdicts: DashMap<[u32; NODES_MAX + 2], u32, FxBuildHasher>,
+    /// Where the values of the five above came from, in the order of their numbers.
+    journal: Mutex<Vec<u8>>,
+    /// The numbers of these four stand in no state.
+    opinions: RwLock<Opinions>,
+    outlines: Interner<P::Outline>,
+    /// The gists in opinions.
+    sayings: Interner<Option<Message<P>>>,
+    rumours: Interner<Option<Message<P>>>,
+    known: Known<P>,
     properties: Vec<crate::protocol::Property<P>>,
     names: Vec<(&'static str, Kind)>,
     taken: [AtomicU64; ACTION_KINDS.len()],
@@ -229,42 +211,27 @@ impl<P: Protocol> World<P> {
         assert!(usize::from(protocol.nodes()) <= NODES_MAX, "at most {NODES_MAX} nodes");
         let properties = protocol.properties();
         let names = properties.iter().map(|it| (it.name, it.kind)).collect();
-        let permutations = if bounds.symmetry {
-            Permutations::of_some(protocol.interchangeable(), protocol.nodes())
-        } else {
-            Permutations::of_some(0, protocol.nodes())
-        };
+        let interchangeable = if bounds.symmetry { protocol.interchangeable() } else { 0 };
         let bundles = Interner::new();
         let empty = bundles.number(Box::default());
         assert!(empty == EMPTY, "the first number is {EMPTY}");
         Self {
             forgets_waiting: bounds.collect && protocol.forgets_waiting(),
             keeps_promises: bounds.collect && protocol.keeps_promises(),
+            symmetry: Symmetry::new(interchangeable, protocol.nodes()),
             protocol,
             bounds,
             nodes: Interner::new(),
-            known: Known {
-                views: AppendOnly::new(),
-                sheets: AppendOnly::new(),
-                places: AppendOnly::new(),
-                classes: AppendOnly::new(),
-                bundles: AppendOnly::new(),
-                flipped: AppendOnly::new(),
-            },
-            renamings: permutations.iter().map(Renaming::new).collect(),
-            permutations,
             messages: Interner::new(),
             bundles,
             ghosts: Interner::new(),
-            steps: DashMap::default(),
             events: Interner::new(),
-            histories: DashMap::default(),
-            silenced: DashMap::default(),
-            gists: DashMap::default(),
-            released: DashMap::default(),
-            pen: Mutex::default(),
-            carried: DashMap::default(),
-            verdicts: DashMap::default(),
+            journal: Mutex::default(),
+            opinions: RwLock::default(),
+            sayings: Interner::new(),
+            outlines: Interner::new(),
+            rumours: Interner::new(),
+            known: Known::new(),
             properties,
             names,
             taken: std::array::from_fn(|_| AtomicU64::new(0)),
@@ -316,14 +283,9 @@ impl<P: Protocol> World<P> {
         counted.filter(|(name, _)| has(name)).collect()
     }
 
-    /// How many different nodes, messages, bundles of messages and histories were seen.
-    pub fn interned(&self) -> [usize; 4] {
-        [self.nodes.len(), self.messages.len(), self.bundles.len(), self.ghosts.len()]
-    }
-
     /// The nodes of a state.
     pub fn nodes_of(&self, state: &State) -> Vec<&Node<P>> {
-        self.numbers(&state.nodes).map(|number| self.nodes.get(number)).collect()
+        self.numbers(&state.nodes).map(|number| self.node(number)).collect()
     }
 
     /// The history of a state.
@@ -364,309 +326,30 @@ impl<P: Protocol> World<P> {
         (state.links != links).then(|| State { links, ..state.clone() })
     }
 
-    /// Which node an action happens to, and what happens to it.
-    pub fn stimulus(&self, state: &State, action: &Action) -> Option<(ReplicaId, Stimulus<P>)> {
-        let node = |id: u8| self.nodes.get(state.nodes[usize::from(id)]);
-        let (id, what) = match *action {
-            Action::Deliver { from, to, message } => {
-                let message = self.messages.get(message).clone();
-                (to, Stimulus::Deliver { from: ReplicaId(from), message })
-            }
-            Action::Hear { from, to } => {
-                let message = self.heard(node(from), node(to))?;
-                (to, Stimulus::Deliver { from: ReplicaId(from), message })
-            }
-            Action::Persist(id) => (id, Stimulus::Persist),
-            Action::Crash(id) => (id, Stimulus::Crash),
-            Action::Fire(id, nth) => {
-                let mut armed = self.may_fire(node(id));
-                (id, Stimulus::Fire(armed.nth(usize::from(nth))?))
-            }
-            Action::Ask(id, nth) => {
-                let ghost = self.ghosts.get(state.ghost);
-                let mut requests = self.protocol.requests(ghost, node(id)).into_iter();
-                let (name, request) = requests.nth(usize::from(nth))?;
-                (id, Stimulus::Request { id: name, request })
-            }
-            Action::Chore(id, nth) => {
-                let mut chores = self.protocol.chores(node(id)).into_iter();
-                (id, Stimulus::Chore(chores.nth(usize::from(nth))?))
-            }
-            Action::Pause(id) => (id, Stimulus::Pause),
-            Action::Cut(id, from) => (id, Stimulus::Cut(replicas(from))),
-            Action::LoseAll | Action::Pass(_) => return None,
-        };
-        Some((ReplicaId(id), what))
+    /// How many nodes a state has, and how many links.
+    fn size(&self) -> (usize, usize) {
+        let nodes = usize::from(self.protocol.nodes());
+        (nodes, nodes * nodes.saturating_sub(1) / 2)
     }
 
-    /// What an action does to the nodes: to one, or, if time passes, to each.
-    pub fn stimuli(&self, state: &State, action: &Action) -> Vec<(ReplicaId, Stimulus<P>)> {
-        let Action::Pass(way) = *action else {
-            return self.stimulus(state, action).into_iter().collect();
-        };
-        let pass = |id| (ReplicaId(id), Stimulus::Pass(self.protocol.clocks().advance(way, id)));
-        (0..self.protocol.nodes()).map(pass).collect()
-    }
-
-    /// When writes become durable in the step that an action takes.
-    #[must_use]
-    pub fn fsync_of(&self, state: &State, action: &Action) -> Fsync {
-        let crash = u8::from(matches!(action, Action::Crash(_)));
-        self.bounds.fsync.with_crashes_left(state.crashes_left - crash)
-    }
-
-    fn may_fire(&self, node: &Node<P>) -> impl Iterator<Item = <P::Machine as Machine>::Timer> {
-        node.armed().filter(|&timer| self.protocol.may_fire(&node.machine, timer))
-    }
-
-    /// Which node an action happens to, and a key for what happens to it: under equal keys the same
-    /// stimulus happens to the same node's state. Nothing if nothing happens to a node.
-    fn input_key(&self, state: &State, action: &Action) -> Option<(u8, [u32; 3])> {
-        let node = |id: u8| state.nodes[usize::from(id)];
-        let at_once = self.fsync_of(state, action) == Fsync::Immediate;
-        let mode = if at_once { AT_ONCE } else { 0 };
-        let kind = |kind: u32, which: u8| kind | u32::from(which) << 8 | mode;
-        Some(match *action {
-            Action::Deliver { from, to, message } => (to, [node(to), kind(0, from), message]),
-            Action::Hear { from, to } => (to, [node(to), kind(1, from), node(from)]),
-            Action::Persist(id) => (id, [node(id), kind(2, 0), 0]),
-            Action::Crash(id) => (id, [node(id), kind(3, 0), 0]),
-            Action::Fire(id, nth) => (id, [node(id), kind(4, nth), 0]),
-            Action::Ask(id, nth) => (id, [node(id), kind(5, nth), state.ghost]),
-            Action::Pause(id) => (id, [node(id), kind(6, 0), 0]),
-            Action::Cut(id, from) => (id, [node(id), kind(7, from), 0]),
-            Action::Chore(id, nth) => (id, [node(id), kind(8, nth), 0]),
-            Action::LoseAll | Action::Pass(_) => return None,
-        })
-    }
-
-    /// What an action does to a node. Nothing if nothing happens to a node.
-    fn outcome(
-        &self,
-        desk: &mut Desk<'_, P>,
-        state: &State,
-        action: &Action,
-    ) -> Result<Option<(u8, Outcome)>, Unnumbered> {
-        let Some((id, key)) = self.input_key(state, action) else { return Ok(None) };
-        let what = || self.stimulus(state, action).map(|(_, what)| what);
-        Ok(self.step(desk, key, what)?.map(|outcome| (id, outcome)))
-    }
-
-    /// The outcome under a key, worked out from the stimulus if it is not known.
-    fn step(
-        &self,
-        desk: &mut Desk<'_, P>,
-        key: [u32; 3],
-        what: impl FnOnce() -> Option<Stimulus<P>>,
-    ) -> Result<Option<Outcome>, Unnumbered> {
-        if let Some(&known) = desk.outcomes.get(&key) {
-            return Ok(Some(known));
-        }
-        let known = self.steps.get(&key).map(|known| *known);
-        let outcome = if let Some(outcome) = known {
-            outcome
-        } else {
-            desk.may_number()?;
-            let Some(what) = what() else { return Ok(None) };
-            let at_once = key[1] & AT_ONCE != 0;
-            let fsync = if at_once { Fsync::Immediate } else { self.bounds.fsync };
-            let outcome = self.work_out(key[0], &what, fsync);
-            self.steps.insert(key, outcome);
-            outcome
-        };
-        desk.outcomes.put(key, outcome);
-        Ok(Some(outcome))
-    }
-
-    /// The state after time has passed, its verdict open; nothing if that changes nothing.
-    fn pass(
-        &self,
-        desk: &mut Desk<'_, P>,
-        state: &State,
-        way: u8,
-    ) -> Result<Option<State>, Unnumbered> {
-        let mut next = State { verdict: 0, ..state.clone() };
-        for (id, node) in (0..self.protocol.nodes()).zip(&mut next.nodes) {
-            let time = self.protocol.clocks().advance(way, id);
-            let ticks = u32::try_from(time.0).expect("a step of the clock is a few ticks");
-            let what = || Some(Stimulus::Pass(time));
-            let outcome = self.step(desk, [*node, 8, ticks], what)?;
-            *node = outcome.expect("time passes for every node").node;
-        }
-        Ok((next.nodes != state.nodes).then_some(next))
-    }
-
-    /// The ways in which time may pass.
-    fn passings(&self, state: &State) -> impl Iterator<Item = Action> {
-        let clocks = self.protocol.clocks();
-        let ways = if self.may_pass(state) { clocks.ways(self.protocol.nodes()) } else { 0 };
-        let is_fast = |node: &&Node<P>| ways > 1 && !self.protocol.may_be_slow(node);
-        let fast = self.numbers(&state.nodes).map(|it| self.nodes.get(it)).filter(is_fast);
-        let fast: u8 = fast.map(|node| 1 << node.id.0).sum();
-        (0..ways).filter(move |way| way & fast == fast).map(Action::Pass)
-    }
-
-    /// Whether time may pass: where it is prompt, nothing else may be due.
-    fn may_pass(&self, state: &State) -> bool {
-        let is_idle = |node: &&Node<P>| {
-            let mut due = node.due();
-            let is_due = due.any(|timer| self.protocol.may_fire(&node.machine, timer));
-            node.pending.is_empty() && !is_due
-        };
-        !self.protocol.clocks().is_prompt() || self.nodes_of(state).iter().all(is_idle)
-    }
-
-    /// What a node may do or suffer because of time and cuts, by itself.
-    fn disturbances(&self, node: &Node<P>, actions: &mut Vec<Action>) {
-        let (id, count) = (node.id.0, self.protocol.nodes());
-        if node.may_pause() && self.protocol.may_pause(node) {
-            actions.push(Action::Pause(id));
-        }
-        if self.protocol.cuts_links() && node.deaf_to().size() == 0 {
-            let others = (1_u8..1 << count).filter(|from| from & 1 << id == 0);
-            let others = others.filter(|&from| self.protocol.may_cut(node, replicas(from)));
-            actions.extend(others.map(|from| Action::Cut(id, from)));
-        }
-    }
-
-    /// Takes a step of a node. Gives numbers.
-    fn work_out(&self, node: u32, what: &Stimulus<P>, fsync: Fsync) -> Outcome {
-        let before = self.nodes.get(node);
-        let (mut after, out) = before.after(&self.protocol, what, fsync);
-        if self.bounds.collect {
-            self.protocol.tidy(&mut after);
-            if self.protocol.forgets_waiting() {
-                after.wait_once();
-            }
-        }
-        let Outbox { sends, events, marks, .. } = out;
-        let sends = self.bundles_of(before.id.0, sends.into_iter());
-        let events =
-            if events.is_empty() { UNEVENTFUL } else { self.events.number((before.id, events)) };
-        // Many steps change nothing, and to compare costs less than to hash.
-        let node = if after == *before { node } else { self.nodes.number(after) };
-        Outcome { node, sends, events, marks }
+    fn node(&self, number: u32) -> &Node<P> {
+        self.nodes.get(number)
     }
 
     fn numbers<'a>(&self, nodes: &'a Numbers) -> impl Iterator<Item = u32> + use<'a, P> {
         nodes[..usize::from(self.protocol.nodes())].iter().copied()
     }
 
-    fn view(&self, node: u32) -> &P::View {
-        self.known.views.get_or_fill(node as usize, || self.protocol.view(self.nodes.get(node)))
+    /// A node's state with the facts about it.
+    fn viewed(&self, number: u32) -> (&Node<P>, &P::View) {
+        let node = self.node(number);
+        let view = || Box::new(self.protocol.view(node));
+        (node, self.known.views.get_or_fill(number as usize, view))
     }
 
-    /// One bit per property: whether it holds for these nodes and this history.
-    fn judge(&self, state: &State) -> u32 {
-        let nodes = &state.nodes;
-        let snapshot = Snapshot {
-            nodes: self.numbers(nodes).map(|number| self.nodes.get(number)).collect(),
-            views: self.numbers(nodes).map(|number| self.view(number)).collect(),
-            ghost: self.ghosts.get(state.ghost),
-            silent: state.links == [EMPTY; LINKS_MAX],
-        };
-        let bits = self.properties.iter().enumerate();
-        bits.map(|(bit, it)| u32::from((it.holds)(&self.protocol, &snapshot)) << bit)
-            .fold(0, |mask, bit| mask | bit)
-    }
-
-    /// What a verdict depends on.
-    fn verdict_key(state: &State) -> [u32; NODES_MAX + 2] {
-        let mut key = [0; NODES_MAX + 2];
-        key[..NODES_MAX].copy_from_slice(&state.nodes);
-        key[NODES_MAX] = state.ghost;
-        key[NODES_MAX + 1] = u32::from(state.links == [EMPTY; LINKS_MAX]);
-        key
-    }
-
-    fn verdict(&self, state: &State) -> u32 {
-        let key = Self::verdict_key(state);
-        if let Some(known) = self.verdicts.get(&key) {
-            return *known;
-        }
-        let verdict = self.judge(state);
-        self.verdicts.insert(key, verdict);
-        verdict
-    }
-
-    /// The history after some events.
-    fn remember(&self, desk: &mut Desk<'_, P>, ghost: u32, events: u32) -> Result<u32, Unnumbered> {
-        recalled(desk.may_number(), &mut desk.histories, &self.histories, [ghost, events], || {
-            let mut history = self.ghosts.get(ghost).clone();
-            let (id, events) = self.events.get(events);
-            for event in events {
-                self.protocol.remember(&mut history, *id, event);
-            }
-            self.ghosts.number(history)
-        })
-    }
-
-    /// Changes a state by `outcome` on node `id`. Its verdict stays open.
-    #[inline]
-    fn apply<'w, const N: usize>(
-        &'w self,
-        desk: &mut Desk<'w, P>,
-        next: &mut State,
-        (id, is_crash): (u8, bool),
-        outcome: &Outcome,
-    ) -> Result<(), Unnumbered> {
-        let before = std::mem::replace(&mut next.nodes[usize::from(id)], outcome.node);
-        next.crashes_left -= u8::from(is_crash);
-        if outcome.events != UNEVENTFUL {
-            next.ghost = self.remember(desk, next.ghost, outcome.events)?;
-        }
-        if is_crash && next.crashes_left == 0 {
-            // After the last crash every message is in question.
-            for &(low, high) in &ENDS[..self.size::<N>().1] {
-                let touched = low == id || high == id;
-                let sent =
-                    if touched { outcome.sends[usize::from(low ^ high ^ id)] } else { EMPTY };
-                self.settle(desk, next, (low, high), sent)?;
-            }
-        } else {
-            for nth in 0..self.ids::<N>().end - 1 {
-                let other = nth + u8::from(nth >= id);
-                let sent = outcome.sends[usize::from(other)];
-                if outcome.node != before || sent != EMPTY {
-                    self.settle(desk, next, (id.min(other), id.max(other)), sent)?;
-                }
-            }
-        }
-        if self.keeps_promises { self.forget_promises::<N>(desk, next) } else { Ok(()) }
-    }
-
-    /// Whether two states differ in more than their verdicts.
-    #[inline]
-    fn differ<const N: usize>(&self, one: &State, other: &State) -> bool {
-        let State { nodes, links, ghost, crashes_left, verdict: _ } = one;
-        let size = self.size::<N>();
-        (0..size.0).fold(0, |bits, at| bits | nodes[at] ^ other.nodes[at]) != 0
-            || (0..size.1).fold(0, |bits, at| bits | links[at] ^ other.links[at]) != 0
-            || (*ghost, *crashes_left) != (other.ghost, other.crashes_left)
-    }
-
-    /// The state after an action, under the names of the state before and with its verdict open,
-    /// and the marks that were hit; nothing if it is the same state.
-    fn advance<'w>(
-        &'w self,
-        desk: &mut Desk<'w, P>,
-        state: &State,
-        action: &Action,
-    ) -> Result<Option<(State, u32)>, Unnumbered> {
-        if let Action::Pass(way) = *action {
-            return Ok(self.pass(desk, state, way)?.map(|next| (next, 0)));
-        }
-        let Some((id, outcome)) = self.outcome(desk, state, action)? else { return Ok(None) };
-        let mut next = State { verdict: 0, ..state.clone() };
-        // In prompt worlds nothing arrives twice.
-        if let Action::Deliver { from, message, .. } = *action
-            && self.protocol.clocks().is_prompt()
-        {
-            let at = link(from, id);
-            next.links[at] = self.taken_from(desk, state.links[at], bundled(message, from, id))?;
-        }
-        self.apply::<ANY>(desk, &mut next, (id, matches!(action, Action::Crash(_))), &outcome)?;
-        Ok(self.differ::<ANY>(&next, state).then_some((next, outcome.marks)))
+    /// The permutations of the replicas' names.
+    pub(crate) fn permutations(&self) -> &Permutations {
+        &self.symmetry.permutations
     }
 
     /// The state after an action, under the names of the state before; nothing if that is the
@@ -675,7 +358,7 @@ impl<P: Protocol> World<P> {
         if *action == Action::LoseAll {
             return self.without_messages(state);
         }
-        let (mut next, marks) = self.numbering(|desk| self.advance(desk, state, action))?;
+        let (mut next, marks) = self.advance(state, action)?;
         self.count(action, marks);
         next.verdict = self.verdict(&next);
         Some(next)
@@ -691,21 +374,16 @@ impl<P: Protocol> World<P> {
         }
     }
 
+    /// The representative of the state in which nothing has happened yet.
     fn initial(&self) -> State {
-        let ids = (0..self.protocol.nodes()).map(ReplicaId);
         let mut nodes = [NOBODY; NODES_MAX];
-        for (slot, id) in nodes.iter_mut().zip(ids) {
-            *slot = self.nodes.number(Node::start(&self.protocol, id));
+        for (slot, id) in nodes.iter_mut().zip(0..self.protocol.nodes()) {
+            *slot = self.first_node(id);
         }
-        let mut state = State {
-            nodes,
-            links: [EMPTY; LINKS_MAX],
-            ghost: self.ghosts.number(self.protocol.initial_ghost()),
-            crashes_left: self.bounds.crashes,
-            verdict: 0,
-        };
+        let (ghost, crashes_left) = (self.first_ghost(), self.bounds.crashes);
+        let mut state = State { nodes, links: [EMPTY; LINKS_MAX], ghost, crashes_left, verdict: 0 };
         state.verdict = self.verdict(&state);
-        state
+        self.representative(&state).0
     }
 }
 
@@ -714,8 +392,7 @@ impl<P: Protocol> Model for World<P> {
     type Action = Action;
 
     fn init_states(&self) -> Vec<State> {
-        let start = |desk: &mut Desk<'_, P>| desk.may_number().map(|()| self.initial());
-        vec![self.representative(&self.numbering(start)).0]
+        vec![self.initial()]
     }
 
     fn actions(&self, state: &State, actions: &mut Vec<Action>) {

@@ -72,6 +72,14 @@ fn limits_leave_a_search_undecided_and_a_file_to_go_on_from() {
     check(&["check", "reads", "--max-memory", "1K", "--checkpoint", &file], 3, "");
     // What was written is of this model alone.
     check(&["check", "crash", "--checkpoint", &file], 2, "is of another search");
+    // And of this build: another may have other rules. A shell makes it, for a file that we had open for
+    // writing while another test starts a process could not be run.
+    let rebuilt = r#"cp "$0" "$1.model" && echo >> "$1.model" && exec "$1.model" check reads --checkpoint "$1""#;
+    let other =
+        Command::new("sh").args(["-c", rebuilt, env!("CARGO_BIN_EXE_model"), &file]).output();
+    let other = other.expect("there is a shell");
+    let error = String::from_utf8_lossy(&other.stderr);
+    assert!(other.status.code() == Some(2) && error.contains("another build"), "{error}");
     check(&["check", "reads", "--checkpoint", &file], 0, "");
     assert!(!std::path::Path::new(&*file).exists(), "there is nothing to go on with");
 }

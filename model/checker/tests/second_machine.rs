@@ -5,7 +5,7 @@
 //! not, and lose an answered value to a crash.
 
 use ringleader_checker::node::{Fsync, Node, Outbox, Stimulus};
-use ringleader_checker::protocol::{Kind, Property, Protocol};
+use ringleader_checker::protocol::{Kind, Property, Protocol, always};
 use ringleader_checker::search::{self, Options, Report, Verdict};
 use ringleader_checker::world::{Bounds, World};
 use ringleader_core::ids::{IoNumber, ReplicaId, RequestId, Tick};
@@ -95,6 +95,8 @@ impl Machine for Mirror {
 /// The two nodes in a world; one client asks one of them once.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 struct Mirrors {
+    /// A mistake of the adapter.
+    names_in_outlines: bool,
     hasty: bool,
 }
 
@@ -118,6 +120,7 @@ impl Protocol for Mirrors {
     type Event = Happened;
     type Ghost = Seen;
     type View = ();
+    type Outline = Option<ReplicaId>;
 
     fn nodes(&self) -> u8 {
         2
@@ -144,6 +147,9 @@ impl Protocol for Mirrors {
         vec![Happened::Asked]
     }
     fn view(&self, _: &Node<Self>) {}
+    fn outline(&self, (node, ()): (&Node<Self>, &())) -> Option<ReplicaId> {
+        self.names_in_outlines.then_some(node.id)
+    }
     fn rename(&self, node: &Node<Self>, name: &dyn Fn(ReplicaId) -> ReplicaId) -> Node<Self> {
         let mut machine = node.machine.clone();
         machine.config.id = name(machine.config.id);
@@ -151,19 +157,13 @@ impl Protocol for Mirrors {
     }
     fn properties(&self) -> Vec<Property<Self>> {
         vec![
-            Property {
-                name: "an answered value is on both disks",
-                kind: Kind::Always,
-                holds: |_, it| {
-                    let held = |value| it.nodes.iter().all(|node| node.disk == Some(value));
-                    it.ghost.answered.is_none_or(held)
-                },
-            },
-            Property {
-                name: "an answer",
-                kind: Kind::Sometimes,
-                holds: |_, it| it.ghost.answered.is_some(),
-            },
+            always("an answered value is on both disks", |_, it| {
+                let held = |value| it.nodes.iter().all(|node| node.disk == Some(value));
+                it.ghost.answered.is_none_or(held)
+            }),
+            Property::of_outlines("an answer", Kind::Sometimes, |_, it| {
+                it.ghost.answered.is_some()
+            }),
         ]
     }
     fn describe_request(&self, request: &u8) -> String {
@@ -175,9 +175,13 @@ impl Protocol for Mirrors {
 }
 
 fn check(hasty: bool) -> Report {
+    explore(&Mirrors { names_in_outlines: false, hasty })
+}
+
+fn explore(mirrors: &Mirrors) -> Report {
     let fsync = Fsync::OwnStep { pending_max: 2 };
     let bounds = Bounds { crashes: 1, fsync, collect: true, symmetry: true };
-    let make = || World::new(Mirrors { hasty }, bounds);
+    let make = || World::new(mirrors.clone(), bounds);
     search::check("mirrors", &make, &["hear", "timer"], Options::default(), &mut |_| ())
 }
 
@@ -185,6 +189,13 @@ fn check(hasty: bool) -> Report {
 fn careful_mirrors_keep_what_they_answered() {
     let report = check(false);
     assert!(matches!(report.verdict, Verdict::Holds), "{:?}", report.verdict);
+}
+
+/// One verdict serves a whole class of states: a name in an outline would be that of another replica.
+#[test]
+#[should_panic(expected = "an outline mentions a replica")]
+fn names_in_outlines_are_refused() {
+    explore(&Mirrors { names_in_outlines: true, hasty: false });
 }
 
 #[test]
@@ -201,7 +212,7 @@ fn hasty_mirrors_are_caught_on_the_shortest_way() {
 /// A stimulus by hand: the receipt of a careful node leaves only with the write it names.
 #[test]
 fn a_gated_send_leaves_with_its_write() {
-    let mirrors = Mirrors { hasty: false };
+    let mirrors = Mirrors { names_in_outlines: false, hasty: false };
     let fsync = Fsync::OwnStep { pending_max: 2 };
     let node = Node::start(&mirrors, ReplicaId(1));
     let copy = Stimulus::Deliver { from: ReplicaId(0), message: Said::Copy(VALUE) };

@@ -3,7 +3,7 @@
 use crate::lock::{Lock, Rules};
 use ringleader_checker::clock::Clocks;
 use ringleader_checker::node::{Fsync, Node};
-use ringleader_checker::protocol::{Kind, Property, Protocol};
+use ringleader_checker::protocol::{Property, Protocol, always, sometimes};
 use ringleader_checker::world::Bounds;
 use ringleader_core::ids::{ReplicaId, RequestId};
 
@@ -27,6 +27,7 @@ impl Protocol for LockService {
     type Event = ();
     type Ghost = ();
     type View = ();
+    type Outline = ();
 
     fn nodes(&self) -> u8 {
         3
@@ -53,16 +54,12 @@ impl Protocol for LockService {
 
     fn properties(&self) -> Vec<Property<Self>> {
         vec![
-            Property {
-                name: "at most one client holds the lock",
-                kind: Kind::Always,
-                holds: |_, it| it.nodes.iter().filter(|it| it.machine.holds(it.now())).count() <= 1,
-            },
-            Property {
-                name: "the second client gets its turn",
-                kind: Kind::Sometimes,
-                holds: |_, it| it.nodes[2].machine.holds(it.nodes[2].now()),
-            },
+            always("at most one client holds the lock", |_, it| {
+                it.nodes.iter().filter(|it| it.machine.holds(it.now())).count() <= 1
+            }),
+            sometimes("the second client gets its turn", |_, it| {
+                it.nodes[2].machine.holds(it.nodes[2].now())
+            }),
         ]
     }
 

@@ -5,9 +5,10 @@
 //! version            u32   everything little-endian
 //! bits               u32   of a fingerprint: 64 or 128
 //! identity           text  what is explored
+//! program            u64   over the bytes of the program that explores it
 //! totals             states, transitions, depth, seen, bytes, milliseconds, coverage
 //! journal            bytes what gives the numbers in packed states their meaning again
-//! table              256 x (count, fingerprints)
+//! table              64 x (count, fingerprints)
 //! current, next      count, then chunks of packed states
 //! checksum           u64   over everything before it
 //! ```
@@ -21,10 +22,11 @@ use super::{Explore, JournalError};
 use std::fs::File;
 use std::io::{self, BufReader, BufWriter, Read, Write};
 use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
 
 const MAGIC: [u8; 8] = *b"RLSEARCH";
 /// The version that this program writes, and the only one it reads.
-const VERSION: u32 = 3;
+const VERSION: u32 = 4;
 
 /// Why a checkpoint cannot be used.
 #[derive(Debug)]
@@ -45,10 +47,10 @@ pub enum CheckpointError {
         /// What was to be explored.
         wanted: String,
     },
+    /// Another program wrote the file: its rules may differ, and what it has expanded is not looked at again.
+    Program(PathBuf),
     /// The protocol changed since the file was written.
     Journal(PathBuf, JournalError),
-    /// The model was explored by other means before, so that a file would be of no use.
-    NoJournal,
 }
 
 impl std::fmt::Display for CheckpointError {
@@ -68,10 +70,12 @@ impl std::fmt::Display for CheckpointError {
                 "checkpoint {}: is of another search: {found:?}, not {wanted:?}",
                 path.display()
             ),
+            Self::Program(path) => write!(
+                f,
+                "checkpoint {}: another build of this program wrote it; go on with that, or remove the file",
+                path.display()
+            ),
             Self::Journal(path, error) => write!(f, "checkpoint {}: {error}", path.display()),
-            Self::NoJournal => {
-                f.write_str("no checkpoint can be written: the model was explored before")
-            }
         }
     }
 }
@@ -103,6 +107,22 @@ impl Sum {
     }
 }
 
+/// The checksum of the running program.
+fn program() -> io::Result<u64> {
+    static KNOWN: OnceLock<u64> = OnceLock::new();
+    if let Some(&known) = KNOWN.get() {
+        return Ok(known);
+    }
+    // On Linux this is what runs, even if a build has put another file in its place since.
+    let mut file =
+        File::open("/proc/self/exe").or_else(|_| File::open(std::env::current_exe()?))?;
+    let (mut sum, mut piece) = (Sum::default(), vec![0; 1 << 16]);
+    while let length @ 1.. = file.read(&mut piece)? {
+        sum.add(&piece[..length]);
+    }
+    Ok(*KNOWN.get_or_init(|| sum.value()))
+}
+
 struct Out<W> {
     to: W,
     sum: Sum,
@@ -129,7 +149,7 @@ pub(super) fn write<E: Explore, const W: usize>(
     search: &mut Search<'_, E, W>,
     at: &Checkpoint,
 ) -> Result<(), CheckpointError> {
-    let journal = search.explore.journal().ok_or(CheckpointError::NoJournal)?;
+    let journal = search.explore.journal();
     let io = |error| CheckpointError::Io(at.path.clone(), error);
     let mut beside = at.path.clone().into_os_string();
     beside.push(".new");
@@ -157,6 +177,7 @@ fn put<E: Explore, const W: usize>(
     out.bytes(&VERSION.to_le_bytes())?;
     out.bytes(&search.settings.width.bits().to_le_bytes())?;
     out.list(identity.as_bytes())?;
+    out.number(program()?)?;
     let elapsed_ms = search.elapsed_ms();
     let Totals { states, transitions, depth, seen, bytes_max, elapsed_ms: _, coverage } =
         &search.totals;
@@ -262,10 +283,14 @@ pub(super) fn read<E: Explore, const W: usize>(
         let wanted = format!("{}, {} bits", at.identity, search.settings.width.bits());
         return Err(CheckpointError::Other { path: path(), found, wanted });
     }
+    let writer = input.number().map_err(bad)?;
     let (journal, levels) = take(search, &mut input).map_err(bad)?;
     let sum = input.sum.value();
     if input.number().map_err(bad)? != sum {
         return Err(CheckpointError::Damaged(path(), "its checksum is wrong"));
+    }
+    if writer != program().map_err(|error| CheckpointError::Io(path(), error))? {
+        return Err(CheckpointError::Program(path()));
     }
     search.explore.repeat(&journal).map_err(|error| CheckpointError::Journal(path(), error))?;
     for (level, chunks) in [&search.current, &search.next].into_iter().zip(levels) {
@@ -303,7 +328,7 @@ fn take<E: Explore, const W: usize>(
             if slot[0] == 0 || stripe_of(slot[0]) != stripe {
                 return Err(Bad::Damaged("a fingerprint is in the wrong place"));
             }
-            search.table.insert(stripe, std::iter::once(slot), |_| ());
+            search.table.insert(slot);
         }
     }
     let mut level = || {

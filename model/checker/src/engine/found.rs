@@ -17,38 +17,38 @@ pub struct Found {
 pub(super) struct Entry {
     pub(super) fingerprint: Fingerprint,
     /// Where its raw bytes end; they begin where those of the entry before it end.
-    end: usize,
-    /// Which of its predecessor's actions led here.
-    pub(super) place: u32,
+    end: u32,
 }
 
 impl Found {
-    /// Adds the successor whose raw bytes were just written; `place` says by which of the
-    /// predecessor's actions it is reached.
+    /// Adds the successor whose raw bytes were just written.
+    ///
+    /// # Panics
+    ///
+    /// If the batch has more than 4 GiB.
     #[inline]
-    pub fn push(&mut self, fingerprint: Fingerprint, place: u32) {
+    pub fn push(&mut self, fingerprint: Fingerprint) {
         let [first, second] = fingerprint.0;
         // Zero means an empty slot.
         let fingerprint = Fingerprint([first.max(1), second]);
-        self.entries.push(Entry { fingerprint, end: self.raw.len(), place });
+        let end = u32::try_from(self.raw.len()).expect("a batch is small");
+        self.entries.push(Entry { fingerprint, end });
     }
 
-    /// Counts an action of this kind, and the marks that it hit: they are counted from `first_mark`.
-    #[inline]
-    pub fn taken(&mut self, kind: usize, mut marks: u32, first_mark: usize) {
-        self.count(kind);
+    /// Counts so many actions of this kind, and the marks that they hit: those are counted from `first_mark`.
+    pub fn taken(&mut self, kind: usize, mut marks: u32, first_mark: usize, count: u64) {
+        self.count(kind, count);
         while marks != 0 {
-            self.count(first_mark + marks.trailing_zeros() as usize);
+            self.count(first_mark + marks.trailing_zeros() as usize, count);
             marks &= marks - 1;
         }
     }
 
-    #[inline]
-    fn count(&mut self, number: usize) {
+    fn count(&mut self, number: usize, count: u64) {
         if self.coverage.len() <= number {
             self.coverage.resize(number + 1, 0);
         }
-        self.coverage[number] += 1;
+        self.coverage[number] += count;
     }
 
     /// The raw states, in order; the batch is empty afterwards.
@@ -60,7 +60,7 @@ impl Found {
 
     pub(super) fn raw_of(&self, entry: usize) -> &[u8] {
         let start = entry.checked_sub(1).map_or(0, |before| self.entries[before].end);
-        &self.raw[start..self.entries[entry].end]
+        &self.raw[start as usize..self.entries[entry].end as usize]
     }
 
     pub(super) fn clear(&mut self) {

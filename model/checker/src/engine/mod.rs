@@ -29,7 +29,6 @@ mod plain;
 mod roam;
 mod run;
 mod table;
-mod window;
 
 pub use checkpoint::CheckpointError;
 pub use found::Found;
@@ -54,7 +53,7 @@ pub trait Explore: Sync {
     /// Reports the initial states.
     fn start<'w>(&'w self, worker: &mut Self::Worker<'w>, found: &mut Found);
 
-    /// Reports the successors of a packed state, in any order, each with the place of its action.
+    /// Reports the successors of a packed state, in an order that depends on nothing but it.
     fn expand<'w>(&'w self, worker: &mut Self::Worker<'w>, packed: &[u8], found: &mut Found);
 
     /// The same for several states, where it does not matter whose successor a state is: what they
@@ -70,6 +69,21 @@ pub trait Explore: Sync {
     fn finish<'w>(&'w self, worker: &mut Self::Worker<'w>, raw: &[u8], packed: &mut Vec<u8>)
     -> u32;
 
+    /// The same for several states, in order: `each` gets the packed state and its verdict.
+    fn finish_all<'w>(
+        &'w self,
+        worker: &mut Self::Worker<'w>,
+        all: &[&[u8]],
+        each: &mut dyn FnMut(&[u8], u32),
+    ) {
+        let mut packed = Vec::new();
+        for raw in all {
+            packed.clear();
+            let verdict = self.finish(worker, raw, &mut packed);
+            each(&packed, verdict);
+        }
+    }
+
     /// The properties, in the order of their bits; at most 32.
     fn properties(&self) -> &[(&'static str, Kind)];
 
@@ -79,9 +93,8 @@ pub trait Explore: Sync {
     /// Whether these bytes are a packed state of this model: what a file says need not be.
     fn accepts(&self, packed: &[u8]) -> bool;
 
-    /// What has to be repeated before packed states of an earlier process mean anything; nothing if
-    /// that is not known.
-    fn journal(&self) -> Option<Vec<u8>>;
+    /// What has to be repeated before packed states of an earlier process mean anything.
+    fn journal(&self) -> Vec<u8>;
 
     /// Repeats what another process wrote down, before anything else was explored.
     ///

@@ -5,7 +5,7 @@ use super::fingerprint::{Fingerprint, Width};
 use super::found::Found;
 use super::level::{Level, Writer};
 use super::run::Step;
-use super::table::{Table, stripe_of};
+use super::table::Table;
 
 /// A shortest way to the state with this fingerprint.
 ///
@@ -79,10 +79,7 @@ impl<const W: usize, const K: usize> Family<W, K> {
             let mine = Self::key(entry.fingerprint);
             let its = Self::key(parent.unwrap_or(entry.fingerprint));
             let slot = |word: usize| if word < K { mine[word] } else { its[word - K] };
-            let slot = std::iter::once(std::array::from_fn(slot));
-            let mut is_new = false;
-            self.0.insert(stripe_of(mine[0]), slot, |_| is_new = true);
-            if is_new {
+            if self.0.insert(std::array::from_fn(slot)) {
                 let mut state = join(entry.fingerprint);
                 explore.finish(worker, found.raw_of(at), &mut state);
                 writer.push(&state);
@@ -107,7 +104,7 @@ impl<const W: usize, const K: usize> Family<W, K> {
     }
 }
 
-/// Walks along the fingerprints, and notes which action leads from each to the next.
+/// Walks along the fingerprints, and notes the states that have them.
 fn walk<E: Explore>(explore: &E, width: Width, chain: &[Fingerprint]) -> Vec<Step> {
     let mut worker = explore.worker(width);
     let mut found = Found::default();
@@ -117,11 +114,9 @@ fn walk<E: Explore>(explore: &E, width: Width, chain: &[Fingerprint]) -> Vec<Ste
     for wanted in chain {
         let at = found.entries.iter().position(|entry| entry.fingerprint == *wanted);
         let at = at.expect("each is a successor of the one before");
-        if let Some(packed) = before.take() {
-            steps.push(Step { packed, place: found.entries[at].place });
-        }
         let mut packed = Vec::new();
         explore.finish(&mut worker, found.raw_of(at), &mut packed);
+        steps.extend(before.take().map(|before| Step { packed: before, after: packed.clone() }));
         found.clear();
         explore.expand(&mut worker, &packed, &mut found);
         before = Some(packed);

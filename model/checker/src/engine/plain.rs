@@ -64,11 +64,11 @@ impl<'m, M: Model<State: Packed + Clone>> Plain<'m, M> {
         Ok(Self { model, representative, properties, names })
     }
 
-    fn put(&self, state: &M::State, place: usize, width: Width, found: &mut Found) {
+    fn put(&self, state: &M::State, width: Width, found: &mut Found) {
         let start = found.raw.len();
         (self.representative)(state).pack(&mut found.raw);
         let fingerprint = of_bytes(&found.raw[start..], width);
-        found.push(fingerprint, u32::try_from(place).expect("fewer than 2^32 actions"));
+        found.push(fingerprint);
     }
 }
 
@@ -94,16 +94,16 @@ where
     fn start<'w>(&'w self, worker: &mut Self::Worker<'w>, found: &mut Found) {
         let states = self.model.init_states();
         let within = states.iter().filter(|state| self.model.within_boundary(state));
-        within.enumerate().for_each(|(at, state)| self.put(state, at, worker.width, found));
+        within.for_each(|state| self.put(state, worker.width, found));
     }
 
     fn expand<'w>(&'w self, worker: &mut Self::Worker<'w>, packed: &[u8], found: &mut Found) {
         let state = M::State::unpack(packed).expect("packed by this model");
         self.model.actions(&state, &mut worker.actions);
-        for (place, action) in worker.actions.drain(..).enumerate() {
+        for action in worker.actions.drain(..) {
             let next = self.model.next_state(&state, action);
             if let Some(next) = next.filter(|next| self.model.within_boundary(next)) {
-                self.put(&next, place, worker.width, found);
+                self.put(&next, worker.width, found);
             }
         }
     }
@@ -130,8 +130,8 @@ where
     }
 
     /// Packed states mean the same in every process.
-    fn journal(&self) -> Option<Vec<u8>> {
-        Some(Vec::new())
+    fn journal(&self) -> Vec<u8> {
+        Vec::new()
     }
 
     fn repeat(&self, journal: &[u8]) -> Result<(), JournalError> {

@@ -118,14 +118,11 @@ fn walk_once<'w, E: Explore>(
         if found.entries.is_empty() {
             break;
         }
-        // By place: the order of the reports depends on what the thread has at hand.
-        let mut order: Vec<usize> = (0..found.entries.len()).collect();
-        order.sort_unstable_by_key(|&at| found.entries[at].place);
-        let next = order[random.below(order.len())];
+        let next = random.below(found.entries.len());
         let mut after = Vec::new();
         verdict = explore.finish(worker, found.raw_of(next), &mut after);
-        let packed = std::mem::replace(&mut packed, after);
-        path.push(Step { packed, place: found.entries[next].place });
+        let packed = std::mem::replace(&mut packed, after.clone());
+        path.push(Step { packed, after });
     }
     (path, always & !verdict)
 }

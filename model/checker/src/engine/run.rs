@@ -5,7 +5,6 @@ use super::fingerprint::{Fingerprint, Width};
 use super::found::Found;
 use super::level::{Level, Writer};
 use super::table::{STRIPES, Table, stripe_of};
-use super::window::Window;
 use super::{Explore, always_bits, path};
 use std::path::PathBuf;
 use std::sync::Mutex;
@@ -111,8 +110,8 @@ pub enum Ending {
 pub struct Step {
     /// The state before, packed.
     pub packed: Vec<u8>,
-    /// Which of its actions is taken.
-    pub place: u32,
+    /// The state after.
+    pub after: Vec<u8>,
 }
 
 /// States that are expanded together.
@@ -174,14 +173,13 @@ pub(super) struct Totals {
 }
 
 /// What one thread needs.
-struct Hand<W> {
-    worker: W,
-    window: Window,
+struct Hand<K, const W: usize> {
+    worker: K,
     found: Found,
-    /// Positions in `found`, by stripe.
-    sorted: Vec<u32>,
-    fresh: Vec<u32>,
-    packed: Vec<u8>,
+    /// The fingerprints in `found` with their positions, by stripe.
+    sorted: Vec<([u64; W], u32)>,
+    /// A bit for each position.
+    is_new: Vec<u64>,
 }
 
 /// When the search looked up last.
@@ -220,11 +218,9 @@ impl<'e, E: Explore, const W: usize> Search<'e, E, W> {
         Ok(search)
     }
 
-    fn hand(&self) -> Hand<E::Worker<'e>> {
+    fn hand(&self) -> Hand<E::Worker<'e>, W> {
         let worker = self.explore.worker(self.settings.width);
-        let (found, packed) = (Found::default(), Vec::new());
-        let window = Window::default();
-        Hand { worker, window, found, sorted: Vec::new(), fresh: Vec::new(), packed }
+        Hand { worker, found: Found::default(), sorted: Vec::new(), is_new: Vec::new() }
     }
 
     fn run(mut self, progress: &mut dyn FnMut(Progress)) -> Result<Outcome, CheckpointError> {
@@ -293,7 +289,7 @@ impl<'e, E: Explore, const W: usize> Search<'e, E, W> {
     /// too, and looks at the clock.
     fn expand_level(
         &self,
-        hands: &mut [Hand<E::Worker<'e>>],
+        hands: &mut [Hand<E::Worker<'e>, W>],
         clock: &mut Clock,
         progress: &mut dyn FnMut(Progress),
     ) {
@@ -338,61 +334,48 @@ impl<'e, E: Explore, const W: usize> Search<'e, E, W> {
         self.table.bytes() + self.current.bytes() + self.next.bytes()
     }
 
-    fn expand_chunks(&self, hand: &mut Hand<E::Worker<'e>>, between: &mut dyn FnMut()) {
+    fn expand_chunks(&self, hand: &mut Hand<E::Worker<'e>, W>, between: &mut dyn FnMut()) {
         let mut writer = Writer::new(&self.next);
-        let mut window = std::mem::take(&mut hand.window);
         while !self.stop.load(Ordering::Relaxed)
-            && window.fill(&self.current, self.settings.threads)
+            && let Some(chunk) = self.current.take()
         {
-            let mut some = Vec::with_capacity(TOGETHER);
-            for states in window.runs(TOGETHER) {
-                some.clear();
-                some.extend(states);
-                self.explore.expand_all(&mut hand.worker, &some, &mut hand.found);
+            let states = chunk.states().map(|it| it.expect("packed here, or checked when read"));
+            for some in states.collect::<Vec<_>>().chunks(TOGETHER) {
+                self.explore.expand_all(&mut hand.worker, some, &mut hand.found);
                 if hand.found.entries.len() >= BATCH {
                     self.keep_new(hand, &mut writer);
-                    between();
                 }
             }
-            self.keep_new(hand, &mut writer);
-            window.clear(&self.current);
             between();
         }
-        hand.window = window;
+        self.keep_new(hand, &mut writer);
     }
 
     /// Looks the successors up, and keeps those that are new.
-    fn keep_new(&self, hand: &mut Hand<E::Worker<'e>>, writer: &mut Writer<'_>) {
-        let Hand { worker, found, sorted, fresh, packed, .. } = hand;
+    fn keep_new(&self, hand: &mut Hand<E::Worker<'e>, W>, writer: &mut Writer<'_>) {
+        let Hand { worker, found, sorted, is_new, .. } = hand;
         let ends = sort_by_stripe(found, sorted);
-        fresh.clear();
-        let mut start = 0;
-        for (stripe, end) in ends.into_iter().enumerate() {
-            let members = &sorted[start..end];
-            start = end;
-            if !members.is_empty() {
-                let slot = |&at: &u32| -> [u64; W] {
-                    let words = found.entries[at as usize].fingerprint.0;
-                    std::array::from_fn(|word| words[word])
-                };
-                self.table.insert(stripe, members.iter().map(slot), |at| fresh.push(members[at]));
-            }
-        }
+        is_new.clear();
+        is_new.resize(found.entries.len().div_ceil(64), 0);
+        self.table.insert_all(sorted, &ends, |at, is| {
+            is_new[at as usize / 64] |= u64::from(is) << (at % 64);
+        });
         // In the order in which they were found, neighbours are alike.
-        fresh.sort_unstable();
-        let mut seen = 0;
-        for &at in &*fresh {
-            packed.clear();
-            let verdict = self.explore.finish(worker, found.raw_of(at as usize), packed);
-            writer.push(packed);
-            seen |= verdict;
-            let broken = self.always & !verdict;
-            if broken != 0 {
-                let fingerprint = found.entries[at as usize].fingerprint;
-                let mut first = self.violation.lock().expect("no thread panics with this lock");
-                first.get_or_insert((fingerprint, broken));
-                self.stop.store(true, Ordering::Relaxed);
-            }
+        let fresh: Vec<usize> = ones(is_new).collect();
+        let raw: Vec<&[u8]> = fresh.iter().map(|&at| found.raw_of(at)).collect();
+        let (mut seen, mut entries) = (0, fresh.iter().map(|&at| &found.entries[at]));
+        for some in raw.chunks(4 * TOGETHER) {
+            self.explore.finish_all(worker, some, &mut |packed, verdict| {
+                let entry = entries.next().expect("one verdict for each state");
+                writer.push(packed);
+                seen |= verdict;
+                let broken = self.always & !verdict;
+                if broken != 0 {
+                    let mut first = self.violation.lock().expect("no thread panics with this lock");
+                    first.get_or_insert((entry.fingerprint, broken));
+                    self.stop.store(true, Ordering::Relaxed);
+                }
+            });
         }
         self.seen.fetch_or(seen, Ordering::Relaxed);
         self.states.fetch_add(fresh.len() as u64, Ordering::Relaxed);
@@ -401,7 +384,7 @@ impl<'e, E: Explore, const W: usize> Search<'e, E, W> {
     }
 
     /// Adds what the threads counted to the totals.
-    fn gather(&mut self, hands: &mut [Hand<E::Worker<'e>>]) {
+    fn gather(&mut self, hands: &mut [Hand<E::Worker<'e>, W>]) {
         let bytes = self.bytes() as u64;
         let totals = &mut self.totals;
         totals.states += std::mem::take(self.states.get_mut());
@@ -423,25 +406,38 @@ impl<'e, E: Explore, const W: usize> Search<'e, E, W> {
     }
 }
 
-/// Sorts positions by the stripe of their fingerprints; where those of each stripe end.
-fn sort_by_stripe(found: &Found, sorted: &mut Vec<u32>) -> [usize; STRIPES] {
-    let stripe = |at: usize| stripe_of(found.entries[at].fingerprint.0[0]);
+/// Sorts fingerprints, with their positions, by stripe; where those of each stripe end.
+fn sort_by_stripe<const W: usize>(
+    found: &Found,
+    sorted: &mut Vec<([u64; W], u32)>,
+) -> [usize; STRIPES] {
     let mut ends = [0; STRIPES];
-    for at in 0..found.entries.len() {
-        ends[stripe(at)] += 1;
+    for entry in &found.entries {
+        ends[stripe_of(entry.fingerprint.0[0])] += 1;
     }
     let mut sum = 0;
     for end in &mut ends {
         // For now where they start: each is moved on to its end below.
         sum += std::mem::replace(end, sum);
     }
-    sorted.resize(found.entries.len(), 0);
-    for at in 0..found.entries.len() {
-        let place = &mut ends[stripe(at)];
-        sorted[*place] = u32::try_from(at).expect("a batch is small");
+    sorted.resize(found.entries.len(), ([0; W], 0));
+    for (entry, at) in found.entries.iter().zip(0..) {
+        let words = entry.fingerprint.0;
+        let place = &mut ends[stripe_of(words[0])];
+        sorted[*place] = (std::array::from_fn(|word| words[word]), at);
         *place += 1;
     }
     ends
+}
+
+/// The positions of the bits that are set.
+fn ones(words: &[u64]) -> impl Iterator<Item = usize> {
+    words.iter().enumerate().flat_map(|(at, &word)| {
+        let rests = std::iter::successors(Some(word), |rest| Some(rest & rest.wrapping_sub(1)));
+        rests
+            .take_while(|&rest| rest != 0)
+            .map(move |rest| 64 * at + rest.trailing_zeros() as usize)
+    })
 }
 
 /// Resident bytes of this process, where the system tells.

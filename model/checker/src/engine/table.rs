@@ -1,21 +1,27 @@
 //! The visited set: fingerprints in open addressing, filled to 85 %.
 //!
-//! It is cut into stripes, each with its own lock. A stripe grows by a quarter when it is full, alone:
+//! It is cut into stripes, each with its own lock. A large stripe grows by a quarter when it is full, alone:
 //! so growing never needs a second table, only a second stripe. A fingerprint's place in its stripe
 //! is in proportion to its value; growing keeps the order, and reads and writes front to back.
 //!
 //! A slot has `W` words. The first `K` are the key, and the rest what belongs to it.
 
-use std::sync::Mutex;
+use prefetch_index::prefetch_index;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Mutex, MutexGuard};
 
 /// Bits of a fingerprint that choose its stripe.
 const STRIPE_BITS: u32 = 6;
 pub(super) const STRIPES: usize = 1 << STRIPE_BITS;
 /// Slots of an empty stripe.
 const SLOTS_MIN: usize = 64;
+/// Below so many slots a stripe grows by half: memory is no concern yet, and to grow takes time.
+const SLOTS_FEW: usize = 1 << 16;
 /// At most this share of the slots is taken, in hundredths.
 const LOAD_MAX: usize = 85;
+
+/// So many keys ahead of the one that is inserted are fetched from memory.
+const AHEAD: usize = 16;
 
 /// Keys, and what belongs to them.
 pub(super) struct Table<const W: usize, const K: usize> {
@@ -47,39 +53,57 @@ impl<const W: usize, const K: usize> Table<W, K> {
         self.bytes.load(Ordering::Relaxed)
     }
 
-    /// Inserts the slots that belong into one stripe, and reports the position of each whose key is
-    /// new.
-    pub(super) fn insert(
+    /// Inserts a slot; whether its key is new.
+    pub(super) fn insert(&self, slot: [u64; W]) -> bool {
+        let mut stripe = self.stripe(stripe_of(slot[0]));
+        self.make_room(&mut stripe, 1);
+        stripe.insert(slot)
+    }
+
+    /// Inserts slots that are sorted by stripe, those of each up to its end, and tells of each by its tag
+    /// whether its key is new.
+    pub(super) fn insert_all(
         &self,
-        stripe: usize,
-        batch: impl Iterator<Item = [u64; W]> + Clone,
-        mut is_new: impl FnMut(usize),
+        slots: &[([u64; W], u32)],
+        ends: &[usize; STRIPES],
+        mut is_new: impl FnMut(u32, bool),
     ) {
-        let mut stripe = self.stripes[stripe].lock().expect("no thread panics while it inserts");
-        // Looking at all places first lets the processor fetch them at the same time.
-        // A key is often a few slots behind its home, in the next line of the processor's cache.
-        let slots = &stripe.slots[..];
-        let glance = |sum: u64, slot: [u64; W]| {
-            let home = stripe.home(slot[0]);
-            sum ^ slots[home][0] ^ slots[(home + 6).min(slots.len() - 1)][0]
+        let of =
+            |stripe: usize| &slots[stripe.checked_sub(1).map_or(0, |it| ends[it])..ends[stripe]];
+        let foreseen = |number: usize| {
+            let mut stripe = self.stripe(number);
+            self.make_room(&mut stripe, of(number).len());
+            of(number).iter().take(AHEAD).for_each(|(slot, _)| stripe.foresee(slot[0]));
+            stripe
         };
-        std::hint::black_box(batch.clone().fold(0, glance));
-        for (position, slot) in batch.enumerate() {
-            if stripe.insert(slot) {
-                is_new(position);
-                if stripe.taken * 100 > stripe.slots.len() * LOAD_MAX {
-                    let slots = stripe.slots.len();
-                    let grown = stripe.grow(slots + slots / 4);
-                    self.bytes.fetch_add(grown, Ordering::Relaxed);
+        for number in (0..STRIPES).filter(|&number| !of(number).is_empty()) {
+            let (mut stripe, slots) = (foreseen(number), of(number));
+            for (at, &(slot, tag)) in slots.iter().enumerate() {
+                if let Some((later, _)) = slots.get(at + AHEAD) {
+                    stripe.foresee(later[0]);
                 }
+                is_new(tag, stripe.insert(slot));
             }
+        }
+    }
+
+    fn stripe(&self, number: usize) -> MutexGuard<'_, Stripe<W, K>> {
+        self.stripes[number].lock().expect("no thread panics while it inserts")
+    }
+
+    /// For so many more keys.
+    fn make_room(&self, stripe: &mut Stripe<W, K>, more: usize) {
+        let (slots, needed) = (stripe.slots.len(), (stripe.taken + more) * 100 / LOAD_MAX + 1);
+        if needed > slots {
+            let more = if slots < SLOTS_FEW { slots / 2 } else { slots / 4 };
+            let grown = stripe.grow(needed.max(slots + more));
+            self.bytes.fetch_add(grown, Ordering::Relaxed);
         }
     }
 
     /// What belongs to a key, if it is there.
     pub(super) fn get(&self, key: [u64; K]) -> Option<[u64; W]> {
-        let stripe = self.stripes[stripe_of(key[0])].lock();
-        let stripe = stripe.expect("no thread panics while it inserts");
+        let stripe = self.stripe(stripe_of(key[0]));
         let found = stripe.slots[stripe.find(&key)];
         (found[0] != 0).then_some(found)
     }
@@ -90,19 +114,14 @@ impl<const W: usize, const K: usize> Table<W, K> {
         stripe: usize,
         mut visit: impl FnMut(usize, &mut dyn Iterator<Item = &[u64; W]>),
     ) {
-        let stripe = self.stripes[stripe].lock().expect("no thread panics while it inserts");
+        let stripe = self.stripe(stripe);
         let mut taken = stripe.slots.iter().filter(|slot| slot[0] != 0);
         visit(stripe.taken, &mut taken);
     }
 
     /// Makes room in one stripe, so that nothing grows while it is filled again.
     pub(super) fn reserve(&self, stripe: usize, count: usize) {
-        let mut stripe = self.stripes[stripe].lock().expect("no thread panics while it inserts");
-        let slots = count * 100 / LOAD_MAX + 1;
-        if slots > stripe.slots.len() {
-            let grown = stripe.grow(slots);
-            self.bytes.fetch_add(grown, Ordering::Relaxed);
-        }
+        self.make_room(&mut self.stripe(stripe), count);
     }
 }
 
@@ -111,6 +130,13 @@ impl<const W: usize, const K: usize> Stripe<W, K> {
     fn home(&self, first_word: u64) -> usize {
         let scaled = u128::from(first_word << STRIPE_BITS) * self.slots.len() as u128;
         usize::try_from(scaled >> u64::BITS).expect("below the number of slots")
+    }
+
+    /// A key is often a few slots behind its home, in the next line of the processor's cache.
+    fn foresee(&self, first_word: u64) {
+        let home = self.home(first_word);
+        prefetch_index(&self.slots, home);
+        prefetch_index(&self.slots, home + 6 / W);
     }
 
     /// Where a key is, or the empty place where it would be.
@@ -156,19 +182,13 @@ mod tests {
     use crate::engine::fingerprint::mix;
     use std::collections::BTreeMap;
 
-    fn insert<const W: usize, const K: usize>(table: &Table<W, K>, slot: [u64; W]) -> bool {
-        let mut new = false;
-        table.insert(stripe_of(slot[0]), std::iter::once(slot), |_| new = true);
-        new
-    }
-
     /// Against a map: random keys, each twice, with what belongs to the first.
     #[test]
     fn keeps_what_a_map_keeps() {
         let (table, mut map) = (Table::<2, 1>::new(), BTreeMap::new());
         for number in 0..200_000_u64 {
             let key = mix(number % 130_000, 0).max(1);
-            let new = insert(&table, [key, number]);
+            let new = table.insert([key, number]);
             assert_eq!(new, !map.contains_key(&key));
             map.entry(key).or_insert(number);
         }
@@ -186,15 +206,15 @@ mod tests {
         assert_eq!(read, map.len());
     }
 
-    /// 8 bytes at a load between 68 and 85 %.
+    /// 8 bytes at a load between 68 and 85 %; at first from 56 %. All keys are in the first stripe.
     #[test]
     fn costs_less_than_twelve_bytes_a_key() {
         let table = Table::<1, 1>::new();
         for number in 1..=1_000_000_u64 {
-            insert(&table, [mix(number, 0)]);
-            if number > 100_000 && number.is_multiple_of(50_000) {
-                let bytes = table.bytes() as u64;
-                assert!((9 * number..12 * number).contains(&bytes), "{bytes} for {number}");
+            table.insert([mix(number, 0) >> STRIPE_BITS]);
+            if number >= 20_000 && number.is_multiple_of(10_000) {
+                let (bytes, most) = (table.bytes() as u64, if number < 100_000 { 16 } else { 12 });
+                assert!((9 * number..most * number).contains(&bytes), "{bytes} for {number}");
             }
         }
     }
@@ -204,8 +224,8 @@ mod tests {
     fn neighbours_and_the_end() {
         let table = Table::<1, 1>::new();
         let keys: Vec<u64> = (0..40).map(|it| (u64::MAX >> STRIPE_BITS) - it).collect();
-        assert!(keys.iter().all(|&key| insert(&table, [key])));
-        assert!(keys.iter().all(|&key| !insert(&table, [key])));
+        assert!(keys.iter().all(|&key| table.insert([key])));
+        assert!(keys.iter().all(|&key| !table.insert([key])));
         assert!(keys.iter().all(|&key| table.get([key]).is_some()));
     }
 }

@@ -101,7 +101,7 @@ fn is_not_disturbed(ours: &Group<Value>, theirs: &Node<GroupProtocol>) -> bool {
 
 /// What must hold while replicas come and go, instead of what speaks of fixed voters.
 pub(super) fn properties(protocol: &GroupProtocol) -> Vec<Property<GroupProtocol>> {
-    let mut properties = vec![
+    let mut properties: Vec<Property<GroupProtocol>> = vec![
         always("MEMBER-1", |_, it| unbroken(it, |name| name.starts_with("MEMBER-1"))),
         always("MEMBER-2", |_, it| {
             current_leader(it).is_none_or(|leader| holds_committed(it, leader.machine.members()))

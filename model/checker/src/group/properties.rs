@@ -1,15 +1,45 @@
 //! What must hold of the replication group in every state, and what some state must show.
 
 use super::{
-    AfterLoss, Clients, GroupProtocol, members, pull, repair, sessions, state, timed, tokens,
+    AfterLoss, Clients, GroupProtocol, View, members, pull, repair, sessions, state, timed, tokens,
 };
+use crate::history::Value;
 use crate::node::Node;
-use crate::protocol::{Kind, Property, Snapshot};
-use ringleader_core::group::{Trim, invariant};
-use ringleader_core::ids::{LogIndex, ReplicaId};
+use crate::protocol::{Kind, Outlines, Property, Snapshot};
+use ringleader_core::group::{Log, Trim, invariant};
+use ringleader_core::ids::{LogIndex, ReplicaId, Term};
 use ringleader_core::quorum::ReplicaSet;
 
 const EVERYTHING_APPLIED: &str = "every command is committed and applied everywhere";
+
+/// What the properties of every group need of a replica.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub struct Outline {
+    /// The term that it leads.
+    leads: Option<Term>,
+    /// Its log in memory, with every payload.
+    log: Log<Value>,
+    /// Its log on disk.
+    durable: Log<Value>,
+    commit: LogIndex,
+    /// Whether it has applied as many entries as there are commands, or never applies any.
+    has_applied_all: bool,
+    violation: Option<&'static str>,
+}
+
+impl Outline {
+    pub(super) fn of(protocol: &GroupProtocol, node: &Node<GroupProtocol>, view: &View) -> Self {
+        let (machine, everything) = (&node.machine, LogIndex(u64::from(protocol.commands)));
+        Self {
+            leads: machine.is_leader().then(|| machine.term()),
+            log: view.log.clone(),
+            durable: node.disk.log.clone(),
+            commit: machine.commit(),
+            has_applied_all: machine.is_log_replica() || machine.applying() >= everything,
+            violation: node.violation,
+        }
+    }
+}
 
 /// The properties of a group with these options.
 pub(super) fn of(protocol: &GroupProtocol) -> Vec<Property<GroupProtocol>> {
@@ -44,7 +74,7 @@ pub(super) fn of(protocol: &GroupProtocol) -> Vec<Property<GroupProtocol>> {
     }
     if protocol.terms > 1 && protocol.replicas > 1 {
         properties.push(sometimes("two leaders at once, in different terms", |_, it| {
-            it.nodes.iter().filter(|node| node.machine.is_leader()).count() > 1
+            it.nodes.iter().filter(|node| node.leads.is_some()).count() > 1
         }));
     }
     if protocol.commands > 1 && protocol.terms > 1 {
@@ -70,55 +100,47 @@ pub(super) fn of(protocol: &GroupProtocol) -> Vec<Property<GroupProtocol>> {
 fn of_every_group() -> Vec<Property<GroupProtocol>> {
     vec![
         always("ELECTION-1", |_, it| {
-            let group: Vec<_> = it.nodes.iter().map(|node| &node.machine).collect();
-            invariant::at_most_one_leader_per_term(&group)
+            invariant::no_term_is_led_twice(it.nodes.iter().filter_map(|node| node.leads))
         }),
-        always("ELECTION-2", |_, it| unbroken(it, |name| name.starts_with("ELECTION-2"))),
+        always("ELECTION-2", |_, it| !broken(it).any(|name| name.starts_with("ELECTION-2"))),
         always("LOG-4", |_, it| {
-            let pairs = it.views.iter().enumerate();
-            pairs.into_iter().all(|(i, a)| {
-                it.views[i + 1..].iter().all(|b| invariant::logs_match(&a.log, &b.log))
+            it.nodes.iter().enumerate().all(|(i, a)| {
+                it.nodes[i + 1..].iter().all(|b| invariant::logs_match(&a.log, &b.log))
             })
         }),
         always("COMMIT-1", |protocol, it| {
             let voters = ReplicaSet::first(protocol.replicas);
-            let log = |id: ReplicaId| &it.nodes[usize::from(id.0)].disk.log;
+            let log = |id: ReplicaId| &it.nodes[usize::from(id.0)].durable;
             invariant::committed_are_durable(&it.ghost.committed, voters, log)
         }),
         always("COMMIT-2", |_, it| {
-            it.nodes.iter().zip(&it.views).filter(|(node, _)| node.machine.is_leader()).all(
-                |(node, view)| {
-                    let term = node.machine.term();
-                    invariant::leader_is_complete(&it.ghost.committed, term, &view.log)
-                },
-            )
+            it.nodes.iter().all(|node| {
+                let committed = &it.ghost.committed;
+                node.leads
+                    .is_none_or(|term| invariant::leader_is_complete(committed, term, &node.log))
+            })
         }),
         always("COMMIT-3", |_, it| {
-            it.nodes.iter().zip(&it.views).all(|(node, view)| {
-                let commit = node.machine.commit();
-                invariant::commits_agree(&it.ghost.committed, commit, &view.log)
-            }) && unbroken(it, |name| name.starts_with("COMMIT-3"))
+            let committed = &it.ghost.committed;
+            it.nodes.iter().all(|node| invariant::commits_agree(committed, node.commit, &node.log))
+                && !broken(it).any(|name| name.starts_with("COMMIT-3"))
         }),
-        always("APPLY-1", |_, it| unbroken(it, |name| name.starts_with("APPLY-1"))),
+        always("APPLY-1", |_, it| !broken(it).any(|name| name.starts_with("APPLY-1"))),
         always("ANSWER-1", |_, it| !it.ghost.answered_uncommitted),
         always("MACHINE", |_, it| {
             let named = ["ELECTION-2", "COMMIT-3", "APPLY-1", "MEMBER", "SNAPSHOT", "PULL"];
-            unbroken(it, |name| !named.iter().chain(&timed::NAMES).any(|it| name.starts_with(it)))
+            broken(it).all(|name| named.iter().chain(&timed::NAMES).any(|it| name.starts_with(it)))
         }),
         sometimes("a leader in the last term", |protocol, it| {
-            let last = |node: &&Node<GroupProtocol>| {
-                node.machine.is_leader() && node.machine.term().0 == protocol.terms
-            };
-            it.nodes.iter().any(last)
+            it.nodes.iter().any(|node| node.leads == Some(Term(protocol.terms)))
         }),
-        sometimes(EVERYTHING_APPLIED, |protocol, it| {
-            let everything = LogIndex(u64::from(protocol.commands));
-            let has_all = |node: &Node<GroupProtocol>| {
-                node.machine.is_log_replica() || node.machine.applying() >= everything
-            };
-            it.nodes.iter().all(|node| has_all(node))
-        }),
+        sometimes(EVERYTHING_APPLIED, |_, it| it.nodes.iter().all(|node| node.has_applied_all)),
     ]
+}
+
+/// The first invariant that broke on each node.
+fn broken<'a>(it: &'a Outlines<'_, GroupProtocol>) -> impl Iterator<Item = &'static str> + 'a {
+    it.nodes.iter().filter_map(|node| node.violation)
 }
 
 /// Whether no node broke an invariant whose name is meant.
@@ -126,12 +148,12 @@ pub(super) fn unbroken(it: &Snapshot<'_, GroupProtocol>, is_meant: impl Fn(&str)
     !it.nodes.iter().filter_map(|node| node.violation).any(is_meant)
 }
 
-type Predicate = fn(&GroupProtocol, &Snapshot<'_, GroupProtocol>) -> bool;
+type Predicate = fn(&GroupProtocol, &Outlines<'_, GroupProtocol>) -> bool;
 
-pub(super) fn always(name: &'static str, holds: Predicate) -> Property<GroupProtocol> {
-    Property { name, kind: Kind::Always, holds }
+fn always(name: &'static str, holds: Predicate) -> Property<GroupProtocol> {
+    Property::of_outlines(name, Kind::Always, holds)
 }
 
-pub(super) fn sometimes(name: &'static str, holds: Predicate) -> Property<GroupProtocol> {
-    Property { name, kind: Kind::Sometimes, holds }
+fn sometimes(name: &'static str, holds: Predicate) -> Property<GroupProtocol> {
+    Property::of_outlines(name, Kind::Sometimes, holds)
 }

@@ -240,7 +240,7 @@ fn committed_commands(it: &Snapshot<'_, GroupProtocol>, upto: LogIndex) -> Optio
 
 /// What must hold where logs are trimmed.
 pub(super) fn properties(protocol: &GroupProtocol) -> Vec<Property<GroupProtocol>> {
-    let mut properties = vec![
+    let mut properties: Vec<Property<GroupProtocol>> = vec![
         always("SNAPSHOT-1", |_, it| {
             let named = |name: &str| name.starts_with("SNAPSHOT-1");
             let covered = |node: &Node<GroupProtocol>| {

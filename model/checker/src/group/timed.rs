@@ -161,7 +161,7 @@ pub(super) fn on_send(
 /// What must hold because of time, and what some state must show.
 pub(super) fn properties(protocol: &GroupProtocol) -> Vec<Property<GroupProtocol>> {
     let Timed { timing, clocks, transfers, peeks, .. } = protocol.time;
-    let mut properties = Vec::new();
+    let mut properties: Vec<Property<GroupProtocol>> = Vec::new();
     if timing.lease.is_some() {
         properties.push(always("LEASE-1", |_, it| {
             let holders = it.nodes.iter().filter(|node| node.machine.holds_lease(node.now()));

@@ -1,26 +1,22 @@
 //! The network of a world: what is on its way between each two nodes.
 //!
 //! The messages between two nodes, both directions together, are a *bundle*, and a bundle has a
-//! number. Which of them are spent is for the two nodes to say, each for itself; what they leave of a
-//! bundle is worked out once.
+//! number. Which of them are spent is for the two nodes to say, each for itself.
 
-use super::block::{Block, DOWN, UP, blocks_of, join, union};
-use super::explore::{Desk, Unnumbered, recalled};
-use super::opinion::Rest;
-use super::plan::Move;
-use super::size::ENDS;
-use super::{NODES_MAX, State, World};
-use crate::engine::fingerprint::mix;
-use crate::protocol::Protocol;
+use super::journal::Origin;
+use super::{Message, NODES_MAX, World};
+use crate::protocol::{Concern, Protocol};
 use ringleader_core::ids::ReplicaId;
-use ringleader_core::machine::Machine;
-use std::collections::BTreeSet;
 
 /// Pairs of nodes.
 pub(super) const LINKS_MAX: usize = NODES_MAX * (NODES_MAX - 1) / 2;
 
 /// What is on its way between each two nodes, by [`link`]: the numbers of bundles.
 pub(super) type Links = [u32; LINKS_MAX];
+
+/// The two ends of each link, the lower first, in the order of [`link`].
+pub(super) const ENDS: [(u8, u8); LINKS_MAX] =
+    [(0, 1), (0, 2), (1, 2), (0, 3), (1, 3), (2, 3), (0, 4), (1, 4), (2, 4), (3, 4)];
 
 /// The number of the bundle without messages.
 pub(super) const EMPTY: u32 = 0;
@@ -32,19 +28,71 @@ pub(super) struct End {
     pub(super) node: u32,
 }
 
-/// What is asked of a bundle at every step.
-#[derive(Clone, Copy)]
-pub(super) struct Label {
-    /// How many messages it has, by direction.
-    pub(super) counts: [u16; 2],
-    /// Up to which term it asks for no promise, by direction.
-    pub(super) asks_after: [u8; 2],
+/// What comes of a link after a step.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Settled {
+    /// What is on its way.
+    pub(super) bundle: u32,
+    /// By end, the lower first: what need not be said any more of its [`Ends::waiting`].
+    pub(super) needless: [u32; 2],
 }
 
-/// What is asked of a bundle again and again.
-pub(super) struct Bundle {
-    blocks: Box<[Block]>,
-    label: Label,
+/// What the two ends of a link, 0 and 1, say of messages between them.
+pub(super) trait Ends {
+    /// [`Protocol::concerns`].
+    fn concerns(&self, receiver: usize, message: u32) -> Concern;
+    /// [`Protocol::awaits`].
+    fn awaits(&self, sender: usize, message: u32) -> bool;
+    /// The bundle of what waits for its disk to go to the other, as if it were the lower end.
+    fn waiting(&self, sender: usize) -> u32;
+}
+
+/// What becomes of a message.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Fate {
+    Stays,
+    /// Its [`Protocol::gist`] stays.
+    Shrinks,
+    Goes,
+}
+
+/// Of a message of a bundle.
+fn fate(ends: &impl Ends, it: u32) -> Fate {
+    let (sender, message) = ((it & 1) as usize, it >> 1);
+    match ends.concerns(1 - sender, message) {
+        Concern::Acts => Fate::Stays,
+        Concern::Teaches | Concern::Answers if ends.awaits(sender, message) => Fate::Stays,
+        Concern::Teaches => Fate::Shrinks,
+        Concern::Answers | Concern::Spent => Fate::Goes,
+    }
+}
+
+/// The nodes themselves are asked.
+struct Asked<'w, P: Protocol> {
+    world: &'w World<P>,
+    ends: [End; 2],
+    may_crash: bool,
+}
+
+impl<P: Protocol> Ends for Asked<'_, P> {
+    fn concerns(&self, receiver: usize, message: u32) -> Concern {
+        let Self { world, ends, may_crash } = *self;
+        if !world.bounds.collect {
+            return Concern::Acts;
+        }
+        let (from, to) = (ReplicaId(ends[1 - receiver].id), world.viewed(ends[receiver].node));
+        world.protocol.concerns(from, world.messages.get(message), to, may_crash)
+    }
+
+    fn awaits(&self, sender: usize, message: u32) -> bool {
+        let Self { world, ends, may_crash } = *self;
+        let (from, to) = (world.viewed(ends[sender].node), ReplicaId(ends[1 - sender].id));
+        world.protocol.awaits(from, world.messages.get(message), to, may_crash)
+    }
+
+    fn waiting(&self, sender: usize) -> u32 {
+        self.world.sheet(self.ends[sender].node).waiting[usize::from(self.ends[1 - sender].id)]
+    }
 }
 
 /// Where the bundle between two nodes stands: the links among fewer nodes come first.
@@ -54,6 +102,11 @@ pub(super) fn link(one: u8, other: u8) -> usize {
     high * (high - 1) / 2 + low
 }
 
+/// The ends of the links among so many nodes.
+pub(super) fn pairs(nodes: u8) -> impl Iterator<Item = (u8, u8)> {
+    ENDS.into_iter().take_while(move |&(_, high)| high < nodes)
+}
+
 /// What a bundle holds for a message between two nodes: the message's number, and which of the two
 /// it goes to. So a bundle says nothing of names, and between any two nodes equal messages make
 /// equal bundles.
@@ -61,10 +114,16 @@ pub(super) fn bundled(message: u32, from: u8, to: u8) -> u32 {
     message << 1 | u32::from(from > to)
 }
 
-/// Where a thread remembers what comes of a link: what was on it, what was sent, and the two nodes.
+/// Sender, receiver and number of what a bundle between two nodes holds.
 #[inline]
-fn settled_key((bundle, sent): (u32, u32), nodes: [u32; 2], may_crash: bool) -> [u32; 4] {
-    [bundle, sent << 1 | u32::from(may_crash), nodes[0], nodes[1]]
+pub(super) fn unbundled(it: u32, (low, high): (u8, u8)) -> (u8, u8, u32) {
+    let (from, to) = std::hint::select_unpredictable(it & 1 == 0, (low, high), (high, low));
+    (from, to, it >> 1)
+}
+
+/// Of so many messages an opinion has to speak, to speak of all that a bundle holds.
+pub(super) fn spoken_of(bundle: &[u32]) -> u32 {
+    bundle.last().map_or(0, |it| (it >> 1) + 1)
 }
 
 impl<P: Protocol> World<P> {
@@ -73,297 +132,97 @@ impl<P: Protocol> World<P> {
         &self,
         links: &Links,
     ) -> impl Iterator<Item = (u8, u8, u32)> + use<'_, P> {
-        let count = self.protocol.nodes();
-        let pairs = (0..count).flat_map(|high| (0..high).map(move |low| (low, high)));
-        pairs.zip(*links).flat_map(|((low, high), bundle)| {
-            let messages = self.bundles.get(bundle).iter();
-            messages.map(
-                move |&it| {
-                    if it & 1 == 0 { (low, high, it >> 1) } else { (high, low, it >> 1) }
-                },
-            )
+        pairs(self.protocol.nodes()).zip(*links).flat_map(|(ends, bundle)| {
+            self.bundles.get(bundle).iter().map(move |&it| unbundled(it, ends))
         })
     }
 
-    /// What a message of a bundle becomes where only its gist stays; nothing if there is none.
-    fn gist(
-        &self,
-        desk: &mut Desk<'_, P>,
-        it: u32,
-        [low, high]: [End; 2],
-    ) -> Result<Option<u32>, Unnumbered> {
-        let to = if it & 1 == 0 { high } else { low };
-        recalled(desk.may_number(), &mut desk.gists, &self.gists, [to.node, it], || {
-            let receiver = (self.nodes.get(to.node), self.view(to.node));
-            let gist = self.protocol.gist(self.messages.get(it >> 1), receiver);
-            gist.map(|gist| self.messages.number(gist) << 1 | it & 1)
+    /// Takes what was on its way between two nodes and what was sent there, and forgets what is spent.
+    pub(super) fn settle(&self, bundles: [u32; 2], ends: [End; 2], may_crash: bool) -> Settled {
+        self.known.settled.recall((bundles, ends.map(|end| end.node), may_crash), || {
+            self.sift(bundles, ends, &Asked { world: self, ends, may_crash })
         })
     }
 
-    /// Notes where [`World::settle`] will probably look when these moves are taken.
-    #[inline]
-    pub(super) fn foresee_links<const N: usize>(
-        &self,
-        desk: &mut Desk<'_, P>,
-        state: &State,
-        moves: &[Move],
-    ) {
-        for it in moves {
-            let may_crash = state.crashes_left > u8::from(it.is_crash);
-            let others = (0..self.ids::<N>().end - 1).map(|nth| nth + u8::from(nth >= it.id));
-            desk.foreseen.extend(others.map(|other| {
-                let (own, its) = (it.outcome.node, state.nodes[usize::from(other)]);
-                let nodes = std::hint::select_unpredictable(other < it.id, [its, own], [own, its]);
-                let bundles =
-                    (state.links[link(other, it.id)], it.outcome.sends[usize::from(other)]);
-                desk.settled.place(&settled_key(bundles, nodes, may_crash))
-            }));
-        }
-        if state.crashes_left == 1 {
-            let links = ENDS[..self.size::<N>().1].iter().zip(&state.links);
-            desk.foreseen.extend(links.map(|(&(low, high), &bundle)| {
-                let nodes = [low, high].map(|id| state.nodes[usize::from(id)]);
-                desk.settled.place(&settled_key((bundle, EMPTY), nodes, false))
-            }));
-        }
-    }
-
-    /// Takes what was sent between two nodes, and forgets what is spent there: of what is on its way, and
-    /// of what waits for their disks.
-    #[inline(always)]
-    pub(super) fn settle<'w>(
-        &'w self,
-        desk: &mut Desk<'w, P>,
-        next: &mut State,
-        (low, high): (u8, u8),
-        sent: u32,
-    ) -> Result<(), Unnumbered> {
-        let (at, may_crash) = (link(low, high), next.crashes_left > 0);
-        let (slots, bundle) = ([low, high].map(usize::from), next.links[at]);
-        let nodes = slots.map(|slot| next.nodes[slot]);
-        let key = settled_key((bundle, sent), nodes, may_crash);
-        let [bundle, low_after, high_after] = if let Some(known) = desk.settled.get(&key) {
-            *known
-        } else {
-            let ends = [End { id: low, node: nodes[0] }, End { id: high, node: nodes[1] }];
-            let settled = self.settled(desk, (bundle, sent), ends, may_crash)?;
-            desk.settled.put(key, settled);
-            settled
+    /// The same, by what the ends are known to say.
+    pub(super) fn sift(&self, bundles: [u32; 2], ends: [End; 2], said: &impl Ends) -> Settled {
+        let [before, sent] = bundles.map(|it| &self.bundles.get(it)[..]);
+        let stays = |&it: &u32| match fate(said, it) {
+            Fate::Stays => Some(it),
+            Fate::Shrinks => {
+                let receiver = ends[1 - (it & 1) as usize];
+                self.gist(receiver.node, it >> 1).map(|gist| gist << 1 | it & 1)
+            }
+            Fate::Goes => None,
         };
-        next.links[at] = bundle;
-        next.nodes[slots[0]] = low_after;
-        next.nodes[slots[1]] = high_after;
-        Ok(())
-    }
-
-    /// What is on its way between two nodes afterwards, and the two.
-    #[inline(never)]
-    fn settled<'w>(
-        &'w self,
-        desk: &mut Desk<'w, P>,
-        on_their_way: (u32, u32),
-        [low, high]: [End; 2],
-        may_crash: bool,
-    ) -> Result<[u32; 3], Unnumbered> {
-        let bundle = self.carry(desk, on_their_way, [low, high], may_crash)?;
-        if !self.forgets_waiting {
-            return Ok([bundle, low.node, high.node]);
+        let mut left = Vec::with_capacity(before.len() + sent.len());
+        for it in before.iter().chain(sent) {
+            left.extend(stays(it));
         }
-        let low_after = self.without_needless(desk, (low, high), bundle, may_crash)?;
-        let high_after = self.without_needless(desk, (high, low), bundle, may_crash)?;
-        Ok([bundle, low_after, high_after])
-    }
-
-    /// What is on its way between two nodes once more was sent: without what is spent.
-    #[inline]
-    fn carry<'w>(
-        &'w self,
-        desk: &mut Desk<'w, P>,
-        (bundle, sent): (u32, u32),
-        ends: [End; 2],
-        may_crash: bool,
-    ) -> Result<u32, Unnumbered> {
-        if bundle == EMPTY && sent == EMPTY {
-            Ok(EMPTY)
-        } else if desk.is_bare() {
-            self.carry_barely(desk, (bundle, sent), ends, may_crash)
-        } else {
-            self.sift(desk, (bundle, sent), ends, may_crash)
-        }
-    }
-
-    /// The same for those who have no caches of their own.
-    fn carry_barely<'w>(
-        &'w self,
-        desk: &mut Desk<'w, P>,
-        (bundle, sent): (u32, u32),
-        ends: [End; 2],
-        may_crash: bool,
-    ) -> Result<u32, Unnumbered> {
-        let key = settled_key((bundle, sent), ends.map(|end| end.node), may_crash);
-        if let Some(known) = self.carried.get(&key).map(|known| *known) {
-            return Ok(known);
-        }
-        let carried = self.sift(desk, (bundle, sent), ends, may_crash)?;
-        self.carried.insert(key, carried);
-        Ok(carried)
-    }
-
-    /// The bundle of what stays of one, with what stays of another.
-    fn sift<'w>(
-        &'w self,
-        desk: &mut Desk<'w, P>,
-        (bundle, sent): (u32, u32),
-        ends: [End; 2],
-        may_crash: bool,
-    ) -> Result<u32, Unnumbered> {
-        let before = self.blocks(desk, bundle);
-        let news = if sent == EMPTY { &[] } else { self.blocks(desk, sent) };
-        let mut left = std::mem::take(&mut desk.left);
-        left.clear();
-        for block in union(before, news) {
-            let Rest { whole, gist } = self.rest_of(desk, block, ends, may_crash);
-            if whole != [0; 2] {
-                join(&mut left, Block { bits: whole, ..block });
+        left.sort_unstable();
+        left.dedup();
+        let number = |messages: &[u32], (likely, its): (u32, &[u32])| match messages {
+            [] => EMPTY,
+            _ if messages == its => likely,
+            _ => self.number_bundle(messages),
+        };
+        let bundle = number(&left, (bundles[0], before));
+        let needless = [0, 1].map(|sender: u32| {
+            let waiting = said.waiting(sender as usize);
+            if waiting == EMPTY {
+                return EMPTY;
             }
-            if gist != [0; 2] {
-                self.sum_up(desk, Block { bits: gist, ..block }, ends, &mut left)?;
-            }
-        }
-        let number = if left == before { Ok(bundle) } else { self.number_of(desk, &left) };
-        desk.left = left;
-        number
-    }
-
-    /// Adds the gists of messages.
-    fn sum_up(
-        &self,
-        desk: &mut Desk<'_, P>,
-        block: Block,
-        ends: [End; 2],
-        left: &mut Vec<Block>,
-    ) -> Result<(), Unnumbered> {
-        for it in block.messages() {
-            if let Some(gist) = self.gist(desk, it, ends)? {
-                join(left, Block::with(gist));
-            }
-        }
-        Ok(())
-    }
-
-    /// The number of the bundle that consists of these.
-    fn number_of<'w>(
-        &'w self,
-        desk: &mut Desk<'w, P>,
-        blocks: &[Block],
-    ) -> Result<u32, Unnumbered> {
-        if blocks.is_empty() {
-            return Ok(EMPTY);
-        }
-        let mut hash = 0;
-        for block in blocks {
-            for word in [block.number.into(), block.bits[UP], block.bits[DOWN]] {
-                hash = mix(hash ^ word, 0);
-            }
-        }
-        // One bit less: there is no key of ones only.
-        let key = [u32::try_from(hash >> 33).expect("31 bits")];
-        if let Some(&known) = desk.numbers.get(&key)
-            && self.blocks(desk, known) == blocks
-        {
-            return Ok(known);
-        }
-        let mut messages: Vec<u32> = blocks.iter().copied().flat_map(Block::messages).collect();
-        messages.sort_unstable();
-        let number = self.bundle_number(desk, messages.into())?;
-        desk.numbers.put(key, number);
-        Ok(number)
-    }
-
-    /// The messages of a bundle, as bits.
-    #[inline]
-    pub(super) fn blocks<'w>(&'w self, desk: &mut Desk<'w, P>, bundle: u32) -> &'w [Block] {
-        desk.blocks.get(bundle).unwrap_or_else(|| &self.open(desk, bundle).blocks)
-    }
-
-    #[inline(always)]
-    pub(super) fn label<'w>(&'w self, desk: &mut Desk<'w, P>, bundle: u32) -> Label {
-        desk.labels.get(bundle).unwrap_or_else(|| self.open(desk, bundle).label)
-    }
-
-    #[cold]
-    fn open<'w>(&'w self, desk: &mut Desk<'w, P>, bundle: u32) -> &'w Bundle {
-        let known = self.known.bundles.get_or_fill(bundle as usize, || {
-            let messages = self.bundles.get(bundle);
-            let counts = [0, 1].map(|way| messages.iter().filter(|&it| it & 1 == way).count());
-            let counts = counts.map(|it| u16::try_from(it).expect("a link has few messages"));
-            let label = Label { counts, asks_after: self.asks_after(messages) };
-            Bundle { blocks: blocks_of(messages.iter().copied()).into(), label }
+            let messages = self.bundles.get(waiting);
+            // Saying a thing twice is saying it once.
+            let is_needless = |it: u32| fate(said, it) == Fate::Goes || left.contains(&it);
+            let needless: Vec<u32> =
+                messages.iter().copied().filter(|it| is_needless(it | sender)).collect();
+            number(&needless, (waiting, messages))
         });
-        desk.blocks.put(bundle, &known.blocks);
-        desk.labels.put(bundle, known.label);
-        known
+        Settled { bundle, needless }
+    }
+
+    /// What is left of a message for a receiver that says [`Concern::Teaches`].
+    pub(super) fn gist(&self, node: u32, message: u32) -> Option<u32> {
+        self.known.gists.recall([node, message], || {
+            let gist = self.protocol.gist(self.messages.get(message), self.viewed(node))?;
+            Some(self.number_message(gist, Origin::Gist { node, message }))
+        })
     }
 
     /// A bundle without one of its messages.
-    pub(super) fn taken_from(
-        &self,
-        desk: &mut Desk<'_, P>,
-        bundle: u32,
-        message: u32,
-    ) -> Result<u32, Unnumbered> {
-        let key = [bundle, message];
-        if let Some(&known) = desk.taken.get(&key) {
-            return Ok(known);
-        }
+    pub(super) fn taken_from(&self, bundle: u32, message: u32) -> u32 {
         let left = self.bundles.get(bundle).iter().copied().filter(|&it| it != message);
-        let left = self.bundle_number(desk, left.collect())?;
-        desk.taken.put(key, left);
-        Ok(left)
+        self.number_bundle(&left.collect::<Vec<_>>())
     }
 
-    /// What a node sends, by receiver. Gives numbers.
+    /// What a node says, by receiver. `bundle` says how a message to one stands there, and `origin` how to make
+    /// the n-th again.
     pub(super) fn bundles_of(
         &self,
-        from: u8,
-        sends: impl Iterator<Item = (ReplicaId, <P::Machine as Machine>::Message)>,
+        bundle: impl Fn(u32, u8) -> u32,
+        sends: impl IntoIterator<Item = (ReplicaId, Message<P>)>,
+        origin: impl Fn(u32) -> Origin<'static>,
     ) -> [u32; NODES_MAX] {
-        // A network is a set: what is said twice is said once.
-        let mut bundles: [BTreeSet<u32>; NODES_MAX] = std::array::from_fn(|_| BTreeSet::new());
-        for (to, message) in sends {
-            assert!(to.0 != from, "no message needs a network to reach its sender");
-            let message = bundled(self.messages.number(message), from, to.0);
-            bundles[usize::from(to.0)].insert(message);
+        let mut bundles: [Vec<u32>; NODES_MAX] = Default::default();
+        for (nth, (to, message)) in (0..).zip(sends) {
+            let message = bundle(self.number_message(message, origin(nth)), to.0);
+            bundles[usize::from(to.0)].push(message);
         }
-        let number = |bundle: BTreeSet<u32>| self.bundles.number(bundle.into_iter().collect());
-        bundles.map(|bundle| if bundle.is_empty() { EMPTY } else { number(bundle) })
-    }
-
-    pub(super) fn bundle_number(
-        &self,
-        desk: &Desk<'_, P>,
-        bundle: Box<[u32]>,
-    ) -> Result<u32, Unnumbered> {
-        match self.bundles.find(&bundle) {
-            Some(number) => Ok(number),
-            None => desk.may_number().map(|()| self.bundles.number(bundle)),
-        }
+        bundles.map(|mut bundle| {
+            // A network is a set: what is said twice is said once.
+            bundle.sort_unstable();
+            bundle.dedup();
+            if bundle.is_empty() { EMPTY } else { self.number_bundle(&bundle) }
+        })
     }
 
     /// The number of the same messages with the two nodes exchanged.
-    #[inline(always)]
-    pub(super) fn flipped(&self, desk: &mut Desk<'_, P>, bundle: u32) -> Result<u32, Unnumbered> {
-        desk.flipped.get(bundle).map_or_else(|| self.flip(desk, bundle), Ok)
-    }
-
-    #[cold]
-    fn flip(&self, desk: &mut Desk<'_, P>, bundle: u32) -> Result<u32, Unnumbered> {
-        if let Some(&known) = self.known.flipped.get(bundle as usize) {
-            return Ok(desk.flipped.put(bundle, known));
-        }
-        let mut messages: Vec<u32> = self.bundles.get(bundle).iter().map(|it| it ^ 1).collect();
-        messages.sort_unstable();
-        let flipped = self.bundle_number(desk, messages.into())?;
-        Ok(*self.known.flipped.get_or_fill(bundle as usize, || flipped))
+    pub(super) fn flipped(&self, bundle: u32) -> u32 {
+        *self.known.flipped.get_or_fill(bundle as usize, || {
+            let mut messages: Vec<u32> = self.bundles.get(bundle).iter().map(|it| it ^ 1).collect();
+            messages.sort_unstable();
+            self.number_bundle(&messages)
+        })
     }
 }

@@ -1,86 +1,84 @@
 //! What a node promised matters while somebody may ask for it. When nobody can any more it is forgotten,
 //! so that states that behave alike are equal.
 
-use super::block::{DOWN, UP};
-use super::explore::{Desk, Unnumbered, recalled};
-use super::size::ENDS;
-use super::{NODES_MAX, State, World};
+use super::journal::Origin;
+use super::network::ENDS;
+use super::{LINKS_MAX, NODES_MAX, State, World};
 use crate::protocol::Protocol;
+
+/// What a node has to do with promises.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Promises {
+    /// Up to which term it asks for nothing any more that it has not asked for: where no crash may
+    /// follow, and where one may.
+    pub(super) asked_upto: [u8; 2],
+    /// Up to which term it has no promises to forget.
+    pub(super) promised_after: u8,
+}
 
 /// Terms are few in a model. One that is cut off here says less than is true, and so forgets less.
 fn short(term: u64) -> u8 {
     u8::try_from(term).unwrap_or(u8::MAX)
 }
 
+/// By node: up to which term nobody will ask it for a promise. Given [`Promises::asked_upto`] by node, and
+/// [`World::asks_after`] by link.
+#[inline(always)]
+#[expect(clippy::inline_always, reason = "with constant lengths it has no loop")]
+pub(super) fn unasked(asked_upto: &[u8], asks_after: &[[u8; 2]]) -> [u8; NODES_MAX] {
+    let mut upto = [u8::MAX; NODES_MAX];
+    for (&(low, high), [up, down]) in ENDS.iter().zip(asks_after) {
+        let (low, high) = (usize::from(low), usize::from(high));
+        upto[high] = upto[high].min(asked_upto[low]).min(*up);
+        upto[low] = upto[low].min(asked_upto[high]).min(*down);
+    }
+    upto
+}
+
 impl<P: Protocol> World<P> {
     /// Lets every node forget what nobody will ask it for.
-    #[inline]
-    pub(super) fn forget_promises<'w, const N: usize>(
-        &'w self,
-        desk: &mut Desk<'w, P>,
-        next: &mut State,
-    ) -> Result<(), Unnumbered> {
-        let may_crash = usize::from(next.crashes_left > 0);
-        let (nodes, links) = self.size::<N>();
-        let (mut asked_upto, mut promised_after) = ([0; NODES_MAX], [0; NODES_MAX]);
-        for at in 0..nodes {
-            let brief = self.brief(desk, next.nodes[at])?;
-            asked_upto[at] = brief.asked_upto[may_crash];
-            promised_after[at] = brief.promised_after;
+    pub(super) fn forget_promises(&self, next: &mut State) {
+        let (nodes, links) = self.size();
+        let (mut asked_upto, mut asks_after) = ([0; NODES_MAX], [[0; 2]; LINKS_MAX]);
+        for (upto, &node) in asked_upto.iter_mut().zip(&next.nodes[..nodes]) {
+            *upto = self.sheet(node).promises.asked_upto[usize::from(next.crashes_left > 0)];
         }
-        // The least of all, and of all but one who has it: nobody asks itself.
-        let (least, second) = asked_upto[..nodes]
-            .iter()
-            .fold((u8::MAX, u8::MAX), |(a, b), &it| (a.min(it), b.min(a.max(it))));
-        // Up to which term nobody asks each node.
-        let mut over = asked_upto.map(|own| if own == least { second } else { least });
-        if (0..nodes).all(|at| over[at] <= promised_after[at]) {
-            return Ok(());
+        for (after, &bundle) in asks_after.iter_mut().zip(&next.links[..links]) {
+            *after = self.asks_after(bundle);
         }
-        for (&(low, high), &bundle) in ENDS[..links].iter().zip(&next.links) {
-            let (low, high) = (usize::from(low), usize::from(high));
-            let asks_after = self.label(desk, bundle).asks_after;
-            over[high] = over[high].min(asks_after[UP]);
-            over[low] = over[low].min(asks_after[DOWN]);
-        }
-        for at in 0..nodes {
-            if over[at] > promised_after[at] {
-                next.nodes[at] = self.released(desk, next.nodes[at], over[at])?;
+        let unasked = unasked(&asked_upto, &asks_after[..links]);
+        for (node, upto) in next.nodes[..nodes].iter_mut().zip(unasked) {
+            if upto > self.sheet(*node).promises.promised_after {
+                *node = self.released(*node, upto);
             }
         }
-        Ok(())
     }
 
     /// A node without its promises up to this term.
-    fn released(&self, desk: &mut Desk<'_, P>, node: u32, upto: u8) -> Result<u32, Unnumbered> {
-        recalled(desk.may_number(), &mut desk.released, &self.released, [node, upto.into()], || {
-            self.nodes.number(self.protocol.forget_promises(self.nodes.get(node), upto.into()))
+    pub(super) fn released(&self, node: u32, upto: u8) -> u32 {
+        self.known.released.recall([node, upto.into()], || {
+            let after = self.protocol.forget_promises(self.node(node), upto.into());
+            self.number_node(after, Origin::Released { node, upto })
         })
     }
 
-    /// Up to which term a node has no promises to forget.
-    pub(super) fn promised_after(&self, node: u32) -> u8 {
-        let node = self.nodes.get(node);
-        let forgets = |upto: &u8| self.protocol.forget_promises(node, (*upto).into()) != *node;
-        if !self.keeps_promises || !forgets(&u8::MAX) {
-            return u8::MAX;
-        }
-        (1..=u8::MAX).find(forgets).map_or(u8::MAX, |first| first - 1)
-    }
-
-    /// Up to which term a node asks for nothing any more that it has not asked for.
-    pub(super) fn asked_upto(&self, node: u32) -> [u8; 2] {
+    pub(super) fn promises(&self, node: u32) -> Promises {
         if !self.keeps_promises {
-            return [0; 2];
+            return Promises { asked_upto: [0; 2], promised_after: u8::MAX };
         }
-        let it = (self.nodes.get(node), self.view(node));
-        [false, true].map(|may_crash| short(self.protocol.asked_upto(it, may_crash)))
+        let viewed @ (node, _) = self.viewed(node);
+        let forgets = |upto: &u8| self.protocol.forget_promises(node, (*upto).into()) != *node;
+        let first = if forgets(&u8::MAX) { (1..=u8::MAX).find(forgets) } else { None };
+        Promises {
+            asked_upto: [false, true].map(|it| short(self.protocol.asked_upto(viewed, it))),
+            promised_after: first.map_or(u8::MAX, |first| first - 1),
+        }
     }
 
-    /// Up to which term nothing is asked by messages of a bundle, by direction.
-    pub(super) fn asks_after(&self, bundle: &[u32]) -> [u8; 2] {
-        [0, 1].map(|direction| {
-            let messages = bundle.iter().filter(|it| *it & 1 == direction);
+    /// Up to which term nothing is asked by messages of a bundle: from the lower end, and from the higher.
+    pub(super) fn asks_after(&self, bundle: u32) -> [u8; 2] {
+        [0, 1].map(|sender| {
+            let messages = self.bundles.get(bundle).iter().filter(|it| *it & 1 == sender);
             let terms = messages.filter_map(|it| self.protocol.asks_in(self.messages.get(it >> 1)));
             terms.min().map_or(u8::MAX, short).saturating_sub(1)
         })

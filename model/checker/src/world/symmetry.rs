@@ -4,15 +4,15 @@
 //! Bundles say nothing of names but which of two ends is the lower; renaming moves them to another
 //! link, and flips them if the ends change places.
 //!
-//! The representative of an orbit is the one whose nodes are sorted by their *class*, the first
+//! The representative of an orbit is the one whose nodes are sorted by their *class*, the least
 //! number among a node's images, which is the same for all of them. Only nodes of one class leave a
 //! choice: then the state whose numbers come first is taken. So it is exact.
 
-use super::explore::{Desk, Unnumbered};
-use super::size::{ANY, ENDS};
-use super::{
-    Action, EMPTY, LINKS_MAX, Links, NOBODY, NODES_MAX, Numbers, State, World, link, replicas,
-};
+#![expect(clippy::inline_always, reason = "a desk renames every successor")]
+
+use super::journal::Origin;
+use super::network::{ENDS, link};
+use super::{Action, EMPTY, LINKS_MAX, NOBODY, NODES_MAX, State, World, replicas};
 use crate::node::Stimulus;
 use crate::permutation::Permutations;
 use crate::protocol::Protocol;
@@ -20,86 +20,171 @@ use ringleader_core::ids::ReplicaId;
 use std::collections::BTreeSet;
 
 /// A node's state among those that differ only in names: its *class*.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Default)]
 pub(super) struct Place {
-    /// The first number among the images: the same for all of them.
-    class: u32,
-    /// The permutation that makes this state of the one whose images are kept for the class.
-    permutation: u16,
+    /// The least number among the images: the same for all of them.
+    pub(super) class: u32,
+    /// The permutation that makes this state of the class's *first member*: the one that was met first.
+    pub(super) permutation: u8,
 }
 
-/// A node's state with what it becomes under other names.
-#[derive(Clone, Copy)]
-pub(super) struct Member<'w> {
-    place: Place,
-    /// Those of its class, by permutation.
-    images: &'w [u32],
-}
-
-/// Where one permutation puts the parts of a state.
+/// From where one permutation takes the parts of a state.
 pub(super) struct Renaming {
-    nodes: [u8; NODES_MAX],
-    /// By link: its new place, and whether its ends change places.
-    links: [(usize, bool); LINKS_MAX],
+    /// By new name: the old one.
+    pub(super) nodes: [u8; NODES_MAX],
+    /// By new place: twice the old one, and one more if its ends change places.
+    links: [u8; LINKS_MAX],
+    /// By any permutation: the number of doing that and then this one.
+    pub(super) after: [u8; 256],
 }
 
 impl Renaming {
-    pub(super) fn new(names: &[u8]) -> Self {
-        let name = |id: u8| names.get(usize::from(id)).copied().unwrap_or(id);
-        let links = ENDS.map(|(low, high)| (link(name(low), name(high)), name(low) > name(high)));
-        Self { nodes: [0, 1, 2, 3, 4].map(name), links }
+    fn new(permutations: &Permutations, number: usize) -> Self {
+        let small = |it: usize| u8::try_from(it).expect("a world has few nodes");
+        let names = permutations.get(number);
+        let old = |id: u8| names.iter().position(|&it| it == id).map_or(id, small);
+        let from = |(low, high)| 2 * link(old(low), old(high)) + usize::from(old(low) > old(high));
+        let mut after = [0; 256];
+        for (first, both) in after[..permutations.len()].iter_mut().enumerate() {
+            *both = small(permutations.in_turn(first, number));
+        }
+        Self { nodes: [0, 1, 2, 3, 4].map(old), links: ENDS.map(from).map(small), after }
     }
 }
 
-/// By link: its bundle as it is, and flipped.
-type BothWays = [[u32; 2]; LINKS_MAX];
+/// The ways to rename the nodes of a world.
+pub(super) struct Symmetry {
+    pub(super) permutations: Permutations,
+    /// By permutation.
+    pub(super) renamings: Box<[Renaming]>,
+}
 
-impl<P: Protocol> World<P> {
-    /// The classes of the nodes. Gives numbers where one was never asked for.
+/// What renaming needs to know of a state of at most `N` nodes and `L` links.
+pub(super) struct Parts<I, const N: usize, const L: usize> {
+    /// How many nodes there are, and how many links.
+    pub(super) size: (usize, usize),
+    pub(super) places: [Place; N],
+    /// By node and permutation: that image of its class.
+    pub(super) image: I,
+    /// By link: its bundle as it is, and flipped.
+    pub(super) bundles: [[u32; 2]; L],
+}
+
+/// The nodes of a state, and its links.
+type Arranged<const N: usize, const L: usize> = ([u32; N], [u32; L]);
+
+impl<I: Fn(usize, usize) -> u32, const N: usize, const L: usize> Parts<I, N, L> {
     #[inline(always)]
-    fn members<'w, const N: usize>(
-        &'w self,
-        desk: &mut Desk<'w, P>,
-        nodes: &Numbers,
-    ) -> Result<[Member<'w>; NODES_MAX], Unnumbered> {
-        let nobody = Member { place: Place { class: NOBODY, permutation: 0 }, images: &[] };
-        let mut members = [nobody; NODES_MAX];
-        for at in 0..self.size::<N>().0 {
-            members[at] = match desk.members.get(nodes[at]) {
-                Some(known) => known,
-                None => self.member(desk, nodes[at])?,
-            };
+    fn nodes(&self, by: &Renaming) -> [u32; N] {
+        let mut nodes = [NOBODY; N];
+        for (node, &old) in nodes[..self.size.0].iter_mut().zip(&by.nodes) {
+            let old = usize::from(old);
+            *node = (self.image)(old, by.after[usize::from(self.places[old].permutation)].into());
         }
-        Ok(members)
+        nodes
     }
 
-    #[cold]
-    fn member<'w>(&'w self, desk: &mut Desk<'w, P>, node: u32) -> Result<Member<'w>, Unnumbered> {
-        let place = match self.known.places.get(node as usize) {
-            Some(&known) => known,
-            None => desk.may_number().map(|()| self.classify(node))?,
-        };
-        let images = self.known.classes.get(place.class as usize).expect("a class has images");
-        Ok(desk.members.put(node, Member { place, images }))
+    #[inline(always)]
+    fn links(&self, by: &Renaming) -> [u32; L] {
+        let mut links = [EMPTY; L];
+        for (link, &old) in links[..self.size.1].iter_mut().zip(&by.links) {
+            *link = self.bundles.as_flattened()[usize::from(old)];
+        }
+        links
+    }
+}
+
+impl Symmetry {
+    /// Of so many nodes, of which the first are interchangeable.
+    pub(super) fn new(interchangeable: u8, nodes: u8) -> Self {
+        let permutations = Permutations::of_some(interchangeable, nodes);
+        let renamings =
+            (0..permutations.len()).map(|it| Renaming::new(&permutations, it)).collect();
+        Self { permutations, renamings }
+    }
+
+    /// Whether every state represents itself.
+    pub(super) fn is_trivial(&self) -> bool {
+        self.permutations.len() == 1
+    }
+
+    /// Nodes and links of the representative, and the permutation that leads there. It sorts the nodes by
+    /// class; of several that do, it is the one whose nodes come first, and then whose links do.
+    #[inline(always)]
+    pub(super) fn choose<const N: usize, const L: usize>(
+        &self,
+        of: &Parts<impl Fn(usize, usize) -> u32, N, L>,
+    ) -> (Arranged<N, L>, usize) {
+        let classes = of.places.map(|it| it.class);
+        let (first, is_only) = self.permutations.first_sorting(&classes[..of.size.0]);
+        if is_only {
+            let by = &self.renamings[first];
+            ((of.nodes(by), of.links(by)), first)
+        } else {
+            self.choose_among_ties(of, first)
+        }
+    }
+
+    #[inline(never)]
+    fn choose_among_ties<const N: usize, const L: usize>(
+        &self,
+        of: &Parts<impl Fn(usize, usize) -> u32, N, L>,
+        first: usize,
+    ) -> (Arranged<N, L>, usize) {
+        let mut chosen = (([NOBODY; N], [EMPTY; L]), first);
+        for permutation in self.permutations.every_sorting(&of.places.map(|it| it.class), first) {
+            let by = &self.renamings[permutation];
+            let nodes = of.nodes(by);
+            if nodes <= chosen.0.0 {
+                chosen = chosen.min(((nodes, of.links(by)), permutation));
+            }
+        }
+        chosen
+    }
+}
+
+impl<P: Protocol> World<P> {
+    /// A node's place in its class, and the images of that.
+    pub(super) fn member(&self, node: u32) -> (Place, &[u32]) {
+        let known = self.known.places.get(node as usize);
+        let place = known.copied().unwrap_or_else(|| self.classify(node));
+        (place, self.known.classes.get(place.class as usize).expect("a class has images"))
     }
 
     /// Numbers all that a node's state becomes under other names.
     fn classify(&self, node: u32) -> Place {
-        let original = self.nodes.get(node);
-        let image = |names: &[u8]| {
-            let name = |id: ReplicaId| ReplicaId(names[usize::from(id.0)]);
-            self.nodes.number(self.protocol.rename(original, &name))
-        };
-        // The identity is the first: it takes no renaming, and exists without symmetry too.
-        let renamed = self.permutations.iter().skip(1).map(image);
+        // The identity is the first: it takes no renaming.
+        let renamed = (1..).take(self.permutations().len() - 1).map(|it| self.image(node, it));
         let images: Box<[u32]> = std::iter::once(node).chain(renamed).collect();
         let class = *images.iter().min().expect("there is the identity");
         // First the class: whoever sees one of its members looks for it.
         let images = self.known.classes.get_or_fill(class as usize, || images);
-        for (permutation, &image) in (0..).zip(images) {
+        for (&image, permutation) in images.iter().zip(0..) {
             self.known.places.get_or_fill(image as usize, || Place { class, permutation });
         }
         *self.known.places.get(node as usize).expect("it is its own image")
+    }
+
+    /// A node's state under other names.
+    pub(super) fn image(&self, node: u32, permutation: u8) -> u32 {
+        let names = self.permutations().get(permutation.into());
+        let name = |id: ReplicaId| ReplicaId(names[usize::from(id.0)]);
+        let renamed = self.protocol.rename(self.node(node), &name);
+        self.number_node(renamed, Origin::Renamed { node, permutation })
+    }
+
+    fn parts(&self, state: &State) -> Parts<impl Fn(usize, usize) -> u32, NODES_MAX, LINKS_MAX> {
+        let size = self.size();
+        let mut members: [(Place, &[u32]); NODES_MAX] = Default::default();
+        for (member, node) in members.iter_mut().zip(self.numbers(&state.nodes)) {
+            *member = self.member(node);
+        }
+        let mut bundles = [[EMPTY; 2]; LINKS_MAX];
+        for (both, &bundle) in bundles.iter_mut().zip(&state.links[..size.1]) {
+            *both = [bundle, self.flipped(bundle)];
+        }
+        let image = move |at: usize, permutation: usize| members[at].1[permutation];
+        Parts { size, places: members.map(|it| it.0), image, bundles }
     }
 
     /// The state under other names. Verdicts do not depend on names.
@@ -107,73 +192,27 @@ impl<P: Protocol> World<P> {
         if permutation == 0 {
             return state.clone();
         }
-        self.numbering(|desk| {
-            let members = self.members::<ANY>(desk, &state.nodes)?;
-            let bundles = self.both_ways::<ANY>(desk, &state.links)?;
-            let mut renamed = state.clone();
-            self.rename_nodes::<ANY>(&members, permutation, &mut renamed.nodes);
-            self.rename_links::<ANY>(&bundles, permutation, &mut renamed.links);
-            Ok(renamed)
-        })
-    }
-
-    #[inline(always)]
-    fn both_ways<const N: usize>(
-        &self,
-        desk: &mut Desk<'_, P>,
-        links: &Links,
-    ) -> Result<BothWays, Unnumbered> {
-        let mut bundles = [[EMPTY; 2]; LINKS_MAX];
-        for at in 0..self.size::<N>().1 {
-            bundles[at] = [links[at], self.flipped(desk, links[at])?];
-        }
-        Ok(bundles)
-    }
-
-    #[inline(always)]
-    fn rename_links<const N: usize>(&self, from: &BothWays, permutation: usize, to: &mut Links) {
-        let places = &self.renamings[permutation].links[..self.size::<N>().1];
-        for (&(place, is_flipped), bundles) in places.iter().zip(from) {
-            to[place] = bundles[usize::from(is_flipped)];
-        }
-    }
-
-    #[inline(always)]
-    fn rename_nodes<const N: usize>(
-        &self,
-        from: &[Member<'_>; NODES_MAX],
-        permutation: usize,
-        to: &mut Numbers,
-    ) {
-        let names = &self.renamings[permutation].nodes[..self.size::<N>().0];
-        for (&name, member) in names.iter().zip(from) {
-            let both = self.permutations.in_turn(member.place.permutation.into(), permutation);
-            to[usize::from(name)] = member.images[both];
-        }
+        let (parts, by) = (self.parts(state), &self.symmetry.renamings[permutation]);
+        State { nodes: parts.nodes(by), links: parts.links(by), ..*state }
     }
 
     /// The representative of a state among those that differ only in names, and the permutation
     /// that leads there. Without symmetry every state represents itself.
     pub(crate) fn representative(&self, state: &State) -> (State, usize) {
-        self.numbering(|desk| {
-            let mut chosen = state.clone();
-            let permutation = self.choose::<ANY>(desk, &mut chosen)?;
-            Ok((chosen, permutation))
-        })
+        if self.symmetry.is_trivial() {
+            return (state.clone(), 0);
+        }
+        let ((nodes, links), permutation) = self.symmetry.choose(&self.parts(state));
+        (State { nodes, links, ..*state }, permutation)
     }
 
     /// How many different states this one stands for.
     pub fn orbit_size(&self, state: &State) -> usize {
-        let images = (0..self.permutations.len()).map(|it| {
+        let images = (0..self.permutations().len()).map(|it| {
             let renamed = self.renamed(state, it);
             (renamed.nodes, renamed.links)
         });
         images.collect::<BTreeSet<_>>().len()
-    }
-
-    /// The permutations of the replicas' names.
-    pub(crate) fn permutations(&self) -> &Permutations {
-        &self.permutations
     }
 
     /// The action of the state `renamed` that asks what `action` asks in `state`. Requests may
@@ -187,11 +226,11 @@ impl<P: Protocol> World<P> {
         let (id, Stimulus::Request { id: name, request }) = self.stimulus(state, action)? else {
             return None;
         };
-        let names = self.permutations.get(permutation);
+        let names = self.permutations().get(permutation);
         let new_name = |id: ReplicaId| ReplicaId(names[usize::from(id.0)]);
         let wanted = (name, self.protocol.rename_request(&request, &new_name));
         let id = new_name(id).0;
-        let node = self.nodes.get(renamed.nodes[usize::from(id)]);
+        let node = self.node(renamed.nodes[usize::from(id)]);
         let requests = self.protocol.requests(self.ghosts.get(renamed.ghost), node);
         let nth = requests.iter().position(|request| *request == wanted)?;
         Some(Action::Ask(id, u8::try_from(nth).ok()?))
@@ -199,58 +238,28 @@ impl<P: Protocol> World<P> {
 
     /// The same action under other names.
     pub(crate) fn renamed_action(&self, action: &Action, permutation: usize) -> Action {
-        let name = |id: u8| self.permutations.get(permutation)[usize::from(id)];
-        match *action {
-            Action::Deliver { from, to, message } => {
-                Action::Deliver { from: name(from), to: name(to), message }
-            }
-            Action::Hear { from, to } => Action::Hear { from: name(from), to: name(to) },
-            Action::Persist(id) => Action::Persist(name(id)),
-            Action::Crash(id) => Action::Crash(name(id)),
-            Action::Fire(id, nth) => Action::Fire(name(id), nth),
-            Action::Ask(id, nth) => Action::Ask(name(id), nth),
-            Action::Chore(id, nth) => Action::Chore(name(id), nth),
-            Action::LoseAll => Action::LoseAll,
-            Action::Pass(way) => Action::Pass(renamed_mask(way, name)),
-            Action::Pause(id) => Action::Pause(name(id)),
-            Action::Cut(id, from) => Action::Cut(name(id), renamed_mask(from, name)),
-        }
+        action.renamed(|id| self.permutations().get(permutation)[usize::from(id)])
     }
+}
 
-    /// Puts the representative of a state in its place; the permutation that leads there. It sorts the
-    /// nodes by a key without names; of several, it is the one whose nodes come first, and then whose links
-    /// do.
-    #[inline]
-    pub(super) fn choose<'w, const N: usize>(
-        &'w self,
-        desk: &mut Desk<'w, P>,
-        state: &mut State,
-    ) -> Result<usize, Unnumbered> {
-        if self.permutations.len() == 1 {
-            return Ok(0);
-        }
-        let members = self.members::<N>(desk, &state.nodes)?;
-        let classes = members.map(|it| it.place.class);
-        let mut candidates = self.permutations.sorting(&classes[..self.size::<N>().0]);
-        let mut chosen = candidates.next().expect("some permutation sorts");
-        if chosen == 0 && candidates.len() == 0 {
-            return Ok(0);
-        }
-        let bundles = self.both_ways::<N>(desk, &state.links)?;
-        self.rename_nodes::<N>(&members, chosen, &mut state.nodes);
-        self.rename_links::<N>(&bundles, chosen, &mut state.links);
-        for permutation in candidates {
-            let (mut nodes, mut links) = ([NOBODY; NODES_MAX], [EMPTY; LINKS_MAX]);
-            self.rename_nodes::<N>(&members, permutation, &mut nodes);
-            let order = nodes.cmp(&state.nodes);
-            if order.is_le() {
-                self.rename_links::<N>(&bundles, permutation, &mut links);
-                if order.is_lt() || links < state.links {
-                    (chosen, state.nodes, state.links) = (permutation, nodes, links);
-                }
+impl Action {
+    /// The same under other names.
+    pub(super) fn renamed(&self, name: impl Fn(u8) -> u8 + Copy) -> Self {
+        match *self {
+            Self::Deliver { from, to, message } => {
+                Self::Deliver { from: name(from), to: name(to), message }
             }
+            Self::Hear { from, to } => Self::Hear { from: name(from), to: name(to) },
+            Self::Persist(id) => Self::Persist(name(id)),
+            Self::Crash(id) => Self::Crash(name(id)),
+            Self::Fire(id, nth) => Self::Fire(name(id), nth),
+            Self::Ask(id, nth) => Self::Ask(name(id), nth),
+            Self::Chore(id, nth) => Self::Chore(name(id), nth),
+            Self::LoseAll => Self::LoseAll,
+            Self::Pass(way) => Self::Pass(renamed_mask(way, name)),
+            Self::Pause(id) => Self::Pause(name(id)),
+            Self::Cut(id, from) => Self::Cut(name(id), renamed_mask(from, name)),
         }
-        Ok(chosen)
     }
 }
 

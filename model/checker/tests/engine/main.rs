@@ -10,12 +10,14 @@ use ringleader_checker::engine::{
     self, Checkpoint, Ending, Explore, Limits, Outcome, Plain, Settings,
 };
 use ringleader_checker::group::GroupProtocol;
+use ringleader_checker::packed::Packed;
 use ringleader_checker::protocol::Bounded;
 use ringleader_checker::quorum::QuorumProtocol;
 use ringleader_checker::search::{Engine, Options, Verdict};
 use ringleader_checker::world::World;
 use ringleader_checker::{keyspace_catalog, ladder, models, quorum_catalog, store_catalog};
 use stateright::{Checker, Expectation, Model, Property};
+use std::collections::HashSet;
 use std::path::Path;
 use std::time::Duration;
 use two_phase::TwoPhaseCommit;
@@ -70,6 +72,53 @@ fn counts_what_stateright_counts() {
     assert!(beside >= 20, "only {beside} models are small");
 }
 
+/// More than equal counts: from each state a desk reaches the very states that the world's own steps reach,
+/// and judges them alike. With slow disks and a crash, with two nodes and with four, with clocks, with chores,
+/// with requests that name replicas, and with the other protocols.
+#[test]
+fn a_desk_takes_the_steps_that_the_world_defines() {
+    for name in ["crash", "even", "conflicts", "lease", "evidence", "snapshot-slow", "transfer"] {
+        compare_steps(&entry(name));
+    }
+    quorum_catalog::quick().iter().for_each(compare_steps);
+    keyspace_catalog::quick().iter().for_each(compare_steps);
+    store_catalog::quick().iter().for_each(compare_steps);
+}
+
+/// Depth first, so that late messages are met early, and for so many states.
+fn compare_steps<P: Bounded>(entry: &Entry<P>) {
+    const STATES_MAX: usize = 5_000;
+    let world = entry.world();
+    let (mut desk, mut found) = (world.worker(Width::Narrow), engine::Found::default());
+    let (mut known, mut open) = (HashSet::new(), Vec::new());
+    world.start(&mut desk, &mut found);
+    let mut defined = world.init_states();
+    for _ in 0..STATES_MAX {
+        for raw in found.take_raw() {
+            let mut packed = Vec::new();
+            let verdict = world.finish(&mut desk, &raw, &mut packed);
+            let state = world.unpacked(&packed);
+            for (bit, (name, _)) in world.property_names().iter().enumerate() {
+                assert_eq!(
+                    verdict >> bit & 1 != 0,
+                    world.holds(&state, bit),
+                    "{}: {name}",
+                    entry.name
+                );
+            }
+            let place = defined.iter().position(|it| *it == state);
+            defined.swap_remove(place.unwrap_or_else(|| panic!("{}: no such step", entry.name)));
+            if known.insert(state) {
+                open.push(packed);
+            }
+        }
+        assert_eq!(defined, [], "{}: the desk left these out", entry.name);
+        let Some(packed) = open.pop() else { return };
+        world.expand(&mut desk, &packed, &mut found);
+        defined = world.next_states(&world.unpacked(&packed));
+    }
+}
+
 /// Without symmetry both count the states that the orbits of the representatives add up to.
 #[test]
 fn orbits_add_up_to_the_states_without_symmetry() {
@@ -120,9 +169,9 @@ fn add_up<P: Bounded>(entry: &Entry<P>) -> usize {
 }
 
 /// Every packed state, by a search that compares whole states instead of fingerprints.
-fn each_state<E: Explore>(model: &E) -> std::collections::HashSet<Vec<u8>> {
+fn each_state<E: Explore>(model: &E) -> HashSet<Vec<u8>> {
     let mut worker = model.worker(Width::Narrow);
-    let mut known = std::collections::HashSet::new();
+    let mut known = HashSet::new();
     let mut open = Vec::new();
     let mut found = engine::Found::default();
     model.start(&mut worker, &mut found);
@@ -152,7 +201,6 @@ fn two_phase_commit_has_the_known_number_of_states() {
         let orbits = each_state(&plain);
         assert_eq!(orbits.len() as u64, explore(&plain, &Settings::default()).states);
         let size = |packed: &Vec<u8>| {
-            use ringleader_checker::packed::Packed;
             two_phase::orbit_size(&two_phase::State::unpack(packed).expect("just packed"))
         };
         assert_eq!(orbits.iter().map(size).sum::<u64>(), states, "{managers} managers");
@@ -211,7 +259,7 @@ impl Model for Sums {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Sum(u32);
 
-impl ringleader_checker::packed::Packed for Sum {
+impl Packed for Sum {
     fn pack(&self, bytes: &mut Vec<u8>) {
         bytes.extend_from_slice(&self.0.to_le_bytes());
     }
@@ -232,8 +280,10 @@ fn the_first_counterexample_is_a_shortest_one() {
                 panic!("{forbidden}: {:?}", outcome.ending)
             };
             assert_eq!(path.len(), steps, "{forbidden}");
-            let taken = path.iter().map(|step| [1, 7, 100][step.place as usize]);
-            assert_eq!(taken.sum::<u32>(), forbidden);
+            let sum = |packed: &[u8]| Sum::unpack(packed).expect("just packed").0;
+            let taken: Vec<u32> = path.iter().map(|it| sum(&it.after) - sum(&it.packed)).collect();
+            assert!(taken.iter().all(|it| [1, 7, 100].contains(it)), "{taken:?}");
+            assert_eq!(taken.iter().sum::<u32>(), forbidden);
         }
     }
 }
@@ -287,10 +337,10 @@ fn world() -> World<GroupProtocol> {
 }
 
 /// Stopped after every level, and gone on with in a new process: the same numbers in the end. With calm disks,
-/// and with slow ones and a crash, where nodes change without a step of their own.
+/// with slow ones and a crash, where nodes change without a step of their own, and with clocks.
 #[test]
 fn a_search_that_was_interrupted_counts_the_same() {
-    ["pipelining", "crash"].into_iter().for_each(interrupt);
+    ["pipelining", "crash", "lease-members"].into_iter().for_each(interrupt);
 }
 
 fn interrupt(name: &str) {

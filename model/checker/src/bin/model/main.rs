@@ -9,7 +9,8 @@ mod random;
 mod replay;
 
 use clap::{Parser, Subcommand};
-use std::process::ExitCode;
+use std::os::unix::process::CommandExt;
+use std::process::{Command, ExitCode};
 
 /// Explores the protocol machines exhaustively within stated bounds: the same machines that the
 /// server runs.
@@ -55,7 +56,11 @@ enum Subcommands {
 }
 
 fn main() -> ExitCode {
-    let result = match Arguments::parse().command {
+    let command = Arguments::parse().command;
+    if matches!(command, Subcommands::Check(_) | Subcommands::Random(_)) {
+        ask_for_huge_pages();
+    }
+    let result = match command {
         Subcommands::List => check::list(),
         Subcommands::Check(command) => command.run(),
         Subcommands::Random(command) => command.run(),
@@ -68,4 +73,20 @@ fn main() -> ExitCode {
         eprintln!("model: {error:#}");
         ExitCode::from(output::UNUSABLE)
     })
+}
+
+/// A search reads its tables at random, and finds them up to a third sooner in huge pages. The C library puts
+/// its heap there only if it is told so before a program starts: so this one starts anew, in place, unless its
+/// user has tuned that library.
+fn ask_for_huge_pages() {
+    const TUNABLES: &str = "GLIBC_TUNABLES";
+    if cfg!(target_env = "gnu")
+        && std::env::var_os(TUNABLES).is_none()
+        && let Ok(program) = std::env::current_exe()
+    {
+        let mut anew = Command::new(program);
+        anew.args(std::env::args_os().skip(1)).env(TUNABLES, "glibc.malloc.hugetlb=1");
+        // If that fails, it goes on as it is.
+        let _ = anew.exec();
+    }
 }

@@ -1,0 +1,71 @@
+//! Which properties hold in a state: one bit for each.
+
+use super::network::{EMPTY, LINKS_MAX};
+use super::{NOBODY, NODES_MAX, Numbers, State, World};
+use crate::protocol::{Outlines, Predicate, Protocol, Snapshot};
+
+/// The properties that look at the same things.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Part {
+    OfOutlines,
+    OfNodes,
+}
+
+/// All that a part of a verdict depends on.
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+pub(super) struct Subject {
+    /// The numbers of the nodes, or of their outlines.
+    pub(super) nodes: Numbers,
+    pub(super) ghost: u32,
+    /// Whether nothing is on its way; false for outlines, which do not tell.
+    pub(super) silent: bool,
+}
+
+impl<P: Protocol> World<P> {
+    pub(super) fn verdict(&self, state: &State) -> u32 {
+        let of_part = |part: Part| {
+            let mut subject =
+                Subject { nodes: [NOBODY; NODES_MAX], ghost: state.ghost, silent: false };
+            for (to, node) in subject.nodes.iter_mut().zip(self.numbers(&state.nodes)) {
+                *to = if part == Part::OfNodes { node } else { self.outline(node) };
+            }
+            subject.silent = part == Part::OfNodes && state.links == [EMPTY; LINKS_MAX];
+            self.known.verdicts[part as usize].recall(subject, || self.judge(part, &subject))
+        };
+        let parts = [Part::OfOutlines, Part::OfNodes].into_iter().filter(|&it| self.has_part(it));
+        parts.map(of_part).fold(0, |verdict, bits| verdict | bits)
+    }
+
+    /// Whether any property belongs to this part.
+    pub(super) fn has_part(&self, part: Part) -> bool {
+        let mut predicates = self.properties.iter().map(|it| &it.predicate);
+        predicates.any(|it| matches!(it, Predicate::Nodes(_)) == (part == Part::OfNodes))
+    }
+
+    /// The number of a node's [`Protocol::outline`].
+    pub(super) fn outline(&self, node: u32) -> u32 {
+        let number = || self.outlines.number(self.protocol.outline(self.viewed(node)));
+        *self.known.outlines.get_or_fill(node as usize, number)
+    }
+
+    /// The bits of those properties of a part that hold.
+    pub(super) fn judge(&self, part: Part, subject: &Subject) -> u32 {
+        let (numbers, ghost) = (self.numbers(&subject.nodes), self.ghosts.get(subject.ghost));
+        let bits = |holds: &dyn Fn(&Predicate<P>) -> bool| {
+            let numbered = self.properties.iter().enumerate();
+            numbered.map(|(bit, it)| u32::from(holds(&it.predicate)) << bit).sum()
+        };
+        match part {
+            Part::OfOutlines => {
+                let nodes = numbers.map(|it| self.outlines.get(it)).collect();
+                let seen = Outlines { nodes, ghost };
+                bits(&|it| matches!(it, Predicate::Outlines(holds) if holds(&self.protocol, &seen)))
+            }
+            Part::OfNodes => {
+                let (nodes, views) = numbers.map(|it| self.viewed(it)).unzip();
+                let seen = Snapshot { nodes, views, ghost, silent: subject.silent };
+                bits(&|it| matches!(it, Predicate::Nodes(holds) if holds(&self.protocol, &seen)))
+            }
+        }
+    }
+}
