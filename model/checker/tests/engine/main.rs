@@ -2,8 +2,10 @@
 //! And what stateright does not have: symmetry in a breadth-first search, shortest counterexamples
 //! at once, limits, and searches that go on from a file.
 
+mod orbits;
 mod two_phase;
 
+use orbits::{add_up, each_state};
 use ringleader_checker::catalog::{self, Entry};
 use ringleader_checker::engine::fingerprint::Width;
 use ringleader_checker::engine::{
@@ -15,8 +17,8 @@ use ringleader_checker::protocol::Bounded;
 use ringleader_checker::quorum::QuorumProtocol;
 use ringleader_checker::search::{Engine, Options, Verdict};
 use ringleader_checker::world::World;
-use ringleader_checker::{keyspace_catalog, ladder, models, quorum_catalog, store_catalog};
-use stateright::{Checker, Expectation, Model, Property};
+use ringleader_checker::{keyspace_catalog, models, quorum_catalog, store_catalog};
+use stateright::{Expectation, Model, Property};
 use std::collections::HashSet;
 use std::path::Path;
 use std::time::Duration;
@@ -119,7 +121,8 @@ fn compare_steps<P: Bounded>(entry: &Entry<P>) {
     }
 }
 
-/// Without symmetry both count the states that the orbits of the representatives add up to.
+/// Without symmetry both count the states that the orbits of the representatives add up to. The bench `orbits`
+/// does this for the whole quick tier.
 #[test]
 fn orbits_add_up_to_the_states_without_symmetry() {
     for name in ["alone", "even", "crash", "evidence"] {
@@ -131,61 +134,6 @@ fn orbits_add_up_to_the_states_without_symmetry() {
     keyspace_catalog::quick().iter().filter(|it| it.pinned < NAMED_MAX).for_each(|it| {
         add_up(it);
     });
-}
-
-/// So they do in every quick model that is explored to its end.
-#[test]
-#[ignore = "many minutes and gigabytes: run with --release --nocapture"]
-fn orbits_add_up_in_the_whole_quick_tier() {
-    fn add_up_each<P: Bounded>(entries: &[Entry<P>]) -> usize {
-        let holding = entries.iter().filter(|it| it.expected.is_none());
-        let sums: Vec<_> = holding.map(add_up).collect();
-        sums.len()
-    }
-    let compared = add_up_each(&quorum_catalog::quick())
-        + add_up_each(&keyspace_catalog::quick())
-        + add_up_each(&store_catalog::quick())
-        + add_up_each(&catalog::quick())
-        + add_up_each(&ladder::quick());
-    let holding = models::quick().into_iter().filter(|it| it.expected().is_none());
-    assert_eq!(compared, holding.count(), "a catalogue is left out");
-}
-
-/// How many states there are without symmetry.
-fn add_up<P: Bounded>(entry: &Entry<P>) -> usize {
-    let world = entry.world();
-    let representatives = each_state(&world);
-    let orbits = representatives.iter().map(|packed| world.orbit_size(&world.unpacked(packed)));
-    let sum = orbits.sum::<usize>();
-    let all = explore(&entry.world_with_names(), &Settings::default());
-    assert_eq!(all.states, sum as u64, "{}", entry.name);
-    let arbiter = entry.world_with_names().checker().threads(2).spawn_bfs().join();
-    assert_eq!(arbiter.unique_state_count(), sum, "{}", entry.name);
-    // It counts the first state among what it generated.
-    let steps = arbiter.state_count() as u64 - 1;
-    assert_eq!(steps, all.transitions, "{}", entry.name);
-    println!("{}: {} orbits, {sum} states, {steps} steps", entry.name, representatives.len());
-    sum
-}
-
-/// Every packed state, by a search that compares whole states instead of fingerprints.
-fn each_state<E: Explore>(model: &E) -> HashSet<Vec<u8>> {
-    let mut worker = model.worker(Width::Narrow);
-    let mut known = HashSet::new();
-    let mut open = Vec::new();
-    let mut found = engine::Found::default();
-    model.start(&mut worker, &mut found);
-    loop {
-        for raw in found.take_raw() {
-            let mut packed = Vec::new();
-            model.finish(&mut worker, &raw, &mut packed);
-            if known.insert(packed.clone()) {
-                open.push(packed);
-            }
-        }
-        let Some(packed) = open.pop() else { return known };
-        model.expand(&mut worker, &packed, &mut found);
-    }
 }
 
 /// The numbers that everybody gets: 288, 8,832 and 296,448 states.

@@ -1,0 +1,46 @@
+//! Three ways to count the states of a world without symmetry: by its orbits, by the engine, by stateright.
+
+use ringleader_checker::catalog::Entry;
+use ringleader_checker::engine::fingerprint::Width;
+use ringleader_checker::engine::{self, Explore, Settings};
+use ringleader_checker::protocol::Bounded;
+use stateright::{Checker, Model};
+use std::collections::HashSet;
+
+/// How many states there are without symmetry.
+pub(crate) fn add_up<P: Bounded>(entry: &Entry<P>) -> usize {
+    let world = entry.world();
+    let representatives = each_state(&world);
+    let orbits = representatives.iter().map(|packed| world.orbit_size(&world.unpacked(packed)));
+    let sum = orbits.sum::<usize>();
+    let all = engine::explore(&entry.world_with_names(), &Settings::default(), &mut |_| ());
+    let all = all.expect("no checkpoint, no error");
+    assert_eq!(all.states, sum as u64, "{}", entry.name);
+    let arbiter = entry.world_with_names().checker().threads(2).spawn_bfs().join();
+    assert_eq!(arbiter.unique_state_count(), sum, "{}", entry.name);
+    // It counts the first state among what it generated.
+    let steps = arbiter.state_count() as u64 - 1;
+    assert_eq!(steps, all.transitions, "{}", entry.name);
+    println!("{}: {} orbits, {sum} states, {steps} steps", entry.name, representatives.len());
+    sum
+}
+
+/// Every packed state, by a search that compares whole states instead of fingerprints.
+pub(crate) fn each_state<E: Explore>(model: &E) -> HashSet<Vec<u8>> {
+    let mut worker = model.worker(Width::Narrow);
+    let mut known = HashSet::new();
+    let mut open = Vec::new();
+    let mut found = engine::Found::default();
+    model.start(&mut worker, &mut found);
+    loop {
+        for raw in found.take_raw() {
+            let mut packed = Vec::new();
+            model.finish(&mut worker, &raw, &mut packed);
+            if known.insert(packed.clone()) {
+                open.push(packed);
+            }
+        }
+        let Some(packed) = open.pop() else { return known };
+        model.expand(&mut worker, &packed, &mut found);
+    }
+}
