@@ -331,7 +331,9 @@ impl Protocol for KeyspaceProtocol {
             // A request that was answered long ago may yet be refused, and the refusal be news.
             Message::Do { number, token, .. } => {
                 let may_learn = |party: &Party| {
-                    party.first().is_some_and(|it| self.may_change(it.map().find(*token)))
+                    // A map with a hole finds nothing, and is for `MAP-1` to report.
+                    let router = party.first().filter(|it| it.map().covers_everything_once());
+                    router.is_some_and(|it| self.may_change(it.map().find(*token)))
                 };
                 from.machine.first().is_some_and(|it| it.awaits(*number))
                     || may_learn(&from.machine)

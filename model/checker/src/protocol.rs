@@ -168,7 +168,8 @@ pub trait Protocol: Explored + Ord {
     /// later. Forgetting one that may not changes no reachable node state; every rule names the durable
     /// fact it relies on. Without it none is forgotten.
     ///
-    /// This and the next two are asked ahead, also of messages that will never go this way.
+    /// This and the next two are asked ahead, also of messages that will never go this way, and before a state
+    /// is judged: they must not panic where a property is broken.
     fn concerns(
         &self,
         _from: ReplicaId,
