@@ -166,6 +166,7 @@ fn by_own_engine<P: Protocol>(
     options: Options,
     progress: &mut dyn FnMut(Progress),
 ) -> Report {
+    let anew = Options { checkpoint: None, ..options };
     let Options { threads, time_limit, memory_bytes_max, width, checkpoint, .. } = options;
     let limits = Limits { time: time_limit, memory_bytes: memory_bytes_max };
     let settings = Settings { threads, width, limits, checkpoint };
@@ -183,7 +184,9 @@ fn by_own_engine<P: Protocol>(
             judge_vacuity(world, &seen, &coverage, unreachable_marks)
         }
         Ending::Violated { property, path } => {
-            let (property, trace) = told(name, world, property, &path);
+            let Some((property, trace)) = told(name, world, property, &path) else {
+                return by_own_engine(name, &world.with_names(), unreachable_marks, anew, progress);
+            };
             Verdict::Violated { property, trace }
         }
         Ending::OutOfTime | Ending::OutOfMemory => Verdict::Incomplete,
@@ -209,25 +212,28 @@ pub fn roam<P: Protocol>(
     progress: &mut dyn FnMut(u64),
 ) -> (Roamed, Option<(&'static str, Trace)>) {
     let mut roamed = engine::roam(world, how, progress);
-    let violated =
-        roamed.violated.take().map(|(property, path)| told(name, world, property, &path));
-    (roamed, violated)
+    let Some((property, path)) = roamed.violated.take() else { return (roamed, None) };
+    match told(name, world, property, &path) {
+        None => roam(name, &world.with_names(), how, progress),
+        violated => (roamed, violated),
+    }
 }
 
 /// The name of a property that the engine saw fail, and the way there. The world takes every step again, and
-/// judges the last state itself.
+/// judges the last state itself. Nothing if it disagrees: then a rule depends on the names of replicas, as a
+/// broken one may, and only a search without symmetry finds a true way.
 fn told<P: Protocol>(
     name: &str,
     world: &World<P>,
     property: usize,
     path: &[Step],
-) -> (&'static str, Trace) {
-    let last =
-        path.last().map_or_else(|| world.init_states().remove(0), |it| world.unpacked(&it.after));
-    let (property, holds) = (world.property_names()[property].0, world.holds(&last, property));
-    assert!(!holds, "the engine saw {property} fail, and the world does not");
-    let actions: Vec<Action> = path.iter().map(|step| world.action_of(step)).collect();
-    (property, narrate(world, name, property, &actions))
+) -> Option<(&'static str, Trace)> {
+    let first = || world.init_states().remove(0);
+    let last = path.last().map_or_else(first, |it| world.unpacked(&it.after));
+    let actions: Option<Vec<Action>> = path.iter().map(|step| world.action_of(step)).collect();
+    let actions = actions.filter(|_| !world.holds(&last, property))?;
+    let property = world.property_names()[property].0;
+    Some((property, narrate(world, name, property, &actions)))
 }
 
 /// Counts are kept in 64 bits; nobody visits more states than there are addresses.

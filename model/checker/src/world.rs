@@ -239,6 +239,19 @@ impl<P: Protocol> World<P> {
         }
     }
 
+    /// A new world like this one, in which states that differ in names are different.
+    ///
+    /// # Panics
+    ///
+    /// If they are in this one.
+    pub(crate) fn with_names(&self) -> Self {
+        assert!(!self.symmetry.is_trivial(), "engine and world differ, and symmetry is not why");
+        let mut world = Self::new(self.protocol.clone(), Bounds { symmetry: false, ..self.bounds });
+        world.properties.retain(|it| self.names.contains(&(it.name, it.kind)));
+        world.names.clone_from(&self.names);
+        world
+    }
+
     /// The protocol.
     pub fn protocol(&self) -> &P {
         &self.protocol

@@ -20,13 +20,13 @@ use crate::protocol::{Kind, Protocol};
 pub struct Desk<'w>(Box<dyn AnyDesk + 'w>);
 
 impl<P: Protocol> World<P> {
-    /// An action that takes a step of the engine. It is found by taking each: so what the engine reports is a
-    /// path of the world as it is defined.
+    /// An action that takes a step of the engine. It is found by taking each: nothing if the world, as it is
+    /// defined, has no such step.
     ///
     /// # Panics
     ///
-    /// If the step is not one of this world's.
-    pub fn action_of(&self, step: &Step) -> Action {
+    /// If its states are not this world's.
+    pub fn action_of(&self, step: &Step) -> Option<Action> {
         let open = |packed| desk::unpack(packed, self.size()).expect("packed by this world");
         let (state, after) = (open(&step.packed), open(&step.after));
         let mut found = None;
@@ -35,7 +35,7 @@ impl<P: Protocol> World<P> {
                 found.get_or_insert_with(|| action.clone());
             }
         });
-        found.expect("a step of this world")
+        found
     }
 
     /// The state that the engine packed.
