@@ -53,7 +53,7 @@ pub trait Explore: Sync {
     /// Reports the initial states.
     fn start<'w>(&'w self, worker: &mut Self::Worker<'w>, found: &mut Found);
 
-    /// Reports the successors of a packed state, in an order that depends on nothing but it.
+    /// Reports the successors of a packed state, in any order.
     fn expand<'w>(&'w self, worker: &mut Self::Worker<'w>, packed: &[u8], found: &mut Found);
 
     /// The same for several states, where it does not matter whose successor a state is: what they

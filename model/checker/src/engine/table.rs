@@ -208,7 +208,7 @@ mod tests {
 
     /// 8 bytes at a load between 68 and 85 %; at first from 56 %. All keys are in the first stripe.
     #[test]
-    fn costs_less_than_twelve_bytes_a_key() {
+    fn costs_less_than_twelve_bytes_a_key_once_it_is_large() {
         let table = Table::<1, 1>::new();
         for number in 1..=1_000_000_u64 {
             table.insert([mix(number, 0) >> STRIPE_BITS]);

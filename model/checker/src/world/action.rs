@@ -196,12 +196,7 @@ impl<P: Protocol> World<P> {
         actions.extend(chores.map(|(nth, _)| Action::Chore(id, nth)));
     }
 
-    pub(super) fn hearsay_between(
-        &self,
-        state: &State,
-        (from, to): (u8, u8),
-        actions: &mut Vec<Action>,
-    ) {
+    fn hearsay_between(&self, state: &State, (from, to): (u8, u8), actions: &mut Vec<Action>) {
         let node = |id: u8| self.node(state.nodes[usize::from(id)]);
         if self.heard(node(from), node(to)).is_some() {
             actions.push(Action::Hear { from, to });

@@ -1,7 +1,7 @@
 //! What holds for one node's state holds, under other names, for its whole class.
 //!
-//! So a desk asks about the first member of each class only, and renames the answer: up to
-//! six states share the work among three nodes, and 120 among five. `World::advance` does not: if a rule
+//! So a desk asks about the first member of each class only, and renames the answer (moves it renames itself):
+//! up to six states share the work among three nodes, and 120 among five. `World::advance` does not: if a rule
 //! depended on names after all, the two would count differently.
 
 use super::World;
@@ -13,7 +13,7 @@ pub(super) struct Alike<'w, P: Protocol> {
     world: &'w World<P>,
     node: u32,
     /// That member.
-    pub(super) first: u32,
+    first: u32,
     /// What makes this one of it.
     permutation: usize,
 }

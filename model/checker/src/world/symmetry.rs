@@ -244,7 +244,7 @@ impl<P: Protocol> World<P> {
 
 impl Action {
     /// The same under other names.
-    pub(super) fn renamed(&self, name: impl Fn(u8) -> u8 + Copy) -> Self {
+    fn renamed(&self, name: impl Fn(u8) -> u8 + Copy) -> Self {
         match *self {
             Self::Deliver { from, to, message } => {
                 Self::Deliver { from: name(from), to: name(to), message }

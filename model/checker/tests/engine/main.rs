@@ -75,8 +75,8 @@ fn counts_what_stateright_counts() {
 }
 
 /// More than equal counts: from each state a desk reaches the very states that the world's own steps reach,
-/// and judges them alike. With slow disks and a crash, with two nodes and with four, with clocks, with chores,
-/// with requests that name replicas, and with the other protocols.
+/// and judges them alike. With slow disks and a crash, with four nodes, with clocks; without symmetry with chores
+/// and with transfers; and with the other protocols.
 #[test]
 fn a_desk_takes_the_steps_that_the_world_defines() {
     for name in ["crash", "even", "conflicts", "lease", "evidence", "snapshot-slow", "transfer"] {
