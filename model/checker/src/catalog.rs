@@ -9,7 +9,7 @@ pub(crate) mod timed;
 use crate::group::{AfterLoss, Clients, GroupProtocol, Members, Timed};
 use crate::node::Fsync;
 use crate::protocol::{Bounded, Kind, Protocol};
-use crate::search::{self, Options, Progress, Report};
+use crate::search::{self, Options, Progress, Report, Verdict};
 use crate::trap::{self, Goal};
 use crate::world::{Bounds, State, World};
 use ringleader_core::group::{AnnounceCommit, AtElection, Trim};
@@ -349,6 +349,11 @@ impl<P: Bounded> Entry<P> {
             }
             world
         };
-        search::check(self.name, &make, self.unreachable, options, progress)
+        let mut report = search::check(self.name, &make, self.unreachable, options, progress);
+        // Such a model is there for its violation, and does not say what else happens in it.
+        if self.expected.is_some() && matches!(report.verdict, Verdict::Vacuous { .. }) {
+            report.verdict = Verdict::Holds;
+        }
+        report
     }
 }

@@ -33,6 +33,8 @@ pub mod narrate;
 
 pub mod walk;
 
+mod explorer;
+
 pub mod search;
 
 pub mod trap;

@@ -2,6 +2,7 @@
 
 use crate::catalog::{self, Entry};
 use crate::engine::{Roam, Roamed};
+use crate::explorer::Explorer;
 use crate::ladder;
 use crate::narrate::{ReplayError, Replayed, replay};
 use crate::protocol::Bounded;
@@ -112,7 +113,7 @@ impl<P: Bounded> Listed for Entry<P> {
     }
 
     fn explore(&self, address: SocketAddr) {
-        let _ = self.world_with_names().checker().serve(address);
+        let _ = Explorer(self.world_with_names()).checker().serve(address);
     }
 }
 

@@ -140,7 +140,7 @@ pub fn replay<P: Protocol>(world: &World<P>, trace: &Trace) -> Result<Replayed, 
     for (number, wanted) in trace.steps.iter().enumerate() {
         let mut actions = Vec::new();
         world.actions(&state, &mut actions);
-        actions.push(Action::LoseAll);
+        actions.extend(world.can_lose_all().then_some(Action::LoseAll));
         let named = actions.iter().map(|action| (action, name(world, &state, action)));
         let named: Vec<_> = named.collect();
         let is_wanted = |(_, it): &&(&Action, Step)| {
@@ -159,6 +159,11 @@ pub fn replay<P: Protocol>(world: &World<P>, trace: &Trace) -> Result<Replayed, 
     };
     let violated = named.filter(broken).map(|(_, (name, _))| *name).collect();
     Ok(Replayed { trace: Trace { steps, ..trace.clone() }, violated })
+}
+
+/// An action in one line, with the node to which it happens.
+pub(crate) fn in_words<P: Protocol>(world: &World<P>, state: &State, action: &Action) -> String {
+    show(&name(world, state, action))
 }
 
 fn show(step: &Step) -> String {

@@ -70,7 +70,7 @@ pub struct Report {
     pub states: usize,
     /// Steps between them.
     pub transitions: usize,
-    /// The length of the longest shortest path.
+    /// The length of the longest shortest path. Stateright on several threads may say more.
     pub depth: usize,
     /// Wall time.
     pub elapsed: Duration,
@@ -105,8 +105,11 @@ pub enum Verdict {
         /// What never happened.
         missing: Vec<&'static str>,
     },
-    /// The time or the memory ran out first.
-    Incomplete,
+    /// A limit was reached first.
+    Incomplete {
+        /// What ran out.
+        out_of: Resource,
+    },
     /// The search could not begin or not go on.
     Unusable {
         /// What is wrong with its checkpoint.
@@ -114,6 +117,26 @@ pub enum Verdict {
     },
 }
 
+/// What a search may run out of.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Resource {
+    /// [`Options::time_limit`].
+    Time,
+    /// [`Options::memory_bytes_max`].
+    Memory,
+}
+
+impl std::fmt::Display for Resource {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(match self {
+            Self::Time => "time",
+            Self::Memory => "memory",
+        })
+    }
+}
+
+/// Stateright adds its limit to the time of day, which a longer one may overflow.
+const CENTURY: Duration = Duration::from_hours(100 * 365 * 24);
 /// How often progress is reported.
 const REPORT_EVERY: Duration = Duration::from_millis(500);
 /// How often the end of a search is looked for.
@@ -121,7 +144,8 @@ const POLL_EVERY: Duration = Duration::from_millis(2);
 
 /// Explores a world. `make` makes it, anew for each search that is needed.
 ///
-/// A time limit binds stateright only if it searches on several threads.
+/// A time limit binds stateright only if it searches on several threads. No limit binds the search for the way to
+/// a violation that was found.
 ///
 /// # Panics
 ///
@@ -189,7 +213,8 @@ fn by_own_engine<P: Protocol>(
             };
             Verdict::Violated { property, trace }
         }
-        Ending::OutOfTime | Ending::OutOfMemory => Verdict::Incomplete,
+        Ending::OutOfTime => Verdict::Incomplete { out_of: Resource::Time },
+        Ending::OutOfMemory => Verdict::Incomplete { out_of: Resource::Memory },
     };
     Report {
         states: whole(outcome.states),
@@ -265,7 +290,9 @@ fn by_stateright<P: Protocol>(
     let started = Instant::now();
     let mut builder =
         make().checker().threads(options.threads).finish_when(HasDiscoveries::AnyFailures);
-    if let Some(limit) = options.time_limit {
+    // One thread never looks at the limit, and so what it finds is complete.
+    let limit = options.time_limit.filter(|_| options.threads > 1).map(|it| it.min(CENTURY));
+    if let Some(limit) = limit {
         builder = builder.timeout(limit);
     }
     let mut checker = builder.spawn_bfs();
@@ -282,17 +309,19 @@ fn by_stateright<P: Protocol>(
     for handle in handles {
         handle.join().expect("no property panics");
     }
-    let out_of_time = options.time_limit.is_some_and(|limit| started.elapsed() > limit);
+    let out_of_time = limit.is_some_and(|limit| started.elapsed() > limit);
     let world = checker.model();
+    // Now, for to ask about a discovery takes its steps again.
+    let coverage = world.coverage();
     let verdict = match first_failure(&checker) {
         Some((property, actions)) => {
             Verdict::Violated { property, trace: shortest(name, make, property, world, &actions) }
         }
-        None if out_of_time => Verdict::Incomplete,
+        None if out_of_time => Verdict::Incomplete { out_of: Resource::Time },
         None => {
             let names = world.property_names();
             let seen = |bit: usize| checker.discovery(names[bit].0).is_some();
-            judge_vacuity(world, &seen, &world.coverage(), unreachable_marks)
+            judge_vacuity(world, &seen, &coverage, unreachable_marks)
         }
     };
     let states = checker.unique_state_count();
@@ -304,7 +333,7 @@ fn by_stateright<P: Protocol>(
         elapsed: started.elapsed(),
         cpu: None,
         verdict,
-        coverage: world.coverage(),
+        coverage,
         bytes_max: None,
         collision_odds: Some(collision_odds(states as u64, Width::Narrow)),
     }

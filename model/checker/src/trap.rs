@@ -18,7 +18,7 @@
 
 use crate::narrate::narrate;
 use crate::protocol::Protocol;
-use crate::search::{Progress, Report, Verdict, cpu_since, cpu_time};
+use crate::search::{Progress, Report, Resource, Verdict, cpu_since, cpu_time};
 use crate::world::{Action, State, World};
 use rustc_hash::FxHashMap;
 use stateright::Model;
@@ -72,7 +72,8 @@ pub fn check<P: Protocol>(
         cleared.into_iter().map(|(state, number)| (number, state)).collect();
     judged.sort_unstable_by_key(|(number, _)| *number);
     let count = judged.len();
-    judged.retain(|(_, state)| !is_saved_by_a_schedule(world, goal, state));
+    let is_late = || deadline.is_some_and(|it| Instant::now() >= it);
+    judged.retain(|(_, state)| is_late() || !is_saved_by_a_schedule(world, goal, state));
     let starts = judged.iter().map(|(_, state)| state.clone()).collect();
     let is_needed = |state: &State, action: &Action, _: &State| {
         !(goal.reached)(world, state) && is_reliable(world, state, action)
@@ -81,7 +82,7 @@ pub fn check<P: Protocol>(
     let verdict = if bounded.complete && future.complete {
         judge(name, world, goal, &bounded, &judged, &future)
     } else {
-        Verdict::Incomplete
+        Verdict::Incomplete { out_of: Resource::Time }
     };
     let reserve = future.states.iter().filter(|state| !within(state)).count();
     let good = future.states.iter().filter(|state| (goal.reached)(world, state)).count();

@@ -36,7 +36,6 @@ pub use action::{ACTION_KINDS, Action};
 
 use crate::clock::Clocks;
 use crate::intern::{AppendOnly, Interner};
-use crate::narrate::narrate;
 use crate::node::{Fsync, Node};
 use crate::permutation::Permutations;
 use crate::protocol::{Kind, Protocol};
@@ -45,8 +44,7 @@ use ringleader_core::ids::ReplicaId;
 use ringleader_core::machine::Machine;
 use ringleader_core::quorum::ReplicaSet;
 use rustc_hash::FxBuildHasher;
-use stateright::{Model, Path, Property};
-use std::fmt::Write as _;
+use stateright::{Model, Property};
 use std::hash::Hash;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, RwLock};
@@ -273,6 +271,18 @@ impl<P: Protocol> World<P> {
         self.names.retain(|it| it.0 == name);
     }
 
+    /// Its properties, for stateright and a model of the same states.
+    pub(crate) fn properties_of<M: Model<State = State>>(&self) -> Vec<Property<M>> {
+        assert!(self.names.len() <= HOLDS.len(), "at most {} properties", HOLDS.len());
+        let named = self.names.iter().enumerate();
+        named
+            .map(|(bit, &(name, kind))| match kind {
+                Kind::Always => Property::always(name, bit_test(bit)),
+                Kind::Sometimes => Property::sometimes(name, bit_test(bit)),
+            })
+            .collect()
+    }
+
     /// How often each kind of action was taken, and each mark hit.
     pub fn coverage(&self) -> Vec<(&'static str, u64)> {
         let counters = self.taken.iter().chain(&self.marked);
@@ -325,16 +335,19 @@ impl<P: Protocol> World<P> {
         state.verdict & 1 << property != 0
     }
 
+    /// Whether all messages can be lost at once. Not if some wait for disks: one that waits is forgotten where
+    /// the same is on its way.
+    pub fn can_lose_all(&self) -> bool {
+        self.bounds.fsync == Fsync::Immediate || !self.protocol.forgets_waiting()
+    }
+
     /// The state after every message was lost; nothing if none is on its way.
     ///
     /// # Panics
     ///
-    /// If messages wait for disks in this world: one that waits is forgotten where the same is on its way.
+    /// Unless [`Self::can_lose_all`].
     pub fn without_messages(&self, state: &State) -> Option<State> {
-        assert!(
-            self.bounds.fsync == Fsync::Immediate || !self.protocol.forgets_waiting(),
-            "a search for traps needs writes that are durable at once"
-        );
+        assert!(self.can_lose_all(), "a search for traps needs writes that are durable at once");
         let links = [EMPTY; LINKS_MAX];
         (state.links != links).then(|| State { links, ..state.clone() })
     }
@@ -417,41 +430,8 @@ impl<P: Protocol> Model for World<P> {
         Some(self.representative(&next).0)
     }
 
-    fn format_action(&self, action: &Action) -> String {
-        if let Action::Deliver { from, to, message } = *action {
-            let says = self.protocol.describe_message(self.messages.get(message));
-            return format!("{from} to {to}: {says}");
-        }
-        format!("{action:?}")
-    }
-
-    fn format_step(&self, state: &State, action: Action) -> Option<String> {
-        let next = self.next_state(state, action)?;
-        let mut text = String::new();
-        for (id, node) in self.nodes_of(&next).into_iter().enumerate() {
-            let _ = writeln!(text, "node {id}: {}", self.protocol.describe_node(node));
-        }
-        for Envelope { from, to, message } in self.network_of(&next) {
-            let says = self.protocol.describe_message(message);
-            let _ = writeln!(text, "on its way, {} to {}: {says}", from.0, to.0);
-        }
-        Some(text)
-    }
-
-    fn as_svg(&self, path: Path<State, Action>) -> Option<String> {
-        let trace = narrate(self, "", "", &path.into_actions());
-        Some(ringleader_trace::html::svg(&trace))
-    }
-
     fn properties(&self) -> Vec<Property<Self>> {
-        assert!(self.names.len() <= HOLDS.len(), "at most {} properties", HOLDS.len());
-        let named = self.names.iter().enumerate();
-        named
-            .map(|(bit, &(name, kind))| match kind {
-                Kind::Always => Property::always(name, bit_test(bit)),
-                Kind::Sometimes => Property::sometimes(name, bit_test(bit)),
-            })
-            .collect()
+        self.properties_of()
     }
 }
 
@@ -464,13 +444,13 @@ fn replicas(mask: u8) -> ReplicaSet {
 const HOLDS: [(); 24] = [(); 24];
 
 /// Stateright's conditions are plain functions, so there is one per bit.
-fn bit_test<P: Protocol>(bit: usize) -> fn(&World<P>, &State) -> bool {
+fn bit_test<M>(bit: usize) -> fn(&M, &State) -> bool {
     macro_rules! tests {
         ($($n:literal)*) => {
-            [$(|_: &World<P>, state: &State| state.verdict & 1 << $n != 0),*]
+            [$(|_: &M, state: &State| state.verdict & 1 << $n != 0),*]
         };
     }
-    let tests: [fn(&World<P>, &State) -> bool; HOLDS.len()] =
+    let tests: [fn(&M, &State) -> bool; HOLDS.len()] =
         tests!(0 1 2 3 4 5 6 7 8 9 10 11 12 13 14 15 16 17 18 19 20 21 22 23);
     tests[bit]
 }

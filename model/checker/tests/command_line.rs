@@ -1,5 +1,6 @@
 //! The `model` command from outside: what it refuses, how it says so, and its exit codes.
 
+use serde_json::{Value, json};
 use std::process::{Command, Output, Stdio};
 
 fn model(arguments: &[&str]) -> Output {
@@ -16,15 +17,29 @@ fn check(arguments: &[&str], code: i32, says: &str) {
     assert!(error.contains(says), "{arguments:?}: {error}");
 }
 
+/// What `check` with these arguments prints for programs; it must end with `code`.
+#[track_caller]
+fn document(arguments: &[&str], code: i32) -> Value {
+    let output = model(&[&["check", "--json"], arguments].concat());
+    assert_eq!(output.status.code(), Some(code), "{arguments:?}");
+    serde_json::from_slice(&output.stdout).expect("one JSON document")
+}
+
 #[test]
 fn arguments_that_cannot_be_used_are_named() {
     check(&["check", "nosuch"], 2, "model: no model is called \"nosuch\"; there are alone, crash");
     check(&["check", "alone", "--property", "X-1"], 2, "model alone has no property \"X-1\"");
     check(&["check", "--bounds", "deepest"], 2, "possible values: quick, standard, deep");
-    check(&["check", "alone", "--max-memory", "1T"], 2, "invalid digit");
+    check(&["check", "alone", "--max-memory", "1T"], 2, "a number, or one with K, M or G");
     check(&["check", "--checkpoint", "file"], 2, "--checkpoint is for one model and our own");
     check(&["check", "--nosuch"], 2, "unexpected argument '--nosuch'");
     check(&["check", "alone", "--threads", "0"], 2, "0 is not in 1..=256");
+    let stateright = |rest: &[&'static str]| [&["check", "--engine", "stateright"], rest].concat();
+    check(&stateright(&["--wide"]), 2, "stateright has no --wide or --max-memory");
+    check(&stateright(&["--threads", "1", "--time-limit", "9"]), 2, "only on several --threads");
+    check(&["check", "alone", "--checkpoint", "/nonexistent/x"], 2, "checkpoint /nonexistent/x: ");
+    check(&["quorum", "--copies", "1", "--only", "3,2,2"], 2, "more copies than --copies 1");
+    check(&["replay", "/dev/zero"], 2, "/dev/zero: longer than the 67108864 bytes");
     check(&["explore", "nosuch"], 2, "no model is called \"nosuch\"");
     check(&["random", "traps"], 2, "model traps asks what can follow, which no walk shows");
     check(&["replay", "/nonexistent/x.trace"], 2, "cannot read /nonexistent/x.trace");
@@ -55,12 +70,16 @@ fn traces_are_replayed_or_refused() {
     let page = directory.path().join("a.html");
     check(&["replay", &path.to_string_lossy(), "--html", &page.to_string_lossy()], 3, "");
     let page = std::fs::read_to_string(page).expect("was written");
+    assert!(page.contains("the recorded violation of COMMIT-1 does not occur"));
     assert!(page.contains("no leader heard: campaigns") && page.ends_with("</html>\n"));
     replay("\u{0}\u{1}", 2, "not a trace: ");
     replay(&trace("COMMIT-1", 4, "flies"), 2, "\"node 0: flies\" cannot happen here; possible: ");
     replay(&trace("NOSUCH-9", 4, campaigns), 2, "model even has no \"NOSUCH-9\"");
     replay(&trace("COMMIT-1", 7, campaigns), 2, "7 nodes, model even has 4");
     replay(&good.replace("even", "odd"), 2, "no model is called \"odd\"");
+    // Only searches for traps do that, and they have no slow disks.
+    let slow = trace("COMMIT-1", 3, "every message is lost").replace("even", "crash");
+    replay(&slow, 2, "cannot happen here");
     replay(&good.replace(":1,", ":2,"), 2, "trace version 2, this program reads up to 1");
 }
 
@@ -69,7 +88,19 @@ fn limits_leave_a_search_undecided_and_a_file_to_go_on_from() {
     let directory = tempfile::tempdir().expect("a directory");
     let file = directory.path().join("search");
     let file = file.to_string_lossy();
-    check(&["check", "reads", "--max-memory", "1K", "--checkpoint", &file], 3, "");
+    let stopped = document(&["reads", "--time-limit", "0"], 3);
+    assert_eq!(stopped["models"][0]["out_of"], "time");
+    let stopped = document(&["reads", "--max-memory", "1K", "--checkpoint", &file], 3);
+    assert_eq!(stopped["models"][0]["out_of"], "memory");
+    // Two searches would write into one another's file.
+    let lock = std::fs::File::open(format!("{file}.lock")).expect("it stays with the checkpoint");
+    lock.lock().expect("nobody has it");
+    check(&["check", "reads", "--checkpoint", &file], 2, "another search uses it");
+    lock.unlock().expect("we have it");
+    let longer = format!("{file}-longer");
+    let whole = std::fs::read(&*file).expect("was written");
+    std::fs::write(&longer, [&whole[..], b"?"].concat()).expect("writable");
+    check(&["check", "reads", "--checkpoint", &longer], 2, "it goes on after its checksum");
     // What was written is of this model alone.
     check(&["check", "crash", "--checkpoint", &file], 2, "is of another search");
     // And of this build: another may have other rules. A shell makes it, for a file that we had open for
@@ -107,21 +138,56 @@ fn walks_at_random_meet_what_is_broken() {
 
 #[test]
 fn both_engines_say_the_same() {
-    for engine in ["own", "stateright"] {
-        let output = model(&["check", "even", "--engine", engine, "--json"]);
-        let text = String::from_utf8_lossy(&output.stdout);
-        let document: serde_json::Value = serde_json::from_str(&text).expect("one JSON document");
-        let found = &document["models"][0];
-        assert_eq!((&found["verdict"], &found["states"]), (&"holds".into(), &160.into()));
+    let for_ever = u64::MAX.to_string();
+    let [own, stateright] = ["own", "stateright"].map(|engine| {
+        let arguments = ["even", "--engine", engine, "--threads", "2", "--time-limit", &for_ever];
+        let found = &document(&arguments, 0)["models"][0];
+        ["verdict", "states", "transitions", "coverage"].map(|field| found[field].clone())
+    });
+    assert_eq!(own[..2], [json!("holds"), json!(160)]);
+    assert_eq!(own, stateright);
+}
+
+#[test]
+fn a_model_that_must_break_one_property_may_keep_another() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let traces = directory.path().to_string_lossy();
+    let judged = |property: &[&str]| {
+        let arguments = [&["sloppy-strong", "--traces", &traces], property].concat();
+        let found = &document(&arguments, 0)["models"][0];
+        (found["verdict"].clone(), found["properties"].clone())
+    };
+    assert_eq!(judged(&[]), (json!("refuted"), json!(["LINEARIZABLE"])));
+    assert_eq!(judged(&["--property", "COPY-1"]), (json!("holds"), json!(["COPY-1"])));
+}
+
+/// What was expected is not drawn, but the way to its picture is shown; and that shows the cause.
+#[test]
+fn the_trace_of_a_broken_lease_shows_lease_and_promise() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let traces = directory.path().to_string_lossy();
+    let checked = model(&["check", "wait-too-short", "--traces", &traces]);
+    let trace = format!("{traces}/wait-too-short.trace");
+    assert!(String::from_utf8_lossy(&checked.stdout).contains(&format!("model replay {trace}")));
+    let page = format!("{traces}/page.html");
+    check(&["replay", &trace, "--html", &page], 1, "");
+    let page = std::fs::read_to_string(page).expect("was written");
+    for words in ["lease for", "promise for", "violated here: LEASE-1"] {
+        assert!(page.contains(words), "{words}: {page}");
     }
 }
 
 #[test]
+fn a_counterexample_is_shown_also_if_it_cannot_be_kept() {
+    let arguments = ["sloppy-strong", "--traces", "/dev/null/traces"];
+    check(&[&["check"], &arguments[..]].concat(), 0, "cannot write /dev/null/traces/");
+    let found = &document(&arguments, 0)["models"][0];
+    assert!(found["trace"].is_null() && found["diagram"].is_string(), "{found}");
+}
+
+#[test]
 fn one_document_for_programs() {
-    let output = model(&["check", "alone", "even", "--json"]);
-    let text = String::from_utf8_lossy(&output.stdout);
-    let document: serde_json::Value = serde_json::from_str(&text).expect("one JSON document");
-    assert_eq!(output.status.code(), Some(0));
+    let document = document(&["alone", "even"], 0);
     assert_eq!((&document["version"], &document["verdict"]), (&1.into(), &"holds".into()));
     assert_eq!(document["models"][1]["states"], 160);
 }
@@ -141,4 +207,13 @@ fn a_full_disk_behind_standard_output_is_an_error_and_a_closed_pipe_is_not() {
     let mut command = Command::new(env!("CARGO_BIN_EXE_model"));
     let status = command.arg("list").stdout(writer).status().expect("starts");
     assert_eq!(status.code(), Some(0));
+}
+
+#[test]
+fn work_goes_on_when_nobody_listens_to_its_progress() {
+    let (reader, writer) = std::io::pipe().expect("a pipe");
+    drop(reader);
+    let mut command = Command::new(env!("CARGO_BIN_EXE_model"));
+    command.args(["quorum", "--only", "1,1,1"]).stdout(Stdio::null()).stderr(writer);
+    assert_eq!(command.status().expect("starts").code(), Some(0));
 }

@@ -117,7 +117,7 @@ fn fit(text: &str, width: usize) -> String {
 }
 
 /// The text in lines of at most `width` characters, broken between words where possible.
-fn wrap(text: &str, width: usize) -> Vec<String> {
+pub(crate) fn wrap(text: &str, width: usize) -> Vec<String> {
     let mut lines = vec![String::new()];
     for word in text.split(' ') {
         let last = lines.last_mut().expect("there is a first line");

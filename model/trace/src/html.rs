@@ -13,6 +13,7 @@
 //!     ✕ crashes     │             │
 //! ```
 
+use crate::diagram::wrap;
 use crate::{Step, Trace};
 use std::collections::VecDeque;
 use std::fmt::Write as _;
@@ -23,23 +24,33 @@ const COLUMN: usize = 320;
 const MARGIN: usize = 60;
 /// Pixels of a line of text.
 const LINE: usize = 18;
+/// Tenths of a pixel of a character.
+const CHARACTER_TENTHS: usize = 73;
 /// Characters of a line beside a lifeline.
-const CHARACTERS: usize = 44;
+const CHARACTERS: usize = 41;
+/// Pixels before its receiver at which a lost message is struck.
+const SHORT: usize = 40;
 
-const STYLE: &str = "\
+const PAGE_STYLE: &str = "\
 body{font:14px/1.4 sans-serif;margin:2em;color:#222;background:#fff}\
-svg text{font:12px ui-monospace,monospace;fill:#333}\
-.life{stroke:#bbb;stroke-width:1}\
-.sent{stroke:#2a6db0;stroke-width:1.5;fill:none}\
-.lost{stroke:#b03a2e;stroke-width:1.5;stroke-dasharray:5 4;fill:none}\
-.event{fill:#222}\
-.crash{stroke:#b03a2e;stroke-width:3}\
-.disk{fill:#2e7d4f}\
-svg text.number{fill:#999}\
-svg text.state{fill:#2e5d34}\
-svg text.message{fill:#2a6db0}\
-@media(prefers-color-scheme:dark){body{background:#181818;color:#ddd}svg text{fill:#ccc}\
-.event{fill:#ddd}svg text.state{fill:#8fce9a}svg text.message{fill:#7db7ec}}";
+@media(prefers-color-scheme:dark){body{background:#181818;color:#ddd}}";
+
+/// The picture brings its own, and its own ground: it also stands in pages of others.
+const PICTURE_STYLE: &str = "\
+.trace text{font-size:12px;font-family:ui-monospace,monospace;fill:#333}\
+.trace .ground{fill:#fff}\
+.trace .life{stroke:#bbb;stroke-width:1}\
+.trace .sent{stroke:#2a6db0;stroke-width:1.5;fill:none}\
+.trace .lost{stroke:#b03a2e;stroke-width:1.5;stroke-dasharray:5 4;fill:none}\
+.trace .struck{stroke:#b03a2e;stroke-width:2}\
+.trace .event{fill:#222}\
+.trace .crash{stroke:#b03a2e;stroke-width:3}\
+.trace .disk{fill:#2e7d4f}\
+.trace text.number{fill:#999}\
+.trace text.state{fill:#2e5d34}\
+.trace text.message{fill:#2a6db0}\
+@media(prefers-color-scheme:dark){.trace .ground{fill:#181818}.trace text{fill:#ccc}\
+.trace .event{fill:#ddd}.trace text.state{fill:#8fce9a}.trace text.message{fill:#7db7ec}}";
 
 /// A message on its way through the picture.
 struct Sent {
@@ -53,33 +64,38 @@ struct Sent {
 /// Where each step stands, and what is drawn.
 struct Picture {
     nodes: u8,
-    body: String,
+    /// Drawn first: words cover the arrows that cross them, and are never struck out by one.
+    arrows: String,
+    words: String,
     down: usize,
     /// Sent, and not arrived so far.
     open: VecDeque<Sent>,
 }
 
-/// The whole page.
+/// The whole page. `about` says what the model is, `verdict` what became of the property in the last state.
 #[must_use]
-pub fn page(trace: &Trace) -> String {
-    let title = format!("{}: {}", escape(&trace.model), escape(&trace.property));
+pub fn page(trace: &Trace, about: &str, verdict: &str) -> String {
+    let (model, about, verdict) = (escape(&trace.model), escape(about), escape(verdict));
     let steps = trace.steps.len();
     format!(
-        "<!DOCTYPE html>\n<html lang=\"en\"><head><meta charset=\"utf-8\">\n<title>{title}</title>\n\
-         <style>{STYLE}</style></head>\n<body>\n<h1>{title}</h1>\n\
+        "<!DOCTYPE html>\n<html lang=\"en\"><head><meta charset=\"utf-8\">\n\
+         <title>{model}: {verdict}</title>\n<style>{PAGE_STYLE}</style></head>\n<body>\n\
+         <h1>{model}: {verdict}</h1>\n<p>{about}</p>\n\
          <p>{steps} steps, {} nodes; time runs downward. A blue arrow is a message, from where it was sent \
          to where it arrived; a red, dashed one never arrived. A green square: a write became \
-         durable. A red cross: a crash.</p>\n{}</body></html>\n",
+         durable. A red cross on a node: a crash. Green words: the node after the step. \
+         \"clocks + 1, 2\" concerns all nodes: it says how far the clock of each advances.</p>\n\
+         {}<p><strong>After step {steps}: {verdict}</strong></p></body></html>\n",
         trace.nodes,
         svg(trace)
     )
 }
 
-/// The picture alone, for pages that bring the rest.
+/// The picture alone, for pages of others.
 #[must_use]
 pub fn svg(trace: &Trace) -> String {
-    let mut picture =
-        Picture { nodes: trace.nodes, body: String::new(), down: 2 * LINE, open: VecDeque::new() };
+    let (arrows, words, open) = Default::default();
+    let mut picture = Picture { nodes: trace.nodes, arrows, words, down: 2 * LINE, open };
     for (number, step) in trace.steps.iter().enumerate() {
         picture.step(number + 1, step);
     }
@@ -88,13 +104,11 @@ pub fn svg(trace: &Trace) -> String {
 
 impl Picture {
     fn step(&mut self, number: usize, step: &Step) {
-        self.down += LINE;
-        let (x, y) = (lifeline(step.node), self.down);
-        let _ =
-            writeln!(self.body, "<text class=\"number\" x=\"4\" y=\"{}\">{number}</text>", y + 4);
+        let y = self.down + 4;
+        let _ = writeln!(self.words, "<text class=\"number\" x=\"4\" y=\"{y}\">{number}</text>");
         match step.from {
             Some(from) if from != step.node => self.arrive(from, step),
-            _ => self.mark(step, x, y),
+            _ => self.mark(step),
         }
         for note in &step.notes {
             self.note(step.node, note);
@@ -107,76 +121,56 @@ impl Picture {
         let like = |sent: &Sent| (sent.from, sent.to, &sent.what) == (from, step.node, &step.what);
         let position = self.open.iter().position(like);
         let left = position.and_then(|it| self.open.remove(it)).map_or(self.down, |it| it.at);
-        let (start, end, y) = (lifeline(from), lifeline(step.node), self.down);
-        self.arrow("sent", (start, left), (end, y));
-        let beside = if from < step.node { end - CHARACTERS * 6 } else { end + 10 };
-        self.text("message", beside, y + LINE - 6, &step.what);
+        self.arrow("sent", (lifeline(from), left), (lifeline(step.node), self.down));
         self.down += LINE;
+        self.text("message", step.node, &step.what);
     }
 
-    fn mark(&mut self, step: &Step, x: usize, y: usize) {
+    fn mark(&mut self, step: &Step) {
+        let (x, y) = (lifeline(step.node), self.down);
         let shape = if step.what.starts_with("crashes") {
-            let (left, right, top, bottom) = (x - 7, x + 7, y - 7, y + 7);
-            format!(
-                "<path class=\"crash\" d=\"M{left} {top}L{right} {bottom}M{left} {bottom}L{right} {top}\"/>"
-            )
+            cross("crash", (x, y), 7)
         } else if step.what.ends_with("is durable") {
-            format!(
-                "<rect class=\"disk\" x=\"{}\" y=\"{}\" width=\"10\" height=\"10\"/>",
-                x - 5,
-                y - 5
-            )
+            let (x, y) = (x - 5, y - 5);
+            format!("<rect class=\"disk\" x=\"{x}\" y=\"{y}\" width=\"10\" height=\"10\"/>\n")
         } else {
-            format!("<circle class=\"event\" cx=\"{x}\" cy=\"{y}\" r=\"5\"/>")
+            format!("<circle class=\"event\" cx=\"{x}\" cy=\"{y}\" r=\"5\"/>\n")
         };
-        self.body.push_str(&shape);
-        self.body.push('\n');
-        self.text("", x + 12, y + 4, &step.what);
+        self.words.push_str(&shape);
+        self.text("plain", step.node, &step.what);
     }
 
     /// What followed at once: messages that leave, what became of the node, anything else.
     fn note(&mut self, id: u8, note: &str) {
-        self.down += LINE;
-        let (x, y) = (lifeline(id) + 12, self.down + 4);
         if let Some((receivers, what)) = sends(note) {
-            let down = self.down;
-            let leaves = |to: u8| Sent { from: id, to, what: what.to_owned(), at: down };
+            self.text("message", id, note);
+            // They leave in a line of their own, below their words.
+            let at = self.down - 3;
+            let leaves = |to: u8| Sent { from: id, to, what: what.to_owned(), at };
             let receivers = receivers.into_iter().filter(|to| *to < self.nodes);
             self.open.extend(receivers.map(leaves));
-            self.text("message", x, y, note);
+            self.down += LINE * 2 / 3;
         } else if let Some(state) = note.strip_prefix("= ") {
-            self.text("state", x, y, state);
+            self.text("state", id, state);
         } else {
-            self.text("", x, y, note);
+            self.text("plain", id, note);
         }
     }
 
     fn finish(mut self) -> String {
         // Whatever is still open was lost, or is too late to matter.
-        for sent in std::mem::take(&mut self.open) {
-            let start = lifeline(sent.from);
-            let (end, y) = if sent.from < sent.to {
-                (start + COLUMN / 4, sent.at + LINE)
-            } else {
-                (start.saturating_sub(COLUMN / 4), sent.at + LINE)
-            };
-            self.arrow("lost", (start, sent.at), (end, y));
-            // Struck: a cross where it got lost.
-            let (left, right, top, bottom) = (end.saturating_sub(4), end + 4, y - 4, y + 4);
-            let _ = writeln!(
-                self.body,
-                "<path class=\"lost\" d=\"M{left} {top}L{right} {bottom}M{left} {bottom}L{right} \
-                 {top}\"><title>to {}: {}</title></path>",
-                sent.to,
-                escape(&sent.what)
-            );
+        for Sent { from, to, at, .. } in std::mem::take(&mut self.open) {
+            let end = if from < to { lifeline(to) - SHORT } else { lifeline(to) + SHORT };
+            self.arrow("lost", (lifeline(from), at), (end, at));
+            self.words.push_str(&cross("struck", (end, at), 4));
         }
-        let (width, height) = (lifeline(self.nodes), self.down + 2 * LINE);
+        let (width, height) = (lifeline(self.nodes), self.down + LINE);
         let mut text = format!(
-            "<svg xmlns=\"http://www.w3.org/2000/svg\" width=\"{width}\" height=\"{height}\" \
-             viewBox=\"0 0 {width} {height}\">\n<defs><marker id=\"tip\" markerWidth=\"9\" \
-             markerHeight=\"9\" refX=\"8\" refY=\"4\" orient=\"auto\"><path d=\"M0 0L8 4L0 8z\" \
-             fill=\"#2a6db0\"/></marker></defs>\n"
+            "<svg class=\"trace\" xmlns=\"http://www.w3.org/2000/svg\" width=\"{width}\" \
+             height=\"{height}\" viewBox=\"0 0 {width} {height}\">\n<style>{PICTURE_STYLE}</style>\n\
+             <defs><marker id=\"tip\" markerWidth=\"9\" markerHeight=\"9\" refX=\"8\" refY=\"4\" \
+             orient=\"auto\"><path d=\"M0 0L8 4L0 8z\" fill=\"#2a6db0\"/></marker></defs>\n\
+             <rect class=\"ground\" width=\"{width}\" height=\"{height}\"/>\n"
         );
         for node in 0..self.nodes {
             let x = lifeline(node);
@@ -188,29 +182,39 @@ impl Picture {
                 LINE + 6
             );
         }
-        text + &self.body + "</svg>\n"
+        text + &self.arrows + &self.words + "</svg>\n"
     }
 
     fn arrow(&mut self, class: &str, start: (usize, usize), end: (usize, usize)) {
         let tip = if class == "sent" { " marker-end=\"url(#tip)\"" } else { "" };
         let ((x1, y1), (x2, y2)) = (start, end);
         let _ = writeln!(
-            self.body,
+            self.arrows,
             "<line class=\"{class}\" x1=\"{x1}\" y1=\"{y1}\" x2=\"{x2}\" y2=\"{y2}\"{tip}/>"
         );
     }
 
-    fn text(&mut self, class: &str, x: usize, y: usize, text: &str) {
-        let class = if class.is_empty() { String::new() } else { format!(" class=\"{class}\"") };
-        let short: String = text.chars().take(CHARACTERS).collect();
-        let cut = if short.len() < text.len() { "…" } else { "" };
-        let _ = writeln!(
-            self.body,
-            "<text{class} x=\"{x}\" y=\"{y}\">{}{cut}<title>{}</title></text>",
-            escape(&short),
-            escape(text)
-        );
+    /// Words beside a lifeline, in as many lines as they need.
+    fn text(&mut self, class: &str, node: u8, text: &str) {
+        let x = lifeline(node) + 12;
+        for line in wrap(text, CHARACTERS) {
+            let width = line.chars().count() * CHARACTER_TENTHS / 10;
+            let (top, base, line) = (self.down - 7, self.down + 4, escape(&line));
+            let _ = writeln!(
+                self.words,
+                "<rect class=\"ground\" x=\"{x}\" y=\"{top}\" width=\"{width}\" height=\"14\"/>\
+                 <text class=\"{class}\" x=\"{x}\" y=\"{base}\">{line}</text>"
+            );
+            self.down += LINE;
+        }
     }
+}
+
+fn cross(class: &str, (x, y): (usize, usize), arm: usize) -> String {
+    let (left, right, top, bottom) = (x - arm, x + arm, y - arm, y + arm);
+    format!(
+        "<path class=\"{class}\" d=\"M{left} {top}L{right} {bottom}M{left} {bottom}L{right} {top}\"/>\n"
+    )
 }
 
 fn lifeline(node: u8) -> usize {
@@ -246,12 +250,17 @@ mod tests {
             step(0, None, "no leader heard: campaigns", &["= candidate t1 <&>"]),
             step(0, None, "its oldest write is durable", &["sends to 1, 2: RequestVote t1"]),
             step(1, Some(0), "RequestVote t1", &["= follower t1"]),
-            step(1, None, "crashes and restarts", &["= follower t0"]),
+            step(
+                1,
+                None,
+                "crashes and restarts",
+                &["= follower t0 log [t1:v1 t1:v2 t2:v3] durable 3 commit 2"],
+            ),
             step(2, Some(1), "Vote t9, which nobody was seen to send", &[]),
         ];
         let property = "ELECTION-1".into();
         let trace = Trace { version: 1, model: "m".into(), nodes: 3, property, steps };
-        let page = page(&trace);
+        let page = page(&trace, "a story", "violated here: ELECTION-1");
         let path = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/story.html");
         if std::env::var_os("UPDATE_EXPECT").is_some() {
             std::fs::write(path, &page).unwrap();
@@ -260,6 +269,7 @@ mod tests {
         // One arrived, one came from nowhere, one was lost.
         assert_eq!(page.matches("class=\"sent\"").count(), 2);
         assert_eq!(page.matches("<line class=\"lost\"").count(), 1);
+        assert!(page.contains("commit 2</text>"), "long words are not cut");
         assert!(page.contains("&lt;&amp;&gt;") && !page.contains("<&>"));
         assert!(!page.contains("src=") && !page.contains("href="), "it needs nothing else");
     }

@@ -50,7 +50,7 @@ fn check() {
             Verdict::Holds => println!("holds"),
             Verdict::Violated { trace, .. } => println!("\n{}", diagram::text(&trace)),
             Verdict::Vacuous { missing } => println!("never happened: {missing:?}"),
-            Verdict::Incomplete => println!("ran out of time"),
+            Verdict::Incomplete { out_of } => println!("ran out of {out_of}"),
             Verdict::Unusable { why } => println!("{why}"),
         }
     }

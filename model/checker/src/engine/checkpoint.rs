@@ -19,7 +19,7 @@ use super::level::{Chunk, Level};
 use super::run::{Checkpoint, Search, Totals};
 use super::table::{STRIPES, stripe_of};
 use super::{Explore, JournalError};
-use std::fs::File;
+use std::fs::{File, TryLockError};
 use std::io::{self, BufReader, BufWriter, Read, Write};
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
@@ -34,6 +34,8 @@ const VERSION: u32 = 4;
 pub enum CheckpointError {
     /// The file cannot be read or written.
     Io(PathBuf, io::Error),
+    /// Another search works with the file.
+    InUse(PathBuf),
     /// The file is no checkpoint, or not a whole one.
     Damaged(PathBuf, &'static str),
     /// The file is of a later or an earlier version of this program.
@@ -57,6 +59,7 @@ impl std::fmt::Display for CheckpointError {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Self::Io(path, error) => write!(f, "checkpoint {}: {error}", path.display()),
+            Self::InUse(path) => write!(f, "checkpoint {}: another search uses it", path.display()),
             Self::Damaged(path, what) => {
                 write!(f, "checkpoint {}: damaged: {what}", path.display())
             }
@@ -144,6 +147,31 @@ impl<W: Write> Out<W> {
     }
 }
 
+/// The file beside a checkpoint that has this ending added.
+fn beside(at: &Checkpoint, ending: &str) -> PathBuf {
+    let mut name = at.path.clone().into_os_string();
+    name.push(ending);
+    name.into()
+}
+
+/// Keeps other searches from a checkpoint while the result lives. That it can be made also shows at once, and
+/// not after a minute, that there is a place to write to.
+pub(super) fn lock(at: &Checkpoint) -> Result<File, CheckpointError> {
+    let io = |error| CheckpointError::Io(at.path.clone(), error);
+    let file = File::create(beside(at, ".lock")).map_err(io)?;
+    match file.try_lock() {
+        Ok(()) => Ok(file),
+        Err(TryLockError::WouldBlock) => Err(CheckpointError::InUse(at.path.clone())),
+        Err(TryLockError::Error(error)) => Err(io(error)),
+    }
+}
+
+/// There is nothing to go on with. That the files may stay is harmless: they would only be read again.
+pub(super) fn remove(at: &Checkpoint) {
+    let _ = std::fs::remove_file(&at.path);
+    let _ = std::fs::remove_file(beside(at, ".lock"));
+}
+
 /// Writes a search that stands between two chunks.
 pub(super) fn write<E: Explore, const W: usize>(
     search: &mut Search<'_, E, W>,
@@ -151,9 +179,7 @@ pub(super) fn write<E: Explore, const W: usize>(
 ) -> Result<(), CheckpointError> {
     let journal = search.explore.journal();
     let io = |error| CheckpointError::Io(at.path.clone(), error);
-    let mut beside = at.path.clone().into_os_string();
-    beside.push(".new");
-    let beside = PathBuf::from(beside);
+    let beside = beside(at, ".new");
     let file = File::create(&beside).map_err(io)?;
     let mut out = Out { to: BufWriter::with_capacity(1 << 20, file), sum: Sum::default() };
     put(search, &at.identity, &journal, &mut out).map_err(io)?;
@@ -288,6 +314,9 @@ pub(super) fn read<E: Explore, const W: usize>(
     let sum = input.sum.value();
     if input.number().map_err(bad)? != sum {
         return Err(CheckpointError::Damaged(path(), "its checksum is wrong"));
+    }
+    if input.left > 0 {
+        return Err(CheckpointError::Damaged(path(), "it goes on after its checksum"));
     }
     if writer != program().map_err(|error| CheckpointError::Io(path(), error))? {
         return Err(CheckpointError::Program(path()));

@@ -125,7 +125,7 @@ const POLL_EVERY: Duration = Duration::from_millis(100);
 ///
 /// # Errors
 ///
-/// If the checkpoint cannot be read, written, or is of another search.
+/// If the checkpoint cannot be read or written, is in use, or is of another search.
 ///
 /// # Panics
 ///
@@ -135,6 +135,7 @@ pub fn explore<E: Explore>(
     settings: &Settings,
     progress: &mut dyn FnMut(Progress),
 ) -> Result<Outcome, CheckpointError> {
+    let _alone = settings.checkpoint.as_ref().map(checkpoint::lock).transpose()?;
     match settings.width {
         Width::Narrow => Search::<E, 1>::begin(explore, settings)?.run(progress),
         Width::Wide => Search::<E, 2>::begin(explore, settings)?.run(progress),
@@ -268,9 +269,7 @@ impl<'e, E: Explore, const W: usize> Search<'e, E, W> {
         if matches!(ending, Ending::Exhausted | Ending::Violated { .. })
             && let Some(at) = &settings.checkpoint
         {
-            // There is nothing to go on with. That the file may stay is harmless: it would only
-            // be read again.
-            let _ = std::fs::remove_file(&at.path);
+            checkpoint::remove(at);
         }
         Outcome {
             states: totals.states,

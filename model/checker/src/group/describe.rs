@@ -4,7 +4,7 @@ use super::{Event, GroupProtocol};
 use crate::history::Moment;
 use crate::node::Node;
 use ringleader_core::group::{self, Answer, Message, Payload};
-use ringleader_core::ids::{LogEnd, LogIndex};
+use ringleader_core::ids::{LogEnd, LogIndex, Tick};
 use std::fmt::{Debug, Display};
 
 pub(super) fn describe_entry<C: Display>(entry: &group::Entry<C>) -> String {
@@ -106,6 +106,16 @@ pub(super) fn describe_event(event: &Event) -> Option<String> {
     }
 }
 
+/// How many ticks of its clock something lasts; nothing if it is over.
+fn time_left(what: &str, now: Tick, lasts: impl Fn(Tick) -> bool) -> String {
+    /// Longer than any span of a model.
+    const TICKS_MAX: u64 = 99;
+    match (0..TICKS_MAX).take_while(|later| lasts(Tick(now.0 + later))).count() {
+        0 => String::new(),
+        left => format!(", {what} for {left}"),
+    }
+}
+
 pub(super) fn describe_node(node: &Node<GroupProtocol>) -> String {
     let machine = &node.machine;
     let role = match (machine.is_leader(), machine.is_candidate(), machine.is_asking()) {
@@ -118,8 +128,10 @@ pub(super) fn describe_node(node: &Node<GroupProtocol>) -> String {
     let entry = |index: u64| log.entry(LogIndex(index)).map(|it| describe_entry(&it));
     let entries: Vec<String> = (1..=log.last().0).filter_map(entry).collect();
     let durable = machine.durable_end().0;
+    let lease = time_left("lease", node.now(), |then| machine.holds_lease(then));
+    let promise = time_left("promise", node.now(), |then| machine.is_bound(then));
     format!(
-        "{role} t{} log [{}] durable {durable} commit {}",
+        "{role} t{} log [{}] durable {durable} commit {}{lease}{promise}",
         machine.term().0,
         entries.join(" "),
         machine.commit().0

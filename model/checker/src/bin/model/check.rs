@@ -1,7 +1,7 @@
 //! `model list` and `model check`.
 
-use crate::output::{Meter, UNDECIDED, VIOLATED, grouped, say};
-use anyhow::{Context, Result, bail};
+use crate::output::{Meter, UNDECIDED, VIOLATED, grouped, remark, say};
+use anyhow::{Context, Result, bail, ensure};
 use clap::{Args, ValueEnum};
 use ringleader_checker::engine::Checkpoint;
 use ringleader_checker::engine::fingerprint::Width;
@@ -35,7 +35,7 @@ pub(crate) struct Check {
     /// For one model; a search for traps writes none.
     #[arg(long, value_name = "FILE")]
     checkpoint: Option<PathBuf>,
-    /// Who searches.
+    /// Who searches. Searches for traps are always our own.
     #[arg(long, value_enum, default_value_t = Who::Own)]
     engine: Who,
     /// Take fingerprints of 128 bits instead of 64: 16 bytes a state, no collisions to speak of.
@@ -65,7 +65,7 @@ pub(crate) struct Check {
 enum Who {
     /// Our own engine: shortest counterexamples at once, limits, checkpoints.
     Own,
-    /// Stateright's checker, the arbiter of counts.
+    /// Stateright's checker, the arbiter of counts: no limit of memory, and one of time only on several threads.
     Stateright,
 }
 
@@ -85,7 +85,7 @@ fn bytes(text: &str) -> Result<usize, String> {
         Some(b'G') => (&text[..text.len() - 1], 30),
         Some(_) | None => (text, 0),
     };
-    let number: usize = digits.parse().map_err(|error| format!("{error}"))?;
+    let number: usize = digits.parse().map_err(|_| "expected a number, or one with K, M or G")?;
     number.checked_mul(1 << unit).ok_or_else(|| "more bytes than there are".to_owned())
 }
 
@@ -107,12 +107,27 @@ impl Tier {
             Self::Deep => "deep",
         }
     }
+
+    fn models(self) -> Vec<Box<dyn Listed>> {
+        match self {
+            Self::Quick => models::quick(),
+            Self::Standard => models::standard(),
+            Self::Deep => models::deep(),
+        }
+    }
 }
 
 /// Prints the catalogue.
 pub(crate) fn list() -> Result<ExitCode> {
+    for tier in Tier::value_variants() {
+        say(&format!("--bounds {}\n\n{}\n", tier.name(), describe_tier(*tier)))?;
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+fn describe_tier(tier: Tier) -> String {
     let mut text = String::new();
-    for entry in models::all() {
+    for entry in tier.models() {
         let states = match (entry.expected(), entry.pinned()) {
             (Some(property), _) => format!("must violate {property}"),
             (None, 0) => "states not counted".to_owned(),
@@ -122,8 +137,7 @@ pub(crate) fn list() -> Result<ExitCode> {
         let _ = writeln!(text, "{:<20} {}; {states}", "", entry.describe_bounds());
         let _ = writeln!(text, "{:<20} {}", "", entry.properties().join(", "));
     }
-    say(&text)?;
-    Ok(ExitCode::SUCCESS)
+    text
 }
 
 /// The entry with a name.
@@ -136,22 +150,43 @@ pub(crate) fn find(name: &str) -> Result<Box<dyn Listed>> {
     Ok(entries.swap_remove(position))
 }
 
-/// Writes a counterexample into a directory, `target/model` if none is given; where it is.
-pub(crate) fn write_trace(directory: Option<&Path>, trace: &Trace) -> Result<PathBuf> {
+/// Writes a counterexample into a directory, `target/model` if none is given; where it is. If it cannot, it says
+/// so: verdict and diagram, which may have taken hours, are still to be shown.
+pub(crate) fn write_trace(directory: Option<&Path>, trace: &Trace) -> Option<PathBuf> {
     let directory = directory.unwrap_or(Path::new("target/model"));
     let path = directory.join(format!("{}.trace", trace.model));
     let write = || {
         std::fs::create_dir_all(directory)?;
         std::fs::write(&path, trace.to_json())
     };
-    write().with_context(|| format!("cannot write {}", path.display()))?;
-    Ok(path)
+    if let Err(error) = write() {
+        remark(&format!("model: cannot write {}: {error}\n", path.display()));
+        return None;
+    }
+    Some(path)
+}
+
+/// A counterexample as a diagram, and how to replay it if it is `kept` in a file.
+pub(crate) fn describe_violation(trace: &Trace, kept: Option<&Path>) -> String {
+    let mut text = format!("{} is violated:\n\n{}\n", trace.property, diagram::text(trace));
+    if let Some(path) = kept {
+        let _ = writeln!(text, "{}", how_to_replay(path));
+    }
+    text
+}
+
+fn how_to_replay(trace: &Path) -> String {
+    format!("replay: cargo model replay {} [--html PAGE]", trace.display())
 }
 
 /// What became of one model.
 struct Checked {
     entry: Box<dyn Listed>,
     report: Report,
+    /// The properties that were looked at.
+    properties: Vec<&'static str>,
+    /// The one of them that must fail.
+    must_fail: Option<&'static str>,
     /// Where its counterexample was written.
     trace: Option<PathBuf>,
     /// Whether the number of states is what it should be.
@@ -161,11 +196,7 @@ struct Checked {
 impl Check {
     pub(crate) fn run(self) -> Result<ExitCode> {
         let entries = if self.names.is_empty() {
-            match self.bounds {
-                Tier::Quick => models::quick(),
-                Tier::Standard => models::standard(),
-                Tier::Deep => models::deep(),
-            }
+            self.bounds.models()
         } else {
             self.names.iter().map(|name| find(name)).collect::<Result<_>>()?
         };
@@ -178,12 +209,21 @@ impl Check {
                 }
             }
         }
+        let options = self.options();
+        if self.engine == Who::Stateright {
+            ensure!(
+                !self.wide && self.max_memory.is_none(),
+                "stateright has no --wide or --max-memory"
+            );
+            let is_bound = self.time_limit.is_none() || options.threads > 1;
+            ensure!(is_bound, "stateright keeps a --time-limit only on several --threads");
+        }
         if self.checkpoint.is_some() && (entries.len() != 1 || self.engine != Who::Own) {
             bail!("--checkpoint is for one model and our own engine");
         }
         let mut checked = Vec::new();
         for entry in entries {
-            checked.push(self.check(entry)?);
+            checked.push(self.check(entry, options.clone())?);
         }
         if self.json {
             say(&format!("{:#}\n", document(&checked, self.bounds)))?;
@@ -194,28 +234,28 @@ impl Check {
             std::fs::write(path, junit(&checked))
                 .with_context(|| format!("cannot write {}", path.display()))?;
         }
-        Ok(exit_code(&checked))
+        Ok(ExitCode::from(overall(&checked).1))
     }
 
-    fn check(&self, entry: Box<dyn Listed>) -> Result<Checked> {
-        let mut options = self.options();
-        if let Some(threads) = self.threads {
-            options.threads = usize::from(threads);
-        }
+    fn check(&self, entry: Box<dyn Listed>, options: Options) -> Result<Checked> {
         let mut meter = Meter::new(entry.name());
         let report = entry.check(self.property.as_deref(), options, &mut |it| meter.show(it));
         meter.finish();
         let trace = match &report.verdict {
-            Verdict::Violated { trace, .. } => Some(write_trace(self.traces.as_deref(), trace)?),
+            Verdict::Violated { trace, .. } => write_trace(self.traces.as_deref(), trace),
             Verdict::Unusable { why } => bail!("{}: {why}", entry.name()),
-            Verdict::Holds | Verdict::Vacuous { .. } | Verdict::Incomplete => None,
+            Verdict::Holds | Verdict::Vacuous { .. } | Verdict::Incomplete { .. } => None,
         };
         // A search for one property alone may stop counting early only if it finds it. Pinned is
         // the count with symmetry.
         let expected_count = self.symmetry == Symmetry::Off
             || !matches!(report.verdict, Verdict::Holds)
             || [0, report.states].contains(&entry.pinned());
-        let checked = Checked { entry, report, trace, expected_count };
+        let alone = self.property.as_deref().or(entry.expected());
+        let mut properties = entry.properties();
+        properties.retain(|it| alone.is_none_or(|alone| alone == *it));
+        let must_fail = entry.expected().filter(|it| properties.contains(it));
+        let checked = Checked { entry, report, properties, must_fail, trace, expected_count };
         if !self.json {
             say(&self.describe(&checked))?;
         }
@@ -235,7 +275,7 @@ impl Check {
             width: if self.wide { Width::Wide } else { Width::Narrow },
             symmetry: self.symmetry == Symmetry::On,
             checkpoint: self.checkpoint.as_ref().map(at),
-            ..Options::default()
+            threads: self.threads.map_or_else(|| Options::default().threads, usize::from),
         }
     }
 
@@ -261,16 +301,16 @@ impl Check {
         }
         match &report.verdict {
             Verdict::Violated { property, trace: steps } => {
-                if entry.expected() == Some(*property) {
+                if checked.must_fail == Some(*property) {
                     let count = steps.steps.len();
                     let _ =
                         writeln!(text, "{:<20} {property} falls, as it must: {count} steps", "");
+                    if let Some(path) = trace {
+                        let _ = writeln!(text, "{:<20} {}", "", how_to_replay(path));
+                    }
                     return text;
                 }
-                let _ = writeln!(text, "\n{property} is violated:\n\n{}", diagram::text(steps));
-                if let Some(path) = trace {
-                    let _ = writeln!(text, "replay: cargo model replay {}", path.display());
-                }
+                let _ = write!(text, "\n{}", describe_violation(steps, trace.as_deref()));
             }
             Verdict::Vacuous { missing } => {
                 let _ = writeln!(text, "{:<20} never happened: {}", "", missing.join("; "));
@@ -280,7 +320,11 @@ impl Check {
                 let _ =
                     writeln!(text, "{:<20} pinned were {pinned}: protocol or world changed", "");
             }
-            Verdict::Holds | Verdict::Incomplete | Verdict::Unusable { .. } => {}
+            Verdict::Incomplete { out_of } => {
+                let _ =
+                    writeln!(text, "{:<20} ran out of {out_of}; nothing is violated so far", "");
+            }
+            Verdict::Holds | Verdict::Unusable { .. } => {}
         }
         text
     }
@@ -335,7 +379,7 @@ fn bytes_per_state(report: &Report) -> Option<f64> {
 }
 
 fn verdict_name(checked: &Checked) -> &'static str {
-    let must_fail = checked.entry.expected();
+    let must_fail = checked.must_fail;
     match checked.report.verdict {
         Verdict::Violated { property, .. } if must_fail == Some(property) => "refuted",
         Verdict::Holds if must_fail.is_some() => "survived",
@@ -343,7 +387,7 @@ fn verdict_name(checked: &Checked) -> &'static str {
         Verdict::Holds => "changed",
         Verdict::Violated { .. } => "violated",
         Verdict::Vacuous { .. } => "vacuous",
-        Verdict::Incomplete => "incomplete",
+        Verdict::Incomplete { .. } => "incomplete",
         Verdict::Unusable { .. } => "unusable",
     }
 }
@@ -353,26 +397,21 @@ fn is_as_expected(checked: &Checked) -> bool {
     ["holds", "refuted"].contains(&verdict_name(checked))
 }
 
-fn exit_code(checked: &[Checked]) -> ExitCode {
+/// The verdict on all of them, and its exit code. What failed counts more than what is undecided.
+fn overall(checked: &[Checked]) -> (&'static str, u8) {
     let names: Vec<_> = checked.iter().map(verdict_name).collect();
     if names.iter().any(|name| ["violated", "vacuous", "changed", "survived"].contains(name)) {
-        ExitCode::from(VIOLATED)
+        ("violated", VIOLATED)
     } else if names.contains(&"incomplete") {
-        ExitCode::from(UNDECIDED)
+        ("incomplete", UNDECIDED)
     } else {
-        ExitCode::SUCCESS
+        ("holds", 0)
     }
 }
 
 fn document(checked: &[Checked], bounds: Tier) -> Value {
     let models: Vec<Value> = checked.iter().map(model_value).collect();
-    let verdict = if checked.iter().all(is_as_expected) {
-        "holds"
-    } else if checked.iter().any(|it| verdict_name(it) == "incomplete") {
-        "incomplete"
-    } else {
-        "violated"
-    };
+    let (verdict, _) = overall(checked);
     json!({ "version": 1, "bounds": bounds.name(), "models": models, "verdict": verdict })
 }
 
@@ -381,7 +420,7 @@ fn model_value(checked: &Checked) -> Value {
     let mut value = json!({
         "name": entry.name(),
         "bounds": entry.describe_bounds(),
-        "properties": entry.properties(),
+        "properties": checked.properties,
         "states": report.states,
         "pinned_states": entry.pinned(),
         "transitions": report.transitions,
@@ -399,10 +438,11 @@ fn model_value(checked: &Checked) -> Value {
             value["property"] = json!(property);
             value["steps"] = json!(steps.steps.len());
             value["diagram"] = json!(diagram::text(steps));
-            value["trace"] = json!(trace);
+            value["trace"] = json!(trace.as_deref().map(Path::to_string_lossy));
         }
         Verdict::Vacuous { missing } => value["missing"] = json!(missing),
-        Verdict::Holds | Verdict::Incomplete | Verdict::Unusable { .. } => {}
+        Verdict::Incomplete { out_of } => value["out_of"] = json!(out_of.to_string()),
+        Verdict::Holds | Verdict::Unusable { .. } => {}
     }
     value
 }
@@ -420,7 +460,8 @@ fn junit(checked: &[Checked]) -> String {
             let detail = match &it.report.verdict {
                 Verdict::Violated { property, .. } => (*property).to_owned(),
                 Verdict::Vacuous { missing } => missing.join("; "),
-                Verdict::Holds | Verdict::Incomplete | Verdict::Unusable { .. } => String::new(),
+                Verdict::Incomplete { out_of } => format!("ran out of {out_of}"),
+                Verdict::Holds | Verdict::Unusable { .. } => String::new(),
             };
             let _ =
                 write!(text, "<failure message=\"{}: {}\"/>", verdict_name(it), escape(&detail));

@@ -24,13 +24,13 @@ use std::process::{Command, ExitCode};
   cargo model check replication reads --json
   cargo model check r3-t3-c2-x1 --checkpoint target/search --max-memory 8G
   cargo model random r5-t2-c2-x1 --steps 10000000
-  cargo model replay target/model/replication.trace --html trace.html
+  cargo model check textbook && cargo model replay target/model/textbook.trace --html trace.html
   cargo model explore even
   cargo model mutants ack-before-fsync
   cargo model quorum --copies 2
 
 Exit codes: 0 as expected, 1 violated (for mutants: a survivor), 2 unusable arguments or input,
-3 undecided (out of time), 101 did not build."
+3 undecided (out of time or memory), 101 did not build."
 )]
 struct Arguments {
     #[command(subcommand)]
@@ -39,15 +39,15 @@ struct Arguments {
 
 #[derive(Subcommand)]
 enum Subcommands {
-    /// List the models: what each asks, its bounds, its states.
+    /// List the models, tier by tier: what each asks, its bounds, its states.
     List,
-    /// Explore models to the end, and draw the shortest counterexample if there is one.
+    /// Explore models to the end, and draw the shortest counterexample if one is not expected.
     Check(check::Check),
     /// Walk through a model at random, where there are too many states to visit all.
     Random(random::Random),
-    /// Walk through a model in the browser, step by step.
+    /// Walk through a model in the browser, step by step. Without symmetry: it has more states than listed.
     Explore(explore::Explore),
-    /// Take the steps of a recorded trace again, and draw them.
+    /// Take the steps of a recorded trace again, and draw them. Ends with 1 if the violation occurs.
     Replay(replay::Replay),
     /// Break one rule after another, and see the model notice.
     Mutants(mutants::Mutants),
@@ -70,7 +70,7 @@ fn main() -> ExitCode {
         Subcommands::Quorum(command) => command.run(),
     };
     result.unwrap_or_else(|error| {
-        eprintln!("model: {error:#}");
+        output::remark(&format!("model: {error:#}\n"));
         ExitCode::from(output::UNUSABLE)
     })
 }

@@ -1,6 +1,6 @@
 //! `model mutants`: the gate that shows that models, simulator and tests notice.
 
-use crate::output::{BROKEN, UNDECIDED, VIOLATED, say};
+use crate::output::{BROKEN, UNDECIDED, VIOLATED, remark, say};
 use anyhow::{Context, Result, bail, ensure};
 use clap::{Args, ValueEnum};
 use ringleader_checker::mutant::{Check, Mutant, SWITCH, Test, Workshop, all, workspace_root};
@@ -105,7 +105,7 @@ impl Mutants {
             if self.together {
                 return Err(error.context("before any mutant, with all in one build"));
             }
-            eprintln!("{error:#}\nso each mutant has a build of its own");
+            remark(&format!("{error:#}\nso each mutant has a build of its own\n"));
             planted.clear();
             workshop.restore()?;
             control(&workshop, &mutants).context("before any mutant")?;
@@ -157,7 +157,11 @@ impl Mutants {
         if !self.json {
             say(&describe(&tried))?;
         }
-        eprintln!("{}: {} after {seconds:.1} s", mutant.name, verdict_name(&tried.outcome));
+        remark(&format!(
+            "{}: {} after {seconds:.1} s\n",
+            mutant.name,
+            verdict_name(&tried.outcome)
+        ));
         Ok(tried)
     }
 }

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 pub(crate) const VIOLATED: u8 = 1;
 /// The arguments or the input cannot be used.
 pub(crate) const UNUSABLE: u8 = 2;
-/// The time ran out.
+/// The time or the memory ran out.
 pub(crate) const UNDECIDED: u8 = 3;
 /// The program is broken, or did not build.
 pub(crate) const BROKEN: u8 = 101;
@@ -22,6 +22,11 @@ pub(crate) fn say(text: &str) -> anyhow::Result<()> {
         }
         Ok(()) | Err(_) => Ok(()),
     }
+}
+
+/// Writes to standard error. If nobody listens there, the work goes on.
+pub(crate) fn remark(text: &str) {
+    let _ = std::io::stderr().write_all(text.as_bytes());
 }
 
 /// `1234567` as `1,234,567`.
@@ -64,17 +69,16 @@ impl Meter {
         let seconds = self.started.elapsed().as_secs_f64();
         let line = format!("{}: {how_far}, {seconds:.0} s", self.name);
         if self.terminal {
-            eprint!("\r{line}\x1b[K");
-            let _ = std::io::stderr().flush();
+            remark(&format!("\r{line}\x1b[K"));
         } else if self.written.elapsed() > LINE_EVERY {
             self.written = Instant::now();
-            eprintln!("{line}");
+            remark(&format!("{line}\n"));
         }
     }
 
     pub(crate) fn finish(self) {
         if self.terminal {
-            eprint!("\r\x1b[K");
+            remark("\r\x1b[K");
         }
     }
 }

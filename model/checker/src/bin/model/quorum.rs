@@ -1,7 +1,7 @@
 //! `model quorum`: the strongest guarantee of every (N, R, W) and mode.
 
-use crate::output::{grouped, say};
-use anyhow::Result;
+use crate::output::{grouped, remark, say};
+use anyhow::{Result, ensure};
 use clap::Args;
 use ringleader_checker::quorum_history::Guarantee;
 use ringleader_checker::quorum_table::{Cell, Clients, Explored, Outcome, cells, markdown};
@@ -57,6 +57,7 @@ impl QuorumTable {
     pub(crate) fn run(self) -> Result<ExitCode> {
         let wanted = |cell: &Cell| self.only.is_none_or(|it| it == (cell.n, cell.r, cell.w));
         let cells: Vec<Cell> = cells(self.copies).into_iter().filter(wanted).collect();
+        ensure!(!cells.is_empty(), "--only names more copies than --copies {}", self.copies);
         let explored = self.explore(&cells);
         if self.json {
             say(&format!("{:#}\n", document(&explored)))?;
@@ -82,7 +83,7 @@ impl QuorumTable {
                         let line = line(&explored);
                         let mut found = found.lock().expect("no thread panics while it reports");
                         found.push(explored);
-                        eprintln!("{} of {}: {line}", found.len(), cells.len());
+                        remark(&format!("{} of {}: {line}\n", found.len(), cells.len()));
                     }
                 });
             }

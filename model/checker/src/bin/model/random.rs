@@ -1,11 +1,10 @@
 //! `model random`.
 
-use crate::check::{find, write_trace};
+use crate::check::{describe_violation, find, write_trace};
 use crate::output::{Meter, VIOLATED, grouped, say};
 use anyhow::{Result, ensure};
 use clap::Args;
 use ringleader_checker::engine::{Roam, Roamed};
-use ringleader_trace::diagram;
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Instant;
@@ -50,13 +49,12 @@ impl Random {
         say(&format!(
             "{name}: {steps} steps in {walks} walks, at most {longest}, {seconds:.1} s\n"
         ))?;
-        let Some((property, trace)) = violated else {
+        let Some((_, trace)) = violated else {
             say("nothing is violated there; that says little of the states that were not met\n")?;
             return Ok(ExitCode::SUCCESS);
         };
-        let path = write_trace(self.traces.as_deref(), &trace)?;
-        let (diagram, path) = (diagram::text(&trace), path.display());
-        say(&format!("{property} is violated:\n\n{diagram}\nreplay: cargo model replay {path}\n"))?;
+        let path = write_trace(self.traces.as_deref(), &trace);
+        say(&describe_violation(&trace, path.as_deref()))?;
         Ok(ExitCode::from(VIOLATED))
     }
 }

@@ -5,6 +5,7 @@ use crate::output::{UNDECIDED, VIOLATED, say};
 use anyhow::{Context, Result, ensure};
 use clap::Args;
 use ringleader_trace::{Trace, diagram, html};
+use std::io::Read;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
@@ -23,11 +24,15 @@ const BYTES_MAX: u64 = 64 << 20;
 impl Replay {
     pub(crate) fn run(self) -> Result<ExitCode> {
         let path = self.trace.display();
-        let about = std::fs::metadata(&self.trace);
-        let bytes = about.with_context(|| format!("cannot read {path}"))?.len();
-        ensure!(bytes <= BYTES_MAX, "{path}: {bytes} bytes, at most {BYTES_MAX} are read");
-        let text =
-            std::fs::read_to_string(&self.trace).with_context(|| format!("cannot read {path}"))?;
+        // A pipe or a device does not say how long it is.
+        let mut text = String::new();
+        let file = std::fs::File::open(&self.trace);
+        let bytes = file.and_then(|it| it.take(BYTES_MAX + 1).read_to_string(&mut text));
+        let bytes = bytes.with_context(|| format!("cannot read {path}"))?;
+        ensure!(
+            bytes as u64 <= BYTES_MAX,
+            "{path}: longer than the {BYTES_MAX} bytes that are read"
+        );
         let trace = Trace::from_json(&text).with_context(|| path.to_string())?;
         let entry = find(&trace.model).with_context(|| path.to_string())?;
         let (nodes, model) = (entry.nodes(), entry.name());
@@ -40,23 +45,19 @@ impl Replay {
             "{path}: model {model} has no {property:?}; it has {all}"
         );
         let replayed = entry.replay(&trace).with_context(|| path.to_string())?;
-        say(&diagram::text(&replayed.trace))?;
+        let (verdict, code) = if !entry.judges_states(property) {
+            (format!("{property} is about what can follow; `model check {model}` decides it"), 0)
+        } else if replayed.violated.contains(&property) {
+            (format!("violated here: {}", replayed.violated.join(", ")), VIOLATED)
+        } else {
+            (format!("the recorded violation of {property} does not occur"), UNDECIDED)
+        };
+        say(&format!("{}{verdict}\n", diagram::text(&replayed.trace)))?;
         if let Some(path) = &self.html {
-            std::fs::write(path, html::page(&replayed.trace))
+            let about = format!("{}. Bounds: {}.", entry.question(), entry.describe_bounds());
+            std::fs::write(path, html::page(&replayed.trace, &about, &verdict))
                 .with_context(|| format!("cannot write {}", path.display()))?;
         }
-        let violated = &replayed.violated;
-        if !entry.judges_states(property) {
-            say(&format!(
-                "{property} is about what can follow; `model check {model}` decides it\n"
-            ))?;
-            return Ok(ExitCode::SUCCESS);
-        }
-        if !violated.contains(&property) {
-            say(&format!("the recorded violation of {property} does not occur\n"))?;
-            return Ok(ExitCode::from(UNDECIDED));
-        }
-        say(&format!("violated here: {}\n", violated.join(", ")))?;
-        Ok(ExitCode::from(VIOLATED))
+        Ok(ExitCode::from(code))
     }
 }
