@@ -78,7 +78,7 @@ mod tests {
     fn it_is_the_same_world_and_its_pictures_bring_their_style() {
         let done = explorer("alone").checker().spawn_bfs().join();
         assert_eq!(done.unique_state_count(), 30);
-        let (_, witness) = done.discoveries().into_iter().next().unwrap();
-        assert!(done.model().as_svg(witness).unwrap().contains("<style>"));
+        let (_, path) = done.discoveries().into_iter().next().unwrap();
+        assert!(done.model().as_svg(path).unwrap().contains("<style>"));
     }
 }

@@ -55,7 +55,10 @@ fn fast_followers_lose_nothing() {
             let nodes = world.nodes_of(state).into_iter();
             let describe = |node: &Node<GroupProtocol>| {
                 let holds = node.machine.holds_lease(node.now());
-                (world.protocol().describe_node(node), holds)
+                // How much is left of a follower's promise is the very thing that its rate changes.
+                let mut words = world.protocol().describe_node(node);
+                words.truncate(words.find(", promise for").unwrap_or(words.len()));
+                (words, holds)
             };
             let mut nodes: Vec<_> = nodes.map(describe).collect();
             nodes.sort_unstable();
