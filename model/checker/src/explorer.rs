@@ -8,7 +8,10 @@ use std::fmt::Write as _;
 
 /// The same states and steps as the world's. The explorer asks for the name of an action without its state, and
 /// "the second timer" has none then: so each action carries its words.
-pub(crate) struct Explorer<P: Protocol>(pub(crate) World<P>);
+///
+/// `Explorer(world).checker().serve(address)` serves it. In a world with symmetry the names of replicas change from
+/// step to step.
+pub struct Explorer<P: Protocol>(pub World<P>);
 
 impl<P: Protocol> Model for Explorer<P> {
     type State = State;

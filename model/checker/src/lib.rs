@@ -33,7 +33,7 @@ pub mod narrate;
 
 pub mod walk;
 
-mod explorer;
+pub mod explorer;
 
 pub mod search;
 

@@ -168,7 +168,7 @@ fn the_trace_of_a_broken_lease_shows_lease_and_promise() {
     let traces = directory.path().to_string_lossy();
     let checked = model(&["check", "wait-too-short", "--traces", &traces]);
     let trace = format!("{traces}/wait-too-short.trace");
-    assert!(String::from_utf8_lossy(&checked.stdout).contains(&format!("model replay {trace}")));
+    assert!(String::from_utf8_lossy(&checked.stdout).contains(&format!("model replay {trace}\n")));
     let page = format!("{traces}/page.html");
     check(&["replay", &trace, "--html", &page], 1, "");
     let page = std::fs::read_to_string(page).expect("was written");

@@ -269,7 +269,7 @@ mod tests {
         // One arrived, one came from nowhere, one was lost.
         assert_eq!(page.matches("class=\"sent\"").count(), 2);
         assert_eq!(page.matches("<line class=\"lost\"").count(), 1);
-        assert!(page.contains("commit 2</text>"), "long words are not cut");
+        assert!(page.contains("commit 2</text>"), "a long label is wrapped, not cut");
         assert!(page.contains("&lt;&amp;&gt;") && !page.contains("<&>"));
         assert!(!page.contains("src=") && !page.contains("href="), "it needs nothing else");
     }

@@ -176,7 +176,7 @@ pub(crate) fn describe_violation(trace: &Trace, kept: Option<&Path>) -> String {
 }
 
 fn how_to_replay(trace: &Path) -> String {
-    format!("replay: cargo model replay {} [--html PAGE]", trace.display())
+    format!("replay: cargo model replay {}", trace.display())
 }
 
 /// What became of one model.

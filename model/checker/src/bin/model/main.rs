@@ -45,7 +45,7 @@ enum Subcommands {
     Check(check::Check),
     /// Walk through a model at random, where there are too many states to visit all.
     Random(random::Random),
-    /// Walk through a model in the browser, step by step. Without symmetry: it has more states than listed.
+    /// Walk through a model in the browser, step by step. Without symmetry: it may have more states than listed.
     Explore(explore::Explore),
     /// Take the steps of a recorded trace again, and draw them. Ends with 1 if the violation occurs.
     Replay(replay::Replay),
