@@ -148,6 +148,18 @@ pub fn deep() -> Vec<Box<dyn Listed>> {
     listed(catalog::deep()).chain(listed(ladder::deep())).collect()
 }
 
+/// The models that hold, have this property, and fewer states than the model called `than`: by name, the
+/// smallest first. None if no model is called so.
+#[must_use]
+pub fn smaller(than: &str, property: &str) -> Vec<&'static str> {
+    let mut models = all();
+    let states = models.iter().find(|it| it.name() == than).map_or(0, |it| it.pinned());
+    // What must fail and what nobody has exhausted has no count.
+    models.retain(|it| (1..states).contains(&it.pinned()) && it.properties().contains(&property));
+    models.sort_by_key(|it| it.pinned());
+    models.iter().map(|it| it.name()).collect()
+}
+
 fn listed<P: Bounded>(entries: Vec<Entry<P>>) -> impl Iterator<Item = Box<dyn Listed>> {
     entries.into_iter().map(|entry| Box::new(entry) as Box<dyn Listed>)
 }

@@ -37,6 +37,8 @@ pub struct Mutant {
     pub replace: String,
     /// What notices.
     pub check: Check,
+    /// Larger models in which its property must fall too: those that are there for this rule.
+    pub also_in: Vec<String>,
     /// How a real cluster shows it too.
     pub cluster: Option<InCluster>,
 }
@@ -115,6 +117,8 @@ struct Written {
     replace: String,
     model: Option<String>,
     property: Option<String>,
+    #[serde(default)]
+    also_in: Vec<String>,
     /// Seeds, at most.
     simulator: Option<u64>,
     test: Option<Test>,
@@ -123,14 +127,15 @@ struct Written {
 
 impl Written {
     fn into_mutant(self, name: String) -> Result<Mutant> {
+        ensure!(self.also_in.is_empty() || self.model.is_some(), "also_in needs a model");
         let check = match (self.model, self.property, self.simulator, self.test) {
             (Some(model), Some(property), None, None) => Check::Model { model, property },
             (None, None, Some(seeds), None) => Check::Simulator { seeds },
             (None, None, None, Some(test)) => Check::Test(test),
             _ => bail!("it must name a model and a property, or the simulator's seeds, or a test"),
         };
-        let Self { rule, source, file, find, replace, cluster, .. } = self;
-        Ok(Mutant { name, rule, source, file, find, replace, check, cluster })
+        let Self { rule, source, file, find, replace, also_in, cluster, .. } = self;
+        Ok(Mutant { name, rule, source, file, find, replace, check, also_in, cluster })
     }
 }
 
@@ -408,6 +413,8 @@ mod tests {
             let error = parse(rest).unwrap_err().to_string();
             assert!(error.starts_with("it must name a model"), "{error}");
         }
+        let error = parse("simulator = 1\nalso_in = ['crash']").unwrap_err();
+        assert_eq!(error.to_string(), "also_in needs a model");
     }
 
     #[test]
@@ -420,6 +427,7 @@ mod tests {
             find: "x".into(),
             replace: "y".into(),
             check: Check::Simulator { seeds: 1 },
+            also_in: Vec::new(),
             cluster: None,
         };
         assert_eq!(mutant.apply("axb").unwrap(), "ayb");

@@ -115,6 +115,19 @@ fn limits_leave_a_search_undecided_and_a_file_to_go_on_from() {
     assert!(!std::path::Path::new(&*file).exists(), "there is nothing to go on with");
 }
 
+/// Schedules save every state of `traps`, the first too: one that is left over was not tried.
+#[test]
+fn a_search_for_traps_tries_no_schedule_once_its_time_is_up() {
+    let left_over = |arguments: &[&str], code: i32| {
+        let coverage = document(arguments, code)["models"][0]["coverage"].take();
+        let mut rows = coverage.as_array().expect("a list").iter();
+        let row = rows.find(|it| it["name"] == "judged states that no fair schedule saves");
+        row.expect("it is counted")["count"].clone()
+    };
+    assert_eq!(left_over(&["traps"], 0), 0);
+    assert_eq!(left_over(&["traps", "--time-limit", "0"], 3), 1);
+}
+
 /// Where a rule is missing, walks find what breaks, and the trace can be replayed; elsewhere they find nothing.
 #[test]
 fn walks_at_random_meet_what_is_broken() {

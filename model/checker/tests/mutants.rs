@@ -19,11 +19,13 @@ fn every_mutant_applies_to_the_sources_as_they_are() {
         let name = &mutant.name;
         match &mutant.check {
             Check::Model { model, property } => {
-                let found = models.iter().find(|it| it.name() == *model);
-                let found = found.unwrap_or_else(|| panic!("{name}: no model {model}"));
-                let properties = found.properties();
-                let known = properties.contains(&property.as_str());
-                assert!(known, "{name}: {model} has no property {property}");
+                for model in mutant.also_in.iter().chain([model]) {
+                    let found = models.iter().find(|it| it.name() == *model);
+                    let found = found.unwrap_or_else(|| panic!("{name}: no model {model}"));
+                    let properties = found.properties();
+                    let known = properties.contains(&property.as_str());
+                    assert!(known, "{name}: {model} has no property {property}");
+                }
             }
             Check::Simulator { seeds } => assert!((1..=10_000).contains(seeds), "{name}"),
             Check::Test(wanted) => {
@@ -51,6 +53,14 @@ fn every_mutant_applies_to_the_sources_as_they_are() {
             }
         }
     }
+}
+
+/// What `mutants --smallest` tries. `wait-too-short` has LEASE-1 too, but fails without any mutant.
+#[test]
+fn smaller_models_hold_have_the_property_and_come_by_size() {
+    assert_eq!(models::smaller("lease", "LEASE-1"), ["lease-members", "lease-of-one"]);
+    assert!(models::smaller("lease-members", "LEASE-1").is_empty());
+    assert!(models::smaller("nosuch", "LEASE-1").is_empty());
 }
 
 /// Whether a file, or one below a folder, has this text.

@@ -132,6 +132,7 @@ impl Group {
             find: find.into(),
             replace: replace.into(),
             check: Check::Simulator { seeds: 1 },
+            also_in: Vec::new(),
             cluster: None,
         }
     }

@@ -234,7 +234,7 @@ impl Check {
             std::fs::write(path, junit(&checked))
                 .with_context(|| format!("cannot write {}", path.display()))?;
         }
-        Ok(ExitCode::from(overall(&checked).1))
+        Ok(ExitCode::from(overall(checked.iter().map(verdict_name)).1))
     }
 
     fn check(&self, entry: Box<dyn Listed>, options: Options) -> Result<Checked> {
@@ -398,8 +398,8 @@ fn is_as_expected(checked: &Checked) -> bool {
 }
 
 /// The verdict on all of them, and its exit code. What failed counts more than what is undecided.
-fn overall(checked: &[Checked]) -> (&'static str, u8) {
-    let names: Vec<_> = checked.iter().map(verdict_name).collect();
+fn overall(verdicts: impl IntoIterator<Item = &'static str>) -> (&'static str, u8) {
+    let names: Vec<_> = verdicts.into_iter().collect();
     if names.iter().any(|name| ["violated", "vacuous", "changed", "survived"].contains(name)) {
         ("violated", VIOLATED)
     } else if names.contains(&"incomplete") {
@@ -411,7 +411,7 @@ fn overall(checked: &[Checked]) -> (&'static str, u8) {
 
 fn document(checked: &[Checked], bounds: Tier) -> Value {
     let models: Vec<Value> = checked.iter().map(model_value).collect();
-    let (verdict, _) = overall(checked);
+    let (verdict, _) = overall(checked.iter().map(verdict_name));
     json!({ "version": 1, "bounds": bounds.name(), "models": models, "verdict": verdict })
 }
 
@@ -473,4 +473,18 @@ fn junit(checked: &[Checked]) -> String {
 
 fn escape(text: &str) -> String {
     text.replace('&', "&amp;").replace('<', "&lt;").replace('"', "&quot;")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_limit_in_one_model_hides_no_failure_of_another() {
+        assert_eq!(overall(["holds", "refuted"]), ("holds", 0));
+        assert_eq!(overall(["holds", "incomplete"]), ("incomplete", UNDECIDED));
+        for failure in ["violated", "vacuous", "changed", "survived"] {
+            assert_eq!(overall(["incomplete", failure, "holds"]), ("violated", VIOLATED));
+        }
+    }
 }

@@ -27,10 +27,11 @@ use std::process::{Command, ExitCode};
   cargo model check textbook && cargo model replay target/model/textbook.trace --html trace.html
   cargo model explore even
   cargo model mutants ack-before-fsync
+  cargo model mutants ack-before-fsync --smallest
   cargo model quorum --copies 2
 
-Exit codes: 0 as expected, 1 violated (for mutants: a survivor), 2 unusable arguments or input,
-3 undecided (out of time or memory), 101 did not build."
+Exit codes: 0 as expected, 1 violated (for mutants: a survivor, or with --smallest a smaller model
+that notices), 2 unusable arguments or input, 3 undecided (out of time or memory), 101 did not build."
 )]
 struct Arguments {
     #[command(subcommand)]

@@ -3,6 +3,7 @@
 use crate::output::{BROKEN, UNDECIDED, VIOLATED, remark, say};
 use anyhow::{Context, Result, bail, ensure};
 use clap::{Args, ValueEnum};
+use ringleader_checker::models;
 use ringleader_checker::mutant::{Check, Mutant, SWITCH, Test, Workshop, all, workspace_root};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
@@ -11,6 +12,7 @@ use std::process::{Command, ExitCode, Stdio};
 use std::time::Instant;
 
 #[derive(Args)]
+#[expect(clippy::struct_excessive_bools, reason = "independent switches of a command line")]
 pub(crate) struct Mutants {
     /// Mutants to try [default: all]: files of model/mutants, without their ending.
     names: Vec<String>,
@@ -20,6 +22,10 @@ pub(crate) struct Mutants {
     /// Leave out the few that need a build of their own: a minute each.
     #[arg(long)]
     together: bool,
+    /// Try each first in every model with its property and fewer states than the one it names.
+    /// None of them may notice.
+    #[arg(long)]
+    smallest: bool,
     /// Only list them.
     #[arg(long)]
     list: bool,
@@ -65,10 +71,12 @@ struct Tried {
 enum Outcome {
     /// What was to fall fell.
     Killed(Kill),
-    /// It did not.
-    Survived,
-    /// The time ran out.
-    Undecided,
+    /// It fell already in this model, which is smaller than the one that the mutant names.
+    Oversized(&'static str),
+    /// It did not fall in this model, test or the simulator.
+    Survived(String),
+    /// The time ran out in this model, or in the simulator.
+    Undecided(String),
     /// It does not apply, or does not build.
     Broken(String),
 }
@@ -101,14 +109,14 @@ impl Mutants {
         }
         let workshop = Workshop::open(&root)?;
         let mut planted = workshop.plant_together(&mutants)?;
-        if let Err(error) = control(&workshop, &mutants) {
+        if let Err(error) = self.control(&workshop, &mutants) {
             if self.together {
                 return Err(error.context("before any mutant, with all in one build"));
             }
             remark(&format!("{error:#}\nso each mutant has a build of its own\n"));
             planted.clear();
             workshop.restore()?;
-            control(&workshop, &mutants).context("before any mutant")?;
+            self.control(&workshop, &mutants).context("before any mutant")?;
         }
         let (together, mut alone): (Vec<_>, Vec<_>) =
             (1..).zip(&mutants).partition(|(number, _)| planted.contains(number));
@@ -121,13 +129,13 @@ impl Mutants {
             tried.push(self.attempt(&workshop, (mutant, Some(number)))?);
         }
         if !alone.is_empty() {
-            control(&workshop, &mutants).context("after the mutants of one build")?;
+            self.control(&workshop, &mutants).context("after the mutants of one build")?;
             let alone: Vec<Mutant> = alone.into_iter().map(|(_, it)| it.clone()).collect();
             for mutant in &alone {
                 tried.push(self.attempt(&workshop, (mutant, None))?);
             }
             workshop.restore()?;
-            control(&workshop, &alone).context("after the last mutant")?;
+            self.control(&workshop, &alone).context("after the last mutant")?;
         }
         ensure!(!tried.is_empty(), "no mutant was tried: none is as asked for");
         if self.json {
@@ -150,7 +158,7 @@ impl Mutants {
         (mutant, number): (&Mutant, Option<usize>),
     ) -> Result<Tried> {
         let started = Instant::now();
-        let outcome = try_one(workshop, mutant, number);
+        let outcome = self.try_one(workshop, mutant, number);
         let outcome = outcome.unwrap_or_else(|error| Outcome::Broken(format!("{error:#}")));
         let seconds = started.elapsed().as_secs_f64();
         let tried = Tried { mutant: mutant.clone(), outcome, seconds };
@@ -163,6 +171,108 @@ impl Mutants {
             verdict_name(&tried.outcome)
         ));
         Ok(tried)
+    }
+
+    /// What is to notice the mutants holds while nothing is broken. Otherwise a kill would say nothing.
+    fn control(&self, workshop: &Workshop, mutants: &[Mutant]) -> Result<()> {
+        let checks = || mutants.iter().map(|mutant| &mutant.check);
+        if checks().any(|check| matches!(check, Check::Simulator { .. })) {
+            let simulated = simulate(workshop, CONTROL_SEEDS, None)?;
+            if simulated["verdict"] != "holds" {
+                bail!("control: the simulator says {} without a mutant", simulated["verdict"]);
+            }
+        }
+        let mut tests: Vec<&Test> = Vec::new();
+        for check in checks() {
+            if let Check::Test(test) = check
+                && !tests.contains(&test)
+            {
+                tests.push(test);
+            }
+        }
+        for test in tests {
+            if !workshop.passes(test, None)? {
+                bail!("control: test {} fails without a mutant", test.name);
+            }
+        }
+        let mut models: BTreeSet<&str> = BTreeSet::new();
+        for Mutant { check, also_in, .. } in mutants {
+            if let Check::Model { model, .. } = check {
+                models.insert(model);
+                models.extend(also_in.iter().map(String::as_str));
+                models.extend(self.smaller_models(check));
+            }
+        }
+        if models.is_empty() {
+            return Ok(());
+        }
+        let binary = workshop.build("ringleader-checker", "model")?;
+        let checked = run(&binary, models.iter().copied(), None, None)?;
+        for model in checked["models"].as_array().into_iter().flatten() {
+            if model["verdict"] != "holds" {
+                bail!("control: model {} is {} without a mutant", model["name"], model["verdict"]);
+            }
+        }
+        Ok(())
+    }
+
+    fn try_one(
+        &self,
+        workshop: &Workshop,
+        mutant: &Mutant,
+        number: Option<usize>,
+    ) -> Result<Outcome> {
+        if number.is_none() {
+            workshop.plant(mutant)?;
+        }
+        match &mutant.check {
+            Check::Model { model, .. } => self.try_models(workshop, (mutant, model), number),
+            Check::Simulator { seeds } => try_simulator(workshop, *seeds, number),
+            Check::Test(test) => Ok(if workshop.passes(test, number)? {
+                Outcome::Survived(test.target.clone())
+            } else {
+                Outcome::Killed(Kill {
+                    property: test.name.clone(),
+                    depth: 0,
+                    diagram: String::new(),
+                })
+            }),
+        }
+    }
+
+    /// Tries a mutant where it must not be noticed, then where it must: last in `named`, for its counterexample.
+    fn try_models(
+        &self,
+        workshop: &Workshop,
+        (mutant, named): (&Mutant, &str),
+        number: Option<usize>,
+    ) -> Result<Outcome> {
+        let binary = workshop.build("ringleader-checker", "model")?;
+        let try_in = |model: &str| try_model(&binary, (model, mutant.check.expected()), number);
+        for model in self.smaller_models(&mutant.check) {
+            match try_in(model)? {
+                Outcome::Survived(_) => {}
+                Outcome::Killed(_) => return Ok(Outcome::Oversized(model)),
+                open @ (Outcome::Oversized(_) | Outcome::Undecided(_) | Outcome::Broken(_)) => {
+                    return Ok(open);
+                }
+            }
+        }
+        for model in &mutant.also_in {
+            let outcome = try_in(model)?;
+            if !matches!(outcome, Outcome::Killed(_)) {
+                return Ok(outcome);
+            }
+        }
+        try_in(named)
+    }
+
+    /// The models in which a mutant must not be noticed.
+    fn smaller_models(&self, check: &Check) -> Vec<&'static str> {
+        match check {
+            Check::Model { model, property } if self.smallest => models::smaller(model, property),
+            Check::Model { .. } | Check::Simulator { .. } | Check::Test(_) => Vec::new(),
+        }
     }
 }
 
@@ -191,7 +301,10 @@ fn median_seeds(tried: &[Tried]) -> Option<u64> {
     let of_simulator = |it: &&Tried| matches!(it.mutant.check, Check::Simulator { .. });
     let seeds = |it: &Tried| match &it.outcome {
         Outcome::Killed(kill) => Some(kill.depth),
-        Outcome::Survived | Outcome::Undecided | Outcome::Broken(_) => None,
+        Outcome::Oversized(_)
+        | Outcome::Survived(_)
+        | Outcome::Undecided(_)
+        | Outcome::Broken(_) => None,
     };
     let mut all: Vec<u64> = tried.iter().filter(of_simulator).filter_map(seeds).collect();
     all.sort_unstable();
@@ -203,78 +316,21 @@ fn fit(text: &str) -> String {
     text.chars().take(24).collect()
 }
 
-/// What is to notice the mutants holds while nothing is broken. Otherwise a kill would say nothing.
-fn control(workshop: &Workshop, mutants: &[Mutant]) -> Result<()> {
-    let checks = || mutants.iter().map(|mutant| &mutant.check);
-    if checks().any(|check| matches!(check, Check::Simulator { .. })) {
-        let simulated = simulate(workshop, CONTROL_SEEDS, None)?;
-        if simulated["verdict"] != "holds" {
-            bail!("control: the simulator says {} without a mutant", simulated["verdict"]);
-        }
-    }
-    let mut tests: Vec<&Test> = Vec::new();
-    for check in checks() {
-        if let Check::Test(test) = check
-            && !tests.contains(&test)
-        {
-            tests.push(test);
-        }
-    }
-    for test in tests {
-        if !workshop.passes(test, None)? {
-            bail!("control: test {} fails without a mutant", test.name);
-        }
-    }
-    let mut models: BTreeSet<&str> = BTreeSet::new();
-    for check in checks() {
-        if let Check::Model { model, .. } = check {
-            models.insert(model);
-        }
-    }
-    if models.is_empty() {
-        return Ok(());
-    }
-    let binary = workshop.build("ringleader-checker", "model")?;
-    let checked = run(&binary, models.iter().copied(), None, None)?;
-    for model in checked["models"].as_array().into_iter().flatten() {
-        if model["verdict"] != "holds" {
-            bail!("control: model {} is {} without a mutant", model["name"], model["verdict"]);
-        }
-    }
-    Ok(())
-}
-
-fn try_one(workshop: &Workshop, mutant: &Mutant, number: Option<usize>) -> Result<Outcome> {
-    if number.is_none() {
-        workshop.plant(mutant)?;
-    }
-    match &mutant.check {
-        Check::Model { model, property } => try_model(workshop, (model, property), number),
-        Check::Simulator { seeds } => try_simulator(workshop, *seeds, number),
-        Check::Test(test) => Ok(if workshop.passes(test, number)? {
-            Outcome::Survived
-        } else {
-            Outcome::Killed(Kill { property: test.name.clone(), depth: 0, diagram: String::new() })
-        }),
-    }
-}
-
 fn try_model(
-    workshop: &Workshop,
+    binary: &Path,
     (model, property): (&str, &str),
     number: Option<usize>,
 ) -> Result<Outcome> {
-    let binary = workshop.build("ringleader-checker", "model")?;
-    let checked = run(&binary, [model], Some(property), number)?;
-    let model = &checked["models"][0];
-    Ok(match model["verdict"].as_str() {
-        Some("violated") if model["property"] == property => Outcome::Killed(Kill {
+    let checked = run(binary, [model], Some(property), number)?;
+    let report = &checked["models"][0];
+    Ok(match report["verdict"].as_str() {
+        Some("violated") if report["property"] == property => Outcome::Killed(Kill {
             property: property.to_owned(),
-            depth: model["steps"].as_u64().unwrap_or_default(),
-            diagram: text_of(&model["diagram"]),
+            depth: report["steps"].as_u64().unwrap_or_default(),
+            diagram: text_of(&report["diagram"]),
         }),
-        Some("incomplete") => Outcome::Undecided,
-        _ => Outcome::Survived,
+        Some("incomplete") => Outcome::Undecided(model.to_owned()),
+        _ => Outcome::Survived(model.to_owned()),
     })
 }
 
@@ -286,8 +342,8 @@ fn try_simulator(workshop: &Workshop, seeds: u64, number: Option<usize>) -> Resu
             depth: simulated["seeds"].as_u64().unwrap_or_default(),
             diagram: text_of(&simulated["diagram"]),
         }),
-        Some("holds") => Outcome::Survived,
-        _ => Outcome::Undecided,
+        Some("holds") => Outcome::Survived("the simulator".to_owned()),
+        _ => Outcome::Undecided("the simulator".to_owned()),
     })
 }
 
@@ -336,8 +392,9 @@ fn document_of(binary: &Path, mut command: Command) -> Result<Value> {
 fn verdict_name(outcome: &Outcome) -> &'static str {
     match outcome {
         Outcome::Killed(_) => "killed",
-        Outcome::Survived => "survived",
-        Outcome::Undecided => "undecided",
+        Outcome::Oversized(_) => "oversized",
+        Outcome::Survived(_) => "survived",
+        Outcome::Undecided(_) => "undecided",
         Outcome::Broken(_) => "broken",
     }
 }
@@ -360,9 +417,11 @@ fn describe(tried: &Tried) -> String {
             }
             Check::Test(test) => format!("{head}  {}: {property} fails\n", test.target),
         },
-        Outcome::Survived | Outcome::Undecided => {
-            format!("{head}  {expected} should fall in {by}\n")
+        Outcome::Oversized(model) => {
+            format!("{head}  {expected} falls already in {model}: name that model, not {by}\n")
         }
+        Outcome::Survived(within) => format!("{head}  {expected} should fall in {within}\n"),
+        Outcome::Undecided(within) => format!("{head}  the time ran out in {within}\n"),
         Outcome::Broken(reason) => format!("{head}  {reason}\n"),
     }
 }
@@ -389,7 +448,9 @@ fn mutant_value(tried: &Tried) -> Value {
             value["diagram"] = json!(kill.diagram);
         }
         Outcome::Broken(reason) => value["reason"] = json!(reason),
-        Outcome::Survived | Outcome::Undecided => {}
+        Outcome::Oversized(model) => value["smallest_model"] = json!(model),
+        Outcome::Undecided(within) => value["undecided_in"] = json!(within),
+        Outcome::Survived(within) => value["survived_in"] = json!(within),
     }
     value
 }
@@ -398,7 +459,7 @@ fn exit_code(tried: &[Tried]) -> ExitCode {
     let any = |name: &str| tried.iter().any(|it| verdict_name(&it.outcome) == name);
     if any("broken") {
         ExitCode::from(BROKEN)
-    } else if any("survived") {
+    } else if any("survived") || any("oversized") {
         ExitCode::from(VIOLATED)
     } else if any("undecided") {
         ExitCode::from(UNDECIDED)
