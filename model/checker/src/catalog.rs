@@ -120,7 +120,30 @@ pub fn standard() -> Vec<Entry> {
 /// Those of the `deep` tier that are no such rows.
 #[must_use]
 pub fn deep() -> Vec<Entry> {
-    logs::deep()
+    let only_crashes = &[LOST_WRITE, PERSIST, LATE_LEADER];
+    let mut rows = logs::deep();
+    rows.extend([
+        by_anybody("lease-full-any", "lease-full", &CALM, 0),
+        by_anybody("evidence-of-five-any", "evidence-of-five", &CALM_ONE_ENTRY, 0),
+        by_anybody("pull-of-five-any", "pull-of-five", &CALM_ONE_ENTRY, 353_240_809),
+        by_anybody("log-joins-any", "log-joins", only_crashes, 0),
+    ]);
+    rows
+}
+
+/// The standard model called `in_turn`, without its order of leaders. Then names do not matter.
+fn by_anybody(
+    name: &'static str,
+    in_turn: &str,
+    unreachable: &'static [&'static str],
+    pinned: usize,
+) -> Entry {
+    let entry = standard().into_iter().find(|it| it.name == in_turn);
+    let mut entry = entry.expect("it is a model of the standard tier");
+    entry.protocol.time.in_turn = false;
+    entry.bounds.symmetry = true;
+    let question = "as the model without \"-any\", but anybody campaigns and is asked in any term";
+    Entry { name, question, unreachable, pinned, ..entry }
 }
 
 /// Alone there is nobody to talk to, and nobody else to lead.

@@ -90,6 +90,14 @@ pub fn standard() -> Vec<Entry<StoreProtocol>> {
             3_933_565,
         ),
         entry(
+            "split-writes-any",
+            "the same, and anybody campaigns for parent and child",
+            split([0b111, 0b111], [1, 1], &[Put(1), Put(2)]),
+            (1, Fsync::Immediate),
+            &["hear", "persist", LOST_WRITE],
+            14_927_622,
+        ),
+        entry(
             "split-disk",
             "a split while every fsync is a step of its own",
             split(APART, [1, 1], &[Put(1)]),
