@@ -131,7 +131,7 @@ pub fn deep() -> Vec<Entry> {
     rows
 }
 
-/// The standard model called `in_turn`, without its order of leaders. Then names do not matter.
+/// The standard model called `in_turn`, without its order of leaders. It has what symmetry its protocol allows.
 fn by_anybody(
     name: &'static str,
     in_turn: &str,

@@ -142,10 +142,12 @@ pub fn standard() -> Vec<Box<dyn Listed>> {
     others.chain(listed(ladder::standard())).collect()
 }
 
-/// The models of the `deep` tier: hours.
+/// The models of the `deep` tier: hours. Those that nobody has exhausted come last: they may use up the memory.
 #[must_use]
 pub fn deep() -> Vec<Box<dyn Listed>> {
-    listed(catalog::deep()).chain(listed(ladder::deep())).collect()
+    let mut models: Vec<_> = listed(catalog::deep()).chain(listed(ladder::deep())).collect();
+    models.sort_by_key(|it| it.pinned() == 0);
+    models
 }
 
 /// The models that hold, have this property, and fewer states than the model called `than`: by name, the
