@@ -1,4 +1,5 @@
-//! What reading the JSON of a request allocates; see `docs/decisions/structure-has-an-allowance.md`.
+//! What reading the JSON of a request allocates; see
+//! `docs/internals/decisions/request-memory-budget.md`.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use ringleader_api::native::parse_json;

@@ -6,7 +6,7 @@
 //! contract is halted, with one of the constants of this module as the invariant.
 //!
 //! Not done: the log is never trimmed, and a machine is never told of a checkpoint or a wiped disk.
-//! Why the group has [`crate::Replica`] instead: `docs/decisions/two-interpreters.md`.
+//! Why the group has [`crate::Replica`] instead: `docs/internals/decisions/two-interpreters.md`.
 
 use crate::action::LogRecord;
 use crate::barrier::Barrier;

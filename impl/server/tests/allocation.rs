@@ -1,5 +1,5 @@
 //! What decoding the content of a native request allocates. The frames around it are measured in
-//! `impl/wire/tests/hostile.rs`; see `docs/decisions/structure-has-an-allowance.md`.
+//! `impl/wire/tests/hostile.rs`; see `docs/internals/decisions/request-memory-budget.md`.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use ringleader_api::native::{self, NativeRequest};

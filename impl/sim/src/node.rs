@@ -33,7 +33,7 @@ const TREE: &str = "tree";
 /// tree is whole and a checkpoint older. Only the log tells, and the node refuses to start as for other damage.
 const LATEST_COMMIT_BIT: u64 = 9 * 8;
 
-/// As in production (`docs/OPTIONS.md`).
+/// As in production (`docs/internals/model-options.md`).
 pub(crate) const ELECTION_TIMEOUT: u64 = 300 * MS;
 const HEARTBEAT_INTERVAL: u64 = 50 * MS;
 

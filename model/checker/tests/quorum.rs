@@ -45,17 +45,17 @@ fn the_textbook_claim_is_refuted() {
     assert!(!write_back.holds(Guarantee::Regular));
 }
 
-/// The rows of `docs/quorum.md` for a single copy are those that the search finds now.
+/// The rows of `docs/internals/quorums.md` for a single copy are those that the search finds now.
 #[test]
 fn the_documented_table_is_generated() {
     let explored: Vec<Explored> = cells(1).into_iter().map(Cell::explore).collect();
     let table = markdown(&explored);
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/quorum.md");
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/internals/quorums.md");
     let documented = std::fs::read_to_string(path).unwrap();
     let mut rest = documented.as_str();
     for line in table.lines().filter(|line| !line.is_empty()) {
         let position = rest.find(line);
-        let position = position.unwrap_or_else(|| panic!("docs/quorum.md lacks {line:?}"));
+        let position = position.unwrap_or_else(|| panic!("quorums.md lacks {line:?}"));
         rest = &rest[position + line.len()..];
     }
 }

@@ -28,7 +28,7 @@ fn check(rules: Rules) -> Report {
     search::check("lock", &make, &UNREACHABLE, Options::default(), &mut |_| ())
 }
 
-const TUTORIAL: &str = include_str!("../../../docs/tutorial.md");
+const TUTORIAL: &str = include_str!("../../../docs/guide/tutorial.md");
 
 #[test]
 fn the_careless_lock_fails_as_shown() {
@@ -138,6 +138,6 @@ fn the_tutorial_shows_the_code_that_runs() {
     ] {
         // All but the file's own heading.
         let (_, code) = source.split_once("\n\n").unwrap();
-        assert!(TUTORIAL.contains(code.trim_end()), "docs/tutorial.md shows another {name}");
+        assert!(TUTORIAL.contains(code.trim_end()), "docs/guide/tutorial.md shows another {name}");
     }
 }

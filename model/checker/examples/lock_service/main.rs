@@ -1,4 +1,4 @@
-//! The tutorial's lock service, explored, simulated and run: `docs/tutorial.md` tells its story.
+//! The tutorial's lock service, explored, simulated and run: see `docs/guide/tutorial.md`.
 //!
 //! ```text
 //! cargo run --release -p ringleader-checker --example lock_service

@@ -20,7 +20,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
   cargo model quorum --markdown
 
 Each line is the strongest guarantee that no state within the bounds contradicts, and the number of
-steps of the shortest counterexample to the next stronger one. docs/quorum.md says what the bounds
+steps of the shortest counterexample to the next stronger one. docs/internals/quorums.md says what the bounds
 are and what the guarantees mean.")]
 pub(crate) struct QuorumTable {
     /// Most copies.
