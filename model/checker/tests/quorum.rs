@@ -34,7 +34,7 @@ fn what_must_fail_fails_and_its_trace_can_be_replayed() {
     }
 }
 
-/// Mission, DEC-6: R + W > N does not make a register linearizable, with one writer or two.
+/// R + W > N does not make a register linearizable, with one writer or two.
 #[test]
 fn the_textbook_claim_is_refuted() {
     let one = cell(2, 1, 2, Clients::OneWriter, Mode::NoRepair);
