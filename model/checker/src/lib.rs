@@ -1,65 +1,41 @@
-//! Explores the machines of [`ringleader_core`] exhaustively, within stated bounds.
+//! A model checker for the state machines of [`ringleader_core`]: it explores every execution
+//! within stated bounds. Every model is a stateright `Model`.
 //!
-//! Reading order: [`protocol`] is what an adapter tells about a machine, [`node`] one machine with
-//! its disk, [`world`] all of them with a network; [`engine`] explores them; [`group`] adapts the
-//! replication group, [`quorum`] the register with N copies, [`keyspace`] routers and the owners of
-//! partitions, [`store`] partitions with a group each.
+//! Each module imports only those above it in this table.
+//!
+//! | Module | Contents |
+//! |---|---|
+//! | [`engine`] | Parallel breadth-first search: visited set, frontier, checkpoints, random walks. |
+//! | [`world`] | The environment of a protocol: nodes, disks, network, clocks, client histories. |
+//! | [`report`] | Counterexamples as traces, and the browser explorer. |
+//! | [`check`] | Safety and liveness checks of one world. |
+//! | [`protocols`] | An adapter and a catalog of models for each of Ringleader's protocols. |
+//! | [`models`] | All models in one list, by tier. |
+//! | [`mutation`] | Mutation testing: builds the workspace with one rule broken. |
+//!
+//! To check a protocol of your own, implement [`world::protocol::Protocol`] and call
+//! [`check::safety::check`].
 #![forbid(unsafe_code)]
 
-mod cache;
-mod intern;
-mod permutation;
-mod random;
-
-pub mod protocol;
-
-pub mod node;
-
-pub mod packed;
-
+pub mod check;
 pub mod engine;
-
+pub mod mutation;
+pub mod protocols;
+pub mod report;
 pub mod world;
 
-pub mod history;
-
-pub mod group;
-
-pub mod quorum_history;
-
-pub mod quorum;
-
-pub mod narrate;
-
-pub mod walk;
-
-pub mod explorer;
-
-pub mod search;
-
-pub mod trap;
-
-pub mod catalog;
-
-pub mod clock;
-pub mod ladder;
-
-pub mod several;
-
-pub mod keyspace;
-
-pub mod store;
-
-pub mod quorum_table;
-
-pub mod quorum_catalog;
-
-pub mod keyspace_catalog;
-
-pub mod store_catalog;
-
-// Here every model is built with every engine, which takes minutes: unit tests need none of it.
+// This module instantiates both engines for every protocol, which takes minutes to compile.
+// Unit tests do not need it.
 #[cfg(not(test))]
 pub mod models;
 
-pub mod mutant;
+// The module paths of version 0.1.0, which programs may rely on.
+pub use check::{liveness as trap, safety as search, walk};
+pub use engine::packed;
+pub use mutation as mutant;
+pub use protocols::group::{self, catalog, catalog::ladder};
+pub use protocols::keyspace::{self, catalog as keyspace_catalog};
+pub use protocols::quorum::{self, catalog as quorum_catalog, table as quorum_table};
+pub use protocols::split::{self as store, catalog as store_catalog};
+pub use report::{counterexample as narrate, explorer};
+pub use world::{clock, either as several, guarantees as quorum_history, history, node, protocol};

@@ -1,13 +1,12 @@
 //! The models of every protocol in one list, whatever their protocol's types are.
 
-use crate::catalog::{self, Entry};
+use crate::check::safety::{self, Options, Progress, Report};
 use crate::engine::{Roam, Roamed};
-use crate::explorer::Explorer;
-use crate::ladder;
-use crate::narrate::{ReplayError, Replayed, replay};
-use crate::protocol::Bounded;
-use crate::search::{self, Options, Progress, Report};
-use crate::{keyspace_catalog, quorum_catalog, store_catalog};
+use crate::protocols::group::catalog::ladder;
+use crate::protocols::{Entry, group, keyspace, quorum, split};
+use crate::report::counterexample::{ReplayError, Replayed, replay};
+use crate::report::explorer::Explorer;
+use crate::world::protocol::Bounded;
 use ringleader_trace::Trace;
 use stateright::Model;
 use std::net::SocketAddr;
@@ -105,7 +104,7 @@ impl<P: Bounded> Listed for Entry<P> {
         how: Roam,
         progress: &mut dyn FnMut(u64),
     ) -> (Roamed, Option<(&'static str, Trace)>) {
-        search::roam(self.name, &self.world(), how, progress)
+        safety::roam(self.name, &self.world(), how, progress)
     }
 
     fn replay(&self, trace: &Trace) -> Result<Replayed, ReplayError> {
@@ -126,26 +125,26 @@ pub fn all() -> Vec<Box<dyn Listed>> {
 /// The models of the `quick` tier, in the order in which they are run.
 #[must_use]
 pub fn quick() -> Vec<Box<dyn Listed>> {
-    let holding = listed(catalog::quick()).chain(listed(quorum_catalog::quick()));
-    let holding = holding.chain(listed(keyspace_catalog::quick()));
-    let holding = holding.chain(listed(store_catalog::quick()));
+    let holding = listed(group::catalog::quick()).chain(listed(quorum::catalog::quick()));
+    let holding = holding.chain(listed(keyspace::catalog::quick()));
+    let holding = holding.chain(listed(split::catalog::quick()));
     let holding = holding.chain(listed(ladder::quick()));
-    holding.chain(listed(quorum_catalog::refuted())).collect()
+    holding.chain(listed(quorum::catalog::refuted())).collect()
 }
 
 /// The models of the `standard` tier: minutes.
 #[must_use]
 pub fn standard() -> Vec<Box<dyn Listed>> {
-    let others = listed(quorum_catalog::standard()).chain(listed(keyspace_catalog::standard()));
-    let others = others.chain(listed(store_catalog::standard()));
-    let others = others.chain(listed(catalog::standard()));
+    let others = listed(quorum::catalog::standard()).chain(listed(keyspace::catalog::standard()));
+    let others = others.chain(listed(split::catalog::standard()));
+    let others = others.chain(listed(group::catalog::standard()));
     others.chain(listed(ladder::standard())).collect()
 }
 
 /// The models of the `deep` tier: hours. Those that nobody has exhausted come last: they may use up the memory.
 #[must_use]
 pub fn deep() -> Vec<Box<dyn Listed>> {
-    let mut models: Vec<_> = listed(catalog::deep()).chain(listed(ladder::deep())).collect();
+    let mut models: Vec<_> = listed(group::catalog::deep()).chain(listed(ladder::deep())).collect();
     models.sort_by_key(|it| it.pinned() == 0);
     models
 }

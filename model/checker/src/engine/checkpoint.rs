@@ -15,9 +15,9 @@
 //! Text, bytes and lists stand behind their length, a u64.
 
 use super::fingerprint::chain;
-use super::level::{Chunk, Level};
-use super::run::{Checkpoint, Search, Totals};
-use super::table::{STRIPES, stripe_of};
+use super::frontier::{Chunk, Level};
+use super::search::{Checkpoint, Search, Totals};
+use super::visited::{STRIPES, stripe_of};
 use super::{Explore, JournalError};
 use std::fs::{File, TryLockError};
 use std::io::{self, BufReader, BufWriter, Read, Write};

@@ -1,6 +1,6 @@
 //! Our own search: breadth first, level by level, on several threads, in few bytes a state.
 //!
-//! Stateright's checker stays the arbiter of counts ([`crate::search`] runs either). This one adds
+//! Stateright's checker stays the arbiter of counts ([`crate::check::safety`] runs either). This one adds
 //! what it lacks: the first counterexample is a shortest one; a state costs a fingerprint and, while
 //! it waits to be expanded, a few packed bytes; a search can be stopped, written to a file and
 //! resumed; and it says how much memory it took and what the odds of a collision were.
@@ -16,28 +16,38 @@
 //! No parents are kept. When a property fails, a second search, this time with parents, goes as far
 //! as the failing state.
 //!
-//! Properties are `always` and `sometimes`. An `eventually` is refused: [`crate::trap`] answers
+//! Properties are `always` and `sometimes`. An `eventually` is refused: [`crate::check::liveness`] answers
 //! that question, and answers it for cycles too.
 
 pub mod fingerprint;
+pub mod packed;
+pub(crate) mod random;
 
 mod checkpoint;
 mod found;
-mod level;
+mod frontier;
 mod path;
 mod plain;
-mod roam;
-mod run;
-mod table;
+mod random_walk;
+mod search;
+mod visited;
 
 pub use checkpoint::CheckpointError;
 pub use found::Found;
 pub use plain::{Plain, RefusedEventually};
-pub use roam::{Roam, Roamed, roam};
-pub use run::{Checkpoint, Ending, Limits, Outcome, Progress, Settings, Step, explore};
+pub use random_walk::{Roam, Roamed, roam};
+pub use search::{Checkpoint, Ending, Limits, Outcome, Progress, Settings, Step, explore};
 
-use crate::protocol::Kind;
 use fingerprint::Width;
+
+/// Whether a property is about all states or about one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Kind {
+    /// Holds in every reachable state.
+    Always,
+    /// Some reachable state shows it: the run is not vacuous.
+    Sometimes,
+}
 
 /// Something that can be explored: a [`crate::world::World`], or any stateright model as a
 /// [`Plain`].

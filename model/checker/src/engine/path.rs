@@ -3,9 +3,9 @@
 use super::Explore;
 use super::fingerprint::{Fingerprint, Width};
 use super::found::Found;
-use super::level::{Level, Writer};
-use super::run::Step;
-use super::table::Table;
+use super::frontier::{Level, Writer};
+use super::search::Step;
+use super::visited::Table;
 
 /// A shortest way to the state with this fingerprint.
 ///

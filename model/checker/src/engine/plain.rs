@@ -1,10 +1,10 @@
 //! Any stateright model as something that the engine explores.
 
+use super::Kind;
 use super::fingerprint::{Width, of_bytes};
 use super::found::Found;
 use super::{Explore, JournalError};
-use crate::packed::Packed;
-use crate::protocol::Kind;
+use crate::engine::packed::Packed;
 use stateright::{Expectation, Model, Property};
 
 /// A stateright model whose states can be packed.

@@ -1,9 +1,9 @@
 //! What may happen in a state.
 
 use super::{Message, State, World, replicas};
-use crate::clock::Clocks;
-use crate::node::{Fsync, Node};
-use crate::protocol::Protocol;
+use crate::world::clock::Clocks;
+use crate::world::node::{Fsync, Node};
+use crate::world::protocol::Protocol;
 use ringleader_core::machine::Machine;
 
 /// Something that may happen in a state.
@@ -37,7 +37,7 @@ pub enum Action {
     LoseAll,
     /// The n-th thing that a node's host may do in its own time.
     Chore(u8, u8),
-    /// Time passes; see [`crate::clock::Clocks::ways`].
+    /// Time passes; see [`crate::world::clock::Clocks::ways`].
     Pass(u8),
     /// A node is paused.
     Pause(u8),

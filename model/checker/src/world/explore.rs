@@ -4,17 +4,17 @@
 //! asks the world only for what it has not met. So the two count the same only if the desk is right, and
 //! tests compare them.
 
-use super::desk::{self, AnyDesk, Rules, Source, Topic};
 use super::network::{End, Settled};
-use super::opinion::Shared;
-use super::sheet::Sheet;
 use super::step::Outcome;
-use super::symmetry::Place;
 use super::verdict::{Part, Subject};
 use super::{Action, State, World};
 use crate::engine::fingerprint::Width;
 use crate::engine::{Explore, Found, JournalError, Step};
-use crate::protocol::{Kind, Protocol};
+use crate::world::memo::facts::Sheet;
+use crate::world::memo::signature::Shared;
+use crate::world::memo::{self, AnyDesk, Rules, Source, Topic};
+use crate::world::protocol::{Kind, Protocol};
+use crate::world::reduce::symmetry::Place;
 
 /// What one thread keeps at hand.
 pub struct Desk<'w>(Box<dyn AnyDesk + 'w>);
@@ -27,7 +27,7 @@ impl<P: Protocol> World<P> {
     ///
     /// If its states are not this world's.
     pub fn action_of(&self, step: &Step) -> Option<Action> {
-        let open = |packed| desk::unpack(packed, self.size()).expect("packed by this world");
+        let open = |packed| memo::unpack(packed, self.size()).expect("packed by this world");
         let (state, after) = (open(&step.packed), open(&step.after));
         let mut found = None;
         self.successors(&state, &mut |next, action, _| {
@@ -44,7 +44,7 @@ impl<P: Protocol> World<P> {
     ///
     /// If it is not one of this world's.
     pub fn unpacked(&self, packed: &[u8]) -> State {
-        let mut state = desk::unpack(packed, self.size()).expect("packed by this world");
+        let mut state = memo::unpack(packed, self.size()).expect("packed by this world");
         state.verdict = self.verdict(&state);
         state
     }
@@ -64,7 +64,7 @@ impl<P: Protocol> Explore for World<P> {
             keeps_promises: self.keeps_promises,
             parts: [Part::OfOutlines, Part::OfNodes].map(|part| self.has_part(part)),
         };
-        Desk(desk::new(self, rules, width))
+        Desk(memo::new(self, rules, width))
     }
 
     fn start<'w>(&'w self, desk: &mut Desk<'w>, found: &mut Found) {
@@ -106,7 +106,7 @@ impl<P: Protocol> Explore for World<P> {
     }
 
     fn accepts(&self, packed: &[u8]) -> bool {
-        desk::unpack(packed, self.size()).is_some_and(|state| self.is_numbered(&state))
+        memo::unpack(packed, self.size()).is_some_and(|state| self.is_numbered(&state))
     }
 
     fn journal(&self) -> Vec<u8> {

@@ -5,7 +5,7 @@
 
 use super::journal::Origin;
 use super::{Message, NODES_MAX, World};
-use crate::protocol::{Concern, Protocol};
+use crate::world::protocol::{Concern, Protocol};
 use ringleader_core::ids::ReplicaId;
 
 /// Pairs of nodes.

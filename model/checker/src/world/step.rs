@@ -3,8 +3,8 @@
 use super::journal::Origin;
 use super::network::{EMPTY, End, bundled, link, pairs};
 use super::{Action, NODES_MAX, State, World, replicas};
-use crate::node::{Fsync, Node, Outbox, Stimulus};
-use crate::protocol::Protocol;
+use crate::world::node::{Fsync, Node, Outbox, Stimulus};
+use crate::world::protocol::Protocol;
 use ringleader_core::ids::ReplicaId;
 
 /// All that the step of one node depends on.

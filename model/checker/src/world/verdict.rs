@@ -2,7 +2,7 @@
 
 use super::network::{EMPTY, LINKS_MAX};
 use super::{NOBODY, NODES_MAX, Numbers, State, World};
-use crate::protocol::{Outlines, Predicate, Protocol, Snapshot};
+use crate::world::protocol::{Outlines, Predicate, Protocol, Snapshot};
 
 /// The properties that look at the same things.
 #[derive(Clone, Copy, PartialEq, Eq)]

@@ -1,0 +1,103 @@
+//! A catalog entry: one model, with its protocol, its bounds and its expected result.
+
+use super::group::GroupProtocol;
+use crate::check::liveness::{self, Goal};
+use crate::check::safety::{self, Options, Progress, Report, Verdict};
+use crate::world::node::Fsync;
+use crate::world::protocol::{Bounded, Kind, Protocol};
+use crate::world::{Bounds, World};
+
+/// One model of one protocol; [`crate::models`] lists those of all protocols.
+pub struct Entry<P: Protocol = GroupProtocol> {
+    /// Its name.
+    pub name: &'static str,
+    /// The question it answers.
+    pub question: &'static str,
+    /// The protocol's limits.
+    pub(crate) protocol: P,
+    /// The world's.
+    pub(crate) bounds: Bounds,
+    /// Marks, actions and `sometimes` properties out of reach; the reason stands beside each entry.
+    pub(crate) unreachable: &'static [&'static str],
+    /// What must stay reachable, if this model looks for traps.
+    pub(crate) goal: Option<Goal<P>>,
+    /// The property that must fail, if the model shows what goes wrong without a rule.
+    pub expected: Option<&'static str>,
+    /// How many states it has.
+    pub pinned: usize,
+}
+
+impl<P: Bounded> Entry<P> {
+    /// The world of this model.
+    #[must_use]
+    pub fn world(&self) -> World<P> {
+        World::new(self.protocol.clone(), self.bounds)
+    }
+
+    /// The world in which states with different names are different: for replaying traces.
+    #[must_use]
+    pub fn world_with_names(&self) -> World<P> {
+        World::new(self.protocol.clone(), Bounds { symmetry: false, ..self.bounds })
+    }
+
+    /// Its bounds in one line.
+    #[must_use]
+    pub fn describe_bounds(&self) -> String {
+        let fsync = match self.bounds.fsync {
+            Fsync::OwnStep { pending_max } => format!("own step, {pending_max} pending"),
+            Fsync::OwnStepUntilLastCrash { pending_max } => {
+                format!("own step until the last crash, {pending_max} pending")
+            }
+            Fsync::Immediate => "at once".to_owned(),
+        };
+        let limits = self.protocol.describe_bounds();
+        format!("{limits}, {} crashes, fsync {fsync}", self.bounds.crashes)
+    }
+
+    /// The names of what must hold.
+    #[must_use]
+    pub fn properties(&self) -> Vec<&'static str> {
+        let world = self.world();
+        let always = |(_, kind): &&(&'static str, Kind)| *kind == Kind::Always;
+        let named = world.property_names().iter().filter(always).map(|(name, _)| *name);
+        match &self.goal {
+            Some(goal) => vec![goal.name],
+            None => named.collect(),
+        }
+    }
+
+    /// Explores it. With `property`, looks for a violation of that one alone.
+    pub fn check(
+        &self,
+        property: Option<&str>,
+        options: Options,
+        progress: &mut dyn FnMut(Progress),
+    ) -> Report {
+        let property = property.or(self.expected);
+        let symmetry = options.symmetry;
+        let world = || if symmetry { self.world() } else { self.world_with_names() };
+        if let Some(goal) = &self.goal {
+            return liveness::check(self.name, &world(), goal, options.time_limit, progress);
+        }
+        let mut options = options;
+        if let Some(at) = &mut options.checkpoint {
+            // What is explored, and for what: a file of another search is refused.
+            let names = if symmetry { "" } else { "; with names" };
+            let bounds = self.describe_bounds();
+            at.identity = format!("{}: {bounds}; {property:?}{names}", self.name);
+        }
+        let make = || {
+            let mut world = world();
+            if let Some(property) = property {
+                world.retain_property(property);
+            }
+            world
+        };
+        let mut report = safety::check(self.name, &make, self.unreachable, options, progress);
+        // Such a model is there for its violation, and does not say what else happens in it.
+        if self.expected.is_some() && matches!(report.verdict, Verdict::Vacuous { .. }) {
+            report.verdict = Verdict::Holds;
+        }
+        report
+    }
+}

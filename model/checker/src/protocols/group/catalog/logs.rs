@@ -1,0 +1,330 @@
+//! Models of what happens to logs besides growing: membership, snapshots, log replicas.
+
+use super::timed::{IN_TURN_CRASH, IN_TURN_ONE_ENTRY};
+use super::{
+    CALM, CRASH, Entry, LATE_LEADER, LOST_WRITE, OWN_STEP, PERSIST, REPLACED, bounds, group,
+    is_within_bounds,
+};
+use crate::check::liveness::Goal;
+use crate::protocols::group::{
+    AfterLoss, Clients, GroupProtocol, Members, Timed, is_changed, is_settled,
+};
+use crate::world::node::Fsync;
+use crate::world::{Bounds, State, World};
+use ringleader_core::group::{AnnounceCommit, AtElection, Change, Trim};
+use ringleader_core::ids::ReplicaId;
+
+/// Three replicas, a fourth joins, and the first leaves.
+const JOIN_THEN_LEAVE: &[Change] = &[Change::Add(ReplicaId(3)), Change::Remove(ReplicaId(0))];
+/// A third replica joins two.
+const ONE_JOINS: &[Change] = &[Change::Add(ReplicaId(2))];
+/// A log replica joins three.
+const LOG_JOINS: &[Change] = &[Change::AddLog(ReplicaId(3))];
+/// Two of four leave.
+const TWO_LEAVE: &[Change] = &[Change::Remove(ReplicaId(3)), Change::Remove(ReplicaId(2))];
+/// Two of three leave.
+const ONE_STAYS: &[Change] = &[Change::Remove(ReplicaId(2)), Change::Remove(ReplicaId(1))];
+/// One of two leaves.
+const ONE_LEAVES: &[Change] = &[Change::Remove(ReplicaId(0))];
+/// The other one does.
+const OTHER_LEAVES: &[Change] = &[Change::Remove(ReplicaId(1))];
+
+/// A model whose writes take no time.
+fn entry(
+    name: &'static str,
+    question: &'static str,
+    protocol: GroupProtocol,
+    crashes: u8,
+    unreachable: &'static [&'static str],
+    pinned: usize,
+) -> Entry {
+    let bounds = bounds(crashes, Fsync::Immediate);
+    Entry { name, question, protocol, bounds, unreachable, goal: None, expected: None, pinned }
+}
+
+/// Membership: one change at a time.
+pub(super) fn membership() -> Vec<Entry> {
+    let members = |outside, plan| Members { outside, plan, in_order: true, requests: 2 };
+    let join = GroupProtocol { replicas: 4, members: members(1, JOIN_THEN_LEAVE), ..group(1, 1) };
+    let any_first = Members { in_order: false, ..members(0, TWO_LEAVE) };
+    let leave = GroupProtocol { replicas: 4, members: any_first, ..group(3, 0) };
+    let shrink = GroupProtocol { members: members(0, ONE_STAYS), ..group(2, 1) };
+    let one_leaves = GroupProtocol {
+        replicas: 2,
+        heartbeats: true,
+        members: Members { requests: 1, ..members(0, ONE_LEAVES) },
+        ..group(4, 2)
+    };
+    let trap = "whether the other of two can go on; the last term and command in reserve";
+    let reader = GroupProtocol {
+        replicas: 2,
+        heartbeats: true,
+        reads: 1,
+        at_election: AtElection::AppendNoOp,
+        members: Members { requests: 1, ..members(0, OTHER_LEAVES) },
+        ..group(1, 0)
+    };
+    let read_trap = "whether a read is answered although whom it waited for has left";
+    vec![
+        entry("join", "a replica joins, then another leaves", join, 0, &ONE_TERM, 37_474),
+        entry("leave", "two of four leave, if elections let them", leave, 0, &NO_COMMIT, 155_218),
+        entry("shrink", "two of three leave, one by one", shrink, 1, &NO_CONFLICT, 37_323),
+        Entry {
+            goal: Some(Goal { name: "PROGRESS-1", reached: is_good, judged: is_within_bounds }),
+            ..entry("one-leaves", trap, one_leaves, 0, &[], 1_009)
+        },
+        Entry {
+            goal: Some(Goal { name: "PROGRESS-4", reached: has_read, judged: |_, _| true }),
+            ..entry("reads-go-on", read_trap, reader, 0, &[], 122)
+        },
+    ]
+}
+
+/// Beyond the `quick` tier: membership with a second term and a crash, pulling where logs conflict.
+pub(super) fn standard() -> Vec<Entry> {
+    let members = Members { outside: 1, plan: JOIN_THEN_LEAVE, in_order: true, requests: 2 };
+    let join = GroupProtocol { replicas: 4, members, ..group(2, 1) };
+    let join_question = "a replica joins, then another leaves; a second leader, and a crash";
+    let conflict = GroupProtocol { log_replicas: 0b100, ..group(3, 2) };
+    let conflict_question =
+        "pulling where logs conflict, by a candidate that forgot what is committed";
+    let calm_crash = &[LOST_WRITE, PERSIST, LATE_LEADER];
+    let trap = GroupProtocol {
+        heartbeats: true,
+        log_replicas: 0b100,
+        mortal: 0b001,
+        append_entries_max: 1,
+        at_election: AtElection::AppendNoOp,
+        ..group(4, 1)
+    };
+    let trap_question = "whether a state holder left alone with a log replica can lead; \
+                         an entry at a time, the last two terms in reserve";
+    vec![
+        entry("join-crash", join_question, join, 1, &NO_CONFLICT, 5_328_373),
+        entry("pull-conflict", conflict_question, conflict, 1, calm_crash, 2_310_971),
+        Entry {
+            goal: Some(Goal {
+                name: "PROGRESS-1",
+                reached: super::is_good,
+                judged: is_well_within_bounds,
+            }),
+            ..entry("pull-trap", trap_question, trap, 0, &[], 2_584_595)
+        },
+    ]
+}
+
+/// More terms, and crashes before a search for traps.
+pub(super) fn longer() -> Vec<Entry> {
+    let joined = "whether a newcomer gets the state and takes part, if its leader does not crash";
+    let repeating = GroupProtocol { heartbeats: true, ..newcomer(1, 1) };
+    let deposed = "a newcomer gets the state while leaders change";
+    let leads = "who has pulled from a log that begins later goes on to lead";
+    let trimmed =
+        GroupProtocol { log_replicas: 0b100, trim: Trim::BelowEveryCheckpoint, ..group(3, 1) };
+    vec![
+        after_a_crash("crash-trap", (2, 1), 5_586),
+        Entry {
+            goal: Some(Goal { name: "PROGRESS-5", reached: has_joined, judged: |_, _| true }),
+            ..entry("snapshot-trap", joined, repeating, 1, &[], 409_600)
+        },
+        entry("snapshot-terms", deposed, newcomer(2, 1), 0, &NO_CRASH, 460_309),
+        entry("pull-and-lead", leads, trimmed, 0, &NO_CRASH, 34_892),
+    ]
+}
+
+/// A search for traps within so many terms and commands.
+fn after_a_crash(name: &'static str, (terms, commands): (u64, u8), pinned: usize) -> Entry {
+    let question = "whether a leader that commits stays possible after a crash; with a reserve";
+    let protocol = super::with_reserve(terms, commands);
+    Entry { goal: Some(super::LED), ..entry(name, question, protocol, 1, &[], pinned) }
+}
+
+/// A third replica joins two whose logs are trimmed.
+const fn newcomer(terms: u64, commands: u8) -> GroupProtocol {
+    GroupProtocol {
+        trim: Trim::BelowEveryCheckpoint,
+        members: Members { outside: 1, plan: ONE_JOINS, in_order: true, requests: 1 },
+        ..group(terms, commands)
+    }
+}
+
+/// A leader that was asked to take the newcomer in has committed that. There is one term: once the leader
+/// has crashed nothing is demanded.
+fn has_joined(world: &World<GroupProtocol>, state: &State) -> bool {
+    let machines = world.nodes_of(state).into_iter().map(|node| &node.machine);
+    let mut leaders = machines.filter(|it| it.is_leader());
+    world.ghost_of(state).changes == 0
+        || leaders.all(|it| it.voters().size() == 3 && it.members_index() <= it.commit())
+}
+
+/// Snapshots: logs begin later, and a newcomer gets the state.
+pub(super) fn snapshots() -> Vec<Entry> {
+    let entry = |name, question, protocol, crashes, fsync, unreachable, pinned| Entry {
+        name,
+        question,
+        protocol,
+        bounds: bounds(crashes, fsync),
+        unreachable,
+        goal: None,
+        expected: None,
+        pinned,
+    };
+    vec![
+        entry(
+            "snapshot",
+            "a newcomer gets the state, for logs begin later; a crash at each point",
+            newcomer(1, 1),
+            1,
+            Fsync::Immediate,
+            &ONE_TERM_OF_TWO,
+            54_962,
+        ),
+        entry(
+            "snapshot-slow",
+            "the same on slow disks: the write that names the snapshot takes time",
+            newcomer(1, 1),
+            0,
+            OWN_STEP,
+            &SLOW_TERM_OF_TWO,
+            42_585,
+        ),
+    ]
+}
+
+/// Log replicas, and disks that are lost.
+pub(super) fn log_replicas() -> Vec<Entry> {
+    let third_is_a_log =
+        |terms, commands| GroupProtocol { log_replicas: 0b100, ..group(terms, commands) };
+    let first_is_lost = GroupProtocol { mortal: 0b001, ..third_is_a_log(3, 1) };
+    let trimmed = GroupProtocol { trim: Trim::BelowEveryCheckpoint, ..third_is_a_log(2, 2) };
+    let wiped = GroupProtocol { mortal: 0b001, ..group(2, 1) };
+    vec![
+        entry(
+            "pull",
+            "two hold a state, one a log only",
+            third_is_a_log(3, 1),
+            1,
+            &NO_CONFLICT,
+            60_111,
+        ),
+        entry("pull-lost", "the same, and one disk is lost", first_is_lost, 0, &NO_CRASH, 190_128),
+        Entry {
+            bounds: bounds(0, OWN_STEP),
+            ..entry(
+                "pull-slow",
+                "pulling on slow disks",
+                third_is_a_log(2, 2),
+                0,
+                &[CRASH, LOST_WRITE],
+                868_326,
+            )
+        },
+        entry("pull-trimmed", "pulling from a log that begins later", trimmed, 0, &CALM, 675_571),
+        entry("wiped", "a replica whose disk was wiped", wiped, 0, &NO_CRASH, 28_342),
+        entry(
+            "repair",
+            "it comes back as itself, from a copy",
+            repaired(2, 2),
+            0,
+            &CALM,
+            1_107_242,
+        ),
+    ]
+}
+
+/// Repairs and traps at larger bounds, named like the rows of [`crate::protocols::group::catalog::ladder`].
+pub(super) fn deep() -> Vec<Entry> {
+    let row = |name, (replicas, terms, commands), pinned| {
+        let announce_commit = AnnounceCommit::WithNextAppend;
+        let protocol = GroupProtocol { replicas, announce_commit, ..repaired(terms, commands) };
+        let unreachable: &[&str] = if commands < 2 { &NO_CRASH } else { &CALM };
+        entry(name, "a replica loses its disk and is repaired", protocol, 0, unreachable, pinned)
+    };
+    vec![
+        row("repair-r3-t3-c3", (3, 3, 3), 60_761_922),
+        row("repair-r3-t4-c2", (3, 4, 2), 196_343_160),
+        row("repair-r4-t2-c2", (4, 2, 2), 10_878_568),
+        row("repair-r5-t2-c1", (5, 2, 1), 265_730_470),
+        after_a_crash("trap-r3-t3-c2-x1", (3, 2), 723_819),
+    ]
+}
+
+/// The first replica may lose its disk at any time, and is repaired.
+fn repaired(terms: u64, commands: u8) -> GroupProtocol {
+    GroupProtocol { mortal: 0b001, after_loss: AfterLoss::Repaired, ..group(terms, commands) }
+}
+
+/// The last two terms are in reserve: one campaign finds out what is lacking, the next one wins, and
+/// needs no command to commit something.
+fn is_well_within_bounds(world: &World<GroupProtocol>, state: &State) -> bool {
+    let terms = world.protocol().terms - 1;
+    world.nodes_of(state).iter().all(|node| node.machine.term().0 < terms)
+}
+
+/// Sessions: commands that are sent again, and reads that name what their client has seen.
+pub(super) fn sessions() -> Vec<Entry> {
+    let again = GroupProtocol { retries: 2, ..group(2, 1) };
+    let one = "a command that is sent again, to another leader too; its session expires";
+    let reader =
+        |clients| GroupProtocol { clients, time: Timed { peeks: 3, ..Timed::OFF }, ..group(2, 2) };
+    let with = "one client with a session token writes twice and reads three times, anywhere";
+    let without = "the same without a token: a read goes back in time";
+    vec![
+        entry("sessions", one, again, 0, &NO_CRASH, 112_438),
+        entry("tokens", with, reader(Clients::OneWithToken), 0, &CALM, 102_403),
+        Entry {
+            expected: Some("MONOTONIC-READS"),
+            ..entry("no-token", without, reader(Clients::OneWithoutToken), 0, &CALM, 0)
+        },
+    ]
+}
+
+/// More sessions, and more log replicas.
+pub(super) fn wider() -> Vec<Entry> {
+    let two = GroupProtocol { retries: 1, ..group(2, 2) };
+    let two_question = "two sessions: a command of either is sent again, or both expire";
+    let members = Members { outside: 1, plan: LOG_JOINS, in_order: true, requests: 1 };
+    // Where anybody may campaign these two have many times as many states.
+    let time = Timed { in_turn: true, ..Timed::OFF };
+    let joins = GroupProtocol { replicas: 4, log_replicas: 0b1000, members, time, ..group(2, 2) };
+    let joins_question =
+        "a log replica joins three that hold a state; two crashes; leaders in turn";
+    let five = GroupProtocol { replicas: 5, log_replicas: 0b1_1000, time, ..group(2, 1) };
+    let five_question = "three hold a state, two a log only; leaders in turn";
+    let in_turn = |it: Entry| Entry { bounds: Bounds { symmetry: false, ..it.bounds }, ..it };
+    vec![
+        entry("two-sessions", two_question, two, 0, &CALM, 183_837),
+        in_turn(entry("log-joins", joins_question, joins, 2, &IN_TURN_CRASH, 2_375_350)),
+        in_turn(entry("pull-of-five", five_question, five, 0, &IN_TURN_ONE_ENTRY, 475_757)),
+    ]
+}
+
+/// No crash either.
+const NO_CRASH: [&str; 5] = [CRASH, LOST_WRITE, PERSIST, LATE_LEADER, REPLACED];
+
+/// Writes are durable at once, and one leader's entries meet no other's.
+const NO_CONFLICT: [&str; 4] = [LOST_WRITE, PERSIST, LATE_LEADER, REPLACED];
+/// Nor is there a second leader.
+const ONE_TERM: [&str; 7] = [CRASH, LOST_WRITE, PERSIST, LATE_LEADER, REPLACED, "hear", DEPOSED];
+/// No command, so nothing is committed in any term, and no change may begin.
+const NO_COMMIT: [&str; 8] =
+    [CRASH, LOST_WRITE, PERSIST, LATE_LEADER, REPLACED, "request", OBJECTED, DEPOSED];
+/// Nor, with two, anybody who could win against another.
+const ONE_TERM_OF_TWO: [&str; 7] =
+    [LOST_WRITE, PERSIST, LATE_LEADER, REPLACED, "hear", DEPOSED, GAVE_WAY];
+/// The same with writes that take time, and no crash.
+const SLOW_TERM_OF_TWO: [&str; 6] = [CRASH, LOST_WRITE, REPLACED, "hear", DEPOSED, GAVE_WAY];
+const GAVE_WAY: &str = "a candidate gave way to a leader of its term";
+const DEPOSED: &str = "a leader was deposed with open requests";
+const OBJECTED: &str = "a follower objected to an append";
+
+/// No read waits for others to confirm that its leader still leads.
+fn has_read(world: &World<GroupProtocol>, state: &State) -> bool {
+    world.nodes_of(state).iter().all(|node| !node.machine.has_open_round())
+}
+
+/// Somebody leads and all is well; or the change is made, and whoever stays has it all.
+fn is_good(world: &World<GroupProtocol>, state: &State) -> bool {
+    let nodes = world.nodes_of(state);
+    is_settled(&nodes) || is_changed(&nodes)
+}

@@ -1,0 +1,288 @@
+//! The models by name, their bounds, and how many states each has.
+//!
+//! A pinned count notices an accidental change of protocol or world: a change that means to alter
+//! it says so, with the new number, in the same commit.
+
+pub mod ladder;
+mod logs;
+pub(crate) mod timed;
+
+pub use crate::protocols::Entry;
+
+use crate::check::liveness::Goal;
+use crate::protocols::group::{AfterLoss, Clients, GroupProtocol, Members, Timed};
+use crate::world::node::Fsync;
+use crate::world::{Bounds, State, World};
+use ringleader_core::group::{AnnounceCommit, AtElection, Trim};
+
+/// Every fsync a step of its own, with at most two on their way on one node.
+pub(crate) const OWN_STEP: Fsync = Fsync::OwnStep { pending_max: 2 };
+
+pub(crate) const fn group(terms: u64, commands: u8) -> GroupProtocol {
+    GroupProtocol {
+        replicas: 3,
+        terms,
+        commands,
+        commands_together: 1,
+        reads: 0,
+        heartbeats: false,
+        at_election: AtElection::Wait,
+        announce_commit: AnnounceCommit::AtOnce,
+        append_entries_max: 64,
+        cut_anywhere: false,
+        inflight_entries_max: 1,
+        members: Members::FIXED,
+        trim: Trim::Never,
+        time: Timed::OFF,
+        log_replicas: 0,
+        mortal: 0,
+        after_loss: AfterLoss::Gone,
+        retries: 0,
+        clients: Clients::Unrelated,
+        hearsay: true,
+    }
+}
+
+pub(crate) const fn bounds(crashes: u8, fsync: Fsync) -> Bounds {
+    Bounds { crashes, fsync, collect: true, symmetry: true }
+}
+
+/// Needs a crash.
+pub(crate) const CRASH: &str = "crash";
+pub(crate) const LOST_WRITE: &str = "a crash lost a write on its way";
+/// Need writes that take time.
+const PERSIST: &str = "persist";
+const LATE_LEADER: &str = "an entry was committed before the leader's own write";
+/// Needs two entries at one index.
+pub(crate) const REPLACED: &str = "a follower replaced conflicting entries";
+/// What no world without crashes and slow disks reaches.
+pub(crate) const CALM: [&str; 4] = [CRASH, LOST_WRITE, PERSIST, LATE_LEADER];
+pub(crate) const CALM_ONE_ENTRY: [&str; 5] = [CRASH, LOST_WRITE, PERSIST, LATE_LEADER, REPLACED];
+/// One term: nobody is deposed, nothing conflicts.
+const CALM_ONE_TERM: [&str; 7] = [
+    CRASH,
+    LOST_WRITE,
+    PERSIST,
+    LATE_LEADER,
+    REPLACED,
+    "hear",
+    "a leader was deposed with open requests",
+];
+
+/// The models of the `quick` tier, in the order in which they are run.
+#[must_use]
+pub fn quick() -> Vec<Entry> {
+    [
+        with_slow_disks(),
+        with_calm_disks(),
+        logs::membership(),
+        logs::snapshots(),
+        logs::log_replicas(),
+        logs::sessions(),
+        timed::quick(),
+    ]
+    .into_iter()
+    .flatten()
+    .collect()
+}
+
+/// The models of the `standard` tier that are no rows of [`crate::protocols::group::catalog::ladder`].
+#[must_use]
+pub fn standard() -> Vec<Entry> {
+    logs::standard()
+        .into_iter()
+        .chain(logs::wider())
+        .chain(logs::longer())
+        .chain(timed::standard())
+        .chain(timed::of_five())
+        .collect()
+}
+
+/// Those of the `deep` tier that are no such rows.
+#[must_use]
+pub fn deep() -> Vec<Entry> {
+    let only_crashes = &[LOST_WRITE, PERSIST, LATE_LEADER];
+    let mut rows = logs::deep();
+    rows.extend([
+        by_anybody("lease-full-any", "lease-full", &CALM, 0),
+        by_anybody("evidence-of-five-any", "evidence-of-five", &CALM_ONE_ENTRY, 0),
+        by_anybody("pull-of-five-any", "pull-of-five", &CALM_ONE_ENTRY, 353_240_809),
+        by_anybody("log-joins-any", "log-joins", only_crashes, 0),
+    ]);
+    rows
+}
+
+/// The standard model called `in_turn`, without its order of leaders. It has what symmetry its protocol allows.
+fn by_anybody(
+    name: &'static str,
+    in_turn: &str,
+    unreachable: &'static [&'static str],
+    pinned: usize,
+) -> Entry {
+    let entry = standard().into_iter().find(|it| it.name == in_turn);
+    let mut entry = entry.expect("it is a model of the standard tier");
+    entry.protocol.time.in_turn = false;
+    entry.bounds.symmetry = true;
+    let question = "as the model without \"-any\", but anybody campaigns and is asked in any term";
+    Entry { name, question, unreachable, pinned, ..entry }
+}
+
+/// Alone there is nobody to talk to, and nobody else to lead.
+const ALONE: [&str; 7] = [
+    "deliver",
+    "hear",
+    REPLACED,
+    "a follower objected to an append",
+    "a leader was deposed with open requests",
+    LATE_LEADER,
+    "a candidate gave way to a leader of its term",
+];
+
+/// Every fsync is a step of its own.
+fn with_slow_disks() -> Vec<Entry> {
+    vec![
+        Entry {
+            name: "alone",
+            question: "a group of one, which has only its disk",
+            protocol: GroupProtocol { replicas: 1, ..group(2, 1) },
+            bounds: bounds(1, OWN_STEP),
+            unreachable: &ALONE,
+            goal: None,
+            expected: None,
+            pinned: 30,
+        },
+        Entry {
+            name: "crash",
+            question: "what a crash may lose",
+            protocol: group(2, 1),
+            bounds: bounds(1, OWN_STEP),
+            unreachable: &[REPLACED],
+            goal: None,
+            expected: None,
+            pinned: 22_116,
+        },
+        Entry {
+            name: "replication",
+            question: "the whole: elections, conflicts, slow disks, a crash",
+            protocol: group(2, 2),
+            bounds: bounds(1, OWN_STEP),
+            unreachable: &[],
+            goal: None,
+            expected: None,
+            pinned: 253_572,
+        },
+        Entry {
+            name: "conflicts",
+            question: "conflicting entries on slow disks",
+            protocol: group(2, 2),
+            bounds: bounds(0, OWN_STEP),
+            unreachable: &[CRASH, LOST_WRITE],
+            goal: None,
+            expected: None,
+            pinned: 48_711,
+        },
+        Entry {
+            name: "reads",
+            question: "whether a read is linearizable while leaders change",
+            protocol: GroupProtocol { reads: 1, ..group(2, 1) },
+            bounds: bounds(0, OWN_STEP),
+            unreachable: &[CRASH, LOST_WRITE, REPLACED],
+            goal: None,
+            expected: None,
+            pinned: 43_577,
+        },
+    ]
+}
+
+/// Every write is durable within the step that issues it.
+fn with_calm_disks() -> Vec<Entry> {
+    let calm = bounds(0, Fsync::Immediate);
+    let plain = |name, question, protocol, pinned| Entry {
+        name,
+        question,
+        protocol,
+        bounds: calm,
+        unreachable: &CALM,
+        goal: None,
+        expected: None,
+        pinned,
+    };
+    let unbounded = GroupProtocol { inflight_entries_max: u64::MAX, ..group(2, 2) };
+    let together = GroupProtocol {
+        commands_together: 2,
+        inflight_entries_max: u64::MAX,
+        append_entries_max: 1,
+        ..group(2, 2)
+    };
+    let as_in_production =
+        GroupProtocol { reads: 1, at_election: AtElection::AppendNoOp, ..group(2, 1) };
+    let two_reads =
+        GroupProtocol { reads: 2, announce_commit: AnnounceCommit::WithNextAppend, ..group(2, 2) };
+    let cut =
+        GroupProtocol { at_election: AtElection::AppendNoOp, append_entries_max: 1, ..group(3, 1) };
+    vec![
+        plain("terms", "many elections: figure 8 of the paper", group(4, 2), 226_214),
+        plain("commands", "longer logs", group(2, 3), 40_181),
+        plain("pipelining", "appends that overtake each other", unbounded, 36_480),
+        plain("together", "commands that share I/O and appends", together, 35_642),
+        plain("no-op", "a new leader's empty entry, as in production", as_in_production, 234_139),
+        plain("cut", "appends of one entry each: late ones end before the log does", cut, 141_260),
+        Entry {
+            unreachable: &CALM_ONE_ENTRY,
+            ..plain("two-reads", "reads and the rounds they wait for", two_reads, 502_751)
+        },
+        Entry {
+            unreachable: &CALM_ONE_TERM,
+            ..plain(
+                "even",
+                "an even group, where half is no majority",
+                GroupProtocol { replicas: 4, ..group(1, 1) },
+                160,
+            )
+        },
+        Entry {
+            goal: Some(LED),
+            ..plain(
+                "traps",
+                "whether a leader that commits stays possible; the last term and command in reserve",
+                with_reserve(2, 1),
+                1_724,
+            )
+        },
+    ]
+}
+
+/// A group that repeats itself, with one more term and one more command than these.
+const fn with_reserve(terms: u64, commands: u8) -> GroupProtocol {
+    GroupProtocol {
+        heartbeats: true,
+        announce_commit: AnnounceCommit::WithNextAppend,
+        ..group(terms + 1, commands + 1)
+    }
+}
+
+const LED: Goal<GroupProtocol> =
+    Goal { name: "PROGRESS-1", reached: is_good, judged: is_within_bounds };
+
+/// A leader has committed in its own term, and everybody has applied all that it holds.
+fn is_good(world: &World<GroupProtocol>, state: &State) -> bool {
+    let nodes = world.nodes_of(state);
+    let leads_well = |leader: &&&crate::world::node::Node<GroupProtocol>| {
+        let machine = &leader.machine;
+        let last = machine.log().last();
+        machine.is_leader()
+            && machine.log().term_at(last) == Some(machine.term())
+            && nodes.iter().all(|node| {
+                let machine = &node.machine;
+                machine.applying() == last || machine.is_log_replica() || machine.is_halted()
+            })
+    };
+    nodes.iter().any(|node| leads_well(&node))
+}
+
+/// The last term and the last command are in reserve.
+fn is_within_bounds(world: &World<GroupProtocol>, state: &State) -> bool {
+    let protocol = world.protocol();
+    let terms = world.nodes_of(state).iter().all(|node| node.machine.term().0 < protocol.terms);
+    terms && world.ghost_of(state).commands < protocol.commands
+}

@@ -1,0 +1,160 @@
+//! What must hold of the replication group in every state, and what some state must show.
+
+use super::{
+    AfterLoss, Clients, GroupProtocol, View, leases, log_replicas, membership, repair,
+    session_tokens, sessions, snapshots,
+};
+use crate::world::history::Value;
+use crate::world::node::Node;
+use crate::world::protocol::{Kind, Outlines, Property, Snapshot};
+use ringleader_core::group::{Log, Trim, invariant};
+use ringleader_core::ids::{LogIndex, ReplicaId, Term};
+use ringleader_core::quorum::ReplicaSet;
+
+const EVERYTHING_APPLIED: &str = "every command is committed and applied everywhere";
+
+/// What the properties of every group need of a replica.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub struct Outline {
+    /// The term that it leads.
+    leads: Option<Term>,
+    /// Its log in memory, with every payload.
+    log: Log<Value>,
+    /// Its log on disk.
+    durable: Log<Value>,
+    commit: LogIndex,
+    /// Whether it has applied as many entries as there are commands, or never applies any.
+    has_applied_all: bool,
+    violation: Option<&'static str>,
+}
+
+impl Outline {
+    pub(super) fn of(protocol: &GroupProtocol, node: &Node<GroupProtocol>, view: &View) -> Self {
+        let (machine, everything) = (&node.machine, LogIndex(u64::from(protocol.commands)));
+        Self {
+            leads: machine.is_leader().then(|| machine.term()),
+            log: view.log.clone(),
+            durable: node.disk.log.clone(),
+            commit: machine.commit(),
+            has_applied_all: machine.is_log_replica() || machine.applying() >= everything,
+            violation: node.violation,
+        }
+    }
+}
+
+/// The properties of a group with these options.
+pub(super) fn of(protocol: &GroupProtocol) -> Vec<Property<GroupProtocol>> {
+    let mut properties = of_every_group();
+    if protocol.members.may_change() {
+        properties.retain(|it| it.name != "COMMIT-1" && !it.name.starts_with("every command"));
+        properties.extend(membership::properties(protocol));
+    }
+    if protocol.trim == Trim::BelowEveryCheckpoint {
+        properties.extend(snapshots::properties(protocol));
+    }
+    if protocol.mortal != 0 {
+        properties.retain(|it| it.name != "COMMIT-1" && !it.name.starts_with("every command"));
+        properties.extend(snapshots::survival());
+    }
+    if protocol.after_loss == AfterLoss::Repaired {
+        properties.extend(repair::properties());
+        // No log is trimmed here, but one begins with a snapshot.
+        let of_states = ["SNAPSHOT-1", "SNAPSHOT-2", "SNAPSHOT-4"];
+        properties.extend(
+            snapshots::properties(protocol).into_iter().filter(|it| of_states.contains(&it.name)),
+        );
+    }
+    if protocol.retries > 0 {
+        properties.extend(sessions::properties());
+    }
+    if protocol.clients != Clients::Unrelated {
+        properties.extend(session_tokens::properties());
+    }
+    if protocol.log_replicas != 0 {
+        properties.extend(log_replicas::properties());
+    }
+    if protocol.terms > 1 && protocol.replicas > 1 {
+        properties.push(sometimes("two leaders at once, in different terms", |_, it| {
+            it.nodes.iter().filter(|node| node.leads.is_some()).count() > 1
+        }));
+    }
+    if protocol.commands > 1 && protocol.terms > 1 {
+        properties.push(sometimes("commits in two terms", |_, it| {
+            let first = it.ghost.committed.first();
+            it.ghost.committed.iter().any(|one| Some(one.in_term) != first.map(|it| it.in_term))
+        }));
+    }
+    if protocol.reads > 0 {
+        properties.push(always("READ-1", |_, it| it.ghost.history.is_linearizable()));
+        properties.push(sometimes("a read returned a written value", |_, it| {
+            it.ghost.history.read_something()
+        }));
+    }
+    properties.extend(leases::properties(protocol));
+    if protocol.time.in_turn {
+        // Nobody leads on to announce the last commit.
+        properties.retain(|it| it.name != EVERYTHING_APPLIED);
+    }
+    properties
+}
+
+fn of_every_group() -> Vec<Property<GroupProtocol>> {
+    vec![
+        always("ELECTION-1", |_, it| {
+            invariant::no_term_is_led_twice(it.nodes.iter().filter_map(|node| node.leads))
+        }),
+        always("ELECTION-2", |_, it| !broken(it).any(|name| name.starts_with("ELECTION-2"))),
+        always("LOG-4", |_, it| {
+            it.nodes.iter().enumerate().all(|(i, a)| {
+                it.nodes[i + 1..].iter().all(|b| invariant::logs_match(&a.log, &b.log))
+            })
+        }),
+        always("COMMIT-1", |protocol, it| {
+            let voters = ReplicaSet::first(protocol.replicas);
+            let log = |id: ReplicaId| &it.nodes[usize::from(id.0)].durable;
+            invariant::committed_are_durable(&it.ghost.committed, voters, log)
+        }),
+        always("COMMIT-2", |_, it| {
+            it.nodes.iter().all(|node| {
+                let committed = &it.ghost.committed;
+                node.leads
+                    .is_none_or(|term| invariant::leader_is_complete(committed, term, &node.log))
+            })
+        }),
+        always("COMMIT-3", |_, it| {
+            let committed = &it.ghost.committed;
+            it.nodes.iter().all(|node| invariant::commits_agree(committed, node.commit, &node.log))
+                && !broken(it).any(|name| name.starts_with("COMMIT-3"))
+        }),
+        always("APPLY-1", |_, it| !broken(it).any(|name| name.starts_with("APPLY-1"))),
+        always("ANSWER-1", |_, it| !it.ghost.answered_uncommitted),
+        always("MACHINE", |_, it| {
+            let named = ["ELECTION-2", "COMMIT-3", "APPLY-1", "MEMBER", "SNAPSHOT", "PULL"];
+            broken(it).all(|name| named.iter().chain(&leases::NAMES).any(|it| name.starts_with(it)))
+        }),
+        sometimes("a leader in the last term", |protocol, it| {
+            it.nodes.iter().any(|node| node.leads == Some(Term(protocol.terms)))
+        }),
+        sometimes(EVERYTHING_APPLIED, |_, it| it.nodes.iter().all(|node| node.has_applied_all)),
+    ]
+}
+
+/// The first invariant that broke on each node.
+fn broken<'a>(it: &'a Outlines<'_, GroupProtocol>) -> impl Iterator<Item = &'static str> + 'a {
+    it.nodes.iter().filter_map(|node| node.violation)
+}
+
+/// Whether no node broke an invariant whose name is meant.
+pub(super) fn unbroken(it: &Snapshot<'_, GroupProtocol>, is_meant: impl Fn(&str) -> bool) -> bool {
+    !it.nodes.iter().filter_map(|node| node.violation).any(is_meant)
+}
+
+type Predicate = fn(&GroupProtocol, &Outlines<'_, GroupProtocol>) -> bool;
+
+fn always(name: &'static str, holds: Predicate) -> Property<GroupProtocol> {
+    Property::of_outlines(name, Kind::Always, holds)
+}
+
+fn sometimes(name: &'static str, holds: Predicate) -> Property<GroupProtocol> {
+    Property::of_outlines(name, Kind::Sometimes, holds)
+}

@@ -1,0 +1,113 @@
+//! Hosts that repair a replica whose disk was wiped, by the rules of the core's `repair`.
+//!
+//! Hosts speak on a connection of their own. Here their two messages share the network with all others,
+//! and are told from those by a term in which nobody leads.
+
+use super::{GroupProtocol, always, sometimes};
+use crate::world::history::Value;
+use crate::world::node::{Node, Outbox};
+use crate::world::protocol::{Concern, Property};
+use ringleader_core::group::{Fence, Group, Message, SnapshotMark, invariant};
+use ringleader_core::ids::{LogIndex, ReplicaId, Term};
+use ringleader_core::machine::Machine;
+use ringleader_core::quorum::ReplicaSet;
+
+const OF_HOSTS: Term = Term(0);
+const ASKS: Message<Value> = Message::Staged { term: OF_HOSTS, end: LogIndex::ZERO, parts: 0 };
+
+/// What becomes of a replica whose disk was wiped.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum AfterLoss {
+    /// It is silent for ever.
+    Gone,
+    /// It asks its peers for a copy, and starts from that.
+    Repaired,
+}
+
+/// For whom a host is to copy its state, and beyond which fence.
+pub(super) type Donation = Option<(ReplicaId, Fence)>;
+
+/// A host whose disk was wiped asks everybody.
+pub(super) fn ask(protocol: &GroupProtocol, id: ReplicaId, out: &mut Outbox<GroupProtocol>) {
+    let peers = ReplicaSet::first(protocol.replicas).without(id);
+    out.sends.extend(peers.iter().map(|peer| (peer, ASKS)));
+}
+
+/// Who gets which state, if this host has one to give.
+pub(super) fn offer(node: &Node<GroupProtocol>) -> Option<(ReplicaId, SnapshotMark)> {
+    let (to, fence) = node.host.donation?;
+    Some((to, node.machine.repair_mark(fence, node.host.applied)?))
+}
+
+/// Sends it, in one part.
+pub(super) fn donate(node: &mut Node<GroupProtocol>, out: &mut Outbox<GroupProtocol>) {
+    let (to, mark) = offer(node).expect("there is something to give");
+    let content = node.host.storage.commands().to_vec();
+    node.host.donation = None;
+    out.sends
+        .push((to, Message::SnapshotPart { term: OF_HOSTS, mark, part: 0, last: true, content }));
+}
+
+/// Takes a message of another host; false if it is none.
+pub(super) fn hear(
+    protocol: &GroupProtocol,
+    node: &mut Node<GroupProtocol>,
+    (from, message): (ReplicaId, &Message<Value>),
+    out: &mut Outbox<GroupProtocol>,
+) -> bool {
+    if *message == ASKS {
+        let fresh = node.machine.fence().map(|fence| (from, fence));
+        node.host.donation = node.host.donation.or(fresh);
+        return true;
+    }
+    let Message::SnapshotPart { term: OF_HOSTS, mark, content, .. } = message else { return false };
+    if node.host.storage.is_wiped() {
+        for write in Group::repair_writes(*mark) {
+            Group::fold(&mut node.disk, &write);
+        }
+        node.host.storage.restore(mark.end.index, content);
+        *node = node.clone().crash(protocol, out);
+        if let Err(broken) = invariant::replica_is_sound(&node.machine) {
+            out.violate(broken);
+        }
+    }
+    true
+}
+
+/// Whether a replica may yet come back with less than it knows now. Nothing that is said to it is spent.
+pub(super) fn may_forget(protocol: &GroupProtocol, node: &Node<GroupProtocol>) -> bool {
+    let is_mortal = protocol.mortal & 1 << node.id.0 != 0;
+    protocol.after_loss == AfterLoss::Repaired && is_mortal && !node.host.storage.is_repaired()
+}
+
+/// What a message means to its receiver, where the usual rules do not hold.
+pub(super) fn concerns(
+    protocol: &GroupProtocol,
+    message: &Message<Value>,
+    to: &Node<GroupProtocol>,
+) -> Option<Concern> {
+    (may_forget(protocol, to) || *message == ASKS).then_some(Concern::Acts)
+}
+
+/// A message of hosts in words.
+pub(super) fn describe(message: &Message<Value>) -> Option<String> {
+    if let Message::SnapshotPart { term: OF_HOSTS, mark, .. } = message {
+        return Some(format!("a copy up to {}", super::describe::describe_end(&mark.end)));
+    }
+    (*message == ASKS).then(|| "asks for a copy".to_owned())
+}
+
+/// What must hold, and be shown, beside all that does without a repair.
+pub(super) fn properties() -> Vec<Property<GroupProtocol>> {
+    vec![
+        always("REPAIR-1", |protocol, it| {
+            let voters = ReplicaSet::first(protocol.replicas);
+            let log = |id: ReplicaId| &it.nodes[usize::from(id.0)].disk.log;
+            it.nodes.iter().any(|node| node.host.storage.is_wiped())
+                || invariant::committed_are_durable(&it.ghost.committed, voters, log)
+        }),
+        sometimes("a repaired replica leads", |_, it| {
+            it.nodes.iter().any(|node| node.host.storage.is_repaired() && node.machine.is_leader())
+        }),
+    ]
+}

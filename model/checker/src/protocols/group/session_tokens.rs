@@ -1,0 +1,98 @@
+//! One client that reads from any replica, with a session token or without.
+//!
+//! Its token is the index of the last entry that it wrote or saw. It asks for one thing at a time.
+//! Source: Terry et al. 1994, "Session Guarantees for Weakly Consistent Replicated Data", section 3.
+
+use super::{Event, Ghost, GroupProtocol, always, sometimes};
+use crate::world::history::Value;
+use crate::world::protocol::Property;
+use ringleader_core::group::{Payload, Request};
+use ringleader_core::ids::{LogIndex, RequestId};
+
+/// Who writes and makes eventual reads.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum Clients {
+    /// Each request has a client of its own.
+    Unrelated,
+    /// One client, which tells no replica what it has seen.
+    OneWithoutToken,
+    /// One client, which sends its token with each read.
+    OneWithToken,
+}
+
+/// What the one client has seen.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub struct Seen {
+    is_waiting: bool,
+    /// The entry of its last write that was answered.
+    written: LogIndex,
+    /// The entry whose value it read last.
+    read: LogIndex,
+    /// The guarantees that were broken, in the order of [`properties`].
+    broken: [bool; 3],
+}
+
+impl Seen {
+    fn token(&self) -> LogIndex {
+        self.written.max(self.read)
+    }
+}
+
+/// Makes of what unrelated clients may ask what these clients may.
+pub(super) fn restrict(
+    clients: Clients,
+    seen: &Seen,
+    requests: &mut Vec<(RequestId, Request<Value>)>,
+) {
+    if seen.is_waiting {
+        requests.clear();
+    }
+    for (_, request) in requests {
+        if clients == Clients::OneWithToken && *request == Request::ReadEventual {
+            *request = Request::ReadAfter(seen.token());
+        }
+    }
+}
+
+/// Notes what the one client asked or was told.
+pub(super) fn remember(ghost: &mut Ghost, event: &Event) {
+    let Ghost { committed, seen, .. } = ghost;
+    let index_of = |value: Value| {
+        let mut entries = (1..).map(LogIndex).zip(committed.iter());
+        let found = entries.find(|(_, it)| it.entry.payload == Payload::Command(value));
+        found.map_or(LogIndex::ZERO, |(index, _)| index)
+    };
+    match *event {
+        Event::AskedToWrite | Event::AskedToPeek => seen.is_waiting = true,
+        Event::Peeked { value, .. } => {
+            let index = value.map_or(LogIndex::ZERO, index_of);
+            seen.broken[0] |= index < seen.read;
+            seen.broken[1] |= index < seen.written;
+            (seen.read, seen.is_waiting) = (index, false);
+        }
+        Event::Answered(value) => {
+            seen.broken[2] |= index_of(value) <= seen.token();
+            (seen.written, seen.is_waiting) = (index_of(value), false);
+        }
+        Event::Ended(..) => seen.is_waiting = false,
+        Event::Client(_)
+        | Event::Committed(..)
+        | Event::AskedToRead
+        | Event::AskedToChange
+        | Event::AskedToTransfer
+        | Event::AskedAgain { .. } => {}
+    }
+}
+
+/// The four guarantees. In one log, monotonic writes and writes-follow-reads say the same: a write
+/// comes after the token.
+pub(super) fn properties() -> Vec<Property<GroupProtocol>> {
+    vec![
+        always("MONOTONIC-READS", |_, it| !it.ghost.seen.broken[0]),
+        always("READ-YOUR-WRITES", |_, it| !it.ghost.seen.broken[1]),
+        always("WRITE-ORDER", |_, it| !it.ghost.seen.broken[2]),
+        sometimes("a read waits for a replica that lags", |_, it| {
+            it.nodes.iter().any(|node| !node.host.reads.is_empty())
+        }),
+    ]
+}

@@ -1,0 +1,87 @@
+//! A world as stateright's explorer shows it in the browser: in words, with a diagram.
+
+use crate::report::counterexample::{in_words, narrate};
+use crate::world::protocol::Protocol;
+use crate::world::{Action, Envelope, State, World};
+use stateright::{Model, Path, Property};
+use std::fmt::Write as _;
+
+/// The same states and steps as the world's. The explorer asks for the name of an action without its state, and
+/// "the second timer" has none then: so each action carries its words.
+///
+/// `Explorer(world).checker().serve(address)` serves it. In a world with symmetry the names of replicas change from
+/// step to step.
+pub struct Explorer<P: Protocol>(pub World<P>);
+
+impl<P: Protocol> Model for Explorer<P> {
+    type State = State;
+    type Action = (Action, String);
+
+    fn init_states(&self) -> Vec<State> {
+        self.0.init_states()
+    }
+
+    fn actions(&self, state: &State, actions: &mut Vec<Self::Action>) {
+        let mut plain = Vec::new();
+        self.0.actions(state, &mut plain);
+        actions.extend(plain.iter().map(|it| (it.clone(), in_words(&self.0, state, it))));
+    }
+
+    fn next_state(&self, state: &State, (action, _): Self::Action) -> Option<State> {
+        self.0.next_state(state, action)
+    }
+
+    fn format_action(&self, (_, words): &Self::Action) -> String {
+        words.clone()
+    }
+
+    fn format_step(&self, state: &State, action: Self::Action) -> Option<String> {
+        let (world, next) = (&self.0, self.next_state(state, action)?);
+        let mut text = String::new();
+        for (id, node) in world.nodes_of(&next).into_iter().enumerate() {
+            let _ = writeln!(text, "node {id}: {}", world.protocol().describe_node(node));
+        }
+        for Envelope { from, to, message } in world.network_of(&next) {
+            let says = world.protocol().describe_message(message);
+            let _ = writeln!(text, "on its way, {} to {}: {says}", from.0, to.0);
+        }
+        Some(text)
+    }
+
+    fn as_svg(&self, path: Path<State, Self::Action>) -> Option<String> {
+        let actions: Vec<Action> = path.into_actions().into_iter().map(|(it, _)| it).collect();
+        Some(ringleader_trace::html::svg(&narrate(&self.0, "", "", &actions)))
+    }
+
+    fn properties(&self) -> Vec<Property<Self>> {
+        self.0.properties_of()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::protocols::group::catalog;
+    use stateright::Checker;
+
+    fn explorer(name: &str) -> Explorer<crate::protocols::group::GroupProtocol> {
+        let entry = catalog::quick().into_iter().find(|it| it.name == name).unwrap();
+        Explorer(entry.world_with_names())
+    }
+
+    #[test]
+    fn choices_are_offered_in_words() {
+        let explorer = explorer("crash");
+        let steps = explorer.next_steps(&explorer.init_states()[0]);
+        let words: Vec<_> = steps.iter().map(|(it, _)| explorer.format_action(it)).collect();
+        assert!(words.contains(&"node 2: no leader heard: campaigns".to_owned()), "{words:?}");
+    }
+
+    #[test]
+    fn it_is_the_same_world_and_its_pictures_bring_their_style() {
+        let done = explorer("alone").checker().spawn_bfs().join();
+        assert_eq!(done.unique_state_count(), 30);
+        let (_, path) = done.discoveries().into_iter().next().unwrap();
+        assert!(done.model().as_svg(path).unwrap().contains("<style>"));
+    }
+}

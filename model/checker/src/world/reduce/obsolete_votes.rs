@@ -1,0 +1,86 @@
+//! What a node promised matters while somebody may ask for it. When nobody can any more it is forgotten,
+//! so that states that behave alike are equal.
+
+use crate::world::journal::Origin;
+use crate::world::network::ENDS;
+use crate::world::protocol::Protocol;
+use crate::world::{LINKS_MAX, NODES_MAX, State, World};
+
+/// What a node has to do with promises.
+#[derive(Clone, Copy, Default)]
+pub(in crate::world) struct Promises {
+    /// Up to which term it asks for nothing any more that it has not asked for: where no crash may
+    /// follow, and where one may.
+    pub(in crate::world) asked_upto: [u8; 2],
+    /// Up to which term it has no promises to forget.
+    pub(in crate::world) promised_after: u8,
+}
+
+/// Terms are few in a model. One that is cut off here says less than is true, and so forgets less.
+fn short(term: u64) -> u8 {
+    u8::try_from(term).unwrap_or(u8::MAX)
+}
+
+/// By node: up to which term nobody will ask it for a promise. Given [`Promises::asked_upto`] by node, and
+/// [`World::asks_after`] by link.
+#[inline(always)]
+#[expect(clippy::inline_always, reason = "with constant lengths it has no loop")]
+pub(in crate::world) fn unasked(asked_upto: &[u8], asks_after: &[[u8; 2]]) -> [u8; NODES_MAX] {
+    let mut upto = [u8::MAX; NODES_MAX];
+    for (&(low, high), [up, down]) in ENDS.iter().zip(asks_after) {
+        let (low, high) = (usize::from(low), usize::from(high));
+        upto[high] = upto[high].min(asked_upto[low]).min(*up);
+        upto[low] = upto[low].min(asked_upto[high]).min(*down);
+    }
+    upto
+}
+
+impl<P: Protocol> World<P> {
+    /// Lets every node forget what nobody will ask it for.
+    pub(in crate::world) fn forget_promises(&self, next: &mut State) {
+        let (nodes, links) = self.size();
+        let (mut asked_upto, mut asks_after) = ([0; NODES_MAX], [[0; 2]; LINKS_MAX]);
+        for (upto, &node) in asked_upto.iter_mut().zip(&next.nodes[..nodes]) {
+            *upto = self.sheet(node).promises.asked_upto[usize::from(next.crashes_left > 0)];
+        }
+        for (after, &bundle) in asks_after.iter_mut().zip(&next.links[..links]) {
+            *after = self.asks_after(bundle);
+        }
+        let unasked = unasked(&asked_upto, &asks_after[..links]);
+        for (node, upto) in next.nodes[..nodes].iter_mut().zip(unasked) {
+            if upto > self.sheet(*node).promises.promised_after {
+                *node = self.released(*node, upto);
+            }
+        }
+    }
+
+    /// A node without its promises up to this term.
+    pub(in crate::world) fn released(&self, node: u32, upto: u8) -> u32 {
+        self.known.released.recall([node, upto.into()], || {
+            let after = self.protocol.forget_promises(self.node(node), upto.into());
+            self.number_node(after, Origin::Released { node, upto })
+        })
+    }
+
+    pub(in crate::world) fn promises(&self, node: u32) -> Promises {
+        if !self.keeps_promises {
+            return Promises { asked_upto: [0; 2], promised_after: u8::MAX };
+        }
+        let viewed @ (node, _) = self.viewed(node);
+        let forgets = |upto: &u8| self.protocol.forget_promises(node, (*upto).into()) != *node;
+        let first = if forgets(&u8::MAX) { (1..=u8::MAX).find(forgets) } else { None };
+        Promises {
+            asked_upto: [false, true].map(|it| short(self.protocol.asked_upto(viewed, it))),
+            promised_after: first.map_or(u8::MAX, |first| first - 1),
+        }
+    }
+
+    /// Up to which term nothing is asked by messages of a bundle: from the lower end, and from the higher.
+    pub(in crate::world) fn asks_after(&self, bundle: u32) -> [u8; 2] {
+        [0, 1].map(|sender| {
+            let messages = self.bundles.get(bundle).iter().filter(|it| *it & 1 == sender);
+            let terms = messages.filter_map(|it| self.protocol.asks_in(self.messages.get(it >> 1)));
+            terms.min().map_or(u8::MAX, short).saturating_sub(1)
+        })
+    }
+}

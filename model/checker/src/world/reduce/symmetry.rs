@@ -1,0 +1,268 @@
+//! A world under other names: states that differ only in the names of replicas are one.
+//!
+//! Nodes are numbered with their names in them, and so each has an image under each permutation.
+//! Bundles say nothing of names but which of two ends is the lower; renaming moves them to another
+//! link, and flips them if the ends change places.
+//!
+//! The representative of an orbit is the one whose nodes are sorted by their *class*, the least
+//! number among a node's images, which is the same for all of them. Only nodes of one class leave a
+//! choice: then the state whose numbers come first is taken. So it is exact.
+
+#![expect(clippy::inline_always, reason = "a desk renames every successor")]
+
+use crate::world::journal::Origin;
+use crate::world::network::{ENDS, link};
+use crate::world::node::Stimulus;
+use crate::world::protocol::Protocol;
+use crate::world::reduce::permutation::Permutations;
+use crate::world::{Action, EMPTY, LINKS_MAX, NOBODY, NODES_MAX, State, World, replicas};
+use ringleader_core::ids::ReplicaId;
+use std::collections::BTreeSet;
+
+/// A node's state among those that differ only in names: its *class*.
+#[derive(Clone, Copy, Default)]
+pub(in crate::world) struct Place {
+    /// The least number among the images: the same for all of them.
+    pub(in crate::world) class: u32,
+    /// The permutation that makes this state of the class's *first member*: the one that was met first.
+    pub(in crate::world) permutation: u8,
+}
+
+/// From where one permutation takes the parts of a state.
+pub(in crate::world) struct Renaming {
+    /// By new name: the old one.
+    pub(in crate::world) nodes: [u8; NODES_MAX],
+    /// By new place: twice the old one, and one more if its ends change places.
+    links: [u8; LINKS_MAX],
+    /// By any permutation: the number of doing that and then this one.
+    pub(in crate::world) after: [u8; 256],
+}
+
+impl Renaming {
+    fn new(permutations: &Permutations, number: usize) -> Self {
+        let small = |it: usize| u8::try_from(it).expect("a world has few nodes");
+        let names = permutations.get(number);
+        let old = |id: u8| names.iter().position(|&it| it == id).map_or(id, small);
+        let from = |(low, high)| 2 * link(old(low), old(high)) + usize::from(old(low) > old(high));
+        let mut after = [0; 256];
+        for (first, both) in after[..permutations.len()].iter_mut().enumerate() {
+            *both = small(permutations.in_turn(first, number));
+        }
+        Self { nodes: [0, 1, 2, 3, 4].map(old), links: ENDS.map(from).map(small), after }
+    }
+}
+
+/// The ways to rename the nodes of a world.
+pub(in crate::world) struct Symmetry {
+    pub(in crate::world) permutations: Permutations,
+    /// By permutation.
+    pub(in crate::world) renamings: Box<[Renaming]>,
+}
+
+/// What renaming needs to know of a state of at most `N` nodes and `L` links.
+pub(in crate::world) struct Parts<I, const N: usize, const L: usize> {
+    /// How many nodes there are, and how many links.
+    pub(in crate::world) size: (usize, usize),
+    pub(in crate::world) places: [Place; N],
+    /// By node and permutation: that image of its class.
+    pub(in crate::world) image: I,
+    /// By link: its bundle as it is, and flipped.
+    pub(in crate::world) bundles: [[u32; 2]; L],
+}
+
+/// The nodes of a state, and its links.
+type Arranged<const N: usize, const L: usize> = ([u32; N], [u32; L]);
+
+impl<I: Fn(usize, usize) -> u32, const N: usize, const L: usize> Parts<I, N, L> {
+    #[inline(always)]
+    fn nodes(&self, by: &Renaming) -> [u32; N] {
+        let mut nodes = [NOBODY; N];
+        for (node, &old) in nodes[..self.size.0].iter_mut().zip(&by.nodes) {
+            let old = usize::from(old);
+            *node = (self.image)(old, by.after[usize::from(self.places[old].permutation)].into());
+        }
+        nodes
+    }
+
+    #[inline(always)]
+    fn links(&self, by: &Renaming) -> [u32; L] {
+        let mut links = [EMPTY; L];
+        for (link, &old) in links[..self.size.1].iter_mut().zip(&by.links) {
+            *link = self.bundles.as_flattened()[usize::from(old)];
+        }
+        links
+    }
+}
+
+impl Symmetry {
+    /// Of so many nodes, of which the first are interchangeable.
+    pub(in crate::world) fn new(interchangeable: u8, nodes: u8) -> Self {
+        let permutations = Permutations::of_some(interchangeable, nodes);
+        let renamings =
+            (0..permutations.len()).map(|it| Renaming::new(&permutations, it)).collect();
+        Self { permutations, renamings }
+    }
+
+    /// Whether every state represents itself.
+    pub(in crate::world) fn is_trivial(&self) -> bool {
+        self.permutations.len() == 1
+    }
+
+    /// Nodes and links of the representative, and the permutation that leads there. It sorts the nodes by
+    /// class; of several that do, it is the one whose nodes come first, and then whose links do.
+    #[inline(always)]
+    pub(in crate::world) fn choose<const N: usize, const L: usize>(
+        &self,
+        of: &Parts<impl Fn(usize, usize) -> u32, N, L>,
+    ) -> (Arranged<N, L>, usize) {
+        let classes = of.places.map(|it| it.class);
+        let (first, is_only) = self.permutations.first_sorting(&classes[..of.size.0]);
+        if is_only {
+            let by = &self.renamings[first];
+            ((of.nodes(by), of.links(by)), first)
+        } else {
+            self.choose_among_ties(of, first)
+        }
+    }
+
+    #[inline(never)]
+    fn choose_among_ties<const N: usize, const L: usize>(
+        &self,
+        of: &Parts<impl Fn(usize, usize) -> u32, N, L>,
+        first: usize,
+    ) -> (Arranged<N, L>, usize) {
+        let mut chosen = (([NOBODY; N], [EMPTY; L]), first);
+        for permutation in self.permutations.every_sorting(&of.places.map(|it| it.class), first) {
+            let by = &self.renamings[permutation];
+            let nodes = of.nodes(by);
+            if nodes <= chosen.0.0 {
+                chosen = chosen.min(((nodes, of.links(by)), permutation));
+            }
+        }
+        chosen
+    }
+}
+
+impl<P: Protocol> World<P> {
+    /// A node's place in its class, and the images of that.
+    pub(in crate::world) fn member(&self, node: u32) -> (Place, &[u32]) {
+        let known = self.known.places.get(node as usize);
+        let place = known.copied().unwrap_or_else(|| self.classify(node));
+        (place, self.known.classes.get(place.class as usize).expect("a class has images"))
+    }
+
+    /// Numbers all that a node's state becomes under other names.
+    fn classify(&self, node: u32) -> Place {
+        // The identity is the first: it takes no renaming.
+        let renamed = (1..).take(self.permutations().len() - 1).map(|it| self.image(node, it));
+        let images: Box<[u32]> = std::iter::once(node).chain(renamed).collect();
+        let class = *images.iter().min().expect("there is the identity");
+        // First the class: whoever sees one of its members looks for it.
+        let images = self.known.classes.get_or_fill(class as usize, || images);
+        for (&image, permutation) in images.iter().zip(0..) {
+            self.known.places.get_or_fill(image as usize, || Place { class, permutation });
+        }
+        *self.known.places.get(node as usize).expect("it is its own image")
+    }
+
+    /// A node's state under other names.
+    pub(in crate::world) fn image(&self, node: u32, permutation: u8) -> u32 {
+        let names = self.permutations().get(permutation.into());
+        let name = |id: ReplicaId| ReplicaId(names[usize::from(id.0)]);
+        let renamed = self.protocol.rename(self.node(node), &name);
+        self.number_node(renamed, Origin::Renamed { node, permutation })
+    }
+
+    fn parts(&self, state: &State) -> Parts<impl Fn(usize, usize) -> u32, NODES_MAX, LINKS_MAX> {
+        let size = self.size();
+        let mut members: [(Place, &[u32]); NODES_MAX] = Default::default();
+        for (member, node) in members.iter_mut().zip(self.numbers(&state.nodes)) {
+            *member = self.member(node);
+        }
+        let mut bundles = [[EMPTY; 2]; LINKS_MAX];
+        for (both, &bundle) in bundles.iter_mut().zip(&state.links[..size.1]) {
+            *both = [bundle, self.flipped(bundle)];
+        }
+        let image = move |at: usize, permutation: usize| members[at].1[permutation];
+        Parts { size, places: members.map(|it| it.0), image, bundles }
+    }
+
+    /// The state under other names. Verdicts do not depend on names.
+    pub(crate) fn renamed(&self, state: &State, permutation: usize) -> State {
+        if permutation == 0 {
+            return state.clone();
+        }
+        let (parts, by) = (self.parts(state), &self.symmetry.renamings[permutation]);
+        State { nodes: parts.nodes(by), links: parts.links(by), ..*state }
+    }
+
+    /// The representative of a state among those that differ only in names, and the permutation
+    /// that leads there. Without symmetry every state represents itself.
+    pub(crate) fn representative(&self, state: &State) -> (State, usize) {
+        if self.symmetry.is_trivial() {
+            return (state.clone(), 0);
+        }
+        let ((nodes, links), permutation) = self.symmetry.choose(&self.parts(state));
+        (State { nodes, links, ..*state }, permutation)
+    }
+
+    /// How many different states this one stands for.
+    pub fn orbit_size(&self, state: &State) -> usize {
+        let images = (0..self.permutations().len()).map(|it| {
+            let renamed = self.renamed(state, it);
+            (renamed.nodes, renamed.links)
+        });
+        images.collect::<BTreeSet<_>>().len()
+    }
+
+    /// The action of the state `renamed` that asks what `action` asks in `state`. Requests may
+    /// mention replicas, and so stand in another order under other names.
+    pub(crate) fn renamed_ask(
+        &self,
+        (state, renamed): (&State, &State),
+        action: &Action,
+        permutation: usize,
+    ) -> Option<Action> {
+        let (id, Stimulus::Request { id: name, request }) = self.stimulus(state, action)? else {
+            return None;
+        };
+        let names = self.permutations().get(permutation);
+        let new_name = |id: ReplicaId| ReplicaId(names[usize::from(id.0)]);
+        let wanted = (name, self.protocol.rename_request(&request, &new_name));
+        let id = new_name(id).0;
+        let node = self.node(renamed.nodes[usize::from(id)]);
+        let requests = self.protocol.requests(self.ghosts.get(renamed.ghost), node);
+        let nth = requests.iter().position(|request| *request == wanted)?;
+        Some(Action::Ask(id, u8::try_from(nth).ok()?))
+    }
+
+    /// The same action under other names.
+    pub(crate) fn renamed_action(&self, action: &Action, permutation: usize) -> Action {
+        action.renamed(|id| self.permutations().get(permutation)[usize::from(id)])
+    }
+}
+
+impl Action {
+    /// The same under other names.
+    fn renamed(&self, name: impl Fn(u8) -> u8 + Copy) -> Self {
+        match *self {
+            Self::Deliver { from, to, message } => {
+                Self::Deliver { from: name(from), to: name(to), message }
+            }
+            Self::Hear { from, to } => Self::Hear { from: name(from), to: name(to) },
+            Self::Persist(id) => Self::Persist(name(id)),
+            Self::Crash(id) => Self::Crash(name(id)),
+            Self::Fire(id, nth) => Self::Fire(name(id), nth),
+            Self::Ask(id, nth) => Self::Ask(name(id), nth),
+            Self::Chore(id, nth) => Self::Chore(name(id), nth),
+            Self::LoseAll => Self::LoseAll,
+            Self::Pass(way) => Self::Pass(renamed_mask(way, name)),
+            Self::Pause(id) => Self::Pause(name(id)),
+            Self::Cut(id, from) => Self::Cut(name(id), renamed_mask(from, name)),
+        }
+    }
+}
+
+fn renamed_mask(mask: u8, name: impl Fn(u8) -> u8) -> u8 {
+    replicas(mask).iter().map(|id| 1 << name(id.0)).sum()
+}
