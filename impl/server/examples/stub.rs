@@ -1,6 +1,6 @@
 //! The least that an HTTP server with JSON bodies can do: it reads the body, parses it as JSON and
 //! answers 900 bytes, whatever was asked. What the API server costs beyond that is what the API, the
-//! replicated log and the tables cost; `docs/results/load/compare.py` measures both in one run.
+//! replicated log and the tables cost; `benchmarks/cluster/compare.py` measures both in one run.
 //!
 //! One thread, the same runtime and the same HTTP library with the same settings as the server.
 //!

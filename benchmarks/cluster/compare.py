@@ -3,7 +3,7 @@
 
     cargo build --release -p ringleader --bin ringleader --example stub
     pip install boto3                                             # for the signatures
-    docs/results/load/compare.py --seconds 5 --rounds 5 --peer 'dynoxide --port {port}' \\
+    benchmarks/cluster/compare.py --seconds 5 --rounds 5 --peer 'dynoxide --port {port}' \\
         --durable-peer 'dynoxide --port {port} --db-path {data}/peer.db'
 
 Needs wrk. Every server is started in a directory of its own and loaded with 1,000 items; then each is
@@ -35,7 +35,7 @@ from signing import CREDENTIALS, call, write_script
 ITEMS = 1_000
 CONNECTIONS = 16
 TEXT = "x" * 760
-ROOT = pathlib.Path(__file__).resolve().parents[3]
+ROOT = pathlib.Path(__file__).resolve().parents[2]
 TARGET = pathlib.Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target")) / "release"
 
 

@@ -5,7 +5,7 @@
     cargo build --release -p ringleader --bin ringleader
     cargo build --release -p ringleader-client --example load
     apt-get install wrk && pip install boto3                      # for questions over HTTP
-    docs/results/load/beside_etcd.py --seconds 5 --rounds 5
+    benchmarks/cluster/beside_etcd.py --seconds 5 --rounds 5
 
 All clusters keep their data on the same disk; only the one that is asked has anything to do. The
 leader is asked, over the native protocol and over gRPC, by the same program with the same clients;
@@ -34,7 +34,7 @@ import urllib.request
 
 from signing import CREDENTIALS, call, write_script
 
-ROOT = pathlib.Path(__file__).resolve().parents[3]
+ROOT = pathlib.Path(__file__).resolve().parents[2]
 TARGET = pathlib.Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target")) / "release"
 LOAD = TARGET / "examples" / "load"
 

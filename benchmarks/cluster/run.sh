@@ -2,7 +2,7 @@
 # Loads the leader of a cluster that `cargo ringleader dev` started, and prints rates, latencies and
 # the CPU time of all three nodes per request. Needs wrk, curl and python3.
 #
-#   docs/results/load/run.sh [port of node 0, 8000] [its data directory, ringleader-data] [seconds per line, 10]
+#   benchmarks/cluster/run.sh [port of node 0, 8000] [its data directory, ringleader-data] [seconds per line, 10]
 set -euo pipefail
 here="$(dirname "${BASH_SOURCE[0]}")"
 port="${1:-8000}"
