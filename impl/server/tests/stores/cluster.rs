@@ -1,0 +1,160 @@
+//! Server processes on a temporary directory, and a minimal client for them.
+
+use crate::port;
+use serde_json::Value;
+use std::collections::BTreeSet;
+use std::fmt::Write as _;
+use std::io::{self, BufRead, BufReader, Write};
+use std::net::{Ipv4Addr, TcpStream};
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
+use std::time::{Duration, Instant};
+
+/// Only a failing test waits this long.
+const TIMEOUT: Duration = Duration::from_mins(1);
+
+/// Retries until `attempt` succeeds. Panics with the last error after [`TIMEOUT`].
+pub(crate) fn eventually<T>(mut attempt: impl FnMut() -> Result<T, String>) -> T {
+    let deadline = Instant::now() + TIMEOUT;
+    loop {
+        match attempt() {
+            Ok(done) => return done,
+            Err(error) => assert!(Instant::now() < deadline, "{error}"),
+        }
+        std::thread::sleep(Duration::from_millis(20));
+    }
+}
+
+/// A running server. Dropping it kills the process, so it makes no final checkpoint.
+pub(crate) struct Node(Child);
+
+impl Node {
+    /// Asks the server to stop, and waits until it has.
+    pub(crate) fn stop(mut self) {
+        drop(self.0.stdin.take());
+        assert_eq!(self.exit_code(), Some(0));
+    }
+
+    /// Waits for the process to end.
+    pub(crate) fn exit_code(&mut self) -> Option<i32> {
+        eventually(|| self.0.try_wait().unwrap().ok_or("the node still runs".to_owned())).code()
+    }
+}
+
+impl Drop for Node {
+    fn drop(&mut self) {
+        let _ = self.0.kill();
+        let _ = self.0.wait();
+    }
+}
+
+/// The configuration files and data directories of a cluster.
+pub(crate) struct Cluster {
+    directory: tempfile::TempDir,
+    api_ports: Vec<u16>,
+}
+
+impl Cluster {
+    /// Configures `count` replicas that know each other. `settings` are further lines of TOML.
+    pub(crate) fn configure(directory: tempfile::TempDir, count: usize, settings: &str) -> Self {
+        let mut ports = BTreeSet::new();
+        while ports.len() < 2 * count {
+            ports.insert(port::free());
+        }
+        let mut api_ports: Vec<u16> = ports.into_iter().collect();
+        let peer_ports = api_ports.split_off(count);
+        let mut replicas = String::new();
+        for (id, port) in peer_ports.iter().enumerate() {
+            writeln!(replicas, "[[replicas]]\nid = {id}\naddress = \"127.0.0.1:{port}\"").unwrap();
+        }
+        for (id, (api, peer)) in api_ports.iter().zip(&peer_ports).enumerate() {
+            let text = format!(
+                "id = {id}\ndata_dir = \"data-{id}\"\napi_address = \"127.0.0.1:{api}\"\n\
+                 peer_address = \"127.0.0.1:{peer}\"\n{settings}\n{replicas}"
+            );
+            std::fs::write(directory.path().join(format!("{id}.toml")), text).unwrap();
+        }
+        Self { directory, api_ports }
+    }
+
+    pub(crate) fn path(&self, name: impl AsRef<Path>) -> PathBuf {
+        self.directory.path().join(name)
+    }
+
+    /// The server binary, to be run in the cluster's directory.
+    pub(crate) fn command(&self) -> Command {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_ringleader"));
+        command.current_dir(self.directory.path()).env("RINGLEADER_LOG", "warn");
+        command
+    }
+
+    /// Starts a node and waits until it listens.
+    pub(crate) fn start(&self, id: usize, arguments: &[&str]) -> Node {
+        let mut node = Node(
+            self.command()
+                .args(["serve", "--stop-with-stdin", "--config", &format!("{id}.toml")])
+                .args(arguments)
+                .stdin(Stdio::piped())
+                .stdout(Stdio::piped())
+                .stderr(std::fs::File::create(self.path(format!("{id}.log"))).unwrap())
+                .spawn()
+                .unwrap(),
+        );
+        let mut line = String::new();
+        BufReader::new(node.0.stdout.take().unwrap()).read_line(&mut line).unwrap();
+        assert!(line.contains("ready"), "node {id} did not start: {}", self.log(id));
+        node
+    }
+
+    /// What the node's last process wrote to standard error.
+    pub(crate) fn log(&self, id: usize) -> String {
+        std::fs::read_to_string(self.path(format!("{id}.log"))).unwrap()
+    }
+
+    fn exchange(&self, id: usize, line: &str, operation: &str, body: &str) -> io::Result<String> {
+        let mut stream = TcpStream::connect((Ipv4Addr::LOCALHOST, self.api_ports[id]))?;
+        stream.set_read_timeout(Some(TIMEOUT))?;
+        let length = body.len();
+        let request = format!(
+            "{line} HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\ncontent-length: {length}\r\n\
+             x-amz-target: DynamoDB_20120810.{operation}\r\n\r\n{body}"
+        );
+        stream.write_all(request.as_bytes())?;
+        io::read_to_string(stream)
+    }
+
+    /// Sends one request. Any response but HTTP 200 is an error that holds the whole response.
+    pub(crate) fn ask(&self, id: usize, operation: &str, request: &Value) -> Result<Value, String> {
+        let response = self.exchange(id, "POST /", operation, &request.to_string());
+        body_of(response).map_err(|error| format!("{operation} at node {id}: {error}"))
+    }
+
+    /// Retries a request, which must be idempotent, until it succeeds: there may be no leader yet.
+    pub(crate) fn call(&self, id: usize, operation: &str, request: &Value) -> Value {
+        eventually(|| self.ask(id, operation, request))
+    }
+
+    /// Creates a table whose key is the string `id`.
+    pub(crate) fn create_table(&self, name: &str) {
+        let table = serde_json::json!({
+            "TableName": name,
+            "BillingMode": "PAY_PER_REQUEST",
+            "AttributeDefinitions": [{"AttributeName": "id", "AttributeType": "S"}],
+            "KeySchema": [{"AttributeName": "id", "KeyType": "HASH"}],
+        });
+        eventually(|| match self.ask(0, "CreateTable", &table) {
+            Err(error) if !error.contains("ResourceInUseException") => Err(error),
+            _ => Ok(()),
+        });
+    }
+}
+
+fn body_of(response: io::Result<String>) -> Result<Value, String> {
+    let response = response.map_err(|error| error.to_string())?;
+    match response.split_once("\r\n\r\n") {
+        Some((head, body)) if head.starts_with("HTTP/1.1 200") => {
+            Ok(serde_json::from_str(body).unwrap())
+        }
+        _ => Err(response),
+    }
+}

@@ -1,0 +1,8 @@
+//! Data directories under real server processes: those that earlier releases wrote, and damaged ones.
+#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+mod cluster;
+#[path = "../port/mod.rs"]
+mod port;
+mod rebuild;
+mod released;

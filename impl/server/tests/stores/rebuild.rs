@@ -1,0 +1,48 @@
+//! A lost tree is rebuilt by replaying the log, as long as the log has never been trimmed.
+
+use crate::cluster::Cluster;
+use serde_json::{Value, json};
+
+fn count(cluster: &Cluster, id: u32, token: &str) {
+    let update = json!({
+        "TableName": "counters",
+        "Key": {"id": {"S": id.to_string()}},
+        "UpdateExpression": "ADD n :one",
+        "ExpressionAttributeValues": {":one": {"N": "1"}},
+    });
+    let transaction = json!({"ClientRequestToken": token, "TransactItems": [{"Update": update}]});
+    cluster.call(0, "TransactWriteItems", &transaction);
+}
+
+fn counters(cluster: &Cluster) -> Vec<(String, String)> {
+    let scan = cluster.call(0, "Scan", &json!({"TableName": "counters", "ConsistentRead": true}));
+    let text = |value: &Value| value.as_str().unwrap().to_owned();
+    let items = scan["Items"].as_array().unwrap().iter();
+    let mut counters: Vec<_> =
+        items.map(|it| (text(&it["id"]["S"]), text(&it["n"]["N"]))).collect();
+    counters.sort();
+    counters
+}
+
+/// The cluster has one node, so only its own log can supply the items. Counters show an entry that is
+/// replayed twice as well as one that is skipped.
+#[test]
+fn a_lost_tree_is_rebuilt_from_the_log() {
+    let cluster = Cluster::configure(tempfile::tempdir().unwrap(), 1, "");
+    let node = cluster.start(0, &["--bootstrap"]);
+    cluster.create_table("counters");
+    for step in 0..10 {
+        count(&cluster, step % 3, &format!("token-{step}"));
+    }
+    cluster.call(0, "DeleteItem", &json!({"TableName": "counters", "Key": {"id": {"S": "1"}}}));
+    let expected = [("0".to_owned(), "4".to_owned()), ("2".to_owned(), "3".to_owned())];
+    assert_eq!(counters(&cluster), expected);
+    node.stop();
+
+    std::fs::remove_file(cluster.path("data-0/tree.redb")).unwrap();
+    let _node = cluster.start(0, &[]);
+    assert_eq!(counters(&cluster), expected);
+    // The request tokens are part of the rebuilt state.
+    count(&cluster, 0, "token-9");
+    assert_eq!(counters(&cluster), expected);
+}

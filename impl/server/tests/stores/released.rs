@@ -1,0 +1,193 @@
+//! Today's server opens the data directories of earlier releases and returns everything that they held.
+//!
+//! `make_fixtures.py` describes the archives in `fixtures/`. `v1` was written by commit 099a685.
+
+use crate::cluster::{Cluster, Node, eventually};
+use ringleader_storage::disk::{DirectoryDisk, Disk};
+use ringleader_storage::engine::{Engine, TreeEngine, TreeOptions};
+use serde::Deserialize;
+use serde_json::{Value, json};
+use std::path::Path;
+use std::process::Command;
+use std::sync::Arc;
+use std::time::{SystemTime, UNIX_EPOCH};
+
+const NODES: [usize; 3] = [0, 1, 2];
+const DAY_S: i64 = 86_400;
+
+/// What the release that wrote a fixture said about it.
+#[derive(Deserialize)]
+struct Recorded {
+    /// Lines of the nodes' configuration.
+    settings: String,
+    /// The time on the nodes' clocks.
+    unix_s: i64,
+    /// The last applied entry of each group.
+    applied: Vec<u64>,
+    /// Committed transactions that have request tokens.
+    transactions: Vec<Value>,
+    reads: Vec<Read>,
+}
+
+#[derive(Deserialize)]
+struct Read {
+    operation: String,
+    request: Value,
+    answer: Value,
+}
+
+fn unpack(fixture: &str) -> (tempfile::TempDir, Recorded) {
+    let fixtures = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/stores/fixtures");
+    let directory = tempfile::tempdir().unwrap();
+    let mut tar = Command::new("tar");
+    tar.arg("-xzf").arg(fixtures.join(format!("{fixture}.tar.gz"))).current_dir(directory.path());
+    assert!(tar.status().unwrap().success());
+    let recorded = std::fs::read(directory.path().join("recorded.json")).unwrap();
+    (directory, serde_json::from_slice(&recorded).unwrap())
+}
+
+/// Starts all nodes with their clocks set to `unix_s`.
+fn start_at(cluster: &Cluster, unix_s: i64, arguments: &[&str]) -> [Node; 3] {
+    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs().cast_signed();
+    let clock = format!("number = 1\nclock.wall_offset_ms = {}\n", (unix_s - now) * 1_000);
+    std::fs::write(cluster.path("clock.toml"), clock).unwrap();
+    NODES.map(|id| cluster.start(id, &[&["--inject-faults", "clock.toml"], arguments].concat()))
+}
+
+/// Whether `found` has everything that `expected` has. A later release may add fields to a response and
+/// reorder its lists, but an item must be exactly the same.
+fn covers(found: &Value, expected: &Value) -> bool {
+    match (found, expected) {
+        (Value::Object(found), Value::Object(expected)) if !expected.contains_key("pk") => {
+            let has = |(name, it): (&String, _)| found.get(name).is_some_and(|own| covers(own, it));
+            expected.iter().all(has)
+        }
+        (Value::Array(found), Value::Array(expected)) => {
+            found.len() == expected.len()
+                && expected.iter().all(|it| found.iter().any(|own| covers(own, it)))
+        }
+        _ => found == expected,
+    }
+}
+
+/// Repeats every recorded read at every node. Reads without `ConsistentRead` show the node's own store.
+fn compare(cluster: &Cluster, reads: &[Read]) {
+    for id in NODES {
+        for Read { operation, request, answer } in reads {
+            eventually(|| {
+                let found = cluster.ask(id, operation, request)?;
+                let is_in_order = operation != "Query" || found["Items"] == answer["Items"];
+                if covers(&found, answer) && is_in_order {
+                    return Ok(());
+                }
+                Err(format!("{operation} {request} at node {id}\nfound {found}\nexpected {answer}"))
+            });
+        }
+    }
+}
+
+/// The table's name and the expected items, for each scan of a whole table.
+fn tables(reads: &[Read]) -> impl Iterator<Item = (&Value, &Vec<Value>)> {
+    let scans = reads.iter().filter(|it| it.operation == "Scan");
+    let of_tables = scans.filter(|it| it.request["IndexName"].is_null());
+    of_tables.map(|it| (&it.request["TableName"], it.answer["Items"].as_array().unwrap()))
+}
+
+fn key_of(item: &Value) -> Value {
+    json!({"pk": item["pk"], "sk": item["sk"]})
+}
+
+/// Changes the expected answers as the items whose time to live has passed are deleted.
+fn expire(reads: &mut Vec<Read>, unix_s: i64) {
+    let has_expired = |item: &&Value| {
+        item["expires"]["N"].as_str().is_some_and(|it| it.parse::<i64>().unwrap() < unix_s)
+    };
+    let mut expired = Vec::new();
+    for (table, items) in tables(reads) {
+        expired.extend(items.iter().filter(has_expired).map(|it| (table.clone(), key_of(it))));
+    }
+    assert!(!expired.is_empty());
+    reads.retain(|it| it.operation == "Scan");
+    for Read { request, answer, .. } in reads {
+        let mut items = answer["Items"].as_array().unwrap().clone();
+        items.retain(|it| !expired.contains(&(request["TableName"].clone(), key_of(it))));
+        *answer = json!({"Items": items});
+    }
+}
+
+/// Adds an item to each table, and to the expected answers of the table and of its indexes.
+fn write_more(cluster: &Cluster, reads: &mut [Read]) {
+    // It has only key attributes, so each index that holds it projects all of it.
+    let item =
+        json!({"pk": {"S": "new"}, "sk": {"N": "1"}, "rank": {"N": "1"}, "genre": {"S": "g"}});
+    let padding = json!({"pk": {"S": "padding"}, "sk": {"N": "0"}, "x": {"S": "x".repeat(70_000)}});
+    for (table, _) in tables(reads) {
+        cluster.call(1, "PutItem", &json!({"TableName": table, "Item": item}));
+        // This causes a checkpoint.
+        cluster.call(1, "PutItem", &json!({"TableName": table, "Item": padding}));
+        cluster.call(1, "DeleteItem", &json!({"TableName": table, "Key": key_of(&padding)}));
+    }
+    for Read { request, answer, .. } in reads {
+        let mut projected = item.clone();
+        match request["IndexName"].as_str() {
+            Some("by-code") => continue,
+            Some("by-rank") => drop(projected.as_object_mut().unwrap().remove("genre")),
+            _ => {}
+        }
+        answer["Items"].as_array_mut().unwrap().push(projected);
+    }
+}
+
+fn opens_with_everything(fixture: &str) {
+    let (directory, Recorded { settings, unix_s, transactions, mut reads, .. }) = unpack(fixture);
+    let cluster = Cluster::configure(directory, 4, &settings);
+    let nodes = start_at(&cluster, unix_s + 120, &[]);
+    compare(&cluster, &reads);
+    // Each transaction adds to a counter, and must have no second effect.
+    for transaction in &transactions {
+        cluster.call(0, "TransactWriteItems", transaction);
+    }
+    for (table, items) in tables(&reads) {
+        let scan = cluster.call(0, "Scan", &json!({"TableName": table, "ConsistentRead": true}));
+        assert!(covers(&scan, &json!({"Items": items})), "a transaction was repeated: {scan}");
+    }
+    drop(nodes);
+
+    let later = unix_s + 2 * DAY_S;
+    let nodes = start_at(&cluster, later, &["--checkpoint-bytes", "65536"]);
+    expire(&mut reads, later);
+    write_more(&cluster, &mut reads);
+    compare(&cluster, &reads);
+    nodes.into_iter().for_each(Node::stop);
+
+    let _nodes = start_at(&cluster, later, &[]);
+    compare(&cluster, &reads);
+}
+
+#[test]
+fn version_1_with_one_group_opens_with_everything() {
+    opens_with_everything("v1-groups-1");
+}
+
+#[test]
+fn version_1_with_four_groups_opens_with_everything() {
+    opens_with_everything("v1-groups-4");
+}
+
+/// Otherwise the tests above would read only trees, or only logs.
+#[test]
+fn each_fixture_has_a_checkpoint_and_a_log_tail_in_each_group() {
+    for fixture in ["v1-groups-1", "v1-groups-4"] {
+        let (directory, recorded) = unpack(fixture);
+        for id in NODES {
+            let disk = DirectoryDisk::open(directory.path().join(format!("data-{id}"))).unwrap();
+            let disk: Arc<dyn Disk> = Arc::new(disk);
+            for (group, &applied) in recorded.applied.iter().enumerate() {
+                let name = if group == 0 { "tree".to_owned() } else { format!("tree-{group}") };
+                let tree = TreeEngine::open_on(&disk, &(name + ".redb"), TreeOptions::default());
+                let checkpoint = tree.unwrap().applied();
+                assert!(checkpoint > 20 && checkpoint + 20 < applied, "{checkpoint} of {applied}");
+            }
+        }
+    }
+}
