@@ -1,11 +1,14 @@
 //! The configuration of one node: a TOML file, overridden by [`Flags`].
 
+pub(crate) mod flags;
+pub(crate) mod tls;
+
+use crate::auth::credentials::Credentials;
+use crate::auth::signature::Verifier;
+use crate::config::flags::Flags;
+use crate::config::tls::{ApiTls, NodeTls};
 use crate::exit::Failure;
-use crate::flags::Flags;
-use crate::http::credentials::Credentials;
-use crate::http::signature::Verifier;
 use crate::limits::{CACHE_BYTES, GROUPS_MAX, REPLICAS_MAX};
-use crate::tls::{ApiTls, NodeTls};
 use figment::Figment;
 use figment::providers::{Format, Toml};
 use ringleader_core::group::{self, AnnounceCommit, AtElection, Drift, Lease, Timing, Trim};
@@ -134,32 +137,6 @@ pub(crate) struct Replica {
     pub(crate) id: u8,
     /// Where this node reaches it.
     pub(crate) address: String,
-}
-
-/// Check a node's configuration and print it as it is in effect.
-#[derive(Debug, clap::Args)]
-#[command(after_help = "Examples:
-  ringleader config check --config node-0.toml
-  ringleader config --config node-0.toml --data-dir /var/lib/ringleader
-  RINGLEADER_DATA_DIR=/var/lib/ringleader ringleader config --config node-0.toml
-
-Exit codes: 0 it can be used, 2 it cannot.")]
-pub(crate) struct Arguments {
-    /// What to do; the same if it is left out.
-    #[arg(value_name = "ACTION", value_parser = ["check"])]
-    _action: Option<String>,
-    /// The node's configuration, in TOML.
-    #[arg(long, value_name = "FILE")]
-    config: PathBuf,
-    #[command(flatten)]
-    flags: Flags,
-}
-
-/// Prints the command line, the environment, the file and the defaults as one file.
-pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
-    let config = Config::load(&arguments.config, &arguments.flags)?;
-    print!("{}", toml::to_string(&config).expect("a configuration is TOML"));
-    Ok(())
 }
 
 impl Config {

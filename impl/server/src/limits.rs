@@ -22,7 +22,7 @@ pub(crate) const BODY_TIMEOUT: Duration = Duration::from_secs(35);
 
 /// A leader that had nothing to do of its own accord looks again after this: how long a global index
 /// may lag behind an idle table, and an item outlive its time.
-pub(crate) const UPKEEP_INTERVAL: Duration = Duration::from_millis(50);
+pub(crate) const MAINTENANCE_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Bytes of one part of a batch, which is a command or an answer of its own: small enough for others
 /// to come between.

@@ -2,10 +2,12 @@
 
 mod batch;
 mod eventual;
+pub(crate) mod groups;
+pub(crate) mod maintenance;
 
 use crate::faults::{Injected, wall_offset_ms};
-use crate::groups::{Groups, Part};
 use crate::random::Random;
+use crate::service::groups::{Groups, Part};
 use crate::state::{CommandAnswer, ReadAnswer, TableState};
 use ring::digest::{SHA256, digest};
 use ringleader_api::answer::Written;

@@ -16,9 +16,9 @@
 //! it. Without it, a log in which nothing was ever written, and no tree, are what an interrupted
 //! first start leaves. It promised nothing, and `--bootstrap` goes on with it.
 
-mod renewal;
+mod repair;
 
-pub(crate) use renewal::Renewal;
+pub(crate) use repair::Renewal;
 
 use crate::config::Config;
 use crate::exit::Failure;

@@ -2,8 +2,8 @@
 
 use super::Config;
 use super::tests::GOOD;
+use crate::config::flags::Flags;
 use crate::exit::Failure;
-use crate::flags::Flags;
 use proptest::collection::{btree_map, vec};
 use proptest::prelude::*;
 use proptest::sample::select;

@@ -12,7 +12,7 @@ const COMPRESSED_LENGTH_MIN: usize = 1_024;
 
 /// How a body came.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Coding {
+pub(crate) enum Coding {
     /// As it is.
     Identity,
     /// Compressed with gzip.
@@ -21,7 +21,7 @@ pub(super) enum Coding {
 
 /// Why a body cannot be read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum BodyError {
+pub(crate) enum BodyError {
     /// It is, or inflates to, more than the API allows.
     TooLong,
     /// It is not what its headers say.
@@ -30,7 +30,7 @@ pub(super) enum BodyError {
 
 impl Coding {
     /// The coding of a request's body; none for one we do not know.
-    pub(super) fn of(headers: &HeaderMap) -> Option<Self> {
+    pub(crate) fn of(headers: &HeaderMap) -> Option<Self> {
         let Some(value) = headers.get(CONTENT_ENCODING) else { return Some(Self::Identity) };
         match value.to_str().unwrap_or_default().trim().to_ascii_lowercase().as_str() {
             "" | "identity" => Some(Self::Identity),
@@ -44,7 +44,7 @@ impl Coding {
 ///
 /// # Errors
 /// When it is longer, or not gzip.
-pub(super) fn inflate(body: &[u8], length_max: usize) -> Result<Vec<u8>, BodyError> {
+pub(crate) fn inflate(body: &[u8], length_max: usize) -> Result<Vec<u8>, BodyError> {
     let mut inflated = Vec::new();
     let limit = length_max as u64 + 1;
     let mut decoder = GzDecoder::new(body);
@@ -59,7 +59,7 @@ pub(super) fn inflate(body: &[u8], length_max: usize) -> Result<Vec<u8>, BodyErr
 }
 
 /// Compresses an answer, if its reader takes that and it is long enough to be worth it.
-pub(super) fn deflate(body: &[u8], accepts_gzip: bool) -> Option<Vec<u8>> {
+pub(crate) fn deflate(body: &[u8], accepts_gzip: bool) -> Option<Vec<u8>> {
     if !accepts_gzip || body.len() < COMPRESSED_LENGTH_MIN {
         return None;
     }
@@ -69,7 +69,7 @@ pub(super) fn deflate(body: &[u8], accepts_gzip: bool) -> Option<Vec<u8>> {
 }
 
 /// Whether a client takes compressed answers.
-pub(super) fn accepts_gzip(headers: &HeaderMap) -> bool {
+pub(crate) fn accepts_gzip(headers: &HeaderMap) -> bool {
     let values = headers.get_all(ACCEPT_ENCODING).iter().filter_map(|value| value.to_str().ok());
     values.flat_map(|value| value.split(',')).any(|choice| {
         let (name, weight) = choice.split_once(';').unwrap_or((choice, ""));

@@ -74,7 +74,7 @@ struct Cluster {
 }
 
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
-    let runtime = crate::serve::runtime()?;
+    let runtime = crate::cli::serve::runtime()?;
     runtime.block_on(dev(arguments))
 }
 

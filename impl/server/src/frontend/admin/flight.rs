@@ -1,7 +1,8 @@
 //! `GET /ringleader/flight`: what the machine of this node's replica was told last, for `ringleader flight`
 //! to read; `?group=1` names the replica of another group than group 0.
 
-use super::{Server, plain, told};
+use crate::frontend::response::{plain, told};
+use crate::frontend::state::Server;
 use bytes::Bytes;
 use http_body_util::Full;
 use hyper::header::ORIGIN;
@@ -11,7 +12,7 @@ use std::net::IpAddr;
 
 impl Server {
     /// It holds what clients wrote: for nobody who may not read that, and for no page.
-    pub(super) fn flight<B>(&self, request: &Request<B>, from: IpAddr) -> Response<Full<Bytes>> {
+    pub(crate) fn flight<B>(&self, request: &Request<B>, from: IpAddr) -> Response<Full<Bytes>> {
         if !from.is_loopback() || self.verifier.is_some() || request.headers().contains_key(ORIGIN)
         {
             let refused = "told only to the node's own machine, and not where requests are signed";

@@ -5,7 +5,7 @@
 //! programs here may stop the node as well. A page in a browser here may not, and a proxy on this machine
 //! must not pass `/ringleader/` on.
 
-use crate::groups::Groups;
+use crate::service::groups::Groups;
 use hyper::header::ORIGIN;
 use hyper::{Request, StatusCode};
 use ringleader_core::group::Change;
@@ -34,7 +34,7 @@ struct Document {
 }
 
 /// Begins what the query of the request says, and waits a while.
-pub(super) async fn answer<B>(
+pub(crate) async fn answer<B>(
     groups: &Groups,
     request: &Request<B>,
     from: IpAddr,

@@ -1,12 +1,12 @@
 //! `ringleader repair`: a new store for a node that is stopped, from the leaders of its groups.
 
 use crate::config::Config;
+use crate::config::flags::Flags;
+use crate::config::tls::NodeTls;
 use crate::exit::Failure;
-use crate::flags::Flags;
 use crate::random::Random;
 use crate::state::TableState;
 use crate::store::{Renewal, Store};
-use crate::tls::NodeTls;
 use ringleader_core::group::SnapshotMark;
 use ringleader_core::ids::ReplicaId;
 use ringleader_node::PeerTls;
@@ -47,7 +47,7 @@ pub(crate) struct Arguments {
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let config = Config::load(&arguments.config, &arguments.flags)?;
     let tls = config.peer_tls.as_ref().map(NodeTls::load).transpose()?;
-    let runtime = crate::serve::runtime()?;
+    let runtime = crate::cli::serve::runtime()?;
     // A node whose directory was taken from under it holds no lock that we could see, but its port.
     let address = config.peer_address;
     let _port = std::net::TcpListener::bind(address).map_err(|error| {

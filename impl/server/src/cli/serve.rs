@@ -1,16 +1,16 @@
 //! `ringleader serve`: one node, until it is told to stop or its storage fails.
 
 use crate::config::Config;
+use crate::config::flags::Flags;
+use crate::config::tls::{ApiTls, NodeTls};
 use crate::exit::Failure;
 use crate::faults::Injected;
-use crate::flags::Flags;
-use crate::groups::Groups;
-use crate::http;
+use crate::frontend;
 use crate::random::Random;
 use crate::service::Service;
+use crate::service::groups::Groups;
+use crate::service::maintenance;
 use crate::store::{REPAIR_ADVICE, Start, Store};
-use crate::tls::{ApiTls, NodeTls};
-use crate::upkeep;
 use ringleader_api::Place;
 use ringleader_node::{NodeError, Options, Started};
 use ringleader_replica::flight::Replay;
@@ -123,12 +123,12 @@ async fn serve(arguments: &Arguments, config: &Config) -> Result<(), Failure> {
     let endpoint = config.api_address.to_string();
     let service = Service { groups, place, random, endpoint, faults };
     let (stop_serving, stopped_serving) = oneshot::channel::<Infallible>();
-    let clients = http::run(api, tls, service, verifier, async {
+    let clients = frontend::run(api, tls, service, verifier, async {
         let Err(_dropped) = stopped_serving.await;
     });
     let clients = tokio::task::spawn_local(clients);
     for node in &nodes {
-        tokio::task::spawn_local(upkeep::run(node.clone(), nodes.clone()));
+        tokio::task::spawn_local(maintenance::run(node.clone(), nodes.clone()));
     }
     let told = told_to_stop(arguments.stop_with_stdin)?;
     tokio::task::spawn_local(async move {

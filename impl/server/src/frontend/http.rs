@@ -5,23 +5,17 @@
 //! translate it, check its signature. A body that is not JSON is told so whoever sent it; whatever
 //! else is wrong with a request is told only to those who may sign.
 
-mod coding;
-pub(crate) mod credentials;
-mod flight;
-mod health;
-mod idle;
-mod members;
-pub(crate) mod signature;
+pub(super) mod coding;
 
-use crate::faults::Toll;
+use super::admin::{health, members, status::status_of};
+use super::idle::Activity;
+use super::response::{plain, told};
+use super::state::{NO_OPERATION, Server};
 use crate::limits::{
     BODY_DISCARDED_MAX, BODY_LENGTH_MAX, BODY_ROOM_TIMEOUT, BODY_TIMEOUT, BODY_UNIT_LENGTH,
-    BODY_UNITS_MAX, CONNECTIONS_MAX, DRAIN_MAX, HANDSHAKE_TIMEOUT, HEADER_BYTES_MAX,
-    HEADER_TIMEOUT, NATIVE_LONG_REQUESTS_MAX,
+    HEADER_BYTES_MAX,
 };
-use crate::metrics::{Metrics, SUM_UP_INTERVAL};
-use crate::native;
-use crate::service::{Service, unix_ms};
+use crate::service::unix_ms;
 use bytes::{Bytes, BytesMut};
 use coding::{BodyError, Coding};
 use http_body_util::{BodyExt, Full};
@@ -36,32 +30,19 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper::{Method, Request, Response, StatusCode};
 use hyper_util::rt::TokioIo;
-use hyper_util::server::graceful::{GracefulShutdown, Watcher};
-use idle::Activity;
-use metrics_exporter_prometheus::PrometheusHandle;
-use ringleader_api::native::TLS_PROTOCOL;
+use hyper_util::server::graceful::Watcher;
 use ringleader_api::{ApiError, ErrorKind, header};
-use ringleader_node::Handle;
-use ringleader_replica::Role;
-use serde::Serialize;
-use signature::Verifier;
 use std::convert::Infallible;
 use std::future::poll_fn;
 use std::net::{IpAddr, SocketAddr};
 use std::pin::pin;
 use std::rc::Rc;
-use std::sync::Arc;
 use std::task::Poll;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{Semaphore, SemaphorePermit, watch};
+use tokio::sync::SemaphorePermit;
 use tokio::task::yield_now;
 use tokio::time::timeout;
-use tokio_rustls::TlsAcceptor;
-
-/// The operation of a request that cannot be read.
-pub(crate) const NO_OPERATION: &str = "none";
 
 /// Names the operation.
 static TARGET: HeaderName = HeaderName::from_static("x-amz-target");
@@ -72,145 +53,8 @@ static REQUEST_ID: HeaderName = HeaderName::from_static("x-amzn-requestid");
 /// Of an answer's body.
 static CHECKSUM: HeaderName = HeaderName::from_static("x-amz-crc32");
 
-/// Wait after a connection could not be accepted, most likely for want of descriptors.
-const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
-
-/// Serves clients until `stop`; then finishes the requests that it has, for at most [`DRAIN_MAX`].
-pub(crate) async fn run(
-    listener: TcpListener,
-    tls: Option<TlsAcceptor>,
-    service: Service,
-    verifier: Option<Verifier>,
-    stop: impl Future<Output = ()>,
-) {
-    let connections = Connections::default();
-    tokio::select! {
-        never = accept(&listener, tls, service, verifier, &connections) => match never {},
-        () = stop => {}
-    }
-    drop(listener);
-    if timeout(DRAIN_MAX, connections.finish()).await.is_err() {
-        tracing::warn!("requests of clients are left without an answer");
-    }
-}
-
-/// Those that are open, by what they speak.
-#[derive(Default)]
-struct Connections {
-    http: GracefulShutdown,
-    /// Says whether the node is stopping; closed when the last connection is.
-    native: watch::Sender<bool>,
-}
-
-impl Connections {
-    /// Lets all finish what they have begun.
-    async fn finish(self) {
-        self.native.send_replace(true);
-        tokio::join!(self.http.shutdown(), self.native.closed());
-    }
-}
-
-async fn accept(
-    listener: &TcpListener,
-    tls: Option<TlsAcceptor>,
-    service: Service,
-    verifier: Option<Verifier>,
-    connections: &Connections,
-) -> Infallible {
-    let body_units = Semaphore::new(BODY_UNITS_MAX);
-    let metrics = Metrics::new(service.groups.all().len());
-    tokio::task::spawn_local(sum_up(metrics.handle()));
-    let long_requests = Semaphore::new(NATIVE_LONG_REQUESTS_MAX);
-    let server = Rc::new(Server { service, verifier, body_units, long_requests, metrics });
-    let slots = Arc::new(Semaphore::new(CONNECTIONS_MAX));
-    let open = Rc::new(idle::Watch::default());
-    let watchman = Rc::clone(&open);
-    tokio::task::spawn_local(async move { watchman.watch_all().await });
-    loop {
-        let (stream, address) = match listener.accept().await {
-            Ok(accepted) => accepted,
-            Err(error) => {
-                tracing::warn!(%error, "cannot accept a connection from a client");
-                tokio::time::sleep(ACCEPT_RETRY_DELAY).await;
-                continue;
-            }
-        };
-        let slot = if let Ok(slot) = Arc::clone(&slots).try_acquire_owned() {
-            slot
-        } else {
-            let slot = Arc::clone(&slots).acquire_owned();
-            open.make_room(slot).await.expect("nobody closes it")
-        };
-        // Without it, an answer waits for the client's delayed acknowledgement of the one before.
-        if let Err(error) = stream.set_nodelay(true) {
-            tracing::debug!(%address, %error, "cannot set TCP_NODELAY");
-        }
-        let activity = open.activity();
-        let newcomer = Newcomer {
-            server: Rc::clone(&server),
-            address,
-            watcher: connections.http.watcher(),
-            stopping: connections.native.subscribe(),
-            activity: Rc::clone(&activity),
-        };
-        let tls = tls.clone();
-        let connection = tokio::task::spawn_local(async move {
-            let _slot = slot;
-            newcomer.greet(stream, tls).await;
-        });
-        open.watch(activity, connection.abort_handle());
-    }
-}
-
-/// A connection of which nobody knows yet what it speaks.
-struct Newcomer {
-    server: Rc<Server>,
-    address: SocketAddr,
-    /// For one that speaks HTTP.
-    watcher: Watcher,
-    /// For one that speaks the native protocol.
-    stopping: watch::Receiver<bool>,
-    activity: Rc<Activity>,
-}
-
-impl Newcomer {
-    /// Finds out, and answers its requests until it ends.
-    async fn greet(self, stream: TcpStream, tls: Option<TlsAcceptor>) {
-        let address = self.address;
-        let Some(tls) = tls else {
-            let is_native = timeout(HEADER_TIMEOUT, native::is_spoken(&stream)).await;
-            return self.converse(stream, matches!(is_native, Ok(Ok(true)))).await;
-        };
-        match timeout(HANDSHAKE_TIMEOUT, tls.accept(stream)).await {
-            Ok(Ok(stream)) => {
-                let is_native = stream.get_ref().1.alpn_protocol() == Some(TLS_PROTOCOL);
-                self.converse(stream, is_native).await;
-            }
-            Ok(Err(error)) => tracing::debug!(%address, %error, "a client is not understood"),
-            Err(_) => tracing::debug!(%address, "a client does not finish its handshake"),
-        }
-    }
-
-    async fn converse(
-        self,
-        stream: impl AsyncRead + AsyncWrite + Unpin + 'static,
-        is_native: bool,
-    ) {
-        let Self { server, address, watcher, stopping, activity } = self;
-        if !is_native {
-            drop(stopping);
-            return converse(&server, stream, address, watcher, activity).await;
-        }
-        drop(watcher);
-        // It watches over itself.
-        activity.begin();
-        let reason = native::converse(&server, stream, stopping).await;
-        tracing::debug!(%address, %reason, "closed a native connection");
-    }
-}
-
 /// Answers the requests of one connection until it ends.
-async fn converse(
+pub(super) async fn converse(
     server: &Rc<Server>,
     stream: impl AsyncRead + AsyncWrite + Unpin + 'static,
     address: SocketAddr,
@@ -236,50 +80,6 @@ async fn converse(
     if let Err(error) = watcher.watch(connection).await {
         tracing::debug!(%address, %error, "closed a client's connection");
     }
-}
-
-async fn sum_up(metrics: PrometheusHandle) {
-    loop {
-        tokio::time::sleep(SUM_UP_INTERVAL).await;
-        metrics.run_upkeep();
-    }
-}
-
-pub(crate) struct Server {
-    pub(crate) service: Service,
-    /// Without one, everybody may do everything.
-    pub(crate) verifier: Option<Verifier>,
-    /// Bounds the bytes of request bodies in memory.
-    pub(crate) body_units: Semaphore,
-    /// Bounds the long requests of the native protocol. Its own: a client that does not finish them must
-    /// not keep others from asking over HTTP.
-    pub(crate) long_requests: Semaphore,
-    pub(crate) metrics: Metrics,
-}
-
-/// `GET /ringleader/status`.
-#[derive(Debug, Serialize)]
-struct StatusDocument {
-    version: u32,
-    id: u8,
-    term: u64,
-    role: &'static str,
-    leader: Option<u8>,
-    commit: u64,
-    applied: u64,
-    last: u64,
-    /// The last entry that is not in the log any more.
-    log_start: u64,
-    /// Who takes part in the group.
-    members: Vec<u8>,
-    /// Those of them that hold no tables.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    log_replicas: Vec<u8>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    faults: Option<Toll>,
-    /// The same of the node's other groups, from the second on.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    groups: Vec<Self>,
 }
 
 impl Server {
@@ -534,54 +334,3 @@ async fn discard(mut body: Incoming) {
         left = left.saturating_sub(frame.data_ref().map_or(0, Bytes::len));
     }
 }
-
-/// An answer of one line.
-fn told((status, text): (StatusCode, &str)) -> Response<Full<Bytes>> {
-    plain(status, "text/plain", format!("{text}\n"))
-}
-
-fn plain(
-    status: StatusCode,
-    content_type: &'static str,
-    content: impl Into<Bytes>,
-) -> Response<Full<Bytes>> {
-    let mut response = Response::new(Full::new(content.into()));
-    *response.status_mut() = status;
-    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
-    response
-}
-
-fn status_of(service: &Service) -> String {
-    let mut documents = service.groups.all().iter().map(|part| document_of(&part.node));
-    let first = documents.next().expect("a node takes part in a group");
-    let faults = service.faults.as_ref().map(|it| it.toll());
-    let document = StatusDocument { faults, groups: documents.collect(), ..first };
-    serde_json::to_string(&document).expect("numbers and names are JSON")
-}
-
-fn document_of(node: &Handle) -> StatusDocument {
-    let status = node.status();
-    StatusDocument {
-        version: 1,
-        id: node.id().0,
-        term: status.term.0,
-        role: match status.role {
-            Role::Leader => "leader",
-            Role::Candidate => "candidate",
-            Role::Follower => "follower",
-            Role::Halted => "halted",
-        },
-        leader: status.leader.map(|it| it.0),
-        commit: status.commit.0,
-        applied: status.applied.0,
-        last: status.last.0,
-        log_start: status.start.0,
-        members: status.voters.iter().map(|it| it.0).collect(),
-        log_replicas: status.log_replicas.iter().map(|it| it.0).collect(),
-        faults: None,
-        groups: Vec::new(),
-    }
-}
-
-#[cfg(test)]
-mod tests;

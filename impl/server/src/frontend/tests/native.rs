@@ -160,7 +160,7 @@ fn identity(directory: &std::path::Path) -> (Vec<u8>, TlsAcceptor) {
     std::fs::write(&certificate, ours.cert.pem()).unwrap();
     std::fs::write(&key, ours.signing_key.serialize_pem()).unwrap();
     let text = format!("certificate = {certificate:?}\nkey = {key:?}\n");
-    let acceptor = toml::from_str::<crate::tls::ApiTls>(&text).unwrap().load();
+    let acceptor = toml::from_str::<crate::config::tls::ApiTls>(&text).unwrap().load();
     (ours.cert.pem().into_bytes(), acceptor.map_err(|it| it.to_string()).unwrap())
 }
 

@@ -4,7 +4,7 @@
 //! writes all answers that are there in one piece. What takes a future of its own (everything but the
 //! reading, storing and removing of items) has one.
 
-use crate::http::Server;
+use super::state::{NO_OPERATION, Server};
 use crate::limits::{
     BODY_TIMEOUT, BODY_UNIT_LENGTH, NATIVE_ANSWERS_BYTES_MAX, NATIVE_IDLE_MAX, NATIVE_READ_BYTES,
     NATIVE_REQUESTS_MAX, NATIVE_TASKS_MAX,
@@ -222,7 +222,7 @@ impl<'a> Conversation<'a> {
             let units = if content.len() > BODY_UNIT_LENGTH { self.units.take() } else { None };
             let begun = Instant::now();
             let request = self.decode(&content);
-            let operation = request.as_ref().map_or(crate::http::NO_OPERATION, operation_of);
+            let operation = request.as_ref().map_or(NO_OPERATION, operation_of);
             self.open.insert(self.last, Open { id, operation, begun, _units: units });
             match request {
                 Ok(request) => self.begin(self.last, request).await,

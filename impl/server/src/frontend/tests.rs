@@ -5,14 +5,21 @@ mod native;
 mod operations;
 
 use super::*;
+use crate::auth::credentials;
 use crate::config::{Config, Replica};
-use crate::groups::Groups;
+use crate::limits::*;
 use crate::random::Random;
+use crate::service::groups::Groups;
 use crate::store::{Start, Store};
+use bytes::BytesMut;
+use http::coding;
 use ringleader_api::Place;
+use ringleader_api::header;
 use ringleader_node::{Options, Started};
 use ringleader_wire::recording;
+use serde::Serialize;
 use std::net::SocketAddr;
+use std::time::Instant;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::task::LocalSet;
@@ -103,7 +110,7 @@ async fn start_groups(
     tokio::task::spawn_local(running);
     let groups = Groups::new(replicas);
     for node in groups.nodes() {
-        tokio::task::spawn_local(crate::upkeep::run(node, groups.nodes()));
+        tokio::task::spawn_local(crate::service::maintenance::run(node, groups.nodes()));
     }
     let (place, random) = (Place::default(), Random::seeded());
     let endpoint = address.to_string();
@@ -207,8 +214,8 @@ fn what_a_replica_was_told_can_be_gone_through_again() {
         let (_, file) = exchange_bytes(address, ask(0).as_bytes()).await;
         let recording = recording::decode(&file).unwrap();
         let mut told = Vec::new();
-        let arguments = crate::flight::Arguments { file: None, last: None, state: true };
-        crate::flight::tell(&recording, &arguments, &mut told).unwrap().unwrap();
+        let arguments = crate::cli::flight::Arguments { file: None, last: None, state: true };
+        crate::cli::flight::tell(&recording, &arguments, &mut told).unwrap().unwrap();
         let told = String::from_utf8(told).unwrap();
         for part in
             ["timer: Election\n", "I/O 1: Ballot {", "Group {", " led to the same state again\n"]

@@ -2,7 +2,7 @@
 //! items removed. The state machine says what is next; this has it committed. Whoever proposes, and
 //! however often, the commands have no effect beyond what is due.
 
-use crate::limits::{SILENCE_MAX, UPKEEP_INTERVAL};
+use crate::limits::{MAINTENANCE_INTERVAL, SILENCE_MAX};
 use crate::service::unix_ms;
 use crate::state::{NO_OP, ReadAnswer};
 use ringleader_node::{Handle, Outcome};
@@ -29,7 +29,7 @@ pub(crate) async fn run(node: Handle, all: Vec<Handle>) {
             (own, everybodys, looked) = (node.status().last, entries(), Instant::now());
         }
         if !worked {
-            sleep(UPKEEP_INTERVAL).await;
+            sleep(MAINTENANCE_INTERVAL).await;
         }
     }
 }

@@ -1,7 +1,7 @@
 //! `ringleader members`: changes who takes part in the group, one replica at a time.
 
+use crate::cli::status::{Trust, ask, exchange};
 use crate::exit::Failure;
-use crate::status::{Trust, ask, exchange};
 use ringleader_core::quorum::ReplicaSet;
 use serde_json::Value;
 use std::time::Duration;

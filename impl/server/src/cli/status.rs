@@ -1,7 +1,7 @@
 //! `ringleader status`: asks nodes where their replicas stand.
 
+use crate::config::tls;
 use crate::exit::Failure;
-use crate::tls;
 use serde_json::Value;
 use std::io::{self, Read, Write};
 use std::net::{TcpStream, ToSocketAddrs};

@@ -1,0 +1,32 @@
+//! `ringleader config`: checks a node's configuration and prints it.
+
+use crate::config::Config;
+use crate::config::flags::Flags;
+use crate::exit::Failure;
+use std::path::PathBuf;
+
+/// Check a node's configuration and print it as it is in effect.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Examples:
+  ringleader config check --config node-0.toml
+  ringleader config --config node-0.toml --data-dir /var/lib/ringleader
+  RINGLEADER_DATA_DIR=/var/lib/ringleader ringleader config --config node-0.toml
+
+Exit codes: 0 it can be used, 2 it cannot.")]
+pub(crate) struct Arguments {
+    /// What to do; the same if it is left out.
+    #[arg(value_name = "ACTION", value_parser = ["check"])]
+    _action: Option<String>,
+    /// The node's configuration, in TOML.
+    #[arg(long, value_name = "FILE")]
+    config: PathBuf,
+    #[command(flatten)]
+    flags: Flags,
+}
+
+/// Prints the command line, the environment, the file and the defaults as one file.
+pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
+    let config = Config::load(&arguments.config, &arguments.flags)?;
+    print!("{}", toml::to_string(&config).expect("a configuration is TOML"));
+    Ok(())
+}
