@@ -17,6 +17,10 @@ pub trait Listed {
     fn name(&self) -> &'static str;
     /// The question it answers.
     fn question(&self) -> &'static str;
+    /// The protocol under which summaries count it: election, replication, quorum or split.
+    fn subject(&self) -> &'static str {
+        "other"
+    }
     /// Its bounds in one line.
     fn describe_bounds(&self) -> String;
     /// The names of what must hold.
@@ -64,6 +68,10 @@ impl<P: Bounded> Listed for Entry<P> {
 
     fn question(&self) -> &'static str {
         self.question
+    }
+
+    fn subject(&self) -> &'static str {
+        self.protocol.subject()
     }
 
     fn describe_bounds(&self) -> String {

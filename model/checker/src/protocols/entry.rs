@@ -1,6 +1,7 @@
 //! A catalog entry: one model, with its protocol, its bounds and its expected result.
 
 use super::group::GroupProtocol;
+use super::wording::count;
 use crate::check::liveness::{self, Goal};
 use crate::check::safety::{self, Options, Progress, Report, Verdict};
 use crate::world::node::Fsync;
@@ -40,18 +41,20 @@ impl<P: Bounded> Entry<P> {
         World::new(self.protocol.clone(), Bounds { symmetry: false, ..self.bounds })
     }
 
-    /// Its bounds in one line.
+    /// Its bounds in one line, followed by its [restrictions](Bounded::restrictions).
     #[must_use]
     pub fn describe_bounds(&self) -> String {
         let fsync = match self.bounds.fsync {
-            Fsync::OwnStep { pending_max } => format!("own step, {pending_max} pending"),
+            Fsync::OwnStep { pending_max } => format!("up to {pending_max} pending fsyncs"),
             Fsync::OwnStepUntilLastCrash { pending_max } => {
-                format!("own step until the last crash, {pending_max} pending")
+                format!("up to {pending_max} pending fsyncs until the last crash")
             }
-            Fsync::Immediate => "at once".to_owned(),
+            Fsync::Immediate => "instant fsync".to_owned(),
         };
         let limits = self.protocol.describe_bounds();
-        format!("{limits}, {} crashes, fsync {fsync}", self.bounds.crashes)
+        let text = format!("{limits}, {}, {fsync}", count(self.bounds.crashes, "crash"));
+        let restrictions = self.protocol.restrictions();
+        if restrictions.is_empty() { text } else { format!("{text}; {}", restrictions.join(", ")) }
     }
 
     /// The names of what must hold.

@@ -13,5 +13,6 @@ pub mod group;
 pub mod keyspace;
 pub mod quorum;
 pub mod split;
+mod wording;
 
 pub use entry::Entry;

@@ -334,6 +334,15 @@ impl Concern {
 pub trait Bounded: Protocol {
     /// Its limits, such as "3 replicas, 2 terms".
     fn describe_bounds(&self) -> String;
+    /// The protocol under which summaries count this model, such as "replication".
+    fn subject(&self) -> &'static str {
+        "other"
+    }
+    /// Whatever else limits its executions, such as "fixed order of leaders". These are printed with
+    /// the bounds, because a result says nothing about the executions that they exclude.
+    fn restrictions(&self) -> Vec<String> {
+        Vec::new()
+    }
 }
 
 /// A predicate over the nodes and the history.

@@ -2,6 +2,7 @@
 
 pub mod catalog;
 
+mod bounds;
 pub(crate) mod describe;
 mod leases;
 pub(crate) mod log_replicas;
@@ -24,7 +25,7 @@ pub use session_tokens::{Clients, Seen};
 use crate::world::clock::Clocks;
 use crate::world::history::{History, Moment, Value};
 use crate::world::node::{MARK_LOST_WRITE, Node, Outbox};
-use crate::world::protocol::{Bounded, Concern, Property, Protocol, always, sometimes};
+use crate::world::protocol::{Concern, Property, Protocol, always, sometimes};
 use describe::{describe_event, describe_message, describe_node};
 use properties::unbroken;
 use ringleader_core::group::{
@@ -186,14 +187,6 @@ impl<C: relevance::Command> View<C> {
     /// The term that this replica will never go below, if it may crash.
     pub(crate) fn lasting_term(&self, machine: &Group<C>, may_crash: bool) -> Term {
         if may_crash { machine.term().min(self.recovered.term()) } else { machine.term() }
-    }
-}
-
-impl Bounded for GroupProtocol {
-    fn describe_bounds(&self) -> String {
-        let Self { replicas, terms, commands, .. } = self;
-        let reads = self.reads + self.time.peeks;
-        format!("{replicas} replicas, {terms} terms, {commands} commands, {reads} reads")
     }
 }
 

@@ -3,6 +3,7 @@
 
 pub mod catalog;
 
+use crate::protocols::wording::{applicable, count};
 use crate::world::either::Either;
 use crate::world::guarantees::{Guarantee, Seen, client_of, request_of, value_of};
 use crate::world::history::Value;
@@ -496,12 +497,27 @@ impl Protocol for KeyspaceProtocol {
 
 impl Bounded for KeyspaceProtocol {
     fn describe_bounds(&self) -> String {
-        let Self { hosts, routers, keys, clients, changes, .. } = self;
-        let operations: usize = clients.iter().map(|it| it.script.len()).sum();
-        let (keys, changes) = (keys.len(), changes.len());
-        format!(
-            "{hosts} hosts, {routers} routers, {keys} keys, {operations} operations, {changes} changes"
-        )
+        let operations: usize = self.clients.iter().map(|it| it.script.len()).sum();
+        [
+            count(self.hosts, "host"),
+            count(self.routers, "router"),
+            count(self.keys.len(), "key"),
+            count(operations, "operation"),
+            count(self.changes.len(), "change"),
+        ]
+        .join(", ")
+    }
+
+    fn subject(&self) -> &'static str {
+        "split"
+    }
+
+    fn restrictions(&self) -> Vec<String> {
+        applicable(&[
+            (true, "scripted clients and changes"),
+            (true, "a host stands for a whole Raft group"),
+            (!self.timers, "no retransmission"),
+        ])
     }
 }
 

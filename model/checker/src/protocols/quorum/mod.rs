@@ -4,6 +4,7 @@
 pub mod catalog;
 pub mod table;
 
+use crate::protocols::wording::{applicable, count};
 use crate::world::guarantees::{Guarantee, Seen, client_of, request_of, value_of};
 use crate::world::history::Value;
 use crate::world::node::{MARK_LOST_WRITE, Node, Outbox};
@@ -445,11 +446,29 @@ impl Protocol for QuorumProtocol {
 
 impl Bounded for QuorumProtocol {
     fn describe_bounds(&self) -> String {
-        let operations: Vec<usize> = self.clients.iter().map(|it| it.script.len()).collect();
-        let operations: usize = operations.iter().sum();
-        let copies = self.rings[0].owners.len();
-        let (nodes, clients) = (self.nodes, self.clients.len());
-        format!("{copies} copies, {nodes} nodes, {clients} clients, {operations} operations")
+        let operations: usize = self.clients.iter().map(|it| it.script.len()).sum();
+        [
+            count(self.rings[0].owners.len(), "copy"),
+            count(self.nodes, "node"),
+            count(self.clients.len(), "client"),
+            count(operations, "operation"),
+        ]
+        .join(", ")
+    }
+
+    fn subject(&self) -> &'static str {
+        "quorum"
+    }
+
+    fn restrictions(&self) -> Vec<String> {
+        applicable(&[
+            (true, "1 key"),
+            (true, "scripted clients with fixed coordinators"),
+            (self.rings.len() == 1, "fixed ring"),
+            (self.rings.len() > 1, &count(self.rings.len(), "ring")),
+            (self.rings.len() > 1 && !self.rings_are_found, "no ring discovery"),
+            (true, &format!("{} per request", count(self.retries, "retry"))),
+        ])
     }
 }
 

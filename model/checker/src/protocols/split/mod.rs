@@ -8,6 +8,7 @@ use crate::protocols::group::log_replicas::masked;
 use crate::protocols::group::membership;
 use crate::protocols::group::relevance::{self, To};
 use crate::protocols::keyspace::Asked;
+use crate::protocols::wording::{applicable, count, timing};
 use crate::world::clock::Clocks;
 use crate::world::guarantees::{Guarantee, Seen, client_of, request_of, value_of};
 use crate::world::history::Value;
@@ -546,12 +547,44 @@ impl Protocol for StoreProtocol {
 
 impl Bounded for StoreProtocol {
     fn describe_bounds(&self) -> String {
-        let Self { replicas, parent, child, clients, .. } = self;
-        let operations: usize = clients.iter().map(Vec::len).sum();
-        format!(
-            "{replicas} replicas, 1 split, {} terms, {} of a child, {operations} operations",
-            parent.1, child.1
-        )
+        let operations: usize = self.clients.iter().map(Vec::len).sum();
+        [
+            count(self.replicas, "replica"),
+            count(1, "split"),
+            count(self.parent.1, "parent term"),
+            count(self.child.1, "child term"),
+            count(operations, "operation"),
+        ]
+        .join(", ")
+    }
+
+    fn subject(&self) -> &'static str {
+        "split"
+    }
+
+    fn restrictions(&self) -> Vec<String> {
+        let Options { log_replicas, outside: _, change, timing: timing_rules, clocks, in_turn } =
+            self.options;
+        let [parent, child] = [self.parent.0, self.child.0].map(u8::count_ones);
+        let replicas = u32::from(self.replicas);
+        let mut all = applicable(&[
+            (in_turn, "fixed order of leaders"),
+            (in_turn, "only the first leader and the children get requests"),
+            (parent < replicas, &format!("{} for the parent", count(parent, "candidate"))),
+            (child < replicas, &format!("{} for a child", count(child, "candidate"))),
+            (true, "scripted clients"),
+            (true, "only children with requests elect a leader"),
+            (change.is_none(), "fixed membership"),
+            (change.is_some(), "1 scripted membership change"),
+            (log_replicas != 0, &count(log_replicas.count_ones(), "log replica")),
+            (true, "no snapshots"),
+            (true, "no leader no-op"),
+            (true, "no pipelining"),
+            (timing_rules.lease.is_none(), "no heartbeats"),
+            (timing_rules.lease.is_some(), "1 lease renewal, by the first leader"),
+        ]);
+        all.extend(timing(clocks, false));
+        all
     }
 }
 

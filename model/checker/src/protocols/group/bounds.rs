@@ -1,0 +1,94 @@
+//! Describes the bounds of a Raft model, including every restriction on its executions.
+
+use super::{AfterLoss, Clients, GroupProtocol, Members, Timed};
+use crate::protocols::wording::{applicable, count, timing};
+use crate::world::protocol::Bounded;
+use ringleader_core::group::{AnnounceCommit, AtElection, Trim};
+
+impl Bounded for GroupProtocol {
+    fn describe_bounds(&self) -> String {
+        [
+            count(self.replicas, "replica"),
+            count(self.terms, "term"),
+            count(self.commands, "command"),
+            count(self.reads + self.time.peeks, "read"),
+        ]
+        .join(", ")
+    }
+
+    /// Every Raft model runs both elections and replication. It counts as an election model if its
+    /// bounds are spent on leadership: pre-vote, leases, transfers, or many terms.
+    fn subject(&self) -> &'static str {
+        let Timed { timing, transfers, .. } = self.time;
+        let is_election = timing != Timed::OFF.timing || transfers > 0 || self.terms > 3;
+        if is_election { "election" } else { "replication" }
+    }
+
+    fn restrictions(&self) -> Vec<String> {
+        // No `..` in these patterns: a new field does not compile until it is considered here.
+        let Self {
+            replicas,
+            terms: _,
+            commands,
+            commands_together,
+            reads: _,
+            heartbeats,
+            at_election,
+            announce_commit,
+            append_entries_max,
+            cut_anywhere,
+            inflight_entries_max,
+            members: Members { outside: _, plan: _, in_order, requests },
+            trim,
+            time,
+            log_replicas,
+            mortal,
+            after_loss,
+            retries,
+            clients,
+            // A reduction: it removes no execution.
+            hearsay: _,
+        } = *self;
+        let Timed {
+            timing: rules,
+            clocks,
+            election_timeout: _,
+            rounds,
+            polls,
+            transfers,
+            peeks: _,
+            every_rate,
+            in_turn,
+            cuts,
+        } = time;
+        let changes = count(requests, "scripted membership change");
+        let losses = count(mortal.count_ones(), "chosen replica");
+        let mut all = applicable(&[
+            (in_turn && !cuts, "fixed order of leaders"),
+            (in_turn && cuts, "fixed first leader"),
+            (in_turn, "each request goes to one term's leader"),
+            (cuts, "links fail only under the first leader"),
+            (cuts && replicas > 3, "links fail only among 3 replicas"),
+            (requests == 0, "fixed membership"),
+            (requests > 0, &changes),
+            (requests > 1 && in_order, "changes in order"),
+            (log_replicas != 0, &count(log_replicas.count_ones(), "log replica")),
+            (mortal != 0, &format!("disk loss on {losses}")),
+            (mortal != 0 && after_loss == AfterLoss::Gone, "no repair"),
+            (trim == Trim::Never, "no snapshots"),
+            (at_election == AtElection::Wait, "no leader no-op"),
+            (!heartbeats && rounds == 0, "no heartbeats"),
+            (rules.lease.is_some(), &format!("{} per term", count(rounds, "lease renewal"))),
+            (polls != u64::MAX, &format!("{} per term", count(polls, "pre-vote"))),
+            (transfers > 0, &count(transfers, "leadership transfer")),
+            (inflight_entries_max == 1, "no pipelining"),
+            (commands > 1 && commands_together == 1, "no batched commands"),
+            (append_entries_max == 1 && !cut_anywhere, "1 entry per append"),
+            (announce_commit == AnnounceCommit::WithNextAppend, "commit index sent with appends"),
+            (retries > 0, &count(retries, "client retry")),
+            (clients != Clients::Unrelated, "1 client"),
+        ]);
+        all.extend(timing(clocks, every_rate));
+        all
+    }
+}
