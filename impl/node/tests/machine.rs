@@ -2,7 +2,7 @@
 //! log on a disk whose power the test controls.
 #![allow(clippy::unwrap_used, reason = "all of this file is a test")]
 
-#[path = "../../sim/tests/machine/tickets.rs"]
+#[path = "../../sim/tests/sim/tickets.rs"]
 mod tickets;
 
 use ringleader_core::ids::{ReplicaId, RequestId};

@@ -18,7 +18,7 @@ use ringleader_storage::wal::Lsn;
 use std::collections::VecDeque;
 
 /// The bases of one replica's log.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Bases {
     /// Bytes of records since the last base.
     bytes: usize,

@@ -33,6 +33,7 @@ pub mod conformance;
 pub mod flight;
 pub mod group_commit;
 pub mod interpreter;
+mod layout;
 pub mod limits;
 mod log_batch;
 mod outbox;

@@ -1,8 +1,8 @@
 //! From the records of a log to the durable state of a replica.
 
 use crate::base::Bases;
+use crate::layout::Positions;
 use crate::state::StateError;
-use crate::stored::Positions;
 use ringleader_core::group::{Durable, Entry, Group, Payload, Write};
 use ringleader_core::ids::{LogIndex, Term};
 use ringleader_core::machine::Machine;

@@ -2,8 +2,8 @@
 
 use crate::action::{Action, Event, LogRecord, Outcome, Refusal, Role, Status};
 use crate::barrier::Barrier;
-use crate::base::Bases;
 use crate::flight::{Deviation, Flight, Replay};
+use crate::layout::Layout;
 use crate::limits::{
     APPLY_ENTRIES_MAX, BASE_ENTRIES_MAX, BASE_INTERVAL_BYTES, CHECKPOINT_BYTES, HELD_BACK_BYTES,
     LOG_PER_CHECKPOINT, OPEN_REQUESTS_MAX,
@@ -13,7 +13,7 @@ use crate::outbox::Outbox;
 use crate::recovery::{FoundLog, OnDisk, RecoverError, fold};
 use crate::snapshots::Snapshots;
 use crate::state::{ReplicatedState, StateError};
-use crate::stored::Stored;
+use crate::stored::{Stored, StoredRange};
 use ringleader_core::group::{
     Answer, Ask, Change, Config, Durable, Group, Message, Payload, Request, Told, Trim, Write,
     invariant,
@@ -98,17 +98,17 @@ pub struct Replica<S: ReplicatedState> {
     writes_length: usize,
     /// Which request is answered by applying which entry. Invariant: indexes above `applied`.
     answers: BTreeMap<LogIndex, RequestId>,
-    /// Reads that wait for an entry to be applied. Invariant: indexes above `applied`.
+    /// Reads that wait for an entry to be applied.
     reads: BTreeMap<LogIndex, Vec<RequestId>>,
+    /// Reads whose entry is applied, oldest first. Any later state answers them correctly too.
+    ready_reads: VecDeque<RequestId>,
     /// The last entry that the state machine has applied, no-ops included.
     pub(crate) applied: LogIndex,
     /// The last entry that it is to apply. Invariant: at least `applied`.
     pub(crate) apply_upto: LogIndex,
     pub(crate) snapshots: Snapshots<S::Snapshot>,
     pub(crate) stored: Stored,
-    bases: Bases,
-    /// Where the log begins on the disk.
-    start: LogIndex,
+    layout: Layout,
     /// What the records on their way to the disk do to the log, oldest first.
     records: VecDeque<(IoNumber, Extent)>,
     pub(crate) outbox: Outbox,
@@ -159,6 +159,7 @@ impl<S: ReplicatedState> Replica<S> {
             writes_length: 0,
             answers: BTreeMap::new(),
             reads: BTreeMap::new(),
+            ready_reads: VecDeque::new(),
             applied: checkpointed,
             apply_upto: checkpointed,
             // Replicas apply the same bytes: with different beginnings they do not all stop at once
@@ -167,9 +168,8 @@ impl<S: ReplicatedState> Replica<S> {
                 checkpointed,
                 usize::from(config.id.0 % 3) * (tuning.checkpoint_bytes / 3),
             ),
-            stored: Stored::recovered(checkpointed, positions),
-            bases,
-            start,
+            stored: Stored::recovered(checkpointed),
+            layout: Layout { positions, bases, start },
             records: VecDeque::new(),
             outbox: Outbox::default(),
             log_batch: LogBatch::default(),
@@ -191,13 +191,26 @@ impl<S: ReplicatedState> Replica<S> {
     /// # Panics
     /// In debug builds, when an invariant of the machine is broken.
     pub fn step(&mut self, now: Tick, event: Event) -> Result<(), StateError> {
+        self.accept(now, event)?;
+        self.answer_reads(&mut || true)
+    }
+
+    /// Handles one event as [`Replica::step`] does, but leaves the reads that become ready to
+    /// [`Replica::apply_while`].
+    ///
+    /// # Errors
+    /// When the state machine's storage fails. The replica must not be used any more.
+    ///
+    /// # Panics
+    /// In debug builds, when an invariant of the machine is broken.
+    pub fn accept(&mut self, now: Tick, event: Event) -> Result<(), StateError> {
         if !matches!(event, Event::Write { .. }) {
             self.hand_on_writes(now)?;
         }
         match event {
             Event::Timer(timer) => self.feed(now, Input::Timer(timer)),
             Event::Receive { from, message } => self.feed(now, Input::Receive { from, message }),
-            Event::Write { id, command } => return self.write(now, id, command),
+            Event::Write { id, command } => self.write(now, id, command),
             Event::Read { id, query } => {
                 self.request(now, id, Asked::Read { query }, Request::Read)
             }
@@ -219,8 +232,7 @@ impl<S: ReplicatedState> Replica<S> {
                 self.request(now, id, Asked::Change, Request::Change(change))
             }
             Event::Durable { io, positions } => self.on_durable(now, io, &positions),
-        }?;
-        self.answer_reads()
+        }
     }
 
     /// The state machine, if it shows every write that was answered before `now`, a reading of the clock
@@ -259,6 +271,20 @@ impl<S: ReplicatedState> Replica<S> {
     /// # Errors
     /// When the state machine's storage fails. The replica must not be used any more.
     pub fn apply(&mut self, now: Tick) -> Result<bool, StateError> {
+        self.apply_while(now, || true)
+    }
+
+    /// Applies committed entries and answers ready reads, one at a time, until `more` returns false.
+    /// Each call applies at least one entry and answers at least one read, if there is one, so that
+    /// neither kind starves the other. Returns whether entries or ready reads are left.
+    ///
+    /// # Errors
+    /// When the state machine's storage fails. The replica must not be used any more.
+    pub fn apply_while(
+        &mut self,
+        now: Tick,
+        mut more: impl FnMut() -> bool,
+    ) -> Result<bool, StateError> {
         if self.halted.is_some() {
             return Ok(false);
         }
@@ -266,18 +292,20 @@ impl<S: ReplicatedState> Replica<S> {
             return self.release_committed(now).map(|()| false);
         }
         if self.applied < self.apply_upto {
-            let upto = LogIndex(self.apply_upto.0.min(self.applied.0 + APPLY_ENTRIES_MAX));
-            while self.applied < upto {
+            let limit = LogIndex(self.apply_upto.0.min(self.applied.0 + APPLY_ENTRIES_MAX));
+            self.apply_next()?;
+            while self.applied < limit && more() {
                 self.apply_next()?;
             }
+            let upto = self.applied;
             let peers = self.group.voters().iter().chain(self.group.newcomer());
             let matched = peers.filter_map(|peer| Some(self.group.progress(peer)?.matched));
             self.stored.held_by_all(matched.min().unwrap_or(upto));
             self.feed(now, Input::Told(Told::Applied(upto)))?;
-            self.answer_reads()?;
         }
         self.poll_checkpoint(now)?;
-        Ok(self.applied < self.apply_upto)
+        self.answer_reads(&mut more)?;
+        Ok(self.applied < self.apply_upto || !self.ready_reads.is_empty())
     }
 
     fn is_of_another_kind(&self) -> bool {
@@ -310,7 +338,9 @@ impl<S: ReplicatedState> Replica<S> {
         let mut base_after = None;
         for (record, extent) in self.log_batch.drain() {
             let interval = self.tuning.base_interval_bytes;
-            if self.bases.is_due_after(record.bytes.len(), interval) && self.trim != Trim::Never {
+            if self.layout.bases.is_due_after(record.bytes.len(), interval)
+                && self.trim != Trim::Never
+            {
                 base_after = Some(record.io);
             }
             self.records.push_back((record.io, extent));
@@ -545,7 +575,8 @@ impl<S: ReplicatedState> Replica<S> {
                 self.send_stored(to, term, (prev, last), commit);
             }
             Ask::SendPulled { to, term, prev, last, log_end } => {
-                let mut range = self.stored.range(to, term, (prev, last), last.index);
+                let mut range =
+                    StoredRange::new(&self.layout.positions, (to, term), (prev, last), last.index);
                 range.pulled_from = Some(log_end);
                 self.actions.push(Action::SendStored(range));
             }
@@ -571,7 +602,7 @@ impl<S: ReplicatedState> Replica<S> {
             assert_eq!(entries.last().map(|it| it.term), Some(last.term), "applied entries stay");
             self.outbox.push(to, Message::Append { term, prev, entries, commit });
         } else {
-            let range = self.stored.range(to, term, (prev, last), commit);
+            let range = StoredRange::new(&self.layout.positions, (to, term), (prev, last), commit);
             self.actions.push(Action::SendStored(range));
         }
     }
@@ -580,11 +611,15 @@ impl<S: ReplicatedState> Replica<S> {
         for &position in positions {
             let (of, extent) = self.records.pop_front().expect("only issued records are durable");
             assert!(of <= io, "record of I/O {} is durable, {} is not", io.0, of.0);
-            self.note_record(extent, position);
+            if let Some(below) = self.layout.note(extent, position) {
+                self.actions.push(Action::TrimLog { below });
+            }
         }
         if let Some(&end) = positions.last() {
             self.snapshots.log_ends(end);
-            self.bases.log_ends(end, LOG_PER_CHECKPOINT * self.tuning.base_interval_bytes as u64);
+            self.layout
+                .bases
+                .log_ends(end, LOG_PER_CHECKPOINT * self.tuning.base_interval_bytes as u64);
         }
         self.held.advance(io);
         while let Some(released) = self.held.take_released() {
@@ -593,33 +628,6 @@ impl<S: ReplicatedState> Replica<S> {
             }
         }
         self.feed(now, Input::Persisted(io))
-    }
-
-    /// A record is durable at this position.
-    fn note_record(&mut self, extent: Extent, position: Lsn) {
-        let positions = &mut self.stored.positions;
-        match extent {
-            Extent::None => return,
-            Extent::Entries { after, count } => {
-                positions.record(after, count, position);
-                return;
-            }
-            Extent::Trim(start) => {
-                positions.trim(start);
-                self.start = start;
-            }
-            Extent::Install(start) => {
-                positions.begin_after(start);
-                self.start = start;
-            }
-            Extent::Base => self.bases.found(position),
-        }
-        if self.start > LogIndex::ZERO {
-            let needed = self.stored.positions.needed_after(self.start);
-            if let Some(below) = self.bases.begin(needed) {
-                self.actions.push(Action::TrimLog { below });
-            }
-        }
     }
 
     fn apply_next(&mut self) -> Result<(), StateError> {
@@ -649,15 +657,19 @@ impl<S: ReplicatedState> Replica<S> {
         Ok(())
     }
 
-    /// Answers every read whose entry is applied.
-    fn answer_reads(&mut self) -> Result<(), StateError> {
+    /// Answers reads whose entry is applied: one, and further ones while `more` returns true.
+    fn answer_reads(&mut self, more: &mut impl FnMut() -> bool) -> Result<(), StateError> {
         while let Some(first) = self.reads.first_entry().filter(|it| *it.key() <= self.applied) {
-            for id in first.remove() {
-                let Some(Open { asked: Asked::Read { query }, .. }) = self.open.get(&id) else {
-                    panic!("request {} is answered as a read and is none", id.0);
-                };
-                let outcome = Outcome::Done(self.state.read(query)?);
-                self.reply(id, outcome);
+            self.ready_reads.extend(first.remove());
+        }
+        while let Some(id) = self.ready_reads.pop_front() {
+            let Some(Open { asked: Asked::Read { query }, .. }) = self.open.get(&id) else {
+                panic!("request {} is answered as a read and is none", id.0);
+            };
+            let outcome = Outcome::Done(self.state.read(query)?);
+            self.reply(id, outcome);
+            if self.ready_reads.is_empty() || !more() {
+                break;
             }
         }
         Ok(())
@@ -676,6 +688,7 @@ impl<S: ReplicatedState> Replica<S> {
         self.held.clear();
         self.answers.clear();
         self.reads.clear();
+        self.ready_reads.clear();
         self.writes.clear();
         self.writes_length = 0;
         for Open { id, asked } in std::mem::take(&mut self.open).into_values() {

@@ -1,18 +1,10 @@
-//! Entries that a peer needs and this replica holds no longer as a part of its machine: the newest
-//! of them are in a window in memory, all of them are in the write-ahead log.
+//! Reads back entries that a lagging peer needs and the core has already released.
 //!
-//! The log may hold an index several times: a later record replaces a suffix. So positions are kept
-//! in log order, each for the entries up to the next position's first, and a record that replaces
-//! a suffix removes the positions of what it replaces.
-//!
-//! ```text
-//! records     L1: 1..64   L2: 65..128   L3: 129..140   L4: 71..90 (replaces)   L5: 91..
-//! positions   1@L1  65@L2  129@L3            then            1@L1  65@L2  71@L4
-//! ```
+//! The most recent applied entries stay in a window in memory. Older ones are read from the
+//! write-ahead log, at the positions that `layout` records.
 
-use crate::limits::{
-    POSITION_STRIDE, SKIPPED_BYTES_MAX, WINDOW_BYTES_MAX, WINDOW_ENTRIES_MAX, WINDOW_ENTRIES_MIN,
-};
+use crate::layout::{Part, Positions};
+use crate::limits::{SKIPPED_BYTES_MAX, WINDOW_BYTES_MAX, WINDOW_ENTRIES_MAX, WINDOW_ENTRIES_MIN};
 use crate::outbox::Outbox;
 use ringleader_core::group::{Entry, Message, Write};
 use ringleader_core::ids::{LogEnd, LogIndex, ReplicaId, Term};
@@ -41,13 +33,6 @@ pub struct StoredRange {
     parts: Vec<Part>,
 }
 
-/// Entries up to `last` are in the records from `position` on.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Part {
-    position: Lsn,
-    last: LogIndex,
-}
-
 /// Why stored entries could not be read.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
@@ -66,6 +51,17 @@ pub enum StoredError {
 }
 
 impl StoredRange {
+    /// Describes how to read the entries after `prev` up to `last` from the log.
+    pub(crate) fn new(
+        positions: &Positions,
+        (to, term): (ReplicaId, Term),
+        (prev, last): (LogEnd, LogEnd),
+        commit: LogIndex,
+    ) -> Self {
+        let parts = positions.parts(prev.index, last.index);
+        Self { to, term, prev, last, commit, pulled_from: None, parts }
+    }
+
     /// The append with these entries, if they are exactly those that it is to carry: several if
     /// they are too long for one.
     fn messages(&self, entries: Vec<Entry<Command>>) -> Vec<Message<Command>> {
@@ -230,85 +226,19 @@ impl Taken {
     }
 }
 
-/// Where in the write-ahead log the entries are.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Positions {
-    /// First entry and position. Invariant: both strictly grow.
-    points: Vec<(LogIndex, Lsn)>,
-    /// The last entry that the log holds.
-    last: LogIndex,
-}
-
-impl Positions {
-    /// A record at `position` holds `count` entries after `after`, and what followed `after` is
-    /// gone.
-    pub(crate) fn record(&mut self, after: LogIndex, count: u64, position: Lsn) {
-        let replaces = after < self.last;
-        let first = after.next();
-        while self.points.last().is_some_and(|&(point, _)| point >= first) {
-            self.points.pop();
-        }
-        // Others write to the same log: few entries of one replica can be far apart.
-        let due = self.points.last().is_none_or(|&(point, at)| {
-            first.0 - point.0 >= POSITION_STRIDE
-                || position.0.saturating_sub(at.0) >= SKIPPED_BYTES_MAX
-        });
-        if replaces || due {
-            self.points.push((first, position));
-        }
-        self.last = LogIndex(after.0 + count);
-    }
-
-    /// The log begins after this entry: where the ones before it are does not matter any more.
-    pub(crate) fn trim(&mut self, start: LogIndex) {
-        let first = self.points.partition_point(|&(point, _)| point <= start.next());
-        self.points.drain(..first.saturating_sub(1));
-    }
-
-    /// The log begins anew after this entry.
-    pub(crate) fn begin_after(&mut self, start: LogIndex) {
-        self.points.clear();
-        self.last = start;
-    }
-
-    /// From where on records hold the entries after `start`; the end of everything if there are none.
-    pub(crate) fn needed_after(&self, start: LogIndex) -> Lsn {
-        if self.last <= start {
-            return Lsn(u64::MAX);
-        }
-        self.parts(start, start.next()).first().map_or(Lsn(0), |part| part.position)
-    }
-
-    /// Where to read the entries after `prev` up to `last`.
-    fn parts(&self, prev: LogIndex, last: LogIndex) -> Vec<Part> {
-        let first = self.points.partition_point(|&(point, _)| point <= prev.next());
-        let mut parts = Vec::new();
-        for at in first.saturating_sub(1)..self.points.len() {
-            let (point, position) = self.points[at];
-            if point > last {
-                break;
-            }
-            let end = self.points.get(at + 1).map_or(last, |&(next, _)| next.previous().min(last));
-            parts.push(Part { position, last: end });
-        }
-        parts
-    }
-}
-
-/// Applied entries that are still in memory, and where all others are.
+/// Applied entries that are still in memory.
 #[derive(Debug, Default)]
 pub(crate) struct Stored {
     window: VecDeque<Entry<Command>>,
     /// Index of the last entry of the window.
     end: LogIndex,
     bytes: usize,
-    pub(crate) positions: Positions,
 }
 
 impl Stored {
     /// Everything up to `applied` is in the log only.
-    pub(crate) fn recovered(applied: LogIndex, positions: Positions) -> Self {
-        Self { end: applied, positions, ..Self::default() }
+    pub(crate) fn recovered(applied: LogIndex) -> Self {
+        Self { end: applied, ..Self::default() }
     }
 
     /// Keeps an applied entry, the one after the last that was kept, and drops the oldest ones.
@@ -348,69 +278,11 @@ impl Stored {
         let entries: Vec<_> = entries.cloned().collect();
         (entries.len() == count).then_some(entries)
     }
-
-    /// How to read the entries after `prev` up to `last` from the log.
-    pub(crate) fn range(
-        &self,
-        to: ReplicaId,
-        term: Term,
-        (prev, last): (LogEnd, LogEnd),
-        commit: LogIndex,
-    ) -> StoredRange {
-        let parts = self.positions.parts(prev.index, last.index);
-        StoredRange { to, term, prev, last, commit, pulled_from: None, parts }
-    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    fn parts(positions: &Positions, prev: u64, last: u64) -> Vec<(u64, u64)> {
-        let parts = positions.parts(LogIndex(prev), LogIndex(last));
-        parts.into_iter().map(|part| (part.position.0, part.last.0)).collect()
-    }
-
-    /// The drawing in the module's documentation.
-    #[test]
-    fn a_replaced_suffix_is_read_from_where_it_was_replaced() {
-        let mut positions = Positions::default();
-        positions.record(LogIndex(0), 64, Lsn(1));
-        positions.record(LogIndex(64), 64, Lsn(2));
-        positions.record(LogIndex(128), 12, Lsn(3));
-        assert_eq!(parts(&positions, 60, 140), [(1, 64), (2, 128), (3, 140)]);
-        positions.record(LogIndex(70), 20, Lsn(4));
-        positions.record(LogIndex(90), 20, Lsn(5));
-        assert_eq!(parts(&positions, 0, 64), [(1, 64)]);
-        assert_eq!(parts(&positions, 66, 100), [(2, 70), (4, 100)]);
-        assert_eq!(parts(&positions, 70, 71), [(4, 71)]);
-    }
-
-    #[test]
-    fn the_record_of_the_first_entry_that_is_left_is_kept() {
-        let mut positions = Positions::default();
-        for (after, position) in [(0, 1), (64, 2), (128, 3)] {
-            positions.record(LogIndex(after), 64, Lsn(position));
-        }
-        positions.trim(LogIndex(63));
-        assert_eq!(positions.needed_after(LogIndex(63)), Lsn(1), "entry 64 is in the first one");
-        positions.trim(LogIndex(64));
-        assert_eq!(positions.needed_after(LogIndex(64)), Lsn(2));
-        assert_eq!(parts(&positions, 64, 130), [(2, 128), (3, 130)]);
-        assert_eq!(positions.needed_after(LogIndex(192)), Lsn(u64::MAX), "nothing is left");
-        positions.begin_after(LogIndex(500));
-        assert_eq!(positions.needed_after(LogIndex(500)), Lsn(u64::MAX));
-    }
-
-    #[test]
-    fn entries_that_are_far_apart_have_positions_of_their_own() {
-        let mut positions = Positions::default();
-        positions.record(LogIndex(0), 1, Lsn(10));
-        positions.record(LogIndex(1), 1, Lsn(20));
-        positions.record(LogIndex(2), 1, Lsn(20 + SKIPPED_BYTES_MAX));
-        positions.trim(LogIndex(2));
-        assert_eq!(positions.needed_after(LogIndex(2)), Lsn(20 + SKIPPED_BYTES_MAX));
-    }
 
     #[test]
     fn memory_holds_what_a_peer_lacks_and_a_little_more() {
@@ -424,14 +296,5 @@ mod tests {
             let has = |prev| stored.in_memory(LogIndex(prev), LogIndex(3_000)).is_some();
             assert!(has(kept_after) && !has(kept_after - 1));
         }
-    }
-
-    #[test]
-    fn positions_are_sparse() {
-        let mut positions = Positions::default();
-        for index in 0..1000 {
-            positions.record(LogIndex(index), 1, Lsn(index));
-        }
-        assert_eq!(positions.points.len(), 16);
     }
 }

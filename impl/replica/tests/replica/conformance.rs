@@ -1,8 +1,6 @@
 //! The driver of the example keeps the contract, and each way to break it is noticed.
 
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-
-#[path = "../examples/journal/host.rs"]
+#[path = "../../examples/journal/host.rs"]
 mod host;
 
 use host::{Host, Line};

@@ -1,14 +1,12 @@
 //! The simulator keeps the contract with a machine that is not the group, and notices one that is wrong.
 
-mod tickets;
-
+use crate::tickets::{Flaw, Source, Ticket, Tickets};
 use ringleader_core::ids::{ReplicaId, RequestId};
 use ringleader_replica::interpreter::{AFTER_IS_ISSUED, WRITES_FIT, WRITES_IN_ORDER};
 use ringleader_sim::FaultKind;
 use ringleader_sim::machine::{Scenario, Seen, Settings, explain, run};
 use ringleader_sim::random::Random;
 use std::collections::BTreeSet;
-use tickets::{Flaw, Source, Ticket, Tickets};
 
 const UNIQUE: &str = "no ticket is handed out twice";
 const SEEDS: u64 = 30;

@@ -2,12 +2,9 @@
 //! anything may happen, then everything works and the group must make progress; at the end nothing
 //! acknowledged is lost, nothing refused has happened, and all replicas agree. Logs are trimmed all the
 //! time; in half of the runs replicas lose their disks, and new ones catch up by snapshots.
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
-mod world;
-
+use crate::world::{Counts, Fate, World};
 use ringleader_core::group::Timer;
-use world::{Counts, Fate, World};
 
 const SEEDS: u64 = 200;
 const STEPS: u64 = 4_000;

@@ -2,7 +2,6 @@
 //! model's one-byte commands, are made again by the type that the server runs, with commands of
 //! bytes, and every effect is compared. Messages and writes go through their encoded forms on the
 //! way.
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod others;
 

@@ -2,9 +2,7 @@
 //! complete whenever the schedule says so, and crashes that lose what had not completed. Logs are
 //! trimmed, replicas lose their disks for good, and others take their places.
 
-pub(crate) mod list;
-
-use list::{Kept, List};
+use crate::list::{self, Kept, List};
 use ringleader_core::group::invariant::at_most_one_leader_per_term;
 use ringleader_core::group::{
     AnnounceCommit, AtElection, Change, Config, Message, Timer, Timing, Trim,

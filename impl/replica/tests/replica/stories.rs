@@ -1,10 +1,6 @@
 //! One replica, told what happens to it, and what it asks for in return.
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
-#[path = "world/list.rs"]
-mod list;
-
-use list::{Kept, List};
+use crate::list::{self, Kept, List};
 use ringleader_core::group::{
     AnnounceCommit, AtElection, Config, Drift, Entry, Lease, Membership, Message, Payload,
     SnapshotMark, Timer, Timing, Trim, Write,
@@ -290,6 +286,32 @@ fn a_read_waits_until_its_entry_is_applied() {
     assert_eq!(replies(&actions), 11);
     let outcome = Outcome::Done(list::append(count));
     assert_eq!(actions.last(), Some(&Action::Reply { id: RequestId(count), outcome }));
+}
+
+#[test]
+fn without_a_budget_each_call_applies_one_entry_and_answers_one_read() {
+    let mut story = Story::of_leader(1);
+    for value in 0..3 {
+        story.write(value, value);
+    }
+    let io = story.undurable.last().unwrap().io;
+    let positions = vec![Lsn(4096); story.undurable.len()];
+    let replica = &mut story.replica;
+    replica.accept(NOW, Event::Durable { io, positions }).unwrap();
+    for id in (10..14).map(RequestId) {
+        replica.accept(NOW, Event::ReadEventual { id, query: Command::default() }).unwrap();
+    }
+    let turns = [(); 4].map(|()| {
+        let is_left = replica.apply_while(NOW, || false).unwrap();
+        let mut actions = Vec::new();
+        replica.take_actions(NOW, &mut actions).unwrap();
+        let answered =
+            |it: &Action| if let Action::Reply { id, .. } = it { Some(id.0) } else { None };
+        (actions.iter().filter_map(answered).collect::<Vec<_>>(), is_left)
+    });
+    let expected =
+        [(vec![0, 10], true), (vec![1, 11], true), (vec![2, 12], true), (vec![13], false)];
+    assert_eq!(turns, expected);
 }
 
 /// What [`Event::Read`] would be answered at once, and no more.

@@ -1,0 +1,9 @@
+//! The integration tests of the crate, in one binary.
+#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+mod conformance;
+mod list;
+mod model_traces;
+mod simulation;
+mod stories;
+mod world;
