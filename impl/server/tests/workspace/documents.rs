@@ -1,91 +1,60 @@
-//! What the documents promise: links that lead somewhere, a status for every mechanism, a
-//! changelog in its usual form.
+//! Checks the Markdown: links and their anchors resolve, named paths exist, the status page names
+//! its evidence, and the changelog keeps its format.
 
 use crate::checkout::{File, files, root};
 use crate::{assert_none, assert_one};
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 use std::path::Path;
 
-/// The mechanisms that this project is about: a letter, and how many rows it has.
-const INVENTORY: [(char, usize); 15] = [
-    ('A', 18),
-    ('B', 13),
-    ('C', 9),
-    ('D', 15),
-    ('E', 25),
-    ('F', 18),
-    ('G', 8),
-    ('H', 10),
-    ('I', 12),
-    ('J', 6),
-    ('K', 5),
-    ('L', 3),
-    ('M', 8),
-    ('N', 4),
-    ('O', 8),
-];
+/// What the status page may say of a capability.
+const STATUSES: [&str; 4] = ["done", "partial", "model only", "missing"];
 
-/// What can be said of a mechanism.
-const STATUSES: [&str; 3] = ["done", "partly", "missing"];
+/// With more rows than this, nobody reads the status page.
+const STATUS_ROWS_MAX: usize = 70;
 
-/// What stands in the section on the status: `| id | mechanism | status | where |`.
-fn complaints_about_status(readme: &str) -> Vec<String> {
-    let section = readme.split("\n## Status").nth(1).unwrap_or_default();
-    let section = section.split("\n## ").next().unwrap_or_default();
+/// Checks the rows `| capability | status | limits | tested by |`.
+fn complaints_about_status(page: &str) -> Vec<String> {
     let mut found = Vec::new();
-    let mut seen: BTreeMap<String, usize> = BTreeMap::new();
-    let mut counts = STATUSES.map(|_| 0);
-    for row in section.lines().filter_map(|line| line.strip_prefix('|')) {
+    let mut seen = BTreeSet::new();
+    for row in page.lines().filter_map(|line| line.strip_prefix('|')?.strip_suffix('|')) {
         let cells: Vec<&str> = row.split('|').map(str::trim).collect();
-        let id = cells[0];
-        let letter = id.chars().next().filter(char::is_ascii_uppercase);
-        if letter.is_none() || !id[1..].chars().all(|it| it.is_ascii_digit()) {
-            continue; // The table's head.
-        }
-        *seen.entry(id.to_owned()).or_default() += 1;
-        let [_, _, status, place, ..] = cells[..] else {
-            found.push(format!("{id}: a row has an id, a mechanism, a status and a place"));
+        let [name, status, limits, tests] = cells[..] else {
+            found.push(format!("{}: a row has four cells", cells[0]));
             continue;
         };
-        let Some(kind) = STATUSES.iter().position(|it| *it == status) else {
-            found.push(format!("{id}: `{status}` is none of {STATUSES:?}"));
+        if name == "Capability" || name == "---" {
             continue;
-        };
-        counts[kind] += 1;
-        if status != "missing" && place.is_empty() {
-            found.push(format!("{id}: {status}, but where can it be seen?"));
+        }
+        if !seen.insert(name) {
+            found.push(format!("{name} has two rows"));
+        }
+        if !STATUSES.contains(&status) {
+            found.push(format!("{name}: `{status}` is none of {STATUSES:?}"));
+        } else if status != "missing" && !tests.contains('`') {
+            found.push(format!("{name}: {status}, but no test or command is named"));
+        } else if status == "partial" && limits.is_empty() {
+            found.push(format!("{name}: partial, but the gap is not stated"));
         }
     }
-    let all = INVENTORY
-        .iter()
-        .flat_map(|&(letter, count)| (1..=count).map(move |number| format!("{letter}{number}")));
-    for id in all {
-        match seen.remove(&id) {
-            Some(1) => {}
-            Some(times) => found.push(format!("{id} has {times} rows")),
-            None => found.push(format!("{id} has no row")),
-        }
-    }
-    found.extend(seen.keys().map(|id| format!("{id} is no mechanism of the inventory")));
-    let [done, partly, missing] = counts;
-    let sum = format!("{done} are done, {partly} partly, {missing} missing");
-    if found.is_empty() && !section.contains(&sum) {
-        found.push(format!("the rows say that {sum}"));
+    if !(1..=STATUS_ROWS_MAX).contains(&seen.len()) {
+        found.push(format!("{} rows; expected 1 to {STATUS_ROWS_MAX}", seen.len()));
     }
     found
 }
 
-/// The targets of links in a document, code aside, with their lines.
+/// The lines outside fenced code blocks, with their numbers.
+fn prose_lines(text: &str) -> impl Iterator<Item = (usize, &str)> {
+    let mut in_code = false;
+    (1..).zip(text.lines()).filter(move |(_, line)| {
+        in_code ^= line.trim_start().starts_with("```");
+        !in_code
+    })
+}
+
+/// The targets of the links outside code, with their line numbers.
 fn links(text: &str) -> Vec<(usize, String)> {
     let mut found = Vec::new();
-    let mut in_code = false;
-    for (number, line) in (1..).zip(text.lines()) {
-        if line.trim_start().starts_with("```") {
-            in_code = !in_code;
-        }
-        if in_code {
-            continue;
-        }
+    for (number, line) in prose_lines(text) {
         // Every second piece is within backquotes.
         let prose: String = line.split('`').step_by(2).collect::<Vec<_>>().join("code");
         for after in prose.split("](").skip(1) {
@@ -96,23 +65,49 @@ fn links(text: &str) -> Vec<(usize, String)> {
     found
 }
 
-fn complaints_about_links(file: &File, exists: &dyn Fn(&Path) -> bool) -> Vec<String> {
-    let folder = Path::new(&file.path).parent().unwrap_or(Path::new(""));
-    let mut found = Vec::new();
-    for (number, target) in links(&file.text) {
-        let path = target.split('#').next().unwrap_or_default();
-        let elsewhere = target.contains("://") || target.starts_with("mailto:");
-        if !elsewhere && !path.is_empty() && !exists(&folder.join(path)) {
-            found.push(format!("{}:{number}: {target} does not exist", file.path));
+/// The anchors that GitHub derives from a page's headings.
+fn anchors(text: &str) -> BTreeSet<String> {
+    let mut found = BTreeSet::new();
+    for (_, line) in prose_lines(text).filter(|(_, line)| line.starts_with('#')) {
+        let mut anchor = line.trim_start_matches('#').trim().to_lowercase().replace(' ', "-");
+        anchor.retain(|it| it.is_alphanumeric() || it == '-' || it == '_');
+        // A repeated heading gets a number.
+        let mut unique = anchor.clone();
+        let mut repeats = 0;
+        while !found.insert(unique) {
+            repeats += 1;
+            unique = format!("{anchor}-{repeats}");
         }
     }
     found
 }
 
-/// Where a path within backquotes begins, if it is one of this checkout.
-const FOLDERS: [&str; 5] = ["model/", "impl/", "docs/", "linearizability/", "jepsen-harness/"];
+/// `read` returns the text at a path: `None` if nothing is there, empty for a folder or an image.
+fn complaints_about_links(file: &File, read: &dyn Fn(&Path) -> Option<String>) -> Vec<String> {
+    let folder = Path::new(&file.path).parent().unwrap_or(Path::new(""));
+    let mut found = Vec::new();
+    for (number, target) in links(&file.text) {
+        if target.contains("://") || target.starts_with("mailto:") {
+            continue;
+        }
+        let (path, anchor) = target.split_once('#').unwrap_or((&target, ""));
+        let text = if path.is_empty() { Some(file.text.clone()) } else { read(&folder.join(path)) };
+        let Some(text) = text else {
+            found.push(format!("{}:{number}: {target} does not exist", file.path));
+            continue;
+        };
+        if !anchor.is_empty() && !anchors(&text).contains(anchor) {
+            found.push(format!("{}:{number}: {target} names no heading", file.path));
+        }
+    }
+    found
+}
 
-/// Files named within backquotes, from the root: a code map that names what is gone misleads.
+/// A path within backquotes that starts with one of these is a path in this checkout.
+const FOLDERS: [&str; 7] =
+    ["model/", "impl/", "docs/", "linearizability/", "jepsen-harness/", "benchmarks/", ".ci/"];
+
+/// Paths named within backquotes must exist: a code map that names a deleted file misleads.
 fn complaints_about_names(file: &File, exists: &dyn Fn(&Path) -> bool) -> Vec<String> {
     let mut found = Vec::new();
     for (number, line) in (1..).zip(file.text.lines()) {
@@ -154,16 +149,19 @@ fn read(path: &str) -> String {
 }
 
 #[test]
-fn every_mechanism_has_a_status() {
-    assert_none(&complaints_about_status(&read("README.md")));
+fn every_capability_has_a_status_and_its_evidence() {
+    assert_none(&complaints_about_status(&read("docs/status.md")));
 }
 
 #[test]
 fn links_lead_somewhere() {
     let root = root();
-    let exists = |path: &Path| root.join(path).exists();
+    let read = |path: &Path| {
+        let path = root.join(path);
+        path.exists().then(|| std::fs::read_to_string(path).unwrap_or_default())
+    };
     let documents = files().into_iter().filter(|file| file.is("md"));
-    assert_none(&documents.flat_map(|it| complaints_about_links(&it, &exists)).collect::<Vec<_>>());
+    assert_none(&documents.flat_map(|it| complaints_about_links(&it, &read)).collect::<Vec<_>>());
 }
 
 #[test]
@@ -181,35 +179,32 @@ fn the_changelog_keeps_its_form() {
 
 #[test]
 fn a_wrong_status_is_noticed() {
-    let row = |id: String| format!("| {id} | what | missing | |\n");
-    let ids = |&(letter, count): &(char, usize)| {
-        (1..=count).map(|number| row(format!("{letter}{number}"))).collect::<String>()
-    };
-    let rows: String = INVENTORY.iter().map(ids).collect();
-    let check = |rows: &str| {
-        complaints_about_status(&format!(
-            "# R\n\n## Status\n\n0 are done, 0 partly, 162 missing\n| id | m | s | w |\n|---|\n{rows}\n## X\n"
-        ))
-    };
-    assert_none(&check(&rows));
-    assert_one(
-        &check(&rows.replace("| A1 | what | missing | |", "| A1 | what | done | here |")),
-        "1 are",
-    );
-    assert_one(&check(&rows.replace("| B13 | what | missing | |\n", "")), "B13 has no row");
-    assert_one(&check(&format!("{rows}{}", row("C2".to_owned()))), "C2 has 2 rows");
-    assert_one(&check(&format!("{rows}{}", row("D16".to_owned()))), "D16 is no mechanism");
-    assert_one(&check(&rows.replace("| O8 | what | missing", "| O8 | what | soon")), "`soon`");
-    assert_one(&check(&rows.replace("| A1 | what | missing", "| A1 | what | done")), "where");
+    let good = "| Capability | Status | Limits | Tested by |\n|---|---|---|---|\n\
+        | Raft | done | | `cargo verify` |\n| Groups | partial | At most 64 | `impl/node` |\n\
+        | Streams | missing | | |\n";
+    assert_none(&complaints_about_status(good));
+    let check = |from: &str, to: &str| complaints_about_status(&good.replace(from, to));
+    assert_one(&check("missing", "soon"), "`soon`");
+    assert_one(&check("missing", "done"), "Streams: done, but no test");
+    assert_one(&check("At most 64", ""), "the gap is not stated");
+    assert_one(&check("Streams", "Raft"), "Raft has two rows");
+    assert_one(&check("missing | | |", "missing |"), "four cells");
+    assert_one(&complaints_about_status("# Status\n"), "0 rows");
+    let rows: Vec<_> = (0..=STATUS_ROWS_MAX).map(|it| format!("| {it} | missing | | |")).collect();
+    assert_one(&complaints_about_status(&rows.join("\n")), "71 rows");
 }
 
 #[test]
 fn a_dead_link_is_noticed() {
-    let exists = |path: &Path| path == Path::new("docs/model.md");
-    let check = |text: &str| complaints_about_links(&File::new("docs/page.md", text), &exists);
-    assert_none(&check("[a](model.md) [b](model.md#disk) [c](https://x.org/y) [d](#here)"));
+    let model = "# Disk\n## `fsync`: when, and why\n## Disk\n```sh\n# comment\n```\n";
+    let read = |path: &Path| (path == Path::new("docs/model.md")).then(|| model.to_owned());
+    let check = |text: &str| complaints_about_links(&File::new("docs/page.md", text), &read);
+    assert_none(&check("# Here\n[a](model.md) [b](model.md#disk) [c](https://x.org#y) [d](#here)"));
+    assert_none(&check("[a](model.md#fsync-when-and-why) [b](model.md#disk-1)"));
     assert_none(&check("`[a](gone.md)`\n```\n[a](gone.md)\n```\n"));
     assert_one(&check("\n[a](model.md) and [b](gone.md)"), "docs/page.md:2: gone.md");
+    assert_one(&check("[a](model.md#comment)"), "model.md#comment names no heading");
+    assert_one(&check("[a](#disk)"), "#disk names no heading");
 }
 
 #[test]

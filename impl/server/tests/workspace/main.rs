@@ -1,9 +1,8 @@
-//! Keeps the rules of this workspace that no compiler checks: who may import whom, what a source
-//! file must have and must not say, which links, commands and tables must be true.
+//! Repository rules that no compiler checks: dependencies between crates, the form of source files,
+//! and the links, commands and paths in the documentation.
 //!
-//! Needs nothing but the checkout. Each rule is a function from what it looks at to a list of
-//! complaints; it is tried twice, on the checkout and, so that we know it can fail, on a bad
-//! example.
+//! These tests need only the checkout. Each rule is a function that returns a list of complaints.
+//! It runs on the checkout, and on bad examples to show that it can fail.
 
 mod checkout;
 mod commands;
