@@ -5,7 +5,7 @@
 //! cargo bench -p ringleader-checker --bench orbits
 //! ```
 
-#[path = "../tests/engine/orbits.rs"]
+#[path = "../tests/checker/engine/orbits.rs"]
 mod orbits;
 
 use ringleader_checker::catalog::{self, Entry};

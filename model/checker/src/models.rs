@@ -1,7 +1,7 @@
-//! The models of every protocol in one list, whatever their protocol's types are.
+//! The catalog of all models of all protocols, by tier, behind one object-safe trait.
 
 use crate::check::safety::{self, Options, Progress, Report};
-use crate::engine::{Roam, Roamed};
+use crate::engine::{RandomWalk, WalkReport};
 use crate::protocols::group::catalog::ladder;
 use crate::protocols::{Entry, group, keyspace, quorum, split};
 use crate::report::counterexample::{ReplayError, Replayed, replay};
@@ -43,9 +43,9 @@ pub trait Listed {
     /// Walks through it at random; a walk to a state that breaks a property, if there was one.
     fn roam(
         &self,
-        how: Roam,
+        how: RandomWalk,
         progress: &mut dyn FnMut(u64),
-    ) -> (Roamed, Option<(&'static str, Trace)>);
+    ) -> (WalkReport, Option<(&'static str, Trace)>);
     /// Takes the steps of a trace again.
     ///
     /// # Errors
@@ -109,10 +109,10 @@ impl<P: Bounded> Listed for Entry<P> {
 
     fn roam(
         &self,
-        how: Roam,
+        how: RandomWalk,
         progress: &mut dyn FnMut(u64),
-    ) -> (Roamed, Option<(&'static str, Trace)>) {
-        safety::roam(self.name, &self.world(), how, progress)
+    ) -> (WalkReport, Option<(&'static str, Trace)>) {
+        safety::random_walk(self.name, &self.world(), how, progress)
     }
 
     fn replay(&self, trace: &Trace) -> Result<Replayed, ReplayError> {

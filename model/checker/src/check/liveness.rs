@@ -1,20 +1,19 @@
-//! Liveness as the absence of traps: from every state, with every message lost, a good state stays
-//! reachable.
+//! Checks liveness as reachability: from every state, even after all messages in flight are lost, a
+//! goal state must remain reachable. A state from which none is reachable is called a *trap*.
 //!
-//! Stateright's `eventually` misses violations that end in a cycle, so this is a search of its own:
-//! explore forward, keep every edge, then walk backward from the good states. A bound is not a
-//! trap: the world has a term and a command in *reserve*, and only states that have not touched the
-//! reserve are judged. Each is judged with all messages in flight removed, or a network that never
-//! forgets would forgive a protocol that never repeats itself.
+//! Stateright's `eventually` misses violations that end in a cycle, so this is a separate search: it
+//! explores forward, keeps every edge, and then walks backward from the goal states. Reaching a bound
+//! must not count as a trap, so the world keeps one term and one command in reserve, and only states
+//! that have not used the reserve are checked. Messages in flight are removed first; otherwise a
+//! network that keeps every message would hide a protocol that never retransmits.
 //!
-//! The way out may not rest on what nobody can count on: a crash, or hearsay that no message
-//! would bring.
+//! A path to the goal may not depend on a crash, or on an implicit message that no real message
+//! would deliver.
 //!
-//! That a good state *can* be reached needs one way to reach it. Most judged states are settled by
-//! trying a few fair schedules; only those that no schedule saves are explored exhaustively, and
-//! only that search may call one a trap.
+//! One path is enough to prove reachability, so most states are settled by trying a few fair
+//! schedules. Only the rest are explored exhaustively, and only that search can report a trap.
 //!
-//! Source: AG EF of CTL (Clarke & Emerson 1981), by reverse reachability.
+//! Source: AG EF in CTL (Clarke & Emerson 1981), by backward reachability.
 
 use crate::check::safety::{Progress, Report, Resource, Verdict, cpu_since, cpu_time};
 use crate::report::counterexample::narrate;

@@ -1,9 +1,11 @@
-//! Runs one exploration to its end: progress, verdict, shortest counterexample.
+//! Checks the invariants of one world, and reports a verdict with a shortest counterexample.
 //!
-//! By our own engine, or by stateright's: the same models, and the same counts.
+//! Either the built-in engine or stateright's checker runs the search. Both visit the same states.
 
 use crate::engine::fingerprint::{Width, collision_odds};
-use crate::engine::{self, Checkpoint, Ending, Explore, Limits, Roam, Roamed, Settings, Step};
+use crate::engine::{
+    self, Checkpoint, Ending, Explore, Limits, RandomWalk, Settings, Step, WalkReport,
+};
 use crate::report::counterexample::narrate;
 use crate::world::protocol::{Kind, Protocol};
 use crate::world::{Action, World};
@@ -230,19 +232,22 @@ fn by_own_engine<P: Protocol>(
 }
 
 /// Walks through a world at random: what came of it, and a walk to a state that breaks a property.
-pub fn roam<P: Protocol>(
+pub fn random_walk<P: Protocol>(
     name: &str,
     world: &World<P>,
-    how: Roam,
+    how: RandomWalk,
     progress: &mut dyn FnMut(u64),
-) -> (Roamed, Option<(&'static str, Trace)>) {
-    let mut roamed = engine::roam(world, how, progress);
-    let Some((property, path)) = roamed.violated.take() else { return (roamed, None) };
+) -> (WalkReport, Option<(&'static str, Trace)>) {
+    let mut walked = engine::random_walk(world, how, progress);
+    let Some((property, path)) = walked.violated.take() else { return (walked, None) };
     match told(name, world, property, &path) {
-        None => roam(name, &world.with_names(), how, progress),
-        violated => (roamed, violated),
+        None => random_walk(name, &world.with_names(), how, progress),
+        violated => (walked, violated),
     }
 }
+
+// The name of version 0.1.0.
+pub use random_walk as roam;
 
 /// The name of a property that the engine saw fail, and the way there. The world takes every step again, and
 /// judges the last state itself. Nothing if it disagrees: then a rule depends on the names of replicas, as a

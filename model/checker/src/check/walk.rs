@@ -1,5 +1,5 @@
-//! Random runs of a world, as the calls that its machines saw: whoever instantiates a machine
-//! otherwise can make the same calls and compare.
+//! Records random executions of a world as the calls that its state machines received. Another
+//! driver of the same machine can repeat the calls and compare the results.
 
 use crate::engine::random::Random;
 use crate::world::World;

@@ -1,4 +1,4 @@
-//! A search on file: written beside the old one and renamed into its place, with a checksum.
+//! Checkpoints of a search. A new file is written beside the old one and renamed over it.
 //!
 //! ```text
 //! magic "RLSEARCH"   8 bytes
@@ -12,7 +12,7 @@
 //! current, next      count, then chunks of packed states
 //! checksum           u64   over everything before it
 //! ```
-//! Text, bytes and lists stand behind their length, a u64.
+//! Text, bytes and lists are prefixed with their length, a u64.
 
 use super::fingerprint::chain;
 use super::frontier::{Chunk, Level};
@@ -75,7 +75,7 @@ impl std::fmt::Display for CheckpointError {
             ),
             Self::Program(path) => write!(
                 f,
-                "checkpoint {}: another build of this program wrote it; go on with that, or remove the file",
+                "checkpoint {}: another build of this program wrote it; resume with that build, or remove the file",
                 path.display()
             ),
             Self::Journal(path, error) => write!(f, "checkpoint {}: {error}", path.display()),
@@ -295,7 +295,7 @@ pub(super) fn read<E: Explore, const W: usize>(
         Bad::Damaged(what) => CheckpointError::Damaged(path(), what),
     };
     if input.array::<8>().map_err(bad)? != MAGIC {
-        return Err(CheckpointError::Damaged(path(), "it is no checkpoint"));
+        return Err(CheckpointError::Damaged(path(), "it is not a checkpoint"));
     }
     let version = u32::from_le_bytes(input.array().map_err(bad)?);
     if version != VERSION {
@@ -323,8 +323,9 @@ pub(super) fn read<E: Explore, const W: usize>(
     }
     search.explore.repeat(&journal).map_err(|error| CheckpointError::Journal(path(), error))?;
     for (level, chunks) in [&search.current, &search.next].into_iter().zip(levels) {
-        fill(search.explore, level, chunks)
-            .ok_or_else(|| CheckpointError::Damaged(path(), "a state is none of this model"))?;
+        fill(search.explore, level, chunks).ok_or_else(|| {
+            CheckpointError::Damaged(path(), "a state does not belong to this model")
+        })?;
     }
     Ok(true)
 }

@@ -1,7 +1,7 @@
-//! Fingerprints of states: 64 bits, or 128.
+//! State fingerprints of 64 or 128 bits.
 //!
-//! Two states that share a fingerprint are taken for one. With `n` states and `b` bits the odds
-//! that any two do are about `n^2 / 2^(b + 1)`: see [`collision_odds`].
+//! States with equal fingerprints are treated as one. With `n` states and `b` bits, the probability
+//! of any collision is about `n^2 / 2^(b + 1)`: see [`collision_odds`].
 
 /// The fingerprint of a state. A narrow one has zero in its second half.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

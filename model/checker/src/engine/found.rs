@@ -1,4 +1,4 @@
-//! Successors on their way to the visited set.
+//! A buffer of generated successors, before they are looked up in the visited set.
 
 use super::fingerprint::Fingerprint;
 

@@ -1,4 +1,4 @@
-//! The states that wait to be expanded, packed, in chunks that threads take one at a time.
+//! The frontier: packed states that wait to be expanded, in chunks that threads take one at a time.
 
 use crate::engine::packed::{put_number, take_number};
 use std::sync::Mutex;

@@ -1,9 +1,9 @@
-//! Our own search: breadth first, level by level, on several threads, in few bytes a state.
+//! The built-in search engine: parallel, level-synchronous breadth-first search over packed states.
 //!
-//! Stateright's checker stays the arbiter of counts ([`crate::check::safety`] runs either). This one adds
-//! what it lacks: the first counterexample is a shortest one; a state costs a fingerprint and, while
-//! it waits to be expanded, a few packed bytes; a search can be stopped, written to a file and
-//! resumed; and it says how much memory it took and what the odds of a collision were.
+//! Stateright's checker remains the reference for state counts ([`crate::check::safety`] runs either).
+//! This engine adds four things: its first counterexample is a shortest one; a state costs one
+//! fingerprint, plus a few bytes while it is in the frontier; a search can be checkpointed and
+//! resumed; and it reports its memory use and the probability of a fingerprint collision.
 //!
 //! ```text
 //!   level n           expand             visited set           finish, level n + 1
@@ -35,7 +35,9 @@ mod visited;
 pub use checkpoint::CheckpointError;
 pub use found::Found;
 pub use plain::{Plain, RefusedEventually};
-pub use random_walk::{Roam, Roamed, roam};
+pub use random_walk::{RandomWalk, WalkReport, random_walk};
+// The names of version 0.1.0.
+pub use random_walk::{RandomWalk as Roam, WalkReport as Roamed, random_walk as roam};
 pub use search::{Checkpoint, Ending, Limits, Outcome, Progress, Settings, Step, explore};
 
 use fingerprint::Width;

@@ -1,4 +1,4 @@
-//! States as few bytes: numbers of seven bits a byte, the lowest first.
+//! Compact state encoding: little-endian varints of seven bits per byte.
 
 /// A state that can be written as bytes and read back.
 pub trait Packed: Sized {

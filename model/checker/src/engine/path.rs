@@ -1,4 +1,4 @@
-//! A shortest path to a state that a search met: the search again, this time with parents.
+//! Reconstructs a shortest path to a state by repeating the search with parent pointers.
 
 use super::Explore;
 use super::fingerprint::{Fingerprint, Width};

@@ -1,4 +1,4 @@
-//! Any stateright model as something that the engine explores.
+//! Adapts any stateright model to the engine.
 
 use super::Kind;
 use super::fingerprint::{Width, of_bytes};
@@ -28,7 +28,7 @@ impl std::fmt::Display for RefusedEventually {
         write!(
             f,
             "property {property:?} is an `eventually`: the engine decides `always` and `sometimes`; \
-             state it as a goal for the search for traps"
+             state it as a goal of the liveness check"
         )
     }
 }

@@ -1,4 +1,4 @@
-//! Random numbers that can be had again.
+//! A seeded, reproducible random number generator.
 
 /// Steele, Lea & Flood 2014, "Fast splittable pseudorandom number generators", figure 17.
 pub(crate) struct Random(u64);

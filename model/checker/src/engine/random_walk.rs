@@ -1,4 +1,4 @@
-//! Walks at random, where there are too many states to visit all.
+//! Random walks, for models that are too large to explore exhaustively.
 
 use super::fingerprint::Width;
 use super::found::Found;
@@ -16,7 +16,7 @@ const REPORT_EVERY: Duration = Duration::from_millis(500);
 
 /// How far to walk.
 #[derive(Clone, Copy, Debug)]
-pub struct Roam {
+pub struct RandomWalk {
     /// How many steps are taken in all, but for the end of the last walks.
     pub steps: u64,
     /// Where the random numbers begin. With one thread, the same seed takes the same steps.
@@ -27,7 +27,7 @@ pub struct Roam {
 
 /// What came of it.
 #[derive(Debug)]
-pub struct Roamed {
+pub struct WalkReport {
     /// Steps taken.
     pub steps: u64,
     /// Walks, each from an initial state.
@@ -53,7 +53,11 @@ struct Counts {
 /// # Panics
 ///
 /// If the model or a property panics.
-pub fn roam<E: Explore>(explore: &E, how: Roam, progress: &mut dyn FnMut(u64)) -> Roamed {
+pub fn random_walk<E: Explore>(
+    explore: &E,
+    how: RandomWalk,
+    progress: &mut dyn FnMut(u64),
+) -> WalkReport {
     let counts = Counts {
         steps: AtomicU64::new(0),
         walks: AtomicU64::new(0),
@@ -67,7 +71,7 @@ pub fn roam<E: Explore>(explore: &E, how: Roam, progress: &mut dyn FnMut(u64)) -
         }
         walk_on(explore, how, &counts, progress);
     });
-    Roamed {
+    WalkReport {
         steps: counts.steps.into_inner(),
         walks: counts.walks.into_inner(),
         longest: counts.longest.into_inner(),
@@ -76,7 +80,12 @@ pub fn roam<E: Explore>(explore: &E, how: Roam, progress: &mut dyn FnMut(u64)) -
 }
 
 /// One thread's walks.
-fn walk_on<E: Explore>(explore: &E, how: Roam, counts: &Counts, progress: &mut dyn FnMut(u64)) {
+fn walk_on<E: Explore>(
+    explore: &E,
+    how: RandomWalk,
+    counts: &Counts,
+    progress: &mut dyn FnMut(u64),
+) {
     let mut worker = explore.worker(Width::Narrow);
     let mut found = Found::default();
     explore.start(&mut worker, &mut found);

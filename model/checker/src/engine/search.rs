@@ -1,4 +1,4 @@
-//! The search itself: levels, threads, limits.
+//! The breadth-first search loop: levels, threads and resource limits.
 
 use super::checkpoint::{self, CheckpointError};
 use super::fingerprint::{Fingerprint, Width};

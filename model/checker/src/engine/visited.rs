@@ -1,10 +1,10 @@
-//! The visited set: fingerprints in open addressing, filled to 85 %.
+//! The visited set: an open-addressing table of fingerprints, filled to 85 %.
 //!
-//! It is cut into stripes, each with its own lock. A large stripe grows by a quarter when it is full, alone:
-//! so growing never needs a second table, only a second stripe. A fingerprint's place in its stripe
-//! is in proportion to its value; growing keeps the order, and reads and writes front to back.
+//! The table is divided into stripes, each with its own lock. A large stripe grows by a quarter when
+//! it is full, so growth needs memory for a second stripe, never for a second table. A fingerprint's
+//! position is proportional to its value, so growth keeps the order and copies sequentially.
 //!
-//! A slot has `W` words. The first `K` are the key, and the rest what belongs to it.
+//! A slot has `W` words: `K` for the key and the rest for its value.
 
 use prefetch_index::prefetch_index;
 use std::sync::atomic::{AtomicUsize, Ordering};

@@ -1,13 +1,13 @@
-//! Mutants: the workspace with one rule broken, to show that a check notices.
+//! Mutation testing: builds the workspace with one rule broken, to show that a check catches it.
 //!
-//! A mutant is a small file in `model/mutants`: a text that occurs exactly once in one source file,
-//! what replaces it, and what must notice: a property of a model, the simulator, or a test. Production
-//! sources carry no mutant code.
+//! A mutant is a small file in `model/mutants`. It holds a text that occurs exactly once in one source
+//! file, its replacement, and the check that must kill it: a model's property, the simulator or a
+//! test. Production sources contain no mutant code.
 //!
-//! Mutants are built in a copy of the workspace with a target directory of its own: two copies of a
-//! tree that share one make cargo take the other's artifacts for fresh, and the mutant's checks
-//! would run on clean code. Only files that differ are written, so only what changed is rebuilt. Most of them
-//! share one build ([`Workshop::plant_together`]).
+//! Mutants are built in a copy of the workspace with its own target directory. With a shared one,
+//! cargo would consider the clean artifacts fresh and the checks would run on unmutated code. Only
+//! files that differ are written, so only what changed is rebuilt. Most mutants share one build
+//! ([`Workshop::plant_together`]).
 
 mod schemata;
 
@@ -35,15 +35,15 @@ pub struct Mutant {
     pub find: String,
     /// What takes its place.
     pub replace: String,
-    /// What notices.
+    /// The check that must kill it.
     pub check: Check,
-    /// Larger models in which its property must fall too: those that are there for this rule.
+    /// Larger models in which its property must also be violated: those that are there for this rule.
     pub also_in: Vec<String>,
     /// How a real cluster shows it too.
     pub cluster: Option<InCluster>,
 }
 
-/// What `verify --mutant` does to a cluster so that its clients notice a mutant.
+/// What `verify --mutant` does to a cluster so that a mutant shows in the client history.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct InCluster {
@@ -53,10 +53,10 @@ pub struct InCluster {
     pub faults: String,
 }
 
-/// What must notice a mutant.
+/// The check that must kill a mutant.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Check {
-    /// A property falls in a model: the smallest that shows it.
+    /// A property is violated in a model: the smallest that shows it.
     Model {
         /// The model.
         model: String,
@@ -85,7 +85,7 @@ pub struct Test {
 }
 
 impl Check {
-    /// What notices, in one word.
+    /// The name of the check.
     #[must_use]
     pub fn name(&self) -> &str {
         match self {
@@ -95,7 +95,7 @@ impl Check {
         }
     }
 
-    /// What must fall, as far as it is known beforehand.
+    /// The property or test that must fail, if that is known in advance.
     #[must_use]
     pub fn expected(&self) -> &str {
         match self {
@@ -389,7 +389,9 @@ pub fn workspace_root() -> Result<PathBuf> {
     };
     let found = start.ancestors().find(|it| it.join("model").join("mutants").is_dir());
     let found = found.map(Path::to_owned);
-    found.with_context(|| format!("no workspace with model/mutants above {}", start.display()))
+    found.with_context(|| {
+        format!("mutation testing needs Ringleader's source: run this command inside a checkout (there is no model/mutants in {} or above)", start.display())
+    })
 }
 
 #[cfg(test)]
@@ -397,7 +399,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_mutant_names_one_thing_that_notices() {
+    fn a_mutant_names_one_check_that_kills_it() {
         let parse = |rest: &str| {
             let head = "rule = 'r'\nsource = 's'\nfile = 'f'\nfind = 'x'\nreplace = 'y'\n";
             let written: Written = toml::from_str(&format!("{head}{rest}"))?;

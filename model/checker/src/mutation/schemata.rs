@@ -1,8 +1,8 @@
-//! Many mutants in one build: each changed function is there once more, behind the mutant's number, and an
-//! environment variable says which one is meant. To build a mutant alone takes a minute, to run it a second.
+//! Mutant schemata: many mutants in one build. Each mutated function is duplicated behind the mutant's
+//! number, and an environment variable selects one. A build takes a minute and a run takes a second.
 //!
-//! Functions are found by their indentation, as rustfmt leaves it. What stands in none, or in one that cannot
-//! be there twice, is left to be built alone.
+//! Functions are found by their rustfmt indentation. A mutant outside a function, or in one that
+//! cannot be duplicated, gets its own build.
 
 use super::Mutant;
 use std::ops::Range;

@@ -1,4 +1,4 @@
-//! Counterexamples as traces: from a path of the explorer to words, and back.
+//! Converts a path of actions into a readable trace, and replays such a trace.
 
 use crate::world::node::Stimulus;
 use crate::world::protocol::{Kind, Protocol};

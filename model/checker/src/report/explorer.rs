@@ -1,4 +1,4 @@
-//! A world as stateright's explorer shows it in the browser: in words, with a diagram.
+//! Presents a world in stateright's browser explorer, with readable actions and a diagram.
 
 use crate::report::counterexample::{in_words, narrate};
 use crate::world::protocol::Protocol;

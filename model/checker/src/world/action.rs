@@ -1,4 +1,4 @@
-//! What may happen in a state.
+//! The actions that are enabled in a state.
 
 use super::{Message, State, World, replicas};
 use crate::world::clock::Clocks;

@@ -1,4 +1,4 @@
-//! What time does in a world.
+//! Clocks and timing assumptions.
 //!
 //! Clocks are relative: after each step a node's clock shows 0 again, and the machine is re-based,
 //! so that states which differ only in when they were reached are one. A node that is *paused* is
@@ -14,7 +14,7 @@
 
 use ringleader_core::ids::Tick;
 
-/// What time does in a world.
+/// The timing model of a world.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Clocks {
     /// Nothing.

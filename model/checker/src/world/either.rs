@@ -1,8 +1,7 @@
-//! Several machines in one state: a world whose nodes run one of two protocols that speak to each
-//! other, such as routers and owners.
+//! Combines two state machines into one, for worlds whose nodes have different roles, such as routers
+//! and partition owners.
 //!
-//! The pair is itself a machine. Each node's configuration says which of the two it runs; inputs
-//! that are meant for the other are dropped, as a machine drops what no correct peer sends.
+//! Each node's configuration selects one of the two. Inputs for the other are ignored.
 
 use ringleader_core::ids::{IoNumber, Tick};
 use ringleader_core::machine::{Effect, Effects, Input, Machine, Recovered};

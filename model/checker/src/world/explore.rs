@@ -1,8 +1,5 @@
-//! A world as the engine explores it: packed states, and a desk for each thread.
-//!
-//! Stateright takes each step by `World::advance`, which asks the nodes. A desk takes them by look-ups, and
-//! asks the world only for what it has not met. So the two count the same only if the desk is right, and
-//! tests compare them.
+//! Connects a world to the built-in engine: packed states, and a memoizing worker for each thread.
+//! The module `memo` explains how a worker generates successors.
 
 use super::network::{End, Settled};
 use super::step::Outcome;
@@ -10,14 +7,17 @@ use super::verdict::{Part, Subject};
 use super::{Action, State, World};
 use crate::engine::fingerprint::Width;
 use crate::engine::{Explore, Found, JournalError, Step};
-use crate::world::memo::facts::Sheet;
+use crate::world::memo::facts::NodeFacts;
 use crate::world::memo::signature::Shared;
-use crate::world::memo::{self, AnyDesk, Rules, Source, Topic};
+use crate::world::memo::{self, AnyWorker, Inputs, Rules, Source};
 use crate::world::protocol::{Kind, Protocol};
 use crate::world::reduce::symmetry::Place;
 
-/// What one thread keeps at hand.
-pub struct Desk<'w>(Box<dyn AnyDesk + 'w>);
+/// The memo tables of one search thread.
+pub struct Worker<'w>(Box<dyn AnyWorker + 'w>);
+
+// The name of version 0.1.0.
+pub use Worker as Desk;
 
 impl<P: Protocol> World<P> {
     /// An action that takes a step of the engine. It is found by taking each: nothing if the world, as it is
@@ -51,9 +51,9 @@ impl<P: Protocol> World<P> {
 }
 
 impl<P: Protocol> Explore for World<P> {
-    type Worker<'w> = Desk<'w>;
+    type Worker<'w> = Worker<'w>;
 
-    fn worker(&self, width: Width) -> Desk<'_> {
+    fn worker(&self, width: Width) -> Worker<'_> {
         let (nodes, clocks) = (self.protocol.nodes(), self.protocol.clocks());
         let rules = Rules {
             nodes,
@@ -64,24 +64,24 @@ impl<P: Protocol> Explore for World<P> {
             keeps_promises: self.keeps_promises,
             parts: [Part::OfOutlines, Part::OfNodes].map(|part| self.has_part(part)),
         };
-        Desk(memo::new(self, rules, width))
+        Worker(memo::new(self, rules, width))
     }
 
-    fn start<'w>(&'w self, desk: &mut Desk<'w>, found: &mut Found) {
-        desk.0.start(&self.initial(), found);
+    fn start<'w>(&'w self, worker: &mut Worker<'w>, found: &mut Found) {
+        worker.0.start(&self.initial(), found);
     }
 
-    fn expand<'w>(&'w self, desk: &mut Desk<'w>, packed: &[u8], found: &mut Found) {
-        desk.0.expand(&[packed], found);
+    fn expand<'w>(&'w self, worker: &mut Worker<'w>, packed: &[u8], found: &mut Found) {
+        worker.0.expand(&[packed], found);
     }
 
-    fn expand_all<'w>(&'w self, desk: &mut Desk<'w>, all: &[&[u8]], found: &mut Found) {
-        desk.0.expand(all, found);
+    fn expand_all<'w>(&'w self, worker: &mut Worker<'w>, all: &[&[u8]], found: &mut Found) {
+        worker.0.expand(all, found);
     }
 
-    fn finish<'w>(&'w self, desk: &mut Desk<'w>, raw: &[u8], packed: &mut Vec<u8>) -> u32 {
+    fn finish<'w>(&'w self, worker: &mut Worker<'w>, raw: &[u8], packed: &mut Vec<u8>) -> u32 {
         let mut verdict = 0;
-        desk.0.finish(&[raw], &mut |bytes, bits| {
+        worker.0.finish(&[raw], &mut |bytes, bits| {
             packed.extend_from_slice(bytes);
             verdict = bits;
         });
@@ -90,11 +90,11 @@ impl<P: Protocol> Explore for World<P> {
 
     fn finish_all<'w>(
         &'w self,
-        desk: &mut Desk<'w>,
+        worker: &mut Worker<'w>,
         all: &[&[u8]],
         each: &mut dyn FnMut(&[u8], u32),
     ) {
-        desk.0.finish(all, each);
+        worker.0.finish(all, each);
     }
 
     fn properties(&self) -> &[(&'static str, Kind)] {
@@ -119,7 +119,7 @@ impl<P: Protocol> Explore for World<P> {
 }
 
 impl<P: Protocol> Source for World<P> {
-    fn moves(&self, state: &State, topic: Topic, each: &mut dyn FnMut(&Action, Outcome)) {
+    fn moves(&self, state: &State, inputs: Inputs, each: &mut dyn FnMut(&Action, Outcome)) {
         let mut take = |id: u8, action: &Action| {
             let Some(cause) = self.cause(state, id, action) else { return };
             let outcome = self.outcome(cause);
@@ -129,9 +129,9 @@ impl<P: Protocol> Source for World<P> {
                 each(action, outcome);
             }
         };
-        match topic {
-            Topic::One(id, action) => take(id, &action),
-            Topic::Own(id) => {
+        match inputs {
+            Inputs::One(id, action) => take(id, &action),
+            Inputs::Own(id) => {
                 let mut actions = Vec::new();
                 self.own_actions(state, id, &mut actions);
                 for action in &actions {
@@ -151,8 +151,8 @@ impl<P: Protocol> Source for World<P> {
         }
     }
 
-    fn sheet(&self, node: u32) -> &Sheet {
-        self.sheet(node)
+    fn facts(&self, node: u32) -> &NodeFacts {
+        self.facts(node)
     }
 
     fn member(&self, node: u32) -> (Place, &[u32]) {
@@ -169,20 +169,25 @@ impl<P: Protocol> Source for World<P> {
         outline
     }
 
-    fn opinions(&self, node: u32, may_crash: bool, messages: u32) -> Shared {
-        self.alike(node).opinions(may_crash, messages)
+    fn signatures(&self, node: u32, may_crash: bool, messages: u32) -> Shared {
+        self.canonical(node).signatures(may_crash, messages)
     }
 
-    fn settle_by_opinions(&self, bundles: [u32; 2], ends: [End; 2], opinions: [u32; 2]) -> Settled {
-        self.settle_by_opinions(bundles, ends, opinions)
+    fn settle_by_signatures(
+        &self,
+        bundles: [u32; 2],
+        ends: [End; 2],
+        signatures: [u32; 2],
+    ) -> Settled {
+        self.settle_by_signatures(bundles, ends, signatures)
     }
 
     fn silenced(&self, node: u32, to: u8, needless: u32) -> u32 {
-        self.alike(node).silenced(to, needless)
+        self.canonical(node).silenced(to, needless)
     }
 
     fn released(&self, node: u32, upto: u8) -> u32 {
-        self.alike(node).released(upto)
+        self.canonical(node).released(upto)
     }
 
     fn history(&self, ghost: u32, events: u32) -> u32 {

@@ -1,8 +1,8 @@
-//! What clients of a register saw, kept in the state, and which guarantees it still fits.
+//! The client history of a register, kept in the state, and the consistency guarantees that it satisfies.
 //!
-//! Only real-time order matters: which operations had returned when another was asked. So the
-//! history is kept as alternating blocks of questions and answers, and two orders within a block
-//! are one state.
+//! Only real-time order matters: which operations had returned when another was invoked. The history
+//! is therefore stored as alternating blocks of invocations and responses, and the order within a
+//! block does not distinguish states.
 
 use crate::world::history::{History, Moment, Value};
 use ringleader_core::ids::RequestId;

@@ -1,7 +1,7 @@
-//! The history of a world's clients, kept in the state, and whether it is legal.
+//! The client history, kept in the state, and its linearizability check.
 //!
-//! All clients use one register. Each operation has a client of its own, so that operations
-//! overlap in every possible way.
+//! All clients use one register. Each operation has its own client, so operations overlap in every
+//! possible way.
 
 use lincheck::checker::{Budget, Verdict, check};
 use lincheck::history::Operation;

@@ -1,9 +1,8 @@
-//! Where numbers came from.
+//! Records how each interned id was derived, so that a checkpoint can be resumed.
 //!
-//! Packed states name nodes, bundles and histories by number, and numbers are given in the order of first
-//! sight. For each the journal says how its value was made of values that had numbers already. To make them
-//! again in the same order gives every value its number again: so a checkpoint needs no value, only the
-//! journal.
+//! Packed states refer to nodes, bundles and histories by ids, which are assigned in order of first
+//! use. For each id, the journal records the operation that made its value from earlier values.
+//! Repeating those operations in order restores every id, so a checkpoint stores no values.
 
 use super::action::DETAILS_MAX;
 use super::step::Cause;

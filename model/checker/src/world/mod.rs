@@ -1,22 +1,22 @@
-//! The world: nodes, a network, crashes and clients, as a direct stateright [`Model`].
+//! A world is a protocol with its environment (nodes, network, crashes and clients), as a
+//! stateright [`Model`].
 //!
-//! * **Network.** A set of messages; delivery does not remove. So every message may be delivered
-//!   late, never, in any order, and any number of times: loss, delay, reordering and unlimited
-//!   duplication need no actions of their own. A message that can have no further effect is
-//!   forgotten ([`Protocol::concerns`]).
-//! * **Disk.** Each write becomes durable in a step of its own, or within the step that issued it
-//!   ([`Fsync`]). A crash loses whatever is not durable, and everything that waits for it.
-//! * **Time** passes only where the protocol's worlds have clocks ([`crate::world::clock`]). Where they are
-//!   prompt, a message arrives once.
-//! * **Crash and restart** are one step: a node that is down is one to which nothing is delivered.
+//! * **Network.** The network is a set of messages, and delivery does not remove one. Any message may
+//!   therefore arrive late, never, out of order or repeatedly, with no separate actions for these
+//!   faults. A message is dropped once it is obsolete ([`Protocol::concerns`]).
+//! * **Disk.** A write becomes durable in a separate step, or in the step that issued it ([`Fsync`]).
+//!   A crash loses every write that is not durable, and every effect that waits for one.
+//! * **Time** passes only in worlds that have clocks ([`clock`]). With prompt clocks, each message
+//!   arrives exactly once.
+//! * **Crash and restart** are one step. A node that stays down is a node that receives nothing.
 //!
-//! A state is a few small integers: nodes, histories, and the bundles of messages between each two
-//! nodes are interned, and the step of a node in a given state under a given stimulus is worked out once.
+//! A state is a few small integers, because node states, histories and the set of messages on each
+//! link are interned.
 //!
-//! Reading order: `action` says what may happen and `step` what comes of it, with the help of `network`,
-//! `waiting`, `promises` and `symmetry`; `verdict` judges a state. That is the definition, and what stateright
-//! runs. The engine takes the same steps many at a time, by look-ups alone ([`explore`]); `journal` lets
-//! another process go on with them.
+//! `action` lists the enabled actions, `step` applies one, `network` and `reduce` shrink the result,
+//! and `verdict` evaluates the properties. These modules define the model, and stateright runs them
+//! directly. The built-in engine computes the same transitions by table lookup ([`explore`], `memo`).
+//! `journal` lets another process resume from a checkpoint.
 
 pub mod clock;
 pub mod either;
@@ -51,8 +51,8 @@ use std::hash::Hash;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, RwLock};
 
-use memo::facts::Sheet;
-use memo::signature::Opinions;
+use memo::facts::NodeFacts;
+use memo::signature::Signatures;
 use network::{EMPTY, LINKS_MAX, Links, Settled};
 use reduce::symmetry::{Place, Symmetry};
 use step::{Cause, Outcome};
@@ -114,7 +114,7 @@ impl<K: Eq + Hash, V> Default for Memo<K, V> {
 
 impl<K: Eq + Hash, V: Copy> Memo<K, V> {
     /// Two threads may do the same work at once: they come to the same numbers.
-    fn recall(&self, key: K, work: impl FnOnce() -> V) -> V {
+    fn get_or_compute(&self, key: K, work: impl FnOnce() -> V) -> V {
         let known = self.0.get(&key).map(|known| *known);
         known.unwrap_or_else(|| {
             let value = work();
@@ -128,7 +128,7 @@ impl<K: Eq + Hash, V: Copy> Memo<K, V> {
 struct Known<P: Protocol> {
     /// By the number of a node's state, like the next three.
     views: AppendOnly<Box<P::View>>,
-    sheets: AppendOnly<Sheet>,
+    facts: AppendOnly<NodeFacts>,
     outlines: AppendOnly<u32>,
     places: AppendOnly<Place>,
     /// By class: the numbers of one member's images, by permutation.
@@ -154,7 +154,7 @@ impl<P: Protocol> Known<P> {
     fn new() -> Self {
         Self {
             views: AppendOnly::new(),
-            sheets: AppendOnly::new(),
+            facts: AppendOnly::new(),
             outlines: AppendOnly::new(),
             places: AppendOnly::new(),
             classes: AppendOnly::new(),
@@ -188,11 +188,11 @@ pub struct World<P: Protocol> {
     /// Where the values of the five above came from, in the order of their numbers.
     journal: Mutex<Vec<u8>>,
     /// The numbers of these four stand in no state.
-    opinions: RwLock<Opinions>,
+    signatures: RwLock<Signatures>,
     outlines: Interner<P::Outline>,
-    /// The gists in opinions.
-    sayings: Interner<Option<Message<P>>>,
-    rumours: Interner<Option<Message<P>>>,
+    /// The gists in signatures.
+    gist_ids: Interner<Option<Message<P>>>,
+    implicit_messages: Interner<Option<Message<P>>>,
     known: Known<P>,
     properties: Vec<crate::world::protocol::Property<P>>,
     names: Vec<(&'static str, Kind)>,
@@ -227,10 +227,10 @@ impl<P: Protocol> World<P> {
             ghosts: Interner::new(),
             events: Interner::new(),
             journal: Mutex::default(),
-            opinions: RwLock::default(),
-            sayings: Interner::new(),
+            signatures: RwLock::default(),
+            gist_ids: Interner::new(),
             outlines: Interner::new(),
-            rumours: Interner::new(),
+            implicit_messages: Interner::new(),
             known: Known::new(),
             properties,
             names,

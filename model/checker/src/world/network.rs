@@ -1,7 +1,7 @@
-//! The network of a world: what is on its way between each two nodes.
+//! The network: the messages in flight between each pair of nodes.
 //!
-//! The messages between two nodes, both directions together, are a *bundle*, and a bundle has a
-//! number. Which of them are spent is for the two nodes to say, each for itself.
+//! The messages of one pair, in both directions, form an interned *bundle*. Each of the two nodes
+//! decides for itself which of them are obsolete.
 
 use super::journal::Origin;
 use super::{Message, NODES_MAX, World};
@@ -91,7 +91,7 @@ impl<P: Protocol> Ends for Asked<'_, P> {
     }
 
     fn waiting(&self, sender: usize) -> u32 {
-        self.world.sheet(self.ends[sender].node).waiting[usize::from(self.ends[1 - sender].id)]
+        self.world.facts(self.ends[sender].node).waiting[usize::from(self.ends[1 - sender].id)]
     }
 }
 
@@ -121,7 +121,7 @@ pub(super) fn unbundled(it: u32, (low, high): (u8, u8)) -> (u8, u8, u32) {
     (from, to, it >> 1)
 }
 
-/// Of so many messages an opinion has to speak, to speak of all that a bundle holds.
+/// Of so many messages a signature has to speak, to speak of all that a bundle holds.
 pub(super) fn spoken_of(bundle: &[u32]) -> u32 {
     bundle.last().map_or(0, |it| (it >> 1) + 1)
 }
@@ -137,9 +137,9 @@ impl<P: Protocol> World<P> {
         })
     }
 
-    /// Takes what was on its way between two nodes and what was sent there, and forgets what is spent.
+    /// Takes what was on its way between two nodes and what was sent there, and forgets what is obsolete.
     pub(super) fn settle(&self, bundles: [u32; 2], ends: [End; 2], may_crash: bool) -> Settled {
-        self.known.settled.recall((bundles, ends.map(|end| end.node), may_crash), || {
+        self.known.settled.get_or_compute((bundles, ends.map(|end| end.node), may_crash), || {
             self.sift(bundles, ends, &Asked { world: self, ends, may_crash })
         })
     }
@@ -184,7 +184,7 @@ impl<P: Protocol> World<P> {
 
     /// What is left of a message for a receiver that says [`Concern::Teaches`].
     pub(super) fn gist(&self, node: u32, message: u32) -> Option<u32> {
-        self.known.gists.recall([node, message], || {
+        self.known.gists.get_or_compute([node, message], || {
             let gist = self.protocol.gist(self.messages.get(message), self.viewed(node))?;
             Some(self.number_message(gist, Origin::Gist { node, message }))
         })

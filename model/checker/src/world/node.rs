@@ -1,8 +1,8 @@
-//! One node of a world: a machine, its disk, and what waits for that disk.
+//! One node of a world: a state machine, its disk, and the effects that wait for the disk.
 //!
-//! The disk follows the contract of [`ringleader_core::machine`] to the letter: writes are queued
-//! in order, each becomes durable in a step of its own, effects wait for the write they name, and
-//! a crash drops the queue and everything that waits behind it.
+//! The disk follows the contract of [`ringleader_core::machine`] exactly: writes are queued in order,
+//! each becomes durable in a separate step, an effect waits for the write that it names, and a crash
+//! drops the queue and all waiting effects.
 
 use crate::world::clock::Window;
 use crate::world::protocol::Protocol;

@@ -1,8 +1,8 @@
-//! What a world has to know about one protocol: the adapter between a machine and its explorer.
+//! The [`Protocol`] trait: the adapter between a state machine and a world.
 //!
-//! The world knows networks, disks, crashes and timers. An adapter knows what its machine asks of
-//! its host, what clients do, what may be forgotten, and what must hold. It holds no rule of the
-//! protocol itself.
+//! The world provides the network, disks, crashes and timers. An adapter serves the machine's host
+//! requests, and defines what clients do, which messages are obsolete and which properties must
+//! hold. It contains no rule of the protocol itself.
 
 use crate::world::clock::Clocks;
 use crate::world::node::{Node, Outbox};
@@ -37,11 +37,11 @@ pub trait Protocol: Explored + Ord {
     type Host: Explored + Default;
     /// What a step tells the world besides messages.
     type Event: Explored;
-    /// What the world remembers on behalf of properties: the history. Keep it minimal.
+    /// Ghost state: the history that the world keeps for its properties. Keep it minimal.
     type Ghost: Explored;
     /// Facts about a node that are worked out once per node state.
     type View: Send + Sync + 'static;
-    /// As little of a node as some properties need: many states share it, and so one verdict. `()` if
+    /// A projection: as little of a node as some properties need: many states share it, and so one verdict. `()` if
     /// every property looks at whole nodes. It mentions no replica that is interchangeable.
     type Outline: Explored + Default;
 
@@ -201,8 +201,8 @@ pub trait Protocol: Explored + Ord {
     ) -> Option<<Self::Machine as Machine>::Message> {
         Some(message.clone())
     }
-    /// Whether messages that wait for the disk are forgotten like those in the network. What is spent must
-    /// then be spent for good, whether it was sent or not.
+    /// Whether messages that wait for the disk are forgotten like those in the network. What is obsolete must
+    /// then be obsolete for good, whether it was sent or not.
     fn forgets_waiting(&self) -> bool {
         false
     }
@@ -229,7 +229,7 @@ pub trait Protocol: Explored + Ord {
     fn is_hearsay(&self, _message: &<Self::Machine as Machine>::Message) -> bool {
         false
     }
-    /// What everybody may learn from a node without a message in the network.
+    /// A node's implicit message: what any other node may learn from it without a message in the network.
     fn hearsay(&self, _from: &Node<Self>) -> Option<<Self::Machine as Machine>::Message> {
         None
     }
@@ -266,11 +266,11 @@ pub trait Protocol: Explored + Ord {
     fn after_crash(&self, _node: &Node<Self>) -> (Self::Host, LogIndex) {
         (Self::Host::default(), LogIndex::ZERO)
     }
-    /// Whether hosts do anything in their own time.
+    /// Whether hosts have background actions ("chores").
     fn has_chores(&self) -> bool {
         false
     }
-    /// What a host may do next, in its own time, by number.
+    /// The background actions that a host may take next, by number.
     fn chores(&self, _node: &Node<Self>) -> Vec<u8> {
         Vec::new()
     }
@@ -302,7 +302,7 @@ pub trait Protocol: Explored + Ord {
     }
 }
 
-/// What a message still means to its receiver.
+/// The relevance of a message to its receiver.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Concern {
     /// It may change the receiver.
@@ -310,9 +310,9 @@ pub enum Concern {
     /// It may change the receiver, but no more than its [`Protocol::gist`] would, now and later, once its
     /// sender needs no answer.
     Teaches,
-    /// The receiver would only answer it, now and later: it is spent once its sender needs no answer.
+    /// The receiver would only answer it, now and later: it is obsolete once its sender needs no answer.
     Answers,
-    /// It will do nothing any more.
+    /// It is obsolete: it will never have an effect again.
     Spent,
 }
 
@@ -323,7 +323,7 @@ impl Concern {
         if acts { Self::Acts } else { Self::Answers }
     }
 
-    /// That a message may act, or else is spent.
+    /// That a message may act, or else is obsolete.
     #[must_use]
     pub fn acts_or_spent(acts: bool) -> Self {
         if acts { Self::Acts } else { Self::Spent }

@@ -1,4 +1,4 @@
-//! What comes of an action: the definition of a step of the world.
+//! The transition function: the state that results from an action.
 
 use super::journal::Origin;
 use super::network::{EMPTY, End, bundled, link, pairs};
@@ -115,7 +115,7 @@ impl<P: Protocol> World<P> {
 
     /// The step of a node, in numbers.
     pub(super) fn outcome(&self, cause: Cause) -> Outcome {
-        self.known.steps.recall(cause, || {
+        self.known.steps.get_or_compute(cause, || {
             let (after, out) = self.work_out(cause).expect("actions are those of their state");
             let before = self.node(cause.node);
             let Outbox { sends, events, marks, .. } = out;
@@ -211,7 +211,7 @@ impl<P: Protocol> World<P> {
 
     /// The history after some events.
     pub(super) fn history(&self, ghost: u32, events: u32) -> u32 {
-        self.known.histories.recall([ghost, events], || {
+        self.known.histories.get_or_compute([ghost, events], || {
             let mut history = self.ghosts.get(ghost).clone();
             let (id, told) = self.events.get(events);
             for event in told {

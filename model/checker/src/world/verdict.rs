@@ -1,4 +1,4 @@
-//! Which properties hold in a state: one bit for each.
+//! Evaluates the properties in a state, with one result bit for each.
 
 use super::network::{EMPTY, LINKS_MAX};
 use super::{NOBODY, NODES_MAX, Numbers, State, World};
@@ -30,7 +30,8 @@ impl<P: Protocol> World<P> {
                 *to = if part == Part::OfNodes { node } else { self.outline(node) };
             }
             subject.silent = part == Part::OfNodes && state.links == [EMPTY; LINKS_MAX];
-            self.known.verdicts[part as usize].recall(subject, || self.judge(part, &subject))
+            self.known.verdicts[part as usize]
+                .get_or_compute(subject, || self.judge(part, &subject))
         };
         let parts = [Part::OfOutlines, Part::OfNodes].into_iter().filter(|&it| self.has_part(it));
         parts.map(of_part).fold(0, |verdict, bits| verdict | bits)

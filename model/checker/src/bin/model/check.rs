@@ -1,6 +1,6 @@
 //! `model list` and `model check`.
 
-use crate::output::{Meter, UNDECIDED, VIOLATED, grouped, remark, say};
+use crate::output::{Meter, UNDECIDED, VIOLATED, grouped, invocation, remark, say};
 use anyhow::{Context, Result, bail, ensure};
 use clap::{Args, ValueEnum};
 use ringleader_checker::engine::Checkpoint;
@@ -18,30 +18,30 @@ use std::time::Duration;
 pub(crate) struct Check {
     /// Models to explore [default: all].
     names: Vec<String>,
-    /// How far.
+    /// Which tier of models to check.
     #[arg(long, value_enum, default_value_t = Tier::Quick)]
     bounds: Tier,
-    /// Look for a violation of this property alone.
+    /// Look for a violation of this property only.
     #[arg(long)]
     property: Option<String>,
-    /// Give up after so many seconds per model.
+    /// Give up after this many seconds per model.
     #[arg(long, value_name = "SECONDS")]
     time_limit: Option<u64>,
-    /// Give up when the process holds so many bytes: a number, or one with K, M or G. Searches for
-    /// traps have no such limit.
+    /// Give up at this much resident memory, in bytes or with a K, M or G suffix. Does not apply to
+    /// liveness models.
     #[arg(long, value_name = "BYTES", value_parser = bytes)]
     max_memory: Option<usize>,
-    /// Go on from this file if it exists, and write it once a minute and when a limit is reached.
-    /// For one model; a search for traps writes none.
+    /// Resume from this file if it exists; save to it once a minute and when a limit is reached.
+    /// Takes a single model. Liveness models write no checkpoint.
     #[arg(long, value_name = "FILE")]
     checkpoint: Option<PathBuf>,
-    /// Who searches. Searches for traps are always our own.
-    #[arg(long, value_enum, default_value_t = Who::Own)]
-    engine: Who,
-    /// Take fingerprints of 128 bits instead of 64: 16 bytes a state, no collisions to speak of.
+    /// The search engine. Liveness models always use the built-in one.
+    #[arg(long, value_enum, default_value_t = EngineName::Own)]
+    engine: EngineName,
+    /// Use 128-bit fingerprints instead of 64-bit: 16 bytes per state, and negligible collision odds.
     #[arg(long)]
     wide: bool,
-    /// Whether states that differ only in the names of replicas are one. Off: up to n! as many.
+    /// Symmetry reduction: merge states that differ only in replica names. Off gives up to n! times as many.
     #[arg(long, value_enum, default_value_t = Symmetry::On)]
     symmetry: Symmetry,
     /// Threads [default: all cores].
@@ -62,18 +62,18 @@ pub(crate) struct Check {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
-enum Who {
-    /// Our own engine: shortest counterexamples at once, limits, checkpoints.
+enum EngineName {
+    /// The built-in engine: finds a shortest counterexample first; supports limits and checkpoints.
     Own,
-    /// Stateright's checker, the arbiter of counts: no limit of memory, and one of time only on several threads.
+    /// Stateright's checker, the reference for state counts. No memory limit; a time limit needs several threads.
     Stateright,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum Symmetry {
-    /// They are, in the models that say so.
+    /// Merge symmetric states in the models that allow it.
     On,
-    /// They are not.
+    /// Keep symmetric states apart.
     Off,
 }
 
@@ -86,16 +86,16 @@ fn bytes(text: &str) -> Result<usize, String> {
         Some(_) | None => (text, 0),
     };
     let number: usize = digits.parse().map_err(|_| "expected a number, or one with K, M or G")?;
-    number.checked_mul(1 << unit).ok_or_else(|| "more bytes than there are".to_owned())
+    number.checked_mul(1 << unit).ok_or_else(|| "the number is too large".to_owned())
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum Tier {
-    /// Seconds: what every change is checked against.
+    /// Takes seconds per model. Run it for every change.
     Quick,
-    /// Minutes: what a change of a protocol is checked against.
+    /// Takes minutes per model. Run it after changing a protocol.
     Standard,
-    /// Hours.
+    /// Takes hours.
     Deep,
 }
 
@@ -129,7 +129,7 @@ fn describe_tier(tier: Tier) -> String {
     let mut text = String::new();
     for entry in tier.models() {
         let states = match (entry.expected(), entry.pinned()) {
-            (Some(property), _) => format!("must violate {property}"),
+            (Some(property), _) => format!("expected counterexample to {property}"),
             (None, 0) => "states not counted".to_owned(),
             (None, pinned) => format!("{} states", grouped(pinned)),
         };
@@ -176,7 +176,7 @@ pub(crate) fn describe_violation(trace: &Trace, kept: Option<&Path>) -> String {
 }
 
 fn how_to_replay(trace: &Path) -> String {
-    format!("replay: cargo model replay {}", trace.display())
+    format!("replay: {} replay {}", invocation(), trace.display())
 }
 
 /// What became of one model.
@@ -210,7 +210,7 @@ impl Check {
             }
         }
         let options = self.options();
-        if self.engine == Who::Stateright {
+        if self.engine == EngineName::Stateright {
             ensure!(
                 !self.wide && self.max_memory.is_none(),
                 "stateright has no --wide or --max-memory"
@@ -218,7 +218,7 @@ impl Check {
             let is_bound = self.time_limit.is_none() || options.threads > 1;
             ensure!(is_bound, "stateright keeps a --time-limit only on several --threads");
         }
-        if self.checkpoint.is_some() && (entries.len() != 1 || self.engine != Who::Own) {
+        if self.checkpoint.is_some() && (entries.len() != 1 || self.engine != EngineName::Own) {
             bail!("--checkpoint is for one model and our own engine");
         }
         let mut checked = Vec::new();
@@ -267,8 +267,8 @@ impl Check {
         let at = |path: &PathBuf| Checkpoint { path: path.clone(), identity: String::new(), every };
         Options {
             engine: match self.engine {
-                Who::Own => Engine::Own,
-                Who::Stateright => Engine::Stateright,
+                EngineName::Own => Engine::Own,
+                EngineName::Stateright => Engine::Stateright,
             },
             time_limit: self.time_limit.map(Duration::from_secs),
             memory_bytes_max: self.max_memory,
@@ -284,7 +284,7 @@ impl Check {
         let mut text = format!(
             "{:<20} {:<10} {:>11} states {:>12} steps  depth {:>3} {:>7.1} s {:>7} CPU\n",
             entry.name(),
-            verdict_name(checked),
+            verdict_label(checked),
             grouped(report.states),
             grouped(report.transitions),
             report.depth,
@@ -303,8 +303,11 @@ impl Check {
             Verdict::Violated { property, trace: steps } => {
                 if checked.must_fail == Some(*property) {
                     let count = steps.steps.len();
-                    let _ =
-                        writeln!(text, "{:<20} {property} falls, as it must: {count} steps", "");
+                    let _ = writeln!(
+                        text,
+                        "{:<20} expected counterexample to {property}: {count} steps",
+                        ""
+                    );
                     if let Some(path) = trace {
                         let _ = writeln!(text, "{:<20} {}", "", how_to_replay(path));
                     }
@@ -313,12 +316,18 @@ impl Check {
                 let _ = write!(text, "\n{}", describe_violation(steps, trace.as_deref()));
             }
             Verdict::Vacuous { missing } => {
-                let _ = writeln!(text, "{:<20} never happened: {}", "", missing.join("; "));
+                let _ = writeln!(text, "{:<20} never reached: {}", "", missing.join("; "));
+            }
+            Verdict::Holds if checked.must_fail.is_some() => {
+                let _ = writeln!(text, "{:<20} the expected counterexample was not found", "");
             }
             Verdict::Holds if !checked.expected_count => {
                 let pinned = grouped(entry.pinned());
-                let _ =
-                    writeln!(text, "{:<20} pinned were {pinned}: protocol or world changed", "");
+                let _ = writeln!(
+                    text,
+                    "{:<20} expected {pinned} states: the protocol or the model changed",
+                    ""
+                );
             }
             Verdict::Incomplete { out_of } => {
                 let _ =
@@ -343,7 +352,7 @@ fn describe_sum(checked: &[Checked]) -> String {
     let name = format!("{} models", checked.len());
     let (states, steps) = (grouped(states), grouped(steps));
     let cpu = cpu.map_or_else(|| "-".to_owned(), |it| format!("{it:.1} s"));
-    let verdict = if checked.iter().all(is_as_expected) { "as expected" } else { "not so" };
+    let verdict = if checked.iter().all(is_as_expected) { "as expected" } else { "FAILED" };
     format!(
         "{name:<20} {verdict:<11} {states:>11} states {steps:>12} steps  {:>9} {wall:>7.1} s {cpu:>7} CPU\n",
         ""
@@ -353,9 +362,9 @@ fn describe_sum(checked: &[Checked]) -> String {
 /// How fast, in how much memory, and how sure.
 fn describe_cost(report: &Report) -> String {
     let rate = rate(report.transitions, report);
-    let mut text = format!("{} steps a second", grouped(rate));
+    let mut text = format!("{} steps per second", grouped(rate));
     if let Some(bytes) = bytes_per_state(report) {
-        let _ = write!(text, ", {bytes:.1} bytes a state");
+        let _ = write!(text, ", {bytes:.1} bytes per state");
     }
     if let Some(odds) = report.collision_odds {
         let _ = write!(text, ", odds of a missed state {odds:.0e}");
@@ -392,6 +401,14 @@ fn verdict_name(checked: &Checked) -> &'static str {
     }
 }
 
+/// The verdict as the text output shows it.
+fn verdict_label(checked: &Checked) -> &'static str {
+    match verdict_name(checked) {
+        "refuted" => "expected",
+        name => name,
+    }
+}
+
 /// It holds; or it must not, and does not.
 fn is_as_expected(checked: &Checked) -> bool {
     ["holds", "refuted"].contains(&verdict_name(checked))
@@ -419,6 +436,7 @@ fn model_value(checked: &Checked) -> Value {
     let Checked { entry, report, trace, .. } = checked;
     let mut value = json!({
         "name": entry.name(),
+        "protocol": entry.subject(),
         "bounds": entry.describe_bounds(),
         "properties": checked.properties,
         "states": report.states,

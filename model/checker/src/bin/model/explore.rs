@@ -9,9 +9,9 @@ use std::process::ExitCode;
 
 #[derive(Args)]
 pub(crate) struct Explore {
-    /// The model to walk through.
+    /// The model to explore.
     name: String,
-    /// Where the explorer is served.
+    /// The address on which to serve the explorer.
     #[arg(long, default_value = "127.0.0.1:3000")]
     address: SocketAddr,
 }
@@ -22,7 +22,7 @@ impl Explore {
         // The explorer takes any failure to listen for a bug: say what is wrong before it does.
         let free = TcpListener::bind(self.address);
         drop(free.with_context(|| format!("cannot listen on {}", self.address))?);
-        say(&format!("walk through {} at http://{}/\n", model.name(), self.address))?;
+        say(&format!("explore {} at http://{}/\n", model.name(), self.address))?;
         model.explore(self.address);
         Ok(ExitCode::SUCCESS)
     }

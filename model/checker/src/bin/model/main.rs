@@ -1,4 +1,4 @@
-//! `model`: explores the protocols, replays what it finds, and breaks them on purpose.
+//! `model`: checks the protocol models, replays counterexamples and runs mutation tests.
 
 mod check;
 mod explore;
@@ -8,30 +8,31 @@ mod quorum;
 mod random;
 mod replay;
 
-use clap::{Parser, Subcommand};
+use clap::{CommandFactory, Parser, Subcommand};
+use clap_complete::Shell;
 use std::os::unix::process::CommandExt;
 use std::process::{Command, ExitCode};
 
-/// Explores the protocol machines exhaustively within stated bounds: the same machines that the
-/// server runs.
+/// Model-check Ringleader's protocols within stated bounds. The models run the same state machines
+/// as the server.
 #[derive(Parser)]
 #[command(
     name = "model",
     version,
     after_help = "Examples:
-  cargo model list
-  cargo model check
-  cargo model check replication reads --json
-  cargo model check r3-t3-c2-x1 --checkpoint target/search --max-memory 8G
-  cargo model random r5-t2-c2-x1 --steps 10000000
-  cargo model check textbook && cargo model replay target/model/textbook.trace --html trace.html
-  cargo model explore even
-  cargo model mutants ack-before-fsync
-  cargo model mutants ack-before-fsync --smallest
-  cargo model quorum --copies 2
+  model list
+  model check
+  model check replication reads --json
+  model check r3-t3-c2-x1 --checkpoint search.bin --max-memory 8G
+  model random r5-t2-c2-x1 --steps 10000000
+  model check textbook && model replay target/model/textbook.trace --html trace.html
+  model explore even
+  model mutants ack-before-fsync
+  model quorum --copies 2
 
-Exit codes: 0 as expected, 1 violated (for mutants: a survivor, or with --smallest a smaller model
-that notices), 2 unusable arguments or input, 3 undecided (out of time or memory), 101 did not build."
+Exit codes: 0 as expected, 1 a property is violated (for mutants: one survived, or with --smallest
+a smaller model kills it), 2 bad arguments or input, 3 undecided (out of time or memory),
+101 a build failed."
 )]
 struct Arguments {
     #[command(subcommand)]
@@ -40,20 +41,25 @@ struct Arguments {
 
 #[derive(Subcommand)]
 enum Subcommands {
-    /// List the models, tier by tier: what each asks, its bounds, its states.
+    /// List the models of each tier with their purpose, bounds, state count and properties.
     List,
-    /// Explore models to the end, and draw the shortest counterexample if one is not expected.
+    /// Explore models exhaustively, and draw the shortest counterexample to an unexpected violation.
     Check(check::Check),
-    /// Walk through a model at random, where there are too many states to visit all.
+    /// Take random walks through a model that is too large to explore exhaustively.
     Random(random::Random),
-    /// Walk through a model in the browser, step by step. Without symmetry: it may have more states than listed.
+    /// Step through a model in the browser. Symmetry reduction is off, so it may have more states than listed.
     Explore(explore::Explore),
-    /// Take the steps of a recorded trace again, and draw them. Ends with 1 if the violation occurs.
+    /// Replay a recorded trace and draw it. Exits with 1 if the violation occurs.
     Replay(replay::Replay),
-    /// Break one rule after another, and see the model notice.
+    /// Run mutation tests: break one rule at a time, and check that each mutant is killed. Needs a source checkout.
     Mutants(mutants::Mutants),
-    /// Print the strongest guarantee of every (N, R, W), strict and sloppy, with and without repair.
+    /// Print the strongest guarantee of each (N, R, W) quorum: strict and sloppy, with and without read repair.
     Quorum(quorum::QuorumTable),
+    /// Print a shell completion script.
+    Completions {
+        /// The shell to write the script for.
+        shell: Shell,
+    },
 }
 
 fn main() -> ExitCode {
@@ -69,6 +75,7 @@ fn main() -> ExitCode {
         Subcommands::Replay(command) => command.run(),
         Subcommands::Mutants(command) => command.run(),
         Subcommands::Quorum(command) => command.run(),
+        Subcommands::Completions { shell } => completions(shell),
     };
     result.unwrap_or_else(|error| {
         output::remark(&format!("model: {error:#}\n"));
@@ -76,9 +83,16 @@ fn main() -> ExitCode {
     })
 }
 
-/// A search reads its tables at random, and finds them up to a third sooner in huge pages. The C library puts
-/// its heap there only if it is told so before a program starts: so this one starts anew, in place, unless its
-/// user has tuned that library.
+fn completions(shell: Shell) -> anyhow::Result<ExitCode> {
+    // Through a buffer, because `generate` panics on a write error.
+    let mut script = Vec::new();
+    clap_complete::generate(shell, &mut Arguments::command(), "model", &mut script);
+    output::say(&String::from_utf8_lossy(&script))?;
+    Ok(ExitCode::SUCCESS)
+}
+
+/// A search accesses its tables at random, and runs up to a third faster on huge pages. glibc reads that
+/// setting only at startup, so the program re-executes itself with it, unless the user has set the variable.
 fn ask_for_huge_pages() {
     const TUNABLES: &str = "GLIBC_TUNABLES";
     if cfg!(target_env = "gnu")

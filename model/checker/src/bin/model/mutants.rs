@@ -1,4 +1,4 @@
-//! `model mutants`: the gate that shows that models, simulator and tests notice.
+//! `model mutants`: mutation tests. Each mutant must be killed by a model, the simulator or a test.
 
 use crate::output::{BROKEN, UNDECIDED, VIOLATED, remark, say};
 use anyhow::{Context, Result, bail, ensure};
@@ -14,30 +14,29 @@ use std::time::Instant;
 #[derive(Args)]
 #[expect(clippy::struct_excessive_bools, reason = "independent switches of a command line")]
 pub(crate) struct Mutants {
-    /// Mutants to try [default: all]: files of model/mutants, without their ending.
+    /// Mutants to run [default: all]: file names in model/mutants, without the extension.
     names: Vec<String>,
-    /// Only those that this is to notice.
-    #[arg(long, value_enum, value_name = "WHAT")]
+    /// Run only the mutants that this kind of check should kill.
+    #[arg(long, value_enum, value_name = "CHECK")]
     by: Option<By>,
-    /// Leave out the few that need a build of their own: a minute each.
+    /// Run only the mutants that can share one build. Each of the others takes a minute to compile.
     #[arg(long)]
     together: bool,
-    /// Try each first in every model with its property and fewer states than the one it names.
-    /// None of them may notice.
+    /// Also check that no smaller model with the same property kills the mutant.
     #[arg(long)]
     smallest: bool,
-    /// Only list them.
+    /// List the mutants without running them.
     #[arg(long)]
     list: bool,
     /// Print one JSON document on standard output.
     #[arg(long)]
     json: bool,
-    /// Build the server with this mutant planted, and say where it is.
+    /// Build the server with this mutant, and print its path.
     #[arg(long, value_name = "NAME", conflicts_with_all = ["names", "list"])]
     build_server: Option<String>,
 }
 
-/// What notices mutants.
+/// The kinds of check that kill mutants.
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum By {
     Model,
@@ -46,7 +45,7 @@ enum By {
 }
 
 impl By {
-    fn is_to_notice(self, mutant: &Mutant) -> bool {
+    fn should_kill(self, mutant: &Mutant) -> bool {
         self == match mutant.check {
             Check::Model { .. } => Self::Model,
             Check::Simulator { .. } => Self::Simulator,
@@ -69,11 +68,11 @@ struct Tried {
 }
 
 enum Outcome {
-    /// What was to fall fell.
+    /// The expected check failed.
     Killed(Kill),
-    /// It fell already in this model, which is smaller than the one that the mutant names.
+    /// This model kills it, although it is smaller than the one that the mutant names.
     Oversized(&'static str),
-    /// It did not fall in this model, test or the simulator.
+    /// This model, this test or the simulator did not kill it.
     Survived(String),
     /// The time ran out in this model, or in the simulator.
     Undecided(String),
@@ -81,9 +80,9 @@ enum Outcome {
     Broken(String),
 }
 
-/// How a mutant was noticed.
+/// How a mutant was killed.
 struct Kill {
-    /// The property, the promise or the test that fell.
+    /// The property that was violated, or the test that failed.
     property: String,
     /// Steps of a counterexample, or seeds that it took; 0 for a test.
     depth: u64,
@@ -99,7 +98,7 @@ impl Mutants {
             return build_server(&root, &select(&all, std::slice::from_ref(name))?[0]);
         }
         let mut mutants = select(&all, &self.names)?;
-        mutants.retain(|mutant| self.by.is_none_or(|by| by.is_to_notice(mutant)));
+        mutants.retain(|mutant| self.by.is_none_or(|by| by.should_kill(mutant)));
         if self.list {
             for Mutant { name, check, rule, .. } in &mutants {
                 let (by, expected) = (check.name(), fit(check.expected()));
@@ -113,7 +112,7 @@ impl Mutants {
             if self.together {
                 return Err(error.context("before any mutant, with all in one build"));
             }
-            remark(&format!("{error:#}\nso each mutant has a build of its own\n"));
+            remark(&format!("{error:#}\nfalling back to one build per mutant\n"));
             planted.clear();
             workshop.restore()?;
             self.control(&workshop, &mutants).context("before any mutant")?;
@@ -137,14 +136,14 @@ impl Mutants {
             workshop.restore()?;
             self.control(&workshop, &alone).context("after the last mutant")?;
         }
-        ensure!(!tried.is_empty(), "no mutant was tried: none is as asked for");
+        ensure!(!tried.is_empty(), "no mutant matches these options");
         if self.json {
             say(&format!("{:#}\n", document(&tried)))?;
         } else {
             let killed = tried.iter().filter(|it| matches!(it.outcome, Outcome::Killed(_)));
             say(&format!("{} of {} mutants killed\n", killed.count(), tried.len()))?;
             if let Some(seeds) = median_seeds(&tried) {
-                say(&format!("the simulator took {seeds} seeds in the median\n"))?;
+                say(&format!("the simulator needed a median of {seeds} seeds\n"))?;
             }
         }
         Ok(exit_code(&tried))
@@ -173,7 +172,7 @@ impl Mutants {
         Ok(tried)
     }
 
-    /// What is to notice the mutants holds while nothing is broken. Otherwise a kill would say nothing.
+    /// The control run: every check must pass without a mutant, or a kill would prove nothing.
     fn control(&self, workshop: &Workshop, mutants: &[Mutant]) -> Result<()> {
         let checks = || mutants.iter().map(|mutant| &mutant.check);
         if checks().any(|check| matches!(check, Check::Simulator { .. })) {
@@ -240,7 +239,7 @@ impl Mutants {
         }
     }
 
-    /// Tries a mutant where it must not be noticed, then where it must: last in `named`, for its counterexample.
+    /// Tries a mutant where it must survive, then where it must be killed: last in `named`, for its counterexample.
     fn try_models(
         &self,
         workshop: &Workshop,
@@ -267,7 +266,7 @@ impl Mutants {
         try_in(named)
     }
 
-    /// The models in which a mutant must not be noticed.
+    /// The models in which a mutant must survive.
     fn smaller_models(&self, check: &Check) -> Vec<&'static str> {
         match check {
             Check::Model { model, property } if self.smallest => models::smaller(model, property),
@@ -409,18 +408,24 @@ fn describe(tried: &Tried) -> String {
         Outcome::Killed(Kill { property, depth, diagram }) => match check {
             Check::Model { model, .. } => {
                 format!(
-                    "{head}  {property} falls in model {model} after {depth} steps\n\n{diagram}\n"
+                    "{head}  {property} is violated in model {model} after {depth} steps\n\n{diagram}\n"
                 )
             }
             Check::Simulator { .. } => {
-                format!("{head}  {property} falls in the simulator, at seed {depth}\n\n{diagram}\n")
+                format!(
+                    "{head}  {property} is violated in the simulator, at seed {depth}\n\n{diagram}\n"
+                )
             }
             Check::Test(test) => format!("{head}  {}: {property} fails\n", test.target),
         },
         Outcome::Oversized(model) => {
-            format!("{head}  {expected} falls already in {model}: name that model, not {by}\n")
+            format!(
+                "{head}  {expected} is already violated in the smaller model {model}: name it instead of {by}\n"
+            )
         }
-        Outcome::Survived(within) => format!("{head}  {expected} should fall in {within}\n"),
+        Outcome::Survived(within) => {
+            format!("{head}  {within} did not kill it; expected: {expected}\n")
+        }
         Outcome::Undecided(within) => format!("{head}  the time ran out in {within}\n"),
         Outcome::Broken(reason) => format!("{head}  {reason}\n"),
     }

@@ -1,4 +1,4 @@
-//! Exit codes, numbers and progress, the same in every command.
+//! Exit codes, number formatting and progress output, shared by all commands.
 
 use ringleader_checker::search::Progress;
 use std::io::{IsTerminal, Write};
@@ -27,6 +27,12 @@ pub(crate) fn say(text: &str) -> anyhow::Result<()> {
 /// Writes to standard error. If nobody listens there, the work goes on.
 pub(crate) fn remark(text: &str) {
     let _ = std::io::stderr().write_all(text.as_bytes());
+}
+
+/// The command by which the user started this program: the alias in a checkout, or the installed name.
+pub(crate) fn invocation() -> &'static str {
+    let is_ours = std::env::var_os("CARGO_PKG_NAME").is_some_and(|it| it == env!("CARGO_PKG_NAME"));
+    if is_ours { "cargo model" } else { "model" }
 }
 
 /// `1234567` as `1,234,567`.

@@ -15,15 +15,15 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 #[derive(Args)]
 #[command(after_help = "Examples:
-  cargo model quorum --copies 2
-  cargo model quorum --copies 3 --only 3,2,2 --counterexamples
-  cargo model quorum --markdown
+  model quorum --copies 2
+  model quorum --copies 3 --only 3,2,2 --counterexamples
+  model quorum --markdown
 
-Each line is the strongest guarantee that no state within the bounds contradicts, and the number of
-steps of the shortest counterexample to the next stronger one. docs/internals/quorums.md says what the bounds
-are and what the guarantees mean.")]
+Each line gives the strongest guarantee that holds within the bounds, and the length of the shortest
+counterexample to the next stronger one. docs/internals/quorums.md in the repository defines the
+bounds and the guarantees.")]
 pub(crate) struct QuorumTable {
-    /// Most copies.
+    /// The largest replication factor N.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..=3))]
     copies: u8,
     /// Only these N, R and W.
@@ -100,7 +100,7 @@ impl QuorumTable {
             let _ = writeln!(text, "{}", line(it));
             if let Some((guarantee, trace)) = it.next_stronger().filter(|_| self.counterexamples) {
                 let drawn = diagram::text(trace);
-                let _ = writeln!(text, "\n{} falls:\n\n{drawn}", guarantee.name());
+                let _ = writeln!(text, "\n{} is violated:\n\n{drawn}", guarantee.name());
             }
         }
         let states = grouped(explored.iter().map(|it| it.states).sum());

@@ -13,7 +13,7 @@ use std::process::ExitCode;
 pub(crate) struct Replay {
     /// A trace that `model check` wrote.
     trace: PathBuf,
-    /// Also draw it as a page of its own.
+    /// Also write it as a self-contained HTML page.
     #[arg(long, value_name = "FILE")]
     html: Option<PathBuf>,
 }
@@ -46,7 +46,7 @@ impl Replay {
         );
         let replayed = entry.replay(&trace).with_context(|| path.to_string())?;
         let (verdict, code) = if !entry.judges_states(property) {
-            (format!("{property} is about what can follow; `model check {model}` decides it"), 0)
+            (format!("{property} is a liveness property; `model check {model}` decides it"), 0)
         } else if replayed.violated.contains(&property) {
             (format!("violated here: {}", replayed.violated.join(", ")), VIOLATED)
         } else {

@@ -1,5 +1,4 @@
-//! The models of the register with N copies: those that hold, and the promises that textbooks make
-//! and that must fail.
+//! Models of the quorum register: those that hold, and common claims that have a counterexample.
 
 use crate::check::liveness::Goal;
 use crate::protocols::Entry;
@@ -120,7 +119,7 @@ pub fn quick() -> Vec<Entry<QuorumProtocol>> {
         ),
         entry(
             "abd-writers",
-            "N=2 R=1 W=2: whether writers who ask first are linearizable",
+            "N=2 R=1 W=2: whether writers that query a quorum first are linearizable",
             register(2, two_writers(2, 1, 2, Mode::AskFirst), &strong),
             &WRITE_BACK,
             751,
@@ -132,10 +131,10 @@ pub fn quick() -> Vec<Entry<QuorumProtocol>> {
             &ONE_WRITE_OF_TWO,
             6_791,
         ),
-        entry("sloppy", "N=1 and stand-ins: what is left", sloppy, &SLOPPY, 445),
+        entry("sloppy", "N=1 with hinted handoff: which guarantees remain", sloppy, &SLOPPY, 445),
         entry(
             "rings",
-            "whether a coordinator with an old ring is kept out",
+            "whether a coordinator with an old ring is rejected",
             rings(ForeignEpoch::Refuse, &strong),
             &RINGS,
             67,
@@ -215,7 +214,7 @@ fn with_crashes() -> Vec<Entry<QuorumProtocol>> {
         ),
         crash(
             "rings-crash",
-            "N=1 and two rings: whether a ring that was told survives",
+            "N=1 and two rings: whether a ring update survives a crash",
             slow,
             told_of_a_ring(),
             &RINGS_CRASH,
@@ -223,7 +222,7 @@ fn with_crashes() -> Vec<Entry<QuorumProtocol>> {
         ),
         crash(
             "quorum-restart",
-            "whether answers to a question from before a crash count after it",
+            "whether replies to a request from before a crash count after it",
             Fsync::Immediate,
             register(2, vec![client(2, &[write]), client(3, &[read, read])], &regular),
             &RESTART,
@@ -268,7 +267,13 @@ fn with_patience() -> Vec<Entry<QuorumProtocol>> {
                 reached: everybody_was_answered,
                 judged: has_patience,
             }),
-            ..entry("quorum-retry", "whether an answer stays possible", again, &[], 5_587)
+            ..entry(
+                "quorum-retry",
+                "liveness: whether a request can always complete",
+                again,
+                &[],
+                5_587,
+            )
         },
         entry(
             "quorum-patient",
@@ -280,7 +285,13 @@ fn with_patience() -> Vec<Entry<QuorumProtocol>> {
             &PATIENT,
             186,
         ),
-        entry("quorum-gives-up", "what is unknown after giving up", impatient, &IMPATIENT, 2_052),
+        entry(
+            "quorum-gives-up",
+            "the outcome of a request that times out",
+            impatient,
+            &IMPATIENT,
+            2_052,
+        ),
     ]
 }
 
@@ -327,16 +338,20 @@ pub fn refuted() -> Vec<Entry<QuorumProtocol>> {
             "N=2 R=W=1: R + W <= N, a stale read",
             register(2, write_and_two_reads(2, 1, 1, Mode::NoRepair), &[Regular]),
         ),
-        must_fail("textbook", "N=3 R=W=2: R + W > N, new then old", inverted(2, 2, Mode::NoRepair)),
+        must_fail(
+            "textbook",
+            "N=3 R=W=2: R + W > N, a new-old inversion",
+            inverted(2, 2, Mode::NoRepair),
+        ),
         must_fail(
             "textbook-repair",
             "N=3 R=W=2: the same with asynchronous read repair",
             inverted(2, 2, Mode::Asynchronous),
         ),
-        must_fail("write-all", "N=3 R=1 W=3: new then old", inverted(1, 3, Mode::NoRepair)),
+        must_fail("write-all", "N=3 R=1 W=3: a new-old inversion", inverted(1, 3, Mode::NoRepair)),
         must_fail(
             "write-back-alone",
-            "N=3 R=W=2: write-back without asking first, two writers",
+            "N=3 R=W=2: write-back without a query phase, two writers",
             register(3, two_writers(3, 2, 2, Mode::Blocking), &[Linearizable]),
         ),
         must_fail(
@@ -344,7 +359,7 @@ pub fn refuted() -> Vec<Entry<QuorumProtocol>> {
             "N=3: a read of R=1 beside writes of W=2",
             register(3, mixed_quorums(1), &[Regular]),
         ),
-        must_fail("sloppy-strong", "N=1 and one stand-in: ABD in a sloppy quorum", sloppy),
+        must_fail("sloppy-strong", "N=1 and one fallback node: ABD in a sloppy quorum", sloppy),
         must_fail(
             "rings-accepted",
             "two views of the ring, and nobody refuses",
@@ -370,7 +385,7 @@ pub fn standard() -> Vec<Entry<QuorumProtocol>> {
     vec![
         entry(
             "abd-two-writers",
-            "N=3 R=W=2: two writers who ask first and read",
+            "N=3 R=W=2: two writers that query first, and read",
             register(3, vec![client(3, &[write, read]), client(4, &[write, read])], &strong),
             &WRITE_BACK,
             183_211,

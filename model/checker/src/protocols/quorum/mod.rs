@@ -1,5 +1,4 @@
-//! A register with N copies in a world: what its clients do, what they may rely on, what may be
-//! forgotten.
+//! The adapter of the quorum register: its clients, its properties and its obsolete messages.
 
 pub mod catalog;
 pub mod table;

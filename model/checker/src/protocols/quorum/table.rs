@@ -1,7 +1,7 @@
-//! Which guarantee holds for which (N, R, W) and mode: every cell explored to its end.
+//! Which guarantee holds for each (N, R, W) and mode. Every cell of the table is explored exhaustively.
 //!
-//! One search per cell finds the shortest way to break each guarantee: breadth first, level by
-//! level, on one thread, with whole states compared and not fingerprints.
+//! One single-threaded breadth-first search per cell finds a shortest counterexample to each
+//! guarantee. It compares whole states, not fingerprints.
 
 use crate::protocols::quorum::{Asked, Client, QuorumProtocol};
 use crate::report::counterexample::narrate;
@@ -286,7 +286,7 @@ impl Explored {
         })
     }
 
-    /// "regular; linearizable falls in 12".
+    /// "regular; linearizable violated in 12".
     #[must_use]
     pub fn describe(&self) -> String {
         let strongest = self.strongest();
@@ -295,7 +295,7 @@ impl Explored {
         match self.next_stronger() {
             None => holds,
             Some((guarantee, trace)) => {
-                format!("{holds}; {} falls in {}", guarantee.words(), trace.steps.len())
+                format!("{holds}; {} violated in {}", guarantee.words(), trace.steps.len())
             }
         }
     }

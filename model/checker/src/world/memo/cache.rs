@@ -1,4 +1,4 @@
-//! What one thread remembers of what all threads know: bounded, and without a lock.
+//! A bounded, thread-local hash table for memoized results.
 
 use prefetch_index::prefetch_index;
 
@@ -70,7 +70,7 @@ impl<const N: usize, V: Copy + Default, A: Copy> Cache<N, V, A> {
 
     /// A key that will soon be asked for: its place is fetched from memory meanwhile.
     #[inline]
-    pub(crate) fn foresee(&self, words: [u32; N]) -> Key<N> {
+    pub(crate) fn prefetch(&self, words: [u32; N]) -> Key<N> {
         let key = Key::new(words);
         prefetch_index(&self.slots, (key.hash >> self.shift) as usize);
         key
@@ -100,7 +100,7 @@ impl<const N: usize, V: Copy + Default, A: Copy> Cache<N, V, A> {
 
     /// What is kept under a key; otherwise what `work` finds.
     #[inline]
-    pub(crate) fn recall(&mut self, key: &Key<N>, work: impl FnOnce() -> V) -> V {
+    pub(crate) fn get_or_compute(&mut self, key: &Key<N>, work: impl FnOnce() -> V) -> V {
         self.get(key).unwrap_or_else(|| self.put(key, work()))
     }
 
@@ -159,8 +159,10 @@ mod tests {
     fn a_cache_grows_and_keeps_what_it_has() {
         let mut cache = Cache::<1, u32>::with_bits(14);
         for number in 0..10_000 {
-            assert_eq!(cache.recall(&cache.foresee([number]), || number), number);
+            assert_eq!(cache.get_or_compute(&cache.prefetch([number]), || number), number);
         }
-        assert!((0..10_000).all(|it| cache.recall(&Key::new([it]), || unreachable!()) == it));
+        assert!(
+            (0..10_000).all(|it| cache.get_or_compute(&Key::new([it]), || unreachable!()) == it)
+        );
     }
 }

@@ -1,15 +1,14 @@
-//! What holds for one node's state holds, under other names, for its whole class.
+//! Computes a result for the canonical member of a symmetry class, and renames it for the others.
 //!
-//! So a desk asks about the first member of each class only, and renames the answer (moves it renames itself):
-//! up to six states share the work among three nodes, and 120 among five. `World::advance` does not: if a rule
-//! depended on names after all, the two would count differently.
+//! Up to 6 node states share the work with three nodes, and 120 with five. `World::advance` does not
+//! use this shortcut, so a rule that depends on replica names makes the two engines disagree.
 
 use crate::world::World;
 use crate::world::memo::signature::Shared;
 use crate::world::protocol::Protocol;
 
-/// A node's state as the first member of its class under other names.
-pub(in crate::world) struct Alike<'w, P: Protocol> {
+/// A node's state as the canonical member of its class under other names.
+pub(in crate::world) struct Canonical<'w, P: Protocol> {
     world: &'w World<P>,
     node: u32,
     /// That member.
@@ -19,27 +18,27 @@ pub(in crate::world) struct Alike<'w, P: Protocol> {
 }
 
 impl<P: Protocol> World<P> {
-    pub(in crate::world) fn alike(&self, node: u32) -> Alike<'_, P> {
+    pub(in crate::world) fn canonical(&self, node: u32) -> Canonical<'_, P> {
         if self.symmetry.is_trivial() {
-            return Alike { world: self, node, first: node, permutation: 0 };
+            return Canonical { world: self, node, first: node, permutation: 0 };
         }
         let (place, images) = self.member(node);
-        Alike { world: self, node, first: images[0], permutation: place.permutation.into() }
+        Canonical { world: self, node, first: images[0], permutation: place.permutation.into() }
     }
 }
 
-impl<P: Protocol> Alike<'_, P> {
-    /// By the name that a node has for the first member: its name for this one.
+impl<P: Protocol> Canonical<'_, P> {
+    /// By the name that a node has for the canonical member: its name for this one.
     fn names(&self) -> impl Iterator<Item = (u8, u8)> {
         (0..).zip(self.world.permutations().get(self.permutation).iter().copied())
     }
 
-    /// What the first member calls a node.
+    /// What the canonical member calls a node.
     fn there(&self, id: u8) -> u8 {
         self.names().find(|&(_, here)| here == id).expect("every node has a name").0
     }
 
-    /// What becomes of this one, where that becomes of the first member.
+    /// What becomes of this one, where that becomes of the canonical member.
     fn here(&self, after: u32) -> u32 {
         if self.permutation == 0 {
             return after;
@@ -51,12 +50,12 @@ impl<P: Protocol> Alike<'_, P> {
         images[self.world.permutations().in_turn(place.permutation.into(), self.permutation)]
     }
 
-    /// [`World::opinions`].
-    pub(in crate::world) fn opinions(&self, may_crash: bool, messages: u32) -> Shared {
-        let known = self.world.opinions(self.first, may_crash, messages);
+    /// [`World::signatures`].
+    pub(in crate::world) fn signatures(&self, may_crash: bool, messages: u32) -> Shared {
+        let known = self.world.signatures(self.first, may_crash, messages);
         let mut shared = known;
         for (there, here) in self.names() {
-            shared.opinions[usize::from(here)] = known.opinions[usize::from(there)];
+            shared.signatures[usize::from(here)] = known.signatures[usize::from(there)];
         }
         shared
     }

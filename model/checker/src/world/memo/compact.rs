@@ -1,4 +1,4 @@
-//! A state with as many words as its world needs; as bytes; as a fingerprint.
+//! A state sized for its number of nodes, with its byte encoding and its fingerprint.
 
 use crate::engine::Found;
 use crate::engine::fingerprint::{Fingerprint, Width, chain};

@@ -1,8 +1,7 @@
-//! Numbers for values: equal values get equal numbers, so that a world's state is a handful of
-//! small integers instead of a tree of collections.
+//! Interning: equal values get equal ids, so a state is a few integers instead of a tree of collections.
 //!
-//! Numbers are given in the order of first sight, which differs between runs when several threads
-//! explore. That changes no verdict and no count: within one run the numbering is injective.
+//! Ids are assigned in order of first use, which varies between multi-threaded runs. Verdicts and
+//! counts do not vary, because the numbering is injective within a run.
 
 use hashbrown::HashTable;
 use rustc_hash::FxBuildHasher;

@@ -1,13 +1,13 @@
-//! The stages that take moves, and forget what is spent on the links that they touch.
+//! The stages that apply moves and drop obsolete messages from the links that they touch.
 //!
-//! A link is looked up as its moving end sees it: as if that were the lower end. So the half of the key that
-//! belongs to the move is ready in the [`Move`], and the half that belongs to the state in its [`Frame`].
+//! A link is looked up from the side of the node that moves, as if that node had the lower id. Half of
+//! the key is then precomputed in the [`Move`], and the other half in the state's [`Frame`].
 
 #![expect(clippy::needless_bitwise_bool, reason = "a branch that cannot be guessed costs more")]
 
 use super::compact::Compact;
 use super::stages::{Batch, Successor, ids};
-use super::{GROUP_BITS, Move, Shelves, nth_other};
+use super::{GROUP_BITS, Move, Tables, nth_other};
 use crate::world::NODES_MAX;
 use crate::world::memo::cache::Key;
 use crate::world::network::{EMPTY, ENDS, End, link};
@@ -18,11 +18,11 @@ use std::hint::select_unpredictable;
 /// What the nodes of a state see of their links.
 #[derive(Clone, Copy)]
 pub(super) struct Frame<const N: usize> {
-    /// By node, and by [`nth_other`] under the names that the first member of its class uses.
+    /// By node, and by [`nth_other`] under the names that the canonical member of its class uses.
     sides: [[Side; NODES_MAX - 1]; N],
-    /// The least of those on their cards.
+    /// The minimum of the nodes' horizons.
     horizon: [u32; 2],
-    /// Of so many messages opinions have to speak here.
+    /// How many messages a signature must classify to cover this state.
     messages: u32,
 }
 
@@ -32,7 +32,7 @@ pub(super) struct Frame<const N: usize> {
 struct Side {
     bundle: u32,
     /// Of the other end, by whether a crash may follow.
-    opinions: [u32; 2],
+    signatures: [u32; 2],
     way: Way,
 }
 
@@ -53,17 +53,17 @@ impl Way {
     }
 }
 
-/// On this link of a successor something may be spent.
+/// A link of a successor that may hold obsolete messages.
 #[derive(Clone, Copy, Default)]
-pub(super) struct Doubt {
+pub(super) struct DirtyLink {
     key: Key<4>,
     of: u32,
     way: Way,
 }
 
-/// Some of what waits for the disks at the ends of a successor's link is needless.
+/// Obsolete messages that wait for an fsync at either end of a successor's link.
 #[derive(Clone, Copy, Default)]
-pub(super) struct Silence {
+pub(super) struct ObsoleteSends {
     needless: [u32; 2],
     of: u32,
     way: Way,
@@ -75,38 +75,38 @@ impl<const N: usize> Frame<N> {
     }
 }
 
-impl<const N: usize, const L: usize> Shelves<'_, N, L> {
+impl<const N: usize, const L: usize> Tables<'_, N, L> {
     #[inline(always)]
     pub(super) fn draw(&self, frame: &mut Frame<N>, state: &Compact<N, L>) {
         let (mut horizon, mut messages) = ([u32::MAX; 2], 0);
         for &node in &state.nodes {
-            let card = &self.cards[node as usize];
-            horizon = [horizon[0].min(card.horizon[0]), horizon[1].min(card.horizon[1])];
-            messages = messages.max(card.messages);
+            let row = &self.node_rows[node as usize];
+            horizon = [horizon[0].min(row.horizon[0]), horizon[1].min(row.horizon[1])];
+            messages = messages.max(row.messages);
         }
         for (&(low, high), &on_link) in ENDS.iter().zip(&state.links) {
-            let label = &self.labels[on_link as usize];
-            messages = messages.max(label.messages);
-            for (id, other, bundle) in [(low, high, on_link), (high, low, label.flipped)] {
+            let row = &self.bundle_rows[on_link as usize];
+            messages = messages.max(row.messages);
+            for (id, other, bundle) in [(low, high, on_link), (high, low, row.flipped)] {
                 let names = &self.renaming(state.nodes[usize::from(id)]).nodes;
                 let nth = nth_other(names[usize::from(id)], names[usize::from(other)]);
-                let said = &self.cards[state.nodes[usize::from(other)] as usize].opinions;
-                let opinions = [said[0][nth_other(other, id)], said[1][nth_other(other, id)]];
+                let said = &self.node_rows[state.nodes[usize::from(other)] as usize].signatures;
+                let signatures = [said[0][nth_other(other, id)], said[1][nth_other(other, id)]];
                 frame.sides[usize::from(id)][nth] =
-                    Side { bundle, opinions, way: Way::new(id, other) };
+                    Side { bundle, signatures, way: Way::new(id, other) };
             }
         }
         (frame.horizon, frame.messages) = (horizon, messages);
     }
 
-    /// Takes each move as far as its node and the history go, and lists the links that it puts in doubt.
+    /// Applies each move to its node and to the history, and lists the links that it makes dirty.
     #[inline(never)]
     pub(super) fn take(&mut self, batch: &mut Batch<N, L>) {
-        let Batch { states, frames, groups, successors, doubts, .. } = batch;
+        let Batch { states, frames, groups, successors, dirty_links, .. } = batch;
         let count = |group: u32| group % (1 << GROUP_BITS);
         let moves: u32 = groups.picked().iter().map(|it| count(it.0)).sum();
         successors.clear();
-        doubts.expect(L * moves as usize);
+        dirty_links.expect(L * moves as usize);
         for &(group, of, id) in groups.picked() {
             let (before, frame) = (&states[of as usize], &mut frames[of as usize]);
             let renaming = self.renaming(before.nodes[usize::from(id)]);
@@ -115,31 +115,32 @@ impl<const N: usize, const L: usize> Shelves<'_, N, L> {
                 let crashes_left = before.crashes_left - u32::from(it.is_crash);
                 let mode = usize::from(crashes_left > 0);
                 if it.horizon.min(frame.horizon[mode]) <= it.messages.max(frame.messages) {
-                    self.ask_again((before, frame), (id, by), crashes_left > 0);
+                    self.refresh_signatures((before, frame), (id, by), crashes_left > 0);
                 }
                 let it = &self.moves[by as usize];
                 let node = self.moved(it, renaming);
-                prefetch_index(&self.cards, node as usize);
+                prefetch_index(&self.node_rows, node as usize);
                 let is_last_crash = it.is_crash & (mode == 0);
                 let is_changed = is_last_crash | (node != before.nodes[usize::from(id)]);
                 let successor = super::short(successors.len());
-                let mut doubt = |is_doubtful, words, way| {
-                    doubts.push_if(
-                        is_doubtful,
-                        Doubt { key: self.settled.foresee(words), of: successor, way },
+                let mut mark = |is_dirty, words, way| {
+                    dirty_links.push_if(
+                        is_dirty,
+                        DirtyLink { key: self.settled.prefetch(words), of: successor, way },
                     );
                 };
                 for (nth, side) in frame.sides[usize::from(id)][..N - 1].iter().enumerate() {
-                    let words = [side.bundle, it.sends[nth], it.opinions[nth], side.opinions[mode]];
-                    doubt(is_changed | (it.sends[nth] != EMPTY), words, side.way);
+                    let words =
+                        [side.bundle, it.sends[nth], it.signatures[nth], side.signatures[mode]];
+                    mark(is_changed | (it.sends[nth] != EMPTY), words, side.way);
                 }
                 if is_last_crash {
-                    self.doubt_others(before, id, |words, way| doubt(true, words, way));
+                    self.mark_other_links(before, id, |words, way| mark(true, words, way));
                 }
                 let mut ghost = before.ghost;
                 if it.events != UNEVENTFUL {
                     let work = || self.source.history(before.ghost, it.events);
-                    ghost = self.histories.recall(&Key::new([ghost, it.events]), work);
+                    ghost = self.histories.get_or_compute(&Key::new([ghost, it.events]), work);
                 }
                 successors.push(Successor {
                     state: Compact { ghost, crashes_left, ..*before },
@@ -151,25 +152,31 @@ impl<const N: usize, const L: usize> Shelves<'_, N, L> {
         }
     }
 
-    /// After the last crash, of node `id`, every message is in question: also on the links among the others.
+    /// After the last crash, of node `id`, any message may be obsolete, even between the other nodes.
     #[inline(always)]
-    fn doubt_others(&self, state: &Compact<N, L>, id: u8, mut doubt: impl FnMut([u32; 4], Way)) {
-        let opinion = |of: u8, other: u8| {
-            self.cards[state.nodes[usize::from(of)] as usize].opinions[0][nth_other(of, other)]
+    fn mark_other_links(&self, state: &Compact<N, L>, id: u8, mut mark: impl FnMut([u32; 4], Way)) {
+        let signature = |of: u8, other: u8| {
+            self.node_rows[state.nodes[usize::from(of)] as usize].signatures[0]
+                [nth_other(of, other)]
         };
         for &(low, high) in &ENDS[..L + 1 - N] {
             let way @ Way { ends: [low, high], .. } =
                 Way::new(low + u8::from(low >= id), high + u8::from(high >= id));
-            doubt(
-                [state.links[usize::from(way.link)], EMPTY, opinion(low, high), opinion(high, low)],
+            mark(
+                [
+                    state.links[usize::from(way.link)],
+                    EMPTY,
+                    signature(low, high),
+                    signature(high, low),
+                ],
                 way,
             );
         }
     }
 
-    /// Brings the opinions in a frame, and in a move of node `id`, up to the messages of both.
+    /// Brings the signatures in a frame, and in a move of node `id`, up to the messages of both.
     #[cold]
-    fn ask_again(
+    fn refresh_signatures(
         &mut self,
         (state, frame): (&Compact<N, L>, &mut Frame<N>),
         (id, by): (u8, u32),
@@ -182,20 +189,20 @@ impl<const N: usize, const L: usize> Shelves<'_, N, L> {
             node: self.images[images as usize + usize::from(permutation)],
         };
         for end in ids::<N>().zip(state.nodes).map(|(id, node)| End { id, node }).chain([moved]) {
-            if self.cards[end.node as usize].horizon[mode] <= messages {
-                self.fill_opinions(end, may_crash, messages);
+            if self.node_rows[end.node as usize].horizon[mode] <= messages {
+                self.fill_signatures(end, may_crash, messages);
             }
         }
         self.draw(frame, state);
-        let (it, card) = (&mut self.moves[by as usize], &self.cards[moved.node as usize]);
-        (it.opinions, it.horizon) = (card.opinions[mode], card.horizon[mode]);
+        let (it, row) = (&mut self.moves[by as usize], &self.node_rows[moved.node as usize]);
+        (it.signatures, it.horizon) = (row.signatures[mode], row.horizon[mode]);
     }
 
-    /// Forgets what is spent on the links in doubt.
+    /// Drops the obsolete messages on the dirty links.
     #[inline(never)]
     pub(super) fn settle(&mut self, batch: &mut Batch<N, L>) {
-        batch.silences.expect(batch.doubts.picked().len());
-        for &Doubt { ref key, of, way } in batch.doubts.picked() {
+        batch.obsolete_sends.expect(batch.dirty_links.picked().len());
+        for &DirtyLink { ref key, of, way } in batch.dirty_links.picked() {
             let state = &mut batch.successors[of as usize].state;
             let rest = self.settled.get(key).unwrap_or_else(|| {
                 self.fill_settled(
@@ -205,34 +212,36 @@ impl<const N: usize, const L: usize> Shelves<'_, N, L> {
             });
             let bundle = select_unpredictable(way.is_down, rest.bundle[1], rest.bundle[0]);
             state.links[usize::from(way.link)] = bundle;
-            prefetch_index(&self.labels, bundle as usize);
+            prefetch_index(&self.bundle_rows, bundle as usize);
             let is_any = rest.needless[0] | rest.needless[1] != EMPTY;
-            batch.silences.push_if(is_any, Silence { needless: rest.needless, of, way });
+            batch
+                .obsolete_sends
+                .push_if(is_any, ObsoleteSends { needless: rest.needless, of, way });
         }
     }
 
-    /// Forgets what waits for disks in vain.
+    /// Drops the obsolete messages that wait for an fsync.
     #[inline(never)]
     pub(super) fn silence(&mut self, batch: &mut Batch<N, L>) {
-        let words = |nodes: &[u32; N], it: &Silence, end: usize| {
+        let words = |nodes: &[u32; N], it: &ObsoleteSends, end: usize| {
             [nodes[usize::from(it.way.ends[end])], it.way.ends[1 - end].into(), it.needless[end]]
         };
         // Mostly it is one end.
-        let first = |it: &Silence| usize::from(it.needless[0] == EMPTY);
-        for it in batch.silences.picked() {
-            self.silenced.foresee(words(
+        let first = |it: &ObsoleteSends| usize::from(it.needless[0] == EMPTY);
+        for it in batch.obsolete_sends.picked() {
+            self.silenced.prefetch(words(
                 &batch.successors[it.of as usize].state.nodes,
                 it,
                 first(it),
             ));
         }
-        for it in batch.silences.picked() {
+        for it in batch.obsolete_sends.picked() {
             let nodes = &mut batch.successors[it.of as usize].state.nodes;
             for end in first(it)..=usize::from(it.needless[1] != EMPTY) {
                 let (key, to) = (Key::new(words(nodes, it, end)), it.way.ends[1 - end]);
                 let node = self.silenced.get(&key).unwrap_or_else(|| self.fill_silenced(&key, to));
                 nodes[usize::from(it.way.ends[end])] = node;
-                prefetch_index(&self.cards, node as usize);
+                prefetch_index(&self.node_rows, node as usize);
             }
         }
     }

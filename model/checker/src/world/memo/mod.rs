@@ -62,7 +62,7 @@ pub(in crate::world) use compact::unpack;
 use crate::engine::Found;
 use crate::engine::fingerprint::Width;
 use crate::world::memo::cache::{Cache, Half, Key};
-use crate::world::memo::facts::Sheet;
+use crate::world::memo::facts::NodeFacts;
 use crate::world::memo::signature::Shared;
 use crate::world::network::{EMPTY, End, Settled, spoken_of};
 use crate::world::reduce::obsolete_votes::Promises;
@@ -75,14 +75,14 @@ use stages::Batch;
 
 /// Actions that are looked up together.
 #[derive(Clone, Debug)]
-pub(in crate::world) enum Topic {
-    /// What a node does or suffers by itself.
+pub(in crate::world) enum Inputs {
+    /// A node's local actions: timers, fsyncs, crashes and client requests.
     Own(u8),
-    /// This one, if it can happen.
+    /// This action, if it is enabled.
     One(u8, Action),
 }
 
-/// What a desk has to know of its world from the start.
+/// The fixed parameters of a world.
 #[derive(Clone, Copy)]
 pub(in crate::world) struct Rules<'w> {
     pub(in crate::world) nodes: u8,
@@ -96,18 +96,23 @@ pub(in crate::world) struct Rules<'w> {
     pub(in crate::world) parts: [bool; 2],
 }
 
-/// The world, without its types. Each method but the first two answers as the world's of the same name, some
-/// by way of the node's class.
+/// The type-erased world. Except for the first two, each method calls the world's method of the same name,
+/// some through the canonical member of the node's class.
 pub(in crate::world) trait Source: Sync {
-    /// The actions of a topic that change anything, with their outcomes.
-    fn moves(&self, state: &State, topic: Topic, each: &mut dyn FnMut(&Action, Outcome));
+    /// Those of the inputs that change anything, with their outcomes.
+    fn moves(&self, state: &State, inputs: Inputs, each: &mut dyn FnMut(&Action, Outcome));
     /// The representative of each successor, with its action and the marks that were hit.
     fn successors(&self, state: &State, each: &mut dyn FnMut(&State, &Action, u32));
-    fn sheet(&self, node: u32) -> &Sheet;
+    fn facts(&self, node: u32) -> &NodeFacts;
     fn member(&self, node: u32) -> (Place, &[u32]);
     fn outline(&self, node: u32) -> u32;
-    fn opinions(&self, node: u32, may_crash: bool, messages: u32) -> Shared;
-    fn settle_by_opinions(&self, bundles: [u32; 2], ends: [End; 2], opinions: [u32; 2]) -> Settled;
+    fn signatures(&self, node: u32, may_crash: bool, messages: u32) -> Shared;
+    fn settle_by_signatures(
+        &self,
+        bundles: [u32; 2],
+        ends: [End; 2],
+        signatures: [u32; 2],
+    ) -> Settled;
     fn silenced(&self, node: u32, to: u8, needless: u32) -> u32;
     fn released(&self, node: u32, upto: u8) -> u32;
     fn history(&self, ghost: u32, events: u32) -> u32;
@@ -117,48 +122,48 @@ pub(in crate::world) trait Source: Sync {
     fn judge(&self, part: Part, subject: &Subject) -> u32;
 }
 
-/// A desk for any number of nodes: see the methods of [`crate::engine::Explore`].
-pub(in crate::world) trait AnyDesk: Send {
+/// A worker for any number of nodes: see the methods of [`crate::engine::Explore`].
+pub(in crate::world) trait AnyWorker: Send {
     fn start(&mut self, state: &State, found: &mut Found);
     fn expand(&mut self, packed: &[&[u8]], found: &mut Found);
     fn finish(&mut self, raw: &[&[u8]], each: &mut dyn FnMut(&[u8], u32));
 }
 
-/// A desk with nothing on it.
+/// A worker with empty tables.
 pub(in crate::world) fn new<'w>(
     source: &'w dyn Source,
     rules: Rules<'w>,
     width: Width,
-) -> Box<dyn AnyDesk + 'w> {
+) -> Box<dyn AnyWorker + 'w> {
     const _: () = assert!(NODES_MAX == 5);
     match rules.nodes {
-        1 => Box::new(Desk::<1, 0>::new(source, rules, width)),
-        2 => Box::new(Desk::<2, 1>::new(source, rules, width)),
-        3 => Box::new(Desk::<3, 3>::new(source, rules, width)),
-        4 => Box::new(Desk::<4, 6>::new(source, rules, width)),
-        _ => Box::new(Desk::<5, 10>::new(source, rules, width)),
+        1 => Box::new(Worker::<1, 0>::new(source, rules, width)),
+        2 => Box::new(Worker::<2, 1>::new(source, rules, width)),
+        3 => Box::new(Worker::<3, 3>::new(source, rules, width)),
+        4 => Box::new(Worker::<4, 6>::new(source, rules, width)),
+        _ => Box::new(Worker::<5, 10>::new(source, rules, width)),
     }
 }
 
-/// Stands for a number that nobody has asked for yet.
-const UNASKED: u32 = u32::MAX;
+/// Marks an entry that has not been computed yet.
+const UNKNOWN: u32 = u32::MAX;
 
-/// What is known of a node's state: one line of the processor's cache.
+/// The memoized facts about a node state. It fills one cache line.
 #[derive(Clone, Copy, Default)]
 #[repr(align(64))]
-struct Card {
+struct NodeRow {
     /// By whether a crash may follow, and by [`nth_other`].
-    opinions: [[u32; NODES_MAX - 1]; 2],
-    /// By whether a crash may follow: it shares those if fewer messages than this are in question.
+    signatures: [[u32; NODES_MAX - 1]; 2],
+    /// By whether a crash may follow: the signatures are valid for fewer messages than this.
     horizon: [u32; 2],
     /// Where the images of its class begin.
     images: u32,
     /// Its [`Place`].
     class: u32,
     permutation: u8,
-    /// This and all that follows: as in the [`Sheet`] of any member of its class.
+    /// This and all that follows: as in the [`NodeFacts`] of any member of its class.
     messages: u32,
-    rumour: u16,
+    implicit: u16,
     ignores: u16,
     promises: Promises,
     is_writing: bool,
@@ -167,7 +172,7 @@ struct Card {
     is_filled: bool,
 }
 
-const _: () = assert!(size_of::<Card>() == 64);
+const _: () = assert!(size_of::<NodeRow>() == 64);
 
 /// The place of `other` among the nodes that are not `id`.
 #[inline(always)]
@@ -175,23 +180,23 @@ fn nth_other(id: u8, other: u8) -> usize {
     usize::from(other - u8::from(other > id)) % (NODES_MAX - 1)
 }
 
-/// What is known of a bundle.
+/// The memoized facts about a bundle.
 #[derive(Clone, Copy)]
 #[repr(align(16))]
-struct Label {
-    /// Where its messages begin; [`UNASKED`] until it is met.
+struct BundleRow {
+    /// Where its messages begin; [`UNKNOWN`] until it is met.
     start: u32,
     count: u16,
     asks_after: [u8; 2],
-    /// Of so many messages an opinion has to speak, to speak of these.
+    /// How many messages a signature must classify to cover this bundle.
     messages: u32,
     flipped: u32,
 }
 
-const NO_LABEL: Label =
-    Label { start: UNASKED, count: 0, asks_after: [0; 2], messages: 0, flipped: 0 };
+const NO_BUNDLE_ROW: BundleRow =
+    BundleRow { start: UNKNOWN, count: 0, asks_after: [0; 2], messages: 0, flipped: 0 };
 
-/// One thing that may happen to the first member of a class.
+/// One memoized local step of the canonical member of a class.
 #[derive(Clone, Copy)]
 #[repr(align(64))]
 struct Move {
@@ -200,21 +205,21 @@ struct Move {
     permutation: u8,
     /// By [`nth_other`]: what it sends, as if it were the lower end of each link.
     sends: [u32; NODES_MAX - 1],
-    /// As on the [`Card`] of its next state, when that was looked at last.
-    opinions: [u32; NODES_MAX - 1],
+    /// A copy from the [`NodeRow`] of its next state.
+    signatures: [u32; NODES_MAX - 1],
     horizon: u32,
     /// As in its [`Outcome`].
     events: u32,
-    /// Of so many messages opinions have to speak, for what it sends and what then waits.
+    /// How many messages a signature must classify to cover those that it sends or queues.
     messages: u32,
     /// Where its kind and its marks are counted.
     tally: u16,
     is_crash: bool,
 }
 
-/// What comes of a link, as [`Settled`] says it if the end that moved is the lower.
+/// The new contents of a link: [`Settled`], as if the node that moved had the lower id.
 #[derive(Clone, Copy, Default)]
-struct Rest {
+struct LinkUpdate {
     /// What is on its way: if that end is the lower, and if it is the higher.
     bundle: [u32; 2],
     needless: [u32; 2],
@@ -227,41 +232,41 @@ struct Tally {
     count: u64,
 }
 
-/// Moves that a desk keeps before it forgets them all; half of what a [`Group`] can name.
+/// Moves that a worker keeps before it forgets them all; half of what a [`Group`] can name.
 const MOVES_MAX: usize = 1 << 22;
 
-/// Where the moves of a topic stand: their number in the lowest [`GROUP_BITS`], above it the first.
+/// A range of moves: its length in the lowest [`GROUP_BITS`], and its start above them.
 type Group = u32;
 const GROUP_BITS: u32 = 9;
 
 /// For worlds of `N` nodes and `L` links.
-struct Desk<'w, const N: usize, const L: usize> {
-    shelves: Shelves<'w, N, L>,
+struct Worker<'w, const N: usize, const L: usize> {
+    tables: Tables<'w, N, L>,
     batch: Batch<N, L>,
     width: Width,
 }
 
-/// What a desk has looked up before. Every node and bundle that it puts into a state has its card or label.
-/// Full tables are emptied: together they stay below 1 GiB, and cards and labels come on top.
-struct Shelves<'w, const N: usize, const L: usize> {
+/// A worker's memo tables. Every node state and bundle that it puts into a state has a row.
+/// A full table is cleared. Together they stay below 1 GiB, not counting the rows.
+struct Tables<'w, const N: usize, const L: usize> {
     source: &'w dyn Source,
     rules: Rules<'w>,
     /// By the number of a node's state.
-    cards: Vec<Card>,
-    /// Likewise; [`UNASKED`] until a state with it is judged.
+    node_rows: Vec<NodeRow>,
+    /// Likewise; [`UNKNOWN`] until a state with it is judged.
     outlines: Vec<u32>,
     /// Those of one class after another, by permutation.
     images: Vec<u32>,
     /// By the number of a bundle.
-    labels: Vec<Label>,
+    bundle_rows: Vec<BundleRow>,
     messages: Vec<u32>,
-    /// By class, topic, and what else that depends on.
+    /// By class, inputs, and what else that depends on.
     groups: Cache<3, Group>,
     moves: Vec<Move>,
     tallies: Vec<Tally>,
-    /// By what was on a link, what one end sent there, and the opinions of that end and of the other.
-    settled: Cache<4, Rest, Half>,
-    /// By node, receiver, and needless bundle.
+    /// By what was on a link, what one end sent there, and the signatures of that end and of the other.
+    settled: Cache<4, LinkUpdate, Half>,
+    /// By node, receiver, and obsolete sends.
     silenced: Cache<3, u32>,
     /// By node and term.
     released: Cache<2, u32>,
@@ -271,16 +276,16 @@ struct Shelves<'w, const N: usize, const L: usize> {
     verdicts: [Cache<{ NODES_MAX + 2 }, u32, Half>; 2],
 }
 
-impl<'w, const N: usize, const L: usize> Desk<'w, N, L> {
+impl<'w, const N: usize, const L: usize> Worker<'w, N, L> {
     fn new(source: &'w dyn Source, rules: Rules<'w>, width: Width) -> Self {
         assert_eq!(usize::from(rules.nodes), N, "a world has at least one node");
-        let shelves = Shelves {
+        let tables = Tables {
             source,
             rules,
-            cards: Vec::new(),
+            node_rows: Vec::new(),
             outlines: Vec::new(),
             images: Vec::new(),
-            labels: Vec::new(),
+            bundle_rows: Vec::new(),
             messages: Vec::new(),
             groups: Cache::with_bits(24),
             moves: Vec::new(),
@@ -291,7 +296,7 @@ impl<'w, const N: usize, const L: usize> Desk<'w, N, L> {
             histories: Cache::with_bits(20),
             verdicts: [(); 2].map(|()| Cache::with_bits(21)),
         };
-        Self { shelves, batch: Batch::default(), width }
+        Self { tables, batch: Batch::default(), width }
     }
 }
 
@@ -305,54 +310,54 @@ fn short(count: usize) -> u32 {
     u32::try_from(count).expect("what a thread keeps is bounded")
 }
 
-impl<'w, const N: usize, const L: usize> Shelves<'w, N, L> {
-    /// Sees to it that a node has its card.
+impl<'w, const N: usize, const L: usize> Tables<'w, N, L> {
+    /// Ensures that a node has its row.
     #[inline(always)]
-    fn meet_node(&mut self, node: u32) -> u32 {
-        if !self.cards.get(node as usize).is_some_and(|card| card.is_filled) {
-            self.fill_cards(node);
+    fn load_node(&mut self, node: u32) -> u32 {
+        if !self.node_rows.get(node as usize).is_some_and(|row| row.is_filled) {
+            self.fill_node_rows(node);
         }
         node
     }
 
-    /// Makes the cards of a node's whole class.
+    /// Fills the rows of a node's whole class.
     #[cold]
-    fn fill_cards(&mut self, node: u32) {
+    fn fill_node_rows(&mut self, node: u32) {
         let (Place { class, .. }, images) = self.source.member(node);
-        let Sheet { messages, rumour, ignores, promises, is_writing, is_fast, .. } =
-            *self.source.sheet(images[0]);
-        let card = Card {
+        let NodeFacts { messages, implicit, ignores, promises, is_writing, is_fast, .. } =
+            *self.source.facts(images[0]);
+        let row = NodeRow {
             images: short(self.images.len()),
             class,
             messages,
-            rumour,
+            implicit,
             ignores,
             promises,
             is_writing,
             is_fast,
             is_filled: true,
-            ..Card::default()
+            ..NodeRow::default()
         };
         self.images.extend(images);
         for (&image, permutation) in images.iter().zip(0..) {
-            *grown(&mut self.cards, image, Card::default()) = Card { permutation, ..card };
+            *grown(&mut self.node_rows, image, NodeRow::default()) = NodeRow { permutation, ..row };
         }
     }
 
-    /// Sees to it that a bundle has its label.
+    /// Ensures that a bundle has its row.
     #[inline(always)]
-    fn meet_bundle(&mut self, bundle: u32) -> u32 {
-        if self.labels.get(bundle as usize).is_none_or(|label| label.start == UNASKED) {
-            self.fill_label(bundle);
+    fn load_bundle(&mut self, bundle: u32) -> u32 {
+        if self.bundle_rows.get(bundle as usize).is_none_or(|row| row.start == UNKNOWN) {
+            self.fill_bundle_row(bundle);
         }
         bundle
     }
 
     #[cold]
-    fn fill_label(&mut self, bundle: u32) {
+    fn fill_bundle_row(&mut self, bundle: u32) {
         let (start, messages) = (short(self.messages.len()), self.source.bundle(bundle));
         self.messages.extend(messages);
-        *grown(&mut self.labels, bundle, NO_LABEL) = Label {
+        *grown(&mut self.bundle_rows, bundle, NO_BUNDLE_ROW) = BundleRow {
             start,
             count: u16::try_from(messages.len()).expect("a link has few messages"),
             asks_after: self.source.asks_after(bundle),
@@ -364,7 +369,7 @@ impl<'w, const N: usize, const L: usize> Shelves<'w, N, L> {
     #[inline(always)]
     fn outline(&mut self, node: u32) -> u32 {
         match self.outlines.get(node as usize) {
-            Some(&outline) if outline != UNASKED => outline,
+            Some(&outline) if outline != UNKNOWN => outline,
             Some(_) | None => self.fill_outline(node),
         }
     }
@@ -372,44 +377,45 @@ impl<'w, const N: usize, const L: usize> Shelves<'w, N, L> {
     #[cold]
     fn fill_outline(&mut self, node: u32) -> u32 {
         let outline = self.source.outline(node);
-        *grown(&mut self.outlines, node, UNASKED) = outline;
+        *grown(&mut self.outlines, node, UNKNOWN) = outline;
         outline
     }
 
     #[cold]
-    fn fill_opinions(&mut self, End { id, node }: End, may_crash: bool, messages: u32) {
-        let shared = self.source.opinions(node, may_crash, messages);
-        let (card, mode) = (&mut self.cards[node as usize], usize::from(may_crash));
+    fn fill_signatures(&mut self, End { id, node }: End, may_crash: bool, messages: u32) {
+        let shared = self.source.signatures(node, may_crash, messages);
+        let (row, mode) = (&mut self.node_rows[node as usize], usize::from(may_crash));
         for other in (0..self.rules.nodes).filter(|&other| other != id) {
-            card.opinions[mode][nth_other(id, other)] = shared.opinions[usize::from(other)];
+            row.signatures[mode][nth_other(id, other)] = shared.signatures[usize::from(other)];
         }
-        card.horizon[mode] = shared.messages.map_or(0, |asked| asked + 1);
+        row.horizon[mode] = shared.messages.map_or(0, |asked| asked + 1);
     }
 
-    /// How the first member of its class becomes this node.
+    /// How the canonical member of its class becomes this node.
     #[inline(always)]
     fn renaming(&self, node: u32) -> &'w Renaming {
-        &self.rules.symmetry.renamings[usize::from(self.cards[node as usize].permutation)]
+        &self.rules.symmetry.renamings[usize::from(self.node_rows[node as usize].permutation)]
     }
 
-    /// Works out the moves of a topic of node `id`, under the names that the first member of its class uses.
+    /// Computes the moves of node `id` for some inputs, under the names of the canonical member of its class.
     #[cold]
     fn fill_group(&mut self, key: &Key<3>, state: &Compact<N, L>, id: u8) -> Group {
         let (source, start, node) = (self.source, self.moves.len(), state.nodes[usize::from(id)]);
-        // Of the other nodes only the rumours matter, and those mention no names.
+        // Of the other nodes only the implicit messages matter, and those mention no names.
         let (names, mut there) = (self.renaming(node).nodes, *state);
         (0..N).for_each(|at| there.nodes[usize::from(names[at])] = state.nodes[at]);
         let id = names[usize::from(id)];
-        there.nodes[usize::from(id)] = self.images[self.cards[node as usize].images as usize];
-        let topic = Action::of_code(key.words[1]).map_or(Topic::Own(id), |it| Topic::One(id, it));
-        source.moves(&there.state(), topic, &mut |action, outcome| {
-            let node = self.meet_node(outcome.node);
-            let Card { images, permutation, messages, .. } = self.cards[node as usize];
+        there.nodes[usize::from(id)] = self.images[self.node_rows[node as usize].images as usize];
+        let inputs =
+            Action::of_code(key.words[1]).map_or(Inputs::Own(id), |it| Inputs::One(id, it));
+        source.moves(&there.state(), inputs, &mut |action, outcome| {
+            let node = self.load_node(outcome.node);
+            let NodeRow { images, permutation, messages, .. } = self.node_rows[node as usize];
             let mut it = Move {
                 images,
                 permutation,
                 sends: [EMPTY; NODES_MAX - 1],
-                opinions: [UNASKED; NODES_MAX - 1],
+                signatures: [UNKNOWN; NODES_MAX - 1],
                 horizon: 0,
                 events: outcome.events,
                 messages,
@@ -417,8 +423,8 @@ impl<'w, const N: usize, const L: usize> Shelves<'w, N, L> {
                 is_crash: matches!(action, Action::Crash(_)),
             };
             for to in (0..self.rules.nodes).filter(|&to| to != id) {
-                let sent = self.meet_bundle(outcome.sends[usize::from(to)]);
-                let Label { messages, flipped, .. } = self.labels[sent as usize];
+                let sent = self.load_bundle(outcome.sends[usize::from(to)]);
+                let BundleRow { messages, flipped, .. } = self.bundle_rows[sent as usize];
                 it.sends[nth_other(id, to)] = if id < to { sent } else { flipped };
                 it.messages = it.messages.max(messages);
             }
@@ -441,19 +447,19 @@ impl<'w, const N: usize, const L: usize> Shelves<'w, N, L> {
     }
 
     #[cold]
-    fn fill_settled(&mut self, key: &Key<4>, ends: [End; 2]) -> Rest {
+    fn fill_settled(&mut self, key: &Key<4>, ends: [End; 2]) -> LinkUpdate {
         let [bundle, sent, own, other] = key.words;
         let Settled { bundle, needless } =
-            self.source.settle_by_opinions([bundle, sent], ends, [own, other]);
-        let bundle = self.meet_bundle(bundle);
-        let flipped = self.meet_bundle(self.labels[bundle as usize].flipped);
-        self.settled.put(key, Rest { bundle: [bundle, flipped], needless })
+            self.source.settle_by_signatures([bundle, sent], ends, [own, other]);
+        let bundle = self.load_bundle(bundle);
+        let flipped = self.load_bundle(self.bundle_rows[bundle as usize].flipped);
+        self.settled.put(key, LinkUpdate { bundle: [bundle, flipped], needless })
     }
 
     #[cold]
     fn fill_silenced(&mut self, key: &Key<3>, to: u8) -> u32 {
         let [node, _, needless] = key.words;
-        let after = self.meet_node(self.source.silenced(node, to, needless));
+        let after = self.load_node(self.source.silenced(node, to, needless));
         self.silenced.put(key, after)
     }
 
@@ -461,7 +467,7 @@ impl<'w, const N: usize, const L: usize> Shelves<'w, N, L> {
     fn fill_released(&mut self, key: &Key<2>) -> u32 {
         let [node, upto] = key.words;
         let upto = u8::try_from(upto).expect("it was a byte");
-        let after = self.meet_node(self.source.released(node, upto));
+        let after = self.load_node(self.source.released(node, upto));
         self.released.put(key, after)
     }
 }

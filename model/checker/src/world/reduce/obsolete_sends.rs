@@ -1,7 +1,7 @@
-//! What a node will say once its disk is ready.
+//! Drops obsolete messages that still wait for their sender's fsync.
 //!
-//! Such a message is forgotten like one in the network: when it is spent before it has left, and when the
-//! same is on its way already, because saying a thing twice is saying it once. [`World::sift`] finds them.
+//! Such a message is dropped if it became obsolete before it was sent, or if an equal one is already
+//! in flight, since the network is a set. [`World::sift`] finds them.
 
 use crate::world::World;
 use crate::world::journal::Origin;
@@ -14,7 +14,7 @@ impl<P: Protocol> World<P> {
         if needless == EMPTY {
             return node;
         }
-        self.known.silenced.recall([node, to.into(), needless], || {
+        self.known.silenced.get_or_compute([node, to.into(), needless], || {
             let messages = self.bundles.get(needless).iter().map(|it| self.messages.get(it >> 1));
             let after = self.node(node).without_sends(&|receiver, message| {
                 receiver.0 == to && messages.clone().any(|it| it == message)

@@ -1,5 +1,4 @@
-//! What a node promised matters while somebody may ask for it. When nobody can any more it is forgotten,
-//! so that states that behave alike are equal.
+//! Erases a vote once no candidate can ask for a vote in that term, so that equivalent states are equal.
 
 use crate::world::journal::Origin;
 use crate::world::network::ENDS;
@@ -41,14 +40,14 @@ impl<P: Protocol> World<P> {
         let (nodes, links) = self.size();
         let (mut asked_upto, mut asks_after) = ([0; NODES_MAX], [[0; 2]; LINKS_MAX]);
         for (upto, &node) in asked_upto.iter_mut().zip(&next.nodes[..nodes]) {
-            *upto = self.sheet(node).promises.asked_upto[usize::from(next.crashes_left > 0)];
+            *upto = self.facts(node).promises.asked_upto[usize::from(next.crashes_left > 0)];
         }
         for (after, &bundle) in asks_after.iter_mut().zip(&next.links[..links]) {
             *after = self.asks_after(bundle);
         }
         let unasked = unasked(&asked_upto, &asks_after[..links]);
         for (node, upto) in next.nodes[..nodes].iter_mut().zip(unasked) {
-            if upto > self.sheet(*node).promises.promised_after {
+            if upto > self.facts(*node).promises.promised_after {
                 *node = self.released(*node, upto);
             }
         }
@@ -56,7 +55,7 @@ impl<P: Protocol> World<P> {
 
     /// A node without its promises up to this term.
     pub(in crate::world) fn released(&self, node: u32, upto: u8) -> u32 {
-        self.known.released.recall([node, upto.into()], || {
+        self.known.released.get_or_compute([node, upto.into()], || {
             let after = self.protocol.forget_promises(self.node(node), upto.into());
             self.number_node(after, Origin::Released { node, upto })
         })

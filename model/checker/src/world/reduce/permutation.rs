@@ -1,4 +1,4 @@
-//! All permutations of a few names.
+//! All permutations of a small set of replica ids.
 
 use crate::world::NODES_MAX;
 

@@ -1,14 +1,14 @@
-//! A world under other names: states that differ only in the names of replicas are one.
+//! Symmetry reduction: states that differ only in replica names are explored once.
 //!
-//! Nodes are numbered with their names in them, and so each has an image under each permutation.
-//! Bundles say nothing of names but which of two ends is the lower; renaming moves them to another
-//! link, and flips them if the ends change places.
+//! An interned node state contains names, so it has an image under each permutation. A bundle records
+//! only which of its two ends has the lower id; renaming moves it to another link, and flips it if
+//! the ends change order.
 //!
-//! The representative of an orbit is the one whose nodes are sorted by their *class*, the least
-//! number among a node's images, which is the same for all of them. Only nodes of one class leave a
-//! choice: then the state whose numbers come first is taken. So it is exact.
+//! The representative of an orbit has its nodes sorted by *class*, the smallest id among a node's
+//! images. Ties between nodes of one class go to the lexicographically smallest state, so the
+//! reduction is exact.
 
-#![expect(clippy::inline_always, reason = "a desk renames every successor")]
+#![expect(clippy::inline_always, reason = "a worker renames every successor")]
 
 use crate::world::journal::Origin;
 use crate::world::network::{ENDS, link};

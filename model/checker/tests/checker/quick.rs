@@ -37,9 +37,8 @@ fn small_models_hold_with_the_pinned_counts() {
         let report = entry.check(None, Options::default(), &mut |_| ());
         tried += 1;
         if let Some(expected) = entry.expected {
-            let falls = |property| property == expected;
-            let fell =
-                matches!(report.verdict, Verdict::Violated { property, .. } if falls(property));
+            let is_expected = |property| property == expected;
+            let fell = matches!(report.verdict, Verdict::Violated { property, .. } if is_expected(property));
             assert!(fell, "{} must fall: {:?}", entry.name, report.verdict);
             continue;
         }

@@ -41,7 +41,7 @@ fn arguments_that_cannot_be_used_are_named() {
     check(&["quorum", "--copies", "1", "--only", "3,2,2"], 2, "more copies than --copies 1");
     check(&["replay", "/dev/zero"], 2, "/dev/zero: longer than the 67108864 bytes");
     check(&["explore", "nosuch"], 2, "no model is called \"nosuch\"");
-    check(&["random", "traps"], 2, "model traps asks what can follow, which no walk shows");
+    check(&["random", "traps"], 2, "model traps checks liveness, which a random walk");
     check(&["replay", "/nonexistent/x.trace"], 2, "cannot read /nonexistent/x.trace");
     check(&["mutants", "nosuch"], 2, "no mutant is called \"nosuch\"; there are ack-before-fsync");
 }
@@ -138,10 +138,7 @@ fn walks_at_random_meet_what_is_broken() {
     let calm = random("crash", "20000");
     let text = String::from_utf8_lossy(&calm.stdout).into_owned();
     assert_eq!(calm.status.code(), Some(0), "{text}");
-    assert!(
-        text.starts_with("crash: 20,0") && text.contains("nothing is violated there"),
-        "{text}"
-    );
+    assert!(text.starts_with("crash: 20,0") && text.contains("no violation found"), "{text}");
     let broken = random("textbook", "10000000");
     let text = String::from_utf8_lossy(&broken.stdout).into_owned();
     assert_eq!(broken.status.code(), Some(1), "{text}");
@@ -199,10 +196,42 @@ fn a_counterexample_is_shown_also_if_it_cannot_be_kept() {
 }
 
 #[test]
+fn an_installed_program_needs_no_cargo_and_says_what_needs_the_source() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let installed = |arguments: &[&str]| {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_model"));
+        let output = command.args(arguments).env_clear().current_dir(&directory).output();
+        let output = output.expect("the binary was built");
+        let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+        assert!(!text.contains("cargo "), "{text}");
+        text
+    };
+    let text = installed(&["check", "sloppy-strong"]);
+    assert!(text.contains("expected counterexample to LINEARIZABLE"), "{text}");
+    assert!(text.contains("replay: model replay ") && !text.contains("holds"), "{text}");
+    assert!(installed(&["mutants"]).contains("needs Ringleader's source"));
+    assert!(installed(&["completions", "bash"]).contains("--max-memory"));
+    installed(&["--help"]);
+    installed(&["quorum", "--help"]);
+}
+
+#[test]
+fn bounds_name_a_fixed_order_of_leaders_only_where_there_is_one() {
+    let listed = String::from_utf8(model(&["list"]).stdout).expect("text");
+    let is_fixed = |name: &str| {
+        let mut lines = listed.lines().skip_while(|line| !line.starts_with(&format!("{name} ")));
+        lines.nth(1).expect("its bounds").contains("fixed order of leaders")
+    };
+    assert!(is_fixed("lease-full") && is_fixed("composition-split"));
+    assert!(!is_fixed("lease-full-any") && !is_fixed("replication"));
+}
+
+#[test]
 fn one_document_for_programs() {
     let document = document(&["alone", "even"], 0);
     assert_eq!((&document["version"], &document["verdict"]), (&1.into(), &"holds".into()));
     assert_eq!(document["models"][1]["states"], 160);
+    assert_eq!(document["models"][1]["protocol"], "replication");
 }
 
 #[test]

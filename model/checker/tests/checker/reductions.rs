@@ -1,7 +1,7 @@
-//! Forgetting spent messages loses nothing, in any protocol: a small world of each kind reaches the
+//! Dropping obsolete messages loses nothing, in any protocol: a small world of each kind reaches the
 //! same states of its nodes, with the same histories, as the world that forgets nothing.
 //!
-//! For the plain replication group `alike.rs` shows more: that the two are bisimilar.
+//! For the plain replication group `bisimulation.rs` shows more: that the two are bisimilar.
 
 use ringleader_checker::catalog::{self, Entry};
 use ringleader_checker::engine::fingerprint::Width;
