@@ -1,8 +1,8 @@
 //! A database node that is broken on purpose: it keeps items in memory and never replicates them.
 //!
 //! It takes the same command line, configuration and requests as `ringleader serve`, so the
-//! harness can be pointed at it, and must find it out: what one node acknowledged the others do
-//! not know, and a killed node forgets everything. A judge who never convicts proves nothing.
+//! harness can be pointed at it, and must detect it: what one node acknowledged the others do
+//! not know, and a killed node forgets everything. A checker that never fails proves nothing.
 //!
 //! ```sh
 //! cargo build --release -p jepsen-harness --example lonely

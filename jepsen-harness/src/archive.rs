@@ -54,7 +54,7 @@ impl Record {
     /// If there is none, or it is of a later version.
     pub fn read(directory: &Path) -> Result<Self> {
         let file = directory.join(RECORD);
-        let name = || format!("{} is no run", file.display());
+        let name = || format!("{} is not a recorded run", file.display());
         let record: Self = serde_json::from_str(&fs::read_to_string(&file).with_context(name)?)
             .with_context(name)?;
         anyhow::ensure!(record.version == 1, "{} is of version {}", file.display(), record.version);

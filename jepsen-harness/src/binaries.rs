@@ -1,4 +1,5 @@
-//! Finds the programs a run needs: built by cargo when started through cargo, else the neighbours.
+//! Finds the other programs that a run needs. In a checkout cargo builds them; an installed program
+//! looks in its own directory.
 
 use std::env;
 use std::ffi::OsStr;
@@ -28,35 +29,52 @@ pub const MODEL: Program = Program { package: "ringleader-checker", name: "model
 ///
 /// If cargo cannot build them, or, without cargo, if one is not beside this program.
 pub fn find(programs: &[Program]) -> Result<Vec<PathBuf>> {
+    let installed = || -> Result<Vec<_>> { programs.iter().map(|it| neighbour(it.name)).collect() };
     match env::var_os("CARGO") {
-        Some(cargo) => build(Path::new(&cargo), programs),
-        None => programs.iter().map(|program| neighbour(program.name)).collect(),
+        Some(cargo) if is_run_from_checkout() => build(Path::new(&cargo), programs),
+        // Another project's cargo, running a test or a task that calls an installed program.
+        Some(cargo) => installed().or_else(|_| build(Path::new(&cargo), programs)),
+        None => installed(),
     }
 }
 
-/// Lets cargo build the programs, with its progress on standard error, and asks it where they are.
-/// One after the other, as the stable command lines do: cargo gives packages that are built together
-/// the features that any of them asks for, and would compile what they share once more.
-fn build(cargo: &Path, programs: &[Program]) -> Result<Vec<PathBuf>> {
-    programs.iter().map(|program| build_one(cargo, program)).collect()
+/// Whether cargo started this program from Ringleader's workspace.
+fn is_run_from_checkout() -> bool {
+    let package = env::var_os("CARGO_PKG_NAME");
+    env::var_os("CARGO").is_some() && package.is_some_and(|it| it == env!("CARGO_PKG_NAME"))
 }
 
-fn build_one(cargo: &Path, program: &Program) -> Result<PathBuf> {
+/// The command that starts a program for this user: its cargo alias in a checkout, otherwise its name.
+#[must_use]
+pub fn invocation(name: &str) -> String {
+    if is_run_from_checkout() { format!("cargo {name}") } else { name.to_owned() }
+}
+
+/// Builds the programs in one cargo run, with its progress on standard error, and returns their paths.
+fn build(cargo: &Path, programs: &[Program]) -> Result<Vec<PathBuf>> {
+    if programs.is_empty() {
+        return Ok(Vec::new());
+    }
     let mut command = Command::new(cargo);
     for (name, _) in env::vars_os().filter(|(name, _)| is_of_a_package(name)) {
         command.env_remove(name);
     }
     let output = command
         .args(["build", "--release", "--message-format=json-render-diagnostics"])
-        .args(["-p", program.package, "--bin", program.name])
+        .args(programs.iter().flat_map(|it| ["-p", it.package, "--bin", it.name]))
         .stderr(Stdio::inherit())
         .output()
         .with_context(|| format!("cannot start {}", cargo.display()))?;
     if !output.status.success() {
-        bail!("cargo could not build {}", program.name);
+        let names: Vec<_> = programs.iter().map(|program| program.name).collect();
+        bail!("cargo could not build {}", names.join(" and "));
     }
-    executable(&String::from_utf8_lossy(&output.stdout), program.name)
-        .with_context(|| format!("cargo built no program called {}", program.name))
+    let messages = String::from_utf8_lossy(&output.stdout);
+    let path = |program: &Program| {
+        executable(&messages, program.name)
+            .with_context(|| format!("cargo built no program called {}", program.name))
+    };
+    programs.iter().map(path).collect()
 }
 
 /// Whether cargo set this variable to tell the package that it runs about itself. Some build scripts
@@ -86,11 +104,15 @@ fn executable(messages: &str, name: &str) -> Option<PathBuf> {
         .find_map(|message| message.executable)
 }
 
+/// The program of this name in the same directory as this one.
 fn neighbour(name: &str) -> Result<PathBuf> {
     let this = env::current_exe().context("cannot find out where this program is")?;
     let path = this.with_file_name(name);
     if !path.is_file() {
-        bail!("there is no program {}; build it, or start this one through cargo", path.display());
+        bail!(
+            "there is no program {}; install Ringleader's programs into one directory, with the command in its README",
+            path.display()
+        );
     }
     Ok(path)
 }

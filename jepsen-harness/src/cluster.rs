@@ -1,4 +1,4 @@
-//! Three nodes as three processes on this machine: started, killed, paused, cut, healed, stopped.
+//! A cluster of three local processes that can be started, killed, paused, partitioned and healed.
 
 mod etcd;
 mod namespaces;
@@ -161,7 +161,7 @@ impl Cluster {
         Ok(cluster)
     }
 
-    /// Servers that somebody else started. They can only be hurt on the way from the clients to them.
+    /// Servers that somebody else started. They support only client-side network faults.
     ///
     /// # Errors
     ///
@@ -232,7 +232,10 @@ impl Cluster {
     ///
     /// If the nodes have no network of their own.
     pub fn plug(&self, node: usize, is_in: bool) -> Result<()> {
-        self.namespaces.as_ref().context("the nodes have no plugs")?.plug(node, is_in)
+        self.namespaces
+            .as_ref()
+            .context("the nodes are not in network namespaces")?
+            .plug(node, is_in)
     }
 
     /// Heals every link.
@@ -254,42 +257,51 @@ impl Cluster {
     ///
     /// # Errors
     ///
-    /// If there is none within `patience`.
-    pub async fn leader(&self, patience: Duration) -> Result<usize> {
-        self.agreed(patience, NODES / 2 + 1).await
+    /// If there is none within `time_limit`.
+    pub async fn leader(&self, time_limit: Duration) -> Result<usize> {
+        self.agreed(time_limit, NODES / 2 + 1).await
     }
 
     /// Waits until all nodes agree on a leader.
     ///
     /// # Errors
     ///
-    /// If they do not within `patience`.
-    pub async fn settled(&self, patience: Duration) -> Result<usize> {
-        self.agreed(patience, NODES).await
+    /// If they do not within `time_limit`.
+    pub async fn settled(&self, time_limit: Duration) -> Result<usize> {
+        self.agreed(time_limit, NODES).await
     }
 
-    async fn agreed(&self, patience: Duration, voices: usize) -> Result<usize> {
+    async fn agreed(&self, time_limit: Duration, voices: usize) -> Result<usize> {
         if self.nodes.is_empty() {
             // Who leads foreign servers is their own affair.
             return Ok(0);
         }
-        let deadline = Instant::now() + patience;
+        let deadline = Instant::now() + time_limit;
         loop {
             let statuses = self.statuses().await;
             if let Some(leader) = leader_by(&statuses, voices) {
                 return Ok(leader);
             }
             if Instant::now() >= deadline {
-                let ms = patience.as_millis();
-                bail!("no leader on {voices} nodes within {ms} ms; {}", describe(&statuses));
+                let ms = time_limit.as_millis();
+                bail!(
+                    "{voices} nodes did not agree on a leader within {ms} ms; {}",
+                    describe(&statuses)
+                );
             }
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     }
 
     /// Nodes that ended although nobody killed them, and how.
-    pub fn deserters(&mut self) -> Vec<String> {
+    pub fn unexpected_exits(&mut self) -> Vec<String> {
         self.nodes.iter_mut().filter_map(Node::deserted).collect()
+    }
+
+    /// The former name of [`Self::unexpected_exits`].
+    #[deprecated(note = "renamed to `unexpected_exits`")]
+    pub fn deserters(&mut self) -> Vec<String> {
+        self.unexpected_exits()
     }
 
     /// The files in which the nodes' logs are.
@@ -348,8 +360,8 @@ fn describe(statuses: &[Option<Status>]) -> String {
 }
 
 /// Asks one node for its status, once.
-pub(crate) async fn status_of(api: SocketAddr, patience: Duration) -> Option<Status> {
-    match Client::new(api, patience).status().await {
+pub(crate) async fn status_of(api: SocketAddr, time_limit: Duration) -> Option<Status> {
+    match Client::new(api, time_limit).status().await {
         Outcome::Ok(status) => Some(status),
         Outcome::ConditionFailed { .. } | Outcome::Refused(_) | Outcome::Unknown(_) => None,
     }

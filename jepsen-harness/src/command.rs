@@ -1,4 +1,4 @@
-//! What the two programs of this package share: where the node is, how a run ends early.
+//! What `jepsen` and `verify` share: argument checks, exit codes, completions and signal handling.
 
 use std::env;
 use std::fs;
@@ -120,7 +120,9 @@ pub fn installed(name: &str, source: &str, given: Option<&PathBuf>) -> Result<Pa
     let path = env::var_os("PATH").unwrap_or_default();
     let found = env::split_paths(&path).map(|folder| folder.join(name)).find(|it| it.is_file());
     found.ok_or_else(|| {
-        Failure::unusable(format!("there is no {name} in the PATH: it is in {source}; or --server"))
+        Failure::unusable(format!(
+            "there is no {name} in the PATH: install {source}, or give its path with --server"
+        ))
     })
 }
 
@@ -162,6 +164,18 @@ pub fn program(program: Program) -> Result<PathBuf, Failure> {
         code: BROKEN,
         error: anyhow::anyhow!("there is no program {}", program.name),
     })
+}
+
+/// Prints the completion script of a program.
+///
+/// # Errors
+///
+/// If standard output cannot be written.
+pub fn completions(shell: clap_complete::Shell, mut program: clap::Command) -> Result<u8, Failure> {
+    // Through a buffer, because `generate` panics on a write error.
+    let (name, mut script) = (program.get_name().to_owned(), Vec::new());
+    clap_complete::generate(shell, &mut program, name, &mut script);
+    print(&String::from_utf8_lossy(&script), 0).map(|()| 0)
 }
 
 /// Runs a program to its end or to the first signal. Dropping what it does kills its processes.

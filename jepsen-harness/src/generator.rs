@@ -1,8 +1,7 @@
-//! What everything random follows from, what can be asked, and about which objects.
+//! The seeded random number generator, the operations, and the choice of keys.
 //!
-//! A key is retired after a number of operations and replaced by a fresh one: an unknown write
-//! stays a candidate for ever, and on a key that lives for the whole run such candidates would pile
-//! up until no checker can decide.
+//! A key is replaced by a fresh one after a number of operations. A write with an unknown outcome may
+//! take effect at any later time, and too many of those on one key make the history undecidable.
 
 use serde_json::Value;
 

@@ -1,7 +1,7 @@
-//! What a run leaves behind: operations as they were invoked and returned, and faults.
+//! The events of a history: invocations, completions and faults.
 //!
-//! One line of JSON per event, the format `lincheck check` reads. Times are nanoseconds on one
-//! monotonic clock since the start of the run.
+//! Each is one line of JSON, in the format that `lincheck check` reads. Times are nanoseconds since the
+//! start of the run, on one monotonic clock.
 
 use serde::Serialize;
 use serde_json::{Map, Value, json};

@@ -1,7 +1,7 @@
-//! Hands a recorded history to the checker: is it what the workload promises?
+//! Checks a recorded history against the consistency model of its workload.
 //!
-//! The checker reads the file and not our memory of the run: what is judged is what is kept, and
-//! `lincheck check` with the arguments of [`Question::arguments`] must come to the same verdict.
+//! The checker reads the history file, so `lincheck check` with the arguments of
+//! [`Question::arguments`] reproduces the verdict.
 
 use std::fs;
 use std::path::Path;

@@ -1,19 +1,20 @@
-//! Starts a cluster, loads it, breaks it, records what happened and judges it.
+//! A Jepsen-style test harness: starts a cluster, runs workloads against it, injects faults, and checks
+//! the recorded client histories for consistency violations.
 //!
 //! ```text
-//!   schedule --> nemesis ----kill, pause, cut----> cluster (three processes, links by proxy)
-//!                   |                                 ^
-//!                   v                                 | one connection per client
+//!   schedule --> nemesis --kill, pause, partition--> cluster (three processes, linked by proxies)
+//!                   |                                   ^
+//!                   v                                   | one connection per client
 //!                recorder <------- workload (generator)
 //!                   |
 //!                   v
 //!              history.jsonl --> judge (lincheck) --> verdict table, report.html
 //! ```
 //!
-//! Each box is a value of its own. The harness sees the cluster only from outside: processes,
-//! signals, sockets. It shares no code with the node it judges.
+//! The harness sees the cluster only from outside, through processes, signals and sockets. It shares
+//! no code with the node under test.
 //!
-//! Modules in reading order.
+//! The modules are declared in reading order.
 
 mod flight;
 pub mod generator;
@@ -34,6 +35,7 @@ pub mod verdict;
 
 pub mod run;
 
+pub mod cross_check;
 pub mod models;
 
 pub mod output;

@@ -1,4 +1,4 @@
-//! Runs the model checker as a process: the models themselves, and models with a planted bug.
+//! Runs the model checker as a subprocess, on the models and on mutants.
 
 use std::env;
 use std::fs;
@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use tokio::process::Command;
 
 use crate::nemesis::{Fault, catalogue};
-use crate::verdict::{Row, Verdict, grouped};
+use crate::verdict::{EXPECTED, Row, Verdict, grouped};
 use crate::workload::Kind;
 
 /// What `model check --json` says.
@@ -60,8 +60,11 @@ impl CheckedModel {
             self.bounds
         );
         if let Some(property) = &self.property {
-            let must = if self.verdict == "refuted" { ", as it must be" } else { "" };
-            detail = format!("{property} is {}{must}; {detail}", self.verdict);
+            detail = if self.verdict == "refuted" {
+                format!("{EXPECTED} to {property}; {detail}")
+            } else {
+                format!("{property} is {}; {detail}", self.verdict)
+            };
         } else if verdict == Verdict::Void {
             detail = format!("{}; {detail}", self.verdict);
         }
@@ -105,10 +108,10 @@ pub struct CheckedMutant {
     pub name: String,
     /// `killed`, `survived` or `broken`.
     pub verdict: String,
-    /// The property that fell.
+    /// The property that was violated.
     #[serde(default)]
     pub property: Option<String>,
-    /// The property that should fall.
+    /// The property that should be violated.
     #[serde(default)]
     pub expected_property: Option<String>,
     /// The length of the counterexample.
@@ -132,12 +135,12 @@ impl CheckedMutant {
         match self.verdict.as_str() {
             "killed" => {
                 let steps = self.depth.unwrap_or_default();
-                let detail = format!("{property} falls after {steps} steps, {seconds:.1} s");
+                let detail = format!("{property} is violated after {steps} steps, {seconds:.1} s");
                 Row::new(part, Verdict::Violated, detail)
             }
             "survived" => {
                 let expected = self.expected_property.as_deref().unwrap_or("a property");
-                let detail = format!("survived: {expected} should fall, {seconds:.1} s");
+                let detail = format!("survived: {expected} should be violated, {seconds:.1} s");
                 Row::new(part, Verdict::Holds, detail)
             }
             other => Row::new(part, Verdict::Void, format!("{other}, {seconds:.1} s")),
@@ -145,7 +148,7 @@ impl CheckedMutant {
     }
 }
 
-/// Checks the models of a build with the mutant planted.
+/// Checks the models of a build with the mutant applied.
 ///
 /// # Errors
 ///
@@ -157,7 +160,7 @@ pub async fn check_mutant(model: &Path, name: &str) -> Result<CheckedMutant> {
     mutant.with_context(|| format!("{} says nothing about {name}", model.display()))
 }
 
-/// Builds the node with the mutant planted and says where it is.
+/// Builds the node with the mutant applied and says where it is.
 ///
 /// # Errors
 ///
@@ -180,7 +183,7 @@ pub struct MutantFile {
     pub cluster: Option<InCluster>,
 }
 
-/// What makes the clients of a cluster notice a mutant.
+/// The workload and faults that expose a mutant in a real cluster.
 #[derive(Clone, Debug, Deserialize)]
 pub struct InCluster {
     workload: String,
@@ -227,7 +230,9 @@ fn mutants_directory() -> Result<PathBuf> {
     candidates
         .into_iter()
         .find(|directory| directory.is_dir())
-        .with_context(|| format!("there is no model/mutants in {} or above", start.display()))
+        .with_context(|| {
+        format!("--mutant needs Ringleader's source: run it inside a checkout (there is no model/mutants in {} or above)", start.display())
+    })
 }
 
 fn mutant_names(directory: &Path) -> Vec<String> {
@@ -242,7 +247,7 @@ fn mutant_names(directory: &Path) -> Vec<String> {
 
 /// Runs the checker, its progress passed through, and returns what it printed. Exit codes 1 and 3
 /// are verdicts, which the document tells in full.
-async fn output(model: &Path, arguments: &[&str]) -> Result<String> {
+pub(crate) async fn output(model: &Path, arguments: &[&str]) -> Result<String> {
     let mut command = Command::new(model);
     command.args(arguments).stdin(Stdio::null()).stdout(Stdio::piped()).kill_on_drop(true);
     // Not `Command::output`: that would capture standard error, the progress.
@@ -255,9 +260,9 @@ async fn output(model: &Path, arguments: &[&str]) -> Result<String> {
     String::from_utf8(output.stdout).context("the model checker printed no text")
 }
 
-fn parse<'a, T: Deserialize<'a>>(model: &Path, text: &'a str) -> Result<T> {
+pub(crate) fn parse<'a, T: Deserialize<'a>>(model: &Path, text: &'a str) -> Result<T> {
     serde_json::from_str(text)
-        .with_context(|| format!("{} printed no document as agreed", model.display()))
+        .with_context(|| format!("{} did not print the expected JSON document", model.display()))
 }
 
 #[cfg(test)]
@@ -289,7 +294,8 @@ mod tests {
         assert!(rows[1].detail.starts_with("READ-1 is violated; "), "{}", rows[1].detail);
         assert_eq!(rows[2].verdict, Verdict::Void);
         assert_eq!(rows[3].verdict, Verdict::Holds);
-        let told = "LINEARIZABLE is refuted, as it must be; ";
+        let told = "expected counterexample to LINEARIZABLE; ";
+        assert_eq!([rows[0].label(), rows[3].label()], ["holds", "expected"]);
         assert!(rows[3].detail.starts_with(told), "{}", rows[3].detail);
     }
 

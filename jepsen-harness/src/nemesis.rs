@@ -1,13 +1,16 @@
-//! Does to the cluster what the schedule says, and measures that it was really done.
+//! Injects the scheduled faults into the cluster, and measures that each took effect.
 //!
-//! A fault that did nothing proves nothing: each one ends in an [`Effect`], and a run with a fault
-//! without effect is void. After each fault the cluster must come back by itself; how long that
-//! takes is measured too, and never coming back is a violation.
+//! A fault without an effect proves nothing, so each ends in an [`Effect`], and a run in which one had
+//! none is void. After each fault the cluster must recover by itself. The recovery time is measured,
+//! and a failure to recover is a violation.
 
 pub mod catalogue;
-mod files;
-mod inject;
-mod strike;
+mod clock_and_disk;
+mod corruption;
+mod lifecycle;
+mod packet_faults;
+mod partition;
+mod process;
 
 use anyhow::{Context, Result};
 use serde::Serialize;
@@ -28,7 +31,7 @@ pub struct FaultReport {
     pub node: Option<usize>,
     /// When it began, in nanoseconds since the start of the run.
     pub start_ns: u64,
-    /// When all its parts had struck: a killed node was dead by then.
+    /// When all its parts were injected: a killed node was dead by then.
     pub struck_ns: u64,
     /// When it was healed.
     pub end_ns: u64,
@@ -54,7 +57,7 @@ fn title(kind: &str, node: Option<usize>) -> String {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Effect {
-    /// The cluster was really hurt, in this way.
+    /// The cluster was affected, in this way.
     Measured(String),
     /// Nothing that the fault should have prevented was prevented.
     None(String),
@@ -80,12 +83,12 @@ impl Effect {
     }
 }
 
-/// Strikes as planned, from `start` on, telling `progress` what it does.
+/// Injects the planned faults, timed from `start`, and reports each step to `progress`.
 ///
 /// # Errors
 ///
 /// If the cluster does not survive: a node does not come back, or no leader appears after a heal.
-pub async fn torment(
+pub async fn inject_faults(
     cluster: &mut Cluster,
     histories: &Histories,
     plan: &[PlannedFault],
@@ -98,7 +101,7 @@ pub async fn torment(
         tokio::time::sleep_until(start + planned.at).await;
         let kind = planned.fault.to_string();
         let start_ns = histories.now();
-        let (effect, node, struck_ns) = strike(cluster, histories, planned, progress)
+        let (effect, node, struck_ns) = inject_and_heal(cluster, histories, planned, progress)
             .await
             .with_context(|| format!("fault {kind}"))?;
         let end_ns = histories.now();
@@ -113,9 +116,12 @@ pub async fn torment(
     Ok(())
 }
 
-/// Lets every part of a fault strike, holds them, and heals them in the opposite order. Returns
-/// what they did together, whom the first of them hit, and when the last had struck.
-async fn strike(
+// The name of version 0.1.0.
+pub use inject_faults as torment;
+
+/// Injects every part of a fault, holds them, and heals them in the opposite order. Returns
+/// what they did together, whom the first of them hit, and when the last was injected.
+async fn inject_and_heal(
     cluster: &mut Cluster,
     histories: &Histories,
     planned: &PlannedFault,
@@ -125,12 +131,12 @@ async fn strike(
     let mut hit = Vec::new();
     let mut until = Instant::now() + planned.hold;
     for nemesis in planned.fault.parts() {
-        let victim = strike::victim(nemesis, cluster, planned.node, &hit).await?;
+        let victim = lifecycle::victim(nemesis, cluster, planned.node, &hit).await?;
         hit.extend(victim);
         progress(&format!("fault: {}", title(nemesis.name, victim)));
         histories.fault(nemesis.name, victim, Phase::Start);
-        let began = strike::begin(nemesis, cluster, victim).await?;
-        if matches!(began, strike::Held::Done(_)) && planned.fault.parts().len() == 1 {
+        let began = lifecycle::begin(nemesis, cluster, victim).await?;
+        if matches!(began, lifecycle::Held::Done(_)) && planned.fault.parts().len() == 1 {
             until = Instant::now();
         }
         held.push((nemesis.name, victim, began));
@@ -140,7 +146,7 @@ async fn strike(
     let first = held.first().and_then(|(_, victim, _)| *victim);
     let mut effect = Effect::Measured(String::new());
     for (name, victim, held) in held.into_iter().rev() {
-        effect = effect.and(&strike::end(held, cluster).await?);
+        effect = effect.and(&lifecycle::end(held, cluster).await?);
         histories.fault(name, victim, Phase::End);
     }
     Ok((effect, first, struck_ns))

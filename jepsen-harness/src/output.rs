@@ -1,7 +1,6 @@
-//! Writes to standard output and standard error, where a reader may be gone or a disk full.
+//! Writes to standard output and standard error without panicking.
 //!
-//! `println!` panics in both cases. Here a reader who closed the pipe has read enough, and that is
-//! no error; everything else is one, because somebody waits for the verdict.
+//! A closed pipe is not an error. Any other failure is, because the verdict would be lost.
 
 use std::io::{self, ErrorKind, Write};
 

@@ -1,5 +1,6 @@
-//! Tells on standard error what a long run is doing, with the seconds since it began.
+//! Progress messages on standard error, with the seconds since the start.
 
+use std::io::{self, IsTerminal, Write};
 use std::time::Instant;
 
 use crate::output;
@@ -19,12 +20,31 @@ impl Progress {
 
     /// One line.
     pub fn say(&self, text: &str) {
+        overwrite("");
         output::tell(&format!("[{:6.1} s] {text}", self.seconds()));
+    }
+
+    /// A status line that the next output replaces. It appears only on a terminal.
+    pub fn status(&self, text: &str) {
+        // A line that wraps cannot be overwritten.
+        overwrite(&format!("[{:6.1} s] {text:.68}", self.seconds()));
+    }
+
+    /// Removes the status line.
+    pub fn clear(&self) {
+        overwrite("");
     }
 
     /// Seconds since the start.
     #[must_use]
     pub fn seconds(&self) -> f64 {
         self.start.elapsed().as_secs_f64()
+    }
+}
+
+fn overwrite(line: &str) {
+    let mut stderr = io::stderr();
+    if stderr.is_terminal() {
+        let _ = write!(stderr, "\r{line}\x1b[K");
     }
 }

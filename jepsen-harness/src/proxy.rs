@@ -8,8 +8,8 @@
 //! delivers all of it, long after the protocol has moved on. The rest is in [`Condition`].
 
 mod condition;
-mod door;
 mod pipe;
+mod shared_listener;
 
 use std::collections::BTreeMap;
 use std::io;
@@ -26,8 +26,8 @@ use tokio::time::{Instant, sleep_until};
 
 use crate::generator::Random;
 pub use condition::Condition;
-pub use door::Dialers;
 use pipe::{Fates, Pipe};
+pub use shared_listener::Dialers;
 
 /// So much may be under way in one direction of one connection; a sender of more has to wait.
 const UNDER_WAY_MAX: usize = 4 << 20;
@@ -331,7 +331,7 @@ impl Links {
             let address = listener.local_addr()?;
             let state = |from| (from != to).then(|| State::to(*target));
             let states: Vec<Option<Arc<State>>> = (0..peers.len()).map(state).collect();
-            let accepting = door::accept(listener, states.clone(), Arc::clone(dialers));
+            let accepting = shared_listener::accept(listener, states.clone(), Arc::clone(dialers));
             let accepting = Arc::new(Accepting(tokio::spawn(accepting)));
             for (from, state) in states.into_iter().enumerate() {
                 if let Some(state) = state {

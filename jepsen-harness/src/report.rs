@@ -10,6 +10,7 @@ use std::path::Path;
 
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 
+use crate::binaries::invocation;
 use crate::nemesis::{Effect, FaultReport};
 use crate::run::Outcome;
 use crate::verdict::{Row, Verdict, grouped, overall};
@@ -95,7 +96,7 @@ fn verdicts(rows: &[Row]) -> Markup {
                     thead { tr { th { "part" } th { "verdict" } th { "figures" } } }
                     tbody {
                         @for row in rows {
-                            tr { td { (row.part) } td { (pill(row.verdict)) } td { (row.detail) } }
+                            tr { td { (row.part) } td { span class={ "pill " (row.verdict) } { (row.label()) } } td { (row.detail) } }
                         }
                     }
                 }
@@ -146,7 +147,7 @@ fn charts(outcome: &Outcome) -> Markup {
                 ("failed", "failed, certainly without effect"),
                 ("kill", "killed"),
                 ("pause", "paused"),
-                ("cut", "cut or a bad link"),
+                ("cut", "partition or packet fault"),
                 ("clock", "clock"),
                 ("disk", "disk"),
             ]))
@@ -211,7 +212,7 @@ fn faults(outcome: &Outcome) -> Markup {
                                 th { "fault" } th class="number" { "at" } th class="number" { "held" }
                                 th class="number" { "one leader again after" }
                                 th class="number" { "writes again after" }
-                                th class="number" { "longest silence" } th { "measured effect" }
+                                th class="number" { "longest outage" } th { "measured effect" }
                             }
                         }
                         tbody {
@@ -246,12 +247,12 @@ fn faults(outcome: &Outcome) -> Markup {
 fn again(report: &Report<'_>) -> Markup {
     html! {
         section {
-            h2 { "Once more" }
+            h2 { "Reproduce" }
             pre { (report.command) }
             @if let Some(outcome) = report.outcome {
                 @for played in &outcome.played {
                     @let name = played.history.file_name().unwrap_or_default().to_string_lossy();
-                    pre { "cargo lincheck check " (played.kind.question().arguments()) " " (name) }
+                    pre { (invocation("lincheck")) " check " (played.kind.question().arguments()) " " (name) }
                 }
                 p class="sub" {
                     "Beside this file: the histories, " code { "node-N.log" } ", "

@@ -17,7 +17,7 @@ use crate::flight;
 use crate::generator::Random;
 use crate::history::Line;
 use crate::judge::{Judgement, judge};
-use crate::nemesis::{Effect, Fault, FaultReport, torment};
+use crate::nemesis::{Effect, Fault, FaultReport, inject_faults};
 use crate::recorder::Histories;
 use crate::schedule::{self, PlannedFault};
 use crate::verdict::{Row, Verdict, grouped, overall};
@@ -34,9 +34,9 @@ pub struct Plan {
     pub load_time: Duration,
     /// How a leader makes sure of itself before a strong read.
     pub reads: Reads,
-    /// Which faults strike.
+    /// Which faults are injected.
     pub faults: Vec<Fault>,
-    /// What everything random follows from.
+    /// The random seed.
     pub seed: u64,
     /// How the clients behave.
     pub load: Load,
@@ -73,7 +73,7 @@ pub struct Played {
     pub kind: Kind,
     /// How many operations ended in which way.
     pub counts: Counts,
-    /// The illegal part of the history, if it has one.
+    /// The invalid part of the history, if it has one.
     pub counterexample: Option<String>,
     /// The file with the history.
     pub history: PathBuf,
@@ -90,7 +90,7 @@ impl Outcome {
     #[must_use]
     pub fn counterexamples(&self) -> Vec<(String, String)> {
         let one = |played: &Played| {
-            let headline = format!("The illegal part of the history ({})", played.kind);
+            let headline = format!("The invalid part of the history ({})", played.kind);
             played.counterexample.clone().map(|drawing| (headline, drawing))
         };
         self.played.iter().filter_map(one).collect()
@@ -141,13 +141,13 @@ pub async fn run(plan: &Plan, progress: &dyn Fn(&str)) -> Result<Outcome> {
     progress(&format!("node {leader} leads; load begins"));
 
     let mut random = Random::new(plan.seed);
-    let strikes = schedule::plan(&plan.faults, plan.load_time, apis.len(), &mut random);
+    let planned = schedule::plan(&plan.faults, plan.load_time, apis.len(), &mut random);
     let mut workloads = start(plan, &prefix, &apis, &histories, &mut random);
 
     let mut faults = Vec::new();
     let mut findings = Vec::new();
     let tell = || progress(&progress_of(&workloads));
-    let loaded = load(&mut cluster, &tell, &histories, &strikes, plan, progress, &mut faults);
+    let loaded = load(&mut cluster, &tell, &histories, &planned, plan, progress, &mut faults);
     let survived = loaded.await;
     for workload in &mut workloads {
         workload.stop().await?;
@@ -165,7 +165,7 @@ pub async fn run(plan: &Plan, progress: &dyn Fn(&str)) -> Result<Outcome> {
 
     progress("checking the history");
     let mut rows: Vec<Row> = workloads.iter().map(|one| operations_row(plan, one)).collect();
-    rows.push(faults_row(plan, &strikes, &faults));
+    rows.push(faults_row(plan, &planned, &faults));
     rows.extend(findings);
     let mut outcome =
         Outcome { rows, lines: Vec::new(), faults, counts: Counts::default(), played: Vec::new() };
@@ -282,19 +282,19 @@ fn prepare(directory: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Strikes while the clients work, for at least the planned time.
+/// Injects faults while the clients work, for at least the planned time.
 async fn load(
     cluster: &mut Cluster,
     tell: &dyn Fn(),
     histories: &Histories,
-    strikes: &[PlannedFault],
+    planned: &[PlannedFault],
     plan: &Plan,
     progress: &dyn Fn(&str),
     faults: &mut Vec<FaultReport>,
 ) -> Result<()> {
     let start = Instant::now();
-    let strike = async {
-        torment(cluster, histories, strikes, start, progress, faults).await?;
+    let injecting = async {
+        inject_faults(cluster, histories, planned, start, progress, faults).await?;
         tokio::time::sleep_until(start + plan.load_time).await;
         Ok(())
     };
@@ -308,7 +308,7 @@ async fn load(
         }
     };
     tokio::select! {
-        result = strike => result,
+        result = injecting => result,
         () = telling => Ok(()),
     }
 }
@@ -326,7 +326,7 @@ async fn heal(
         return Some(violated(PART, &error));
     }
     let settled_ms = settled.elapsed().as_millis();
-    progress("load over, everything healed; reading everything once more");
+    progress("load finished and faults healed; running the final reads");
     let mut keys = 0;
     for workload in workloads {
         match workload.read_all(&cluster.apis()).await {
@@ -344,15 +344,15 @@ async fn heal(
 /// The nodes did nothing odd, and stop when asked.
 async fn nodes_row(mut cluster: Cluster, surprises: &[String]) -> Option<Row> {
     const PART: &str = "nodes behave";
-    let mut oddities = cluster.deserters();
-    oddities.extend_from_slice(surprises);
+    let mut anomalies = cluster.unexpected_exits();
+    anomalies.extend_from_slice(surprises);
     if let Err(error) = cluster.stop().await {
-        oddities.push(format!("{error:#}"));
+        anomalies.push(format!("{error:#}"));
     }
-    Some(if oddities.is_empty() {
-        Row::new(PART, Verdict::Holds, "none ended by itself, all stopped when asked")
+    Some(if anomalies.is_empty() {
+        Row::new(PART, Verdict::Holds, "no unexpected exit, and all shut down cleanly")
     } else {
-        Row::new(PART, Verdict::Violated, oddities.join("; "))
+        Row::new(PART, Verdict::Violated, anomalies.join("; "))
     })
 }
 
@@ -390,7 +390,7 @@ fn complaints_row(plan: &Plan, workload: &Workload) -> Option<Row> {
     Some(Row::new(part, Verdict::Violated, complaints.join("; ")))
 }
 
-fn faults_row(plan: &Plan, strikes: &[PlannedFault], faults: &[FaultReport]) -> Row {
+fn faults_row(plan: &Plan, planned: &[PlannedFault], faults: &[FaultReport]) -> Row {
     const PART: &str = "faults had an effect";
     if plan.faults.is_empty() {
         return Row::new(PART, Verdict::Holds, "none was asked for");
@@ -406,7 +406,7 @@ fn faults_row(plan: &Plan, strikes: &[PlannedFault], faults: &[FaultReport]) -> 
         return Row::new(PART, Verdict::Void, format!("without effect: {}", idle.join("; ")));
     }
     let titles: Vec<String> = faults.iter().map(FaultReport::title).collect();
-    let mut detail = format!("{} of {}: {}", faults.len(), strikes.len(), titles.join(", "));
+    let mut detail = format!("{} of {}: {}", faults.len(), planned.len(), titles.join(", "));
     let spared: Vec<String> = plan
         .faults
         .iter()
@@ -414,7 +414,7 @@ fn faults_row(plan: &Plan, strikes: &[PlannedFault], faults: &[FaultReport]) -> 
         .filter(|name| faults.iter().all(|fault| fault.kind != *name))
         .collect();
     if !spared.is_empty() {
-        detail = format!("{detail}; never: {}", spared.join(", "));
+        detail = format!("{detail}; never injected: {}", spared.join(", "));
     }
     if faults.len() < plan.faults_min {
         let detail = format!("{detail}; at least {} wanted", plan.faults_min);
@@ -442,7 +442,7 @@ fn history_row(plan: &Plan, kind: Kind, judgement: &Judgement) -> Row {
 mod tests {
     use super::*;
 
-    fn row(wanted: &str, struck: &[&str]) -> Row {
+    fn row(wanted: &str, injected: &[&str]) -> Row {
         let faults = crate::nemesis::catalogue::faults(wanted).unwrap();
         let plan = Plan {
             server: "ringleader".into(),
@@ -465,18 +465,18 @@ mod tests {
             struck_ns: 0,
             end_ns: 1,
             recovered_ns: 2,
-            effect: Effect::Measured("it hurt".into()),
+            effect: Effect::Measured("measured".into()),
         };
-        faults_row(&plan, &[], &struck.iter().map(report).collect::<Vec<_>>())
+        faults_row(&plan, &[], &injected.iter().map(report).collect::<Vec<_>>())
     }
 
     #[test]
-    fn a_fault_that_never_struck_voids_the_run_and_is_named() {
-        let struck = ["kill", "pause+delay", "mute"];
-        assert_eq!(row("kill,pause+delay,mute", &struck).verdict, Verdict::Holds);
-        let void = row("kill,pause+delay,mute", &struck[..1]);
+    fn a_fault_that_was_never_injected_voids_the_run_and_is_named() {
+        let injected = ["kill", "pause+delay", "mute"];
+        assert_eq!(row("kill,pause+delay,mute", &injected).verdict, Verdict::Holds);
+        let void = row("kill,pause+delay,mute", &injected[..1]);
         assert_eq!(void.verdict, Verdict::Void);
-        let told = "never: pause+delay, mute; at least 3 wanted";
+        let told = "never injected: pause+delay, mute; at least 3 wanted";
         assert!(void.detail.ends_with(told), "{}", void.detail);
         assert_eq!(row("kill", &[]).verdict, Verdict::Void);
         assert_eq!(row("none", &[]).verdict, Verdict::Holds);

@@ -1,8 +1,8 @@
-//! When which fault strikes: a plan that follows from the seed alone.
+//! The fault schedule, which depends only on the seed.
 //!
-//! A run is cut into slots of about 3.5 s; in each the cluster first runs undisturbed, then one
-//! fault holds, then it is healed and the rest of the slot shows the recovery. All requested
-//! faults take turns in random order, so a run with as many slots as faults has seen each of them.
+//! A run is divided into slots of about 3.5 s. In each, the cluster runs undisturbed, one fault is
+//! injected and healed, and the cluster recovers. The requested faults take turns in random order, so
+//! a run with as many slots as faults injects each of them.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use crate::nemesis::Fault;
 /// One fault of a plan.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PlannedFault {
-    /// When it strikes, counted from the start of the load.
+    /// When it is injected, counted from the start of the load.
     pub at: Duration,
     /// What happens.
     pub fault: Fault,
@@ -81,8 +81,8 @@ mod tests {
         faults("all").unwrap()
     }
 
-    /// What struck, in order of names.
-    fn struck(planned: &[PlannedFault]) -> Vec<String> {
+    /// The injected faults, sorted by name.
+    fn injected(planned: &[PlannedFault]) -> Vec<String> {
         let mut names: Vec<String> = planned.iter().map(|one| one.fault.to_string()).collect();
         names.sort_unstable();
         names
@@ -101,7 +101,7 @@ mod tests {
             let seconds = seconds_min(count);
             let mut wanted: Vec<String> = faults.iter().map(Fault::to_string).collect();
             wanted.sort_unstable();
-            assert_eq!(struck(&plan_of(faults, seconds, 1)), wanted);
+            assert_eq!(injected(&plan_of(faults, seconds, 1)), wanted);
             assert!(plan_of(faults, seconds - 1, 1).len() < count);
         }
         assert_eq!(seconds_min(0), 0);

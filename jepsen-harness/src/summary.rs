@@ -1,5 +1,4 @@
-//! What many runs came to together: operations, availability, and how long each kind of fault took to
-//! heal.
+//! Totals over many runs: operations, availability, and the recovery time of each kind of fault.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -31,16 +30,16 @@ pub struct Summary {
     pub faults: BTreeMap<String, Healing>,
 }
 
-/// How one kind of fault healed, each time that it struck.
+/// How one kind of fault healed, each time that it was injected.
 #[derive(Clone, Debug, Default, Serialize)]
 pub struct Healing {
     /// From the heal until all nodes followed one leader, in milliseconds.
     pub leader_ms: Vec<u64>,
     /// From the heal until a write that began after it was acknowledged.
     pub writes_ms: Vec<u64>,
-    /// The longest time in which nothing was acknowledged, from the strike on.
+    /// The longest time in which nothing was acknowledged, from the injection on.
     pub silence_ms: Vec<u64>,
-    /// From the start of the fault until a write that began after the strike was acknowledged; `None`
+    /// From the start of the fault until a write that began after the injection was acknowledged; `None`
     /// if none ever was.
     pub next_write_ms: Vec<Option<u64>>,
 }
@@ -71,9 +70,9 @@ impl Summary {
         let Counts { acknowledged, failed, unknown } = self.operations;
         let all = float((acknowledged + failed + unknown).max(1));
         let share = |part: u64| 100.0 * float(part) / all;
-        let struck: usize = self.faults.values().map(|one| one.leader_ms.len()).sum();
+        let injected: usize = self.faults.values().map(|one| one.leader_ms.len()).sum();
         let mut text = format!(
-            "{} operations acknowledged, {:.2} % failed, {:.2} % unknown; {struck} faults\n\
+            "{} operations acknowledged, {:.2} % failed, {:.2} % unknown; {injected} faults\n\
              in {} of {} windows of 5 s at least 99 % were acknowledged\n",
             grouped(acknowledged),
             share(failed),
@@ -82,7 +81,7 @@ impl Summary {
             self.windows,
         );
         let width = self.faults.keys().map(String::len).max().unwrap_or(0).max(5);
-        let head = "median and most, ms: one leader  writes again  longest silence  strike to write  within 1 s";
+        let head = "median and max, ms:  one leader  writes again  longest outage   fault to write   within 1 s";
         let _ = writeln!(text, "  {:width$}  times  {head}", "fault");
         for (kind, healing) in &self.faults {
             let of = |times: &[u64]| {

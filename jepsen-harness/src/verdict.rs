@@ -10,7 +10,7 @@ use serde::Serialize;
 pub enum Verdict {
     /// As promised.
     Holds,
-    /// Says nothing: too few operations, a fault without effect, a search that gave up.
+    /// Inconclusive: too few operations, a fault without effect, a search that gave up.
     Void,
     /// A promise is broken.
     Violated,
@@ -44,6 +44,9 @@ impl fmt::Display for Verdict {
     }
 }
 
+/// How the detail of a model that is meant to fail begins.
+pub(crate) const EXPECTED: &str = "expected counterexample";
+
 /// One line of a verdict table.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Row {
@@ -60,6 +63,14 @@ impl Row {
     pub fn new(part: impl Into<String>, verdict: Verdict, detail: impl Into<String>) -> Self {
         Self { part: part.into(), verdict, detail: detail.into() }
     }
+
+    /// The verdict as people see it. A model that is meant to fail, and does, passes the run, but its
+    /// property does not hold: it is labelled "expected".
+    #[must_use]
+    pub fn label(&self) -> &'static str {
+        let is_expected = self.verdict == Verdict::Holds && self.detail.starts_with(EXPECTED);
+        if is_expected { "expected" } else { self.verdict.word() }
+    }
 }
 
 /// The verdict of several parts together: the worst of them. Nothing judged is void.
@@ -75,7 +86,7 @@ pub fn table(rows: &[Row]) -> String {
     let mut text = String::new();
     for row in rows {
         let detail = row.detail.lines().next().unwrap_or_default();
-        writeln!(text, "  {:width$}  {:8}  {detail}", row.part, row.verdict)
+        writeln!(text, "  {:width$}  {:8}  {detail}", row.part, row.label())
             .expect("a string takes everything");
     }
     text

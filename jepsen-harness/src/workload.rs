@@ -1,9 +1,8 @@
-//! The load: clients that ask what a script says, each over one connection to one node.
+//! The clients. Each runs a script of operations over one connection to one node.
 //!
-//! A client stays with its node whatever happens to it: the client of a leader that was cut off
-//! must be able to see that leader's stale data, if it serves any. A client whose operation is
-//! unknown goes on as a new process, because the old operation may still take effect.
-//! Some clients only read: where writes hang until their timeout, they still ask.
+//! A client never switches nodes, so that it can observe stale data from a partitioned leader. After
+//! an operation with an unknown outcome it continues as a new process, because that operation may
+//! still take effect. Some clients only read, so reads continue while writes are blocked.
 
 mod dynamo;
 mod etcd;

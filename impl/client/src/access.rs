@@ -1,4 +1,4 @@
-//! How nodes are spoken to natively: whether encrypted, and in whose name.
+//! Connection settings of the native protocol: TLS and credentials.
 
 use std::fmt;
 use std::io;

@@ -1,8 +1,8 @@
-//! A client of a whole group: it finds the node that leads, and tries again what may be tried again.
+//! A client of a whole Raft group. It finds the leader, and retries when that is safe.
 //!
-//! *May be tried again* is a read, always, and a write that certainly had no effect. A write of unknown
-//! outcome is never repeated: between the two, somebody else may have written. It is reported as
-//! unknown, and whoever asked decides.
+//! A read is always safe to retry, and so is a write that certainly had no effect. A write with an
+//! unknown outcome is never retried, because another client may have written in between. It is
+//! reported as unknown, and the caller decides.
 
 use std::hash::{BuildHasher, RandomState};
 use std::io::ErrorKind;

@@ -1,7 +1,7 @@
-//! One keep-alive connection to one node, and the sorting of everything that can go wrong on it.
+//! One keep-alive HTTP connection to one node, and the classification of its failures.
 //!
-//! The order of events decides between *refused* and *unknown*: until the request is handed to the
-//! connection nothing can have happened; from then on everything can, until an answer says so.
+//! A failure before the request is handed to the connection is *refused*: the request had no effect.
+//! Any later failure is *unknown*.
 
 use std::net::SocketAddr;
 use std::time::Duration;

@@ -1,15 +1,12 @@
-//! A client of one node's DynamoDB endpoint that never guesses what became of a request.
+//! Clients of Ringleader that report the exact outcome of every attempt.
 //!
-//! An SDK retries and reports the last error; a history needs to know for *each* attempt whether
-//! it took effect. So this client sends every request once, over one keep-alive connection, and
-//! sorts what comes back into four cases ([`Outcome`]): done, condition failed, certainly without
-//! effect, and unknown. Items and keys are in DynamoDB's own JSON (`{"k": {"S": "k1"}}`), as an
-//! SDK puts them on the wire.
+//! An SDK retries and reports the last error, but a history needs to know whether *each* attempt took
+//! effect. [`Client`] therefore sends each request once, over one keep-alive connection, and returns
+//! one of four outcomes ([`Outcome`]): done, condition failed, certainly without effect, or unknown.
+//! Items and keys are DynamoDB JSON (`{"k": {"S": "k1"}}`), as an SDK sends them.
 //!
-//! [`Native`] asks the same node without HTTP and without JSON, many things at once; [`Cluster`] does so
-//! with all nodes of a group, and tries again what may be tried again.
-//!
-//! Modules in reading order: what can come back, what can be asked, how it travels.
+//! [`Native`] uses the binary protocol, with pipelining. [`Cluster`] uses it with all nodes of a group,
+//! and retries when that is safe.
 
 mod outcome;
 mod request;

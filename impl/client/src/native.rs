@@ -1,8 +1,8 @@
-//! The native protocol: one connection for many requests at once, with items as the node stores them.
+//! A client of the native protocol: pipelined requests on one connection, with items in stored form.
 //!
-//! What callers ask meanwhile is written in one piece, and answers are taken as they come, in any order.
-//! The rules for outcomes are those of [`Client`](crate::Client): until a request is handed to the
-//! connection nothing can have happened; from then on everything can, until an answer says so.
+//! Concurrent requests are written together, and responses may arrive in any order. Outcomes follow
+//! the rules of [`Client`](crate::Client): a failure is *refused* before the request is handed to the
+//! connection, and *unknown* after.
 
 use std::collections::BTreeMap;
 use std::io;

@@ -1,4 +1,4 @@
-//! What became of one request, as far as the client can know.
+//! The outcome of one request, as far as the client can know it.
 
 use std::fmt;
 

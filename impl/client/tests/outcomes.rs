@@ -1,5 +1,5 @@
-//! Every way an exchange can end, played by a scripted listener: which outcomes are refused, which
-//! unknown. A wrong answer here would make the history checker accuse, or acquit, wrongly.
+//! Every way in which an exchange can end, against a scripted listener. Confusing *refused* with
+//! *unknown* would make the history checker reject valid histories or accept invalid ones.
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 

@@ -1,4 +1,4 @@
-//! A mailbox from a thread back to a task that is woken, not blocked.
+//! A channel from a thread to an async task, which is woken instead of blocked.
 
 use std::fmt;
 

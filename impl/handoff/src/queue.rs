@@ -1,4 +1,4 @@
-//! A queue from one or several threads to one that takes everything at once.
+//! A bounded multi-producer queue whose single consumer takes all items at once.
 
 use std::fmt;
 

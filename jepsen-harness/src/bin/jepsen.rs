@@ -7,9 +7,9 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::builder::PossibleValue;
-use clap::{Args, Parser, Subcommand, ValueEnum};
+use clap::{Args, CommandFactory, Parser, Subcommand, ValueEnum};
 use jepsen_harness::archive::{Archive, Record, remove_disks};
-use jepsen_harness::binaries::results_directory;
+use jepsen_harness::binaries::{invocation, results_directory};
 use jepsen_harness::cluster::{NotANode, Reads};
 use jepsen_harness::command::{self, Failure, UNUSABLE, VOID};
 use jepsen_harness::nemesis::{Fault, catalogue};
@@ -24,19 +24,22 @@ use jepsen_harness::verdict::{Row, Verdict, junit, overall, table};
 use jepsen_harness::workload::{EtcdReads, Kind, Load, Size, Target};
 use serde_json::json;
 
-/// Start three nodes, load them, break them, and judge what the clients saw.
+/// Inject faults into a three-node cluster under load, and check the client histories for
+/// consistency violations.
 #[derive(Parser)]
 #[command(
+    name = "jepsen",
     version,
     after_help = "Examples:
   jepsen list
-  jepsen run --faults kill,isolate-leader --seconds 30 --seed 7
+  jepsen run --faults kill,partition-leader --seconds 30 --seed 7
   jepsen run --faults kill-all --seconds 10 --repeat 20
   jepsen run --faults pause-leader+delay,bridge+lose --seconds 30
   jepsen run --target etcd --workload register --faults kill-leader,isolate-leader
   jepsen replay 7
 
-Exit codes: 0 holds, 1 violated, 2 unusable arguments, 3 void or undecided, 101 did not build."
+Exit codes: 0 holds, 1 violated, 2 bad arguments, 3 void (inconclusive), 101 a program is
+missing or did not build."
 )]
 struct Arguments {
     #[command(subcommand)]
@@ -45,69 +48,74 @@ struct Arguments {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Lists workloads, faults, and the runs that are kept.
+    /// List the workloads, the faults and the recorded runs.
     List,
-    /// Runs workloads under faults; keeps history, logs and report.html.
+    /// Run workloads under faults, and keep the history, the logs and report.html.
     Run(Box<RunArguments>),
-    /// Does a run again. Its seed repeats what is asked and which fault strikes when; the operating
-    /// system decides the rest.
+    /// Repeat a recorded run with the same operations and fault schedule. Timing still varies.
     Replay {
         /// Its number in `jepsen list`, or its directory.
         run: String,
     },
+    /// Print a shell completion script.
+    Completions {
+        /// The shell to write the script for.
+        shell: clap_complete::Shell,
+    },
 }
 
-/// Whose API is spoken.
+/// The system under test.
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum TargetName {
-    /// Three nodes of this workspace, started and stopped.
+    /// Three Ringleader nodes, started by the harness.
     Ringleader,
     /// Any server of the DynamoDB API, at `--endpoint`.
     Dynamodb,
-    /// etcd 3.4 or later, by its HTTP gateway: three members, started and stopped, or those at
+    /// etcd 3.4 or later, through its HTTP gateway: three members started by the harness, or those at
     /// `--endpoint`.
     Etcd,
 }
 
-/// What a run is to come to.
+/// The expected result of a run.
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum Expected {
-    /// Every promise holds.
+    /// Every check holds.
     Holds,
-    /// The history is convicted: exit code 0 then, and 1 if it is not.
+    /// The history is invalid. The exit code is 0 if it is, and 1 if it is valid.
     Violation,
 }
 
 #[derive(Args)]
 struct RunArguments {
-    /// What the clients do, comma-separated; see `jepsen list`. Several share the cluster, the clients
-    /// and the rate; `all` is every one.
+    /// The workloads, comma-separated; see `jepsen list`. Several share the cluster, the clients
+    /// and the rate; `all` runs every one.
     #[arg(long, default_value = "item")]
     workload: String,
-    /// Whose API is spoken.
+    /// The system under test.
     #[arg(long, value_enum, default_value_t = TargetName::Ringleader)]
     target: TargetName,
-    /// A server that somebody else started, HOST:PORT; may be given several times. It can only be
-    /// hurt on the way to it: cut-clients.
+    /// The address of an external server; may be repeated. An external server supports only
+    /// client-side network faults: partition-clients.
     #[arg(long, value_name = "HOST:PORT")]
     endpoint: Vec<String>,
-    /// etcd: reads are answered by the member that was asked, however old.
+    /// For etcd: use serializable reads, which any member answers locally and which may be stale.
     #[arg(long)]
     serializable: bool,
-    /// Which faults take turns, comma-separated; see `jepsen list`. `a+b` strikes with both at once;
+    /// The faults to inject in turn, comma-separated; see `jepsen list`. `a+b` injects both at once;
     /// `none` for none, `all` for each alone.
     #[arg(long, default_value = "kill,pause,isolate,isolate-leader,kill-all")]
     faults: String,
-    /// How long the load lasts.
+    /// The duration of the load.
     #[arg(long, default_value_t = 20, value_parser = clap::value_parser!(u64).range(1..=86_400))]
     seconds: u64,
-    /// What everything random follows from.
+    /// The random seed of the workloads and the fault schedule.
     #[arg(long, default_value_t = 1)]
     seed: u64,
-    /// How many runs, with seeds counting up.
+    /// The number of runs, with consecutive seeds.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..=100_000))]
     repeat: u64,
-    /// Where history, logs and report go [default: target/jepsen/run-N].
+    /// The directory for the history, logs and report [default: target/jepsen/run-N in a checkout,
+    /// otherwise ./jepsen/run-N].
     #[arg(long)]
     out: Option<PathBuf>,
     /// How many clients, spread over the nodes.
@@ -119,19 +127,20 @@ struct RunArguments {
     /// After how many operations a key is replaced by a fresh one.
     #[arg(long, default_value_t = 400, value_parser = clap::value_parser!(u64).range(1..))]
     operations_per_key: u64,
-    /// How many operations the clients start per second, all together, at most.
+    /// The maximum rate of all clients together, in operations per second.
     #[arg(long, default_value_t = 2_000, value_parser = clap::value_parser!(u64).range(1..))]
     rate: u64,
     /// How long a client waits for an answer.
     #[arg(long, default_value_t = 1_000, value_parser = clap::value_parser!(u64).range(1..))]
     timeout_ms: u64,
-    /// Strong reads ask a majority each time, and rest on no clock.
+    /// Serve strong reads with a read-index round instead of leader leases, so that they depend on no clock.
     #[arg(long)]
     read_index: bool,
-    /// What the run is to come to; a violation is expected where faults go beyond what is promised.
+    /// The expected result. Expect a violation when the faults exceed what the system tolerates.
     #[arg(long, value_enum, default_value_t = Expected::Holds)]
     expect: Expected,
-    /// A node to run instead of this workspace's, or of `etcd` in the PATH.
+    /// The server binary to test [default: the `ringleader` built or installed with this program,
+    /// or `etcd` from the PATH].
     #[arg(long)]
     server: Option<PathBuf>,
     /// Print one JSON document on standard output.
@@ -147,6 +156,9 @@ fn main() -> ExitCode {
         Command::List => command::main(async { command::print(&list(), 0).map(|()| 0) }),
         Command::Run(arguments) => command::main(run_all(*arguments)),
         Command::Replay { run } => command::main(replay(run)),
+        Command::Completions { shell } => {
+            command::main(async { command::completions(shell, Arguments::command()) })
+        }
     }
 }
 
@@ -161,11 +173,12 @@ async fn replay(run: String) -> Result<u8, Failure> {
     let parsed = Arguments::try_parse_from(words);
     let Ok(Arguments { command: Command::Run(arguments) }) = parsed else {
         let (directory, harness) = (directory.display(), record.harness);
-        let text =
-            format!("{directory} is a run of version {harness}, whose arguments are no more");
+        let text = format!(
+            "{directory} was recorded by version {harness}, with arguments that this version does not accept"
+        );
         return Err(Failure::unusable(text));
     };
-    output::tell(&format!("cargo jepsen {}", record.arguments.join(" ")));
+    output::tell(&format!("{} {}", invocation("jepsen"), record.arguments.join(" ")));
     run_all(*arguments).await
 }
 
@@ -180,14 +193,16 @@ fn list() -> String {
     for nemesis in &catalogue::ALL {
         let catalogue::Nemesis { name, does, measured, .. } = nemesis;
         text.extend([format!("  {name:21}  {does}\n{:25}effect: {measured}\n", "")]);
+        let aliases = catalogue::ALIASES.iter().filter(|(_, of)| of == name);
+        text.extend(aliases.map(|(alias, _)| format!("{:25}alias: {alias}\n", "")));
     }
-    text += "Faults compose: kill-leader+delay strikes with both at once. `all` is every one in turn\nthat stays within what is promised and needs no root; beyond it, with leases, are: stopping-clock-leader, clock-jump.\n";
+    text += "Faults compose: kill-leader+delay injects both at once. `all` injects each in turn, except those that\nneed root and those that break the clock assumption of leases (stopping-clock-leader, clock-jump).\n";
     let runs = archive().runs();
     if !runs.is_empty() {
         text += "runs, for `jepsen replay`:\n";
     }
     for (number, Record { arguments, verdict, .. }) in runs {
-        let verdict = verdict.as_deref().unwrap_or("no end");
+        let verdict = verdict.as_deref().unwrap_or("aborted");
         text.extend([format!("  {number:5}  {verdict:8}  {}\n", arguments.join(" "))]);
     }
     text
@@ -275,7 +290,7 @@ async fn run_all(arguments: RunArguments) -> Result<u8, Failure> {
         Expected::Violation => match verdict {
             Verdict::Violated => Verdict::Holds.exit_code(),
             Verdict::Holds => {
-                output::tell("the faults were expected to break a promise, and none was broken");
+                output::tell("a violation was expected, but none was found");
                 Verdict::Violated.exit_code()
             }
             Verdict::Void => Verdict::Void.exit_code(),
@@ -320,7 +335,7 @@ fn target(
         TargetName::Etcd => true,
     };
     if !fits {
-        let text = "--endpoint is for the targets dynamodb, which needs it, and etcd";
+        let text = "--endpoint is required for --target dynamodb, optional for etcd, and not allowed for ringleader";
         return Err(Failure::unusable(text.into()));
     }
     if let Some(kind) = workloads.iter().find(|kind| !target.supports(**kind)) {
@@ -329,18 +344,18 @@ fn target(
     let inside = faults.iter().find(|fault| !fault.is_outside());
     if let (false, Some(fault)) = (arguments.endpoint.is_empty(), inside) {
         return Err(Failure::unusable(format!(
-            "the fault {fault} cannot be done to a server that somebody else started; \
-             cut-clients can, and none"
+            "the fault {fault} cannot be injected into an external server; \
+             use --faults partition-clients or --faults none"
         )));
     }
     let strange = faults.iter().find(|fault| !fault.fits_etcd());
     if let (TargetName::Etcd, Some(fault)) = (arguments.target, strange) {
-        return Err(Failure::unusable(format!("the fault {fault} needs nodes of ours")));
+        return Err(Failure::unusable(format!("the fault {fault} needs --target ringleader")));
     }
     let address = |text: &String| {
         let authority = text.strip_prefix("http://").unwrap_or(text).trim_end_matches('/');
         let found = authority.to_socket_addrs().ok().and_then(|mut all| all.next());
-        found.ok_or_else(|| Failure::unusable(format!("--endpoint {text} is no HOST:PORT")))
+        found.ok_or_else(|| Failure::unusable(format!("--endpoint {text} is not HOST:PORT")))
     };
     let endpoints: Result<Vec<SocketAddr>, Failure> =
         arguments.endpoint.iter().map(address).collect();
@@ -397,7 +412,7 @@ fn write_report(plan: &Plan, outcome: &Outcome, words: &[String]) -> anyhow::Res
     let diagrams = outcome.counterexamples();
     let report = Report {
         title: "jepsen run",
-        command: &format!("cargo jepsen {}", words.join(" ")),
+        command: &format!("{} {}", invocation("jepsen"), words.join(" ")),
         seed: plan.seed,
         rows: &outcome.rows,
         diagrams: &diagrams,

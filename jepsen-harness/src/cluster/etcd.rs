@@ -1,4 +1,4 @@
-//! Members of etcd (3.4 or later) as nodes: how they are started, and what they say of themselves.
+//! Runs etcd (3.4 or later) as the system under test: its command line and its status.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -28,9 +28,9 @@ pub(super) fn arguments(
         ("initial-cluster", members.join(",")),
         ("initial-cluster-token", "jepsen".to_owned()),
         ("initial-cluster-state", "new".to_owned()),
-        // The times of our own nodes.
+        // Ringleader's defaults, so that recovery times are comparable.
         ("heartbeat-interval", "50".to_owned()),
-        ("election-timeout", "500".to_owned()),
+        ("election-timeout", "300".to_owned()),
         ("logger", "zap".to_owned()),
         ("log-outputs", "stderr".to_owned()),
     ]
@@ -43,8 +43,8 @@ fn name(id: usize) -> String {
 }
 
 /// What a member says of itself, if it answers soon.
-pub(super) async fn status(api: SocketAddr, patience: Duration) -> Option<Status> {
-    let mut client = Client::new(api, patience);
+pub(super) async fn status(api: SocketAddr, time_limit: Duration) -> Option<Status> {
+    let mut client = Client::new(api, time_limit);
     let own = answer(client.post("/v3/maintenance/status", &json!({})).await)?;
     let members = answer(client.post("/v3/cluster/member/list", &json!({})).await)?;
     read(&own, &members)

@@ -1,8 +1,8 @@
-//! A network of their own for the nodes: each in a network namespace with an address, all on one
-//! bridge, where the harness is too. A plug that is pulled takes every packet, and nobody is told.
+//! Runs each node in its own network namespace, joined by a bridge. Taking a node's interface down
+//! drops all of its packets silently.
 //!
-//! This needs root and `ip` (iproute2). Whoever was killed before it could clean up left its process
-//! number at its bridge; the next one that comes removes what is nobody's any more.
+//! This needs root and `ip` (iproute2). Each bridge is labelled with its owner's process id, so a later
+//! run can remove what a killed harness left behind.
 
 use std::net::SocketAddr;
 use std::path::Path;

@@ -1,4 +1,4 @@
-//! One node as a process: its configuration file, its life and its deaths.
+//! One node as a process: its configuration file, and starting, signalling and stopping it.
 
 use std::collections::BTreeMap;
 use std::env;
@@ -298,13 +298,13 @@ impl Node {
     }
 
     /// Waits until the process has ended by itself because its storage failed: exit code 4. Returns
-    /// the reason that it gave; `None` if it still runs after `patience`.
+    /// the reason that it gave; `None` if it still runs after `time_limit`.
     ///
     /// # Errors
     ///
     /// If it did not run, ended otherwise, or gave no reason.
-    pub async fn storage_failed(&mut self, patience: Duration) -> Result<Option<String>> {
-        let Ok(status) = timeout(patience, self.wait()).await else { return Ok(None) };
+    pub async fn storage_failed(&mut self, time_limit: Duration) -> Result<Option<String>> {
+        let Ok(status) = timeout(time_limit, self.wait()).await else { return Ok(None) };
         let status = status?;
         self.process = None;
         if status.code() != Some(STORAGE_FAILED) {
@@ -368,12 +368,12 @@ impl Node {
         if self.process.is_none() {
             return Ok(());
         }
-        let patience = match self.make {
+        let time_limit = match self.make {
             Make::Ringleader => STOP_MAX,
             Make::Etcd => ETCD_STOP_MAX,
         };
-        let Ok(status) = timeout(patience, self.wait()).await else {
-            bail!("node {} did not stop within {} s", self.id, patience.as_secs());
+        let Ok(status) = timeout(time_limit, self.wait()).await else {
+            bail!("node {} did not stop within {} s", self.id, time_limit.as_secs());
         };
         self.process = None;
         let status = status?;

@@ -1,12 +1,13 @@
-//! Every nemesis by name: whom it hits, what it does to them, and how its effect is measured.
+//! Every nemesis by name: its victim, its action, and how its effect is measured.
 
 use std::fmt;
 use std::str::FromStr;
-use std::time::Duration;
 
+use super::packet_faults::{DELAYED, DUPLICATING, LOSSY, REORDERING, THROTTLED};
+pub use super::partition::Reach;
 use crate::proxy::Condition;
 
-/// One way to hurt a cluster. Several compose into a [`Fault`].
+/// One kind of fault. Several compose into a [`Fault`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Nemesis {
     /// The name on the command line, in the history and in the report.
@@ -55,9 +56,9 @@ impl Nemesis {
 pub enum Victim {
     /// One node, by the seed.
     One,
-    /// Whoever leads when it strikes.
+    /// Whoever leads at the time of injection.
     Leader,
-    /// A node that does not lead when it strikes, by the seed.
+    /// A node that does not lead at the time of injection, by the seed.
     Follower,
     /// All nodes.
     All,
@@ -118,50 +119,7 @@ pub enum Damage {
     FlipTree,
 }
 
-/// Which links between nodes a nemesis hits.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Reach {
-    /// Those from and to the victim.
-    Around,
-    /// Those on which the victim speaks.
-    From,
-    /// Those on which the victim hears.
-    To,
-    /// Those between the others: only the victim still reaches both.
-    Between,
-    /// Those against the direction of a ring: each node hears one other, a different majority each.
-    AgainstRing,
-    /// Every one.
-    Every,
-}
-
-impl Reach {
-    /// Whether it hits the link `from -> to` of a cluster of `nodes`.
-    #[must_use]
-    pub fn hits(self, victim: Option<usize>, from: usize, to: usize, nodes: usize) -> bool {
-        let is_victim = |node: usize| victim.is_none_or(|victim| victim == node);
-        match self {
-            Self::Around => is_victim(from) || is_victim(to),
-            Self::From => is_victim(from),
-            Self::To => is_victim(to),
-            Self::Between => Some(from) != victim && Some(to) != victim,
-            Self::AgainstRing => to != (from + 1) % nodes,
-            Self::Every => true,
-        }
-    }
-}
-
-const fn ms(ms: u64) -> Duration {
-    Duration::from_millis(ms)
-}
-
 const CUT: Condition = Condition::CUT;
-const LATE: Condition = Condition { delay: ms(15), jitter: ms(25), ..Condition::WHOLE };
-const LOSSY: Condition = Condition { lost: 80, ..Condition::WHOLE };
-const DOUBLING: Condition = Condition { doubled: 300, ..Condition::WHOLE };
-const MIXING: Condition = Condition { swapped: 200, ..Condition::WHOLE };
-const NARROW: Condition = Condition { bytes_per_second: Some(48 << 10), ..Condition::WHOLE };
-
 const DIED: &str = "died of signal 9 and did not answer";
 const CLOSED: &str = "connections closed or refused, and nothing carried";
 
@@ -192,14 +150,14 @@ pub const ALL: [Nemesis; 41] = [
         name: "restart",
         victim: Victim::One,
         harm: Harm::Restart,
-        does: "one node is asked to stop, and started again",
+        does: "graceful stop of one node, then a restart",
         measured: "ended with exit code 0 and did not answer",
     },
     Nemesis {
         name: "restart-leader",
         victim: Victim::Leader,
         harm: Harm::Restart,
-        does: "the leader is asked to stop, and started again",
+        does: "graceful stop of the leader, then a restart",
         measured: "ended with exit code 0 and did not answer",
     },
     Nemesis {
@@ -213,91 +171,91 @@ pub const ALL: [Nemesis; 41] = [
         name: "pause",
         victim: Victim::One,
         harm: Harm::Pause,
-        does: "one node stops (SIGSTOP) and later goes on",
+        does: "pause one node with SIGSTOP, then resume it",
         measured: "did not answer",
     },
     Nemesis {
         name: "pause-leader",
         victim: Victim::Leader,
         harm: Harm::Pause,
-        does: "the leader stops (SIGSTOP) and later goes on, still believing that it leads",
+        does: "pause the leader with SIGSTOP; it resumes still believing that it leads",
         measured: "did not answer",
     },
     Nemesis {
         name: "pause-all",
         victim: Victim::All,
         harm: Harm::Pause,
-        does: "all nodes stop (SIGSTOP) and later go on",
+        does: "pause all nodes with SIGSTOP, then resume them",
         measured: "none answered",
     },
     Nemesis {
         name: "isolate",
         victim: Victim::One,
         harm: Harm::Links(Reach::Around, CUT),
-        does: "one node is cut off from the others, clients still reach it",
+        does: "network partition: one node is isolated from its peers, but not from clients",
         measured: CLOSED,
     },
     Nemesis {
         name: "isolate-leader",
         victim: Victim::Leader,
         harm: Harm::Links(Reach::Around, CUT),
-        does: "the leader is the minority: cut off from the others, clients still reach it",
+        does: "network partition: the leader is isolated from its peers, but not from clients",
         measured: CLOSED,
     },
     Nemesis {
         name: "isolate-follower",
         victim: Victim::Follower,
         harm: Harm::Links(Reach::Around, CUT),
-        does: "the leader keeps a majority, the other node is cut off",
+        does: "network partition: a follower is isolated, and the leader keeps its majority",
         measured: CLOSED,
     },
     Nemesis {
         name: "mute",
         victim: Victim::One,
         harm: Harm::Links(Reach::From, CUT),
-        does: "one node's messages no longer arrive, it still hears the others",
+        does: "one-way partition: one node can receive but not send",
         measured: CLOSED,
     },
     Nemesis {
         name: "deafen-leader",
         victim: Victim::Leader,
         harm: Harm::Links(Reach::To, CUT),
-        does: "the leader hears nobody, the others still hear it",
+        does: "one-way partition: the leader can send but not receive",
         measured: CLOSED,
     },
     Nemesis {
         name: "bridge",
         victim: Victim::One,
         harm: Harm::Links(Reach::Between, CUT),
-        does: "two nodes reach each other only through the third",
+        does: "partial partition: two nodes lose their link, and both still reach the third",
         measured: CLOSED,
     },
     Nemesis {
         name: "ring",
         victim: Victim::All,
         harm: Harm::Links(Reach::AgainstRing, CUT),
-        does: "each node speaks to one other: a ring of majorities",
+        does: "majorities ring: each node can send to only one other",
         measured: CLOSED,
     },
     Nemesis {
         name: "shatter",
         victim: Victim::All,
         harm: Harm::Links(Reach::Every, CUT),
-        does: "every node is cut off from every other, clients reach all",
+        does: "network partition: every node is isolated from its peers, but not from clients",
         measured: CLOSED,
     },
     Nemesis {
         name: "cut-clients",
         victim: Victim::One,
         harm: Harm::Clients(CUT),
-        does: "clients no longer reach one node, the others do",
+        does: "client partition: clients cannot reach one node, but its peers can",
         measured: "connections of clients closed or refused, and nothing carried",
     },
     Nemesis {
         name: "cut-clients-leader",
         victim: Victim::Leader,
         harm: Harm::Clients(CUT),
-        does: "clients no longer reach the leader, the others do",
+        does: "client partition: clients cannot reach the leader, but its peers can",
         measured: "connections of clients closed or refused, and nothing carried",
     },
     Nemesis {
@@ -318,13 +276,13 @@ pub const ALL: [Nemesis; 41] = [
         name: "stall",
         victim: Victim::One,
         harm: Harm::Links(Reach::Around, Condition::STALLED),
-        does: "one node's links hold everything back and deliver it late",
+        does: "one node's links buffer all traffic and deliver it after the heal",
         measured: "bytes held back, and nothing carried",
     },
     Nemesis {
         name: "delay",
         victim: Victim::All,
-        harm: Harm::Links(Reach::Every, LATE),
+        harm: Harm::Links(Reach::Every, DELAYED),
         does: "everything between nodes arrives 15 to 40 ms late",
         measured: "frames delayed",
     },
@@ -338,21 +296,21 @@ pub const ALL: [Nemesis; 41] = [
     Nemesis {
         name: "repeat",
         victim: Victim::All,
-        harm: Harm::Links(Reach::Every, DOUBLING),
+        harm: Harm::Links(Reach::Every, DUPLICATING),
         does: "30 % of the messages between replicas arrive twice, 5 to 10 ms apart",
         measured: "messages repeated",
     },
     Nemesis {
         name: "reorder",
         victim: Victim::All,
-        harm: Harm::Links(Reach::Every, MIXING),
-        does: "20 % of the messages between replicas are overtaken by later ones",
+        harm: Harm::Links(Reach::Every, REORDERING),
+        does: "20 % of the messages between replicas are reordered",
         measured: "messages overtaken",
     },
     Nemesis {
         name: "narrow",
         victim: Victim::One,
-        harm: Harm::Links(Reach::Around, NARROW),
+        harm: Harm::Links(Reach::Around, THROTTLED),
         does: "one node's links carry at most 48 KiB/s each",
         measured: "frames that waited for the line",
     },
@@ -360,14 +318,14 @@ pub const ALL: [Nemesis; 41] = [
         name: "slow-clock",
         victim: Victim::One,
         harm: Harm::Injected(Order::ClockRate(-80_000)),
-        does: "one node's clock loses 8 %: within the tenth that leases allow for",
+        does: "one node's clock loses 8 %: within the 10 % drift that leases tolerate",
         measured: "the rate of the clock, from outside",
     },
     Nemesis {
         name: "fast-clock",
         victim: Victim::One,
         harm: Harm::Injected(Order::ClockRate(80_000)),
-        does: "one node's clock gains 8 %: within the tenth that leases allow for",
+        does: "one node's clock gains 8 %: within the 10 % drift that leases tolerate",
         measured: "the rate of the clock, from outside",
     },
     Nemesis {
@@ -381,63 +339,63 @@ pub const ALL: [Nemesis; 41] = [
         name: "stopping-clock-leader",
         victim: Victim::Leader,
         harm: Harm::Injected(Order::ClockRate(-990_000)),
-        does: "the leader's clock all but stops: beyond what leases allow for",
+        does: "the leader's clock nearly stops: beyond what leases tolerate",
         measured: "the rate of the clock, from outside",
     },
     Nemesis {
         name: "clock-jump",
         victim: Victim::Follower,
         harm: Harm::Injected(Order::ClockJump(10_000)),
-        does: "a follower's clock jumps ahead by 10 s: beyond what leases allow for",
+        does: "a follower's clock jumps ahead by 10 s: beyond what leases tolerate",
         measured: "how far the clock came, from outside",
     },
     Nemesis {
         name: "slow-disk",
         victim: Victim::One,
         harm: Harm::Injected(Order::SlowDisk(30)),
-        does: "each sync of one node takes 30 ms longer",
+        does: "each fsync of one node takes 30 ms longer",
         measured: "syncs delayed",
     },
     Nemesis {
         name: "slow-disk-leader",
         victim: Victim::Leader,
         harm: Harm::Injected(Order::SlowDisk(30)),
-        does: "each sync of the leader takes 30 ms longer",
+        does: "each fsync of the leader takes 30 ms longer",
         measured: "syncs delayed",
     },
     Nemesis {
         name: "full-disk",
         victim: Victim::One,
         harm: Harm::Injected(Order::FullDisk),
-        does: "one node's disk has no room for any write, then it has",
+        does: "one node's disk is full until the heal",
         measured: "ended with exit code 4",
     },
     Nemesis {
         name: "failing-sync-leader",
         victim: Victim::Leader,
         harm: Harm::Injected(Order::FailingSync),
-        does: "a sync of the leader fails",
+        does: "an fsync of the leader fails",
         measured: "ended with exit code 4",
     },
     Nemesis {
         name: "power-loss",
         victim: Victim::All,
         harm: Harm::Injected(Order::PowerLoss),
-        does: "all nodes lose what no sync covered: kept in memory, and killed",
+        does: "power failure: all nodes are killed and lose every write that was not fsynced",
         measured: DIED,
     },
     Nemesis {
         name: "flip-log",
         victim: Victim::One,
         harm: Harm::Files(Damage::FlipLog),
-        does: "a bit flips in one node's log while it is down; mended later",
+        does: "a bit flips in one node's log while it is down; restored at the heal",
         measured: "the node refuses to start, with exit code 4",
     },
     Nemesis {
         name: "cut-log",
         victim: Victim::One,
         harm: Harm::Files(Damage::CutLog),
-        does: "one node's log loses its second half while it is down; mended later",
+        does: "one node's log loses its second half while it is down; restored at the heal",
         measured: "the node refuses to start, with exit code 4",
     },
     Nemesis {
@@ -451,23 +409,37 @@ pub const ALL: [Nemesis; 41] = [
         name: "flip-tree",
         victim: Victim::One,
         harm: Harm::Files(Damage::FlipTree),
-        does: "a bit flips in each page of one node's tree while it is down; mended later",
+        does: "a bit flips in each page of one node's tree while it is down; restored at the heal",
         measured: "the node refuses to start, with exit code 4",
     },
 ];
 
-/// The nemesis of this name.
+/// Other accepted names, each with the name under which it is reported.
+pub const ALIASES: [(&str, &str); 9] = [
+    ("partition", "isolate"),
+    ("partition-leader", "isolate-leader"),
+    ("partition-follower", "isolate-follower"),
+    ("partition-all", "shatter"),
+    ("partition-clients", "cut-clients"),
+    ("partition-clients-leader", "cut-clients-leader"),
+    ("duplicate", "repeat"),
+    ("throttle", "narrow"),
+    ("truncate-log", "cut-log"),
+];
+
+/// The nemesis with this name or alias.
 #[must_use]
 pub fn named(name: &str) -> Option<&'static Nemesis> {
+    let name = ALIASES.iter().find(|(alias, _)| *alias == name).map_or(name, |(_, name)| name);
     ALL.iter().find(|nemesis| nemesis.name == name)
 }
 
-/// What strikes at one time: one nemesis or several together, written `kill-leader+delay`.
+/// What is injected at one time: one nemesis or several together, written `kill-leader+delay`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Fault(Vec<&'static Nemesis>);
 
 impl Fault {
-    /// What strikes together, in this order; it is healed in the opposite one.
+    /// The parts that are injected together, in this order; it is healed in the opposite one.
     #[must_use]
     pub fn parts(&self) -> &[&'static Nemesis] {
         &self.0
@@ -493,8 +465,8 @@ impl Fault {
         self.0.iter().any(|nemesis| nemesis.harm == Harm::Unplug)
     }
 
-    /// Whether it can be done to members of etcd: what strikes frames needs our own, and what strikes
-    /// one direction needs nodes that send on the connections that they dial.
+    /// Whether it can be done to members of etcd: packet faults need our wire format, and one-way
+    /// partitions need nodes that send on the connections that they dial.
     #[must_use]
     pub fn fits_etcd(&self) -> bool {
         self.0.iter().all(|nemesis| match nemesis.harm {
@@ -598,6 +570,14 @@ mod tests {
     }
 
     #[test]
+    fn an_alias_is_reported_under_the_original_name() {
+        for (alias, name) in ALIASES {
+            assert_eq!(alias.parse::<Fault>().unwrap().to_string(), name);
+            assert!(ALL.iter().all(|nemesis| nemesis.name != alias));
+        }
+    }
+
+    #[test]
     fn faults_compose() {
         let faults = faults("kill-leader+delay+lose, pause").unwrap();
         assert_eq!(faults[0].to_string(), "kill-leader+delay+lose");
@@ -609,20 +589,5 @@ mod tests {
         let fits = |text| super::faults(text).unwrap()[0].fits_etcd();
         assert!(fits("kill-leader+stall") && fits("isolate-leader") && fits("bridge"));
         assert!(!fits("mute") && !fits("repeat") && !fits("kill+slow-disk") && !fits("flip-log"));
-    }
-
-    #[test]
-    fn each_shape_of_a_cut_hits_the_links_it_is_named_for() {
-        let links = |reach: Reach, victim| {
-            let all = (0..3).flat_map(|from| (0..3).map(move |to| (from, to)));
-            let hit = all.filter(|(from, to)| from != to && reach.hits(victim, *from, *to, 3));
-            hit.collect::<Vec<_>>()
-        };
-        assert_eq!(links(Reach::Around, Some(1)), [(0, 1), (1, 0), (1, 2), (2, 1)]);
-        assert_eq!(links(Reach::From, Some(1)), [(1, 0), (1, 2)]);
-        assert_eq!(links(Reach::To, Some(1)), [(0, 1), (2, 1)]);
-        assert_eq!(links(Reach::Between, Some(1)), [(0, 2), (2, 0)]);
-        assert_eq!(links(Reach::AgainstRing, None), [(0, 2), (1, 0), (2, 1)]);
-        assert_eq!(links(Reach::Every, None).len(), 6);
     }
 }

@@ -1,4 +1,5 @@
-//! What a node does wrong because it was told to: its clock, its disk.
+//! Clock and disk faults: clock drift and jumps, slow or failing fsyncs, a full disk and power loss.
+//! The node simulates these itself, on an order from the harness.
 
 use std::time::Duration;
 

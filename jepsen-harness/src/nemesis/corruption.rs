@@ -1,5 +1,6 @@
-//! Bytes that change on the disk of one node while it is down. Never on two nodes at a time, and
-//! what is lost the others hold: they ran on, and agreed with it before.
+//! File corruption: flips bits in, or truncates, the files of one stopped node.
+//!
+//! Only one node is damaged at a time, so the others still hold whatever it loses.
 
 use std::fs::{self, File};
 use std::io::{Read, Seek, SeekFrom, Write};

@@ -1,15 +1,15 @@
-//! One nemesis from its strike to its heal, and what was measured between.
+//! The lifecycle of one nemesis: choose its victim, inject it, then heal it and report its measured effect.
 
 use anyhow::{Context, Result};
 
-use super::Effect;
 use super::catalogue::{Harm, Nemesis, Reach, Victim};
-use super::files::{self, Damaged};
-use super::inject::{self, Injected};
+use super::clock_and_disk::{self, Injected};
+use super::corruption::{self, Damaged};
+use super::{Effect, packet_faults, partition, process};
 use crate::cluster::{Cluster, RECOVERY_MAX};
 use crate::proxy::{Condition, Imposed, Traffic};
 
-/// A nemesis that has struck and is not healed yet.
+/// A nemesis that was injected and is not healed yet.
 pub(super) enum Held {
     /// These do not run.
     Down { victims: Vec<usize>, how: &'static str, answering: usize },
@@ -29,7 +29,7 @@ pub(super) enum Held {
     Done(Effect),
 }
 
-/// Whom it hits: by the seed, or by role. `None`: all nodes.
+/// Chooses the victim, by the seed or by role. `None`: all nodes.
 pub(super) async fn victim(
     nemesis: &Nemesis,
     cluster: &mut Cluster,
@@ -37,7 +37,7 @@ pub(super) async fn victim(
     hit: &[usize],
 ) -> Result<Option<usize>> {
     let nodes = cluster.size();
-    // Two faults that strike together hit different nodes where the seed has the choice.
+    // Two faults that are injected together hit different nodes where the seed has the choice.
     let from_drawn = || (0..nodes).map(|step| (drawn + step) % nodes);
     let fresh = |node: &usize| !hit.contains(node);
     let one = |except: Option<usize>| {
@@ -56,7 +56,7 @@ pub(super) async fn victim(
     }
 }
 
-/// Strikes.
+/// Injects it.
 pub(super) async fn begin(
     nemesis: &Nemesis,
     cluster: &mut Cluster,
@@ -66,29 +66,16 @@ pub(super) async fn begin(
     let victims: Vec<usize> = victim.map_or((0..nodes).collect(), |node| vec![node]);
     match nemesis.harm {
         Harm::Kill => {
-            // All signals leave before any death is awaited: nobody outlives the others by much.
-            for node in &victims {
-                cluster.node(*node).kill()?;
-            }
-            for node in &victims {
-                cluster.node(*node).killed().await?;
-            }
-            let answering = answering(cluster, &victims).await;
+            let answering = process::kill(cluster, &victims).await?;
             Ok(Held::Down { victims, how: "died of signal 9", answering })
         }
         Harm::Restart => {
-            for node in &victims {
-                cluster.node(*node).stop().await?;
-            }
-            let answering = answering(cluster, &victims).await;
+            let answering = process::stop(cluster, &victims).await?;
             Ok(Held::Down { victims, how: "ended with exit code 0", answering })
         }
-        Harm::RestartEach => restart_each(cluster).await.map(Held::Done),
+        Harm::RestartEach => process::restart_each(cluster).await.map(Held::Done),
         Harm::Pause => {
-            for node in &victims {
-                cluster.node(*node).pause()?;
-            }
-            let answering = answering(cluster, &victims).await;
+            let answering = process::pause(cluster, &victims).await?;
             Ok(Held::Paused { victims, answering })
         }
         Harm::Links(reach, condition) => {
@@ -101,16 +88,15 @@ pub(super) async fn begin(
             Ok(Held::Clients(links.impose(condition, chosen), condition))
         }
         Harm::Unplug => {
-            for node in &victims {
-                cluster.plug(*node, false)?;
-            }
-            let answering = answering(cluster, &victims).await;
+            let answering = partition::unplug(cluster, &victims).await?;
             Ok(Held::Unplugged { victims, answering })
         }
-        Harm::Injected(order) => inject::begin(order, cluster, victims).await.map(Held::Injected),
+        Harm::Injected(order) => {
+            clock_and_disk::begin(order, cluster, victims).await.map(Held::Injected)
+        }
         Harm::Files(damage) => {
             let victim = victim.context("a disk is damaged on one node only")?;
-            files::begin(damage, cluster.node(victim), victim).await.map(Held::Files)
+            corruption::begin(damage, cluster.node(victim), victim).await.map(Held::Files)
         }
     }
 }
@@ -149,61 +135,18 @@ pub(super) async fn end(held: Held, cluster: &mut Cluster) -> Result<Effect> {
             links.lift(&imposed);
             Ok(effect_of(condition, traffic))
         }
-        Held::Injected(injected) => inject::end(injected, cluster).await,
-        Held::Files(damaged) => files::end(damaged, cluster).await,
+        Held::Injected(injected) => clock_and_disk::end(injected, cluster).await,
+        Held::Files(damaged) => corruption::end(damaged, cluster).await,
         Held::Done(effect) => Ok(effect),
     }
 }
 
-async fn answering(cluster: &mut Cluster, victims: &[usize]) -> usize {
-    let mut answering = 0;
-    for node in victims {
-        answering += usize::from(cluster.node(*node).status().await.is_some());
-    }
-    answering
-}
-
-/// Stops and starts every node, the one that leads now last.
-async fn restart_each(cluster: &mut Cluster) -> Result<Effect> {
-    let leader = cluster.leader(RECOVERY_MAX).await?;
-    let nodes = cluster.size();
-    let mut stopped = 0;
-    for node in (1..=nodes).map(|step| (leader + step) % nodes) {
-        cluster.node(node).stop().await?;
-        stopped += usize::from(cluster.node(node).status().await.is_none());
-        cluster.start_stopped().await?;
-        cluster.settled(RECOVERY_MAX).await?;
-    }
-    let text = format!("{stopped} of {nodes} ended with exit code 0 and came back");
-    Ok(Effect::of(stopped == nodes, text))
-}
-
-/// What a condition on links did.
 fn effect_of(condition: Condition, traffic: Traffic) -> Effect {
-    let Traffic { dropped, refused, carried, held_back, .. } = traffic;
     if condition.cut {
-        let text =
-            format!("{dropped} connections closed, {refused} refused, {carried} bytes carried");
-        return Effect::of(dropped + refused > 0 && carried == 0, text);
+        partition::effect(traffic)
+    } else {
+        packet_faults::effect(condition, traffic)
     }
-    if condition.stalled {
-        let text = format!("{held_back} bytes held back, {carried} carried meanwhile");
-        return Effect::of(held_back > 0 && carried == 0, text);
-    }
-    let counts = [
-        (!condition.delay.is_zero(), traffic.delayed, "frames delayed"),
-        (condition.lost > 0, traffic.lost, "frames lost"),
-        (condition.doubled > 0, traffic.doubled, "messages repeated"),
-        (condition.swapped > 0, traffic.swapped, "messages overtaken"),
-        (condition.bytes_per_second.is_some(), traffic.slowed, "frames waited for the line"),
-    ];
-    let wanted: Vec<_> = counts.into_iter().filter(|(wanted, ..)| *wanted).collect();
-    let each = |(_, count, what): &(bool, u64, &str)| format!("{count} {what}");
-    let text = wanted.iter().map(each).collect::<Vec<_>>().join(", ");
-    Effect::of(
-        wanted.iter().all(|(_, count, _)| *count > 0),
-        format!("{text}, {carried} bytes carried"),
-    )
 }
 
 #[cfg(test)]

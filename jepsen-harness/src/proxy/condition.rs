@@ -1,11 +1,11 @@
-//! What a link does with what is sent on it, as a value that composes.
+//! The faults on one link, as a value that composes.
 
 use std::time::Duration;
 
 /// What a link does with what is sent on it. The default carries everything at once; several
 /// conditions on one link add up ([`Condition::and`]).
 ///
-/// Shares are in thousandths. They strike whole frames between replicas, as the protocol's own
+/// Shares are in thousandths. They apply to whole frames between replicas, as the protocol's own
 /// network may lose, repeat and reorder *messages*; greetings pass, and requests that one node
 /// hands to another are lost at most: a TCP connection never repeats them, so nothing guards
 /// against that. On a connection that does not carry our frames a loss closes it.

@@ -141,7 +141,7 @@ impl Pipe {
         fates: &mut Fates,
     ) -> Result<(), Broken> {
         let kind = if self.framed == Some(true) { frame.get(3).copied() } else { None };
-        if kind != Some(GREETING) && self.strikes(condition.lost) {
+        if kind != Some(GREETING) && self.happens(condition.lost) {
             fates.lost += 1;
             return if kind.is_some() { Ok(()) } else { Err(Broken) };
         }
@@ -154,12 +154,12 @@ impl Pipe {
             due = free + sent;
             self.line_free = Some(due);
         }
-        if kind == Some(MESSAGE) && self.strikes(condition.doubled) {
+        if kind == Some(MESSAGE) && self.happens(condition.doubled) {
             fates.doubled += 1;
             let again = due + LATE + self.up_to(LATE);
             self.enqueue(again, frame.clone());
         }
-        if kind == Some(MESSAGE) && self.strikes(condition.swapped) {
+        if kind == Some(MESSAGE) && self.happens(condition.swapped) {
             fates.swapped += 1;
             let late = due + LATE + self.up_to(LATE);
             self.enqueue(late, frame);
@@ -177,7 +177,7 @@ impl Pipe {
         self.arrived += 1;
     }
 
-    fn strikes(&mut self, thousandths: u32) -> bool {
+    fn happens(&mut self, thousandths: u32) -> bool {
         thousandths > 0 && self.random.below(1_000) < u64::from(thousandths)
     }
 

@@ -1,9 +1,8 @@
-//! One address for everybody who dials a node, where each must be cut off alone.
+//! A listener that all peers of a node share, with a separate link for each peer.
 //!
-//! Nodes of ours are told an address of each other for each pair. Others want one address that all
-//! agree on. Then the link that a connection belongs to follows from the process that dials, and that
-//! is found in `/proc`: the kernel lists each connection with its socket, and each process with its
-//! sockets.
+//! Ringleader nodes get one proxy address per pair, but etcd needs one address per member. The link of
+//! a connection is then identified by the process that opened it, which `/proc` reveals: the kernel
+//! lists each connection's socket and each process's sockets.
 
 use std::fs;
 use std::net::SocketAddr;
@@ -23,7 +22,7 @@ pub(super) async fn accept(
     links: Vec<Option<Arc<State>>>,
     dialers: Dialers,
 ) {
-    let Ok(door) = listener.local_addr() else { return };
+    let Ok(address) = listener.local_addr() else { return };
     let mut connections = 0;
     loop {
         let Ok((stream, from)) = listener.accept().await else {
@@ -31,7 +30,7 @@ pub(super) async fn accept(
             continue;
         };
         // Whoever has hung up already, or is nobody of ours, is not waited for.
-        let link = dialer(from, door, &dialers).and_then(|node| links.get(node)?.as_ref());
+        let link = dialer(from, address, &dialers).and_then(|node| links.get(node)?.as_ref());
         if let Some(state) = link {
             connections += 1;
             take(stream, state, connections);
@@ -40,9 +39,9 @@ pub(super) async fn accept(
 }
 
 /// The node whose process holds the other end of this connection.
-fn dialer(from: SocketAddr, door: SocketAddr, dialers: &[AtomicU32]) -> Option<usize> {
+fn dialer(from: SocketAddr, address: SocketAddr, dialers: &[AtomicU32]) -> Option<usize> {
     let sockets = fs::read_to_string("/proc/net/tcp").ok()?;
-    let socket = format!("socket:[{}]", socket_between(&sockets, from.port(), door.port())?);
+    let socket = format!("socket:[{}]", socket_between(&sockets, from.port(), address.port())?);
     let holds = |process: u32| {
         let open = fs::read_dir(format!("/proc/{process}/fd")).into_iter().flatten().flatten();
         open.into_iter().any(|file| {
@@ -93,15 +92,15 @@ mod tests {
     #[tokio::test]
     async fn the_process_that_dials_is_named() {
         let listener = TcpListener::bind(("127.0.0.1", 0)).await.unwrap();
-        let door = listener.local_addr().unwrap();
-        let held = tokio::net::TcpStream::connect(door).await.unwrap();
+        let address = listener.local_addr().unwrap();
+        let held = tokio::net::TcpStream::connect(address).await.unwrap();
         let from = held.local_addr().unwrap();
         // Another process of ours, which holds nothing: it waits for its standard input to end.
         let mut other = Command::new("cat").stdin(Stdio::piped()).spawn().unwrap();
         let dialers: Vec<AtomicU32> =
             [0, other.id(), std::process::id()].map(AtomicU32::new).into();
-        assert_eq!(dialer(from, door, &dialers), Some(2));
-        assert_eq!(dialer(from, door, &dialers[..2]), None);
+        assert_eq!(dialer(from, address, &dialers), Some(2));
+        assert_eq!(dialer(from, address, &dialers[..2]), None);
         drop(other.stdin.take());
         other.wait().unwrap();
     }

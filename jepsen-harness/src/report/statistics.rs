@@ -1,4 +1,4 @@
-//! What a history says about speed: latencies and rates over time, in buckets of 100 ms.
+//! Latency and throughput over time, computed from a history in buckets of 100 ms.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -163,7 +163,7 @@ fn wrote(line: &OperationLine) -> bool {
 }
 
 /// Milliseconds from the start of a fault to the next acknowledged write, if there was one. Only writes
-/// that began after it had struck count: a leader that is about to be killed still answers.
+/// that began after its injection count: a leader that is about to be killed still answers.
 #[must_use]
 pub fn next_write_ms(lines: &[Line], fault: &FaultReport) -> Option<u64> {
     let acknowledged_ns = fault.struck_ns + writes_again_ns(lines, fault.struck_ns)?;

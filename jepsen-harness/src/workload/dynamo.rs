@@ -461,14 +461,14 @@ impl Account {
 }
 
 /// With everything quiet the global index holds what the table holds: each key with the value that
-/// was read last, and no other. Says what does not fit after `patience`.
+/// was read last, and no other. Says what does not fit after `time_limit`.
 pub(super) async fn index_differs(
     client: &mut Client,
     prefix: &str,
     last: &[(String, Option<i64>)],
-    patience: Duration,
+    time_limit: Duration,
 ) -> Option<String> {
-    let deadline = Instant::now() + patience;
+    let deadline = Instant::now() + time_limit;
     for (key, value) in last {
         let body = json!({
             "TableName": table(Kind::Index), "IndexName": "global",

@@ -1,4 +1,4 @@
-//! The workloads by name, and what is asked of the history of each.
+//! The workloads by name, and the consistency model that each is checked against.
 
 use std::fmt;
 use std::str::FromStr;
@@ -78,15 +78,15 @@ impl Kind {
     #[must_use]
     pub fn does(self) -> &'static str {
         match self {
-            Self::Item => "GetItem, PutItem, DeleteItem, conditional puts that tell the old item",
+            Self::Item => "GetItem, PutItem, DeleteItem, conditional puts that return the old item",
             Self::Register => "reads, writes and compare-and-set of registers",
-            Self::Counter => "UpdateItem with ADD that tells the sum, and reads",
+            Self::Counter => "UpdateItem with ADD that returns the sum, and reads",
             Self::Set => "UpdateItem with ADD and DELETE of elements, and reads of all",
             Self::Bank => "TransactWriteItems moves money, TransactGetItems reads all accounts",
             Self::Sessions => {
                 "puts, and eventual reads at the node of the connection; at the end all agree"
             }
-            Self::HotKey => "everybody's reads, puts, conditional puts and deletes of one item",
+            Self::HotKey => "reads, puts, conditional puts and deletes of one item by all clients",
             Self::Tables => "CreateTable, DescribeTable, DeleteTable",
             Self::Index => {
                 "items, read from the table or through a local index; a global one at the end"

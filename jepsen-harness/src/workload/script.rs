@@ -1,7 +1,6 @@
-//! What the clients of each workload ask: seeded streams of operations.
+//! The seeded stream of operations of each workload.
 //!
-//! Every value is written at most once, so that a read says which write it saw and the history can
-//! be judged fast.
+//! Each value is written at most once, so a read identifies its write and the history is fast to check.
 
 use std::collections::BTreeMap;
 

@@ -32,17 +32,13 @@ fn bad_arguments_are_refused_before_anything_starts() {
         ),
         (JEPSEN, &["run", "--workload", "set,bank,set"], "--workload set,bank,set names set twice"),
         (JEPSEN, &["run", "--seconds", "0"], "invalid value '0' for '--seconds"),
-        (
-            JEPSEN,
-            &["run", "--target", "dynamodb"],
-            "--endpoint is for the targets dynamodb, which needs it, and etcd",
-        ),
+        (JEPSEN, &["run", "--target", "dynamodb"], "--endpoint is required for --target dynamodb"),
         (
             JEPSEN,
             &["run", "--target", "etcd", "--faults", "kill,reorder"],
-            "the fault reorder needs nodes of ours",
+            "the fault reorder needs --target ringleader",
         ),
-        (JEPSEN, &["replay", "no/such/run"], "no/such/run/run.json is no run"),
+        (JEPSEN, &["replay", "no/such/run"], "no/such/run/run.json is not a recorded run"),
         (
             JEPSEN,
             &["run", "--target", "etcd", "--faults", "kill", "--server", "no/such/etcd"],
@@ -56,12 +52,12 @@ fn bad_arguments_are_refused_before_anything_starts() {
         (
             JEPSEN,
             &["run", "--target", "dynamodb", "--endpoint", "127.0.0.1:1", "--faults", "kill"],
-            "the fault kill cannot be done to a server that somebody else started",
+            "the fault kill cannot be injected into an external server",
         ),
         (
             JEPSEN,
             &["run", "--target", "dynamodb", "--endpoint", "nowhere", "--faults", "none"],
-            "--endpoint nowhere is no HOST:PORT",
+            "--endpoint nowhere is not HOST:PORT",
         ),
         (JEPSEN, &["run", "--server", "no/such/program"], "there is no program no/such/program"),
         (JEPSEN, &["walk"], "unrecognized subcommand 'walk'"),
@@ -97,6 +93,17 @@ fn bad_arguments_are_refused_before_anything_starts() {
         assert_eq!(code, Some(2), "{arguments:?}: {stderr}");
         assert_eq!(stdout, "", "{arguments:?}");
         assert!(stderr.contains(complaint), "{arguments:?}: {stderr}");
+    }
+}
+
+#[test]
+fn both_programs_print_completions() {
+    for (program, argument, flag) in
+        [(JEPSEN, "completions", "--faults"), (VERIFY, "--completions", "--mutant")]
+    {
+        let (code, script, _) = run(program, &[argument, "bash"]);
+        let name = program.rsplit('/').next().unwrap();
+        assert!(code == Some(0) && script.contains(flag) && script.contains(&format!("_{name}()")));
     }
 }
 

@@ -1,5 +1,5 @@
-//! What the recorder writes the checker reads: a legal history is acquitted, one with a planted
-//! lie is convicted, and the lie is named.
+//! The checker reads what the recorder writes: a valid history passes, and an invalid one is rejected
+//! with the offending operation named.
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 

@@ -39,7 +39,7 @@ fn plan(directory: PathBuf, faults: &str, seconds: u64) -> Plan {
 }
 
 #[tokio::test]
-async fn nodes_that_never_replicate_are_convicted() {
+async fn nodes_that_never_replicate_produce_an_invalid_history() {
     let directory = TempDir::new().unwrap();
     // One slot of the schedule: an undisturbed start, all nodes killed, a recovery.
     let plan = plan(directory.path().to_owned(), "kill-all", 4);

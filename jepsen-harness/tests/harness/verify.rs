@@ -14,10 +14,19 @@ use tempfile::TempDir;
 /// Speaks the documents that were agreed with the model checker.
 const MODEL: &str = r#"#!/bin/sh
 echo "exploring: $*" >&2
+model() {
+    [ "$3" = refuted ] && printf '{"property":"LINEARIZABLE",' || printf '{'
+    printf '"name":"%s","protocol":"%s","verdict":"%s","states":%s,' "$@"
+    echo '"bounds":"3 replicas","transitions":99,"depth":9,"seconds":0.5,"collision_odds":1e-9}'
+}
 case "$*" in
-"check --bounds quick --json")
-    echo '{"version":1,"bounds":"quick","verdict":"holds","models":[{"name":"group",
-        "bounds":"3 replicas","states":1234,"depth":9,"seconds":0.5,"verdict":"holds"}]}' ;;
+"check --bounds quick --json --traces "*)
+    echo "{\"models\":[$(model group election holds 1234),$(model log replication holds 20),
+        $(model abd quorum holds 30),$(model move split holds 40),$(model textbook quorum refuted 5)]}" ;;
+"check group --engine stateright "*) echo "{\"models\":[$(model group election holds 1234)]}" ;;
+"check log --engine stateright "*) echo "{\"models\":[$(model log replication holds 20)]}" ;;
+"check abd --engine stateright "*) echo "{\"models\":[$(model abd quorum holds 30)]}" ;;
+"check move --engine stateright "*) echo "{\"models\":[$(model move split holds 41)]}" ;;
 "mutants --json planted")
     echo '{"version":1,"mutants":[{"name":"planted","verdict":"killed","property":"READ-1",
         "expected_property":"READ-1","depth":3,"diagram":"0 --> 1","seconds":0.5}]}' ;;
@@ -104,13 +113,50 @@ fn verdicts_become_documents_and_exit_codes() {
 
     let planted = verify(&stage, &["--mutant", "planted"]);
     assert_eq!(planted.code, Some(1), "{}", planted.stderr);
-    assert!(planted.stderr.contains("the mutant planted is caught"), "{}", planted.stderr);
+    assert!(planted.stderr.contains("the mutant planted is killed"), "{}", planted.stderr);
     assert!(planted.stdout.contains("0 --> 1"), "the model's counterexample");
     assert!(planted.stdout.contains("process "), "the illegal part of the history");
 
     let harmless = verify(&stage, &["--mutant", "harmless"]);
     assert_eq!(harmless.code, Some(3), "{}", harmless.stderr);
-    assert!(harmless.stderr.contains("the mutant harmless is NOT caught"), "{}", harmless.stderr);
+    assert!(harmless.stderr.contains("the mutant harmless SURVIVED"), "{}", harmless.stderr);
+}
+
+#[test]
+fn the_summary_groups_models_and_lists_only_what_failed() {
+    let stage = stage();
+    let words =
+        |text: &str| text.split(' ').filter(|it| !it.is_empty()).collect::<Vec<_>>().join(" ");
+    // As from a test of another project: its cargo must not be asked to build our programs.
+    let mut foreign = command(&stage, &[]);
+    foreign.env("CARGO", "/nonexistent/cargo").env("CARGO_PKG_NAME", "other");
+    let brief = ended(&foreign.output().unwrap());
+    let text = words(&brief.stdout);
+    for line in [
+        "election holds 1 model, 1,234 states\n",
+        "quorum holds 1 model, 30 states; also 1 expected counterexample\n",
+        "stateright void its own checker counts the same states and transitions on 3 of 4",
+        "stateright: split void model move: stateright says holds with 41 states",
+        "item violated see below",
+        "item: history is linearizable violated",
+    ] {
+        assert!(text.contains(line), "{line}: {text}\n{}", brief.stderr);
+    }
+    assert!(!text.contains("model group") && !brief.stderr.contains("fault: "), "{text}");
+    let report = fs::read_to_string(stage.path().join("results/report.html")).unwrap();
+    assert!(!text.contains("cargo ") && !report.contains("cargo "), "{text}");
+    assert!(report.contains(">expected</span>"));
+
+    let text = words(&verify(&stage, &["--verbose"]).stdout);
+    assert!(text.contains("model group holds 1,234 states"), "{text}");
+    assert!(
+        text.contains("model textbook expected expected counterexample to LINEARIZABLE"),
+        "{text}"
+    );
+
+    let mut outside = command(&stage, &["--mutant", "planted"]);
+    let outside = ended(&outside.current_dir("/").output().unwrap());
+    assert!(outside.stderr.contains("--mutant needs Ringleader's source"), "{}", outside.stderr);
 }
 
 #[test]

@@ -2,7 +2,7 @@
 //!
 //! The page needs nothing but itself: no script, no font, no network. A message is drawn from where
 //! it was sent to where it arrived; one that never arrives within the trace leaves its sender and is
-//! struck. What a step led to stands beside it.
+//! crossed out. The result of each step is shown beside it.
 //!
 //! ```text
 //!   node 0        node 1        node 2
@@ -28,7 +28,7 @@ const LINE: usize = 18;
 const CHARACTER_TENTHS: usize = 73;
 /// Characters of a line beside a lifeline.
 const CHARACTERS: usize = 41;
-/// Pixels before its receiver at which a lost message is struck.
+/// Pixels before its receiver at which a lost message is crossed out.
 const SHORT: usize = 40;
 
 const PAGE_STYLE: &str = "\

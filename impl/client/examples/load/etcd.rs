@@ -1,4 +1,4 @@
-//! As much of etcd's interface as is measured: gRPC is HTTP/2 with messages of five bytes and a body.
+//! The part of etcd's gRPC API that the benchmark uses. A gRPC message is a five-byte header and a body.
 
 use std::net::SocketAddr;
 

@@ -1,4 +1,4 @@
-//! What processes cost.
+//! Measures the CPU time of the server processes.
 
 use std::ops::Sub;
 

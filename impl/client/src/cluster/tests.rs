@@ -1,4 +1,4 @@
-//! Against nodes that say what a test wants them to say.
+//! Tests against scripted nodes.
 
 use super::*;
 use bytes::BytesMut;

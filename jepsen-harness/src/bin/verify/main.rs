@@ -1,15 +1,19 @@
-//! `verify`: the main job. Models, a real cluster under faults, its history, one verdict.
+//! `verify`: checks the models, injects faults into a real cluster, checks its client histories, and
+//! gives one verdict.
+
+mod summary;
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::Context;
-use clap::Parser;
-use jepsen_harness::binaries::{MODEL, results_directory};
+use clap::{CommandFactory, Parser};
+use jepsen_harness::binaries::{MODEL, invocation, results_directory};
 use jepsen_harness::cluster::Reads;
 use jepsen_harness::command::{self, Failure, UNUSABLE, VOID};
-use jepsen_harness::models::{self, CheckedModel, CheckedMutant, MutantFile};
+use jepsen_harness::cross_check::{self, Exploration};
+use jepsen_harness::models::{self, CheckedMutant, MutantFile};
 use jepsen_harness::nemesis::Fault;
 use jepsen_harness::nemesis::catalogue;
 use jepsen_harness::output;
@@ -20,52 +24,61 @@ use jepsen_harness::verdict::{Row, Verdict, junit, overall, table};
 use jepsen_harness::workload::{Kind, Load, Size, Target};
 use serde_json::{Value, json};
 
-/// Check the models, run a three-node cluster under faults, judge its history.
+/// Model-check the protocols, then inject faults into a three-node cluster and check its client
+/// histories for consistency violations.
 #[derive(Parser)]
 #[command(
+    name = "verify",
     version,
     after_help = "Examples:
-  cargo verify
-  cargo verify --mutant ack-before-fsync
-  cargo verify --json --junit verify.xml
+  verify
+  verify --verbose
+  verify --json --junit verify.xml
+  verify --mutant ack-before-fsync
 
-Exit codes: 0 everything holds, 1 violated (with --mutant: caught), 2 unusable arguments,
-3 void or undecided (with --mutant: not caught), 101 did not build."
+Exit codes: 0 everything holds, 1 violated (with --mutant: killed), 2 bad arguments,
+3 void, which means inconclusive (with --mutant: survived), 101 a program is missing or did not build."
 )]
 struct Arguments {
-    /// Plant this bug first (a file of model/mutants), and expect it to be caught.
+    /// Apply this mutant (a file name in model/mutants) and expect it to be killed. Needs a source checkout.
     #[arg(long)]
     mutant: Option<String>,
-    /// How long the load lasts [default: 30; with --mutant 10, up to five times].
+    /// The duration of the load [default: 30; with --mutant 10, up to five times].
     #[arg(long, value_parser = clap::value_parser!(u64).range(4..=86_400))]
     seconds: Option<u64>,
-    /// What everything random follows from.
+    /// The random seed of the workloads and the fault schedule.
     #[arg(long, default_value_t = 1)]
     seed: u64,
-    /// Where history, logs and report go [default: target/verify].
+    /// The directory for histories, logs and the report [default: target/verify in a checkout, otherwise ./verify].
     #[arg(long)]
     out: Option<PathBuf>,
-    /// A node to run instead of this workspace's.
+    /// The server binary to test [default: the `ringleader` built or installed with this program].
     #[arg(long)]
     server: Option<PathBuf>,
+    /// List every model with its bounds, and log each fault as it is injected.
+    #[arg(long, short)]
+    verbose: bool,
     /// Print one JSON document on standard output.
     #[arg(long)]
     json: bool,
     /// Also write the verdicts as JUnit XML.
     #[arg(long)]
     junit: Option<PathBuf>,
+    /// Print a shell completion script and exit.
+    #[arg(long, value_name = "SHELL", exclusive = true)]
+    completions: Option<clap_complete::Shell>,
 }
 
 /// What the clients do, all at once: items, transactions, indexes, and eventual reads.
 const WORKLOADS: [Kind; 4] = [Kind::Item, Kind::Bank, Kind::Index, Kind::Sessions];
-/// What strikes, each within 30 s: processes, network, clock and disk, alone and mixed.
+/// The faults, each injected within 30 s: processes, network, clock and disk, alone and mixed.
 const FAULTS: &str = "kill-leader,pause-leader+delay,isolate-leader,bridge+lose,power-loss,\
     slow-clock+slow-disk-leader,ring+repeat";
 /// A fault each 4 s of load at least: 5 in 20 s.
 const SECONDS_PER_FAULT: u64 = 4;
 /// How long the load lasts.
 const SECONDS: u64 = 30;
-/// How long it lasts on the cluster of a mutant, and how often until its clients notice.
+/// How long it lasts on the cluster of a mutant, and how often until its history shows the bug.
 const MUTANT_SECONDS: u64 = 10;
 const MUTANT_ATTEMPTS: u64 = 5;
 
@@ -81,7 +94,9 @@ impl Arguments {
 struct Findings {
     rows: Vec<Row>,
     diagrams: Vec<(String, String)>,
-    models: Vec<CheckedModel>,
+    models: Vec<Exploration>,
+    /// The comparisons with stateright; they are in `rows` too.
+    cross_checks: Vec<Row>,
     mutant: Option<CheckedMutant>,
     outcome: Option<Outcome>,
 }
@@ -98,6 +113,9 @@ fn main() -> ExitCode {
 }
 
 async fn verify(arguments: Arguments) -> Result<u8, Failure> {
+    if let Some(shell) = arguments.completions {
+        return command::completions(shell, Arguments::command());
+    }
     let mutant = match &arguments.mutant {
         Some(name) => Some((name, models::mutant_file(name).map_err(Failure::with(UNUSABLE))?)),
         None => None,
@@ -121,7 +139,7 @@ async fn verify(arguments: Arguments) -> Result<u8, Failure> {
         Some((name, file)) => {
             let model = command::program(MODEL)?;
             mutated(&arguments, name, &file, &model, &out, progress, &mut findings).await?;
-            caught(name, &findings)
+            killed(name, &findings)
         }
     };
     let text = conclude(&arguments, &out, progress, &findings)?;
@@ -139,11 +157,12 @@ async fn clean(
     findings: &mut Findings,
 ) {
     progress.say("checking the models at quick bounds");
-    match models::check(model).await {
-        Ok(checked) => findings.models = checked,
+    let traces = out.join("traces");
+    match cross_check::explore(model, &traces).await {
+        Ok(explored) => findings.models = explored,
         Err(error) => findings.void("models", &error),
     }
-    for checked in &findings.models {
+    for Exploration { checked, .. } in &findings.models {
         findings.rows.push(checked.row());
         if let Some(trace) = checked.trace.as_ref().filter(|_| checked.verdict == "violated") {
             let drawing = models::draw(model, trace).await;
@@ -152,8 +171,18 @@ async fn clean(
             findings.diagrams.push((headline, drawing));
         }
     }
+    if !findings.models.is_empty() {
+        progress.say("repeating one model of each protocol on stateright's checker");
+        findings.cross_checks = cross_check::cross_check(model, &findings.models, &traces).await;
+        findings.rows.extend(findings.cross_checks.iter().cloned());
+    }
+    progress.say("injecting faults into a three-node cluster");
     let plan = plan(arguments, arguments.seed, server, out, (&WORKLOADS, &faults(FAULTS)));
-    match run(&plan, &|text| progress.say(text)).await {
+    let log =
+        |text: &str| if arguments.verbose { progress.say(text) } else { progress.status(text) };
+    let outcome = run(&plan, &log).await;
+    progress.clear();
+    match outcome {
         Ok(outcome) => {
             findings.rows.extend(outcome.rows.iter().cloned());
             findings.diagrams.extend(outcome.counterexamples());
@@ -163,7 +192,7 @@ async fn clean(
     }
 }
 
-/// A tree with a planted bug: its model, and its cluster if the bug shows there.
+/// A tree with a mutant applied: its model, and its cluster if the bug shows there.
 async fn mutated(
     arguments: &Arguments,
     name: &str,
@@ -173,7 +202,9 @@ async fn mutated(
     progress: Progress,
     findings: &mut Findings,
 ) -> Result<(), Failure> {
-    progress.say(&format!("planting the mutant {name} in a copy, building and checking its model"));
+    progress.say(&format!(
+        "applying the mutant {name} to a copy of the source; building and checking its model"
+    ));
     let mutant = models::check_mutant(model, name).await.map_err(Failure::with(VOID))?;
     findings.rows.push(mutant.row());
     if let Some(diagram) = &mutant.diagram {
@@ -182,20 +213,20 @@ async fn mutated(
     findings.mutant = Some(mutant);
     let Some(cluster) = &file.cluster else { return Ok(()) };
     let (kind, faults) = cluster.parse().map_err(Failure::with(UNUSABLE))?;
-    progress.say("building the node with the mutant planted");
+    progress.say("building the node with the mutant applied");
     let server = models::build_mutant(model, name).await.map_err(Failure::with(VOID))?;
     for seed in arguments.seed..=command::last_seed(arguments.seed, MUTANT_ATTEMPTS)? {
         let plan = plan(arguments, seed, &server, out, (&[kind], &faults));
         let outcome = run(&plan, &|text| progress.say(text)).await.map_err(Failure::with(VOID))?;
         let counterexamples = outcome.counterexamples();
-        let noticed = outcome.rows.iter().rfind(|row| row.verdict == Verdict::Violated).cloned();
+        let violated = outcome.rows.iter().rfind(|row| row.verdict == Verdict::Violated).cloned();
         findings.outcome = Some(outcome);
-        if let Some(row) = noticed {
+        if let Some(row) = violated {
             findings.rows.push(row);
             findings.diagrams.extend(counterexamples);
             return Ok(());
         }
-        progress.say(&format!("seed {seed}: the clients notice nothing"));
+        progress.say(&format!("seed {seed}: no violation in the history"));
     }
     let detail = format!("nothing violated in {MUTANT_ATTEMPTS} runs");
     findings.rows.push(Row::new("the clients of the cluster notice", Verdict::Holds, detail));
@@ -208,7 +239,7 @@ fn faults(names: &str) -> Vec<Fault> {
 }
 
 /// The exit code for a mutant, and a clear line about it.
-fn caught(name: &str, findings: &Findings) -> u8 {
+fn killed(name: &str, findings: &Findings) -> u8 {
     let missed: Vec<&str> = findings
         .rows
         .iter()
@@ -216,10 +247,10 @@ fn caught(name: &str, findings: &Findings) -> u8 {
         .map(|row| row.part.as_str())
         .collect();
     if missed.is_empty() {
-        output::tell(&format!("the mutant {name} is caught"));
+        output::tell(&format!("the mutant {name} is killed"));
         return Verdict::Violated.exit_code();
     }
-    output::tell(&format!("the mutant {name} is NOT caught by: {}", missed.join(", ")));
+    output::tell(&format!("the mutant {name} SURVIVED: {}", missed.join(", ")));
     Verdict::Void.exit_code()
 }
 
@@ -258,9 +289,13 @@ fn conclude(
 ) -> Result<String, Failure> {
     let seconds = progress.seconds();
     let file = out.join("report.html");
-    let mut command =
-        format!("cargo verify --seconds {} --seed {}", arguments.seconds(), arguments.seed);
-    let mut title = "cargo verify".to_owned();
+    let mut command = format!(
+        "{} --seconds {} --seed {}",
+        invocation("verify"),
+        arguments.seconds(),
+        arguments.seed
+    );
+    let mut title = invocation("verify");
     if let Some(name) = &arguments.mutant {
         command = format!("{command} --mutant {name}");
         title = format!("mutant {name}");
@@ -286,23 +321,28 @@ fn conclude(
     for (headline, drawing) in &findings.diagrams {
         text.extend([headline, ":\n\n", drawing, "\n"]);
     }
-    let verdict = overall(&findings.rows);
-    let sum = format!("{title}: {verdict} ({seconds:.0} s)\n{}", table(&findings.rows));
-    text += &sum;
-    if arguments.mutant.is_none() {
-        for skipped in SKIPPED {
-            text.extend(["  skipped: ", skipped, "\n"]);
+    if arguments.mutant.is_some() {
+        text += &table(&findings.rows);
+    } else {
+        text += &summary::text(findings, arguments);
+        text += "Not run\n";
+        for skipped in skipped() {
+            text.extend(["  ", &skipped, "\n"]);
         }
     }
-    Ok(text + &format!("  report: {}\n", file.display()))
+    let verdict = overall(&findings.rows);
+    Ok(text + &format!("{title}: {verdict} ({seconds:.0} s); report: {}\n", file.display()))
 }
 
-/// What this check does not look at, so that nobody believes it did.
-const SKIPPED: [&str; 3] = [
-    "the other nemeses and workloads: `cargo jepsen list`; damaged files: `cargo jepsen run --faults flip-log,tear-log,flip-tree`",
-    "networks that lose every packet: `cargo jepsen run --faults unplug,unplug-leader`, with root",
-    "models beyond quick bounds: `cargo model check --bounds standard`",
-];
+/// What this run does not cover, and the commands that do.
+fn skipped() -> [String; 3] {
+    let (jepsen, model) = (invocation("jepsen"), invocation("model"));
+    [
+        format!("other faults and workloads, including file corruption: `{jepsen} list`"),
+        format!("partitions that drop packets silently: `{jepsen} run --faults unplug`, as root"),
+        format!("larger models: `{model} check --bounds standard`"),
+    ]
+}
 
 fn document(arguments: &Arguments, findings: &Findings, report: &Path, seconds: f64) -> Value {
     let outcome = findings.outcome.as_ref();
@@ -314,13 +354,13 @@ fn document(arguments: &Arguments, findings: &Findings, report: &Path, seconds: 
         "seed": arguments.seed,
         "seconds": seconds,
         "parts": findings.rows,
-        "models": findings.models,
+        "models": findings.models.iter().map(|it| &it.checked).collect::<Vec<_>>(),
         "operations": outcome.map(|outcome| outcome.counts),
         "faults": outcome.map(|outcome| &outcome.faults),
         "diagrams": findings.diagrams.iter().map(diagram).collect::<Vec<_>>(),
         "history": outcome.and_then(|outcome| outcome.played.first()).map(|played| &played.history),
         "histories": outcome.map(Outcome::documents),
-        "skipped": SKIPPED,
+        "skipped": skipped(),
         "report": report,
     })
 }

@@ -1,0 +1,101 @@
+//! The text summary: one line per protocol and per workload. A part that does not hold is always
+//! listed in full.
+
+use jepsen_harness::cross_check::{Exploration, PROTOCOLS};
+use jepsen_harness::models::CheckedModel;
+use jepsen_harness::run::{Outcome, Played};
+use jepsen_harness::verdict::{Row, Verdict, grouped, overall, table};
+
+use crate::{Arguments, Findings};
+
+pub(crate) fn text(findings: &Findings, arguments: &Arguments) -> String {
+    let mut models = protocols(&findings.models);
+    if !findings.cross_checks.is_empty() {
+        models.push(stateright(&findings.cross_checks));
+    }
+    let cluster = findings.outcome.as_ref().map(cluster).unwrap_or_default();
+    let hint = if arguments.verbose { "" } else { " (--verbose lists each with its bounds)" };
+    let (seconds, seed) = (arguments.seconds(), arguments.seed);
+    // One table, so that the columns of both sections line up.
+    let lines = table(&[&models[..], &cluster].concat());
+    let mut lines = lines.split_inclusive('\n');
+    let mut text = format!("Models, explored exhaustively within the quick bounds{hint}\n");
+    text.extend(lines.by_ref().take(models.len()));
+    text.extend([format!("Cluster of 3 nodes, {seconds} s of load under faults, seed {seed}\n")]);
+    text.extend(lines);
+
+    let is_listed = |row: &&Row| arguments.verbose || row.verdict != Verdict::Holds;
+    let listed: Vec<Row> = findings.rows.iter().filter(is_listed).cloned().collect();
+    if !listed.is_empty() {
+        text += if arguments.verbose { "All checks\n" } else { "Failed checks\n" };
+        text += &table(&listed);
+    }
+    text
+}
+
+/// One row per protocol, and one for any model of another.
+fn protocols(models: &[Exploration]) -> Vec<Row> {
+    let name = |it: &Exploration| PROTOCOLS.into_iter().find(|name| *name == it.protocol);
+    let row = |protocol: Option<&str>| {
+        let of_protocol = models.iter().filter(|it| name(it) == protocol).map(|it| &it.checked);
+        let rows: Vec<Row> = of_protocol.clone().map(CheckedModel::row).collect();
+        let (expected, others): (Vec<_>, Vec<_>) =
+            of_protocol.partition(|it| it.verdict == "refuted");
+        let states = grouped(others.iter().map(|it| it.states).sum());
+        let mut detail = vec![format!("{}, {states} states", count(others.len(), "model"))];
+        if !expected.is_empty() {
+            detail.push(count(expected.len(), "expected counterexample"));
+        }
+        let part = protocol.unwrap_or("other");
+        (!rows.is_empty()).then(|| Row::new(part, overall(&rows), detail.join("; also ")))
+    };
+    PROTOCOLS.map(Some).into_iter().chain([None]).filter_map(row).collect()
+}
+
+fn stateright(rows: &[Row]) -> Row {
+    let equal = rows.iter().filter(|row| row.verdict == Verdict::Holds).count();
+    let detail = format!(
+        "its own checker counts the same states and transitions on {equal} of {} models, one per protocol",
+        rows.len()
+    );
+    Row::new("stateright", overall(rows), detail)
+}
+
+/// One row per workload, one for the faults, and one for everything else about the nodes.
+fn cluster(outcome: &Outcome) -> Vec<Row> {
+    let mut rest = outcome.rows.clone();
+    let mut take = |prefix: &str| -> Vec<Row> {
+        rest.extract_if(.., |row| row.part.starts_with(prefix)).collect()
+    };
+    let mut rows = Vec::new();
+    for Played { kind, counts, .. } in &outcome.played {
+        let verdict = overall(&take(&format!("{kind}: ")));
+        let (promise, operations) = (kind.question().promise(), grouped(counts.acknowledged));
+        let claim = if verdict == Verdict::Holds { promise } else { "see below" };
+        rows.push(Row::new(kind.name(), verdict, format!("{claim}; {operations} operations")));
+    }
+    let verdict = overall(&take("faults "));
+    let slowest = outcome.faults.iter().map(|it| it.recovered_ns - it.end_ns).max().unwrap_or(0);
+    let detail = format!(
+        "{} injected; a leader within {} ms of each heal",
+        outcome.faults.len(),
+        slowest.div_ceil(1_000_000)
+    );
+    rows.push(Row::new(
+        "faults",
+        verdict,
+        if verdict == Verdict::Holds { &detail } else { "see below" },
+    ));
+    let verdict = overall(&rest);
+    let detail = "final reads succeed, no unexpected exit, flight recordings replay";
+    rows.push(Row::new(
+        "nodes",
+        verdict,
+        if verdict == Verdict::Holds { detail } else { "see below" },
+    ));
+    rows
+}
+
+fn count(number: usize, noun: &str) -> String {
+    format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
+}

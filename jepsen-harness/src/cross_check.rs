@@ -1,0 +1,139 @@
+//! Checks the quick models with the built-in engine, then repeats one model of each protocol on
+//! stateright's own checker. The two must visit the same number of states and transitions.
+
+use std::path::Path;
+
+use anyhow::{Context, Result, ensure};
+use serde::Deserialize;
+
+use crate::models::{CheckedModel, output, parse};
+use crate::verdict::{Row, Verdict, grouped};
+
+/// The protocols that have models, in the order of the summary.
+pub const PROTOCOLS: [&str; 4] = ["election", "replication", "quorum", "split"];
+
+/// Stateright explores a model of this size in about a second.
+const STATES_MAX: u64 = 50_000;
+
+/// The result of one model, with what is needed to group it and to repeat it.
+#[derive(Clone, Debug, Deserialize)]
+#[non_exhaustive]
+pub struct Exploration {
+    /// The result.
+    #[serde(flatten)]
+    pub checked: CheckedModel,
+    /// One of [`PROTOCOLS`].
+    #[serde(default)]
+    pub protocol: String,
+    #[serde(default)]
+    transitions: u64,
+    /// Absent for liveness models, which have a search of their own that `--engine` does not replace.
+    #[serde(default)]
+    collision_odds: Option<f64>,
+}
+
+#[derive(Deserialize)]
+struct Document {
+    models: Vec<Exploration>,
+}
+
+/// Checks every model at quick bounds, and writes counterexamples to the directory `traces`.
+///
+/// # Errors
+///
+/// If the checker does not run, or does not print its document.
+pub async fn explore(model: &Path, traces: &Path) -> Result<Vec<Exploration>> {
+    check(model, &["--bounds", "quick"], traces).await
+}
+
+/// Runs one model of each protocol on stateright, and returns one row for each protocol.
+pub async fn cross_check(model: &Path, explored: &[Exploration], traces: &Path) -> Vec<Row> {
+    let mut rows = Vec::new();
+    for protocol in PROTOCOLS {
+        let compared = async {
+            let ours = sample(explored, protocol).context("no model that holds to compare")?;
+            let arguments = [&ours.checked.name, "--engine", "stateright"];
+            anyhow::Ok(compare(ours, &check(model, &arguments, traces).await?[0]))
+        };
+        let (verdict, detail) =
+            compared.await.unwrap_or_else(|error| (Verdict::Void, format!("{error:#}")));
+        rows.push(Row::new(format!("stateright: {protocol}"), verdict, detail));
+    }
+    rows
+}
+
+async fn check(model: &Path, arguments: &[&str], traces: &Path) -> Result<Vec<Exploration>> {
+    let traces = traces.to_string_lossy();
+    let arguments = [&["check"], arguments, &["--json", "--traces", &traces]].concat();
+    let document: Document = parse(model, &output(model, &arguments).await?)?;
+    ensure!(!document.models.is_empty(), "{} checked no model", model.display());
+    Ok(document.models)
+}
+
+/// The largest exhausted safety model of a protocol within [`STATES_MAX`], or else its smallest.
+fn sample<'a>(explored: &'a [Exploration], protocol: &str) -> Option<&'a Exploration> {
+    let candidates = explored.iter().filter(|it| {
+        it.protocol == protocol && it.checked.verdict == "holds" && it.collision_odds.is_some()
+    });
+    let small = candidates.clone().filter(|it| it.checked.states <= STATES_MAX);
+    small.max_by_key(|it| it.checked.states).or(candidates.min_by_key(|it| it.checked.states))
+}
+
+fn compare(ours: &Exploration, theirs: &Exploration) -> (Verdict, String) {
+    let [own, other] = [ours, theirs].map(|it| {
+        format!("{} states, {} transitions", grouped(it.checked.states), grouped(it.transitions))
+    });
+    let (name, verdict) = (&ours.checked.name, &theirs.checked.verdict);
+    if verdict == "holds" && own == other {
+        return (Verdict::Holds, format!("model {name}: {own} on both engines"));
+    }
+    // Engines that disagree cast doubt on the checker, not on the protocol.
+    let overall = if verdict == "violated" { Verdict::Violated } else { Verdict::Void };
+    (
+        overall,
+        format!(
+            "model {name}: stateright says {verdict} with {other}; the built-in engine counted {own}"
+        ),
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    fn model(name: &str, verdict: &str, states: u64, transitions: u64) -> Exploration {
+        let odds = (name != "liveness").then_some(1e-9);
+        let document = json!({
+            "name": name, "protocol": "quorum", "bounds": "", "states": states, "depth": 1,
+            "transitions": transitions, "seconds": 0.1, "verdict": verdict, "collision_odds": odds,
+        });
+        serde_json::from_value(document).unwrap()
+    }
+
+    #[test]
+    fn the_sample_is_a_model_that_stateright_really_exhausts() {
+        let all = [
+            model("large", "holds", 900_000, 1),
+            model("liveness", "holds", 40_000, 1),
+            model("textbook", "refuted", 30_000, 1),
+            model("medium", "holds", 20_000, 1),
+            model("tiny", "holds", 30, 1),
+        ];
+        let name = |models, protocol| sample(models, protocol).map(|it| it.checked.name.as_str());
+        assert_eq!(name(&all, "quorum"), Some("medium"));
+        assert_eq!(name(&all[..3], "quorum"), Some("large"));
+        assert_eq!(name(&all, "split"), None);
+    }
+
+    #[test]
+    fn any_disagreement_fails_the_run() {
+        let ours = model("m", "holds", 10, 20);
+        let against =
+            |verdict, states, steps| compare(&ours, &model("m", verdict, states, steps)).0;
+        assert_eq!(against("holds", 10, 20), Verdict::Holds);
+        assert_eq!(against("changed", 11, 20), Verdict::Void);
+        assert_eq!(against("holds", 10, 21), Verdict::Void);
+        assert_eq!(against("violated", 10, 20), Verdict::Violated);
+    }
+}
