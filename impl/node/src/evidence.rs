@@ -5,6 +5,7 @@ use ringleader_replica::{Replica, ReplicatedState};
 use ringleader_wire::recording::{self, Recording};
 use std::fs::{self, File};
 use std::io::{self, Write as _};
+use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
 
 /// Writes it on a thread of its own: other replicas of the node go on.
@@ -22,7 +23,8 @@ pub(crate) fn keep(path: &Path, recording: Recording) {
 fn write(path: &Path, recording: &Recording) -> io::Result<()> {
     let bytes = recording::encode(recording).map_err(io::Error::other)?;
     let unfinished = path.with_extension("unfinished");
-    let mut file = File::create(&unfinished)?;
+    let mut file =
+        File::options().write(true).create(true).truncate(true).mode(0o600).open(&unfinished)?;
     file.write_all(&bytes)?;
     file.sync_all()?;
     fs::rename(&unfinished, path)

@@ -1,75 +1,66 @@
-//! Connections from peers, on which this node only listens.
+//! Connections from peers. After the handshake this node only reads from them.
 
+use crate::cluster::outdated;
 use crate::driver::Input;
-use crate::limits::{
-    ACCEPT_RETRY_DELAY, HELLO_TIMEOUT, INBOUND_CONNECTIONS_MAX, READ_BUFFER_BYTES,
-};
+use crate::handshake::{Accepted, Established, HandshakeError, Peers};
+use crate::limits::{ACCEPT_RETRY_DELAY, HELLO_TIMEOUT, INBOUND_CONNECTIONS_MAX, WARNINGS_MAX};
 use crate::repair::Asker;
-use crate::transport::{self, Connection, PeerTls};
+use crate::transport::read_some;
 use bytes::BytesMut;
 use ringleader_core::ids::ReplicaId;
-use ringleader_core::quorum::ReplicaSet;
+use ringleader_wire::cluster::Purpose;
 use ringleader_wire::frame::{self, Frame, FrameError, GroupNumber, Hello, Incarnation, Repair};
 use std::cell::RefCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
+use std::net::{IpAddr, SocketAddr};
 use std::rc::Rc;
-use tokio::io::AsyncReadExt;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Notify, mpsc};
-use tokio::task::JoinSet;
+use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{sleep, timeout};
 
-/// Why a connection was closed.
+/// Why an accepted connection was closed.
 #[derive(Debug, thiserror::Error)]
 enum Closed {
     #[error("{0}")]
     Frame(#[from] FrameError),
     #[error("{0}")]
     Io(#[from] io::Error),
-    #[error("no greeting within {} ms", HELLO_TIMEOUT.as_millis())]
-    Silent,
-    #[error("the first frame is no greeting")]
-    NoHello,
-    #[error("replica {from} greets replica {to}, and this is replica {id} of its group")]
-    Misdirected { from: u8, to: u8, id: u8 },
     #[error("the peer has opened another one")]
     Replaced,
-    #[error("a second greeting")]
-    SecondHello,
+    #[error("the peer sent a frame that does not belong on this connection")]
+    Unexpected,
     #[error("this node has no group {0}")]
     NoGroup(u32),
     #[error("the peer asks for a repair")]
     Repair,
+    #[error("the peer runs a release below the cluster's feature level")]
+    Outdated,
     #[error("this node is stopping")]
     Stopping,
 }
 
-/// The newest connection of each peer; who is replaced is told.
-type Speakers = RefCell<BTreeMap<ReplicaId, Rc<Notify>>>;
-
 /// Accepts connections of peers.
 #[derive(Debug)]
 pub(crate) struct Inbound {
-    id: ReplicaId,
-    /// Whose greetings are taken: those whose addresses this node knows, members or not.
-    known: ReplicaSet,
-    tls: Option<PeerTls>,
+    peers: Rc<Peers>,
     /// One for each group.
     inputs: Vec<mpsc::Sender<Input>>,
-    speakers: Speakers,
+    /// Closes the newest connection of each peer.
+    senders: RefCell<BTreeMap<ReplicaId, Rc<Notify>>>,
+    /// The connections that have not finished their handshake, oldest first.
+    pending: RefCell<BTreeMap<u64, AbortHandle>>,
+    /// The rejections that were logged. A rejected node tries again five times a second.
+    warned: RefCell<BTreeSet<(IpAddr, Option<ReplicaId>, String)>>,
     /// Takes over the connections of those who ask for a repair.
     askers: Option<mpsc::Sender<Asker>>,
 }
 
 impl Inbound {
-    pub(crate) fn new(
-        id: ReplicaId,
-        known: ReplicaSet,
-        tls: Option<PeerTls>,
-        inputs: Vec<mpsc::Sender<Input>>,
-    ) -> Self {
-        Self { id, known, tls, inputs, speakers: Speakers::default(), askers: None }
+    pub(crate) fn new(peers: Rc<Peers>, inputs: Vec<mpsc::Sender<Input>>) -> Self {
+        let (senders, pending, warned) = Default::default();
+        Self { peers, inputs, senders, pending, warned, askers: None }
     }
 
     pub(crate) fn with_repairs(self, askers: mpsc::Sender<Asker>) -> Self {
@@ -81,7 +72,10 @@ impl Inbound {
         let inbound = Rc::new(self);
         // Dropped with this task, and all connections with it.
         let mut connections = JoinSet::new();
-        while !inbound.inputs.iter().all(mpsc::Sender::is_closed) {
+        for number in 0_u64.. {
+            if inbound.inputs.iter().all(mpsc::Sender::is_closed) {
+                return;
+            }
             let (stream, address) = match listener.accept().await {
                 Ok(accepted) => accepted,
                 Err(error) => {
@@ -93,14 +87,46 @@ impl Inbound {
             };
             while connections.try_join_next().is_some() {}
             if connections.len() >= INBOUND_CONNECTIONS_MAX {
-                tracing::warn!(%address, "too many connections on the peer port");
-                continue;
+                // Silent strangers must not keep a peer out: the oldest of them makes room.
+                let oldest = inbound.pending.borrow_mut().pop_first();
+                let Some((_, oldest)) = oldest else { continue };
+                oldest.abort();
+                connections.join_next().await;
             }
-            let inbound = Rc::clone(&inbound);
-            connections.spawn_local(async move {
-                let closed = inbound.listen(stream).await;
+            let task = connections.spawn_local(Rc::clone(&inbound).serve(number, stream, address));
+            inbound.pending.borrow_mut().insert(number, task);
+        }
+    }
+
+    async fn serve(self: Rc<Self>, number: u64, stream: TcpStream, address: SocketAddr) {
+        let mut bytes = BytesMut::new();
+        let accepted = timeout(HELLO_TIMEOUT, self.peers.accept(stream, &mut bytes)).await;
+        self.pending.borrow_mut().remove(&number);
+        match accepted.unwrap_or_else(|elapsed| Err(elapsed.into())) {
+            Ok(accepted) if matches!(accepted.purpose, Purpose::Link | Purpose::Repair) => {
+                let closed = self.listen(accepted, bytes).await;
                 tracing::info!(%address, reason = %closed, "closed a connection on the peer port");
-            });
+            }
+            // The verdict was all that the dialer wanted.
+            Ok(_) => {}
+            Err(error) => self.report(address, &error),
+        }
+    }
+
+    /// Warns once about each misconfigured dialer.
+    fn report(&self, address: SocketAddr, error: &HandshakeError) {
+        let claims = if let HandshakeError::Rejected(peer, _) = error { Some(*peer) } else { None };
+        let mut warned = self.warned.borrow_mut();
+        // A certificate's error names the current time, after a colon.
+        let reason = error.to_string().split(':').next().unwrap_or_default().to_owned();
+        let is_news = error.is_misconfiguration()
+            && warned.len() < WARNINGS_MAX
+            && warned.insert((address.ip(), claims, reason));
+        let claims = claims.map(|it| it.0);
+        if is_news {
+            tracing::warn!(%address, claims, reason = %error, "refused a node on the peer port");
+        } else {
+            tracing::debug!(%address, claims, reason = %error, "refused a node on the peer port");
         }
     }
 
@@ -108,26 +134,14 @@ impl Inbound {
         self.inputs.get(usize::try_from(group).ok()?)
     }
 
-    /// Hands on what a peer says, until the connection ends.
-    async fn listen(&self, stream: TcpStream) -> Closed {
-        let mut bytes = BytesMut::with_capacity(READ_BUFFER_BYTES);
-        let greeted = async {
-            let mut stream = transport::from_peer(stream, self.tls.as_ref()).await?;
-            let hello = greeting(&mut stream, &mut bytes).await?;
-            Ok((stream, hello))
-        };
-        let (mut stream, hello) = match timeout(HELLO_TIMEOUT, greeted).await {
-            Ok(Ok(greeted)) => greeted,
-            Ok(Err(closed)) => return closed,
-            Err(_) => return Closed::Silent,
-        };
-        let Hello { from, to, incarnation } = hello;
-        if to != self.id || from == self.id || !self.known.contains(from) {
-            let (from, to, id) = (from.0, to.0, self.id.0);
-            return Closed::Misdirected { from, to, id };
-        }
+    /// Hands on what a peer sends, until the connection ends.
+    async fn listen(&self, accepted: Accepted, mut bytes: BytesMut) -> Closed {
+        let Accepted { connection: Established { mut stream, old }, hello, purpose } = accepted;
+        let Hello { from, incarnation, .. } = hello;
         let replaced = Rc::new(Notify::new());
-        if let Some(earlier) = self.speakers.borrow_mut().insert(from, Rc::clone(&replaced)) {
+        if purpose == Purpose::Link
+            && let Some(earlier) = self.senders.borrow_mut().insert(from, Rc::clone(&replaced))
+        {
             earlier.notify_one();
         }
         let mut inputs = self.of_group(GroupNumber(0));
@@ -138,19 +152,21 @@ impl Inbound {
                 Err(error) => return error.into(),
             } {
                 match frame {
-                    Frame::Hello(_) => return Closed::SecondHello,
-                    Frame::Message(_)
-                    | Frame::Forward(_)
-                    | Frame::Answered(_)
-                    | Frame::Machine(_) => {
-                        frames.push(frame);
-                    }
                     Frame::Repair(said) => {
                         if let (Repair::Asks(group, layout), Some(askers)) = (said, &self.askers) {
                             // Whoever is turned away asks again.
                             let _ = askers.try_send(Asker { from, group, layout, stream });
                         }
                         return Closed::Repair;
+                    }
+                    // Only a link's dialer was verified as a member.
+                    _ if purpose != Purpose::Link => return Closed::Unexpected,
+                    Frame::Hello(_) => return Closed::Unexpected,
+                    Frame::Message(_)
+                    | Frame::Forward(_)
+                    | Frame::Answered(_)
+                    | Frame::Machine(_) => {
+                        frames.push(frame);
                     }
                     Frame::Group(group) => {
                         let frames = std::mem::take(&mut frames);
@@ -170,6 +186,8 @@ impl Inbound {
             tokio::select! {
                 biased;
                 () = replaced.notified() => return Closed::Replaced,
+                () = outdated(old.as_ref()) => return Closed::Outdated,
+                () = sleep(HELLO_TIMEOUT), if purpose != Purpose::Link => return Closed::Unexpected,
                 read = read_some(&mut stream, &mut bytes) => if let Err(error) = read {
                     return error.into();
                 },
@@ -178,7 +196,7 @@ impl Inbound {
     }
 }
 
-/// Hands on what was said in one group. False if the node is stopping.
+/// Hands on the frames of one group. False if the node is stopping.
 async fn hand_on(
     inputs: Option<&mpsc::Sender<Input>>,
     from: ReplicaId,
@@ -187,32 +205,4 @@ async fn hand_on(
 ) -> bool {
     let Some(inputs) = inputs.filter(|_| !frames.is_empty()) else { return true };
     inputs.send(Input::Frames { from, incarnation, frames }).await.is_ok()
-}
-
-async fn greeting(stream: &mut Connection, bytes: &mut BytesMut) -> Result<Hello, Closed> {
-    loop {
-        match frame::take(bytes)? {
-            Some(Frame::Hello(hello)) => return Ok(hello),
-            Some(
-                Frame::Message(_)
-                | Frame::Forward(_)
-                | Frame::Answered(_)
-                | Frame::Group(_)
-                | Frame::Machine(_)
-                | Frame::Repair(_),
-            ) => {
-                return Err(Closed::NoHello);
-            }
-            None => read_some(stream, bytes).await?,
-        }
-    }
-}
-
-/// Reads what is there; the end of the stream is an error.
-pub(crate) async fn read_some(stream: &mut Connection, bytes: &mut BytesMut) -> io::Result<()> {
-    bytes.reserve(READ_BUFFER_BYTES);
-    if stream.read_buf(bytes).await? == 0 {
-        return Err(io::ErrorKind::UnexpectedEof.into());
-    }
-    Ok(())
 }

@@ -24,16 +24,18 @@
 //! A read that the replica can answer alone need not reach the core task: see [`Reader`].
 //!
 //! Modules: [`limits`], [`Handle`], [`Pipe`] and [`Reader`] (what a server holds), `driver` (the core task), `requests` (what
-//! is open), `link`, `inbound` and `transport` (peers), `log_thread`, `log_tasks`, `clock`, `evidence`.
+//! is open), [`Cluster`], `handshake`, `link`, `inbound` and `transport` (peers), `log_thread`, `log_tasks`, `clock`, `evidence`.
 //! [`repair`] carries a copy of the state to a damaged node.
 //! [`machine`] runs any other machine on the same links, listener, log thread and clock.
 
 #![forbid(unsafe_code)]
 
 mod clock;
+mod cluster;
 mod driver;
 mod evidence;
 mod handle;
+mod handshake;
 mod inbound;
 pub mod limits;
 mod link;
@@ -48,8 +50,9 @@ mod start;
 mod transport;
 
 pub use clock::Skew;
+pub use cluster::Cluster;
 pub use handle::{ChangeOutcome, Handle, Outcome, RefusedBecause};
 pub use pipe::Pipe;
 pub use reader::Reader;
-pub use start::{Hosted, NodeError, Options, Running, Started, start};
+pub use start::{Hosted, NodeError, Options, Running, Started, start, start_in_cluster};
 pub use transport::PeerTls;

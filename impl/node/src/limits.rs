@@ -29,6 +29,11 @@ pub const LOG_STALL: Duration = Duration::from_secs(1);
 /// largest number of entries in flight (1,024) at 8 KiB each, and beyond that one of the longest frames.
 pub const LINK_BUFFER_BYTES_MAX: usize = 8 << 20;
 
+/// Further bytes for heartbeats, votes and acknowledgements when that buffer is full: one of the longest
+/// frames, by which the buffer may be overfull, and 1 MiB.
+pub(crate) const LINK_RESERVE_BYTES: usize =
+    ringleader_wire::limits::FRAME_PAYLOAD_LENGTH_MAX + (1 << 20);
+
 /// Appends that wait to be read back from the log for peers that lag: what may be in flight to two
 /// peers (1,024 entries in appends of 64). What does not fit is dropped; the leader asks again.
 pub const STORED_READS_MAX: usize = 64;
@@ -41,6 +46,18 @@ pub const INBOUND_CONNECTIONS_MAX: usize = 64;
 
 /// A stranger on the peer port has so long to introduce itself.
 pub const HELLO_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// A dialer gives up on a handshake after this: two round trips, and the acceptor's probe.
+pub(crate) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// An acceptor gives up on the probe of a dialer's address after this.
+pub(crate) const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Longest wait before a node that does not know the cluster id asks its peers again.
+pub(crate) const COMPARE_DELAY_MAX: Duration = Duration::from_secs(2);
+
+/// Different rejections on the peer port that get a warning; further ones are logged at the debug level.
+pub(crate) const WARNINGS_MAX: usize = 1024;
 
 /// A leader that is to stop waits so long for a peer to take over: three election timeouts of 300 ms.
 pub const HAND_OVER_MAX: Duration = Duration::from_secs(1);

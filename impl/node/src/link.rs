@@ -2,21 +2,22 @@
 //! breaks; messages may be lost, and a broken connection is reported, because requests that were
 //! handed to it have an unknown fate.
 
+use crate::cluster::outdated;
 use crate::driver::Input;
+use crate::handshake::{Established, Peers};
 use crate::limits::{
-    CONNECT_TIMEOUT, LINK_BUFFER_BYTES_MAX, RECONNECT_DELAY_MAX, RECONNECT_DELAY_MIN,
-    UNACKNOWLEDGED_MAX,
+    LINK_BUFFER_BYTES_MAX, LINK_RESERVE_BYTES, RECONNECT_DELAY_MAX, RECONNECT_DELAY_MIN,
 };
-use crate::transport::{self, Connection, PeerTls};
-use ringleader_wire::frame::{self, Frame, GroupNumber, Hello};
-use rustix::net::sockopt;
+use ringleader_core::group::Message;
+use ringleader_core::ids::ReplicaId;
+use ringleader_wire::cluster::Purpose;
+use ringleader_wire::frame::{self, Frame, GroupNumber};
 use std::cell::{Cell, RefCell};
 use std::io;
 use std::rc::Rc;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
 use tokio::sync::{Notify, mpsc};
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
 /// The core's end of a link.
 #[derive(Clone, Debug)]
@@ -40,13 +41,12 @@ struct Shared {
 impl Link {
     /// A link, and what connects it and keeps at it.
     pub(crate) fn new(
-        hello: Hello,
-        address: String,
-        tls: Option<PeerTls>,
+        peers: Rc<Peers>,
+        to: ReplicaId,
         inputs: Vec<mpsc::Sender<Input>>,
     ) -> (Self, impl Future<Output = ()> + 'static) {
         let link = Self { group: GroupNumber(0), shared: Rc::default() };
-        let task = LinkTask { hello, address, tls, inputs, shared: Rc::clone(&link.shared) };
+        let task = LinkTask { peers, to, inputs, shared: Rc::clone(&link.shared) };
         (link, task.run())
     }
 
@@ -63,7 +63,8 @@ impl Link {
     /// Puts a frame into the buffer. False: it was dropped and will never arrive.
     pub(crate) fn push(&self, frame: &Frame) -> bool {
         let mut buffer = self.shared.buffer.borrow_mut();
-        if !self.is_up() || buffer.len() >= LINK_BUFFER_BYTES_MAX {
+        let reserve = if is_short_message(frame) { LINK_RESERVE_BYTES } else { 0 };
+        if !self.is_up() || buffer.len() >= LINK_BUFFER_BYTES_MAX + reserve {
             return false;
         }
         if self.shared.last.replace(self.group) != self.group {
@@ -81,10 +82,19 @@ impl Link {
     }
 }
 
+/// Whether this is a heartbeat, a vote, an acknowledgement or the like. Leadership depends on these, so
+/// clients' requests and answers must not crowd them out of the buffer.
+fn is_short_message(frame: &Frame) -> bool {
+    let Frame::Message(message) = frame else { return false };
+    if let Message::Append { entries, .. } = message {
+        return entries.is_empty();
+    }
+    !matches!(message, Message::SnapshotPart { .. } | Message::Pulled { .. })
+}
+
 struct LinkTask {
-    hello: Hello,
-    address: String,
-    tls: Option<PeerTls>,
+    peers: Rc<Peers>,
+    to: ReplicaId,
     /// Those of all groups.
     inputs: Vec<mpsc::Sender<Input>>,
     shared: Rc<Shared>,
@@ -92,14 +102,15 @@ struct LinkTask {
 
 impl LinkTask {
     async fn run(self) {
-        let peer = self.hello.to;
+        let (peer, address) = (self.to, &self.peers.addresses[&self.to]);
         let mut delay = RECONNECT_DELAY_MIN;
-        let mut reported = false;
+        // Each is logged once, until the peer accepts a connection.
+        let (mut reported, mut warned) = (false, false);
         loop {
-            match self.connect().await {
+            match self.peers.dial(peer, Purpose::Link).await {
                 Ok(stream) => {
-                    tracing::info!(peer = peer.0, address = %self.address, "connected to peer");
-                    (delay, reported) = (RECONNECT_DELAY_MIN, false);
+                    tracing::info!(peer = peer.0, %address, "connected to peer");
+                    (delay, reported, warned) = (RECONNECT_DELAY_MIN, false, false);
                     self.shared.last.set(GroupNumber(0));
                     self.shared.up.set(true);
                     let error = self.speak(stream).await;
@@ -111,8 +122,12 @@ impl LinkTask {
                         let _ = inputs.send(Input::LinkDown(peer)).await;
                     }
                 }
+                Err(error) if error.is_misconfiguration() && !warned => {
+                    tracing::warn!(peer = peer.0, %address, reason = %error, "cannot use a peer");
+                    (reported, warned) = (true, true);
+                }
                 Err(error) if !reported => {
-                    tracing::info!(peer = peer.0, address = %self.address, %error, "peer is down");
+                    tracing::info!(peer = peer.0, %address, %error, "peer is down");
                     reported = true;
                 }
                 Err(_) => {}
@@ -129,35 +144,23 @@ impl LinkTask {
         self.inputs.iter().all(mpsc::Sender::is_closed)
     }
 
-    async fn connect(&self) -> io::Result<Connection> {
-        let connecting = async {
-            let stream = TcpStream::connect(&self.address).await?;
-            stream.set_nodelay(true)?;
-            let patience_ms = u32::try_from(UNACKNOWLEDGED_MAX.as_millis()).unwrap_or(u32::MAX);
-            sockopt::set_tcp_user_timeout(&stream, patience_ms)?;
-            transport::to_peer(stream, &self.address, self.tls.as_ref()).await
-        };
-        let mut stream = timeout(CONNECT_TIMEOUT, connecting).await??;
-        let mut hello = Vec::new();
-        frame::encode_into(&Frame::Hello(self.hello), &mut hello);
-        stream.write_all(&hello).await?;
-        stream.flush().await?;
-        Ok(stream)
-    }
-
     /// Writes what the buffer holds, until the connection breaks. The peer never speaks on it:
     /// whatever can be read is its end.
-    async fn speak(&self, mut stream: Connection) -> io::Error {
+    async fn speak(&self, Established { mut stream, old }: Established) -> io::Error {
         let mut spoken = Vec::new();
         let mut unexpected = [0; 1];
         loop {
             tokio::select! {
-                () = self.shared.filled.notified() => {}
+                biased;
+                () = outdated(old.as_ref()) => {
+                    return io::Error::other("the peer runs a release below the feature level");
+                }
                 read = stream.read(&mut unexpected) => return match read {
                     Ok(0) => io::Error::from(io::ErrorKind::ConnectionReset),
                     Ok(_) => io::Error::other("the peer spoke where it should listen"),
                     Err(error) => error,
                 },
+                () = self.shared.filled.notified() => {}
             }
             std::mem::swap(&mut spoken, &mut *self.shared.buffer.borrow_mut());
             // An encrypted stream keeps a part to itself until it is flushed.

@@ -6,6 +6,7 @@
 
 use crate::clock::Clock;
 use crate::driver::{self, Backlog};
+use crate::handshake::Peers;
 use crate::inbound::Inbound;
 use crate::limits::{INPUTS_MAX, WAITING_EFFECTS_MAX};
 use crate::link::Link;
@@ -17,10 +18,11 @@ use ringleader_core::machine::{Input, Machine};
 use ringleader_replica::interpreter::{FoldError, Interpreter, Output, Runnable};
 use ringleader_storage::wal::{Recovered, Wal};
 use ringleader_wire::Command;
-use ringleader_wire::frame::{Frame, Hello, Incarnation};
+use ringleader_wire::frame::{Frame, Incarnation};
 use ringleader_wire::machine::decode_message;
 use std::collections::{BTreeMap, VecDeque};
 use std::hash::{BuildHasher, RandomState};
+use std::rc::Rc;
 use std::time::Duration;
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
@@ -99,8 +101,7 @@ impl<M: Runnable> Process<M> {
     /// When the log is not that of this machine, or no thread can be started.
     ///
     /// # Panics
-    /// Outside of a `LocalSet` of a tokio runtime with I/O and time, or when the id of a peer does not
-    /// fit into a [`ringleader_core::quorum::ReplicaSet`].
+    /// Outside of a `LocalSet` of a tokio runtime with I/O and time.
     pub fn start(
         config: &M::Config,
         endpoint: Endpoint,
@@ -114,14 +115,13 @@ impl<M: Runnable> Process<M> {
         let log = log_thread::start(wal, 1).map_err(NodeError::Thread)?.remove(0);
         let (loopback, inputs) = mpsc::channel(INPUTS_MAX);
         let (mut tasks, mut links) = (JoinSet::new(), BTreeMap::new());
-        for (to, address) in peers.into_iter().filter(|&(to, _)| to != id) {
-            let hello = Hello { from: id, to, incarnation };
-            let (link, task) = Link::new(hello, address, tls.clone(), vec![loopback.clone()]);
+        let peers = Rc::new(Peers { id, incarnation, addresses: peers, tls, cluster: None });
+        for to in peers.others() {
+            let (link, task) = Link::new(Rc::clone(&peers), to, vec![loopback.clone()]);
             tasks.spawn_local(task);
             links.insert(to, link);
         }
-        let known = links.keys().copied().collect();
-        tasks.spawn_local(Inbound::new(id, known, tls, vec![loopback.clone()]).run(listener));
+        tasks.spawn_local(Inbound::new(peers, vec![loopback.clone()]).run(listener));
         let mut process = Self {
             id,
             incarnation,

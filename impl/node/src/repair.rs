@@ -1,20 +1,21 @@
 //! A copy of a leader's state for a node whose store is damaged or lost, on a connection of its own to the
 //! peer port. The answer comes on the connection that asked, so it is never that of an earlier question.
 
-use crate::inbound::read_some;
+use crate::cluster::Cluster;
+use crate::handshake::{HandshakeError, Peers};
 use crate::limits::{REPAIR_POLL_INTERVAL, REPAIR_SILENCE_MAX, REPAIRS_MAX};
 use crate::start::Hosted;
-use crate::transport::{self, Connection, PeerTls};
+use crate::transport::{Connection, PeerTls, read_some};
 use bytes::BytesMut;
 use ringleader_core::group::{Message, SnapshotMark};
 use ringleader_core::ids::ReplicaId;
 use ringleader_core::quorum::ReplicaSet;
 use ringleader_replica::repair::Offer;
 use ringleader_replica::{ReplicatedState, Staging, StateError, StateSnapshot};
+use ringleader_wire::cluster::{FeatureLevel, Identity, Purpose, Rejection};
 use ringleader_wire::frame::{self, Frame, FrameError, GroupNumber, Hello, Layout, Repair};
 use std::io;
 use tokio::io::AsyncWriteExt;
-use tokio::net::TcpStream;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::error::Elapsed;
@@ -48,6 +49,20 @@ pub enum RepairError {
     /// This node's own storage failed.
     #[error("{0}")]
     State(#[from] StateError),
+    /// The peer does not accept this node, or this node does not accept the peer.
+    #[error("{0}")]
+    Rejected(Rejection),
+}
+
+fn not_connected(error: HandshakeError) -> RepairError {
+    match error {
+        HandshakeError::Io(error) => error.into(),
+        HandshakeError::Frame(error) => error.into(),
+        HandshakeError::Rejected(_, why) => RepairError::Rejected(why),
+        HandshakeError::Timeout(_) | HandshakeError::Unexpected | HandshakeError::NoHandshake => {
+            io::Error::other(error.to_string()).into()
+        }
+    }
 }
 
 /// A peer that waits for a copy.
@@ -67,13 +82,60 @@ pub(crate) struct Asker {
 pub async fn fetch(
     (address, tls): (&str, Option<&PeerTls>),
     (hello, group, layout): (Hello, GroupNumber, Layout),
+    state: Option<&mut impl ReplicatedState>,
+    progress: impl FnMut(usize),
+) -> Result<SnapshotMark, RepairError> {
+    let peers = only_peer(hello, (address, tls), None);
+    receive(&peers, (hello.to, group, layout), state, progress).await
+}
+
+/// As [`fetch`], from a node that knows its cluster. The peer must belong to `cluster`, if its id is known.
+///
+/// # Errors
+/// As for [`fetch`].
+pub async fn fetch_in_cluster(
+    cluster: &Cluster,
+    peer: (&str, Option<&PeerTls>),
+    (hello, group, layout): (Hello, GroupNumber, Layout),
+    state: Option<&mut impl ReplicatedState>,
+    progress: impl FnMut(usize),
+) -> Result<SnapshotMark, RepairError> {
+    let peers = only_peer(hello, peer, Some(cluster.clone()));
+    receive(&peers, (hello.to, group, layout), state, progress).await
+}
+
+/// Asks a peer which cluster it belongs to, without changing what `cluster` knows.
+///
+/// # Errors
+/// When the peer cannot be reached, or has another secret.
+pub async fn identity_of(
+    cluster: &Cluster,
+    peer: (&str, Option<&PeerTls>),
+    hello: Hello,
+) -> Result<Identity, RepairError> {
+    match only_peer(hello, peer, None).probe(cluster, hello.to).await {
+        Ok(report) => Ok(report.identity),
+        Err(HandshakeError::NoHandshake) => Ok(Identity::new(None, FeatureLevel::FIRST)),
+        Err(error) => Err(not_connected(error)),
+    }
+}
+
+fn only_peer(
+    Hello { from: id, to, incarnation }: Hello,
+    (address, tls): (&str, Option<&PeerTls>),
+    cluster: Option<Cluster>,
+) -> Peers {
+    let addresses = [(to, address.to_owned())].into();
+    Peers { id, incarnation, addresses, tls: tls.cloned(), cluster }
+}
+
+async fn receive(
+    peers: &Peers,
+    (from, group, layout): (ReplicaId, GroupNumber, Layout),
     mut state: Option<&mut impl ReplicatedState>,
     mut progress: impl FnMut(usize),
 ) -> Result<SnapshotMark, RepairError> {
-    let connecting =
-        async { transport::to_peer(TcpStream::connect(address).await?, address, tls).await };
-    let mut stream = timeout(REPAIR_SILENCE_MAX, connecting).await??;
-    say(&mut stream, &Frame::Hello(hello)).await?;
+    let mut stream = peers.dial(from, Purpose::Repair).await.map_err(not_connected)?.stream;
     say(&mut stream, &Frame::Repair(Repair::Asks(group, layout))).await?;
     let (mut bytes, mut next, mut length) = (BytesMut::new(), 0, 0);
     loop {

@@ -1,8 +1,10 @@
 //! Putting a node together.
 
 use crate::clock::{Clock, Skew};
+use crate::cluster::Cluster;
 use crate::driver::{Backlog, Driver};
 use crate::handle::Handle;
+use crate::handshake::Peers;
 use crate::inbound::Inbound;
 use crate::limits::{INPUTS_MAX, REPAIRS_MAX, STORED_READS_MAX};
 use crate::link::Link;
@@ -14,12 +16,11 @@ use crate::requests::Requests;
 use crate::transport::PeerTls;
 use ringleader_core::group::Config;
 use ringleader_core::ids::ReplicaId;
-use ringleader_core::quorum::ReplicaSet;
 use ringleader_replica::{
     FoundLog, RecoverError, Replica, ReplicatedState, StateError, StoredError, Timers, Tuning,
 };
 use ringleader_storage::wal::{Lsn, Recovered, Wal, WriteError};
-use ringleader_wire::frame::{GroupNumber, Hello, Incarnation};
+use ringleader_wire::frame::{GroupNumber, Incarnation};
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -117,17 +118,45 @@ pub fn start<S: ReplicatedState + 'static>(
     states: Vec<S>,
     listener: TcpListener,
 ) -> Result<Started<S>, NodeError> {
+    start_with(options, None, (wal, recovered), states, listener)
+}
+
+/// Starts a node as [`start`] does, but one that knows its cluster: it refuses nodes of other clusters,
+/// and nodes without the cluster's secret.
+///
+/// # Errors
+/// As for [`start`].
+///
+/// # Panics
+/// As for [`start`].
+pub fn start_in_cluster<S: ReplicatedState + 'static>(
+    options: Options,
+    cluster: Cluster,
+    wal: Wal,
+    recovered: &Recovered,
+    states: Vec<S>,
+    listener: TcpListener,
+) -> Result<Started<S>, NodeError> {
+    start_with(options, Some(cluster), (wal, recovered), states, listener)
+}
+
+fn start_with<S: ReplicatedState + 'static>(
+    options: Options,
+    cluster: Option<Cluster>,
+    (wal, recovered): (Wal, &Recovered),
+    states: Vec<S>,
+    listener: TcpListener,
+) -> Result<Started<S>, NodeError> {
     let Options { group: config, peers, tls, tuning, incarnation: seed, skew, evidence } = options;
     let (id, incarnation) = (config.id, Incarnation(seed));
-    let known: ReplicaSet = peers.keys().copied().collect();
+    let peers = Rc::new(Peers { id, incarnation, addresses: peers, tls, cluster });
     let clock = Clock::start(skew);
     let (inputs, receivers): (Vec<_>, Vec<_>) =
         states.iter().map(|_| mpsc::channel(INPUTS_MAX)).unzip();
     let mut tasks = JoinSet::new();
     let mut links = BTreeMap::new();
-    for (to, address) in peers.into_iter().filter(|&(to, _)| to != id) {
-        let hello = Hello { from: id, to, incarnation };
-        let (link, task) = Link::new(hello, address, tls.clone(), inputs.clone());
+    for to in peers.others() {
+        let (link, task) = Link::new(Rc::clone(&peers), to, inputs.clone());
         tasks.spawn_local(task);
         links.insert(to, link);
     }
@@ -136,8 +165,9 @@ pub fn start<S: ReplicatedState + 'static>(
         tasks.spawn_local(trim_log(trimmed, wal.trimmer(), first.clone()));
     }
     let (askers, asked) = mpsc::channel(REPAIRS_MAX);
-    let inbound = Inbound::new(id, known, tls, inputs.clone()).with_repairs(askers);
+    let inbound = Inbound::new(Rc::clone(&peers), inputs.clone()).with_repairs(askers);
     tasks.spawn_local(inbound.run(listener));
+    tasks.spawn_local(async move { peers.compare().await });
     let stored = wal.reader();
     let logs = log_thread::start(wal, states.len()).map_err(NodeError::Thread)?;
     let (mut drivers, mut replicas) = (JoinSet::new(), Vec::new());

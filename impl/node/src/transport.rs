@@ -1,8 +1,11 @@
 //! Connections between nodes, in the clear or encrypted: whoever speaks or listens sees no difference.
 
+use crate::limits::{READ_BUFFER_BYTES, UNACKNOWLEDGED_MAX};
+use bytes::BytesMut;
+use rustix::net::sockopt;
 use std::fmt;
 use std::io;
-use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio_rustls::rustls::pki_types::ServerName;
 use tokio_rustls::{TlsAcceptor, TlsConnector};
@@ -30,12 +33,12 @@ impl<T: AsyncRead + AsyncWrite + Unpin> Duplex for T {}
 /// A connection between two nodes.
 pub(crate) type Connection = Box<dyn Duplex>;
 
-/// Makes a connection of one to `address`, which is a host and a port.
-pub(crate) async fn to_peer(
-    stream: TcpStream,
-    address: &str,
-    tls: Option<&PeerTls>,
-) -> io::Result<Connection> {
+/// Connects to `address`, which is a host and a port.
+pub(crate) async fn to_peer(address: &str, tls: Option<&PeerTls>) -> io::Result<Connection> {
+    let stream = TcpStream::connect(address).await?;
+    stream.set_nodelay(true)?;
+    let timeout_ms = u32::try_from(UNACKNOWLEDGED_MAX.as_millis()).unwrap_or(u32::MAX);
+    sockopt::set_tcp_user_timeout(&stream, timeout_ms)?;
     let Some(tls) = tls else { return Ok(Box::new(stream)) };
     let host = address.rsplit_once(':').map_or(address, |(host, _port)| host);
     let host = host.trim_start_matches('[').trim_end_matches(']').to_owned();
@@ -45,8 +48,18 @@ pub(crate) async fn to_peer(
 
 /// Makes a connection of one that was accepted.
 pub(crate) async fn from_peer(stream: TcpStream, tls: Option<&PeerTls>) -> io::Result<Connection> {
+    stream.set_nodelay(true)?;
     match tls {
         None => Ok(Box::new(stream)),
         Some(tls) => Ok(Box::new(tls.acceptor.accept(stream).await?)),
     }
+}
+
+/// Reads what has arrived; the end of the stream is an error.
+pub(crate) async fn read_some(stream: &mut Connection, bytes: &mut BytesMut) -> io::Result<()> {
+    bytes.reserve(READ_BUFFER_BYTES);
+    if stream.read_buf(bytes).await? == 0 {
+        return Err(io::ErrorKind::UnexpectedEof.into());
+    }
+    Ok(())
 }

@@ -1,5 +1,6 @@
 //! The configuration of one node: a TOML file, overridden by [`Flags`].
 
+pub(crate) mod address;
 pub(crate) mod flags;
 pub(crate) mod tls;
 
@@ -8,7 +9,8 @@ use crate::auth::signature::Verifier;
 use crate::config::flags::Flags;
 use crate::config::tls::{ApiTls, NodeTls};
 use crate::exit::Failure;
-use crate::limits::{CACHE_BYTES, GROUPS_MAX, REPLICAS_MAX};
+use crate::limits::{CACHE_BYTES, GROUPS_MAX, PEER_SECRET_LENGTH_MIN, REPLICAS_MAX};
+use address::Address;
 use figment::Figment;
 use figment::providers::{Format, Toml};
 use ringleader_core::group::{self, AnnounceCommit, AtElection, Drift, Lease, Timing, Trim};
@@ -17,7 +19,6 @@ use ringleader_core::quorum::ReplicaSet;
 use ringleader_replica::Tuning;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
 /// Entries of one append. 64 puts of 1 KiB fill a loopback segment.
@@ -49,9 +50,9 @@ pub(crate) struct Config {
     /// Where its log and tree are.
     pub(crate) data_dir: PathBuf,
     /// Where clients are served.
-    pub(crate) api_address: SocketAddr,
+    pub(crate) api_address: Address,
     /// Where peers' frames arrive.
-    pub(crate) peer_address: SocketAddr,
+    pub(crate) peer_address: Address,
     /// A follower campaigns after hearing from no leader for this long, plus as much jitter.
     #[serde(default = "election_timeout_ms")]
     pub(crate) election_timeout_ms: u64,
@@ -73,6 +74,19 @@ pub(crate) struct Config {
     /// everything.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) credentials: Option<PathBuf>,
+    /// A file with a secret that all nodes of the cluster share. A peer or a repair must prove that it has
+    /// the secret.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) peer_secret_file: Option<PathBuf>,
+    /// The origins of web pages that may use the API without credentials, beside loopback origins.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) allowed_origins: Vec<String>,
+    /// Which of AWS's wordings error messages follow.
+    #[serde(default)]
+    pub(crate) error_wording: ErrorWording,
+    /// How long global indexes lag behind their tables on purpose, to test applications.
+    #[serde(default)]
+    pub(crate) index_lag_ms: u64,
     /// Whether a confirmed leader answers strong reads alone for a while, which rests on the rates of
     /// clocks. Otherwise a majority confirms it for each, and no clock matters.
     #[serde(default = "lease")]
@@ -99,6 +113,19 @@ pub(crate) struct Config {
     pub(crate) peer_tls: Option<NodeTls>,
     /// Every replica that this node may have to speak to, this node included.
     pub(crate) replicas: Vec<Replica>,
+}
+
+/// AWS changes the text of its error messages now and then.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, clap::ValueEnum)]
+pub(crate) enum ErrorWording {
+    /// The newest wording.
+    #[default]
+    #[serde(rename = "latest")]
+    Latest,
+    /// The wording of May 2026.
+    #[serde(rename = "2026-05")]
+    #[value(name = "2026-05")]
+    May2026,
 }
 
 pub(crate) fn election_timeout_ms() -> u64 {
@@ -140,6 +167,38 @@ pub(crate) struct Replica {
 }
 
 impl Config {
+    /// A configuration with these required settings, and the defaults for all others.
+    pub(crate) fn new(
+        id: u8,
+        data_dir: PathBuf,
+        (api_address, peer_address): (Address, Address),
+        replicas: Vec<Replica>,
+    ) -> Self {
+        Self {
+            id,
+            data_dir,
+            api_address,
+            peer_address,
+            election_timeout_ms: election_timeout_ms(),
+            heartbeat_interval_ms: heartbeat_interval_ms(),
+            checkpoint_bytes: checkpoint_bytes(),
+            cache_bytes: cache_bytes(),
+            region: region(),
+            credentials: None,
+            peer_secret_file: None,
+            allowed_origins: Vec::new(),
+            error_wording: ErrorWording::default(),
+            index_lag_ms: 0,
+            lease: lease(),
+            members: None,
+            log_replicas: BTreeSet::new(),
+            groups: groups(),
+            api_tls: None,
+            peer_tls: None,
+            replicas,
+        }
+    }
+
     /// Reads a configuration file, and checks what it comes to with these flags.
     pub(crate) fn load(path: &Path, flags: &Flags) -> Result<Self, Failure> {
         let unusable = |error: &dyn std::fmt::Display| {
@@ -156,6 +215,7 @@ impl Config {
             .map_err(|error| unusable(&one_line(error)))?;
         config.check().map_err(|error| unusable(&error))?;
         config.verifier()?;
+        config.peer_secret()?;
         config.api_tls.as_ref().map(ApiTls::load).transpose()?;
         config.peer_tls.as_ref().map(NodeTls::load).transpose()?;
         Ok(config)
@@ -172,7 +232,33 @@ impl Config {
         Ok(Some(Verifier::new(credentials, self.region.clone())))
     }
 
-    fn check(&self) -> Result<(), String> {
+    /// The secret that the nodes share, without the white space around it.
+    pub(crate) fn peer_secret(&self) -> Result<Option<Vec<u8>>, Failure> {
+        let Some(path) = &self.peer_secret_file else { return Ok(None) };
+        let unusable = |error: String| {
+            Failure::Configuration(format!("peer_secret_file {}: {error}", path.display()))
+        };
+        let bytes = std::fs::read(path).map_err(|error| unusable(error.to_string()))?;
+        let secret = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&bytes).trim_ascii();
+        if secret.len() < PEER_SECRET_LENGTH_MIN {
+            return Err(unusable(format!("a secret has at least {PEER_SECRET_LENGTH_MIN} bytes")));
+        }
+        Ok(Some(secret.to_vec()))
+    }
+
+    /// Says so if clients must sign, but whoever reaches the peer port need not prove anything.
+    pub(crate) fn open_peer_port(&self) -> Option<String> {
+        let is_open = self.peer_secret_file.is_none() && self.peer_tls.is_none();
+        (is_open && self.credentials.is_some()).then(|| {
+            format!(
+                "THE PEER PORT IS NOT PROTECTED: whoever reaches {} can read and change all data without \
+                 credentials; set peer_secret_file or peer_tls on every node",
+                self.peer_address
+            )
+        })
+    }
+
+    pub(crate) fn check(&self) -> Result<(), String> {
         let ids: BTreeMap<u8, &str> =
             self.replicas.iter().map(|it| (it.id, it.address.as_str())).collect();
         if ids.len() != self.replicas.len() {
@@ -222,13 +308,22 @@ impl Config {
         if self.data_dir.as_os_str().is_empty() {
             return Err("data_dir: it is empty".to_owned());
         }
+        let is_plain = |it: char| it.is_ascii_graphic() && !"/:,".contains(it);
+        if self.region.is_empty() || !self.region.chars().all(is_plain) {
+            return Err(format!("region: {:?} is no name such as \"us-east-1\"", self.region));
+        }
+        if let Some(origin) = self.allowed_origins.iter().find(|it| !is_origin(it)) {
+            return Err(format!(
+                "allowed_origins: {origin:?} is neither \"*\" nor SCHEME://HOST with an optional port"
+            ));
+        }
         self.check_ports()?;
         self.check_times()
     }
 
     fn check_ports(&self) -> Result<(), String> {
         for (name, address) in
-            [("api_address", self.api_address), ("peer_address", self.peer_address)]
+            [("api_address", &self.api_address), ("peer_address", &self.peer_address)]
         {
             if address.port() == 0 {
                 return Err(format!("{name}: port 0 would be another one at each start"));
@@ -310,6 +405,13 @@ impl Config {
         let others = self.replicas.iter().filter(|it| it.id != self.id);
         others.map(|it| (ReplicaId(it.id), it.address.clone())).collect()
     }
+}
+
+/// Whether the text can equal the `Origin` header of a browser, or stands for all of them.
+fn is_origin(text: &str) -> bool {
+    let (scheme, host) = text.split_once("://").unwrap_or_default();
+    let is_plain = host.chars().all(|it| it.is_ascii_graphic() && !"/*,".contains(it));
+    text == "*" || !scheme.is_empty() && !host.is_empty() && is_plain
 }
 
 /// Replica ids are members of a small set in the core.
@@ -402,7 +504,12 @@ mod tests {
         check(
             "id = 1\n        data",
             "id = 1\n        dat = 3\n        data",
-            "dat: unknown field: found `dat`, expected `one of `id`, `data_dir`, `api_address`, `peer_address`, `election_timeout_ms`, `heartbeat_interval_ms`, `checkpoint_bytes`, `cache_bytes`, `region`, `credentials`, `lease`, `members`, `log_replicas`, `groups`, `api_tls`, `peer_tls`, `replicas``",
+            "dat: unknown field: found `dat`, expected `one of `id`, `data_dir`, `api_address`, `peer_address`, `election_timeout_ms`, `heartbeat_interval_ms`, `checkpoint_bytes`, `cache_bytes`, `region`, `credentials`, `peer_secret_file`, `allowed_origins`, `error_wording`, `index_lag_ms`, `lease`, `members`, `log_replicas`, `groups`, `api_tls`, `peer_tls`, `replicas``",
+        );
+        let with = |line: &str| load(&format!("{line}\n{GOOD}")).unwrap_err();
+        assert!(with("region = \"\"").starts_with("region: \"\" is no name"));
+        assert!(
+            with("allowed_origins = [\"https://a.example/\"]").starts_with("allowed_origins: ")
         );
         let members = format!("members = []\n{GOOD}");
         assert_eq!(load(&members).unwrap_err(), "members: nobody is among them");

@@ -8,9 +8,11 @@ mod response;
 mod state;
 
 use crate::auth::signature::Verifier;
+use crate::config::Config;
+use crate::config::tls::ApiTls;
+use crate::exit::Failure;
 use crate::limits::{
-    BODY_UNITS_MAX, CONNECTIONS_MAX, DRAIN_MAX, HANDSHAKE_TIMEOUT, HEADER_TIMEOUT,
-    NATIVE_LONG_REQUESTS_MAX,
+    BODY_UNITS_MAX, DRAIN_MAX, HANDSHAKE_TIMEOUT, HEADER_TIMEOUT, NATIVE_LONG_REQUESTS_MAX,
 };
 use crate::metrics::{Metrics, SUM_UP_INTERVAL};
 use crate::service::Service;
@@ -33,17 +35,32 @@ use tokio_rustls::TlsAcceptor;
 /// Wait after a connection could not be accepted, most likely for want of descriptors.
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
+/// How the API port treats its clients.
+pub(crate) struct Settings {
+    pub(crate) tls: Option<TlsAcceptor>,
+    /// Without one, everybody may do everything.
+    pub(crate) verifier: Option<Verifier>,
+    /// Connections that may be open at once.
+    pub(crate) connections: usize,
+}
+
+impl Settings {
+    pub(crate) fn of(config: &Config, connections: usize) -> Result<Self, Failure> {
+        let tls = config.api_tls.as_ref().map(ApiTls::load).transpose()?;
+        Ok(Self { tls, verifier: config.verifier()?, connections })
+    }
+}
+
 /// Serves clients until `stop`; then finishes the requests that it has, for at most [`DRAIN_MAX`].
 pub(crate) async fn run(
     listener: TcpListener,
-    tls: Option<TlsAcceptor>,
+    settings: Settings,
     service: Service,
-    verifier: Option<Verifier>,
     stop: impl Future<Output = ()>,
 ) {
     let connections = Connections::default();
     tokio::select! {
-        never = accept(&listener, tls, service, verifier, &connections) => match never {},
+        never = accept(&listener, settings, service, &connections) => match never {},
         () = stop => {}
     }
     drop(listener);
@@ -70,9 +87,8 @@ impl Connections {
 
 async fn accept(
     listener: &TcpListener,
-    tls: Option<TlsAcceptor>,
+    Settings { tls, verifier, connections: slots }: Settings,
     service: Service,
-    verifier: Option<Verifier>,
     connections: &Connections,
 ) -> Infallible {
     let body_units = Semaphore::new(BODY_UNITS_MAX);
@@ -80,7 +96,7 @@ async fn accept(
     tokio::task::spawn_local(sum_up(metrics.handle()));
     let long_requests = Semaphore::new(NATIVE_LONG_REQUESTS_MAX);
     let server = Rc::new(Server { service, verifier, body_units, long_requests, metrics });
-    let slots = Arc::new(Semaphore::new(CONNECTIONS_MAX));
+    let slots = Arc::new(Semaphore::new(slots));
     let open = Rc::new(idle::Watch::default());
     let watchman = Rc::clone(&open);
     tokio::task::spawn_local(async move { watchman.watch_all().await });

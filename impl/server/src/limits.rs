@@ -96,3 +96,28 @@ pub(crate) const SILENCE_MAX: Duration = Duration::from_mins(1);
 
 /// Groups that a node takes part in. Each has a tree, with a cache of its own.
 pub(crate) const GROUPS_MAX: u32 = 64;
+
+/// Work on at most so many bytes is done on the protocol thread. Parsing them takes 2 ms at worst.
+pub(crate) const INLINE_BYTES_MAX: usize = 16 << 10;
+
+/// Threads that work on longer bodies.
+pub(crate) const WORKERS_MAX: usize = 2;
+
+/// How often a node looks whether the cluster id and the feature level can be settled.
+pub(crate) const IDENTITY_POLL_INTERVAL: Duration = Duration::from_millis(20);
+
+/// Wait after `node.toml` could not be written.
+pub(crate) const IDENTITY_RETRY_DELAY: Duration = Duration::from_secs(5);
+
+/// Descriptors that clients cannot take: 64 connections on the peer port and a probe for each, links,
+/// repairs, listeners, the log's files and the runtime's own.
+pub(crate) const DESCRIPTORS_RESERVED: u64 = 192;
+
+/// Further ones for each group: its tree, a staged snapshot, one being sent, and a log reader.
+pub(crate) const DESCRIPTORS_PER_GROUP: u64 = 6;
+
+/// A node that cannot have so many client connections does not start.
+pub(crate) const CONNECTIONS_MIN: usize = 16;
+
+/// Shortest shared secret, in bytes.
+pub(crate) const PEER_SECRET_LENGTH_MIN: usize = 16;

@@ -7,16 +7,19 @@
 
 mod auth;
 mod cli;
+mod cluster;
 mod config;
 mod exit;
 mod faults;
 mod frontend;
 mod limits;
 mod metrics;
+mod node;
+mod process;
 mod random;
 mod service;
-mod state;
 mod store;
+mod workers;
 
 use std::process::ExitCode;
 

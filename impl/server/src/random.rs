@@ -1,9 +1,10 @@
-//! Random numbers for names: request ids, table ids, incarnations. Not for secrets.
+//! Random numbers for names: request ids, table ids, incarnations.
 
+use ring::rand::{SecureRandom as _, SystemRandom};
 use std::cell::Cell;
 use std::hash::{BuildHasher, RandomState};
 
-/// A generator (splitmix64, Steele et al. 2014), seeded by the operating system.
+/// A generator (splitmix64, Steele et al. 2014), seeded by the operating system. Not for secrets.
 #[derive(Debug)]
 pub(crate) struct Random(Cell<u64>);
 
@@ -11,6 +12,13 @@ impl Random {
     /// Seeds a generator. `RandomState` is the standard library's source of random keys.
     pub(crate) fn seeded() -> Self {
         Self(Cell::new(RandomState::new().hash_one("ringleader")))
+    }
+
+    /// Bytes straight from the operating system, fit for secrets.
+    pub(crate) fn secret<const N: usize>() -> [u8; N] {
+        let mut bytes = [0; N];
+        SystemRandom::new().fill(&mut bytes).expect("the system has random numbers");
+        bytes
     }
 
     pub(crate) fn next(&self) -> u64 {

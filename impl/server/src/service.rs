@@ -5,10 +5,10 @@ mod eventual;
 pub(crate) mod groups;
 pub(crate) mod maintenance;
 
+use crate::config::ErrorWording;
 use crate::faults::{Injected, wall_offset_ms};
 use crate::random::Random;
 use crate::service::groups::{Groups, Part};
-use crate::state::{CommandAnswer, ReadAnswer, TableState};
 use ring::digest::{SHA256, digest};
 use ringleader_api::answer::Written;
 use ringleader_api::{Answer, ApiError, ErrorKind, Place, Request};
@@ -17,22 +17,28 @@ use ringleader_item::{
     TableChangeError, TableDefinition, TableDescription, TableId, TableName, TableReport,
     TransactGet, TransactPart, TransactWrite,
 };
-use ringleader_node::{Outcome, RefusedBecause};
+use ringleader_node::{Cluster, Outcome, RefusedBecause};
+use ringleader_state::{CommandAnswer, ReadAnswer, TableState};
 use ringleader_table::{Answer as TableAnswer, Command, Found, Read};
 use ringleader_wire::codec;
 use ringleader_wire::limits::{ANSWER_LENGTH_MAX, COMMAND_LENGTH_MAX};
 use serde::Serialize;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 /// What answers requests: the node's replicas, and what a request may need beside them.
 pub(crate) struct Service {
     pub(crate) groups: Groups,
+    /// The cluster id and the feature level.
+    pub(crate) cluster: Cluster,
     pub(crate) place: Place,
     pub(crate) random: Random,
     /// Where this node says that requests should go: host and port.
     pub(crate) endpoint: String,
+    pub(crate) error_wording: ErrorWording,
+    /// How long global indexes lag on purpose.
+    pub(crate) index_lag: Duration,
     /// What it was told to do wrong, if anything.
     pub(crate) faults: Option<Arc<Injected>>,
 }
@@ -307,6 +313,8 @@ pub(crate) fn applied(outcome: Outcome) -> Result<TableAnswer, ApiError> {
         CommandAnswer::Applied(TableAnswer::Refused(refusal)) => Err(refusal.into()),
         CommandAnswer::Applied(answer) => Ok(answer),
         CommandAnswer::NotUnderstood => Err(not_understood()),
+        // The command was applied, and its answer is lost.
+        CommandAnswer::TooLong | _ => Err(ApiError::outcome_unknown()),
     }
 }
 
@@ -319,7 +327,10 @@ pub(crate) fn encoded<T: Serialize>(value: &T) -> Result<ringleader_wire::Comman
 fn found(outcome: Outcome) -> Result<Found, ApiError> {
     match codec::decode(done(outcome)?.as_bytes(), ANSWER_LENGTH_MAX) {
         Ok(ReadAnswer::Found(found)) => Ok(*found),
-        Ok(ReadAnswer::NotUnderstood) | Err(_) => Err(not_understood()),
+        Ok(ReadAnswer::TooLong) => {
+            Err(ApiError::new(ErrorKind::Validation, "The answer would exceed the maximum size"))
+        }
+        Ok(_) | Err(_) => Err(not_understood()),
     }
 }
 

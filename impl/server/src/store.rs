@@ -1,7 +1,7 @@
 //! The directory of a node: who it is, its log, its tree.
 //!
 //! ```text
-//! DATA_DIR/node.toml      which replica of which group this is; written once
+//! DATA_DIR/node.toml      which replica of which cluster this is
 //! DATA_DIR/log/           the write-ahead log
 //! DATA_DIR/tree.redb      the tree; can be built again from the log as long as that is whole
 //! DATA_DIR/tree-1.redb    that of the second group, and so on, if the node takes part in several
@@ -16,6 +16,7 @@
 //! it. Without it, a log in which nothing was ever written, and no tree, are what an interrupted
 //! first start leaves. It promised nothing, and `--bootstrap` goes on with it.
 
+mod marker;
 mod repair;
 
 pub(crate) use repair::Renewal;
@@ -23,15 +24,16 @@ pub(crate) use repair::Renewal;
 use crate::config::Config;
 use crate::exit::Failure;
 use crate::faults::Injected;
-use crate::limits::{CACHE_BYTES_MIN, DELTA_BYTES_MIN};
-use crate::state::TableState;
+use crate::limits::{CACHE_BYTES_MIN, DELTA_BYTES_MIN, SNAPSHOT_PART_BYTES};
+use marker::Marker;
 use ringleader_replica::FoundLog;
+use ringleader_state::TableState;
 use ringleader_storage::disk::{DirectoryDisk, Disk, FaultyDisk};
 use ringleader_storage::engine::{TreeEngine, TreeError, TreeOptions};
 use ringleader_storage::wal::{self, OpenError, Recovered, Wal};
 use ringleader_table::Tables;
-use serde::{Deserialize, Serialize};
-use std::fmt::{self, Display};
+use ringleader_wire::cluster::{FeatureLevel, Identity};
+use std::fmt::Display;
 use std::fs;
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
@@ -51,38 +53,6 @@ fn tree_name(group: u32) -> String {
     if group == 0 { "tree.redb".to_owned() } else { format!("tree-{group}.redb") }
 }
 
-/// What a node recorded about itself when its store was made.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Identity {
-    /// The replica.
-    id: u8,
-    /// The members with which its group began, in ascending order.
-    group: Vec<u8>,
-    /// How many groups they are.
-    #[serde(default = "crate::config::groups", skip_serializing_if = "is_one")]
-    groups: u32,
-    /// Those of these members, and of itself, that hold no tables.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    log_replicas: Vec<u8>,
-}
-
-#[expect(clippy::trivially_copy_pass_by_ref, reason = "the form that serde takes")]
-fn is_one(groups: &u32) -> bool {
-    *groups == 1
-}
-
-impl fmt::Display for Identity {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { id, group, groups, log_replicas } = self;
-        write!(f, "replica {id} of group {group:?}")?;
-        if !log_replicas.is_empty() {
-            write!(f, " with log_replicas {log_replicas:?}")?;
-        }
-        if *groups > 1 { write!(f, ", which are {groups}") } else { Ok(()) }
-    }
-}
-
 /// Whether a store is made or must exist.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Start {
@@ -98,6 +68,8 @@ pub(crate) struct Store {
     pub(crate) recovered: Recovered,
     /// One for each group.
     pub(crate) states: Vec<TableState>,
+    /// What `node.toml` says about the cluster.
+    pub(crate) identity: Identity,
 }
 
 impl Store {
@@ -108,12 +80,11 @@ impl Store {
         faults: Option<&Injected>,
     ) -> Result<Self, Failure> {
         let directory = Directory(&config.data_dir);
-        let identity = Identity::of(config);
+        let expected = Marker::of(config);
         if start == Start::First {
-            directory.make(&identity)?;
-        } else {
-            directory.check_identity(&identity)?;
+            directory.make(&expected)?;
         }
+        let identity = directory.check_identity(&expected)?;
         // First, because the log is locked by whoever has it open, and may build a damaged tree again.
         let (wal, recovered) = directory.open_log(config.id, faults)?;
         let disk = directory.tree_disk(faults)?;
@@ -126,12 +97,12 @@ impl Store {
             };
             let options = tree_options(config);
             let tables = directory.open_tree(&disk, (&tree_name(group), options), log_is_whole)?;
-            states.push(TableState::new(tables));
+            states.push(TableState::new(tables, SNAPSHOT_PART_BYTES));
         }
         if let Some(cut) = &recovered.cut {
             tracing::info!(at = cut.at.0, found = %cut.found, "cut a torn write from the log");
         }
-        Ok(Self { wal, recovered, states })
+        Ok(Self { wal, recovered, states, identity })
     }
 }
 
@@ -149,18 +120,18 @@ fn wal_options(owner: u8) -> wal::Options {
     wal::Options::new(u64::from(owner))
 }
 
-impl Identity {
-    fn of(config: &Config) -> Self {
-        let group: Vec<u8> = config.first_members().into_iter().collect();
-        let is_fixed = |id: &u8| *id == config.id || group.contains(id);
-        let log_replicas = config.log_replicas.iter().copied().filter(is_fixed).collect();
-        Self { id: config.id, group, groups: config.groups, log_replicas }
-    }
-}
-
 /// Whether a directory holds the store of a node, finished, or a part of one.
 pub(crate) fn exists(data_dir: &Path) -> bool {
     Directory(data_dir).identity().exists()
+}
+
+/// Durably replaces what `node.toml` says about the cluster.
+pub(crate) fn record(data_dir: &Path, identity: Identity) -> Result<(), Failure> {
+    let directory = Directory(data_dir);
+    let text = fs::read_to_string(directory.identity());
+    let text = text.map_err(|it| directory.failed("read node.toml:", it))?;
+    let marker: Marker = toml::from_str(&text).map_err(|it| directory.damaged(it.message()))?;
+    directory.write_identity(&marker.with_identity(identity))
 }
 
 /// The disk, with faults in front of it if there are to be any.
@@ -236,7 +207,7 @@ impl Directory<'_> {
     }
 
     /// Makes a store, or goes on with one whose making was interrupted.
-    fn make(&self, identity: &Identity) -> Result<(), Failure> {
+    fn make(&self, identity: &Marker) -> Result<(), Failure> {
         if self.identity().exists() {
             return Err(Failure::Configuration(format!(
                 "{} holds a store already: start without --bootstrap, which is for the first start",
@@ -285,7 +256,7 @@ impl Directory<'_> {
     }
 
     /// In one step, so that the mark is there or not.
-    fn write_identity(&self, identity: &Identity) -> Result<(), Failure> {
+    fn write_identity(&self, identity: &Marker) -> Result<(), Failure> {
         let text = toml::to_string(identity).map_err(|it| self.failed("node.toml:", it))?;
         let unfinished = self.0.join("node.unfinished");
         let written = fs::File::create(&unfinished).and_then(|mut file| {
@@ -297,7 +268,7 @@ impl Directory<'_> {
         written.map_err(|it| self.failed("write node.toml:", it))
     }
 
-    fn check_identity(&self, expected: &Identity) -> Result<(), Failure> {
+    fn check_identity(&self, expected: &Marker) -> Result<Identity, Failure> {
         let text = match fs::read_to_string(self.identity()) {
             Ok(text) if self.log().exists() => text,
             Ok(_) => {
@@ -310,16 +281,27 @@ impl Directory<'_> {
             }
             Err(error) => return Err(self.failed("read node.toml:", error)),
         };
-        let found: Identity = toml::from_str(&text).map_err(|it| {
-            self.failed("node.toml:", format!("{}; {REPAIR_ADVICE}", it.message()))
-        })?;
-        if found != *expected {
+        let found: Marker = toml::from_str(&text).map_err(|it| self.damaged(it.message()))?;
+        if !found.matches(expected) {
             return Err(Failure::Configuration(format!(
                 "{} belongs to {found}, the configuration says {expected}",
                 self.0.display()
             )));
         }
-        Ok(())
+        let identity = found.identity().map_err(|it| self.damaged(&it))?;
+        if identity.level > FeatureLevel::SUPPORTED {
+            return Err(Failure::Configuration(format!(
+                "{} is at feature level {}, and this release supports {}: run a newer release",
+                self.0.display(),
+                identity.level,
+                FeatureLevel::SUPPORTED
+            )));
+        }
+        Ok(identity)
+    }
+
+    fn damaged(&self, found: &str) -> Failure {
+        self.failed("node.toml:", format!("{found}; {REPAIR_ADVICE}"))
     }
 
     /// Why a node does not start where there is no store, or the beginning of one.
@@ -346,26 +328,9 @@ mod tests {
     use crate::config::Replica;
 
     pub(super) fn config(directory: &Path, id: u8) -> Config {
-        let replica = |id| Replica { id, address: "127.0.0.1:1".to_owned() };
-        Config {
-            id,
-            data_dir: directory.join("node"),
-            api_address: ([127, 0, 0, 1], 1).into(),
-            peer_address: ([127, 0, 0, 1], 2).into(),
-            election_timeout_ms: 300,
-            heartbeat_interval_ms: 50,
-            checkpoint_bytes: 1 << 20,
-            cache_bytes: 1 << 20,
-            region: "local".to_owned(),
-            credentials: None,
-            lease: true,
-            members: None,
-            log_replicas: [].into(),
-            groups: 1,
-            api_tls: None,
-            peer_tls: None,
-            replicas: vec![replica(0), replica(1)],
-        }
+        let replicas = [0, 1].map(|id| Replica { id, address: "127.0.0.1:1".to_owned() });
+        let [api, peer] = ["127.0.0.1:1", "127.0.0.1:2"].map(|it| it.parse().unwrap());
+        Config::new(id, directory.join("node"), (api, peer), replicas.into())
     }
 
     pub(super) fn refused(config: &Config, start: Start) -> Failure {
@@ -485,12 +450,15 @@ mod tests {
     }
 
     #[test]
-    fn a_tree_that_is_lost_is_built_again_from_the_log() {
+    fn a_store_keeps_its_cluster_and_refuses_a_level_that_is_too_high() {
         let directory = tempfile::tempdir().unwrap();
         let config = config(directory.path(), 0);
-        drop(Store::open(&config, Start::First, None).map_err(|it| it.to_string()).unwrap());
-        fs::remove_file(config.data_dir.join("tree.redb")).unwrap();
-        assert!(Store::open(&config, Start::Again, None).is_ok());
+        assert_eq!(made(&config).identity, Identity::new(None, FeatureLevel::SUPPORTED));
+        let identity = Identity::new(Some("c1".parse().unwrap()), FeatureLevel::SUPPORTED);
+        record(&config.data_dir, identity).unwrap();
+        assert_eq!(Store::open(&config, Start::Again, None).unwrap().identity, identity);
+        record(&config.data_dir, Identity::new(identity.cluster, FeatureLevel::new(9))).unwrap();
+        assert!(refused(&config, Start::Again).to_string().contains("is at feature level 9"));
     }
 
     #[test]

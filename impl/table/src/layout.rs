@@ -12,6 +12,7 @@
 //! | `07`, milliseconds since 1970 (8), token | nothing: the order in which tokens are forgotten |
 //! | `08`, table id, token and partition key | bytes of the item collection (8) |
 //! | `09`, table id, maybe index name | items (8) and bytes (8) of the table or the index |
+//! | `fe` | the cluster id and the feature level |
 //!
 //! Integers are big-endian, so that the order of keys is that of numbers.
 
@@ -29,6 +30,12 @@ const TOKENS: u8 = 6;
 const TOKEN_TIMES: u8 = 7;
 const COLLECTIONS: u8 = 8;
 const COUNTS: u8 = 9;
+
+const CLUSTER: u8 = 0xfe;
+
+pub(crate) fn cluster() -> Vec<u8> {
+    vec![CLUSTER]
+}
 
 /// What all keys of one kind and table begin with.
 fn of_table(kind: u8, table: TableId) -> Vec<u8> {

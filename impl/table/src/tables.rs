@@ -10,7 +10,7 @@ use crate::{Answer, Command, layout};
 use ringleader_core::ids::LogIndex;
 use ringleader_core::machine::StateMachine;
 use ringleader_item::{IndexName, PackedItem, Refusal, TableDescription, TableId, TableName};
-use ringleader_storage::engine::{Engine, StageError};
+use ringleader_storage::engine::{Change, Engine, StageError};
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::ops::Bound;
@@ -170,6 +170,36 @@ impl<E: Engine> Tables<E> {
             self.take_over(draft);
         }
         outcome
+    }
+
+    /// The record that the host keeps about its cluster, beside the tables.
+    ///
+    /// # Errors
+    /// When the engine fails.
+    pub fn cluster_record(&self) -> Result<Option<Vec<u8>>, TableError<E::Error>> {
+        self.engine.get(&layout::cluster()).map_err(TableError::Engine)
+    }
+
+    /// Applies an entry at `index` of the log that replaces [`Tables::cluster_record`].
+    ///
+    /// # Errors
+    /// As for [`Tables::apply`].
+    ///
+    /// # Panics
+    /// As for [`Tables::apply`].
+    pub fn apply_cluster_record(
+        &mut self,
+        index: LogIndex,
+        record: Vec<u8>,
+    ) -> Result<(), TableError<E::Error>> {
+        assert!(!self.failed, "apply after a failed apply would skip a log entry");
+        if index.0 <= self.engine.applied() {
+            return Ok(());
+        }
+        let change = Change::Put { key: layout::cluster(), value: record };
+        let applied = self.engine.apply(index.0, &[change]).map_err(TableError::Engine);
+        self.failed = applied.is_err();
+        applied
     }
 
     /// What a command changes, and its answer.

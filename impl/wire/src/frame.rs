@@ -208,6 +208,8 @@ pub(crate) mod kind {
     pub(super) const GROUP: u8 = 5;
     pub(super) const MACHINE: u8 = 6;
     pub(super) const REPAIR: u8 = 7;
+    /// See [`crate::cluster`].
+    pub(crate) const HANDSHAKE: u8 = 8;
     /// See [`crate::exchange`].
     pub(crate) const REQUEST: u8 = 16;
     pub(crate) const ANSWER: u8 = 17;

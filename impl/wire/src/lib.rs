@@ -13,12 +13,14 @@
 //! | [`codec`] | values to bytes and back |
 //! | [`record`] | the log record of one write of a replication group |
 //! | [`frame`] | what travels between nodes, and how a stream of bytes is cut into it |
+//! | [`cluster`] | a cluster's identity, and the handshake between two nodes |
 //! | [`machine`] | messages and writes of any other machine |
 //! | [`recording`] | what a replica's machine was told last, as a file |
 //! | [`exchange`] | what travels between a client and a node on the native protocol |
 
 #![forbid(unsafe_code)]
 
+pub mod cluster;
 pub mod codec;
 mod command;
 pub mod exchange;

@@ -1,7 +1,7 @@
 //! `ringleader config`: checks a node's configuration and prints it.
 
-use crate::config::Config;
 use crate::config::flags::Flags;
+use crate::config::{Config, tls};
 use crate::exit::Failure;
 use std::path::PathBuf;
 
@@ -27,6 +27,15 @@ pub(crate) struct Arguments {
 /// Prints the command line, the environment, the file and the defaults as one file.
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let config = Config::load(&arguments.config, &arguments.flags)?;
+    config.api_address.resolve("api_address")?;
+    config.peer_address.resolve("peer_address")?;
+    let problems = tls::problems(&config)?;
+    if !problems.is_empty() {
+        return Err(Failure::Configuration(problems.join("; ")));
+    }
+    for warning in config.open_peer_port().into_iter().chain(tls::doubt(&config)?) {
+        eprintln!("ringleader: warning: {warning}");
+    }
     print!("{}", toml::to_string(&config).expect("a configuration is TOML"));
     Ok(())
 }

@@ -1,8 +1,9 @@
 //! `ringleader dev`: a cluster on this machine, each node a process of this very binary.
 
-use crate::config::{Config, Replica};
+use crate::config::{Config, ErrorWording, Replica};
 use crate::exit::Failure;
 use crate::limits::REPLICAS_MAX;
+use crate::random::Random;
 use crate::store;
 use serde::{Deserialize, Serialize};
 use std::fs;
@@ -41,6 +42,9 @@ pub(crate) struct Arguments {
     /// The first node's API port; the others have the next ones.
     #[arg(long, default_value_t = 8000, value_parser = clap::value_parser!(u16).range(1..=65_533))]
     port: u16,
+    /// The first node's peer port; the others have the next ones. By default they follow from --port.
+    #[arg(long, value_name = "PORT", value_parser = clap::value_parser!(u16).range(1..=65_533))]
+    peer_port: Option<u16>,
     /// Where the nodes keep their data.
     #[arg(long, value_name = "DIR", default_value = "ringleader-data")]
     data: PathBuf,
@@ -60,6 +64,15 @@ pub(crate) struct Arguments {
     /// The region's name in resource names, and in the scope of signatures.
     #[arg(long, value_name = "NAME", default_value = "local")]
     region: String,
+    /// Let web pages of these origins use the API without credentials; `*` allows all.
+    #[arg(long, value_name = "ORIGIN,...", value_delimiter = ',')]
+    allowed_origins: Vec<String>,
+    /// Which of AWS's wordings error messages follow.
+    #[arg(long, value_name = "WORDING", default_value = "latest")]
+    error_wording: ErrorWording,
+    /// Delay global indexes on purpose, to test an application.
+    #[arg(long, value_name = "MS", default_value_t = 0)]
+    index_lag_ms: u64,
 }
 
 /// Where Linux has a file system without a disk.
@@ -74,6 +87,7 @@ struct Cluster {
 }
 
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
+    crate::process::create_private_files();
     let runtime = crate::cli::serve::runtime()?;
     runtime.block_on(dev(arguments))
 }
@@ -193,37 +207,29 @@ fn configurations(data: &Path, arguments: &Arguments, nodes: u8) -> Result<Vec<C
     let credentials = credentials.map_err(|error| in_data(data, "find", error))?;
     assert!(usize::from(nodes) <= REPLICAS_MAX, "a cluster is one group");
     let api: Vec<SocketAddr> = (0..nodes).map(|id| local(port + u16::from(id))).collect();
-    for address in &api {
-        TcpListener::bind(address)
-            .map_err(|error| Failure::Configuration(format!("port {}: {error}", address.port())))?;
-    }
-    let peers = free_ports(nodes)
-        .map_err(|error| Failure::Configuration(format!("no free port for a node: {error}")))?;
+    // Held until the peer ports are chosen, so that all differ.
+    let _api_ports = api.iter().map(|it| reserve(it.port())).collect::<Result<Vec<_>, _>>()?;
+    let peers = peer_addresses(arguments, nodes)?;
+    let peer_secret_file = credentials.as_ref().map(|_| peer_secret(data)).transpose()?;
     let replicas: Vec<Replica> = (0..nodes)
         .zip(&peers)
         .map(|(id, address)| Replica { id, address: address.to_string() })
         .collect();
     let mut configs = Vec::new();
     for ((id, api_address), peer_address) in (0..nodes).zip(api).zip(peers) {
+        let (data_dir, addresses) =
+            (data.join(format!("node-{id}")), (api_address.into(), peer_address.into()));
         let config = Config {
-            id,
-            data_dir: data.join(format!("node-{id}")),
-            api_address,
-            peer_address,
-            election_timeout_ms: crate::config::election_timeout_ms(),
-            heartbeat_interval_ms: crate::config::heartbeat_interval_ms(),
-            checkpoint_bytes: crate::config::checkpoint_bytes(),
-            cache_bytes: crate::config::cache_bytes(),
             region: arguments.region.clone(),
             credentials: credentials.clone(),
-            api_tls: None,
-            peer_tls: None,
-            lease: true,
-            members: None,
-            log_replicas: [].into(),
+            peer_secret_file: peer_secret_file.clone(),
+            allowed_origins: arguments.allowed_origins.clone(),
+            error_wording: arguments.error_wording,
+            index_lag_ms: arguments.index_lag_ms,
             groups: arguments.groups,
-            replicas: replicas.clone(),
+            ..Config::new(id, data_dir, addresses, replicas.clone())
         };
+        config.check().map_err(Failure::Configuration)?;
         let path = config_path(data, id);
         let text = toml::to_string(&config).expect("a configuration is TOML");
         fs::write(&path, text).map_err(|error| in_data(&path, "write", error))?;
@@ -244,22 +250,37 @@ fn config_path(data: &Path, id: u8) -> PathBuf {
 /// that no outgoing connection of this machine takes a node's port before the node does.
 const PEER_PORTS: std::ops::Range<u16> = 10_000..32_768;
 
-/// Ports that are free now: held together, so that they differ, then let go.
-fn free_ports(count: u8) -> io::Result<Vec<SocketAddr>> {
-    // Two clusters that start at the same time begin at different places.
-    let start = std::process::id().wrapping_mul(7) % u32::from(PEER_PORTS.end - PEER_PORTS.start);
-    let start = PEER_PORTS.start + u16::try_from(start).expect("less than a u16");
-    let mut held = Vec::new();
-    for port in (start..PEER_PORTS.end).chain(PEER_PORTS.start..start) {
-        if held.len() == usize::from(count) {
-            break;
-        }
-        held.extend(TcpListener::bind(local(port)));
+/// Holds a port, to see that it is free.
+fn reserve(port: u16) -> Result<TcpListener, Failure> {
+    TcpListener::bind(local(port))
+        .map_err(|error| Failure::Configuration(format!("port {port}: {error}")))
+}
+
+/// The ports from `--peer-port` on; or the first free ones from a place that `--port` decides, so that they
+/// are the same at each start, and differ between clusters with different API ports.
+fn peer_addresses(arguments: &Arguments, nodes: u8) -> Result<Vec<SocketAddr>, Failure> {
+    if let Some(first) = arguments.peer_port {
+        let ports = (0..nodes).map(|id| first + u16::from(id));
+        return ports.map(|port| reserve(port).map(|_| local(port))).collect();
     }
-    if held.len() < usize::from(count) {
-        return Err(io::Error::from(io::ErrorKind::AddrInUse));
+    let start = PEER_PORTS.start + arguments.port % (PEER_PORTS.end - PEER_PORTS.start);
+    let ports = (start..PEER_PORTS.end).chain(PEER_PORTS.start..start);
+    let free: Vec<_> =
+        ports.filter(|&port| reserve(port).is_ok()).take(nodes.into()).map(local).collect();
+    if free.len() < nodes.into() {
+        return Err(Failure::Configuration("no free peer port for a node".to_owned()));
     }
-    held.iter().map(TcpListener::local_addr).collect()
+    Ok(free)
+}
+
+/// The file with the cluster's shared secret, which is made at the first start with credentials.
+fn peer_secret(data: &Path) -> Result<PathBuf, Failure> {
+    let path = data.join("peer.secret");
+    if fs::metadata(&path).map_or(true, |it| it.len() == 0) {
+        let secret = format!("{:032x}\n", u128::from_be_bytes(Random::secret()));
+        fs::write(&path, secret).map_err(|error| in_data(&path, "write", error))?;
+    }
+    Ok(path)
 }
 
 /// A node that is ready.

@@ -5,14 +5,15 @@ use crate::config::flags::Flags;
 use crate::config::tls::NodeTls;
 use crate::exit::Failure;
 use crate::random::Random;
-use crate::state::TableState;
 use crate::store::{Renewal, Store};
 use ringleader_core::group::SnapshotMark;
 use ringleader_core::ids::ReplicaId;
-use ringleader_node::PeerTls;
-use ringleader_node::repair::{RepairError, fetch};
+use ringleader_node::repair::{RepairError, fetch_in_cluster, identity_of};
+use ringleader_node::{Cluster, PeerTls};
 use ringleader_replica::group_commit::write_group;
 use ringleader_replica::repair::{restore, restore_log};
+use ringleader_state::TableState;
+use ringleader_wire::cluster::{FeatureLevel, Identity};
 use ringleader_wire::frame::{GroupNumber, Hello, Incarnation, Layout};
 use std::fmt::Display;
 use std::path::PathBuf;
@@ -47,14 +48,23 @@ pub(crate) struct Arguments {
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let config = Config::load(&arguments.config, &arguments.flags)?;
     let tls = config.peer_tls.as_ref().map(NodeTls::load).transpose()?;
+    crate::process::create_private_files();
+    let secret = config.peer_secret()?;
     let runtime = crate::cli::serve::runtime()?;
     // A node whose directory was taken from under it holds no lock that we could see, but its port.
-    let address = config.peer_address;
+    let address = config.peer_address.resolve("peer_address")?;
     let _port = std::net::TcpListener::bind(address).map_err(|error| {
         Failure::Configuration(format!("peer_address {address}: {error}: stop the node first"))
     })?;
     let mut renewal = Renewal::begin(&config)?;
-    let peers = Peers { config: &config, tls, patience: Duration::from_secs(arguments.wait) };
+    let identity = renewal.old_identity.unwrap_or(Identity::new(None, FeatureLevel::FIRST));
+    let peers = Peers {
+        config: &config,
+        tls,
+        cluster: Cluster::new(identity, secret.as_deref()),
+        incarnation: Incarnation(Random::seeded().next()),
+        wait: Duration::from_secs(arguments.wait),
+    };
     if let Err(failure) = runtime.block_on(peers.fill(&mut renewal.store)) {
         renewal.abandon();
         return Err(failure);
@@ -74,7 +84,10 @@ fn in_storage(config: &Config, error: impl Display) -> Failure {
 struct Peers<'c> {
     config: &'c Config,
     tls: Option<PeerTls>,
-    patience: Duration,
+    cluster: Cluster,
+    incarnation: Incarnation,
+    /// For how long to ask again.
+    wait: Duration,
 }
 
 impl Peers<'_> {
@@ -90,7 +103,39 @@ impl Peers<'_> {
             let written = write_group(&mut store.wal, group.into(), &records);
             written.map_err(|it| in_storage(self.config, it))?;
         }
+        store.identity = self.cluster.identity();
         Ok(())
+    }
+
+    fn hello(&self, to: ReplicaId) -> Hello {
+        Hello { from: ReplicaId(self.config.id), to, incarnation: self.incarnation }
+    }
+
+    /// Whether it is clear which cluster to copy from. A store that has lost its cluster id takes the one
+    /// on which two peers agree, so that one wrong address cannot fetch another cluster's tables.
+    async fn know_cluster(&self, said: &mut Vec<String>) -> Result<bool, Failure> {
+        if self.cluster.identity().cluster.is_some() {
+            return Ok(true);
+        }
+        let peers = self.config.peers();
+        let mut answers: Vec<(u8, Identity)> = Vec::new();
+        for (&to, address) in &peers {
+            match identity_of(&self.cluster, (address, self.tls.as_ref()), self.hello(to)).await {
+                Ok(identity) => answers.push((to.0, identity)),
+                Err(error) => said.push(format!("node {} at {address}: {error}", to.0)),
+            }
+        }
+        if answers.iter().any(|(_, it)| it.cluster.is_some()) {
+            answers.retain(|(_, it)| it.cluster.is_some());
+        }
+        let Some(&(first, identity)) = answers.first() else { return Ok(false) };
+        if let Some((other, _)) = answers.iter().find(|(_, it)| it.cluster != identity.cluster) {
+            return Err(Failure::Configuration(format!(
+                "nodes {first} and {other} belong to different clusters: check their addresses in \
+                 `replicas`"
+            )));
+        }
+        Ok(answers.len() >= peers.len().min(2) && self.cluster.learn(identity))
     }
 
     /// Asks one after another, until one has given a whole copy of a group's state.
@@ -99,7 +144,6 @@ impl Peers<'_> {
         group: u32,
         mut state: Option<&mut TableState>,
     ) -> Result<SnapshotMark, Failure> {
-        let (from, incarnation) = (ReplicaId(self.config.id), Incarnation(Random::seeded().next()));
         let layout =
             Layout { groups: self.config.groups, first_members: self.config.group().voters };
         let begun = Instant::now();
@@ -108,10 +152,13 @@ impl Peers<'_> {
                 "group {group}: no peer gave a copy; a majority must run without this node, \
                  and for a log replica every member with tables"
             )];
-            for (to, address) in self.config.peers().into_iter().filter(|(to, _)| *to != from) {
-                let question = (Hello { from, to, incarnation }, GroupNumber(group), layout);
+            let is_known = self.know_cluster(&mut said).await?;
+            for (to, address) in self.config.peers().into_iter().filter(|_| is_known) {
+                let peer = (address.as_str(), self.tls.as_ref());
+                let question = (self.hello(to), GroupNumber(group), layout);
                 let state = state.as_deref_mut();
-                match fetch((&address, self.tls.as_ref()), question, state, progress(group)).await {
+                match fetch_in_cluster(&self.cluster, peer, question, state, progress(group)).await
+                {
                     Ok(mark) => {
                         let (peer, upto) = (to.0, mark.end.index.0);
                         eprintln!("group {group}: copied from node {peer}, up to entry {upto}");
@@ -124,7 +171,7 @@ impl Peers<'_> {
                     Err(error) => said.push(format!("node {} at {address}: {error}", to.0)),
                 }
             }
-            if begun.elapsed() >= self.patience {
+            if begun.elapsed() >= self.wait {
                 return Err(Failure::NoAnswer(said.join("\n  ")));
             }
             tokio::time::sleep(RETRY_DELAY).await;

@@ -1,23 +1,16 @@
 //! `ringleader serve`: one node, until it is told to stop or its storage fails.
 
-use crate::config::Config;
+use crate::config::address::Address;
 use crate::config::flags::Flags;
-use crate::config::tls::{ApiTls, NodeTls};
+use crate::config::{Config, tls};
 use crate::exit::Failure;
 use crate::faults::Injected;
-use crate::frontend;
-use crate::random::Random;
-use crate::service::Service;
-use crate::service::groups::Groups;
-use crate::service::maintenance;
-use crate::store::{REPAIR_ADVICE, Start, Store};
-use ringleader_api::Place;
-use ringleader_node::{NodeError, Options, Started};
+use crate::store::{Start, Store};
+use crate::{frontend, node, process};
 use ringleader_replica::flight::Replay;
 use std::convert::Infallible;
 use std::io::{self, IsTerminal, Write as _};
 use std::mem::ManuallyDrop;
-use std::net::SocketAddr;
 use std::path::PathBuf;
 use tokio::io::AsyncReadExt;
 use tokio::net::TcpListener;
@@ -87,49 +80,29 @@ fn start_log() {
 }
 
 async fn serve(arguments: &Arguments, config: &Config) -> Result<(), Failure> {
+    process::create_private_files();
+    let connections = process::client_connections(config.groups)?;
+    for warning in config.open_peer_port().into_iter().chain(tls::problems(config)?) {
+        tracing::warn!("{warning}");
+    }
     // The ports first: of two processes with one configuration the second touches nothing.
-    let api = bind("api_address", config.api_address).await?;
-    let peers = bind("peer_address", config.peer_address).await?;
+    let api = bind("api_address", &config.api_address).await?;
+    let peers = bind("peer_address", &config.peer_address).await?;
     let start = if arguments.bootstrap { Start::First } else { Start::Again };
     let faults = arguments.inject_faults.as_deref().map(Injected::start).transpose()?;
     let store = Store::open(config, start, faults.as_deref())?;
-    let random = Random::seeded();
     let mut tuning = config.tuning();
     if arguments.replay_flight {
         tuning.replay = Replay::Checked;
     }
-    let options = Options {
-        group: config.group(),
-        peers: config.peers(),
-        tls: config.peer_tls.as_ref().map(NodeTls::load).transpose()?,
-        tuning,
-        incarnation: random.next(),
-        skew: faults.as_ref().map(|it| it.skew.clone()),
-        evidence: Some(config.data_dir.clone()),
-    };
-    let in_storage = |error: NodeError| {
-        let found = format!("storage {}: {error}", config.data_dir.display());
-        let is_damage = matches!(error, NodeError::Recover(_));
-        Failure::Storage(if is_damage { format!("{found}; {REPAIR_ADVICE}") } else { found })
-    };
-    let Started { replicas, running } =
-        ringleader_node::start(options, store.wal, &store.recovered, store.states, peers)
-            .map_err(in_storage)?;
-    let groups = Groups::new(replicas);
-    let nodes = groups.nodes();
-    let verifier = config.verifier()?;
-    let tls = config.api_tls.as_ref().map(ApiTls::load).transpose()?;
-    let place = Place { region: config.region.clone(), ..Place::default() };
-    let endpoint = config.api_address.to_string();
-    let service = Service { groups, place, random, endpoint, faults };
+    let (service, running) = node::start(config, tuning, store, peers, faults)?;
+    let nodes = service.groups.nodes();
+    let settings = frontend::Settings::of(config, connections)?;
     let (stop_serving, stopped_serving) = oneshot::channel::<Infallible>();
-    let clients = frontend::run(api, tls, service, verifier, async {
+    let clients = frontend::run(api, settings, service, async {
         let Err(_dropped) = stopped_serving.await;
     });
     let clients = tokio::task::spawn_local(clients);
-    for node in &nodes {
-        tokio::task::spawn_local(maintenance::run(node.clone(), nodes.clone()));
-    }
     let told = told_to_stop(arguments.stop_with_stdin)?;
     tokio::task::spawn_local(async move {
         // Not within the line below: where that is not logged, it is not evaluated either.
@@ -146,13 +119,13 @@ async fn serve(arguments: &Arguments, config: &Config) -> Result<(), Failure> {
         }
     });
     announce(config);
-    let ended = running.await.map_err(in_storage);
+    let ended = running.await.map_err(|error| node::failure(config, &error));
     tracing::info!("stopped");
     ended
 }
 
-async fn bind(setting: &str, address: SocketAddr) -> Result<TcpListener, Failure> {
-    TcpListener::bind(address)
+async fn bind(setting: &str, address: &Address) -> Result<TcpListener, Failure> {
+    TcpListener::bind(address.resolve(setting)?)
         .await
         .map_err(|error| Failure::Configuration(format!("{setting} {address}: {error}")))
 }

@@ -1,14 +1,15 @@
 //! The settings of a node that its command line can give. What is not there is taken from the
-//! environment, and then from the file; lists and tables are in the file only.
+//! environment, and then from the file. Members, replicas and TLS are in the file only.
 
+use super::ErrorWording;
+use super::address::Address;
 use serde::Serialize;
-use std::net::SocketAddr;
 use std::path::PathBuf;
 
 /// Each is named as in the file, and absent unless somebody gave it.
 #[derive(Clone, Debug, Default, clap::Args, Serialize)]
 #[command(
-    next_help_heading = "Settings (before those of the environment, which go before the file)"
+    next_help_heading = "Settings (flags override the environment, which overrides the file)"
 )]
 pub(crate) struct Flags {
     /// This node's replica.
@@ -18,11 +19,11 @@ pub(crate) struct Flags {
     #[arg(long, value_name = "DIRECTORY", env = "RINGLEADER_DATA_DIR")]
     data_dir: Option<PathBuf>,
     /// Where clients are served.
-    #[arg(long, value_name = "IP:PORT", env = "RINGLEADER_API_ADDRESS")]
-    api_address: Option<SocketAddr>,
+    #[arg(long, value_name = "HOST:PORT", env = "RINGLEADER_API_ADDRESS")]
+    api_address: Option<Address>,
     /// Where peers connect.
-    #[arg(long, value_name = "IP:PORT", env = "RINGLEADER_PEER_ADDRESS")]
-    peer_address: Option<SocketAddr>,
+    #[arg(long, value_name = "HOST:PORT", env = "RINGLEADER_PEER_ADDRESS")]
+    peer_address: Option<Address>,
     /// How long a follower hears from no leader before it campaigns.
     #[arg(long, value_name = "MS", env = "RINGLEADER_ELECTION_TIMEOUT_MS")]
     election_timeout_ms: Option<u64>,
@@ -41,6 +42,23 @@ pub(crate) struct Flags {
     /// A file of access keys, in the form that AWS's tools read.
     #[arg(long, value_name = "FILE", env = "RINGLEADER_CREDENTIALS")]
     credentials: Option<PathBuf>,
+    /// A file with the secret that all nodes share.
+    #[arg(long, value_name = "FILE", env = "RINGLEADER_PEER_SECRET_FILE")]
+    peer_secret_file: Option<PathBuf>,
+    /// Let web pages of these origins use the API without credentials; `*` allows all.
+    #[arg(
+        long,
+        value_name = "ORIGIN,...",
+        env = "RINGLEADER_ALLOWED_ORIGINS",
+        value_delimiter = ','
+    )]
+    allowed_origins: Option<Vec<String>>,
+    /// Which of AWS's wordings error messages follow.
+    #[arg(long, value_name = "WORDING", env = "RINGLEADER_ERROR_WORDING")]
+    error_wording: Option<ErrorWording>,
+    /// Delay global indexes on purpose, to test an application.
+    #[arg(long, value_name = "MS", env = "RINGLEADER_INDEX_LAG_MS")]
+    index_lag_ms: Option<u64>,
     /// Over how many replication groups the tables are spread.
     #[arg(long, value_name = "N", env = "RINGLEADER_GROUPS")]
     groups: Option<u32>,

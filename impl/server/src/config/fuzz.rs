@@ -14,6 +14,7 @@ use std::collections::BTreeMap;
 
 const SETTINGS: &str = "id data_dir api_address peer_address election_timeout_ms \
     heartbeat_interval_ms checkpoint_bytes cache_bytes region credentials lease members groups \
+    peer_secret_file allowed_origins error_wording index_lag_ms \
     log_replicas api_tls peer_tls replicas";
 
 /// Every type of TOML, and numbers at the limits of the settings and of their types.

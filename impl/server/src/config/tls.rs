@@ -2,6 +2,8 @@
 //!
 //! Files are PEM. They are read when a node starts; new ones take a restart, one node after another.
 
+use super::Config;
+use super::address::Address;
 use crate::exit::Failure;
 use ringleader_api::native::TLS_PROTOCOL;
 use ringleader_node::PeerTls;
@@ -10,13 +12,16 @@ use std::io::{self, Read, Write};
 use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use tokio_rustls::rustls::client::danger::ServerCertVerifier as _;
+use tokio_rustls::rustls::client::{WebPkiServerVerifier, verify_server_name};
 use tokio_rustls::rustls::crypto::{CryptoProvider, ring};
 use tokio_rustls::rustls::pki_types::pem::PemObject;
-use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
-use tokio_rustls::rustls::server::WebPkiClientVerifier;
+use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
+use tokio_rustls::rustls::server::{ParsedCertificate, WebPkiClientVerifier};
 use tokio_rustls::rustls::version::TLS13;
 use tokio_rustls::rustls::{
-    ClientConfig, ClientConnection, RootCertStore, ServerConfig, StreamOwned,
+    CertificateError, ClientConfig, ClientConnection, Error, RootCertStore, ServerConfig,
+    StreamOwned,
 };
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
@@ -79,6 +84,96 @@ impl NodeTls {
             acceptor: TlsAcceptor::from(Arc::new(server.map_err(wrong_key)?)),
         })
     }
+}
+
+/// Why peers or clients would refuse this node's certificates. `config check` fails on these; `serve`
+/// warns and starts.
+pub(crate) fn problems(config: &Config) -> Result<Vec<String>, Failure> {
+    let mut found = Vec::new();
+    let now = UnixTime::now();
+    if let Some(tls) = &config.peer_tls {
+        let (chain, roots) =
+            (certificates(&tls.certificate)?, Arc::new(authority(&tls.authority)?));
+        let own = config.replicas.iter().find(|it| it.id == config.id);
+        let host = own.map_or("", |it| host_of(&it.address));
+        let peers = WebPkiClientVerifier::builder_with_provider(Arc::clone(&roots), provider());
+        let peers = peers.build().map_err(|error| unusable(&tls.authority, error))?;
+        let verified = verify_server(&chain, roots, host, now)
+            .and_then(|()| peers.verify_client_cert(&chain[0], &chain[1..], now).map(drop));
+        found.extend(verified.err().map(|error| problem("peer_tls", &tls.certificate, &error)));
+    }
+    if let Some(tls) = &config.api_tls {
+        // Which authority the clients trust is not known here. The dates are checked before the issuer.
+        let roots = Arc::new(authority(&tls.certificate)?);
+        let verified = verify_server(&certificates(&tls.certificate)?, roots, "localhost", now);
+        let error = verified.err().filter(is_out_of_date);
+        found.extend(error.map(|error| problem("api_tls", &tls.certificate, &error)));
+        if matches!(config.api_address, Address::Name(..)) {
+            found.extend(api_name_mismatch(config, tls)?);
+        }
+    }
+    Ok(found)
+}
+
+/// Says so if the API's certificate does not name the IP address that the node listens on. That is fine
+/// if clients use a host name.
+pub(crate) fn doubt(config: &Config) -> Result<Option<String>, Failure> {
+    match (&config.api_tls, &config.api_address) {
+        (Some(tls), Address::Ip(address)) if !address.ip().is_unspecified() => {
+            api_name_mismatch(config, tls)
+        }
+        _ => Ok(None),
+    }
+}
+
+fn api_name_mismatch(config: &Config, tls: &ApiTls) -> Result<Option<String>, Failure> {
+    let chain = certificates(&tls.certificate)?;
+    let verified = ParsedCertificate::try_from(&chain[0])
+        .and_then(|it| verify_server_name(&it, &server_name(&config.api_address.host())?));
+    Ok(verified.err().map(|error| problem("api_tls", &tls.certificate, &error)))
+}
+
+fn verify_server(
+    chain: &[CertificateDer<'_>],
+    roots: Arc<RootCertStore>,
+    host: &str,
+    now: UnixTime,
+) -> Result<(), Error> {
+    let verifier = WebPkiServerVerifier::builder_with_provider(roots, provider()).build();
+    let verifier = verifier.map_err(|error| Error::General(error.to_string()))?;
+    verifier.verify_server_cert(&chain[0], &chain[1..], &server_name(host)?, &[], now).map(drop)
+}
+
+fn server_name(host: &str) -> Result<ServerName<'_>, Error> {
+    ServerName::try_from(host).map_err(|_| Error::General(format!("{host:?} is no host name")))
+}
+
+/// The host of `HOST:PORT`, without the brackets of an IPv6 address.
+pub(crate) fn host_of(address: &str) -> &str {
+    let host = address.rsplit_once(':').filter(|(_, port)| !port.contains(']'));
+    host.map_or(address, |(host, _port)| host).trim_matches(['[', ']'])
+}
+
+fn is_out_of_date(error: &Error) -> bool {
+    use CertificateError::{Expired, ExpiredContext, NotValidYet, NotValidYetContext};
+    matches!(
+        error,
+        Error::InvalidCertificate(
+            Expired | ExpiredContext { .. } | NotValidYet | NotValidYetContext { .. }
+        )
+    )
+}
+
+fn problem(setting: &str, certificate: &Path, error: &Error) -> String {
+    use CertificateError::{BadSignature, UnknownIssuer};
+    let why = if matches!(error, Error::InvalidCertificate(UnknownIssuer | BadSignature)) {
+        "the authority did not sign this certificate".to_owned()
+    } else if let Error::InvalidCertificate(why) = error {
+        why.to_string()
+    } else {
+        error.to_string()
+    };
+    format!("{setting}: {}: {why}", certificate.display())
 }
 
 /// A connection to a node's API whose certificate `trusted` signed.

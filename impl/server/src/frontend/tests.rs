@@ -9,13 +9,10 @@ use crate::auth::credentials;
 use crate::config::{Config, Replica};
 use crate::limits::*;
 use crate::random::Random;
-use crate::service::groups::Groups;
 use crate::store::{Start, Store};
 use bytes::BytesMut;
 use http::coding;
-use ringleader_api::Place;
 use ringleader_api::header;
-use ringleader_node::{Options, Started};
 use ringleader_wire::recording;
 use serde::Serialize;
 use std::net::SocketAddr;
@@ -75,47 +72,22 @@ async fn start_groups(
     let api = TcpListener::bind(any).await.unwrap();
     let peers = TcpListener::bind(any).await.unwrap();
     let address = api.local_addr().unwrap();
+    let addresses = (address.into(), peers.local_addr().unwrap().into());
+    let replicas = vec![Replica { id: 0, address: any.to_owned() }];
     let config = Config {
-        id: 0,
-        data_dir: directory.join("node"),
-        api_address: address,
-        peer_address: peers.local_addr().unwrap(),
         election_timeout_ms: 10,
         heartbeat_interval_ms: 5,
-        region: "local".to_owned(),
         checkpoint_bytes: 1 << 20,
         cache_bytes: 1 << 20,
-        members: None,
-        log_replicas: [].into(),
         groups,
-        credentials: None,
-        api_tls: None,
-        peer_tls: None,
-        lease: true,
-        replicas: vec![Replica { id: 0, address: any.to_owned() }],
+        ..Config::new(0, directory.join("node"), addresses, replicas)
     };
-    let store = Store::open(&config, Start::First, None).map_err(|it| it.to_string()).unwrap();
-    let (group, tuning) = (config.group(), config.tuning());
-    let options = Options {
-        group,
-        peers: config.peers(),
-        tls: None,
-        tuning,
-        incarnation: 1,
-        skew: None,
-        evidence: None,
-    };
-    let Started { replicas, running } =
-        ringleader_node::start(options, store.wal, &store.recovered, store.states, peers).unwrap();
+    let store = Store::open(&config, Start::First, None).unwrap();
+    let (service, running) =
+        crate::node::start(&config, config.tuning(), store, peers, None).unwrap();
     tokio::task::spawn_local(running);
-    let groups = Groups::new(replicas);
-    for node in groups.nodes() {
-        tokio::task::spawn_local(crate::service::maintenance::run(node, groups.nodes()));
-    }
-    let (place, random) = (Place::default(), Random::seeded());
-    let endpoint = address.to_string();
-    let service = Service { groups, place, random, endpoint, faults: None };
-    (address, tokio::task::spawn_local(run(api, tls, service, verifier, stop)))
+    let settings = Settings { tls, verifier, ..Settings::of(&config, CONNECTIONS_MAX).unwrap() };
+    (address, tokio::task::spawn_local(run(api, settings, service, stop)))
 }
 
 /// Of a node with one user.

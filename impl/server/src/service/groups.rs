@@ -1,12 +1,12 @@
 //! The replication groups that this node takes part in. Each holds some of the tables, whole; which one a
 //! table is in follows from its name, so every node knows where it is.
 
-use crate::state::TableState;
 use ring::digest::{SHA256, digest};
 use ringleader_api::ApiError;
 use ringleader_item::TableName;
 use ringleader_node::{Handle, Hosted, Reader};
 use ringleader_replica::Status;
+use ringleader_state::TableState;
 use std::collections::BTreeMap;
 
 /// This node's part of a group.

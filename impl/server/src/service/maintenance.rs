@@ -4,9 +4,9 @@
 
 use crate::limits::{MAINTENANCE_INTERVAL, SILENCE_MAX};
 use crate::service::unix_ms;
-use crate::state::{NO_OP, ReadAnswer};
 use ringleader_node::{Handle, Outcome};
 use ringleader_replica::Role;
+use ringleader_state::{NO_OP, ReadAnswer};
 use ringleader_table::{Command, Found, Read};
 use ringleader_wire::codec;
 use ringleader_wire::limits::{ANSWER_LENGTH_MAX, COMMAND_LENGTH_MAX};

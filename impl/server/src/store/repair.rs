@@ -4,10 +4,11 @@
 //! `node.toml` first, and the new one into its place, `node.toml` last. So a node starts from all of the
 //! one, all of the other, or not at all; and then the next repair begins anew.
 
-use super::{Directory, IDENTITY, Identity, LOG, Start, Store, tree_name};
+use super::{Directory, IDENTITY, LOG, Marker, Start, Store, tree_name};
 use crate::config::Config;
 use crate::exit::Failure;
 use ringleader_storage::disk::Disk;
+use ringleader_wire::cluster::Identity;
 use std::fs;
 use std::io;
 use std::os::unix::fs::MetadataExt;
@@ -18,6 +19,8 @@ use std::sync::Arc;
 pub(crate) struct Renewal<'c> {
     /// Empty at first.
     pub(crate) store: Store,
+    /// What the old `node.toml` says about the cluster, if it can be read.
+    pub(crate) old_identity: Option<Identity>,
     config: &'c Config,
     /// Keeps the node from starting, and a second repair.
     lock: Arc<dyn Disk>,
@@ -28,10 +31,10 @@ impl<'c> Renewal<'c> {
         let directory = Directory(&config.data_dir);
         let lock = directory.tree_disk(None)?;
         // Anything may be wrong with the old store, but it must not be that of another node.
-        let checked = directory.check_identity(&Identity::of(config));
-        if let Err(foreign @ Failure::Configuration(_)) = checked {
-            return Err(foreign);
-        }
+        let old_identity = match directory.check_identity(&Marker::of(config)) {
+            Err(foreign @ Failure::Configuration(_)) => return Err(foreign),
+            checked => checked.ok(),
+        };
         let (log, device) =
             (directory.log(), |path: &Path| fs::metadata(path).ok().map(|it| it.dev()));
         if log.is_symlink() || log.exists() && device(&log) != device(&config.data_dir) {
@@ -45,7 +48,7 @@ impl<'c> Renewal<'c> {
             fs::remove_dir_all(&data_dir).map_err(|it| directory.failed("remove repair:", it))?;
         }
         let store = Store::open(&Config { data_dir, ..config.clone() }, Start::First, None)?;
-        Ok(Self { store, config, lock })
+        Ok(Self { store, old_identity, config, lock })
     }
 
     /// Leaves the directory as it was.
@@ -57,9 +60,10 @@ impl<'c> Renewal<'c> {
 
     /// Puts the new store in the place of the old one. Says where that is now, if there was any of it.
     pub(crate) fn finish(self) -> Result<Option<PathBuf>, Failure> {
-        let Self { store, config, lock: _lock } = self;
-        drop(store);
+        let Self { store, config, lock: _lock, .. } = self;
         let directory = Directory(&config.data_dir);
+        super::record(&directory.renewal(), store.identity)?;
+        drop(store);
         let places = (1..u32::MAX).map(|number| config.data_dir.join(format!("damaged-{number}")));
         let aside = { places }.find(|it| !it.exists()).expect("no directory has so many names");
         let moved = moves(config, &aside).iter().try_for_each(|(from, to)| rename(from, to));

@@ -22,6 +22,7 @@ const STORAGE: &str = "ringleader-storage";
 const ITEM: &str = "ringleader-item";
 const TABLE: &str = "ringleader-table";
 const REPLICA: &str = "ringleader-replica";
+const STATE: &str = "ringleader-state";
 const SIM: &str = "ringleader-sim";
 const MAELSTROM: &str = "ringleader-maelstrom";
 const HANDOFF: &str = "ringleader-handoff";
@@ -32,7 +33,7 @@ const SERVER: &str = "ringleader";
 const LINCHECK: &str = "lincheck";
 const HARNESS: &str = "jepsen-harness";
 
-const RULES: [Rule; 17] = [
+const RULES: [Rule; 18] = [
     Rule { package: CORE, imports: &[], never: &["tokio", "rand", "getrandom"] },
     // An oracle that shares code with the accused proves little.
     Rule { package: LINCHECK, imports: &[], never: &["tokio"] },
@@ -44,8 +45,13 @@ const RULES: [Rule; 17] = [
     Rule { package: TABLE, imports: &[CORE, STORAGE, ITEM], never: &["tokio", "bincode", API] },
     Rule { package: REPLICA, imports: &[CORE, TRACE, WIRE, STORAGE], never: &["tokio", TABLE] },
     Rule {
+        package: STATE,
+        imports: &[CORE, WIRE, STORAGE, ITEM, TABLE, REPLICA],
+        never: &["tokio"],
+    },
+    Rule {
         package: SIM,
-        imports: &[CORE, TRACE, WIRE, STORAGE, REPLICA, TABLE, ITEM, LINCHECK],
+        imports: &[CORE, TRACE, WIRE, STORAGE, REPLICA, STATE, TABLE, ITEM, LINCHECK],
         never: &["tokio"],
     },
     // Shows that the core needs nothing else.
@@ -60,7 +66,9 @@ const RULES: [Rule; 17] = [
     Rule { package: CLIENT, imports: &[API, ITEM, WIRE], never: &[STORAGE, NODE, SERVER] },
     Rule {
         package: SERVER,
-        imports: &[CORE, TRACE, WIRE, STORAGE, ITEM, TABLE, REPLICA, HANDOFF, NODE, API, CLIENT],
+        imports: &[
+            CORE, TRACE, WIRE, STORAGE, ITEM, TABLE, REPLICA, STATE, HANDOFF, NODE, API, CLIENT,
+        ],
         never: &[CHECKER, LINCHECK, SIM, "stateright"],
     },
     Rule {

@@ -1,0 +1,136 @@
+//! What a node knows about its cluster: the id, the feature level, the shared secret, and which level each
+//! peer supports.
+
+use ring::hmac;
+use ringleader_core::ids::ReplicaId;
+use ringleader_core::quorum::ReplicaSet;
+use ringleader_wire::cluster::{FeatureLevel, Identity, Proof};
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use tokio::sync::watch;
+
+/// A node's view of its cluster. Clones share it, and stay on the node's thread.
+///
+/// The node learns the identity from the peers that it accepts. Its owner adds what the log records, with
+/// [`Cluster::learn`], and stores each change for the next start.
+#[derive(Clone, Debug)]
+pub struct Cluster(Rc<Shared>);
+
+#[derive(Debug)]
+struct Shared {
+    identity: watch::Sender<Identity>,
+    secret: Option<hmac::Key>,
+    /// The highest level that each peer has reported.
+    supported: RefCell<BTreeMap<ReplicaId, FeatureLevel>>,
+    /// Open connections with peers of feature level 1.
+    old_connections: Cell<usize>,
+}
+
+impl Cluster {
+    /// A view that begins with the stored identity. With a secret, only peers that have it are accepted.
+    #[must_use]
+    pub fn new(identity: Identity, secret: Option<&[u8]>) -> Self {
+        Self(Rc::new(Shared {
+            identity: watch::Sender::new(identity),
+            secret: secret.map(|secret| hmac::Key::new(hmac::HMAC_SHA256, secret)),
+            supported: RefCell::default(),
+            old_connections: Cell::new(0),
+        }))
+    }
+
+    /// The id and the feature level, as far as they are known.
+    #[must_use]
+    pub fn identity(&self) -> Identity {
+        *self.0.identity.borrow()
+    }
+
+    /// Whether the id is known and the level is the highest that this release supports.
+    #[must_use]
+    pub fn is_settled(&self) -> bool {
+        let identity = self.identity();
+        identity.cluster.is_some() && identity.level >= FeatureLevel::SUPPORTED
+    }
+
+    /// Reports each change of the identity.
+    #[must_use]
+    pub fn changes(&self) -> watch::Receiver<Identity> {
+        self.0.identity.subscribe()
+    }
+
+    /// Merges an identity into what is known. Returns false, and changes nothing, if it names another
+    /// cluster.
+    #[must_use]
+    pub fn learn(&self, identity: Identity) -> bool {
+        if are_foreign(self.identity(), identity) {
+            return false;
+        }
+        self.0.identity.send_if_modified(|known| {
+            let merged = known.merged(identity);
+            std::mem::replace(known, merged) != merged
+        });
+        true
+    }
+
+    /// Whether each of these peers has reported that it supports `level`, and no node of the first
+    /// release is connected, be it a member or a learner.
+    #[must_use]
+    pub fn is_supported_by(&self, peers: ReplicaSet, level: FeatureLevel) -> bool {
+        let supported = self.0.supported.borrow();
+        let supports = |peer| supported.get(&peer).is_some_and(|&it| it >= level);
+        self.0.old_connections.get() == 0 && peers.iter().all(supports)
+    }
+
+    pub(crate) fn note_support(&self, peer: ReplicaId, level: FeatureLevel) {
+        self.0.supported.borrow_mut().insert(peer, level);
+    }
+
+    /// Registers a connection without a handshake, if this node may still have one.
+    pub(crate) fn admit_old(&self, peer: ReplicaId) -> Option<OldConnection> {
+        if self.0.secret.is_some() || self.identity().level > FeatureLevel::FIRST {
+            return None;
+        }
+        self.0.supported.borrow_mut().remove(&peer);
+        self.0.old_connections.set(self.0.old_connections.get() + 1);
+        Some(OldConnection(self.clone()))
+    }
+
+    /// Proves that this node has the secret, if it has one.
+    pub(crate) fn prove(&self, transcript: &[u8]) -> Option<Proof> {
+        let tag = hmac::sign(self.0.secret.as_ref()?, transcript);
+        Some(tag.as_ref().try_into().expect("a tag has 32 bytes"))
+    }
+
+    /// Whether the other end has the same secret, or neither has one.
+    pub(crate) fn is_proven(&self, transcript: &[u8], proof: Option<Proof>) -> bool {
+        match (&self.0.secret, proof) {
+            (Some(secret), Some(proof)) => hmac::verify(secret, transcript, &proof).is_ok(),
+            (None, None) => true,
+            (Some(_), None) | (None, Some(_)) => false,
+        }
+    }
+}
+
+/// Whether both identities have an id, and not the same one.
+pub(crate) fn are_foreign(one: Identity, other: Identity) -> bool {
+    one.cluster.zip(other.cluster).is_some_and(|(one, other)| one != other)
+}
+
+/// An open connection with a peer of feature level 1. It keeps this node from raising the level.
+#[derive(Debug)]
+pub(crate) struct OldConnection(Cluster);
+
+impl Drop for OldConnection {
+    fn drop(&mut self) {
+        let count = &self.0.0.old_connections;
+        count.set(count.get() - 1);
+    }
+}
+
+/// Returns when a connection must close because another node has raised the level. Never returns for a
+/// connection that had a handshake.
+pub(crate) async fn outdated(old: Option<&OldConnection>) {
+    let Some(OldConnection(cluster)) = old else { return std::future::pending().await };
+    // The sender lives as long as `cluster`.
+    let _ = cluster.changes().wait_for(|it| it.level > FeatureLevel::FIRST).await;
+}

@@ -1,0 +1,67 @@
+//! Gives the cluster its id and raises its feature level, and keeps both in the store.
+//!
+//! The leader of group 0 proposes one log entry for both, once every member of every group has reported
+//! that it supports the level. The other nodes learn the result by applying that entry, or from a peer.
+
+use crate::limits::{IDENTITY_POLL_INTERVAL, IDENTITY_RETRY_DELAY};
+use crate::random::Random;
+use crate::store;
+use ringleader_node::{Cluster, Hosted};
+use ringleader_replica::Role;
+use ringleader_state::TableState;
+use ringleader_wire::cluster::{ClusterId, FeatureLevel, Identity};
+use std::path::PathBuf;
+use tokio::time::sleep;
+
+/// Runs until the cluster has an id and the highest level that this release supports.
+pub(crate) async fn settle(cluster: Cluster, replicas: Vec<Hosted<TableState>>) {
+    let first = &replicas[0];
+    while !cluster.is_settled() {
+        if first.handle.status().role == Role::Leader && may_raise(&cluster, &replicas) {
+            let id = ClusterId::from_bytes(Random::secret());
+            let id = cluster.identity().cluster.unwrap_or(id);
+            let entry =
+                ringleader_state::cluster::raise(Identity::new(Some(id), FeatureLevel::SUPPORTED));
+            // Whatever the outcome, the state says below what was applied.
+            first.handle.write(entry).await;
+        }
+        if let Some(Ok(recorded)) = first.reader.read_eventual(TableState::identity)
+            && !cluster.learn(recorded)
+        {
+            tracing::error!(?recorded, "the log belongs to another cluster than node.toml");
+            return;
+        }
+        sleep(IDENTITY_POLL_INTERVAL).await;
+    }
+}
+
+fn may_raise(cluster: &Cluster, replicas: &[Hosted<TableState>]) -> bool {
+    // The founders of a new cluster begin at the highest level and talk to no older node.
+    cluster.identity().level >= FeatureLevel::SUPPORTED
+        || replicas.iter().all(|Hosted { handle, .. }| {
+            let peers = handle.status().voters.iter().filter(|&id| id != handle.id()).collect();
+            cluster.is_supported_by(peers, FeatureLevel::SUPPORTED)
+        })
+}
+
+/// Writes each change of the identity to the store, for ever. A node that stops before that learns the
+/// change again.
+pub(crate) async fn store_changes(cluster: Cluster, mut stored: Identity, data_dir: PathBuf) {
+    let mut changes = cluster.changes();
+    while let Ok(identity) = changes.wait_for(|it| *it != stored).await.map(|it| *it) {
+        let data_dir = data_dir.clone();
+        match tokio::task::spawn_blocking(move || store::record(&data_dir, identity)).await {
+            Ok(Ok(())) => {
+                let id = identity.cluster.map(|it| it.to_string());
+                tracing::info!(id, feature_level = %identity.level, "cluster identity");
+                stored = identity;
+            }
+            Ok(Err(error)) => {
+                tracing::warn!(%error, "cannot store the cluster's identity");
+                sleep(IDENTITY_RETRY_DELAY).await;
+            }
+            // The runtime is shutting down.
+            Err(_) => return,
+        }
+    }
+}

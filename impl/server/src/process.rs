@@ -1,0 +1,39 @@
+//! Settings of the whole process: its file mode mask, and its limit of file descriptors.
+
+use crate::exit::Failure;
+use crate::limits::{
+    CONNECTIONS_MAX, CONNECTIONS_MIN, DESCRIPTORS_PER_GROUP, DESCRIPTORS_RESERVED,
+};
+use rustix::fs::Mode;
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit, umask};
+
+/// Makes every file and directory that this process creates private to its user.
+pub(crate) fn create_private_files() {
+    umask(Mode::RWXG | Mode::RWXO);
+}
+
+/// Raises the soft limit of descriptors as far as the node can use it, and returns how many client
+/// connections fit beside what the storage and the peers need.
+pub(crate) fn client_connections(groups: u32) -> Result<usize, Failure> {
+    let reserved = DESCRIPTORS_RESERVED + u64::from(groups) * DESCRIPTORS_PER_GROUP;
+    let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
+    let wanted = (reserved + CONNECTIONS_MAX as u64).min(maximum.unwrap_or(u64::MAX));
+    let mut limit = current.unwrap_or(u64::MAX);
+    if limit < wanted
+        && setrlimit(Resource::Nofile, Rlimit { current: Some(wanted), maximum }).is_ok()
+    {
+        limit = wanted;
+    }
+    let connections = usize::try_from(limit.saturating_sub(reserved)).unwrap_or(usize::MAX);
+    if connections < CONNECTIONS_MIN {
+        let needed = reserved + CONNECTIONS_MIN as u64;
+        return Err(Failure::Configuration(format!(
+            "the limit of {limit} open files is too low: this node needs {needed} (ulimit -n, or \
+             LimitNOFILE under systemd)"
+        )));
+    }
+    if connections < CONNECTIONS_MAX {
+        tracing::warn!(limit, connections, "the limit of open files restricts client connections");
+    }
+    Ok(connections.min(CONNECTIONS_MAX))
+}

@@ -1,0 +1,64 @@
+//! Log entries and answers as bytes.
+
+use ringleader_core::ids::LogIndex;
+use ringleader_replica::StateError;
+use ringleader_table::{Answer, Found};
+use ringleader_wire::cluster::FeatureLevel;
+use ringleader_wire::limits::{ANSWER_LENGTH_MAX, COMMAND_LENGTH_MAX};
+use ringleader_wire::{Command, codec};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+/// The result of a query. The order of the variants is the wire form.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum ReadAnswer {
+    /// What was found, or why it cannot be read.
+    Found(Box<Found>),
+    /// The replica cannot decode the query: it comes from a newer release.
+    NotUnderstood,
+    /// The answer is longer than a node may send.
+    TooLong,
+}
+
+/// The result of a command. The order of the variants is the wire form.
+#[expect(clippy::large_enum_variant, reason = "the other variants are rare")]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum CommandAnswer {
+    /// What applying the command returned.
+    Applied(Answer),
+    /// The leader skipped the command because it could not decode it. Only the first release does that.
+    NotUnderstood,
+    /// The command was applied, but its answer is longer than a node may send.
+    TooLong,
+}
+
+/// A committed entry that this release cannot apply.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "log entry {index} cannot be applied by this release, which supports feature level {}: {cause}. \
+     The replica stops instead of skipping the entry; start it with the release that its peers run",
+    FeatureLevel::SUPPORTED
+)]
+struct Unsupported {
+    index: u64,
+    cause: String,
+}
+
+/// The error that stops a replica at the entry `index`.
+pub(crate) fn unsupported(index: LogIndex, cause: &dyn std::fmt::Display) -> StateError {
+    StateError::new(Unsupported { index: index.0, cause: cause.to_string() })
+}
+
+/// Decodes the content of the committed entry `index`.
+pub(crate) fn decoded<T: DeserializeOwned>(index: LogIndex, bytes: &[u8]) -> Result<T, StateError> {
+    codec::decode(bytes, COMMAND_LENGTH_MAX).map_err(|error| unsupported(index, &error))
+}
+
+/// Encodes an answer, or `too_long` in its place.
+pub(crate) fn encoded<T: Serialize>(answer: &T, too_long: &T) -> Command {
+    let bytes = codec::encode(answer, ANSWER_LENGTH_MAX)
+        .or_else(|_| codec::encode(too_long, ANSWER_LENGTH_MAX));
+    bytes.expect("the substitute is a few bytes long").into()
+}

@@ -1,0 +1,26 @@
+//! The state machine adapter: it decodes log entries and queries, hands them to the tables, and encodes
+//! the answers. The server and the simulator both run it.
+//!
+//! The first byte of an entry says what the entry holds:
+//!
+//! | first byte | content | feature level |
+//! |---|---|---|
+//! | below `80` | a [`ringleader_table::Command`] | 1 |
+//! | `81` | a [`ringleader_wire::cluster::Identity`]: fixes the cluster id and raises the feature level | 2 |
+//!
+//! * `STATE-1` a replica never skips a committed entry: it stops at one that it cannot decode.
+//! * `STATE-2` the size of an answer never stops a replica.
+
+#![forbid(unsafe_code)]
+
+pub mod cluster;
+mod entry;
+mod replicated;
+mod tables;
+
+pub use entry::{CommandAnswer, ReadAnswer};
+pub use replicated::TableState;
+pub use tables::NO_OP;
+
+#[cfg(test)]
+mod tests;
