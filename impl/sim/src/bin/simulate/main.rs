@@ -1,13 +1,14 @@
-//! `simulate`: runs seeds, and tells the story of the first one that breaks a promise.
+//! `simulate`: runs seeds, and draws the first one that fails.
 
 mod batch;
 mod output;
 
 use anyhow::{Result, ensure};
 use batch::Batch;
-use clap::Parser;
+use clap::{CommandFactory, Parser};
 use ringleader_sim::{Plan, Size, is_violated, run_and_tell, shrink};
 use ringleader_trace::diagram;
+use std::io::Write;
 use std::num::NonZeroUsize;
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -24,21 +25,21 @@ const VOID: u8 = 3;
 /// A batch this large must have seen every kind of fault.
 const EVERY_FAULT_SEEDS: u64 = 500;
 
-/// Runs replicas with their real storage on a simulated network, simulated disks and clocks, from
-/// seeds: under every fault, then with a quorum healed; and judges what clients were told.
+/// Run replicas and their real storage code on a simulated network, disks and clocks. Each seed
+/// injects faults, heals a quorum, and checks the client history.
 #[derive(Parser)]
 #[command(
     name = "simulate",
     version,
     after_help = "Examples:
-  cargo sim                                     100 seeds
-  cargo sim --seeds 10000 --threads 2
-  cargo sim --seed 4711 --seeds 1               one seed; a failing seed prints this line
-  cargo sim --seed 4711 --seeds 1 --story       and what happened in it, although it holds
-  cargo sim --seeds 1000 --operations 200 --json
+  simulate                                     100 seeds
+  simulate --seeds 10000 --threads 2
+  simulate --seed 4711 --seeds 1               one seed; a failing seed prints this line
+  simulate --seed 4711 --seeds 1 --story       also draw its last steps, even if it passes
+  simulate --seeds 1000 --operations 200 --json
 
-Exit codes: 0 nothing broken, 1 a promise broken, 2 unusable arguments, 3 undecided, or a kind of
-fault that never came in 500 seeds or more, 101 our bug."
+Exit codes: 0 everything holds, 1 a check failed, 2 bad arguments, 3 undecided, or a kind of fault
+never occurred in 500 or more seeds, 101 an internal error."
 )]
 struct Arguments {
     /// The first seed.
@@ -56,24 +57,27 @@ struct Arguments {
     /// Threads, each with seeds of its own. The result does not depend on them.
     #[arg(long, default_value = "1", value_name = "N")]
     threads: NonZeroUsize,
-    /// Go on after a failing seed, and count how many fail.
+    /// Continue after a failing seed, and count how many fail.
     #[arg(long)]
     keep_going: bool,
-    /// Tell the last steps of the first seed, also if it holds.
+    /// Draw the last steps of the first seed, even if it passes.
     #[arg(long)]
     story: bool,
-    /// Steps that a story shows.
+    /// How many steps to draw.
     #[arg(long, default_value_t = 60, value_name = "N")]
     story_steps: usize,
-    /// Runs that making a failing plan smaller may take.
+    /// The most runs to spend on shrinking a failing plan.
     #[arg(long, default_value_t = 300, value_name = "N")]
     shrink_runs: u32,
-    /// Write the whole story of the failing seed there, as a trace.
+    /// Write the full trace of the failing seed to this file.
     #[arg(long, value_name = "FILE")]
     trace: Option<PathBuf>,
     /// Print one JSON document on standard output.
     #[arg(long)]
     json: bool,
+    /// Print a shell completion script and exit.
+    #[arg(long, value_name = "SHELL", exclusive = true)]
+    completions: Option<clap_complete::Shell>,
 }
 
 fn main() -> ExitCode {
@@ -88,6 +92,13 @@ fn main() -> ExitCode {
 
 impl Arguments {
     fn run(&self) -> Result<u8> {
+        if let Some(shell) = self.completions {
+            // Through a buffer, because `generate` panics on a write error.
+            let mut script = Vec::new();
+            clap_complete::generate(shell, &mut Self::command(), "simulate", &mut script);
+            std::io::stdout().write_all(&script)?;
+            return Ok(HOLDS);
+        }
         ensure!(self.seeds > 0, "--seeds 0: at least one seed is needed");
         ensure!(self.operations > 0, "--operations 0: at least one operation is needed");
         let last = self.seed.checked_add(self.seeds);
@@ -136,12 +147,16 @@ impl Arguments {
         };
         let operations = unless("operations", self.operations, usual.operations);
         let faults = unless("faults", self.faults, usual.faults);
-        format!("cargo sim --seed {seed} --seeds 1{operations}{faults}")
+        // The alias exists only in a checkout, where cargo starts this program.
+        let is_alias =
+            std::env::var_os("CARGO_PKG_NAME").is_some_and(|it| it == env!("CARGO_PKG_NAME"));
+        let program = if is_alias { "cargo sim" } else { "simulate" };
+        format!("{program} --seed {seed} --seeds 1{operations}{faults}")
     }
 
     /// Makes a failing run smaller and tells it.
     fn story_of(&self, seed: u64, size: Size) -> Result<output::Story> {
-        eprintln!("seed {seed} fails; looking for a shorter story");
+        eprintln!("seed {seed} fails; shrinking it");
         let (plan, report) = shrink(&Plan::of_seed(seed, size), self.shrink_runs);
         debug_assert!(is_violated(&report), "a shrunk plan fails as the whole one did");
         let (_, trace) = run_and_tell(&plan, self.story_steps);
