@@ -91,7 +91,7 @@ fn the_verdict_comes_first_and_everything_else_follows() {
             "Operations per second",
             "Availability per 5 s",
             "Faults",
-            "Once more",
+            "Reproduce",
         ]
     );
     assert!(html.contains("<h1>cargo verify <span class=\"pill violated\">violated</span></h1>"));
@@ -134,6 +134,6 @@ fn a_report_without_a_cluster_run_has_no_charts() {
         outcome: None,
     };
     let html = page(&report).into_string();
-    assert_eq!(headlines(&html), ["Verdict", "Once more"]);
+    assert_eq!(headlines(&html), ["Verdict", "Reproduce"]);
     assert!(html.contains("<span class=\"pill holds\">holds</span>"));
 }
