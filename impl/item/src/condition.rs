@@ -9,10 +9,11 @@
 //! one type among S, N and B. An absent item is an item without attributes.
 
 use crate::limits::CONDITION_STEPS_MAX;
-use crate::{AttributeValue, Item, PackedItem};
+use crate::{AttributeValue, Item, PackedItem, Semantics};
 use core::cmp::Ordering;
 use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// A condition on an item.
 ///
@@ -116,7 +117,7 @@ pub enum Operand {
     Path(Path),
     /// A value that the request gives.
     Value(AttributeValue),
-    /// `size(path)`: bytes of a text or of bytes, elements of a set, a list or a map.
+    /// `size(path)`: UTF-16 code units of a text, bytes of bytes, elements of a set, a list or a map.
     Size(Path),
 }
 
@@ -195,8 +196,33 @@ impl Condition {
     /// Whether the condition holds for what is stored under a key; unpacks only what it looks at.
     #[must_use]
     pub fn holds_packed(&self, stored: Option<&PackedItem>) -> bool {
-        let Some(stored) = stored else { return self.holds(None) };
-        self.holds(Some(&stored.unpack_only(&|name| self.roots().any(|root| root == name))))
+        self.holds_packed_under(Semantics::default(), stored)
+    }
+
+    /// [`Condition::holds_packed`] by the rules of a version.
+    #[must_use]
+    pub fn holds_packed_under(&self, semantics: Semantics, stored: Option<&PackedItem>) -> bool {
+        let item = match (stored, self.steps.as_slice()) {
+            (None, _) => Item::new(),
+            // Most conditions are one test, for which a set is not worth building.
+            (Some(stored), [Step::Test(only)]) if !matches!(only, Predicate::In { .. }) => {
+                stored.unpack_only(&|name| self.roots().any(|root| root == name))
+            }
+            (Some(stored), _) => {
+                let roots: BTreeSet<&str> = self.roots().collect();
+                stored.unpack_only(&|name| roots.contains(name))
+            }
+        };
+        self.evaluate(Evaluation::new(&item, semantics))
+    }
+
+    /// How many of its tests may have to go through a whole attribute, however short the condition is.
+    #[must_use]
+    pub fn scans(&self) -> usize {
+        let scans = |predicate: &&Predicate| {
+            matches!(predicate, Predicate::Contains { .. }) || predicate.paths().nth(1).is_some()
+        };
+        self.tests().filter(scans).count()
     }
 
     /// The top-level attributes that the condition looks at.
@@ -205,27 +231,32 @@ impl Condition {
     }
 
     /// Every path that the condition looks at.
-    fn paths(&self) -> impl Iterator<Item = &Path> {
-        let tests = self.steps.iter().filter_map(|step| match step {
+    pub fn paths(&self) -> impl Iterator<Item = &Path> {
+        self.tests().flat_map(Predicate::paths)
+    }
+
+    fn tests(&self) -> impl Iterator<Item = &Predicate> {
+        self.steps.iter().filter_map(|step| match step {
             Step::Test(predicate) => Some(predicate),
             Step::Not | Step::And | Step::Or => None,
-        });
-        tests.flat_map(Predicate::paths)
+        })
     }
 
     /// Whether the condition holds for an item, or for none.
     #[must_use]
     pub fn holds(&self, stored: Option<&Item>) -> bool {
-        let absent = Item::new();
-        let item = stored.unwrap_or(&absent);
+        self.evaluate(Evaluation::new(stored.unwrap_or(&Item::new()), Semantics::default()))
+    }
+
+    fn evaluate<'a>(&'a self, mut evaluation: Evaluation<'a>) -> bool {
         if let [Step::Test(only)] = self.steps.as_slice() {
-            return only.holds(item); // as most are: no need for a stack
+            return evaluation.test(only); // as most are: no need for a stack
         }
         let mut stack = Vec::with_capacity(self.steps.len());
         let pop_two = |stack: &mut Vec<bool>| (pop(stack), pop(stack));
         for step in &self.steps {
             let value = match step {
-                Step::Test(predicate) => predicate.holds(item),
+                Step::Test(predicate) => evaluation.test(predicate),
                 Step::Not => !pop(&mut stack),
                 Step::And => matches!(pop_two(&mut stack), (true, true)),
                 Step::Or => !matches!(pop_two(&mut stack), (false, false)),
@@ -262,33 +293,75 @@ impl Predicate {
         let operands = operands.into_iter().flatten().chain(candidates);
         path.into_iter().chain(operands.filter_map(Operand::path))
     }
+}
 
-    fn holds(&self, item: &Item) -> bool {
-        match self {
-            Self::Exists(path) => path.resolve(item).is_some(),
-            Self::NotExists(path) => path.resolve(item).is_none(),
-            Self::Compare { left, comparator, right } => {
-                comparator.holds(left.resolve(item).as_deref(), right.resolve(item).as_deref())
+/// The evaluation of one condition on one item.
+struct Evaluation<'a> {
+    item: &'a Item,
+    semantics: Semantics,
+    /// Which pairs of paths hold equal values. Without it, 4 KB of expression could compare two large
+    /// attributes thousands of times.
+    equal: BTreeMap<(&'a Path, &'a Path), bool>,
+    /// The sizes found so far, for the same reason.
+    sizes: BTreeMap<&'a Path, Option<u64>>,
+}
+
+impl<'a> Evaluation<'a> {
+    fn new(item: &'a Item, semantics: Semantics) -> Self {
+        Self { item, semantics, equal: BTreeMap::new(), sizes: BTreeMap::new() }
+    }
+
+    fn test(&mut self, predicate: &'a Predicate) -> bool {
+        let item = self.item;
+        match predicate {
+            Predicate::Exists(path) => path.resolve(item).is_some(),
+            Predicate::NotExists(path) => path.resolve(item).is_none(),
+            Predicate::Compare { left, comparator, right } => {
+                self.compare(left, *comparator, right)
             }
-            Self::HasType { path, type_name } => {
+            Predicate::HasType { path, type_name } => {
                 path.resolve(item).is_some_and(|value| value.type_name() == type_name)
             }
-            Self::BeginsWith { operand, prefix } => {
-                both(operand, prefix, item).is_some_and(|(value, prefix)| begins(&value, &prefix))
+            Predicate::BeginsWith { operand, prefix } => {
+                let both = self.resolve(operand).zip(self.resolve(prefix));
+                both.is_some_and(|(value, prefix)| begins(&value, &prefix))
             }
-            Self::Contains { container, content } => both(container, content, item)
-                .is_some_and(|(container, content)| contains(&container, &content)),
-            Self::Between { operand, low, high } => {
-                let (value, low, high) =
-                    (operand.resolve(item), low.resolve(item), high.resolve(item));
-                Comparator::GreaterOrEqual.holds(value.as_deref(), low.as_deref())
-                    && Comparator::LessOrEqual.holds(value.as_deref(), high.as_deref())
+            Predicate::Contains { container, content } => {
+                let both = self.resolve(container).zip(self.resolve(content));
+                both.is_some_and(|(container, content)| contains(&container, &content))
             }
-            Self::In { operand, candidates } => {
-                let value = operand.resolve(item);
-                candidates.iter().any(|candidate| {
-                    Comparator::Equal.holds(value.as_deref(), candidate.resolve(item).as_deref())
-                })
+            Predicate::Between { operand, low, high } => {
+                self.compare(operand, Comparator::GreaterOrEqual, low)
+                    && self.compare(operand, Comparator::LessOrEqual, high)
+            }
+            Predicate::In { operand, candidates } => {
+                candidates.iter().any(|it| self.compare(operand, Comparator::Equal, it))
+            }
+        }
+    }
+
+    fn compare(&mut self, left: &'a Operand, comparator: Comparator, right: &'a Operand) -> bool {
+        if let (Operand::Path(left), Operand::Path(right)) = (left, right)
+            && matches!(comparator, Comparator::Equal | Comparator::NotEqual)
+        {
+            let compare =
+                || Comparator::Equal.holds(left.resolve(self.item), right.resolve(self.item));
+            let equal = *self.equal.entry((left, right)).or_insert_with(compare);
+            return equal == (comparator == Comparator::Equal);
+        }
+        comparator.holds(self.resolve(left).as_deref(), self.resolve(right).as_deref())
+    }
+
+    fn resolve(&mut self, operand: &'a Operand) -> Option<Cow<'a, AttributeValue>> {
+        match operand {
+            Operand::Path(path) => path.resolve(self.item).map(Cow::Borrowed),
+            Operand::Value(value) => Some(Cow::Borrowed(value)),
+            Operand::Size(path) => {
+                let measure = || match (path.resolve(self.item)?, self.semantics) {
+                    (AttributeValue::S(text), Semantics::V1) => Some(text.len() as u64),
+                    (value, _) => size_of_value(value),
+                };
+                self.sizes.entry(path).or_insert_with(measure).map(|size| Cow::Owned(size.into()))
             }
         }
     }
@@ -334,15 +407,6 @@ fn order(left: &AttributeValue, right: &AttributeValue) -> Option<Ordering> {
     }
 }
 
-/// Two operands' values, if both have one.
-fn both<'a>(
-    left: &'a Operand,
-    right: &'a Operand,
-    item: &'a Item,
-) -> Option<(Cow<'a, AttributeValue>, Cow<'a, AttributeValue>)> {
-    left.resolve(item).zip(right.resolve(item))
-}
-
 fn begins(value: &AttributeValue, prefix: &AttributeValue) -> bool {
     match (value, prefix) {
         (AttributeValue::S(text), AttributeValue::S(prefix)) => text.starts_with(prefix),
@@ -355,7 +419,7 @@ fn contains(container: &AttributeValue, content: &AttributeValue) -> bool {
     match (container, content) {
         (AttributeValue::S(text), AttributeValue::S(part)) => text.contains(part),
         (AttributeValue::B(bytes), AttributeValue::B(part)) => {
-            part.is_empty() || bytes.windows(part.len()).any(|window| window == part)
+            memchr::memmem::find(bytes, part).is_some()
         }
         (AttributeValue::Ss(set), AttributeValue::S(element)) => set.contains(element),
         (AttributeValue::Ns(set), AttributeValue::N(element)) => set.contains(element),
@@ -365,18 +429,21 @@ fn contains(container: &AttributeValue, content: &AttributeValue) -> bool {
     }
 }
 
-/// What `size` counts; a number, a truth value and null have no size.
-fn size(value: &AttributeValue) -> Option<usize> {
-    match value {
-        AttributeValue::S(text) => Some(text.len()),
-        AttributeValue::B(bytes) => Some(bytes.len()),
-        AttributeValue::M(map) => Some(map.len()),
-        AttributeValue::L(list) => Some(list.len()),
-        AttributeValue::Ss(set) => Some(set.len()),
-        AttributeValue::Ns(set) => Some(set.len()),
-        AttributeValue::Bs(set) => Some(set.len()),
-        AttributeValue::N(_) | AttributeValue::Bool(_) | AttributeValue::Null => None,
-    }
+/// What the function `size` returns for a value. A number, a truth value and null have no size.
+#[must_use]
+pub fn size_of_value(value: &AttributeValue) -> Option<u64> {
+    let size = match value {
+        AttributeValue::S(text) if text.is_ascii() => text.len(),
+        AttributeValue::S(text) => text.encode_utf16().count(),
+        AttributeValue::B(bytes) => bytes.len(),
+        AttributeValue::M(map) => map.len(),
+        AttributeValue::L(list) => list.len(),
+        AttributeValue::Ss(set) => set.len(),
+        AttributeValue::Ns(set) => set.len(),
+        AttributeValue::Bs(set) => set.len(),
+        AttributeValue::N(_) | AttributeValue::Bool(_) | AttributeValue::Null => return None,
+    };
+    Some(size as u64)
 }
 
 impl Operand {
@@ -384,17 +451,6 @@ impl Operand {
         match self {
             Self::Path(path) | Self::Size(path) => Some(path),
             Self::Value(_) => None,
-        }
-    }
-
-    fn resolve<'a>(&'a self, item: &'a Item) -> Option<Cow<'a, AttributeValue>> {
-        match self {
-            Self::Path(path) => path.resolve(item).map(Cow::Borrowed),
-            Self::Value(value) => Some(Cow::Borrowed(value)),
-            Self::Size(path) => {
-                let size = u64::try_from(size(path.resolve(item)?)?).ok()?;
-                Some(Cow::Owned(size.into()))
-            }
         }
     }
 }
@@ -531,8 +587,8 @@ mod tests {
             (size_is("n", 1), false),
         ];
         for (predicate, expected) in cases {
-            assert_eq!(predicate.holds(&item), expected, "{predicate:?}");
             let condition = Condition::new(vec![Step::Test(predicate)]).unwrap();
+            assert_eq!(condition.holds(Some(&item)), expected, "{condition:?}");
             assert_eq!(condition.holds_packed(Some(&PackedItem::pack(&item))), expected);
         }
     }

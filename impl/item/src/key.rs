@@ -1,6 +1,6 @@
 //! Primary keys: which attributes form a table's key, and the bytes under which an item is stored.
 //!
-//! Items are ordered by token, partition key, sort key (DEC-1), byte by byte:
+//! Items are ordered by token, partition key, sort key, byte by byte:
 //!
 //! | bytes | content |
 //! |---|---|
@@ -63,7 +63,7 @@ pub struct KeySchema {
 pub struct Token(pub [u8; 16]);
 
 impl Token {
-    /// The token of a partition key's form (DEC-1, DEC-27).
+    /// The token of a partition key's form.
     #[must_use]
     pub fn of(partition_key_form: &[u8]) -> Self {
         Self(Md5::digest(partition_key_form).into())
@@ -221,7 +221,7 @@ impl KeyAttribute {
 }
 
 /// A value whose type is allowed in a key.
-pub(crate) enum KeyValue<'v> {
+enum KeyValue<'v> {
     /// The bytes of a text.
     Text(Cow<'v, [u8]>),
     Number(Number),
@@ -257,37 +257,6 @@ impl<'v> KeyValue<'v> {
         }
     }
 
-    /// Checks the value of an attribute that is a key of an index.
-    pub(crate) fn of_index(
-        value: AttributeValue,
-        attribute: &KeyAttribute,
-        schema: &KeySchema,
-        index: &IndexName,
-    ) -> Result<(), KeyError> {
-        let actual = value.type_name();
-        let name = || attribute.name.clone();
-        let value = Self::owned(value, attribute.kind).ok_or_else(|| KeyError::IndexMismatch {
-            name: name(),
-            expected: attribute.kind.name().into(),
-            actual: actual.into(),
-            index: index.clone(),
-        })?;
-        let form = value.form(attribute).map_err(|error| {
-            if let KeyError::Empty { name, kind } = error {
-                return KeyError::IndexEmpty { name, kind, index: index.clone() };
-            }
-            error
-        })?;
-        if attribute.name == schema.partition.name {
-            if form.len() > PARTITION_KEY_SIZE_MAX {
-                return Err(KeyError::PartitionKeyTooLong);
-            }
-        } else if form.len() > SORT_KEY_SIZE_MAX {
-            return Err(KeyError::SortKeyTooLong);
-        }
-        Ok(())
-    }
-
     fn form(self, attribute: &KeyAttribute) -> Result<Cow<'v, [u8]>, KeyError> {
         let empty =
             |kind: &str| KeyError::Empty { name: attribute.name.clone(), kind: kind.into() };
@@ -301,6 +270,27 @@ impl<'v> KeyValue<'v> {
                 Ok(form.into())
             }
         }
+    }
+}
+
+/// Checks the value of an index key attribute, and returns the length of its form.
+pub(crate) fn check_index_value(
+    value: &AttributeValue,
+    attribute: &KeyAttribute,
+    index: &IndexName,
+) -> Result<usize, KeyError> {
+    let typed = KeyValue::new(value, attribute.kind).ok_or_else(|| KeyError::IndexMismatch {
+        name: attribute.name.clone(),
+        expected: attribute.kind.name().into(),
+        actual: value.type_name().into(),
+        index: index.clone(),
+    })?;
+    match typed.form(attribute) {
+        Ok(form) => Ok(form.len()),
+        Err(KeyError::Empty { name, kind }) => {
+            Err(KeyError::IndexEmpty { name, kind, index: index.clone() })
+        }
+        Err(error) => Err(error),
     }
 }
 

@@ -49,7 +49,9 @@ pub const LOCAL_INDEXES_MAX: usize = 5;
 pub const GLOBAL_INDEXES_MAX: usize = 20;
 /// Attributes that all indexes of a table include by name, together.
 pub const INCLUDED_ATTRIBUTES_MAX: usize = 100;
-/// Labels of a table.
+/// Partition attributes of a global index, and likewise its sort attributes.
+pub const KEY_ATTRIBUTES_MAX: usize = 4;
+/// Tags of a table.
 pub const TAGS_MAX: usize = 50;
 /// Ours: bytes of memory for the maps, lists, sets and paths of one native request. It stays
 /// below the 1 MiB that any frame may take.

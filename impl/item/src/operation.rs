@@ -62,9 +62,7 @@ impl Get {
     #[must_use]
     pub fn project(&self, stored: Option<PackedItem>) -> Option<PackedItem> {
         match &self.projection {
-            Some(projection) => {
-                stored.map(|item| PackedItem::pack(&projection.apply(&item.unpack())))
-            }
+            Some(projection) => stored.map(|item| projection.apply_packed(&item)),
             None => stored,
         }
     }
@@ -235,11 +233,39 @@ pub enum Refusal {
     TransactionTooLarge,
 }
 
+/// Why a table refuses a request: a [`Refusal`], or a reason that it has no variant for. Each is certain
+/// to have had no effect. New ones are added at the end: the order is the wire form.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+#[non_exhaustive]
+pub enum Rejection {
+    /// One of the refusals.
+    #[error(transparent)]
+    Refused(Refusal),
+    /// A validation error, with the text to answer.
+    #[error("{0}")]
+    Invalid(String),
+    /// Global indexes are so far behind that writes must wait for them.
+    #[error("too many global index updates are pending")]
+    IndexBacklog,
+}
+
+impl From<Refusal> for Rejection {
+    fn from(refusal: Refusal) -> Self {
+        Self::Refused(refusal)
+    }
+}
+
+impl From<ReadError> for Rejection {
+    fn from(error: ReadError) -> Self {
+        Self::Refused(error.into())
+    }
+}
+
 /// Why a table's definition cannot be changed. Display is the text `DynamoDB` answers with.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum TableChangeError {
     /// The table has an index of that name.
-    #[error("One or more parameter values were invalid: Duplicate index name: {0}")]
+    #[error("Attempting to create an index which already exists: {0}")]
     IndexExists(IndexName),
     /// The table has no index of that name.
     #[error("Requested resource not found")]
@@ -253,8 +279,8 @@ pub enum TableChangeError {
     TooManyIndexes,
     /// An attribute has one type in the table and another in the new index.
     #[error(
-        "One or more parameter values were invalid: AttributeDefinition for {0} conflicts with the \
-         table's"
+        "One or more parameter values were invalid: Attributes cannot be redefined. Please check \
+         that your attribute has the same type as previously defined. Attribute: {0}"
     )]
     AttributeType(String),
     /// The throughput asked for is the present one.
@@ -292,7 +318,7 @@ pub enum TableChangeError {
     /// Expiry is on with another attribute.
     #[error("TimeToLive is active on a different AttributeName: current AttributeName is {0}")]
     TimeToLiveAttribute(String),
-    /// A table would have more labels than it can have.
+    /// A table would have more tags than it can have.
     #[error("Too many tags: a resource has {} at most", crate::limits::TAGS_MAX)]
     TooManyTags,
     /// One request is to make or remove several global secondary indexes.

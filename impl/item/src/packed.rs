@@ -22,6 +22,10 @@
 //! Text and bytes are a varint length and that many bytes; a varint is LEB128, shortest form; a
 //! number is a byte (0, or 1 if negative), its exponent as a zigzag varint, its mantissa as a varint.
 
+mod attributes;
+
+pub use attributes::PackedAttributes;
+
 use crate::allowance::{self, Footprint};
 use crate::limits::NESTING_MAX;
 use crate::{AttributeValue, Item, Number};

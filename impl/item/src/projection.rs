@@ -7,7 +7,7 @@
 use crate::allowance::{self, NODE_SIZE};
 use crate::limits::{PATH_LENGTH_MAX, PATHS_MAX};
 use crate::update::clash;
-use crate::{AttributeValue, Item, Path, PathElement};
+use crate::{AttributeValue, Item, PackedItem, Path, PathElement};
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize};
 use std::collections::BTreeMap;
@@ -105,11 +105,27 @@ impl Projection {
         self.parts.keys().map(String::as_str)
     }
 
+    /// The paths, as they were given.
+    #[must_use]
+    pub fn paths(&self) -> &[Path] {
+        &self.paths
+    }
+
+    /// The wanted parts of a stored item; unpacks only what it keeps something of.
+    #[must_use]
+    pub fn apply_packed(&self, item: &PackedItem) -> PackedItem {
+        PackedItem::pack(&self.apply(&item.unpack_only(&|name| self.parts.contains_key(name))))
+    }
+
     /// The wanted parts of an item.
     #[must_use]
     pub fn apply(&self, item: &Item) -> Item {
         let keep = |(name, part): (&String, &Part)| Some((name.clone(), part.of(item.get(name)?)?));
-        self.parts.iter().filter_map(keep).collect()
+        if self.parts.len() <= item.len() {
+            return self.parts.iter().filter_map(keep).collect();
+        }
+        // A page may hold thousands of small items, and a projection thousands of paths.
+        item.iter().filter_map(|(name, _)| keep(self.parts.get_key_value(name)?)).collect()
     }
 }
 

@@ -1,28 +1,21 @@
-//! Queries and scans: which items of a table or an index to read, in which order, and which part of
-//! the key space that is.
-//!
-//! An index keeps its entries in the order of their keys, byte by byte, like a table:
-//!
-//! | bytes | content |
-//! |---|---|
-//! | 16 | token: MD5 of the form of the index's partition key |
-//! | .. | partition key of the index: its form with `00` written as `00 FF`, ended by `00 00` |
-//! | .. | sort key of the index, if it has one, written and ended likewise |
-//! | .. | the item's key in its table |
-//!
-//! so that entries with equal index keys are told apart by the key of their item.
+//! Queries and scans: which items of a table or an index to read, in which order, and which key range
+//! a key condition selects.
 
 use crate::capacity::ReturnCapacity;
-use crate::key::{KeyError, push_partition, push_terminated};
+use crate::key::{push_partition, push_terminated};
+use crate::key_layout::partition_form;
 use crate::limits::{PARTITION_KEY_SIZE_MAX, SEGMENTS_MAX, SORT_KEY_SIZE_MAX};
-use crate::table::{Source, SourceKind};
 use crate::{
-    AttributeValue, Condition, IndexName, Item, KeyAttribute, KeySchema, PackedItem, Projection,
-    TableDefinition, TableName,
+    AttributeValue, Condition, IndexName, Item, KeyAttribute, KeyLayout, KeySchema, PackedItem,
+    Projection, Rejection, TableName,
 };
 use core::ops::{Bound, RangeInclusive};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
+
+mod plan;
+
+pub use plan::{PagePlan, ReadPlan};
 
 /// Reads items with one partition key, in the order of their sort keys.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -165,7 +158,7 @@ pub enum KeyTest {
 /// attribute is which is the table's to say.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeyCondition {
-    /// Attributes and what is asked of them: one or two.
+    /// Attributes and what is asked of them.
     pub tests: BTreeMap<String, KeyTest>,
 }
 
@@ -178,7 +171,7 @@ pub enum ReadError {
     /// The index does not show all items yet.
     #[error("Cannot read from backfilling global secondary index: {0}")]
     Backfilling(IndexName),
-    /// A global index is asynchronous (DEC-23).
+    /// A global index is eventually consistent.
     #[error("Consistent reads are not supported on global secondary indexes")]
     ConsistentGlobal,
     /// A global index cannot tell what it does not hold.
@@ -314,11 +307,19 @@ impl KeyRange {
         (low, high)
     }
 
-    /// The range of the entries of an index, see the module header.
+    /// The range of the entries of an index, see [`crate::key_layout`].
     #[must_use]
     pub fn in_index(&self) -> StoreRange {
+        self.in_index_after(&[])
+    }
+
+    /// The same, where the bounds are those of the sort attribute that follows the `leading` ones.
+    fn in_index_after(&self, leading: &[Vec<u8>]) -> StoreRange {
         let mut partition = Vec::new();
         push_partition(&mut partition, &self.partition);
+        for form in leading {
+            push_terminated(&mut partition, form);
+        }
         let at = |sort: &[u8]| {
             let mut bytes = partition.clone();
             push_terminated(&mut bytes, sort);
@@ -363,26 +364,54 @@ impl KeyCondition {
     /// # Errors
     /// When the tests do not fit the schema.
     pub fn resolve(&self, schema: &KeySchema) -> Result<KeyRange, ReadError> {
-        let partition = &schema.partition;
-        let missed = |attribute: &KeyAttribute| ReadError::KeyMissed(attribute.name.clone());
-        let test = self.tests.get(&partition.name).ok_or_else(|| missed(partition))?;
-        let KeyTest::Equal(value) = test else {
-            return Err(ReadError::KeyConditionNotSupported);
-        };
-        let range = KeyRange {
-            partition: form(partition, value, "hashkey", PARTITION_KEY_SIZE_MAX)?,
-            low: Bound::Unbounded,
-            high: Bound::Unbounded,
-        };
-        if self.tests.len() == 1 {
-            return Ok(range);
+        let (range, _) = self.select(KeyLayout::of_table(schema)).map_err(plan::read_error)?;
+        Ok(range)
+    }
+
+    /// The keys that hold under a layout: the forms of the sort attributes that are tested for equality
+    /// before the last tested one, and the range of that one.
+    fn select(&self, layout: KeyLayout<'_>) -> Result<(KeyRange, Vec<Vec<u8>>), Rejection> {
+        if self.tests.len() > 2 && !layout.is_composite() {
+            return Err(Rejection::Invalid("Conditions can be of length 1 or 2 only".into()));
         }
-        let Some(sort) = schema.sort.as_ref().filter(|_| self.tests.len() == 2) else {
-            return Err(ReadError::KeyConditionNotSupported);
+        let missed = |attribute: &KeyAttribute| ReadError::KeyMissed(attribute.name.clone());
+        let mut forms = Vec::new();
+        for attribute in layout.partition() {
+            let test = self.tests.get(&attribute.name).ok_or_else(|| missed(attribute))?;
+            let KeyTest::Equal(value) = test else {
+                return Err(ReadError::KeyConditionNotSupported.into());
+            };
+            forms.push(form(attribute, value, "hashkey", PARTITION_KEY_SIZE_MAX)?);
+        }
+        let sort_tests = self.tests.len() - forms.len();
+        let (low, high) = (Bound::Unbounded, Bound::Unbounded);
+        let range = KeyRange { partition: partition_form(forms), low, high };
+        let sort: Vec<_> = layout.sort().map(|it| (it, self.tests.get(&it.name))).collect();
+        if sort.iter().filter(|(_, test)| test.is_some()).count() < sort_tests {
+            // An attribute that is no part of the key is tested.
+            let untested = sort.iter().find(|(_, test)| test.is_none());
+            let error = untested.map(|(attribute, _)| missed(attribute));
+            return Err(error.unwrap_or(ReadError::KeyConditionNotSupported).into());
+        }
+        let tested = |(at, (attribute, test)): (usize, &(_, Option<_>))| {
+            test.map(|test| (at, *attribute, test))
         };
-        let test = self.tests.get(&sort.name).ok_or_else(|| missed(sort))?;
-        let (low, high) = test.bounds(sort)?;
-        Ok(KeyRange { low, high, ..range })
+        let last: Option<(usize, &KeyAttribute, &KeyTest)> =
+            sort.iter().enumerate().rev().find_map(tested);
+        let Some((at, last, test)) = last else { return Ok((range, Vec::new())) };
+        let mut leading = Vec::new();
+        for (attribute, test) in &sort[..at] {
+            let Some(KeyTest::Equal(value)) = test else {
+                return Err(Rejection::Invalid(format!(
+                    "RANGE key attributes {} must have equality conditions specified in the query \
+                     because a condition is present on key attribute {}",
+                    attribute.name, last.name
+                )));
+            };
+            leading.push(form(attribute, value, "rangekey", SORT_KEY_SIZE_MAX)?);
+        }
+        let (low, high) = test.bounds(last)?;
+        Ok((KeyRange { low, high, ..range }, leading))
     }
 }
 
@@ -433,200 +462,6 @@ fn form(
         return Err(ReadError::KeyTooLong { which: which.into(), limit });
     }
     Ok(form)
-}
-
-impl Source<'_> {
-    /// The place of an item's entry in an index, given the item's key in its table; `None` if the
-    /// item lacks a key attribute of the index. For the table itself this is the key.
-    #[must_use]
-    pub fn place(&self, item: &PackedItem, table_key: &KeySchema) -> Option<Vec<u8>> {
-        let key = table_key.key_of_item(item).ok()?;
-        if self.kind == SourceKind::Table {
-            return Some(key.as_bytes().to_vec());
-        }
-        let schema = &self.key_schema;
-        let form = |attribute: &KeyAttribute| attribute.form(&item.get(&attribute.name)?);
-        let mut place = Vec::new();
-        push_partition(&mut place, &form(&schema.partition)?);
-        if let Some(sort) = &schema.sort {
-            push_terminated(&mut place, &form(sort)?);
-        }
-        place.extend_from_slice(key.as_bytes());
-        Some(place)
-    }
-
-    /// The key attributes by which a reader finds the next page: the index's and the table's.
-    #[must_use]
-    pub fn position(&self, item: &PackedItem, table_key: &KeySchema) -> Item {
-        let wanted: Vec<_> = self.key_names(table_key).collect();
-        item.unpack_only(&|name| wanted.contains(&name))
-    }
-
-    /// The place of the item that `start` names.
-    ///
-    /// # Errors
-    /// When `start` is not exactly the key attributes of index and table, with valid values.
-    pub fn start(&self, start: &Item, table_key: &KeySchema) -> Result<Vec<u8>, ReadError> {
-        let mut names: Vec<_> = self.key_names(table_key).collect();
-        names.sort_unstable();
-        names.dedup();
-        if !start.iter().map(|(name, _)| name).eq(names.iter().copied()) {
-            return Err(match self.kind {
-                SourceKind::Table => ReadError::StartSchema,
-                SourceKind::Local | SourceKind::Global => ReadError::Start,
-            });
-        }
-        let packed = PackedItem::pack(start);
-        let fits: Result<_, KeyError> = table_key.key_of_item(&packed);
-        match (fits, self.place(&packed, table_key)) {
-            (Ok(_), Some(place)) => Ok(place),
-            _ => Err(ReadError::StartSchema),
-        }
-    }
-
-    fn key_names<'k>(&'k self, table_key: &'k KeySchema) -> impl Iterator<Item = &'k str> {
-        [&self.key_schema, table_key].into_iter().flat_map(|schema| {
-            let sort = schema.sort.iter().map(|sort| sort.name.as_str());
-            core::iter::once(schema.partition.name.as_str()).chain(sort)
-        })
-    }
-
-    /// Whether the index holds an attribute.
-    #[must_use]
-    pub fn holds(&self, attribute: &str, table_key: &KeySchema) -> bool {
-        use crate::IndexProjection::{All, Include, KeysOnly};
-        self.key_names(table_key).any(|name| name == attribute)
-            || match self.projection {
-                All => true,
-                KeysOnly => false,
-                Include(names) => names.iter().any(|name| name == attribute),
-            }
-    }
-}
-
-/// What a query or a scan means for a table.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ReadPlan<'d> {
-    /// What to read.
-    pub source: Source<'d>,
-    /// Where to read: keys of the table or entries of the index, the start taken into account.
-    pub range: StoreRange,
-    /// Whether an index entry does not suffice and the item must be read from the table. Only for
-    /// local indexes.
-    pub fetch: bool,
-}
-
-impl Query {
-    /// Where to read under a definition.
-    ///
-    /// # Errors
-    /// When the query does not fit the table.
-    pub fn plan<'d>(&self, table: &'d TableDefinition) -> Result<ReadPlan<'d>, ReadError> {
-        let source = source(table, self.index.as_ref(), self.consistent_read)?;
-        let keys = self.condition.resolve(&source.key_schema)?;
-        for root in self.filter.iter().flat_map(Condition::roots) {
-            let schema = &source.key_schema;
-            let sort = schema.sort.as_ref().map(|sort| sort.name.as_str());
-            if root == schema.partition.name || Some(root) == sort {
-                return Err(ReadError::FilterOnKey(root.to_owned()));
-            }
-        }
-        let fetch = self.select.fetch(&source, table, self.index.as_ref())?;
-        let mut range = match source.kind {
-            SourceKind::Table => keys.in_table(),
-            SourceKind::Local | SourceKind::Global => keys.in_index(),
-        };
-        if let Some(start) = &self.start {
-            let place = source.start(start, &table.key_schema)?;
-            if !within(&range, &place) {
-                return Err(ReadError::StartOutside);
-            }
-            let bound = Bound::Excluded(place);
-            if self.forward {
-                range.0 = bound;
-            } else {
-                range.1 = bound;
-            }
-        }
-        Ok(ReadPlan { source, range, fetch })
-    }
-}
-
-impl Scan {
-    /// Where to read under a definition.
-    ///
-    /// # Errors
-    /// When the scan does not fit the table.
-    pub fn plan<'d>(&self, table: &'d TableDefinition) -> Result<ReadPlan<'d>, ReadError> {
-        let source = source(table, self.index.as_ref(), self.consistent_read)?;
-        let fetch = self.select.fetch(&source, table, self.index.as_ref())?;
-        let mut range = (Bound::Unbounded, Bound::Unbounded);
-        if let Some(segment) = self.segment {
-            let tokens = segment.tokens();
-            range.0 = Bound::Included(tokens.start().to_be_bytes().to_vec());
-            if let Some(next) = tokens.end().checked_add(1) {
-                range.1 = Bound::Excluded(next.to_be_bytes().to_vec());
-            }
-        }
-        if let Some(start) = &self.start {
-            let place = source.start(start, &table.key_schema)?;
-            if let Some(Segment { number, total }) = self.segment
-                && !within(&range, &place)
-            {
-                return Err(ReadError::StartSegment { number, total });
-            }
-            range.0 = Bound::Excluded(place);
-        }
-        Ok(ReadPlan { source, range, fetch })
-    }
-}
-
-fn within(range: &StoreRange, place: &[u8]) -> bool {
-    KeyRange { partition: Vec::new(), low: range.0.clone(), high: range.1.clone() }.contains(place)
-}
-
-fn source<'d>(
-    table: &'d TableDefinition,
-    index: Option<&IndexName>,
-    consistent_read: bool,
-) -> Result<Source<'d>, ReadError> {
-    let missing = || ReadError::IndexNotFound(index.expect("only an index is missing").clone());
-    let source = table.source(index).ok_or_else(missing)?;
-    if source.kind == SourceKind::Global && consistent_read {
-        return Err(ReadError::ConsistentGlobal);
-    }
-    Ok(source)
-}
-
-impl Select {
-    /// Whether telling this of an index entry needs the table's item.
-    fn fetch(
-        &self,
-        source: &Source<'_>,
-        table: &TableDefinition,
-        index: Option<&IndexName>,
-    ) -> Result<bool, ReadError> {
-        let lacking: Vec<&str> = match self {
-            Self::Count | Self::AllProjected => return Ok(false),
-            Self::AllAttributes => match (source.projection, source.kind, index) {
-                (crate::IndexProjection::All, ..) => return Ok(false),
-                (_, SourceKind::Global, Some(index)) => {
-                    return Err(ReadError::NotAllProjected(index.clone()));
-                }
-                _ => return Ok(true),
-            },
-            Self::Parts(parts) => {
-                parts.roots().filter(|root| !source.holds(root, &table.key_schema)).collect()
-            }
-        };
-        match index {
-            Some(index) if source.kind == SourceKind::Global && !lacking.is_empty() => {
-                let attributes = lacking.join(", ");
-                Err(ReadError::NotProjected { index: index.clone(), attributes })
-            }
-            _ => Ok(!lacking.is_empty()),
-        }
-    }
 }
 
 /// A page of a query or a scan.

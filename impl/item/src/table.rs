@@ -1,9 +1,9 @@
 //! Tables as users define them and as the catalogue holds them: names, keys, indexes, billing,
 //! tags, expiry.
 
-use crate::key::{KeyError, KeyValue};
+use crate::key::KeyError;
 use crate::limits::{TABLE_NAME_LENGTH_MAX, TABLE_NAME_LENGTH_MIN};
-use crate::{Item, KeyAttribute, KeySchema, PackedItem};
+use crate::{KeyAttribute, KeySchema, PackedItem, TableOptions};
 use core::fmt;
 use serde::de::Visitor;
 use serde::{Deserialize, Deserializer, Serialize};
@@ -154,7 +154,7 @@ pub struct Throughput {
     pub write_units: u64,
 }
 
-/// How a table's throughput is billed. Recorded and shown; admission comes later.
+/// How a table's throughput is billed. Recorded and reported, not enforced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum BillingMode {
     /// On demand.
@@ -190,7 +190,7 @@ pub enum IndexProjection {
 }
 
 /// A local secondary index: another sort key for the same partition keys. Always consistent with
-/// its table (DEC-23).
+/// its table.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct LocalIndex {
     /// Its name.
@@ -201,7 +201,7 @@ pub struct LocalIndex {
     pub projection: IndexProjection,
 }
 
-/// A global secondary index: another key. Asynchronous (DEC-23).
+/// A global secondary index: another key. Eventually consistent with its table.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct GlobalIndex {
     /// Its name.
@@ -231,7 +231,7 @@ pub struct TableDefinition {
     pub class: TableClass,
     /// Whether `DeleteTable` is refused.
     pub deletion_protection: bool,
-    /// Labels for the user's own purposes.
+    /// Tags for the user's own purposes.
     pub tags: BTreeMap<String, String>,
 }
 
@@ -289,14 +289,7 @@ impl TableDefinition {
     /// # Errors
     /// With the first index whose key the item cannot be under.
     pub fn check_index_keys(&self, item: &PackedItem) -> Result<(), KeyError> {
-        for name in self.index_names() {
-            let Some(Source { key_schema: schema, .. }) = self.source(Some(name)) else { continue };
-            for attribute in core::iter::once(&schema.partition).chain(&schema.sort) {
-                let Some(value) = item.get(&attribute.name) else { continue };
-                KeyValue::of_index(value, attribute, &schema, name)?;
-            }
-        }
-        Ok(())
+        self.check_written_index_keys(&TableOptions::default(), item, &|_| true)
     }
 }
 
@@ -320,29 +313,6 @@ pub enum SourceKind {
     Local,
     /// A global secondary index.
     Global,
-}
-
-impl Source<'_> {
-    /// What an index holds of an item: `None` if the item lacks a key attribute of the index
-    /// (indexes are sparse). `table_key` is the schema of the table below.
-    #[must_use]
-    pub fn entry(&self, item: &Item, table_key: &KeySchema) -> Option<Item> {
-        let keys = |schema: &KeySchema| {
-            let sort = schema.sort.iter().map(|sort| sort.name.clone());
-            core::iter::once(schema.partition.name.clone()).chain(sort).collect::<Vec<_>>()
-        };
-        let own = keys(&self.key_schema);
-        if own.iter().any(|name| item.get(name).is_none()) {
-            return None;
-        }
-        let also: &[String] = match self.projection {
-            IndexProjection::All => return Some(item.clone()),
-            IndexProjection::KeysOnly => &[],
-            IndexProjection::Include(names) => names,
-        };
-        let wanted = own.iter().chain(also).cloned().chain(keys(table_key));
-        Some(wanted.filter_map(|name| Some((name.clone(), item.get(&name)?.clone()))).collect())
-    }
 }
 
 /// A table as the catalogue holds it.
@@ -455,21 +425,21 @@ pub struct ListTables {
     pub limit: u8,
 }
 
-/// Adds labels to a table, or replaces them.
+/// Adds tags to a table, or replaces them.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TagTable {
     /// The table.
     pub table: TableName,
-    /// The labels.
+    /// The tags.
     pub tags: BTreeMap<String, String>,
 }
 
-/// Removes labels from a table.
+/// Removes tags from a table.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UntagTable {
     /// The table.
     pub table: TableName,
-    /// Which labels.
+    /// Which tags.
     pub keys: Vec<String>,
 }
 

@@ -13,10 +13,14 @@ use crate::condition::{Path, PathElement};
 use crate::limits::{ITEM_SIZE_MAX, NESTING_MAX, OPERATORS_MAX, PATH_LENGTH_MAX, PATHS_MAX};
 use crate::number::NumberError;
 use crate::projection::{ProjectionError, relation};
-use crate::{AttributeValue, Item, KeySchema, Projection};
+use crate::{AttributeValue, Item, KeySchema, Projection, Semantics};
 use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
+
+/// Bytes of values that one update may copy. A short expression can name a large attribute hundreds of
+/// times; it is refused before the copies are made. A list that is appended to counts twice.
+const COPIED_SIZE_MAX: usize = 4 * ITEM_SIZE_MAX;
 
 /// What to change in an item.
 ///
@@ -268,16 +272,47 @@ impl UpdateProgram {
     /// When a value cannot be computed, a place does not exist, or the result is too large or too
     /// deep.
     pub fn apply(&self, before: Option<&Item>, key: &Item) -> Result<Item, UpdateError> {
-        let absent = Item::new();
-        let old = before.unwrap_or(&absent);
-        let mut after = before.unwrap_or(key).clone();
+        self.apply_under(Semantics::default(), before, key)
+    }
+
+    /// [`UpdateProgram::apply`] by the rules of a version.
+    ///
+    /// # Errors
+    /// The same.
+    pub fn apply_under(
+        &self,
+        semantics: Semantics,
+        before: Option<&Item>,
+        key: &Item,
+    ) -> Result<Item, UpdateError> {
+        if semantics == Semantics::V1 {
+            let actions = self.actions.iter().collect();
+            return Self::run(actions, before.unwrap_or(&Item::new()), before.unwrap_or(key), None);
+        }
+        // Nothing can be removed from an item that does not exist, wherever the path leads.
+        let applies = |it: &&Action| before.is_some() || !matches!(it, Action::Remove { .. });
+        let old = before.unwrap_or(key);
+        let actions = self.actions.iter().filter(applies).collect();
+        // DynamoDB reports a sum of too many digits as an overflow.
+        Self::run(actions, old, old, Some(COPIED_SIZE_MAX)).map_err(|error| {
+            if error == UpdateError::TooPrecise { UpdateError::Overflow } else { error }
+        })
+    }
+
+    /// Applies actions to `start`, with operands from `old`, copying at most `room` bytes of values.
+    fn run(
+        mut actions: Vec<&Action>,
+        old: &Item,
+        start: &Item,
+        mut room: Option<usize>,
+    ) -> Result<Item, UpdateError> {
+        let mut after = start.clone();
         // Places in the order of their indexes, so that appends to a list come in that order; what
         // is removed last, and from the back, moves no place that is still to come.
-        let mut actions: Vec<_> = self.actions.iter().collect();
         actions.sort_by_key(|action| action.path());
         for action in &actions {
             let (path, value) = match action {
-                Action::Set { path, value } => (path, Some(evaluate(value, old)?)),
+                Action::Set { path, value } => (path, Some(evaluate(value, old, &mut room)?)),
                 Action::Add { path, value } => (path, Some(sum(path.resolve(old), value)?)),
                 Action::Delete { path, value } => match path.resolve(old) {
                     Some(set) => match difference(set, value)? {
@@ -363,7 +398,11 @@ fn depth(value: &AttributeValue) -> usize {
 type Computed<'a> = Result<Cow<'a, AttributeValue>, UpdateError>;
 
 /// Runs a value's program. An absent operand is an error only where somebody needs it.
-fn evaluate(steps: &[ValueStep], item: &Item) -> Result<AttributeValue, UpdateError> {
+fn evaluate(
+    steps: &[ValueStep],
+    item: &Item,
+    room: &mut Option<usize>,
+) -> Result<AttributeValue, UpdateError> {
     const BALANCED: &str = "a value's steps were balanced when the update was built";
     let mut stack: Vec<Computed<'_>> = Vec::new();
     for step in steps {
@@ -379,12 +418,25 @@ fn evaluate(steps: &[ValueStep], item: &Item) -> Result<AttributeValue, UpdateEr
             ValueStep::ListAppend | ValueStep::Plus | ValueStep::Minus => {
                 let right = stack.pop().expect(BALANCED);
                 let left = stack.pop().expect(BALANCED);
+                for operand in [&left, &right].into_iter().flatten() {
+                    charge(room, operand)?;
+                }
                 left.and_then(|left| combine(step, left, right?))
             }
         };
         stack.push(value);
     }
-    Ok(stack.pop().expect(BALANCED)?.into_owned())
+    let value = stack.pop().expect(BALANCED)?;
+    charge(room, &value)?;
+    Ok(value.into_owned())
+}
+
+/// Takes the size of a value that is about to be copied from what an update may still copy.
+fn charge(room: &mut Option<usize>, value: &AttributeValue) -> Result<(), UpdateError> {
+    if let Some(room) = room {
+        *room = room.checked_sub(value.size()).ok_or(UpdateError::TooLarge)?;
+    }
+    Ok(())
 }
 
 fn combine<'a>(

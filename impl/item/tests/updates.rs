@@ -209,7 +209,7 @@ fn what_cannot_be_done_changes_nothing() {
         (delete("none.x", texts(&["x"])), UpdateError::Place),
         (set("x", big), UpdateError::TooLarge),
         (set("reviews.x", deep.clone()), UpdateError::TooDeep),
-        (add("price", number("1e125")), UpdateError::TooPrecise),
+        (add("price", number("1e125")), UpdateError::Overflow),
     ];
     for (action, expected) in cases {
         assert_eq!(updated(vec![action.clone()]), Err(expected), "{action:?}");

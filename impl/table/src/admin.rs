@@ -1,15 +1,15 @@
-//! Creating, changing, labelling and removing tables.
+//! Creating, describing, tagging and deleting tables, and switching expiry on and off.
 
+use crate::catalogue::{self, Table};
 use crate::counts::{Change as CountChange, Counted};
 use crate::draft::Draft;
 use crate::stop::Stop;
 use crate::task::{Task, TaskKind};
-use crate::{Answer, Tables, catalogue};
-use ringleader_item::limits::{GLOBAL_INDEXES_MAX, TAGS_MAX};
+use crate::{Answer, Tables};
+use ringleader_item::limits::TAGS_MAX;
 use ringleader_item::{
-    BillingMode, Extent, GlobalIndex, IndexName, IndexUpdate, KeyAttribute, Refusal,
-    TableChangeError, TableDefinition, TableDescription, TableName, TableReport, TableStatus,
-    TagTable, UntagTable, UpdateTable, UpdateTimeToLive,
+    Extent, Refusal, TableChangeError, TableDescription, TableDetails, TableName, TableOptions,
+    TableReport, TableStatus, TagTable, UntagTable, UpdateTimeToLive,
 };
 use ringleader_storage::engine::Engine;
 
@@ -18,23 +18,38 @@ impl<E: Engine> Tables<E> {
         &self,
         draft: &mut Draft,
         table: &TableDescription,
-    ) -> Result<Answer, Stop<E::Error>> {
+        options: &TableOptions,
+    ) -> Result<TableDetails, Stop<E::Error>> {
         let name = &table.definition.name;
+        let created = |table: &Table| {
+            TableDetails::new(
+                TableReport::creating(table.description.clone()),
+                table.options.clone(),
+            )
+        };
+        if let Ok(existing) = self.find(name)
+            && options.creation_token.is_some()
+            && options.creation_token == existing.options.creation_token
+        {
+            return Ok(created(existing));
+        }
         if self.find(name).is_ok() || self.by_id(table.id).is_some() {
             return Err(Refusal::TableExists(name.clone()).into());
         }
-        set_table(draft, table.clone());
         for counted in Counted::all(table) {
             draft.count(counted, CountChange::Begin);
         }
-        Ok(Answer::Created(table.clone()))
+        let table = Table { description: table.clone(), options: options.clone() };
+        let details = created(&table);
+        set_table(draft, table);
+        Ok(details)
     }
 
     pub(crate) fn delete_table(
         &self,
         draft: &mut Draft,
         name: &TableName,
-    ) -> Result<Answer, Stop<E::Error>> {
+    ) -> Result<TableDetails, Stop<E::Error>> {
         let table = self.find(name)?;
         if table.definition.deletion_protection {
             return Err(Refusal::DeletionProtected(name.clone()).into());
@@ -50,103 +65,12 @@ impl<E: Engine> Tables<E> {
         }
         let mut report = self.report(table);
         report.extent.status = TableStatus::Deleting;
-        Ok(Answer::Changed(Box::new(report)))
-    }
-
-    pub(crate) fn update_table(
-        &self,
-        draft: &mut Draft,
-        update: &UpdateTable,
-    ) -> Result<Answer, Stop<E::Error>> {
-        let mut table = self.find(&update.table)?.clone();
-        let definition = &mut table.definition;
-        if let Some(billing) = update.billing {
-            change_billing(definition, billing)?;
-        }
-        if let Some(class) = update.class {
-            definition.class = class;
-        }
-        if let Some(protection) = update.deletion_protection {
-            definition.deletion_protection = protection;
-        }
-        let begin_or_end = |update: &&IndexUpdate| !matches!(update, IndexUpdate::Update { .. });
-        if update.indexes.iter().filter(begin_or_end).count() > 1 {
-            return Err(Refusal::Change(TableChangeError::OneIndexAtATime).into());
-        }
-        let mut told = Vec::new();
-        for index in &update.indexes {
-            told.push(status_of(index, &table));
-            self.change_index(draft, &mut table, index)?;
-        }
-        if let Some(BillingMode::Provisioned { .. }) = update.billing
-            && let Some(index) =
-                table.definition.global_indexes.iter().find(|index| index.throughput.is_none())
-        {
-            let missing = TableChangeError::IndexThroughputMissing(index.name.clone());
-            return Err(Refusal::Change(missing).into());
-        }
-        set_table(draft, table.clone());
-        // The answer also shows what goes.
-        let gone = told.iter().filter_map(|(_, _, gone)| gone.clone());
-        table.definition.global_indexes.extend(gone);
-        let mut report = self.report(&table);
-        for (name, status, _) in told {
-            report.indexes.entry(name).or_default().status = status;
-        }
-        report.extent.status = TableStatus::Updating;
-        Ok(Answer::Changed(Box::new(report)))
-    }
-
-    fn change_index(
-        &self,
-        draft: &mut Draft,
-        table: &mut TableDescription,
-        update: &IndexUpdate,
-    ) -> Result<(), Stop<E::Error>> {
-        let id = table.id;
-        let indexes = &mut table.definition.global_indexes;
-        let at = |name: &IndexName, indexes: &[GlobalIndex]| {
-            let at = indexes.iter().position(|index| index.name == *name);
-            at.ok_or_else(|| Refusal::Change(TableChangeError::IndexNotFound(name.clone())))
-        };
-        match update {
-            IndexUpdate::Create(index) => {
-                let emptying = Task { table: id, kind: TaskKind::EmptyIndex(index.name.clone()) };
-                if self.has_task(&emptying) {
-                    return Err(Refusal::TableBusy(table.definition.name.clone()).into());
-                }
-                check_new_index(&table.definition, index)?;
-                table.definition.global_indexes.push(index.clone());
-                let filling = Task { table: id, kind: TaskKind::FillIndex(index.name.clone()) };
-                draft.set_task(filling, Some(Vec::new()));
-                draft.count(Counted::index(id, &index.name), CountChange::Begin);
-            }
-            IndexUpdate::Update { name, throughput } => {
-                let at = at(name, indexes)?;
-                if table.definition.billing == BillingMode::PayPerRequest {
-                    let on_demand = TableChangeError::IndexThroughputOnDemand(name.clone());
-                    return Err(Refusal::Change(on_demand).into());
-                }
-                indexes[at].throughput = Some(*throughput);
-            }
-            IndexUpdate::Delete(name) => {
-                let at = at(name, indexes)?;
-                indexes.remove(at);
-                draft.count(Counted::index(id, name), CountChange::End);
-                let filling = Task { table: id, kind: TaskKind::FillIndex(name.clone()) };
-                if self.has_task(&filling) {
-                    draft.set_task(filling, None);
-                }
-                let emptying = Task { table: id, kind: TaskKind::EmptyIndex(name.clone()) };
-                draft.set_task(emptying, Some(Vec::new()));
-            }
-        }
-        Ok(())
+        Ok(TableDetails::new(report, table.options.clone()))
     }
 
     pub(crate) fn tag(&self, draft: &mut Draft, tag: &TagTable) -> Result<Answer, Stop<E::Error>> {
         let mut table = self.find(&tag.table)?.clone();
-        let tags = &mut table.definition.tags;
+        let tags = &mut table.description.definition.tags;
         tags.extend(tag.tags.iter().map(|(key, value)| (key.clone(), value.clone())));
         if tags.len() > TAGS_MAX {
             return Err(Refusal::Change(TableChangeError::TooManyTags).into());
@@ -161,7 +85,7 @@ impl<E: Engine> Tables<E> {
         untag: &UntagTable,
     ) -> Result<Answer, Stop<E::Error>> {
         let mut table = self.find(&untag.table)?.clone();
-        table.definition.tags.retain(|key, _| !untag.keys.contains(key));
+        table.description.definition.tags.retain(|key, _| !untag.keys.contains(key));
         set_table(draft, table);
         Ok(Answer::Done)
     }
@@ -187,11 +111,11 @@ impl<E: Engine> Tables<E> {
                 if self.has_task(&task(TaskKind::EmptyExpiries)) {
                     return refused(TableChangeError::TimeToLiveChanging);
                 }
-                table.expiry_attribute = Some(update.attribute.clone());
+                table.description.expiry_attribute = Some(update.attribute.clone());
                 draft.set_task(task(TaskKind::FillExpiries), Some(Vec::new()));
             }
             (Some(_), _) => {
-                table.expiry_attribute = None;
+                table.description.expiry_attribute = None;
                 if self.has_task(&task(TaskKind::FillExpiries)) {
                     draft.set_task(task(TaskKind::FillExpiries), None);
                 }
@@ -214,76 +138,26 @@ impl<E: Engine> Tables<E> {
         self.count_into(&mut report);
         report
     }
-}
 
-/// What the answer to a change says of an index, and the index if the change removes it.
-fn status_of(
-    update: &IndexUpdate,
-    table: &TableDescription,
-) -> (IndexName, TableStatus, Option<GlobalIndex>) {
-    match update {
-        IndexUpdate::Create(index) => (index.name.clone(), TableStatus::Creating, None),
-        IndexUpdate::Update { name, .. } => (name.clone(), TableStatus::Updating, None),
-        IndexUpdate::Delete(name) => {
-            let gone = table.definition.global_indexes.iter().find(|index| index.name == *name);
-            (name.clone(), TableStatus::Deleting, gone.cloned())
+    /// What `DescribeTable` reports. A deleted index keeps its name until its entries are gone, so the
+    /// table does not look finished before that.
+    pub(crate) fn details(&self, table: &Table) -> TableDetails {
+        let mut report = self.report(table);
+        for task in self.tasks_of(table.id) {
+            let TaskKind::EmptyIndex(name) = task.kind else { continue };
+            report.extent.status = TableStatus::Updating;
+            if let Some(index) = table.options.indexes.get(&name).and_then(|it| it.deleted.clone())
+            {
+                report.description.definition.global_indexes.push(index);
+                report.indexes.entry(name).or_default().status = TableStatus::Deleting;
+            }
         }
+        TableDetails::new(report, table.options.clone())
     }
 }
 
-fn set_table(draft: &mut Draft, table: TableDescription) {
+pub(crate) fn set_table(draft: &mut Draft, table: Table) {
     let name = table.definition.name.clone();
-    draft.put(catalogue::table_key(&name), catalogue::encode(&table));
+    draft.put(catalogue::table_key(&name), table.encode());
     draft.catalogue.insert(name, Some(table));
-}
-
-fn change_billing(definition: &mut TableDefinition, billing: BillingMode) -> Result<(), Refusal> {
-    if let BillingMode::Provisioned { read_units, write_units } = billing
-        && definition.billing == billing
-    {
-        let same = TableChangeError::SameThroughput { read_units, write_units };
-        return Err(Refusal::Change(same));
-    }
-    definition.billing = billing;
-    if billing == BillingMode::PayPerRequest {
-        for index in &mut definition.global_indexes {
-            index.throughput = None;
-        }
-    }
-    Ok(())
-}
-
-fn check_new_index(definition: &TableDefinition, index: &GlobalIndex) -> Result<(), Refusal> {
-    let refused = |error| Err(Refusal::Change(error));
-    if definition.index_names().any(|name| *name == index.name) {
-        return refused(TableChangeError::IndexExists(index.name.clone()));
-    }
-    if definition.global_indexes.len() >= GLOBAL_INDEXES_MAX {
-        return refused(TableChangeError::TooManyIndexes);
-    }
-    match (definition.billing, index.throughput) {
-        (BillingMode::PayPerRequest, Some(_)) => {
-            return refused(TableChangeError::ThroughputOnDemand);
-        }
-        (BillingMode::Provisioned { .. }, None) => {
-            return refused(TableChangeError::IndexThroughputMissing(index.name.clone()));
-        }
-        _ => {}
-    }
-    for attribute in core::iter::once(&index.key_schema.partition).chain(&index.key_schema.sort) {
-        let clashes =
-            |known: &KeyAttribute| known.name == attribute.name && known.kind != attribute.kind;
-        if key_attributes(definition).any(clashes) {
-            return refused(TableChangeError::AttributeType(attribute.name.clone()));
-        }
-    }
-    Ok(())
-}
-
-/// The key attributes of a table and of its indexes.
-fn key_attributes(definition: &TableDefinition) -> impl Iterator<Item = &KeyAttribute> {
-    let schemas = core::iter::once(&definition.key_schema)
-        .chain(definition.global_indexes.iter().map(|index| &index.key_schema));
-    let keys = schemas.flat_map(|schema| core::iter::once(&schema.partition).chain(&schema.sort));
-    keys.chain(definition.local_indexes.iter().map(|index| &index.sort))
 }

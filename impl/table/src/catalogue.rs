@@ -2,18 +2,58 @@
 //!
 //! | key | value |
 //! |---|---|
-//! | `00`, table name | the table's description, packed like an item |
+//! | `00`, table name | the table's description and options, packed like an item |
 //! | `01`, table id (16 bytes), item key | a packed item |
 
+mod options;
+
+use ringleader_item::key::KeyError;
 use ringleader_item::{
     AttributeValue, BillingMode, GlobalIndex, IndexName, IndexProjection, Item, Key, KeyAttribute,
     KeyKind, KeySchema, LocalIndex, Number, PackedItem, TableClass, TableDefinition,
-    TableDescription, TableId, TableName, Throughput,
+    TableDescription, TableId, TableName, TableOptions, Throughput,
 };
 use std::collections::BTreeMap;
 
 const CATALOGUE: u8 = 0;
 const ITEMS: u8 = 1;
+
+/// A table as the catalogue holds it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Table {
+    pub(crate) description: TableDescription,
+    pub(crate) options: TableOptions,
+}
+
+impl core::ops::Deref for Table {
+    type Target = TableDescription;
+
+    fn deref(&self) -> &TableDescription {
+        &self.description
+    }
+}
+
+impl Table {
+    /// Checks the attributes of an item that are keys of an index.
+    pub(crate) fn check_index_keys(&self, item: &PackedItem) -> Result<(), KeyError> {
+        self.definition.check_written_index_keys(&self.options, item, &|_| true)
+    }
+
+    /// Its record: without options, exactly that of [`encode`].
+    pub(crate) fn encode(&self) -> Vec<u8> {
+        let mut record = record(&self.description);
+        if self.options != TableOptions::default() {
+            record.insert("options".into(), options::encode(&self.options));
+        }
+        PackedItem::pack(&record).into_bytes()
+    }
+
+    pub(crate) fn decode(record: &[u8]) -> Option<Self> {
+        let stored = PackedItem::from_bytes(record.to_vec()).ok()?.get("options");
+        let options = stored.map_or(Some(TableOptions::default()), |it| options::decode(&it))?;
+        Some(Self { description: decode(record)?, options })
+    }
+}
 
 /// The engine keys of the whole catalogue: from here, up to and without [`catalogue_end`].
 #[must_use]
@@ -46,6 +86,10 @@ pub fn item_key(table: TableId, key: &Key) -> Vec<u8> {
 /// The record of a table.
 #[must_use]
 pub fn encode(table: &TableDescription) -> Vec<u8> {
+    PackedItem::pack(&record(table)).into_bytes()
+}
+
+fn record(table: &TableDescription) -> Item {
     let definition = &table.definition;
     let mut item = Item::from([
         ("name", definition.name.as_str().into()),
@@ -56,16 +100,16 @@ pub fn encode(table: &TableDescription) -> Vec<u8> {
     if let Some(sort) = &definition.key_schema.sort {
         item.insert("sort_key".into(), attribute_value(sort));
     }
-    encode_options(&mut item, table);
+    encode_extras(&mut item, table);
     if let BillingMode::Provisioned { read_units, write_units } = definition.billing {
         item.insert("read_units".into(), read_units.into());
         item.insert("write_units".into(), write_units.into());
     }
-    PackedItem::pack(&item).into_bytes()
+    item
 }
 
 /// What most tables do not have.
-fn encode_options(item: &mut Item, table: &TableDescription) {
+fn encode_extras(item: &mut Item, table: &TableDescription) {
     let definition = &table.definition;
     let mut insert = |name: &str, value| {
         item.insert(name.into(), value);
@@ -75,18 +119,7 @@ fn encode_options(item: &mut Item, table: &TableDescription) {
         entry.insert("sort_key".into(), attribute_value(&index.sort));
         AttributeValue::M(entry)
     });
-    let global = definition.global_indexes.iter().map(|index| {
-        let mut entry = index_entry(index.name.as_str(), &index.projection);
-        entry.insert("partition_key".into(), attribute_value(&index.key_schema.partition));
-        if let Some(sort) = &index.key_schema.sort {
-            entry.insert("sort_key".into(), attribute_value(sort));
-        }
-        if let Some(throughput) = index.throughput {
-            entry.insert("read_units".into(), throughput.read_units.into());
-            entry.insert("write_units".into(), throughput.write_units.into());
-        }
-        AttributeValue::M(entry)
-    });
+    let global = definition.global_indexes.iter().map(global_entry);
     for (name, list) in [
         ("local_indexes", local.collect::<Vec<_>>()),
         ("global_indexes", global.collect::<Vec<_>>()),
@@ -109,6 +142,19 @@ fn encode_options(item: &mut Item, table: &TableDescription) {
     if let Some(attribute) = &table.expiry_attribute {
         insert("expiry_attribute", AttributeValue::S(attribute.clone()));
     }
+}
+
+fn global_entry(index: &GlobalIndex) -> AttributeValue {
+    let mut entry = index_entry(index.name.as_str(), &index.projection);
+    entry.insert("partition_key".into(), attribute_value(&index.key_schema.partition));
+    if let Some(sort) = &index.key_schema.sort {
+        entry.insert("sort_key".into(), attribute_value(sort));
+    }
+    if let Some(throughput) = index.throughput {
+        entry.insert("read_units".into(), throughput.read_units.into());
+        entry.insert("write_units".into(), throughput.write_units.into());
+    }
+    AttributeValue::M(entry)
 }
 
 fn index_entry(name: &str, projection: &IndexProjection) -> BTreeMap<String, AttributeValue> {
@@ -237,7 +283,7 @@ fn attribute(value: &AttributeValue) -> Option<KeyAttribute> {
     Some(KeyAttribute { name: name.clone(), kind })
 }
 
-fn integer(value: &AttributeValue) -> Option<u64> {
+fn integer<T: core::str::FromStr>(value: &AttributeValue) -> Option<T> {
     let AttributeValue::N(number) = value else { return None };
     Number::to_string(number).parse().ok()
 }

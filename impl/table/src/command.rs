@@ -1,4 +1,4 @@
-//! What the log carries and what applying it yields; what can be read and what that yields.
+//! Version 1 of the commands and reads, and their results. [`crate::v2`] builds on them.
 
 use ringleader_item::{
     BatchGet, BatchWrite, Consumed, Delete, Get, ItemCollection, KeysAndAttributes, ListTables,
@@ -34,18 +34,18 @@ pub enum Command {
     UpdateTable(UpdateTable),
     /// Remove a table with all that is in it.
     DeleteTable(TableName),
-    /// Label a table.
+    /// Tag a table.
     Tag(TagTable),
-    /// Remove labels of a table.
+    /// Remove tags of a table.
     Untag(UntagTable),
     /// Have items expire, or no longer.
     UpdateTimeToLive(UpdateTimeToLive),
-    /// Have global indexes follow the oldest writes that they have not followed yet.
+    /// Propagate the oldest entries of the outbox to global indexes.
     Follow {
         /// How many writes, at most.
         limit: u32,
     },
-    /// Do a part of the first long task: fill or empty an index, empty a removed table.
+    /// Do a part of the first background task: backfill or empty an index, empty a removed table.
     Task {
         /// How many keys to look at, at most.
         limit: u32,
@@ -115,9 +115,9 @@ pub enum Read {
         /// Bytes of items to tell, at most; at least one item is told.
         size_max: usize,
     },
-    /// Several items as they are at one moment.
+    /// A read transaction.
     Moment(TransactGet),
-    /// What a leader should propose next of its own accord.
+    /// Maintenance: the background work that a leader should propose next.
     Upkeep {
         /// The time, in seconds since 1970.
         now_unix_s: u64,

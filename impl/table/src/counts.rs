@@ -2,7 +2,7 @@
 //! write, in the same log entry.
 //!
 //! * `COUNT-1` the counts of a table are those of a scan of it, at every index of the log; so are those
-//!   of an index, whatever it has yet to follow.
+//!   of an index, whatever its outbox still holds.
 //!
 //! Source: `ItemCount` and `TableSizeBytes` of the API. Differences: Amazon counts every six hours or
 //! so. What an index holds beside the attributes that it projects counts nothing.

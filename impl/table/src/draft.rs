@@ -1,19 +1,32 @@
 //! What one log entry changes, collected until all of it is known: all or nothing.
 
+use crate::catalogue::Table;
 use crate::counts::{Change as CountChange, Count, Counted};
+use crate::floors::Queue;
 use crate::layout;
+use crate::maintenance::Work;
 use crate::task::Task;
-use ringleader_item::{PackedItem, TableDescription, TableName};
+use ringleader_item::{PackedItem, Semantics, TableName};
 use ringleader_storage::engine::Change;
 use std::collections::BTreeMap;
+
+/// What a command is evaluated under.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Context {
+    pub(crate) log_index: u64,
+    pub(crate) semantics: Semantics,
+    /// The time of the proposal. Version 1 has none.
+    pub(crate) now_unix_ms: u64,
+    pub(crate) index_lag_ms: u32,
+}
 
 /// The changes of one log entry.
 #[derive(Debug, Default)]
 pub(crate) struct Draft {
-    log_index: u64,
+    pub(crate) context: Context,
     pub(crate) changes: Vec<Change>,
     /// Tables that change, and `None` for those that go.
-    pub(crate) catalogue: BTreeMap<TableName, Option<TableDescription>>,
+    pub(crate) catalogue: BTreeMap<TableName, Option<Table>>,
     /// Tasks that begin or go on, and `None` for those that end.
     pub(crate) tasks: BTreeMap<Task, Option<Vec<u8>>>,
     /// Sizes of item collections that this entry has changed, by engine key.
@@ -25,15 +38,28 @@ pub(crate) struct Draft {
     count_changes: Vec<(Counted, CountChange)>,
     /// Counts after this entry, and `None` for those of what is gone. Known when it is finished.
     pub(crate) counts: Vec<(Counted, Option<Count>)>,
-    /// Writes that global indexes have to follow.
-    pub(crate) followed: u32,
-    /// Writes that global indexes have followed.
-    pub(crate) caught_up: u64,
+    /// Entries added to the outbox.
+    pub(crate) enqueued: u32,
+    /// Entries removed from the outbox.
+    pub(crate) propagated: u64,
+    /// Bytes of global index entries that were written.
+    pub(crate) index_bytes: usize,
+    /// The work that the parts of a transaction have taken so far.
+    pub(crate) work: usize,
+    /// Keys below which queues are empty once this entry is applied.
+    pub(crate) floors: Vec<(Queue, Vec<u8>)>,
+    /// The background work that this entry is.
+    pub(crate) background: Option<Work>,
 }
 
 impl Draft {
-    pub(crate) fn new(log_index: u64) -> Self {
-        Self { log_index, ..Self::default() }
+    pub(crate) fn new(context: Context) -> Self {
+        Self { context, ..Self::default() }
+    }
+
+    /// Whether the command is evaluated by the rules of the first release.
+    pub(crate) fn is_v1(&self) -> bool {
+        self.context.semantics == Semantics::V1
     }
 
     pub(crate) fn put(&mut self, key: Vec<u8>, value: Vec<u8>) {
@@ -44,11 +70,11 @@ impl Draft {
         self.changes.push(Change::Delete { key });
     }
 
-    /// Remembers that global indexes have to follow a write.
-    pub(crate) fn follow(&mut self, write: &PackedItem) {
-        let key = layout::followed_at(self.log_index, self.followed);
-        self.followed += 1;
-        self.put(key, write.as_bytes().to_vec());
+    /// Adds an entry to the outbox.
+    pub(crate) fn enqueue(&mut self, entry: PackedItem) {
+        let key = layout::outbox_entry(self.context.log_index, self.enqueued);
+        self.enqueued += 1;
+        self.put(key, entry.into_bytes());
     }
 
     /// The size of a collection as this entry has left it so far.

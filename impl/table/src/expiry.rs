@@ -3,9 +3,12 @@
 //! has an effect only if the item still expires at the time that the leader saw.
 
 use crate::draft::Draft;
+use crate::floors::Queue;
+use crate::limits::BACKGROUND_BYTES_MAX;
+use crate::maintenance::Work;
 use crate::stop::Stop;
 use crate::{Command, Tables, layout};
-use ringleader_item::{AttributeValue, Item, Key, Number, TableId};
+use ringleader_item::{AttributeValue, Key, Number, TableId};
 use ringleader_storage::engine::Engine;
 use std::ops::Bound;
 
@@ -16,21 +19,26 @@ const BATCH_MAX: usize = 100;
 const TOO_OLD_SECONDS: u64 = 5 * 365 * 86_400;
 
 /// When an item expires, in seconds since 1970; none if its attribute is no number of seconds.
-pub(crate) fn seconds(item: &Item, attribute: &str) -> Option<u64> {
-    let AttributeValue::N(number) = item.get(attribute)? else { return None };
+pub(crate) fn seconds(attribute: Option<&AttributeValue>) -> Option<u64> {
+    let AttributeValue::N(number) = attribute? else { return None };
     let text = Number::to_string(number);
     text.split('.').next()?.parse().ok()
 }
 
 impl<E: Engine> Tables<E> {
-    /// The next removal of expired items that a leader should propose.
-    pub(crate) fn due(&self, now_unix_s: u64) -> Result<Option<Command>, Stop<E::Error>> {
-        let earliest = now_unix_s.saturating_sub(TOO_OLD_SECONDS);
-        for table in self.descriptions().filter(|table| table.expiry_attribute.is_some()) {
-            let low = layout::expiry(table.id, earliest, &[]);
-            let high = layout::expiry(table.id, now_unix_s.saturating_add(1), &[]);
+    /// The next removal of expired items that a leader should propose. The tables after the one that
+    /// had the `last` removal come first.
+    pub(crate) fn due(
+        &self,
+        now_unix_s: u64,
+        last: Option<TableId>,
+    ) -> Result<Option<Command>, Stop<E::Error>> {
+        let mut tables: Vec<_> =
+            self.descriptions().filter(|table| table.expiry_attribute.is_some()).collect();
+        tables.sort_unstable_by_key(|table| (Some(table.id) <= last, table.id));
+        for table in tables {
             let mut items = Vec::new();
-            self.visit(&(Bound::Included(low), Bound::Excluded(high)), &mut |key, _| {
+            self.visit(&self.expired_by(table.id, now_unix_s), &mut |key, _| {
                 items.extend(layout::expiry_of(key));
                 Ok(items.len() < BATCH_MAX)
             })?;
@@ -41,18 +49,38 @@ impl<E: Engine> Tables<E> {
         Ok(None)
     }
 
+    /// The range of the records of the items that have expired at a time.
+    fn expired_by(&self, table: TableId, unix_s: u64) -> layout::Range {
+        let low = layout::expiry(table, unix_s.saturating_sub(TOO_OLD_SECONDS), &[]);
+        let high = layout::expiry(table, unix_s.saturating_add(1), &[]);
+        self.floors.range(&Queue::Expiries(table), low, Bound::Excluded(high))
+    }
+
     pub(crate) fn expire(
         &self,
         draft: &mut Draft,
         table: TableId,
         items: &[(u64, Vec<u8>)],
     ) -> Result<(), Stop<E::Error>> {
+        draft.background = Some(Work::Expire(table));
         let Some(table) = self.by_id(table) else { return Ok(()) };
         let Some(attribute) = &table.expiry_attribute else { return Ok(()) };
+        if let Some((first_due, _)) = items.first() {
+            self.visit(&self.expired_by(table.id, *first_due), &mut |key, _| {
+                draft.floors.push((Queue::Expiries(table.id), key.to_vec()));
+                Ok(false)
+            })?;
+        }
+        let mut bytes = 0;
         for (due, key) in items {
+            // The leader proposes the rest again.
+            if !draft.is_v1() && bytes >= BACKGROUND_BYTES_MAX {
+                break;
+            }
             let engine_key = [&layout::items(table.id)[..], key].concat();
             let Some(item) = self.stored(&engine_key)? else { continue };
-            if seconds(&item.unpack(), attribute) != Some(*due) {
+            bytes += item.as_bytes().len();
+            if seconds(item.get(attribute).as_ref()) != Some(*due) {
                 continue;
             }
             let schema = &table.definition.key_schema;

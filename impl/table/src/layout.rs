@@ -5,8 +5,8 @@
 //! | `00`, table name | the table's description, see [`crate::catalogue`] |
 //! | `01`, table id (16 bytes), item key | a packed item |
 //! | `02`, table id, index name, `00`, place | what the index holds of an item, packed |
-//! | `03`, log index (8), number in that entry (4) | a write that global indexes have to follow |
-//! | `04`, table id, kind of task, index name | where a long task stands |
+//! | `03`, log index (8), number in that entry (4) | the outbox: a write that global indexes do not show yet |
+//! | `04`, table id, kind of task, index name | the cursor of a background task |
 //! | `05`, table id, seconds since 1970 (8), item key | nothing: the item expires then |
 //! | `06`, token | a finished transaction: its fingerprint and when it came |
 //! | `07`, milliseconds since 1970 (8), token | nothing: the order in which tokens are forgotten |
@@ -18,12 +18,16 @@
 
 use crate::catalogue::item_key;
 use crate::counts::Counted;
+use crate::floors::Queue;
 use ringleader_item::{IndexName, Key, TableId};
 use std::ops::Bound;
 
+/// Bounds of engine keys.
+pub(crate) type Range = (Bound<Vec<u8>>, Bound<Vec<u8>>);
+
 const ITEMS: u8 = 1;
 const INDEXES: u8 = 2;
-const FOLLOWED: u8 = 3;
+const OUTBOX: u8 = 3;
 const TASKS: u8 = 4;
 const EXPIRIES: u8 = 5;
 const TOKENS: u8 = 6;
@@ -70,12 +74,12 @@ pub(crate) fn index(table: TableId, name: &IndexName) -> Vec<u8> {
     bytes
 }
 
-pub(crate) fn followed() -> Vec<u8> {
-    vec![FOLLOWED]
+pub(crate) fn outbox() -> Vec<u8> {
+    vec![OUTBOX]
 }
 
-pub(crate) fn followed_at(log_index: u64, number: u32) -> Vec<u8> {
-    let mut bytes = followed();
+pub(crate) fn outbox_entry(log_index: u64, number: u32) -> Vec<u8> {
+    let mut bytes = outbox();
     bytes.extend_from_slice(&log_index.to_be_bytes());
     bytes.extend_from_slice(&number.to_be_bytes());
     bytes
@@ -100,6 +104,17 @@ pub(crate) fn expiry(table: TableId, seconds: u64, key: &[u8]) -> Vec<u8> {
 pub(crate) fn expiry_of(engine_key: &[u8]) -> Option<(u64, Vec<u8>)> {
     let (seconds, key) = key_of(engine_key).split_first_chunk::<8>()?;
     Some((u64::from_be_bytes(*seconds), key.to_vec()))
+}
+
+/// The queue that a key is in, of those to whose front keys can be added.
+pub(crate) fn queue_of(engine_key: &[u8]) -> Option<Queue> {
+    match engine_key.split_first()? {
+        (&TOKEN_TIMES, _) => Some(Queue::TokenTimes),
+        (&EXPIRIES, rest) => {
+            Some(Queue::Expiries(TableId(u128::from_be_bytes(*rest.first_chunk()?))))
+        }
+        _ => None,
+    }
 }
 
 pub(crate) fn token(token: &str) -> Vec<u8> {
@@ -154,7 +169,7 @@ fn partition_of(key: &[u8]) -> &[u8] {
 }
 
 /// The bounds of all keys that begin with a prefix. No prefix here ends in `FF`s only.
-pub(crate) fn under(prefix: &[u8]) -> (Bound<Vec<u8>>, Bound<Vec<u8>>) {
+pub(crate) fn under(prefix: &[u8]) -> Range {
     (Bound::Included(prefix.to_vec()), after(prefix))
 }
 
@@ -169,10 +184,7 @@ pub(crate) fn after(prefix: &[u8]) -> Bound<Vec<u8>> {
 }
 
 /// A range inside what a prefix names.
-pub(crate) fn within(
-    prefix: &[u8],
-    range: &(Bound<Vec<u8>>, Bound<Vec<u8>>),
-) -> (Bound<Vec<u8>>, Bound<Vec<u8>>) {
+pub(crate) fn within(prefix: &[u8], range: &Range) -> Range {
     let at = |rest: &[u8]| [prefix, rest].concat();
     let low = match &range.0 {
         Bound::Included(low) => Bound::Included(at(low)),
@@ -188,7 +200,7 @@ pub(crate) fn within(
 }
 
 /// Bounds as an engine wants them.
-pub(crate) fn borrowed(range: &(Bound<Vec<u8>>, Bound<Vec<u8>>)) -> (Bound<&[u8]>, Bound<&[u8]>) {
+pub(crate) fn borrowed(range: &Range) -> (Bound<&[u8]>, Bound<&[u8]>) {
     (range.0.as_ref().map(Vec::as_slice), range.1.as_ref().map(Vec::as_slice))
 }
 

@@ -3,7 +3,7 @@
 //!
 //! Everything a command does depends on the command and on what the engine holds, on nothing else:
 //! no clock, no randomness, no configuration (a table's id and creation time come in the command).
-//! Conditions are evaluated here, at apply, by every replica (DEC-30), so a condition sees exactly
+//! Conditions are evaluated here, at apply, by every replica, so a condition sees exactly
 //! the writes before it in the log.
 //!
 //! * `TABLE-1` replicas that applied the same commands hold the same bytes and gave the same answers;
@@ -14,38 +14,50 @@
 //!
 //! | module | holds |
 //! |---|---|
-//! | [`command`] | what the log carries and what comes back, what can be read |
+//! | [`command`], [`v2`] | commands, reads and their results, in both versions |
 //! | [`catalogue`] | tables as records in the engine |
 //! | `layout` | where everything else is in the engine |
 //! | [`tables`] | the state machine |
+//! | `limits` | bounds on the work and the answer of a command |
 //! | `draft` | what one log entry changes |
-//! | `write` | writing an item, and what follows at once |
-//! | `several` | batches and transactions |
-//! | `follow` | global indexes, which follow later |
-//! | `expiry` | items that expire |
+//! | `write` | writing an item and its derived records |
+//! | `index_entry` | what an index holds of an item |
+//! | `global_index` | maintenance of global indexes, and their outbox |
+//! | `batch`, `transaction`, `token` | batches, transactions and their request tokens |
+//! | `expiry` | time to live |
 //! | `counts` | how much tables and indexes hold |
-//! | `task` | what takes many commands |
-//! | `admin` | creating, changing and removing tables |
+//! | `task` | backfills and deletions that take many commands |
+//! | `maintenance` | which background work is next |
+//! | `floors` | where the live keys of a queue begin |
+//! | `admin`, `update_table` | creating, changing and deleting tables |
 //! | `read` | items, queries, scans |
 
 #![forbid(unsafe_code)]
 
 mod admin;
+mod batch;
 pub mod catalogue;
 pub mod command;
 mod counts;
 mod draft;
 mod expiry;
-mod follow;
+mod floors;
+mod global_index;
+mod index_entry;
 mod layout;
+mod limits;
+mod maintenance;
 mod read;
-mod several;
 mod stop;
 pub mod tables;
 mod task;
+mod token;
+mod transaction;
+mod update_table;
+pub mod v2;
 mod write;
 
+pub use batch::{check_batch, check_batch_with};
 pub use command::{Answer, Command, Found, Read, Written};
 pub use read::StoredItem;
-pub use several::check_batch;
 pub use tables::{TableError, Tables};

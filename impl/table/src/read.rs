@@ -1,32 +1,44 @@
 //! Reading items: one, several, pages of queries and scans. All of it from what is applied, so that
 //! one read sees one moment.
 
-use crate::stop::Stop;
-use crate::{Found, Read, TableError, Tables, layout};
-use ringleader_item::capacity::Price;
+use crate::catalogue::Table;
+use crate::layout::{self, Range};
+use crate::limits::{ANSWER_ITEM_BYTES_MAX, PAGE_WORK_MAX};
+use crate::stop::{Stop, refusal_of};
+use crate::transaction::refusal_of_key;
+use crate::{Found, Read, TableError, Tables, v2};
+use ringleader_item::capacity::{Price, READ_UNIT_BYTES};
 use ringleader_item::limits::{PAGE_SIZE_MAX, TRANSACTION_SIZE_MAX};
-use ringleader_item::read::ReadPlan;
+use ringleader_item::read::PagePlan;
 use ringleader_item::{
     BatchGet, Condition, Consumed, ConsumedKind, Get, IndexName, Item, KeysAndAttributes,
     ListTables, PackedItem, Page, Query, ReadError, Refusal, ReturnCapacity, Scan, Select,
-    SourceKind, TableDescription, TableName, TransactGet, Units,
+    SourceKind, TableName, TransactGet, Units,
 };
 use ringleader_storage::engine::Engine;
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Bound;
+
+mod validate;
+
+/// What an item of this size adds to a page. `DynamoDB` counts its storage overhead as well.
+fn page_share(size: usize) -> usize {
+    100 + size + size / 256
+}
 
 /// An item's bytes, if there is one, or why the table refuses to look.
 pub type StoredItem = Result<Option<Vec<u8>>, Refusal>;
 
 /// What a query and a scan have in common.
 struct PageRead<'r> {
-    table: &'r TableDescription,
+    table: &'r Table,
     index: Option<&'r IndexName>,
-    plan: ReadPlan<'r>,
+    plan: PagePlan<'r>,
     filter: Option<&'r Condition>,
     select: &'r Select,
     limit: u64,
     forward: bool,
+    /// Then there is no next page.
+    finds_one_item: bool,
     price: Price,
     capacity: ReturnCapacity,
 }
@@ -37,6 +49,10 @@ struct Growing {
     page: Page,
     /// Bytes of the items looked at.
     bytes: usize,
+    /// What counts towards the megabyte of a page.
+    filled: usize,
+    /// The work that the filter has taken.
+    work: usize,
     /// What reading items from the table, for an index that lacks something, costs.
     fetched: Units,
     /// The last item that was looked at, if the page ended with it.
@@ -49,22 +65,43 @@ impl<E: Engine> Tables<E> {
     /// # Errors
     /// When the engine fails or holds damaged bytes.
     pub fn read(&self, read: &Read) -> Result<Found, TableError<E::Error>> {
+        match self.evaluate_read(read) {
+            Ok(found) => Ok(found),
+            Err(stop) => stop.rejection().map(|rejection| Found::Refused(refusal_of(rejection))),
+        }
+    }
+
+    /// Answers a version 2 read from what is applied.
+    ///
+    /// # Errors
+    /// When the engine fails or holds damaged bytes.
+    pub fn read_v2(&self, read: &v2::Read) -> Result<v2::Found, TableError<E::Error>> {
         let found = match read {
-            Read::Item(get) => self.item(get),
-            Read::Table(name) => self
+            v2::Read::Base(read) => {
+                self.validate(read).and_then(|()| self.evaluate_read(read)).map(Into::into)
+            }
+            v2::Read::Table(name) => self
                 .find(name)
-                .map(|table| Found::Table(Box::new(self.report(table))))
+                .map(|table| v2::Found::Table(Box::new(self.details(table))))
                 .map_err(Stop::from),
+            v2::Read::Applied => Ok(v2::Found::Applied(self.applied().0)),
+            v2::Read::Maintenance { now_unix_ms } => {
+                self.maintenance(*now_unix_ms).map(v2::Found::Maintenance)
+            }
+        };
+        found.or_else(|stop| stop.rejection().map(v2::Found::Rejected))
+    }
+
+    fn evaluate_read(&self, read: &Read) -> Result<Found, Stop<E::Error>> {
+        match read {
+            Read::Item(get) => self.item(get),
+            Read::Table(name) => Ok(Found::Table(Box::new(self.details(self.find(name)?).report))),
             Read::Tables(list) => Ok(self.list(list)),
             Read::Query(query) => self.query(query),
             Read::Scan(scan) => self.scan(scan),
             Read::Items { batch, size_max } => self.items(batch, *size_max),
             Read::Moment(gets) => self.moment(gets),
-            Read::Upkeep { now_unix_s } => self.upkeep(*now_unix_s).map(Found::Upkeep),
-        };
-        match found {
-            Ok(found) => Ok(found),
-            Err(stop) => stop.refusal().map(Found::Refused),
+            Read::Upkeep { now_unix_s } => self.maintenance_v1(*now_unix_s).map(Found::Upkeep),
         }
     }
 
@@ -108,9 +145,10 @@ impl<E: Engine> Tables<E> {
         self.page(&PageRead {
             table,
             index: query.index.as_ref(),
-            plan: query.plan(&table.definition).map_err(Refusal::Read)?,
+            plan: query.plan_page(&table.definition, &table.options)?,
             filter: query.filter.as_ref(),
             select: &query.select,
+            finds_one_item: finds_one_item(table, query),
             limit: query.limit.map_or(u64::MAX, u64::from),
             forward: query.forward,
             price: if query.consistent_read { Price::Plain } else { Price::Eventual },
@@ -123,17 +161,18 @@ impl<E: Engine> Tables<E> {
         self.page(&PageRead {
             table,
             index: scan.index.as_ref(),
-            plan: scan.plan(&table.definition).map_err(Refusal::Read)?,
+            plan: scan.plan_page(&table.definition, &table.options).map_err(Refusal::Read)?,
             filter: scan.filter.as_ref(),
             select: &scan.select,
             limit: scan.limit.map_or(u64::MAX, u64::from),
             forward: true,
+            finds_one_item: false,
             price: if scan.consistent_read { Price::Plain } else { Price::Eventual },
             capacity: scan.capacity,
         })
     }
 
-    /// A page ends with the item that brings it to its limit, or beyond 1 MB.
+    /// A page ends with the item that brings it to its limit, beyond 1 MB, or to its bound on work.
     fn page(&self, read: &PageRead<'_>) -> Result<Found, Stop<E::Error>> {
         let table = read.table;
         let prefix = match read.index {
@@ -154,13 +193,13 @@ impl<E: Engine> Tables<E> {
         } else {
             self.visit_back(&range, &mut visit)?;
         }
-        let Growing { mut page, bytes, fetched, last } = growing;
-        page.last = last.map(|item| read.plan.source.position(&item, &table.definition.key_schema));
+        let Growing { mut page, bytes, fetched, last, .. } = growing;
+        page.last = last.map(|item| read.plan.layout.position(&item));
         let units = Units::read(bytes, read.price);
         let name = &table.definition.name;
         let mut consumed = Consumed::new(name, ConsumedKind::Plain, fetched, read.capacity);
         if let Some(consumed) = &mut consumed {
-            match (read.index, read.plan.source.kind) {
+            match (read.index, read.plan.layout.kind()) {
                 (Some(name), SourceKind::Local) => consumed.local.extend([(name.clone(), units)]),
                 (Some(name), SourceKind::Global) => consumed.global.extend([(name.clone(), units)]),
                 _ => consumed.units += units,
@@ -178,28 +217,31 @@ impl<E: Engine> Tables<E> {
         value: &[u8],
     ) -> Result<bool, Stop<E::Error>> {
         let mut packed = packed(key, value)?;
-        let held = packed.unpack();
-        growing.bytes += held.size();
+        growing.bytes += packed.size();
+        growing.filled += page_share(packed.size());
         growing.page.scanned += 1;
-        let ends = growing.page.scanned >= read.limit || growing.bytes > PAGE_SIZE_MAX;
-        if ends {
-            growing.last = Some(packed.clone());
-        }
-        let mut item = held;
         if read.plan.fetch {
             let table_key = read.table.definition.key_schema.key_of_item(&packed);
             let engine_key = layout::item(read.table.id, &table_key.map_err(Refusal::Key)?);
-            if let Some(whole) = self.stored(&engine_key)? {
-                item = whole.unpack();
-                packed = whole;
-            }
-            growing.fetched += Units::read(item.size(), read.price);
+            packed = self.stored(&engine_key)?.unwrap_or(packed);
+            growing.fetched += Units::read(packed.size(), read.price);
+            growing.filled += packed.size().next_multiple_of(READ_UNIT_BYTES);
         }
-        if read.filter.is_none_or(|filter| filter.holds(Some(&item))) {
+        if let Some(filter) = read.filter {
+            let scans = filter.scans();
+            growing.work += 8 * filter.paths().count() + filter.steps().len();
+            growing.work += if scans == 0 { 0 } else { scans * packed.weight() };
+        }
+        let is_full = growing.filled > PAGE_SIZE_MAX || growing.work > PAGE_WORK_MAX;
+        let ends = growing.page.scanned >= read.limit || is_full;
+        if ends && !read.finds_one_item {
+            growing.last = Some(packed.clone());
+        }
+        if read.filter.is_none_or(|filter| filter.holds_packed(Some(&packed))) {
             growing.page.count += 1;
             if let Some(items) = &mut growing.page.items {
                 items.push(match read.select {
-                    Select::Parts(parts) => PackedItem::pack(&parts.apply(&item)),
+                    Select::Parts(parts) => parts.apply_packed(&packed),
                     Select::AllAttributes | Select::AllProjected | Select::Count => packed,
                 });
             }
@@ -238,7 +280,7 @@ impl<E: Engine> Tables<E> {
                 bytes += item_bytes;
                 units += Units::read(size(stored.as_ref()), price);
                 items.extend(stored.map(|item| match &wanted.projection {
-                    Some(parts) => PackedItem::pack(&parts.apply(&item.unpack())),
+                    Some(parts) => parts.apply_packed(&item),
                     None => item,
                 }));
             }
@@ -255,8 +297,12 @@ impl<E: Engine> Tables<E> {
     fn moment(&self, gets: &TransactGet) -> Result<Found, Stop<E::Error>> {
         let mut accounts: BTreeMap<TableName, Consumed> = BTreeMap::new();
         let (mut items, mut keys, mut bytes) = (Vec::new(), BTreeSet::new(), 0);
-        for get in &gets.gets {
-            let key = self.engine_key(&get.table, &get.key)?;
+        let mut answer_bytes = 0;
+        for (at, get) in gets.gets.iter().enumerate() {
+            let table = self.find(&get.table)?;
+            let key = table.definition.key_schema.key_of_attributes(&get.key);
+            let key = key.map_err(|error| refusal_of_key(error, at, gets.gets.len()))?;
+            let key = layout::item(table.id, &key);
             let stored = self.stored(&key)?;
             if !keys.insert(key) {
                 return Err(Refusal::DuplicateParts.into());
@@ -274,7 +320,13 @@ impl<E: Engine> Tables<E> {
                 (None, Some(consumed)) => drop(accounts.insert(get.table.clone(), consumed)),
                 (_, None) => {}
             }
-            items.push(get.project(stored));
+            // A projection that selects nothing returns no item.
+            let item = get.project(stored).filter(|item| item.size() > 0);
+            answer_bytes += item.as_ref().map_or(0, |item| item.as_bytes().len());
+            if answer_bytes > ANSWER_ITEM_BYTES_MAX {
+                return Err(Refusal::TransactionTooLarge.into());
+            }
+            items.push(item);
         }
         Ok(Found::Moment { items, consumed: accounts.into_values().collect() })
     }
@@ -282,7 +334,7 @@ impl<E: Engine> Tables<E> {
     /// Visits a range of the engine upwards until `visit` says no or fails.
     pub(crate) fn visit(
         &self,
-        range: &(Bound<Vec<u8>>, Bound<Vec<u8>>),
+        range: &Range,
         visit: Visit<'_, E::Error>,
     ) -> Result<(), Stop<E::Error>> {
         let mut stop = None;
@@ -293,11 +345,7 @@ impl<E: Engine> Tables<E> {
         stop.map_or(Ok(()), Err)
     }
 
-    fn visit_back(
-        &self,
-        range: &(Bound<Vec<u8>>, Bound<Vec<u8>>),
-        visit: Visit<'_, E::Error>,
-    ) -> Result<(), Stop<E::Error>> {
+    fn visit_back(&self, range: &Range, visit: Visit<'_, E::Error>) -> Result<(), Stop<E::Error>> {
         let mut stop = None;
         let mut each = stopping(visit, &mut stop);
         let scanned = self.engine().scan_back(layout::borrowed(range), &mut each);
@@ -328,6 +376,11 @@ fn stopping<'v, E>(
             false
         }
     }
+}
+
+/// Whether a query reads a table without a sort key.
+fn finds_one_item(table: &Table, query: &Query) -> bool {
+    query.index.is_none() && table.definition.key_schema.sort.is_none()
 }
 
 fn packed<E>(key: &[u8], value: &[u8]) -> Result<PackedItem, TableError<E>> {

@@ -1,18 +1,24 @@
 //! Why evaluating a command or a read ends early.
 
 use crate::TableError;
-use ringleader_item::Refusal;
+use ringleader_item::{Refusal, Rejection};
 
-/// A refusal, which is an answer, or a failure of the engine, which ends the replica.
+/// A rejection, which is an answer, or a failure of the engine, which ends the replica.
 #[derive(Debug)]
 pub(crate) enum Stop<E> {
-    Refused(Refusal),
+    Rejected(Rejection),
     Failed(TableError<E>),
 }
 
 impl<E> From<Refusal> for Stop<E> {
     fn from(refusal: Refusal) -> Self {
-        Self::Refused(refusal)
+        Self::Rejected(refusal.into())
+    }
+}
+
+impl<E> From<Rejection> for Stop<E> {
+    fn from(rejection: Rejection) -> Self {
+        Self::Rejected(rejection)
     }
 }
 
@@ -23,11 +29,24 @@ impl<E> From<TableError<E>> for Stop<E> {
 }
 
 impl<E> Stop<E> {
-    /// The refusal as a value, the failure as an error.
-    pub(crate) fn refusal(self) -> Result<Refusal, TableError<E>> {
+    pub(crate) fn invalid(message: impl Into<String>) -> Self {
+        Self::Rejected(Rejection::Invalid(message.into()))
+    }
+
+    /// The rejection as a value, the failure as an error.
+    pub(crate) fn rejection(self) -> Result<Rejection, TableError<E>> {
         match self {
-            Self::Refused(refusal) => Ok(refusal),
+            Self::Rejected(rejection) => Ok(rejection),
             Self::Failed(error) => Err(error),
         }
     }
+}
+
+/// A rejection as version 1 can answer it. Of those that it has no variant for, only a key condition
+/// that does not fit can arise under its semantics.
+pub(crate) fn refusal_of(rejection: Rejection) -> Refusal {
+    if let Rejection::Refused(refusal) = rejection {
+        return refusal;
+    }
+    ringleader_item::ReadError::KeyConditionNotSupported.into()
 }

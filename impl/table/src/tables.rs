@@ -1,37 +1,39 @@
 //! The state machine: all tables of a replication group.
 
-use crate::catalogue::{self, table_key};
+use crate::catalogue::{self, Table, table_key};
 use crate::counts::{Count, Counted};
-use crate::draft::Draft;
-use crate::stop::Stop;
+use crate::draft::{Context, Draft};
+use crate::floors::Floors;
+use crate::layout::{self, Range};
+use crate::maintenance::Turns;
+use crate::stop::{Stop, refusal_of};
 use crate::task::{Task, TaskKind};
 use crate::write::ItemWrite;
-use crate::{Answer, Command, layout};
+use crate::{Answer, Command, v2};
 use ringleader_core::ids::LogIndex;
 use ringleader_core::machine::StateMachine;
-use ringleader_item::{IndexName, PackedItem, Refusal, TableDescription, TableId, TableName};
+use ringleader_item::{
+    IndexName, PackedItem, Refusal, Rejection, Semantics, TableDescription, TableId, TableName,
+    TableOptions,
+};
 use ringleader_storage::engine::{Change, Engine, StageError};
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::ops::Bound;
 
-/// Notes that one command has global indexes follow.
-const FOLLOWED_MAX: u32 = 256;
-
-/// Keys that one command of a long task looks at.
-const TASK_KEYS_MAX: u32 = 512;
-
 /// The tables in an engine.
 pub struct Tables<E> {
     engine: E,
     /// The catalogue records of the engine, decoded.
-    catalogue: BTreeMap<TableName, TableDescription>,
+    catalogue: BTreeMap<TableName, Table>,
     /// The same tables by their ids.
     names: BTreeMap<TableId, TableName>,
-    /// Long tasks that are not done, and where they stand: as in the engine.
-    tasks: BTreeMap<Task, Vec<u8>>,
-    /// How many writes global indexes have not followed yet: notes in the engine.
-    notes: u64,
+    /// Background tasks that are not done, and their cursors: as in the engine.
+    pub(crate) tasks: BTreeMap<Task, Vec<u8>>,
+    /// How many entries the outbox of the global indexes has.
+    pub(crate) outbox_length: u64,
+    pub(crate) floors: Floors,
+    pub(crate) turns: Turns,
     /// How much each table and each index holds: as in the engine.
     counts: BTreeMap<Counted, Count>,
     /// Whether an apply failed. The engine may then hold anything but a later entry.
@@ -72,7 +74,9 @@ impl<E: Engine> Tables<E> {
             catalogue: BTreeMap::new(),
             names: BTreeMap::new(),
             tasks: BTreeMap::new(),
-            notes: 0,
+            outbox_length: 0,
+            floors: Floors::default(),
+            turns: Turns::default(),
             counts: BTreeMap::new(),
             failed: false,
         };
@@ -80,19 +84,19 @@ impl<E: Engine> Tables<E> {
         Ok(tables)
     }
 
-    /// Takes into memory what the engine holds of catalogue, tasks, notes and counts, in place of what
-    /// was there.
+    /// Takes into memory what the engine holds of catalogue, tasks and counts, in place of what was
+    /// there.
     fn load_all(&mut self) -> Result<(), TableError<E::Error>> {
         let tables = self;
         tables.catalogue.clear();
         tables.names.clear();
         tables.tasks.clear();
-        tables.notes = 0;
+        tables.floors = Floors::default();
         tables.counts.clear();
         let (start, end) = (catalogue::catalogue_start(), catalogue::catalogue_end());
         let range = (Bound::Included(start.to_vec()), Bound::Excluded(end.to_vec()));
         tables.load("catalogue record", &range, |key, record, tables| {
-            let table = catalogue::decode(record)?;
+            let table = Table::decode(record)?;
             let name = table.definition.name.clone();
             tables.names.insert(table.id, name.clone());
             let is_own = table_key(&name) == key;
@@ -103,10 +107,14 @@ impl<E: Engine> Tables<E> {
             tables.tasks.insert(Task::decode(key)?, cursor.to_vec());
             Some(())
         })?;
-        tables.load("note", &layout::under(&layout::followed()), |_, _, tables| {
-            tables.notes += 1;
-            Some(())
-        })?;
+        let mut outbox_length = 0;
+        let outbox = layout::under(&layout::outbox());
+        let mut count = |_: &[u8], _: &[u8]| {
+            outbox_length += 1;
+            true
+        };
+        tables.engine.scan(layout::borrowed(&outbox), &mut count).map_err(TableError::Engine)?;
+        tables.outbox_length = outbox_length;
         tables.load("count", &layout::under(&layout::counts()), |key, record, tables| {
             tables.counts.insert(Counted::decode(key)?, Count::decode(record)?);
             Some(())
@@ -118,7 +126,7 @@ impl<E: Engine> Tables<E> {
     fn load(
         &mut self,
         what: &'static str,
-        range: &(Bound<Vec<u8>>, Bound<Vec<u8>>),
+        range: &Range,
         mut take: impl FnMut(&[u8], &[u8], &mut Self) -> Option<()>,
     ) -> Result<(), TableError<E::Error>> {
         let mut records = Vec::new();
@@ -135,7 +143,7 @@ impl<E: Engine> Tables<E> {
         Ok(())
     }
 
-    /// Applies the command at `index` of the log.
+    /// Applies the version 1 command at `index` of the log.
     ///
     /// # Errors
     /// When the engine fails or returns damaged bytes. The replica must stop: going on with the
@@ -148,22 +156,63 @@ impl<E: Engine> Tables<E> {
         index: LogIndex,
         command: &Command,
     ) -> Result<Answer, TableError<E::Error>> {
+        let context =
+            Context { log_index: index.0, semantics: Semantics::V1, ..Context::default() };
+        let outcome = self.apply_with(context, |tables, draft| tables.evaluate(draft, command))?;
+        Ok(match outcome {
+            Some(Ok(answer)) => answer,
+            Some(Err(rejection)) => Answer::Refused(refusal_of(rejection)),
+            None => Answer::Repeated,
+        })
+    }
+
+    /// Applies the version 2 command at `index` of the log.
+    ///
+    /// # Errors
+    /// As [`Tables::apply`].
+    ///
+    /// # Panics
+    /// When called again after an error.
+    pub fn apply_v2(
+        &mut self,
+        index: LogIndex,
+        command: &v2::Command,
+    ) -> Result<v2::Answer, TableError<E::Error>> {
+        let v2::Command { now_unix_ms, index_lag_ms, ref operation } = *command;
+        let context =
+            Context { log_index: index.0, semantics: Semantics::V2, now_unix_ms, index_lag_ms };
+        let outcome =
+            self.apply_with(context, |tables, draft| tables.evaluate_v2(draft, operation));
+        Ok(match outcome? {
+            Some(answer) => answer.unwrap_or_else(v2::Answer::Rejected),
+            None => v2::Answer::Base(Answer::Repeated),
+        })
+    }
+
+    /// Applies what `evaluate` changes, or nothing if it rejects the command. `None` if the entry was
+    /// applied before.
+    fn apply_with<A>(
+        &mut self,
+        context: Context,
+        evaluate: impl FnOnce(&Self, &mut Draft) -> Result<A, Stop<E::Error>>,
+    ) -> Result<Option<Result<A, Rejection>>, TableError<E::Error>> {
         assert!(!self.failed, "apply after a failed apply would skip a log entry");
+        let index = LogIndex(context.log_index);
         if index.0 <= self.engine.applied() {
-            return Ok(Answer::Repeated);
+            return Ok(None);
         }
-        let mut draft = Draft::new(index.0);
-        let answer = match self.evaluate(&mut draft, command) {
-            Ok(answer) => Ok(answer),
-            Err(stop) => stop.refusal().map(|refusal| {
-                draft = Draft::new(index.0);
-                Answer::Refused(refusal)
+        let mut draft = Draft::new(context);
+        let answer = match evaluate(self, &mut draft) {
+            Ok(answer) => Ok(Ok(answer)),
+            Err(stop) => stop.rejection().map(|rejection| {
+                draft = Draft::new(context);
+                Err(rejection)
             }),
         };
         let outcome = answer.and_then(|answer| {
             draft.finish(|counted| self.count(counted));
             self.engine.apply(index.0, &draft.changes).map_err(TableError::Engine)?;
-            Ok(answer)
+            Ok(Some(answer))
         });
         self.failed = outcome.is_err();
         if outcome.is_ok() {
@@ -205,8 +254,13 @@ impl<E: Engine> Tables<E> {
     /// What a command changes, and its answer.
     fn evaluate(&self, draft: &mut Draft, command: &Command) -> Result<Answer, Stop<E::Error>> {
         let done = |()| Answer::Done;
+        let changed =
+            |table: ringleader_item::TableDetails| Answer::Changed(Box::new(table.report));
         match command {
-            Command::CreateTable(table) => self.create_table(draft, table),
+            Command::CreateTable(table) => {
+                self.create_table(draft, table, &TableOptions::default())?;
+                Ok(Answer::Created(table.clone()))
+            }
             Command::Put(put) => self.write(draft, &ItemWrite::of_put(put)).map(Answer::Written),
             Command::Delete(delete) => {
                 self.write(draft, &ItemWrite::of_delete(delete)).map(Answer::Written)
@@ -218,23 +272,51 @@ impl<E: Engine> Tables<E> {
             Command::Transact { write, fingerprint, now_unix_ms } => {
                 self.transact(draft, write, *fingerprint, *now_unix_ms)
             }
-            Command::UpdateTable(update) => self.update_table(draft, update),
-            Command::DeleteTable(name) => self.delete_table(draft, name),
+            Command::UpdateTable(update) => {
+                self.update_table(draft, &update.clone().into()).map(changed)
+            }
+            Command::DeleteTable(name) => self.delete_table(draft, name).map(changed),
             Command::Tag(tag) => self.tag(draft, tag),
             Command::Untag(untag) => self.untag(draft, untag),
             Command::UpdateTimeToLive(update) => self.update_time_to_live(draft, update),
-            Command::Follow { limit } => self.follow_notes(draft, *limit).map(done),
-            Command::Task { limit } => self.advance(draft, *limit).map(done),
+            Command::Follow { limit } => self.propagate(draft, *limit).map(done),
+            Command::Task { limit } => {
+                self.advance(draft, self.tasks.keys().next(), *limit).map(done)
+            }
             Command::Expire { table, items } => self.expire(draft, *table, items).map(done),
         }
     }
 
+    fn evaluate_v2(
+        &self,
+        draft: &mut Draft,
+        operation: &v2::Operation,
+    ) -> Result<v2::Answer, Stop<E::Error>> {
+        let table = match operation {
+            v2::Operation::Base(Command::DeleteTable(name)) => self.delete_table(draft, name)?,
+            v2::Operation::Base(command) => return self.evaluate(draft, command).map(Into::into),
+            v2::Operation::CreateTable(table) => self.create_table(draft, &table.0, &table.1)?,
+            v2::Operation::UpdateTable(change) => self.update_table(draft, change)?,
+            v2::Operation::Advance { task, limit } => {
+                self.advance(draft, Task::decode(task).as_ref(), *limit)?;
+                return Ok(v2::Answer::Base(Answer::Done));
+            }
+        };
+        Ok(v2::Answer::Table(Box::new(table)))
+    }
+
     /// Keeps in memory what the engine now holds.
     fn take_over(&mut self, draft: Draft) {
+        self.floors.update(draft.floors, &draft.changes);
+        if let Some(work) = draft.background {
+            self.turns.record(work);
+        }
         for (name, table) in draft.catalogue {
             let old = match table {
                 Some(table) => {
-                    self.names.insert(table.id, name.clone());
+                    if self.names.insert(table.id, name.clone()).is_none() {
+                        self.floors.forget(table.id);
+                    }
                     self.catalogue.insert(name, table);
                     None
                 }
@@ -245,26 +327,19 @@ impl<E: Engine> Tables<E> {
             }
         }
         for (task, cursor) in draft.tasks {
-            match cursor {
-                Some(cursor) => drop(self.tasks.insert(task, cursor)),
-                None => drop(self.tasks.remove(&task)),
+            if let Some(cursor) = cursor {
+                self.tasks.insert(task, cursor);
+            } else {
+                self.floors.forget(task.table);
+                self.tasks.remove(&task);
             }
         }
-        self.notes = (self.notes + u64::from(draft.followed)).saturating_sub(draft.caught_up);
+        let outbox_length = self.outbox_length + u64::from(draft.enqueued);
+        debug_assert!(draft.propagated <= outbox_length, "more propagated than was enqueued");
+        self.outbox_length = outbox_length.saturating_sub(draft.propagated);
         for (counted, count) in draft.counts {
             self.set_count(counted, count);
         }
-    }
-
-    /// What a leader should propose next of its own accord.
-    pub(crate) fn upkeep(&self, now_unix_s: u64) -> Result<Option<Command>, Stop<E::Error>> {
-        if self.notes > 0 {
-            return Ok(Some(Command::Follow { limit: FOLLOWED_MAX }));
-        }
-        if !self.tasks.is_empty() {
-            return Ok(Some(Command::Task { limit: TASK_KEYS_MAX }));
-        }
-        self.due(now_unix_s)
     }
 
     /// Makes everything applied so far durable, and returns its index.
@@ -340,11 +415,11 @@ impl<E: Engine> Tables<E> {
         &self.engine
     }
 
-    pub(crate) fn find(&self, table: &TableName) -> Result<&TableDescription, Refusal> {
+    pub(crate) fn find(&self, table: &TableName) -> Result<&Table, Refusal> {
         self.catalogue.get(table).ok_or_else(|| Refusal::TableNotFound(table.clone()))
     }
 
-    pub(crate) fn by_id(&self, id: TableId) -> Option<&TableDescription> {
+    pub(crate) fn by_id(&self, id: TableId) -> Option<&Table> {
         self.catalogue.get(self.names.get(&id)?)
     }
 
@@ -366,7 +441,7 @@ impl<E: Engine> Tables<E> {
 
     /// All tables in the order of their names.
     pub(crate) fn descriptions(&self) -> impl Iterator<Item = &TableDescription> {
-        self.catalogue.values()
+        self.catalogue.values().map(|table| &table.description)
     }
 
     pub(crate) fn tasks_of(&self, table: TableId) -> impl Iterator<Item = Task> {
@@ -375,10 +450,6 @@ impl<E: Engine> Tables<E> {
 
     pub(crate) fn has_task(&self, task: &Task) -> bool {
         self.tasks.contains_key(task)
-    }
-
-    pub(crate) fn first_task(&self) -> Option<(&Task, &[u8])> {
-        self.tasks.first_key_value().map(|(task, cursor)| (task, cursor.as_slice()))
     }
 
     /// Whether an index does not show all items yet.

@@ -1,16 +1,18 @@
-//! Long tasks: filling a new index, emptying a removed one, emptying a removed table, finding or
-//! forgetting the expiries of a whole table. Each is done in parts, a command each, so that none keeps
-//! a replica busy; where it stands is a record like any other. Tasks are done one after the other.
+//! Background tasks: backfilling a new index, emptying a deleted index or table, and finding or
+//! forgetting the expiries of a whole table. Each is done in parts, a command each, so that none keeps a
+//! replica busy; its cursor is a record like any other.
 //!
-//! Writes go on meanwhile. A task that fills looks at each item once, in the order of keys; what is
-//! written in front of it, it will meet; what is written behind it, the write itself has shown to the
-//! index (by a note) or to the expiries.
+//! Writes go on meanwhile. A backfill looks at each item once, in the order of keys. It will meet what is
+//! written ahead of its cursor, and a write behind the cursor maintains the index or the expiries itself.
 
 use crate::draft::Draft;
-use crate::follow::COMMAND_BYTES_MAX;
+use crate::floors::Queue;
+use crate::index_entry::Version;
+use crate::limits::BACKGROUND_BYTES_MAX;
+use crate::maintenance::Work;
 use crate::stop::Stop;
 use crate::{TableError, Tables, expiry, layout};
-use ringleader_item::{IndexName, PackedItem, TableDescription, TableId};
+use ringleader_item::{IndexName, PackedItem, Refusal, TableDescription, TableId};
 use ringleader_storage::engine::Engine;
 use std::ops::Bound;
 
@@ -75,24 +77,37 @@ struct Met {
 }
 
 impl<E: Engine> Tables<E> {
-    /// Does a part of the first task.
-    pub(crate) fn advance(&self, draft: &mut Draft, limit: u32) -> Result<(), Stop<E::Error>> {
-        let Some((task, cursor)) = self.first_task() else { return Ok(()) };
-        let limit = limit as usize;
-        let next = match (&task.kind, self.by_id(task.table)) {
-            (TaskKind::EmptyTable, _) => {
-                self.empty(draft, &layout::everything(task.table), limit)?
-            }
+    /// Does a part of a task, if there is such a task.
+    pub(crate) fn advance(
+        &self,
+        draft: &mut Draft,
+        task: Option<&Task>,
+        limit: u32,
+    ) -> Result<(), Stop<E::Error>> {
+        let Some((task, cursor)) = task.and_then(|task| self.tasks.get_key_value(task)) else {
+            return Ok(());
+        };
+        draft.background = Some(Work::Task(task.clone()));
+        let (id, limit) = (task.table, limit as usize);
+        let next = match (&task.kind, self.by_id(id)) {
+            (TaskKind::EmptyTable, _) => self.empty(draft, id, &layout::everything(id), limit)?,
             (TaskKind::EmptyIndex(name), _) => {
-                self.empty(draft, &[layout::index(task.table, name)], limit)?
+                self.empty(draft, id, &[layout::index(id, name)], limit)?
             }
             (TaskKind::EmptyExpiries, _) => {
-                self.empty(draft, &[layout::expiries(task.table)], limit)?
+                self.empty(draft, id, &[layout::expiries(id)], limit)?
             }
             (TaskKind::FillIndex(name), Some(table)) => {
                 let met = self.meet(table.id, cursor, limit)?;
+                let layout = table.definition.layout(&table.options, Some(name));
+                let layout = layout.expect("a backfill ends when its index is deleted");
                 for (_, packed) in &met.items {
-                    self.put_entry(draft, table, name, packed, &packed.unpack())?;
+                    let key = table.definition.key_schema.key_of_item(packed);
+                    let key = key.map_err(Refusal::Key)?;
+                    let version = Version::new(table, packed);
+                    if let Some(entry) = version.entry_to_store(layout, &key, draft) {
+                        self.put_entry(draft, id, name, entry)?;
+                    }
                 }
                 met.next
             }
@@ -108,22 +123,31 @@ impl<E: Engine> Tables<E> {
         Ok(())
     }
 
-    /// Removes keys under these prefixes; somewhere to go on if that was not all.
-    fn empty(
+    /// Deletes keys under these prefixes. Returns the task's next cursor if that was not all.
+    pub(crate) fn empty(
         &self,
         draft: &mut Draft,
+        table: TableId,
         prefixes: &[Vec<u8>],
         limit: usize,
     ) -> Result<Option<Vec<u8>>, Stop<E::Error>> {
-        let mut left = limit;
+        let (mut left, mut bytes) = (limit, 0);
+        // A table that was created again with the same id writes to these ranges.
+        let is_written = prefixes.len() > 1 && self.by_id(table).is_some();
         for prefix in prefixes {
-            self.visit(&layout::under(prefix), &mut |key, _| {
+            let queue = Queue::Deleted(table, prefix.clone());
+            let mut last = None;
+            self.visit(&self.floors.under(&queue, prefix), &mut |key, value| {
                 if left > 0 {
                     draft.delete(key.to_vec());
+                    last = Some(key.to_vec());
                 }
-                left = left.saturating_sub(1);
+                bytes += value.len();
+                let is_full = !draft.is_v1() && bytes >= 16 * BACKGROUND_BYTES_MAX;
+                left = if is_full { 0 } else { left.saturating_sub(1) };
                 Ok(left > 0)
             })?;
+            draft.floors.extend(last.filter(|_| !is_written).map(|last| (queue, last)));
             if left == 0 {
                 return Ok(Some(Vec::new()));
             }
@@ -146,12 +170,12 @@ impl<E: Engine> Tables<E> {
                 Ok(item) => items.push((key.to_vec(), item)),
                 Err(_) => damaged = Some(key.to_vec()),
             }
-            Ok(damaged.is_none() && items.len() < limit && bytes < COMMAND_BYTES_MAX)
+            Ok(damaged.is_none() && items.len() < limit && bytes < BACKGROUND_BYTES_MAX)
         })?;
         if let Some(key) = damaged {
             return Err(TableError::Damaged { what: "item", key }.into());
         }
-        let stopped = items.len() >= limit || bytes >= COMMAND_BYTES_MAX;
+        let stopped = items.len() >= limit || bytes >= BACKGROUND_BYTES_MAX;
         let next = items.last().map(|(key, _)| key.clone()).filter(|_| stopped);
         Ok(Met { items, next })
     }
@@ -160,7 +184,7 @@ impl<E: Engine> Tables<E> {
 fn find_expiries(draft: &mut Draft, table: &TableDescription, items: &[(Vec<u8>, PackedItem)]) {
     let Some(attribute) = &table.expiry_attribute else { return };
     for (engine_key, packed) in items {
-        if let Some(seconds) = expiry::seconds(&packed.unpack(), attribute) {
+        if let Some(seconds) = expiry::seconds(packed.get(attribute).as_ref()) {
             let key = layout::expiry(table.id, seconds, layout::key_of(engine_key));
             draft.put(key, Vec::new());
         }

@@ -1,19 +1,21 @@
-//! Writing one item, and everything that follows from it: local indexes, the note for the global
-//! ones, the expiry, the size of the item collection.
+//! Writing one item, and maintaining the records derived from it: index entries, the expiry record and
+//! the size of its item collection.
 
+use crate::catalogue::Table;
 use crate::counts::{Change as CountChange, Counted};
 use crate::draft::Draft;
+use crate::index_entry::{EntryChange, Version};
 use crate::stop::Stop;
 use crate::{Tables, Written, expiry, layout};
 use ringleader_item::capacity::{IndexChange, Price};
+use ringleader_item::key::KeyError;
 use ringleader_item::{
-    AttributeValue, Condition, Consumed, ConsumedKind, Delete, IndexName, Item, ItemCollection,
-    Key, PackedItem, Put, Refusal, ReturnCapacity, ReturnMetrics, ReturnOld, ReturnValues, Source,
-    SourceKind, TableDescription, TableName, Units, Update, UpdateProgram,
+    Condition, Consumed, ConsumedKind, Delete, IndexName, Item, ItemCollection, Key, PackedItem,
+    Put, Refusal, ReturnCapacity, ReturnMetrics, ReturnOld, ReturnValues, SourceKind, TableId,
+    TableName, Units, Update, UpdateProgram,
 };
 use ringleader_storage::engine::Engine;
 use std::borrow::Cow;
-use std::collections::BTreeMap;
 
 /// Bytes that the items of one partition key may have in a table with local secondary indexes,
 /// entries of the indexes included.
@@ -91,57 +93,12 @@ fn of_old(returns: ReturnOld) -> ReturnValues {
     }
 }
 
-/// An item before and after a write, where something follows from it.
-struct Followed<'t> {
-    table: &'t TableDescription,
+/// An item before and after a write to a table that has derived records.
+struct ItemChange<'t> {
+    table: &'t Table,
     key: &'t Key,
     before: Option<Version<'t>>,
     after: Option<Version<'t>>,
-}
-
-/// An item in both forms.
-struct Version<'t> {
-    packed: &'t PackedItem,
-    item: Item,
-}
-
-impl<'t> Version<'t> {
-    fn new(packed: &'t PackedItem) -> Self {
-        Self { packed, item: packed.unpack() }
-    }
-}
-
-/// What an index holds of an item.
-#[derive(PartialEq, Eq)]
-pub(crate) struct Entry {
-    pub(crate) place: Vec<u8>,
-    pub(crate) packed: PackedItem,
-    /// Bytes that it counts.
-    pub(crate) size: usize,
-}
-
-impl Entry {
-    pub(crate) fn new(
-        source: &Source<'_>,
-        packed: &PackedItem,
-        item: &Item,
-        table: &TableDescription,
-    ) -> Option<Self> {
-        let schema = &table.definition.key_schema;
-        let place = source.place(packed, schema)?;
-        let held = source.entry(item, schema)?;
-        Some(Self { place, packed: PackedItem::pack(&held), size: held.size() })
-    }
-}
-
-/// How a write changes an index.
-fn change_of(before: Option<&Entry>, after: Option<&Entry>) -> IndexChange {
-    match (before, after) {
-        (None, None) => IndexChange::None,
-        (Some(before), Some(after)) if before == after => IndexChange::None,
-        (Some(before), Some(after)) if before.place != after.place => IndexChange::Moved,
-        _ => IndexChange::InPlace,
-    }
 }
 
 impl<E: Engine> Tables<E> {
@@ -155,7 +112,7 @@ impl<E: Engine> Tables<E> {
         let schema = &table.definition.key_schema;
         let key = match (&write.intent, write.key) {
             (Intent::Put(item), _) => {
-                table.definition.check_index_keys(item).map_err(Refusal::Key)?;
+                table.check_index_keys(item).map_err(Refusal::Key)?;
                 schema.key_of_item(item)
             }
             (Intent::Delete | Intent::Update { .. }, key) => {
@@ -167,11 +124,11 @@ impl<E: Engine> Tables<E> {
             program.check_key(schema).map_err(Refusal::Update)?;
         }
         let engine_key = layout::item(table.id, &key);
-        let has_followers = has_followers(table);
+        let has_derived_records = has_derived_records(table);
         let is_update = matches!(write.intent, Intent::Update { .. });
         // Most writes only need to know how large the item was.
         let is_read = is_update
-            || has_followers
+            || has_derived_records
             || write.condition.is_some()
             || write.returns != ReturnValues::None;
         let (before, size_before) = if is_read {
@@ -181,13 +138,20 @@ impl<E: Engine> Tables<E> {
         } else {
             (None, self.stored_size(&engine_key)?)
         };
-        if write.condition.is_some_and(|condition| !condition.holds_packed(before.as_ref())) {
+        if write.price == Price::Transaction {
+            charge(draft, before.as_ref(), write.condition, is_update)?;
+        }
+        let semantics = draft.context.semantics;
+        if write.condition.is_some_and(|it| !it.holds_packed_under(semantics, before.as_ref())) {
             let old = before.filter(|_| write.on_failure == ReturnOld::AllOld);
             return Err(Refusal::ConditionFailed { old }.into());
         }
-        let after = after(write, before.as_ref())?;
-        if is_update && let Some(after) = &after {
-            table.definition.check_index_keys(after).map_err(Refusal::Key)?;
+        let after = after(draft, write, before.as_ref())?;
+        if let (Intent::Update { program, .. }, Some(after)) = (&write.intent, &after) {
+            check_updated_keys(draft, table, program, after)?;
+            if write.price == Price::Transaction {
+                charge(draft, Some(after), None, true)?;
+            }
         }
         match &after {
             Some(item) => draft.put(engine_key, item.as_bytes().to_vec()),
@@ -204,89 +168,100 @@ impl<E: Engine> Tables<E> {
             };
             written.consumed = Consumed::new(write.table, kind, units, write.capacity);
         }
-        if has_followers {
-            let followed = Followed {
+        if has_derived_records {
+            let change = ItemChange {
                 table,
                 key: &key,
-                before: before.as_ref().map(Version::new),
-                after: after.as_deref().map(Version::new),
+                before: before.as_ref().map(|item| Version::new(table, item)),
+                after: after.as_deref().map(|item| Version::new(table, item)),
             };
-            let bytes = self.follow(draft, &followed, write.price, written.consumed.as_mut())?;
+            // An index is not part of a transaction's two phases.
+            let price = if draft.is_v1() { write.price } else { Price::Plain };
+            let bytes = self.update_derived(draft, &change, price, written.consumed.as_mut())?;
             if let Some(bytes) = bytes.filter(|_| write.metrics == ReturnMetrics::Size) {
-                written.collection = collection_of(&followed, write.key, bytes);
+                written.collection = collection_of(&change, write.key, bytes);
             }
         }
         written.attributes = attributes(write, before, after);
         Ok(written)
     }
 
-    /// Removes an item that has expired, with all that follows.
+    /// Removes an item that has expired, with its derived records.
     pub(crate) fn remove(
         &self,
         draft: &mut Draft,
-        table: &TableDescription,
+        table: &Table,
         key: &Key,
         before: &PackedItem,
     ) -> Result<(), Stop<E::Error>> {
         draft.delete(layout::item(table.id, key));
         let change = CountChange::of_item(Some(before.size()), None);
         draft.count(Counted::table(table.id), change);
-        let followed = Followed { table, key, before: Some(Version::new(before)), after: None };
-        self.follow(draft, &followed, Price::Plain, None)?;
+        let before = Some(Version::new(table, before));
+        self.update_derived(
+            draft,
+            &ItemChange { table, key, before, after: None },
+            Price::Plain,
+            None,
+        )?;
         Ok(())
     }
 
-    /// Has indexes, expiry and collection follow a write. Returns the bytes of the collection, if
-    /// the table counts them.
-    fn follow(
+    /// Maintains indexes, the expiry record and the item collection, and adds what the indexes cost to
+    /// `consumed`. Returns the bytes of the collection, if the table counts them.
+    fn update_derived(
         &self,
         draft: &mut Draft,
-        write: &Followed<'_>,
+        write: &ItemChange<'_>,
         price: Price,
         mut consumed: Option<&mut Consumed>,
     ) -> Result<Option<u64>, Stop<E::Error>> {
-        let table = write.table;
-        let size = |version: &Option<Version<'_>>| version.as_ref().map_or(0, |it| it.item.size());
-        let (mut bytes_before, mut bytes_after) = (size(&write.before), size(&write.after));
-        let mut old_places = BTreeMap::new();
-        let mut global_changed = false;
-        for name in table.definition.index_names() {
-            let source = table.definition.source(Some(name)).expect("the name is its own");
-            let entry = |version: &Option<Version<'_>>| {
-                let version = version.as_ref()?;
-                Entry::new(&source, version.packed, &version.item, table)
+        let (table, key) = (write.table, write.key);
+        let size =
+            |version: &Option<Version<'_>>| version.as_ref().map_or(0, |it| it.packed.size());
+        let (mut removed, mut added) = (size(&write.before), size(&write.after));
+        let mut global = Vec::new();
+        for (name, layout) in table.definition.index_layouts(&table.options) {
+            let change = EntryChange {
+                before: write.before.as_ref().and_then(|it| it.entry(layout, key)),
+                after: write.after.as_ref().and_then(|it| it.entry_to_store(layout, key, draft)),
             };
-            let (before, after) = (entry(&write.before), entry(&write.after));
-            let change = change_of(before.as_ref(), after.as_ref());
+            let (kind, (before, after)) = (change.kind(), change.sizes());
             if let Some(consumed) = consumed.as_deref_mut() {
-                let size = |entry: &Option<Entry>| entry.as_ref().map(|entry| entry.size);
-                let units = Units::index_write(size(&before), size(&after), change, price);
-                account(consumed, source.kind, name, units);
+                account(
+                    consumed,
+                    layout.kind(),
+                    name,
+                    Units::index_write(before, after, kind, price),
+                );
             }
-            if source.kind == SourceKind::Local {
-                bytes_before += before.as_ref().map_or(0, |entry| entry.size);
-                bytes_after += after.as_ref().map_or(0, |entry| entry.size);
-                follow_locally(draft, table, name, change, (before, after));
-            } else if change != IndexChange::None {
-                global_changed = true;
-                if let Some(before) = before {
-                    old_places.insert(name.as_str().to_owned(), AttributeValue::B(before.place));
-                }
+            if layout.kind() == SourceKind::Local {
+                removed += before.unwrap_or(0);
+                added += after.unwrap_or(0);
+            }
+            match (kind, layout.kind()) {
+                (IndexChange::None, _) => {}
+                (_, SourceKind::Local) => update_local_index(draft, table.id, name, change),
+                _ => global.push((name, change)),
             }
         }
-        if global_changed {
-            draft.follow(&PackedItem::pack(&Item::from([
-                ("table", AttributeValue::B(table.id.0.to_be_bytes().to_vec())),
-                ("key", AttributeValue::B(write.key.as_bytes().to_vec())),
-                ("places", AttributeValue::M(old_places)),
-            ])));
-        }
-        follow_expiry(draft, write);
+        self.update_global_indexes(draft, table.id, key, global)?;
+        update_expiry(draft, write);
         if table.definition.local_indexes.is_empty() {
             return Ok(None);
         }
-        let (added, removed) = (bytes_after as u64, bytes_before as u64);
-        let key = layout::collection(table.id, write.key);
+        self.resize_collection(draft, write, added as u64, removed as u64).map(Some)
+    }
+
+    /// Returns the new size of the item's collection.
+    fn resize_collection(
+        &self,
+        draft: &mut Draft,
+        write: &ItemChange<'_>,
+        added: u64,
+        removed: u64,
+    ) -> Result<u64, Stop<E::Error>> {
+        let key = layout::collection(write.table.id, write.key);
         let present = match draft.collection(&key) {
             Some(bytes) => bytes,
             None => self.number(&key)?,
@@ -296,20 +271,62 @@ impl<E: Engine> Tables<E> {
             return Err(Refusal::ItemCollectionTooLarge.into());
         }
         draft.set_collection(key, bytes);
-        Ok(Some(bytes))
+        Ok(bytes)
     }
 }
 
 /// Whether anything but the item itself changes with a write.
-fn has_followers(table: &TableDescription) -> bool {
+fn has_derived_records(table: &Table) -> bool {
     let definition = &table.definition;
     !definition.local_indexes.is_empty()
         || !definition.global_indexes.is_empty()
         || table.expiry_attribute.is_some()
 }
 
+/// Adds to the work of a version 2 transaction what a part is about to do with an item.
+pub(crate) fn charge<E>(
+    draft: &mut Draft,
+    item: Option<&PackedItem>,
+    condition: Option<&Condition>,
+    is_update: bool,
+) -> Result<(), Stop<E>> {
+    if draft.is_v1() {
+        return Ok(());
+    }
+    let passes = 1 + usize::from(is_update) + condition.map_or(0, Condition::scans);
+    draft.work += passes * item.map_or(0, PackedItem::weight);
+    if draft.work > crate::limits::TRANSACTION_WORK_MAX {
+        return Err(Stop::invalid(
+            "The transaction has to process too many attribute values. Split it into smaller \
+             transactions.",
+        ));
+    }
+    Ok(())
+}
+
+/// Checks the index keys of an updated item. An item may be older than an index and violate its key
+/// schema; since version 2 its other attributes can still be updated.
+fn check_updated_keys<E>(
+    draft: &Draft,
+    table: &Table,
+    program: &UpdateProgram,
+    after: &PackedItem,
+) -> Result<(), Stop<E>> {
+    let is_written =
+        |name: &str| draft.is_v1() || program.actions().iter().any(|it| it.path().root == name);
+    match table.definition.check_written_index_keys(&table.options, after, &is_written) {
+        Err(KeyError::IndexEmpty { kind, .. }) if !draft.is_v1() => Err(Stop::invalid(format!(
+            "One or more parameter values are not valid. The update expression attempted to update \
+             a secondary index key to a value that is not supported. The AttributeValue for a key \
+             attribute cannot contain an empty {kind} value."
+        ))),
+        checked => Ok(checked.map_err(Refusal::Key)?),
+    }
+}
+
 /// The item after a write.
 fn after<'c>(
+    draft: &Draft,
     write: &ItemWrite<'c>,
     before: Option<&PackedItem>,
 ) -> Result<Option<Cow<'c, PackedItem>>, Refusal> {
@@ -318,7 +335,8 @@ fn after<'c>(
         Intent::Delete => None,
         Intent::Update { program, key } => {
             let before = before.map(PackedItem::unpack);
-            let after = program.apply(before.as_ref(), key).map_err(Refusal::Update)?;
+            let after = program.apply_under(draft.context.semantics, before.as_ref(), key);
+            let after = after.map_err(Refusal::Update)?;
             let nothing = before.is_none() && program.only_removes();
             (!nothing).then(|| Cow::Owned(PackedItem::pack(&after)))
         }
@@ -356,35 +374,31 @@ fn account(consumed: &mut Consumed, kind: SourceKind, name: &IndexName, units: U
     }
 }
 
-fn follow_locally(
+fn update_local_index(
     draft: &mut Draft,
-    table: &TableDescription,
+    table: TableId,
     name: &IndexName,
-    change: IndexChange,
-    (before, after): (Option<Entry>, Option<Entry>),
+    change: EntryChange<'_>,
 ) {
-    let prefix = layout::index(table.id, name);
+    let prefix = layout::index(table, name);
     let at = |place: &[u8]| [&prefix[..], place].concat();
-    if change == IndexChange::None {
-        return;
-    }
-    let size = |entry: &Option<Entry>| entry.as_ref().map(|entry| entry.size);
-    let count_change = CountChange::of_item(size(&before), size(&after));
-    draft.count(Counted::index(table.id, name), count_change);
+    let sizes = change.sizes();
+    draft.count(Counted::index(table, name), CountChange::of_item(sizes.0, sizes.1));
+    let EntryChange { before, after } = change;
     if let Some(before) = &before
         && after.as_ref().is_none_or(|after| after.place != before.place)
     {
         draft.delete(at(&before.place));
     }
     if let Some(after) = after {
-        draft.put(at(&after.place), after.packed.into_bytes());
+        draft.put(at(&after.place), after.packed.into_owned().into_bytes());
     }
 }
 
-fn follow_expiry(draft: &mut Draft, write: &Followed<'_>) {
+fn update_expiry(draft: &mut Draft, write: &ItemChange<'_>) {
     let Some(attribute) = &write.table.expiry_attribute else { return };
     let expiry =
-        |version: &Option<Version<'_>>| expiry::seconds(&version.as_ref()?.item, attribute);
+        |version: &Option<Version<'_>>| expiry::seconds(version.as_ref()?.keys.get(attribute));
     let (before, after) = (expiry(&write.before), expiry(&write.after));
     if before == after {
         return;
@@ -398,10 +412,10 @@ fn follow_expiry(draft: &mut Draft, write: &Followed<'_>) {
     }
 }
 
-fn collection_of(write: &Followed<'_>, key: Option<&Item>, bytes: u64) -> Option<ItemCollection> {
+fn collection_of(write: &ItemChange<'_>, key: Option<&Item>, bytes: u64) -> Option<ItemCollection> {
     let partition = &write.table.definition.key_schema.partition.name;
     let of_version = |version: &Option<Version<'_>>| {
-        version.as_ref().and_then(|version| version.item.get(partition).cloned())
+        version.as_ref().and_then(|version| version.keys.get(partition).cloned())
     };
     let value = key
         .and_then(|key| key.get(partition).cloned())

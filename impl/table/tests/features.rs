@@ -2,7 +2,11 @@
 #![allow(clippy::unwrap_used, reason = "a test may, and clippy sees only the functions marked so")]
 #![allow(clippy::wildcard_enum_match_arm, reason = "a test panics at what it does not expect")]
 
+#[path = "features/bounds.rs"]
+mod bounds;
 mod shop;
+#[path = "features/version_2.rs"]
+mod version_2;
 
 use ringleader_item::limits::PAGE_SIZE_MAX;
 use ringleader_item::{
@@ -56,7 +60,7 @@ fn an_item_that_changes_often_is_in_its_last_place_only() {
     for state in ["a", "b", "a", "c", "a"] {
         put_all(&mut tables, &[order("ann", 1, [("state", state.into())])]);
     }
-    // Three of five notes: already the present place, and no other that a later note removes.
+    // Three of five outbox entries: already the present place, and no other that a later one removes.
     run(&mut tables, &Command::Follow { limit: 3 });
     let at = |tables: &Tables<MemoryEngine>, state| {
         query_all(tables, query(Some("by-state"), "state", state)).len()
@@ -122,8 +126,8 @@ fn sort_keys_are_ordered_by_value_and_tested_by_ranges() {
 fn a_page_is_a_megabyte_before_filter_and_projection() {
     let mut tables = replica();
     let head = key("ann", 10).size() + "text".len();
-    // Eight of these are 1 MB to the byte.
-    let exact = "x".repeat(PAGE_SIZE_MAX / 8 - head);
+    // Eight of these, with what each costs beside its size, are just under 1 MB.
+    let exact = "x".repeat(PAGE_SIZE_MAX / 8 - head - 620);
     let all: Vec<_> =
         (10..28).map(|number| order("ann", number, [("text", exact.as_str().into())])).collect();
     put_all(&mut tables, &all);
@@ -408,6 +412,8 @@ fn the_answer_to_a_change_shows_what_comes_and_what_goes() {
     let going = told.indexes[&index("by-day")];
     assert_eq!((going.status, going.items), (TableStatus::Deleting, 1));
     assert_eq!(told.description.definition.global_indexes.len(), 2);
+    assert_eq!(report(&tables).unwrap().extent.status, TableStatus::Updating);
+    upkeep(&mut tables, 0);
     let after = report(&tables).unwrap();
     assert_eq!(after.extent.status, TableStatus::Active);
     assert_eq!(after.description.definition.global_indexes.len(), 1);

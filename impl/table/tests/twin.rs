@@ -5,14 +5,13 @@
 mod shop;
 
 use proptest::prelude::*;
-use ringleader_core::ids::LogIndex;
 use ringleader_item::{
     Action, AttributeValue, BatchWrite, BatchedWrite, IndexProjection, IndexUpdate, Item, KeyTest,
     PackedItem, Path, Refusal, ReturnCapacity, ReturnMetrics, ReturnOld, ReturnValues, Segment,
     TransactPart, TransactWrite, Update, UpdateProgram, UpdateTable, UpdateTimeToLive, ValueStep,
 };
 use ringleader_storage::engine::{Change, Engine};
-use ringleader_table::{Answer, Command, Found, Read};
+use ringleader_table::{Answer, Command, Found, Read, Tables, v2};
 use shop::*;
 use std::collections::BTreeMap;
 
@@ -195,7 +194,7 @@ fn shown(twin: &Twin, needed: &[&str], attributes: Option<&[&str]>) -> Vec<Item>
 }
 
 fn check_indexes(
-    tables: &ringleader_table::Tables<ringleader_storage::engine::MemoryEngine>,
+    tables: &Tables<ringleader_storage::engine::MemoryEngine>,
     twin: &Twin,
 ) -> Result<(), TestCaseError> {
     let all = |of| sorted(scan_all(tables, scan(Some(of), None)));
@@ -224,7 +223,7 @@ fn reindex(exists: bool) -> Command {
 /// `COUNT-1`: what is told of the table and its indexes is what the engine holds of them, also
 /// while they follow, are filled or emptied.
 fn check_counts(
-    tables: &ringleader_table::Tables<ringleader_storage::engine::MemoryEngine>,
+    tables: &Tables<ringleader_storage::engine::MemoryEngine>,
 ) -> Result<(), TestCaseError> {
     let Found::Table(report) = tables.read(&Read::Table(shop::name("orders"))).unwrap() else {
         panic!("the table is there")
@@ -248,6 +247,16 @@ fn check_counts(
     Ok(())
 }
 
+/// Applies a command in version 1, in version 2, or in version 2 with a lag, as `paths` says for its index.
+fn run_mixed<E: Engine>(tables: &mut Tables<E>, command: &Command, paths: &[u32]) -> v2::Answer {
+    let index = tables.applied().next();
+    let path = paths[usize::try_from(index.0).unwrap() % paths.len()];
+    let Some(lag) = path.checked_sub(1) else { return run(tables, command).into() };
+    let mut command = v2::Command::new(command.clone(), index.0);
+    command.index_lag_ms = lag;
+    tables.apply_v2(index, &command).unwrap()
+}
+
 proptest! {
     #![proptest_config(ProptestConfig { cases: 200, failure_persistence: None, ..Default::default() })]
 
@@ -255,7 +264,10 @@ proptest! {
     /// (`INDEX-1`); a second replica that reads the commands from their bytes and is opened again
     /// in the middle holds the same bytes (`TABLE-1`).
     #[test]
-    fn every_log_gives_the_twin(acts in prop::collection::vec(act(), 1..40), reopen in 0..40_usize) {
+    fn every_log_gives_the_twin(
+        acts in prop::collection::vec(act(), 1..40),
+        reopen in 0..40_usize, paths in prop::collection::vec(0..3_u32, 1..6),
+    ) {
         let (mut tables, mut second, mut twin) = (replica(), replica(), Twin::new());
         let expire = Command::UpdateTimeToLive(UpdateTimeToLive {
             table: name("orders"),
@@ -271,7 +283,7 @@ proptest! {
             let refused = apply(&mut twin, act);
             if let Act::Reindex(exists) = act {
                 let command = reindex(*exists);
-                run(&mut tables, &command);
+                run_mixed(&mut tables, &command, &paths);
                 log.push(command);
                 check_counts(&tables)?;
                 continue;
@@ -288,7 +300,7 @@ proptest! {
                     loop {
                         let found = tables.read(&Read::Upkeep { now_unix_s: *now }).unwrap();
                         let ringleader_table::Found::Upkeep(Some(next)) = found else { break };
-                        run(&mut tables, &next);
+                        run_mixed(&mut tables, &next, &paths);
                         commands.push(next);
                     }
                     log.extend(commands);
@@ -298,8 +310,8 @@ proptest! {
                 Act::Reindex(_) => unreachable!("it is done above"),
             };
             for command in commands {
-                let answer = run(&mut tables, &command);
-                prop_assert_eq!(matches!(answer, Answer::Refused(_)), refused, "{:?}", command);
+                let answer = run_mixed(&mut tables, &command, &paths);
+                prop_assert_eq!(matches!(answer, v2::Answer::Rejected(_)), refused, "{:?}", command);
                 log.push(command);
             }
             prop_assert_eq!(sorted(scan_all(&tables, scan(None, None))), shown(&twin, &[], None));
@@ -311,19 +323,19 @@ proptest! {
             let bytes = bincode::serde::encode_to_vec(command, wire).unwrap();
             let (read, _) = bincode::serde::decode_from_slice::<Command, _>(&bytes, wire).unwrap();
             prop_assert_eq!(&read, command);
-            second.apply(LogIndex(at as u64 + 3), &read).unwrap();
+            run_mixed(&mut second, &read, &paths);
             if at == reopen {
                 let engine = second.engine().clone();
-                second = ringleader_table::Tables::open(engine).unwrap();
+                second = Tables::open(engine).unwrap();
             }
         }
         prop_assert_eq!(contents(tables.engine()), contents(second.engine()));
-        upkeep(&mut tables, 0);
+        upkeep(&mut tables, 1);
         check_indexes(&tables, &twin)?;
         for (customer, order) in twin.clone().into_keys() {
             run(&mut tables, &delete(&customer, order));
         }
-        upkeep(&mut tables, 0);
+        upkeep(&mut tables, 1);
         // Nothing is left but the record of the table, and counts of nothing.
         check_counts(&tables)?;
         let left = contents(tables.engine());
@@ -385,7 +397,7 @@ fn what_was_not_counted_is_counted_at_the_start() {
     let forgotten: Vec<_> = counts.map(|key| Change::Delete { key }).collect();
     assert_eq!(forgotten.len(), 4, "the table and three indexes");
     engine.apply(engine.applied() + 1, &forgotten).unwrap();
-    let mut tables = ringleader_table::Tables::open(engine).unwrap();
+    let mut tables = Tables::open(engine).unwrap();
     check_counts(&tables).unwrap();
     run(&mut tables, &delete("ann", 1));
     check_counts(&tables).unwrap();

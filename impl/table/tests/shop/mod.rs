@@ -9,7 +9,7 @@ use ringleader_item::{
     TableDefinition, TableDescription, TableId, TableName,
 };
 use ringleader_storage::engine::{Engine, MemoryEngine};
-use ringleader_table::{Answer, Command, Found, Read, Tables, Written};
+use ringleader_table::{Answer, Command, Found, Read, Tables, Written, v2};
 use std::collections::BTreeMap;
 
 pub(crate) fn name(text: &str) -> TableName {
@@ -196,4 +196,20 @@ pub(crate) fn contents<E: Engine>(engine: &E) -> BTreeMap<Vec<u8>, Vec<u8>> {
     };
     engine.scan(everything, &mut visit).unwrap();
     all
+}
+
+/// Applies a command in version 2, at time 0.
+pub(crate) fn run_v2<E: Engine>(
+    tables: &mut Tables<E>,
+    operation: impl Into<v2::Operation>,
+) -> v2::Answer {
+    tables.apply_v2(tables.applied().next(), &v2::Command::new(operation, 0)).unwrap()
+}
+
+/// Applies the next version 2 background operation. False if none is due.
+pub(crate) fn maintain<E: Engine>(tables: &mut Tables<E>, now_unix_ms: u64) -> bool {
+    let found = tables.read_v2(&v2::Read::Maintenance { now_unix_ms }).unwrap();
+    let v2::Found::Maintenance(Some(operation)) = found else { return false };
+    tables.apply_v2(tables.applied().next(), &v2::Command::new(operation, now_unix_ms)).unwrap();
+    true
 }

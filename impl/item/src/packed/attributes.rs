@@ -1,0 +1,98 @@
+//! Working with the attributes of a packed item without unpacking their values.
+
+use super::{Container, PackedItem, PackedSink, Scalar, VERSION, push_bytes, push_varint};
+use std::collections::BTreeSet;
+
+/// The top-level attributes of a packed item, located once so that many selections are cheap.
+#[derive(Debug)]
+pub struct PackedAttributes<'p> {
+    /// In the order of their names.
+    attributes: Vec<Attribute<'p>>,
+}
+
+#[derive(Debug)]
+struct Attribute<'p> {
+    name: &'p str,
+    value: &'p [u8],
+    /// What name and value add to the item's size.
+    size: usize,
+}
+
+impl PackedItem {
+    /// How much work it is to unpack, copy or compare the item: one for each value in it, and one for
+    /// each 64 bytes.
+    #[must_use]
+    pub fn weight(&self) -> usize {
+        struct Values(usize);
+        impl PackedSink for Values {
+            fn name(&mut self, _: &[u8], _: bool) {
+                self.0 += 1;
+            }
+            fn element(&mut self, _: bool) {
+                self.0 += 1;
+            }
+            fn member(&mut self, _: Scalar<'_>, _: bool) {
+                self.0 += 1;
+            }
+            fn scalar(&mut self, _: Scalar<'_>) {}
+            fn begin(&mut self, _: Container) {}
+            fn end(&mut self, _: Container) {}
+        }
+        let mut values = Values(self.bytes.len() / 64);
+        self.tell(&mut values);
+        values.0
+    }
+
+    /// Its top-level attributes.
+    ///
+    /// # Panics
+    /// Never: the bytes were checked when this was built.
+    #[must_use]
+    pub fn attributes(&self) -> PackedAttributes<'_> {
+        let located = super::Reader::start(&self.bytes).and_then(|mut reader| {
+            let count = reader.count()?;
+            let locate = |_| {
+                let name = reader.text()?;
+                let start = reader.offset;
+                let size = name.len() + reader.skip_value(0)?;
+                Ok(Attribute { name, value: &self.bytes[start..reader.offset], size })
+            };
+            (0..count).map(locate).collect()
+        });
+        PackedAttributes {
+            attributes: located.expect("the bytes were checked when this was built"),
+        }
+    }
+}
+
+impl PackedAttributes<'_> {
+    /// The item that has only those of the attributes that are named.
+    #[must_use]
+    pub fn select<'n>(&self, names: impl Iterator<Item = &'n str>) -> PackedItem {
+        let find = |name| self.attributes.binary_search_by_key(&name, |it| it.name).ok();
+        let selected: BTreeSet<usize> = names.filter_map(find).collect();
+        let (mut bytes, mut size) = (vec![VERSION], 0);
+        push_varint(&mut bytes, selected.len() as u128);
+        for attribute in selected.into_iter().map(|at| &self.attributes[at]) {
+            push_bytes(&mut bytes, attribute.name.as_bytes());
+            bytes.extend_from_slice(attribute.value);
+            size += attribute.size;
+        }
+        PackedItem { bytes, size }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::{AttributeValue, Item, PackedItem};
+
+    #[test]
+    fn a_selection_is_the_packing_of_the_selected_attributes() {
+        let list = AttributeValue::L(vec![1_u64.into(), "é".into()]);
+        let item = Item::from([("a", "x".into()), ("b", list.clone()), ("c", true.into())]);
+        let packed = PackedItem::pack(&item);
+        let selected = packed.attributes().select(["c", "none", "b", "c"].into_iter());
+        assert_eq!(selected, PackedItem::pack(&Item::from([("b", list), ("c", true.into())])));
+        assert_eq!(packed.weight(), 5);
+    }
+}

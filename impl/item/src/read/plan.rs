@@ -1,0 +1,182 @@
+//! Planning a query or a scan: checking it against its table, and finding the range to read.
+
+use super::{KeyRange, Query, ReadError, Scan, Segment, Select, StoreRange};
+use crate::{
+    Condition, IndexName, IndexProjection, KeyLayout, Refusal, Rejection, Source, SourceKind,
+    TableDefinition, TableOptions,
+};
+use core::ops::Bound;
+
+/// What a query or a scan means for a table.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct PagePlan<'d> {
+    /// What to read.
+    pub layout: KeyLayout<'d>,
+    /// Where to read: keys of the table or entries of the index, the start taken into account.
+    pub range: StoreRange,
+    /// Whether an index entry does not suffice and the item must be read from the table. Only for
+    /// local indexes.
+    pub fetch: bool,
+}
+
+/// A [`PagePlan`] for a table without [`TableOptions`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ReadPlan<'d> {
+    /// What to read.
+    pub source: Source<'d>,
+    /// Where to read: keys of the table or entries of the index, the start taken into account.
+    pub range: StoreRange,
+    /// Whether an index entry does not suffice and the item must be read from the table. Only for
+    /// local indexes.
+    pub fetch: bool,
+}
+
+impl<'d> ReadPlan<'d> {
+    fn new(table: &'d TableDefinition, index: Option<&IndexName>, plan: PagePlan<'_>) -> Self {
+        let source = table.source(index).expect("the plan found the index");
+        Self { source, range: plan.range, fetch: plan.fetch }
+    }
+}
+
+/// The closest [`ReadError`] to why a plan failed.
+pub(super) fn read_error(rejection: Rejection) -> ReadError {
+    if let Rejection::Refused(Refusal::Read(error)) = rejection {
+        error
+    } else {
+        ReadError::KeyConditionNotSupported
+    }
+}
+
+impl Query {
+    /// Where to read in a table without options.
+    ///
+    /// # Errors
+    /// When the query does not fit the table.
+    pub fn plan<'d>(&self, table: &'d TableDefinition) -> Result<ReadPlan<'d>, ReadError> {
+        let options = TableOptions::default();
+        let plan = self.plan_page(table, &options).map_err(read_error)?;
+        Ok(ReadPlan::new(table, self.index.as_ref(), plan))
+    }
+
+    /// Where to read.
+    ///
+    /// # Errors
+    /// When the query does not fit the table.
+    pub fn plan_page<'d>(
+        &self,
+        table: &'d TableDefinition,
+        options: &'d TableOptions,
+    ) -> Result<PagePlan<'d>, Rejection> {
+        let layout = layout(table, options, self.index.as_ref(), self.consistent_read)?;
+        let (keys, leading) = self.condition.select(layout)?;
+        for root in self.filter.iter().flat_map(Condition::roots) {
+            if layout.attributes().any(|attribute| attribute.name == root) {
+                return Err(ReadError::FilterOnKey(root.to_owned()).into());
+            }
+        }
+        let fetch = self.select.fetch(layout, self.index.as_ref())?;
+        let mut range = match layout.kind() {
+            SourceKind::Table => keys.in_table(),
+            SourceKind::Local | SourceKind::Global => keys.in_index_after(&leading),
+        };
+        if let Some(start) = &self.start {
+            let place = layout.start(start)?;
+            if !within(&range, &place) {
+                return Err(ReadError::StartOutside.into());
+            }
+            let bound = Bound::Excluded(place);
+            if self.forward {
+                range.0 = bound;
+            } else {
+                range.1 = bound;
+            }
+        }
+        Ok(PagePlan { layout, range, fetch })
+    }
+}
+
+impl Scan {
+    /// Where to read in a table without options.
+    ///
+    /// # Errors
+    /// When the scan does not fit the table.
+    pub fn plan<'d>(&self, table: &'d TableDefinition) -> Result<ReadPlan<'d>, ReadError> {
+        let options = TableOptions::default();
+        let plan = self.plan_page(table, &options)?;
+        Ok(ReadPlan::new(table, self.index.as_ref(), plan))
+    }
+
+    /// Where to read.
+    ///
+    /// # Errors
+    /// When the scan does not fit the table.
+    pub fn plan_page<'d>(
+        &self,
+        table: &'d TableDefinition,
+        options: &'d TableOptions,
+    ) -> Result<PagePlan<'d>, ReadError> {
+        let layout = layout(table, options, self.index.as_ref(), self.consistent_read)?;
+        let fetch = self.select.fetch(layout, self.index.as_ref())?;
+        let mut range = (Bound::Unbounded, Bound::Unbounded);
+        if let Some(segment) = self.segment {
+            let tokens = segment.tokens();
+            range.0 = Bound::Included(tokens.start().to_be_bytes().to_vec());
+            if let Some(next) = tokens.end().checked_add(1) {
+                range.1 = Bound::Excluded(next.to_be_bytes().to_vec());
+            }
+        }
+        if let Some(start) = &self.start {
+            let place = layout.start(start)?;
+            if let Some(Segment { number, total }) = self.segment
+                && !within(&range, &place)
+            {
+                return Err(ReadError::StartSegment { number, total });
+            }
+            range.0 = Bound::Excluded(place);
+        }
+        Ok(PagePlan { layout, range, fetch })
+    }
+}
+
+fn within(range: &StoreRange, place: &[u8]) -> bool {
+    KeyRange { partition: Vec::new(), low: range.0.clone(), high: range.1.clone() }.contains(place)
+}
+
+fn layout<'d>(
+    table: &'d TableDefinition,
+    options: &'d TableOptions,
+    index: Option<&IndexName>,
+    consistent_read: bool,
+) -> Result<KeyLayout<'d>, ReadError> {
+    let missing = || ReadError::IndexNotFound(index.expect("only an index is missing").clone());
+    let layout = table.layout(options, index).ok_or_else(missing)?;
+    if layout.kind() == SourceKind::Global && consistent_read {
+        return Err(ReadError::ConsistentGlobal);
+    }
+    Ok(layout)
+}
+
+impl Select {
+    /// Whether returning this of an index entry needs the table's item.
+    fn fetch(&self, layout: KeyLayout<'_>, index: Option<&IndexName>) -> Result<bool, ReadError> {
+        let lacking: Vec<&str> = match self {
+            Self::Count | Self::AllProjected => return Ok(false),
+            Self::AllAttributes => match (layout.projection(), layout.kind(), index) {
+                (IndexProjection::All, ..) => return Ok(false),
+                (_, SourceKind::Global, Some(index)) => {
+                    return Err(ReadError::NotAllProjected(index.clone()));
+                }
+                _ => return Ok(true),
+            },
+            Self::Parts(parts) => parts.roots().filter(|root| !layout.holds(root)).collect(),
+        };
+        match index {
+            Some(index) if layout.kind() == SourceKind::Global && !lacking.is_empty() => {
+                let attributes = lacking.join(", ");
+                Err(ReadError::NotProjected { index: index.clone(), attributes })
+            }
+            _ => Ok(!lacking.is_empty()),
+        }
+    }
+}

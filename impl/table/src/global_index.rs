@@ -1,0 +1,233 @@
+//! Maintenance of global secondary indexes.
+//!
+//! A version 2 write updates them in its own log entry. A write goes through the *outbox* instead if it is
+//! of version 1, if the command asks for a lag, or if its log entry has already written many index bytes.
+//! A later command propagates the oldest outbox entries to the indexes.
+//!
+//! An outbox entry says where the item was in each index before the write. Propagating it removes these
+//! places and puts the item as it is *now*. That is right however often and by whichever path the item
+//! changed meanwhile: each write removes, or enqueues the removal of, the place of the version that it
+//! replaced. `INDEX-1`: with an empty outbox, each index holds exactly the entries of the table's items.
+
+use crate::catalogue::Table;
+use crate::counts::{Change as CountChange, Counted};
+use crate::draft::Draft;
+use crate::floors::Queue;
+use crate::index_entry::{Entry, EntryChange, Version};
+use crate::limits::{BACKGROUND_BYTES_MAX, INLINE_INDEX_BYTES_MAX, OUTBOX_ENTRIES_MAX};
+use crate::maintenance::Work;
+use crate::stop::Stop;
+use crate::{TableError, Tables, layout};
+use ringleader_item::{
+    AttributeValue, IndexName, Item, Key, PackedItem, Refusal, Rejection, SourceKind, TableId,
+};
+use ringleader_storage::engine::Engine;
+use std::collections::BTreeMap;
+
+/// A write that the global indexes of its table do not show yet.
+struct OutboxEntry {
+    table: TableId,
+    key: Vec<u8>,
+    places: BTreeMap<IndexName, Vec<u8>>,
+    /// When it may be propagated, in milliseconds since 1970; 0 for at once.
+    due_unix_ms: u64,
+}
+
+impl OutboxEntry {
+    fn encode(self) -> PackedItem {
+        let place = |(name, place): (IndexName, _)| (name.to_string(), AttributeValue::B(place));
+        let mut record = Item::from([
+            ("table", AttributeValue::B(self.table.0.to_be_bytes().to_vec())),
+            ("key", AttributeValue::B(self.key)),
+            ("places", AttributeValue::M(self.places.into_iter().map(place).collect())),
+        ]);
+        if self.due_unix_ms > 0 {
+            record.insert("due".into(), AttributeValue::B(self.due_unix_ms.to_be_bytes().to_vec()));
+        }
+        PackedItem::pack(&record)
+    }
+
+    fn decode(record: &[u8]) -> Option<Self> {
+        let item = PackedItem::from_bytes(record.to_vec()).ok()?;
+        let AttributeValue::B(table) = item.get("table")? else { return None };
+        let AttributeValue::B(key) = item.get("key")? else { return None };
+        let AttributeValue::M(places) = item.get("places")? else { return None };
+        let due_unix_ms = match item.get("due") {
+            None => 0,
+            Some(AttributeValue::B(due)) => u64::from_be_bytes(due.try_into().ok()?),
+            Some(_) => return None,
+        };
+        let place = |(name, place): (String, AttributeValue)| {
+            let AttributeValue::B(place) = place else { return None };
+            Some((IndexName::new(name).ok()?, place))
+        };
+        Some(Self {
+            table: TableId(u128::from_be_bytes(table.as_slice().try_into().ok()?)),
+            key,
+            places: places.into_iter().map(place).collect::<Option<_>>()?,
+            due_unix_ms,
+        })
+    }
+}
+
+/// Outbox entries with their engine keys.
+type Oldest = Vec<(Vec<u8>, OutboxEntry)>;
+
+impl<E: Engine> Tables<E> {
+    /// Applies to global indexes what a write changes in them, now or through the outbox.
+    pub(crate) fn update_global_indexes(
+        &self,
+        draft: &mut Draft,
+        table: TableId,
+        key: &Key,
+        changes: Vec<(&IndexName, EntryChange<'_>)>,
+    ) -> Result<(), Stop<E::Error>> {
+        if changes.is_empty() {
+            return Ok(());
+        }
+        let lag = u64::from(draft.context.index_lag_ms);
+        if !draft.is_v1() && lag == 0 && draft.index_bytes < INLINE_INDEX_BYTES_MAX {
+            for (name, EntryChange { before, after }) in changes {
+                let stays =
+                    |old: &Entry<'_>| after.as_ref().is_some_and(|it| it.place == old.place);
+                if let Some(before) = before.filter(|before| !stays(before)) {
+                    self.delete_entry(draft, table, name, &before.place)?;
+                }
+                if let Some(after) = after {
+                    self.put_entry(draft, table, name, after)?;
+                }
+            }
+            return Ok(());
+        }
+        if !draft.is_v1() && self.outbox_length >= OUTBOX_ENTRIES_MAX {
+            return Err(Rejection::IndexBacklog.into());
+        }
+        let old_place =
+            |(name, it): (&IndexName, EntryChange<'_>)| Some((name.clone(), it.before?.place));
+        let entry = OutboxEntry {
+            table,
+            key: key.as_bytes().to_vec(),
+            places: changes.into_iter().filter_map(old_place).collect(),
+            due_unix_ms: if lag == 0 { 0 } else { draft.context.now_unix_ms.saturating_add(lag) },
+        };
+        draft.enqueue(entry.encode());
+        Ok(())
+    }
+
+    /// Whether the oldest outbox entry may be propagated.
+    pub(crate) fn is_propagation_due(&self, now_unix_ms: u64) -> Result<bool, Stop<E::Error>> {
+        Ok(self.outbox_length > 0 && !self.oldest(1, now_unix_ms)?.is_empty())
+    }
+
+    /// The oldest outbox entries that are due: at most `limit`, where 0 counts as 1.
+    fn oldest(&self, limit: u32, now_unix_ms: u64) -> Result<Oldest, Stop<E::Error>> {
+        let mut entries = Vec::new();
+        self.visit(&self.floors.under(&Queue::Outbox, &layout::outbox()), &mut |key, record| {
+            let damaged = || TableError::Damaged { what: "outbox entry", key: key.to_vec() };
+            let entry = OutboxEntry::decode(record).ok_or_else(damaged)?;
+            if entry.due_unix_ms > now_unix_ms {
+                return Ok(false);
+            }
+            entries.push((key.to_vec(), entry));
+            Ok(entries.len() < limit as usize)
+        })?;
+        Ok(entries)
+    }
+
+    /// Propagates the oldest outbox entries, at most so many.
+    pub(crate) fn propagate(&self, draft: &mut Draft, limit: u32) -> Result<(), Stop<E::Error>> {
+        draft.background = Some(Work::Propagate);
+        let now_unix_ms = if draft.is_v1() { u64::MAX } else { draft.context.now_unix_ms };
+        let (mut bytes, mut last) = (0, None);
+        for (key, entry) in self.oldest(limit, now_unix_ms)? {
+            if bytes + draft.index_bytes >= BACKGROUND_BYTES_MAX {
+                break;
+            }
+            if let Some(table) = self.by_id(entry.table) {
+                let read = self.propagate_entry(draft, table, &entry)?;
+                bytes += entry.key.len() + if draft.is_v1() { 0 } else { read };
+            }
+            draft.delete(key.clone());
+            draft.propagated += 1;
+            last = Some(key);
+        }
+        draft.floors.extend(last.map(|key| (Queue::Outbox, key)));
+        Ok(())
+    }
+
+    /// Returns the bytes of the item that it read.
+    fn propagate_entry(
+        &self,
+        draft: &mut Draft,
+        table: &Table,
+        pending: &OutboxEntry,
+    ) -> Result<usize, Stop<E::Error>> {
+        let stored = self.stored(&[&layout::items(table.id)[..], &pending.key].concat())?;
+        let key = stored.as_ref().map(|item| table.definition.key_schema.key_of_item(item));
+        let key = key.transpose().map_err(Refusal::Key)?;
+        let present = stored.as_ref().map(|item| Version::new(table, item)).zip(key);
+        let layouts = table.definition.index_layouts(&table.options);
+        for (name, layout) in layouts.filter(|(_, layout)| layout.kind() == SourceKind::Global) {
+            if let Some(place) = pending.places.get(name) {
+                self.delete_entry(draft, table.id, name, place)?;
+            }
+            if let Some((version, key)) = &present
+                && let Some(entry) = version.entry_to_store(layout, key, draft)
+            {
+                self.put_entry(draft, table.id, name, entry)?;
+            }
+        }
+        Ok(stored.as_ref().map_or(0, |item| item.as_bytes().len()))
+    }
+
+    /// Puts an entry into a global index.
+    pub(crate) fn put_entry(
+        &self,
+        draft: &mut Draft,
+        table: TableId,
+        name: &IndexName,
+        entry: Entry<'_>,
+    ) -> Result<(), Stop<E::Error>> {
+        let key = [&layout::index(table, name)[..], &entry.place].concat();
+        self.count_entry(draft, Counted::index(table, name), &key, Some(entry.packed.size()))?;
+        let value = entry.packed.into_owned().into_bytes();
+        draft.index_bytes += key.len() + value.len();
+        draft.put(key, value);
+        Ok(())
+    }
+
+    fn delete_entry(
+        &self,
+        draft: &mut Draft,
+        table: TableId,
+        name: &IndexName,
+        place: &[u8],
+    ) -> Result<(), Stop<E::Error>> {
+        let key = [&layout::index(table, name)[..], place].concat();
+        let removed = self.count_entry(draft, Counted::index(table, name), &key, None)?;
+        // Finding the size of a large entry is as much work as writing it.
+        if !draft.is_v1() {
+            draft.index_bytes += removed;
+        }
+        draft.delete(key);
+        Ok(())
+    }
+
+    /// Counts that an entry now has a size, or is gone, and returns its size before. It may have been
+    /// there or not: writes, the outbox and a backfill all meet in an index.
+    fn count_entry(
+        &self,
+        draft: &mut Draft,
+        counted: Counted,
+        key: &[u8],
+        after: Option<usize>,
+    ) -> Result<usize, Stop<E::Error>> {
+        let before = match draft.entry(key) {
+            Some(size) => *size,
+            None => self.stored_size(key)?,
+        };
+        draft.set_entry(key.to_vec(), after);
+        draft.count(counted, CountChange::of_item(before, after));
+        Ok(before.unwrap_or(0))
+    }
+}

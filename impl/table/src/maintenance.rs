@@ -1,0 +1,98 @@
+//! Which background work a leader should propose next: propagating the outbox to global indexes, a part
+//! of a task, or removing expired items.
+//!
+//! The three kinds take turns, and so do the tasks and the tables with expired items, so that steady work
+//! of one kind starves no other. Whose turn it is affects only what is proposed, never what a command
+//! does, so it is kept in memory.
+
+use crate::limits::{PROPAGATED_MAX, TASK_KEYS_MAX};
+use crate::stop::Stop;
+use crate::task::Task;
+use crate::v2::Operation;
+use crate::{Command, Tables};
+use ringleader_item::TableId;
+use ringleader_storage::engine::Engine;
+use std::ops::Bound;
+
+/// A part of background work that was applied.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Work {
+    Propagate,
+    Task(Task),
+    Expire(TableId),
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Kind {
+    Propagate,
+    Task,
+    #[default]
+    Expire,
+}
+
+/// What had its turn last.
+#[derive(Debug, Default)]
+pub(crate) struct Turns {
+    kind: Kind,
+    task: Option<Task>,
+    expired: Option<TableId>,
+}
+
+impl Turns {
+    pub(crate) fn record(&mut self, work: Work) {
+        match work {
+            Work::Propagate => self.kind = Kind::Propagate,
+            Work::Task(task) => (self.kind, self.task) = (Kind::Task, Some(task)),
+            Work::Expire(table) => (self.kind, self.expired) = (Kind::Expire, Some(table)),
+        }
+    }
+}
+
+impl<E: Engine> Tables<E> {
+    /// The next background operation that is due.
+    pub(crate) fn maintenance(
+        &self,
+        now_unix_ms: u64,
+    ) -> Result<Option<Operation>, Stop<E::Error>> {
+        let kinds = match self.turns.kind {
+            Kind::Expire => [Kind::Propagate, Kind::Task, Kind::Expire],
+            Kind::Propagate => [Kind::Task, Kind::Expire, Kind::Propagate],
+            Kind::Task => [Kind::Expire, Kind::Propagate, Kind::Task],
+        };
+        for kind in kinds {
+            let due = match kind {
+                Kind::Propagate => self
+                    .is_propagation_due(now_unix_ms)?
+                    .then(|| Command::Follow { limit: PROPAGATED_MAX }.into()),
+                Kind::Task => self.next_task().map(|task| Operation::Advance {
+                    task: task.engine_key(),
+                    limit: TASK_KEYS_MAX,
+                }),
+                Kind::Expire => self.due(now_unix_ms / 1_000, self.turns.expired)?.map(Into::into),
+            };
+            if due.is_some() {
+                return Ok(due);
+            }
+        }
+        Ok(None)
+    }
+
+    /// The same as a version 1 command, which can advance only the first task.
+    pub(crate) fn maintenance_v1(
+        &self,
+        now_unix_s: u64,
+    ) -> Result<Option<Command>, Stop<E::Error>> {
+        Ok(self.maintenance(now_unix_s.saturating_mul(1_000))?.map(|operation| {
+            let Operation::Base(command) = operation else {
+                return Command::Task { limit: TASK_KEYS_MAX };
+            };
+            command
+        }))
+    }
+
+    fn next_task(&self) -> Option<&Task> {
+        let after = self.turns.task.as_ref().map_or(Bound::Unbounded, Bound::Excluded);
+        let later = self.tasks.range((after, Bound::Unbounded));
+        later.chain(&self.tasks).next().map(|(task, _)| task)
+    }
+}

@@ -1,0 +1,262 @@
+//! No request has an unbounded answer or takes unbounded work, and no background work starves.
+
+use super::{expire, put_part, report, transaction, update};
+use crate::shop::*;
+use ringleader_item::{
+    Action, AttributeValue, CancellationReason, Condition, ConditionCheck, Get, IndexProjection,
+    IndexUpdate, Item, Operand, Path, Predicate, Refusal, Rejection, ReturnOld, Select, Step,
+    TableStatus, TransactGet, TransactPart, UpdateError, UpdateProgram, ValueStep,
+};
+use ringleader_storage::engine::{Change, Engine, MemoryEngine, StageError};
+use ringleader_table::{Answer, Command, Found, Read, Tables, v2};
+use std::cell::Cell;
+use std::collections::BTreeSet;
+use std::ops::Bound;
+
+/// What a frame can carry.
+const ANSWER_LENGTH_MAX: usize = 6 << 20;
+
+fn length(answer: &impl serde::Serialize) -> usize {
+    bincode::serde::encode_to_vec(answer, bincode::config::legacy()).unwrap().len()
+}
+
+fn large(number: i64) -> Item {
+    order("ann", number, [("text", "x".repeat(400_000).as_str().into()), ("price", 1_u64.into())])
+}
+
+/// An item whose stored form is twice its size.
+fn zeros(number: i64) -> Item {
+    order("ann", number, [("zeros", AttributeValue::L(vec![0_u64.into(); 200_000]))])
+}
+
+fn checks(count: i64, condition: &Condition) -> Command {
+    let check = |number| {
+        TransactPart::Check(ConditionCheck {
+            table: name("orders"),
+            key: key("ann", number),
+            condition: condition.clone(),
+            return_values_on_failure: ReturnOld::AllOld,
+        })
+    };
+    transaction((0..count).map(check).collect(), None, 0, 0)
+}
+
+#[test]
+fn a_cancelled_transaction_returns_the_old_items_that_fit_an_answer() {
+    let mut tables = replica();
+    put_all(&mut tables, &(0..20).map(large).collect::<Vec<_>>());
+    let answer = run(&mut tables, &checks(20, &exists("none")));
+    assert!(length(&answer) <= ANSWER_LENGTH_MAX, "{}", length(&answer));
+    let Answer::Refused(Refusal::TransactionCancelled(reasons)) = &answer else { panic!() };
+    let has_item = |reason: &CancellationReason| match reason {
+        CancellationReason::ConditionalCheckFailed { item } => item.is_some(),
+        other => panic!("{other:?}"),
+    };
+    let expected = [[true; 15].as_slice(), &[false; 5]].concat();
+    assert_eq!(reasons.iter().map(has_item).collect::<Vec<_>>(), expected);
+    assert_eq!(run_v2(&mut tables, checks(20, &exists("none"))), answer.into());
+}
+
+#[test]
+fn items_fetched_for_a_local_index_count_towards_the_page() {
+    let mut tables = replica();
+    put_all(&mut tables, &(0..20).map(large).collect::<Vec<_>>());
+    let mut by_price = query(Some("by-price"), "customer", "ann");
+    by_price.select = Select::AllAttributes;
+    assert_eq!(page(&tables, &Read::Query(by_price.clone())).unwrap().count, 3);
+    assert_eq!(query_all(&tables, by_price).len(), 20);
+}
+
+#[test]
+fn millions_of_small_values_end_a_page_or_refuse_a_transaction() {
+    let mut tables = replica();
+    put_all(&mut tables, &(0..9).map(zeros).collect::<Vec<_>>());
+    let gets = (0..9).map(|number| Get::new(name("orders"), key("ann", number))).collect();
+    let all = Read::Moment(TransactGet { gets, capacity: ringleader_item::ReturnCapacity::None });
+    assert!(tables.read(&all).unwrap() == Found::Refused(Refusal::TransactionTooLarge));
+
+    let contains = Step::Test(Predicate::Contains {
+        container: Operand::Path(Path::attribute("zeros")),
+        content: Operand::Value(0_u64.into()),
+    });
+    let mut steps = vec![contains.clone()];
+    (0..20).for_each(|_| steps.extend([contains.clone(), Step::And]));
+    let costly = Condition::new(steps).unwrap();
+    assert_eq!(run_v2(&mut tables, checks(1, &costly)), super::all_written().into());
+    let answer = run_v2(&mut tables, checks(9, &costly));
+    assert!(matches!(answer, v2::Answer::Rejected(Rejection::Invalid(_))), "{answer:?}");
+
+    let mut filtered = query(None, "customer", "ann");
+    (filtered.filter, filtered.select) = (Some(costly), Select::Count);
+    let first = page(&tables, &Read::Query(filtered)).unwrap();
+    assert_eq!((first.count, first.last), (1, Some(key("ann", 0))));
+}
+
+#[test]
+fn an_update_is_refused_before_it_copies_a_large_attribute_many_times() {
+    let copy = |at| Action::Set {
+        path: Path::attribute(&format!("copy{at:03}")),
+        value: vec![ValueStep::Path(Path::attribute(if at < 499 { "text" } else { "none" }))],
+    };
+    let program = UpdateProgram::new((0..500).map(copy).collect()).unwrap();
+    // Had it gone on, it would have met the absent attribute.
+    assert!(program.apply(Some(&large(1)), &key("ann", 1)) == Err(UpdateError::TooLarge));
+}
+
+#[test]
+fn steady_writes_starve_neither_a_backfill_nor_expiry() {
+    let mut tables = replica();
+    run(&mut tables, &expire(true));
+    put_all(&mut tables, &[order("bob", 1, [("until", number(5))])]);
+    let index = global("by-note", "note", IndexProjection::All);
+    run(&mut tables, &Command::UpdateTable(update(vec![IndexUpdate::Create(index)])));
+    for number in 0..10 {
+        put_all(&mut tables, &[order("ann", number, [("state", "new".into())])]);
+        let Found::Upkeep(Some(next)) = tables.read(&Read::Upkeep { now_unix_s: 9 }).unwrap()
+        else {
+            panic!("nothing is due")
+        };
+        run(&mut tables, &next);
+    }
+    let status = report(&tables).unwrap().indexes[&crate::shop::index("by-note")].status;
+    assert_eq!(status, TableStatus::Active);
+    assert_eq!(query_all(&tables, query(None, "customer", "bob")), []);
+}
+
+#[test]
+fn emptying_a_large_table_does_not_hold_up_another_task() {
+    let mut tables = replica();
+    put_all(&mut tables, &(0..3_000).map(|number| key("ann", number)).collect::<Vec<_>>());
+    run(&mut tables, &Command::DeleteTable(name("orders")));
+    let mut later = shop();
+    later.id.0 += 1;
+    run(&mut tables, &Command::CreateTable(later));
+    let index = global("by-note", "note", IndexProjection::All);
+    run(&mut tables, &Command::UpdateTable(update(vec![IndexUpdate::Create(index)])));
+    assert!(maintain(&mut tables, 0) && maintain(&mut tables, 0));
+    let status = report(&tables).unwrap().indexes[&crate::shop::index("by-note")].status;
+    assert_eq!(status, TableStatus::Active);
+    assert!(maintain(&mut tables, 0), "the deleted table is not empty yet");
+}
+
+#[test]
+fn writes_are_throttled_while_the_outbox_is_full() {
+    let mut engine = MemoryEngine::new();
+    let entry =
+        |at: u32| Change::Put { key: [&[3][..], &at.to_be_bytes()].concat(), value: vec![] };
+    engine.apply(1, &(1..100_000).map(entry).collect::<Vec<_>>()).unwrap();
+    let mut tables = Tables::open(engine).unwrap();
+    run(&mut tables, &Command::CreateTable(shop()));
+    let mut lagging = |number| {
+        let mut command = v2::Command::new(put(&order("ann", number, [("state", "a".into())])), 0);
+        command.index_lag_ms = 1;
+        tables.apply_v2(tables.applied().next(), &command).unwrap()
+    };
+    assert!(matches!(lagging(1), v2::Answer::Base(Answer::Written(_))));
+    assert_eq!(lagging(2), v2::Answer::Rejected(Rejection::IndexBacklog));
+}
+
+/// An engine that never flushes, and counts the tombstones that scans have to pass.
+#[derive(Default)]
+struct Tombstones {
+    engine: MemoryEngine,
+    deleted: BTreeSet<Vec<u8>>,
+    passed: Cell<usize>,
+}
+
+type Bounds<'b> = (Bound<&'b [u8]>, Bound<&'b [u8]>);
+type Visit<'v> = &'v mut dyn FnMut(&[u8], &[u8]) -> bool;
+type Outcome<T> = Result<T, <MemoryEngine as Engine>::Error>;
+
+impl Engine for Tombstones {
+    type Error = <MemoryEngine as Engine>::Error;
+    type Snapshot = <MemoryEngine as Engine>::Snapshot;
+
+    fn scan(&self, range: Bounds<'_>, visit: Visit<'_>) -> Outcome<()> {
+        let mut stopped_at = None;
+        self.engine.scan(range, &mut |key, value| {
+            let goes_on = visit(key, value);
+            stopped_at = (!goes_on).then(|| key.to_vec());
+            goes_on
+        })?;
+        let end = stopped_at.as_deref().map_or(range.1, Bound::Included);
+        let passed = self.deleted.range::<[u8], _>((range.0, Bound::Unbounded));
+        let is_before_end = |key: &&Vec<u8>| match end {
+            Bound::Included(end) | Bound::Excluded(end) => key.as_slice() < end,
+            Bound::Unbounded => true,
+        };
+        self.passed.set(self.passed.get() + passed.take_while(is_before_end).count());
+        Ok(())
+    }
+
+    fn apply(&mut self, index: u64, changes: &[Change]) -> Outcome<()> {
+        let deletions = changes.iter().filter(|change| matches!(change, Change::Delete { .. }));
+        self.deleted.extend(deletions.map(|change| change.key().to_vec()));
+        self.engine.apply(index, changes)
+    }
+
+    fn look<T>(&self, key: &[u8], see: impl FnOnce(Option<&[u8]>) -> T) -> Outcome<T> {
+        self.engine.look(key, see)
+    }
+    fn scan_back(&self, range: Bounds<'_>, visit: Visit<'_>) -> Outcome<()> {
+        self.engine.scan_back(range, visit)
+    }
+    fn applied(&self) -> u64 {
+        self.engine.applied()
+    }
+    fn begin_checkpoint(&mut self) -> Outcome<()> {
+        self.engine.begin_checkpoint()
+    }
+    fn checkpointed(&mut self) -> Outcome<u64> {
+        self.engine.checkpointed()
+    }
+    fn checkpoint(&mut self) -> Outcome<u64> {
+        self.engine.checkpoint()
+    }
+    fn snapshot(&self) -> Outcome<Self::Snapshot> {
+        self.engine.snapshot()
+    }
+    fn stage(&mut self, part: u32, bytes: &[u8]) -> Result<(), StageError<Self::Error>> {
+        self.engine.stage(part, bytes)
+    }
+    fn finish_staging(&mut self, index: u64) -> Outcome<()> {
+        self.engine.finish_staging(index)
+    }
+    fn install(&mut self, index: u64) -> Outcome<()> {
+        self.engine.install(index)
+    }
+}
+
+#[test]
+fn consuming_a_queue_does_not_pass_what_was_consumed_again() {
+    const COUNT: i64 = 4_000;
+    let mut tables = Tables::open(Tombstones::default()).unwrap();
+    run(&mut tables, &Command::CreateTable(shop()));
+    run(&mut tables, &expire(true));
+    let is_linear = |tables: &Tables<Tombstones>, what: &str| {
+        let passed = tables.engine().passed.take();
+        assert!(i64::try_from(passed).unwrap() <= 3 * COUNT, "{what}: {passed} tombstones");
+    };
+    let expiring = |at| order("ann", at, [("state", "new".into()), ("until", number(5))]);
+    put_all(&mut tables, &(0..COUNT).map(expiring).collect::<Vec<_>>());
+    upkeep(&mut tables, 0);
+    is_linear(&tables, "outbox");
+    upkeep(&mut tables, 9);
+    is_linear(&tables, "expiry");
+    // An earlier time than any before is still found.
+    put_all(&mut tables, &[order("ann", 1, [("until", number(1))])]);
+    upkeep(&mut tables, 9);
+    assert_eq!(query_all(&tables, query(None, "customer", "ann")), []);
+    tables.engine().passed.take();
+
+    for at in 0..COUNT {
+        let (parts, token) = (vec![put_part(&key("bob", at))], at.to_string());
+        run(&mut tables, &transaction(parts, Some(&token), 0, at.unsigned_abs() * 600_000));
+    }
+    is_linear(&tables, "tokens");
+    run(&mut tables, &Command::DeleteTable(name("orders")));
+    // The first pass over each range meets what expired above.
+    upkeep(&mut tables, 9);
+    let passed = tables.engine().passed.take();
+    assert!(i64::try_from(passed).unwrap() <= 4 * COUNT, "deletion: {passed} tombstones");
+}
