@@ -1,6 +1,6 @@
 //! How long a log write takes while a checkpoint is being made, and how long otherwise.
 //!
-//! Question: does folding changes into the tree hold up the log, which everybody waits for? Workload:
+//! Question: does flushing changes into the tree hold up the log, which everybody waits for? Workload:
 //! a tree of a million keys with values of 100 bytes; commits of 64 records, each of which overwrites a
 //! random key; 100,000 changes, then a checkpoint of them while more come in, twelve times. Machine and
 //! noise: both use one disk, so that a slow neighbour is in both columns.
@@ -30,15 +30,15 @@ fn main() {
         Arc::new(DirectoryDisk::open(directory.path()).expect("a fresh directory is free"));
     let mut load = Load::new(&disk);
     let (mut inside, mut outside) = (Vec::new(), Vec::new());
-    let mut folding = Duration::ZERO;
+    let mut flushing = Duration::ZERO;
     for _ in 0..CHECKPOINTS {
         load.run(&mut outside, |_, changes| changes < CHANGES);
         let (start, target) = (Instant::now(), load.index);
         load.tree.begin_checkpoint().expect("the disk works");
         load.run(&mut inside, |tree, _| tree.checkpointed().expect("the disk works") < target);
-        folding += start.elapsed();
+        flushing += start.elapsed();
     }
-    println!("a checkpoint of {CHANGES} changes: {:?}", folding / CHECKPOINTS);
+    println!("a checkpoint of {CHANGES} changes: {:?}", flushing / CHECKPOINTS);
     let [inside, outside] = [("inside", inside), ("outside", outside)].map(|it| line(it.0, it.1));
     println!(
         "p99.9 inside: {:.1} times that outside",

@@ -8,10 +8,10 @@
 
 use criterion::{Criterion, Throughput};
 use redb::backends::InMemoryBackend;
-use ringleader_storage::engine::{Change, Engine, Folding, TreeEngine, TreeOptions};
+use ringleader_storage::engine::{Change, Engine, Flushing, TreeEngine, TreeOptions};
 
-/// Puts between two folds.
-const FOLDED: u64 = 10_000;
+/// Puts between two flushes.
+const FLUSHED: u64 = 10_000;
 
 /// Spread as tokens spread them.
 fn key(number: u64) -> Vec<u8> {
@@ -23,7 +23,7 @@ fn put(engine: &mut TreeEngine, keys: u64) {
     engine.apply(index, &[Change::Put { key: key(index % keys), value: vec![7; 100] }]).unwrap();
 }
 
-fn put_and_fold(engine: &mut TreeEngine, keys: u64, puts: u64) {
+fn put_and_flush(engine: &mut TreeEngine, keys: u64, puts: u64) {
     (0..puts).for_each(|_| put(engine, keys));
     engine.checkpoint().unwrap();
 }
@@ -31,16 +31,16 @@ fn put_and_fold(engine: &mut TreeEngine, keys: u64, puts: u64) {
 fn main() {
     let mut criterion = Criterion::default().sample_size(11).configure_from_args();
     for keys in [10_000, 1_000_000] {
-        let options = TreeOptions { folding: Folding::Inline, ..TreeOptions::default() };
+        let options = TreeOptions { folding: Flushing::Inline, ..TreeOptions::default() };
         let mut engine = TreeEngine::open_with_backend(InMemoryBackend::new(), options).unwrap();
-        put_and_fold(&mut engine, keys, keys);
+        put_and_flush(&mut engine, keys, keys);
         let mut group = criterion.benchmark_group(format!("{keys} keys"));
         let mut numbers = (0..keys).cycle();
         group.bench_function("get", |bench| {
             bench.iter(|| engine.get(&key(numbers.next().unwrap())).unwrap().unwrap());
         });
-        group.throughput(Throughput::Elements(FOLDED)).bench_function("put and fold", |bench| {
-            bench.iter(|| put_and_fold(&mut engine, keys, FOLDED));
+        group.throughput(Throughput::Elements(FLUSHED)).bench_function("put and flush", |bench| {
+            bench.iter(|| put_and_flush(&mut engine, keys, FLUSHED));
         });
         group.finish();
     }

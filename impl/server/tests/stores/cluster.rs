@@ -129,6 +129,10 @@ impl Cluster {
         body_of(response).map_err(|error| format!("{operation} at node {id}: {error}"))
     }
 
+    pub(crate) fn status(&self, id: usize) -> Result<Value, String> {
+        body_of(self.exchange(id, "GET /ringleader/status", "", ""))
+    }
+
     /// Retries a request, which must be idempotent, until it succeeds: there may be no leader yet.
     pub(crate) fn call(&self, id: usize, operation: &str, request: &Value) -> Value {
         eventually(|| self.ask(id, operation, request))

@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod cluster;
+mod damage;
 #[path = "../port/mod.rs"]
 mod port;
 mod rebuild;

@@ -3,10 +3,13 @@
 //! Durable writes go through a second descriptor opened with `O_DIRECT | O_DSYNC` (one system call,
 //! no copy in the page cache). Where the file system refuses direct writes (some network, overlay and
 //! memory file systems) the same bytes are written through the page cache and synced.
+//!
+//! The directory has mode 0700 and its files 0600, whatever the umask. A file from an earlier release
+//! gets that mode when it is opened; files that storage never opens are left alone.
 
-use std::fs::{File, OpenOptions, TryLockError};
+use std::fs::{DirBuilder, File, OpenOptions, Permissions, TryLockError};
 use std::io;
-use std::os::unix::fs::{FileExt, OpenOptionsExt};
+use std::os::unix::fs::{DirBuilderExt, FileExt, MetadataExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 
@@ -21,33 +24,62 @@ const LOCK_NAME: &str = "lock";
 /// Length, offset and address that every direct write is a multiple of. 4,096 serves all devices.
 const DIRECT_ALIGNMENT: usize = 4096;
 
-/// A directory of the file system.
+const DIRECTORY_MODE: u32 = 0o700;
+const FILE_MODE: u32 = 0o600;
+
+/// The sticky bit marks a directory that many users share, such as `/tmp`.
+const STICKY: u32 = 0o1000;
+
+/// Gives a file or directory this mode, unless it belongs to another user or is shared on purpose.
+fn make_private(file: &File, mode: u32) -> io::Result<()> {
+    let found = file.metadata()?;
+    let is_ours = found.uid() == rustix::process::geteuid().as_raw() && found.mode() & STICKY == 0;
+    if !is_ours || found.mode() & 0o777 == mode {
+        return Ok(());
+    }
+    file.set_permissions(Permissions::from_mode(mode)).or_else(|error| {
+        match Errno::from_io_error(&error) {
+            // Some file systems have no modes.
+            Some(Errno::PERM | Errno::OPNOTSUPP | Errno::NOSYS) => Ok(()),
+            _ => Err(error),
+        }
+    })
+}
+
+/// Opens a file for reading and writing. One that is created is private from the start.
+fn open_private(path: &Path, options: &mut OpenOptions) -> io::Result<File> {
+    let file = options.read(true).write(true).mode(FILE_MODE).open(path)?;
+    make_private(&file, FILE_MODE)?;
+    Ok(file)
+}
+
+/// A directory of the file system. It holds two descriptors.
 #[derive(Debug)]
 pub struct DirectoryDisk {
     path: PathBuf,
-    /// Never read: dropping it gives the directory back.
+    /// Kept open, so that syncing it cannot fail for lack of descriptors.
+    directory: File,
+    /// Dropping it unlocks the directory.
     _lock: File,
 }
 
 impl DirectoryDisk {
-    /// Opens a directory, creating it where it does not exist, and locks it.
+    /// Opens a directory, creating it if it does not exist, makes it private, and locks it.
     ///
     /// # Errors
     /// `ResourceBusy` when another process holds it, or what the file system reports.
     pub fn open(path: impl AsRef<Path>) -> io::Result<Self> {
         let path = path.as_ref().to_path_buf();
-        std::fs::create_dir_all(&path)?;
+        DirBuilder::new().recursive(true).mode(DIRECTORY_MODE).create(&path)?;
+        let directory = File::open(&path)?;
+        make_private(&directory, DIRECTORY_MODE)?;
         if let Some(parent) = path.parent().filter(|parent| !parent.as_os_str().is_empty()) {
             // The directory's own name must survive a crash as well as what is in it.
             File::open(parent)?.sync_all()?;
         }
-        let lock = OpenOptions::new()
-            .create(true)
-            .truncate(false)
-            .write(true)
-            .open(path.join(LOCK_NAME))?;
+        let lock = open_private(&path.join(LOCK_NAME), OpenOptions::new().create(true))?;
         match lock.try_lock() {
-            Ok(()) => Ok(Self { path, _lock: lock }),
+            Ok(()) => Ok(Self { path, directory, _lock: lock }),
             Err(TryLockError::WouldBlock) => Err(io::Error::new(
                 io::ErrorKind::ResourceBusy,
                 format!("{} is in use by another process", path.display()),
@@ -62,7 +94,7 @@ impl Disk for DirectoryDisk {
         let mut names = Vec::new();
         for entry in std::fs::read_dir(&self.path)? {
             let entry = entry?;
-            // What has no UTF-8 name, or is no file, is not ours.
+            // Storage creates only regular files with UTF-8 names.
             if let Ok(name) = entry.file_name().into_string()
                 && name != LOCK_NAME
                 && entry.file_type()?.is_file()
@@ -76,13 +108,13 @@ impl Disk for DirectoryDisk {
 
     fn create(&self, name: &str) -> io::Result<Arc<dyn DiskFile>> {
         let path = self.path.join(name);
-        let file = OpenOptions::new().read(true).write(true).create_new(true).open(&path)?;
+        let file = open_private(&path, OpenOptions::new().create_new(true))?;
         Ok(Arc::new(DirectoryFile { file, direct: OnceLock::new(), path }))
     }
 
     fn open(&self, name: &str) -> io::Result<Arc<dyn DiskFile>> {
         let path = self.path.join(name);
-        let file = OpenOptions::new().read(true).write(true).open(&path)?;
+        let file = open_private(&path, &mut OpenOptions::new())?;
         Ok(Arc::new(DirectoryFile { file, direct: OnceLock::new(), path }))
     }
 
@@ -95,7 +127,7 @@ impl Disk for DirectoryDisk {
     }
 
     fn sync_directory(&self) -> io::Result<()> {
-        File::open(&self.path)?.sync_all()
+        self.directory.sync_all()
     }
 }
 

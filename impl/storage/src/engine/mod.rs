@@ -31,6 +31,7 @@
 //! ```
 
 mod caught;
+mod checksum;
 mod memory;
 mod on_disk;
 mod snapshot;
@@ -41,7 +42,11 @@ use std::ops::Bound;
 pub use caught::caught;
 pub use memory::{MemoryEngine, MemoryError, MemorySnapshot};
 pub use snapshot::{Part, PartError};
-pub use tree::{Folding, TreeEngine, TreeError, TreeOptions, TreeSnapshot};
+pub use tree::{Flushing, TreeEngine, TreeError, TreeOptions, TreeSnapshot};
+
+/// The former name of [`Flushing`]. Unlike a type alias, a re-export lets programs import the variants.
+#[deprecated(note = "renamed to `Flushing`")]
+pub use tree::Flushing as Folding;
 
 /// One change to a key.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -72,7 +77,7 @@ impl Change {
 
 /// An ordered map of bytes that applies log entries.
 ///
-/// An implementation may fold, flush or compact inside `apply` and `checkpoint` or on a thread of its
+/// An implementation may flush or compact inside `apply` and `checkpoint` or on a thread of its
 /// own; a reader cannot tell. After an error it is unusable: the host stops, it does not retry.
 pub trait Engine {
     /// What the engine reports when it fails.

@@ -1,21 +1,28 @@
-//! A state on its way to another replica: parts of bytes, in the order of the keys.
+//! The encoding of a snapshot, which travels to another replica in parts, in key order.
 //!
 //! ```text
 //! offset  bytes  field (integers little endian)
-//!      0      1  version, 1
+//!      0      1  version, 1 or 2
 //!      1      4  key length k     \
-//!      5      4  value length v    | again and again,
-//!      9      k  key               | keys strictly ascending
+//!      5      4  value length v    | repeated, with
+//!      9      k  key               | strictly ascending keys
 //!    9+k      v  value            /
 //! ```
+//!
+//! In version 2 the last four bytes of each value are its checksum.
 
-/// Version of the parts.
-const VERSION: u8 = 1;
+use super::checksum;
+
+/// The version that every release reads.
+const PLAIN: u8 = 1;
+
+/// The version whose values end in a checksum.
+const WITH_CHECKSUMS: u8 = 2;
 
 /// The lengths before each key.
 const LENGTHS: usize = 8;
 
-/// Part of a state, as bytes.
+/// One part of a snapshot.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Part {
     /// Its encoded entries.
@@ -26,12 +33,12 @@ pub struct Part {
     pub is_last: bool,
 }
 
-/// Why bytes are no part of a state.
+/// Why bytes are not a valid part of a snapshot.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum PartError {
-    /// It was written by another version of this program.
-    #[error("part of a snapshot has version {found}, this program reads {VERSION}")]
+    /// It was written by a later release.
+    #[error("part of a snapshot has version {found}, this program reads 1 and 2")]
     Version {
         /// Its version.
         found: u8,
@@ -48,6 +55,12 @@ pub enum PartError {
         /// Where its entry begins.
         at: usize,
     },
+    /// An entry was damaged on its way.
+    #[error("part of a snapshot has an entry at byte {at} that fails its checksum")]
+    Checksum {
+        /// Where the entry begins.
+        at: usize,
+    },
 }
 
 /// Collects entries until they are enough for a part.
@@ -59,7 +72,14 @@ pub(super) struct PartWriter {
 
 impl PartWriter {
     pub(super) fn new(bytes_max: usize) -> Self {
-        Self { part: Part { bytes: vec![VERSION], last_key: None, is_last: true }, bytes_max }
+        Self { part: Part { bytes: vec![PLAIN], last_key: None, is_last: true }, bytes_max }
+    }
+
+    /// A writer for values that end in their checksum.
+    pub(super) fn with_checksums(bytes_max: usize) -> Self {
+        let mut writer = Self::new(bytes_max);
+        writer.part.bytes[0] = WITH_CHECKSUMS;
+        writer
     }
 
     /// Adds an entry. False if the part is long enough without it; the first one always fits.
@@ -88,14 +108,14 @@ impl PartWriter {
 /// A key and its value.
 pub(super) type Entry<'b> = (&'b [u8], &'b [u8]);
 
-/// The entries of a part, all of whose keys must be above `after`.
+/// The verified entries of a part, without checksums. All keys must be above `after`.
 pub(super) fn entries<'b>(
     bytes: &'b [u8],
     after: Option<&[u8]>,
 ) -> Result<Vec<Entry<'b>>, PartError> {
     let cut = PartError::Cut { length: bytes.len() };
     let Some((&version, mut rest)) = bytes.split_first() else { return Err(cut) };
-    if version != VERSION {
+    if version != PLAIN && version != WITH_CHECKSUMS {
         return Err(PartError::Version { found: version });
     }
     let mut entries: Vec<Entry<'b>> = Vec::new();
@@ -104,7 +124,10 @@ pub(super) fn entries<'b>(
         let key_length = take_length(&mut rest).ok_or_else(|| cut.clone())?;
         let value_length = take_length(&mut rest).ok_or_else(|| cut.clone())?;
         let key = take(&mut rest, key_length).ok_or_else(|| cut.clone())?;
-        let value = take(&mut rest, value_length).ok_or_else(|| cut.clone())?;
+        let mut value = take(&mut rest, value_length).ok_or_else(|| cut.clone())?;
+        if version == WITH_CHECKSUMS {
+            value = checksum::verify(key, value).ok_or(PartError::Checksum { at })?;
+        }
         if entries.last().map(|(last, _)| *last).or(after).is_some_and(|last| last >= key) {
             return Err(PartError::Order { at });
         }
@@ -165,6 +188,7 @@ mod tests {
         #[test]
         fn any_bytes_are_entries_or_an_error(bytes in prop::collection::vec(any::<u8>(), 0..80)) {
             match entries(&bytes, None) {
+                Ok(entries) if bytes[0] == WITH_CHECKSUMS => prop_assert!(entries.is_empty()),
                 Ok(entries) => {
                     let mut writer = PartWriter::new(usize::MAX);
                     for (key, value) in entries {

@@ -6,7 +6,7 @@
 //! sequence. Every group starts on a block boundary, so **no sector that holds an acknowledged record
 //! is ever written again**.
 //!
-//! Invariants, each with a test that fails without it (`tests/crash_matrix.rs`, `tests/damage.rs`):
+//! Invariants, each with a test that fails without it (in `tests/storage`):
 //!
 //! * `WAL-1` after any crash the recovered records are a contiguous prefix of the appended ones and
 //!   contain every record that a successful `commit` covered;

@@ -1,14 +1,34 @@
 //! Reading committed records by position, from any thread.
 
-use std::collections::BTreeMap;
+use std::collections::VecDeque;
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use super::error::{Damage, ReadError};
-use super::record::{self, Bad, Kind, View};
+use super::record::{self, Kind, View};
 use super::trimmer::Spares;
 use super::{BLOCK_LENGTH, Lsn, Options, files};
 use crate::disk::{Disk, DiskFile};
+
+/// Segments that are kept open for readers. Each holds one descriptor, or two if it has been written.
+const OPEN_SEGMENTS_MAX: usize = 4;
+
+/// The segments that were used last, by number, the most recent first.
+#[derive(Debug, Default)]
+struct OpenSegments(VecDeque<(u64, Arc<dyn DiskFile>)>);
+
+impl OpenSegments {
+    fn take(&mut self, number: u64) -> Option<Arc<dyn DiskFile>> {
+        let at = self.0.iter().position(|(its, _)| *its == number)?;
+        self.0.remove(at).map(|(_, file)| file)
+    }
+
+    fn put(&mut self, number: u64, file: Arc<dyn DiskFile>) {
+        self.take(number);
+        self.0.truncate(OPEN_SEGMENTS_MAX - 1);
+        self.0.push_front((number, file));
+    }
+}
 
 /// A committed record.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -28,8 +48,8 @@ pub(super) struct Shared {
     pub(super) options: Options,
     /// Locked for a copy or a store only, beside a read or a sync that takes far longer.
     extent: Mutex<Extent>,
-    /// Segments opened so far. A lock for the lookup only; reads run outside it.
-    segments: Mutex<BTreeMap<u64, Arc<dyn DiskFile>>>,
+    /// Locked for the lookup only; reads run outside the lock.
+    segments: Mutex<OpenSegments>,
     /// Locked for the whole of a trim.
     pub(super) spares: Mutex<Spares>,
 }
@@ -66,11 +86,17 @@ impl Shared {
 
     /// From here on the log begins with this segment.
     pub(super) fn publish_first(&self, first: u64) {
-        // A reader that got bytes of a recycled segment looks here after it got them, and finds
-        // that the segment is no part of the log.
+        // A reader that read from a recycled segment checks `first` afterwards, and so learns that the
+        // segment was trimmed.
+        let (before, end) = (self.first(), self.end());
+        assert!(first >= before, "WAL-7: a trimmed segment never comes back");
+        assert!(
+            files::segment_start(&self.options, first) <= end,
+            "WAL-7: the end is never trimmed"
+        );
         self.extent().first = first;
         let mut segments = self.segments.lock().expect("nothing panics under this lock");
-        segments.retain(|&number, _| number >= first);
+        segments.0.retain(|&(number, _)| number >= first);
     }
 
     /// What went wrong at a position, unless it was trimmed meanwhile.
@@ -84,22 +110,22 @@ impl Shared {
     }
 
     pub(super) fn publish_end(&self, end: Lsn) {
-        assert!(end >= self.end(), "what is durable stays durable");
+        assert!(end >= self.end(), "WAL-1: the durable end never moves back");
         self.extent().end = end;
     }
 
     pub(super) fn segment(&self, number: u64) -> io::Result<Arc<dyn DiskFile>> {
         let mut segments = self.segments.lock().expect("nothing panics under this lock");
-        if let Some(file) = segments.get(&number) {
-            return Ok(Arc::clone(file));
-        }
-        let file = self.disk.open(&files::segment_name(number))?;
-        segments.insert(number, Arc::clone(&file));
+        let file = match segments.take(number) {
+            Some(file) => file,
+            None => self.disk.open(&files::segment_name(number))?,
+        };
+        segments.put(number, Arc::clone(&file));
         Ok(file)
     }
 
     pub(super) fn keep_segment(&self, number: u64, file: Arc<dyn DiskFile>) {
-        self.segments.lock().expect("nothing panics under this lock").insert(number, file);
+        self.segments.lock().expect("nothing panics under this lock").put(number, file);
     }
 }
 
@@ -227,7 +253,7 @@ impl Records {
                         return Ok(Some(Record { lsn, stream, payload: payload.to_vec() }));
                     }
                 }
-                Err(bad) => return Err(self.reader.damaged(self.next, &describe(&bad))),
+                Err(bad) => return Err(self.reader.damaged(self.next, &bad.to_string())),
             }
         }
         Ok(None)
@@ -247,10 +273,6 @@ impl Iterator for Records {
         self.failed = matches!(next, Some(Err(_)));
         next
     }
-}
-
-fn describe(bad: &Bad) -> String {
-    bad.to_string()
 }
 
 /// Lengths below 1 GiB (checked when a log is opened) fit in memory sizes.

@@ -138,6 +138,11 @@ pub(super) fn recover(
         let SegmentEnd::Open { at, bad_at, bad } = scan.end else {
             continue;
         };
+        assert!(at <= bad_at, "WAL-2: the log is cut at the start of the incomplete group");
+        assert!(
+            last_group.as_ref().is_none_or(|(start, it)| start.0 + it.len() as u64 <= at.0),
+            "WAL-1: no complete group is cut"
+        );
         refuse_damage(disk, options, number, last, &bytes, at, bad_at, &bad)?;
         if let Some((start, group)) = &last_group {
             write_again(disk, options, *start, group)?;

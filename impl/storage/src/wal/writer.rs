@@ -108,6 +108,7 @@ impl Wal {
             prepares_ahead: false,
             stopped: false,
         };
+        wal.assert_invariants();
         Ok((wal, recovered))
     }
 
@@ -149,7 +150,9 @@ impl Wal {
         if record::span(payload.len()) > room {
             self.seal();
         }
-        self.put(Kind::Payload, stream, payload)
+        let lsn = self.put(Kind::Payload, stream, payload);
+        self.assert_invariants();
+        lsn
     }
 
     /// Writes everything buffered as one group with one sync (one more for each segment it fills),
@@ -172,6 +175,11 @@ impl Wal {
             group.blocks.clear();
             self.spare = group.blocks;
         }
+        self.assert_invariants();
+        assert!(
+            self.position.0.is_multiple_of(BLOCK_LENGTH),
+            "no acknowledged block is written again"
+        );
         self.shared.publish_end(self.position);
         Ok(self.position)
     }
@@ -203,6 +211,20 @@ impl Wal {
     #[must_use]
     pub fn trimmer(&self) -> WalTrimmer {
         WalTrimmer { shared: Arc::clone(&self.shared) }
+    }
+
+    /// Checks the invariants of `position` and `groups`.
+    fn assert_invariants(&self) {
+        let options = &self.shared.options;
+        let (number, offset) = files::locate(options, self.position);
+        assert!(offset >= files::SEGMENT_HEADER_LENGTH, "no record overwrites a segment header");
+        assert!(offset + record::HEADER_LENGTH <= options.segment_length, "a seal always fits");
+        // A failed commit drops its groups.
+        if !self.stopped {
+            let sealed = self.groups.iter().take_while(|group| group.sealed).count();
+            assert!(sealed + 1 >= self.groups.len(), "only the last group is not sealed");
+            assert_eq!(number, self.number + sealed as u64, "each seal leads to the next segment");
+        }
     }
 
     fn put(&mut self, kind: Kind, stream: u64, payload: &[u8]) -> Lsn {
@@ -249,7 +271,12 @@ impl Wal {
 
     fn write(&mut self, group: &mut Group) -> Result<(), WriteError> {
         let (number, offset) = files::locate(&self.shared.options, group.start);
-        assert_eq!(number, self.number, "groups are written in order");
+        assert!(!self.stopped, "WAL-6: nothing is written after a failure");
+        assert_eq!(number, self.number, "WAL-1: groups are written in order");
+        assert!(
+            group.start >= self.shared.end(),
+            "WAL-1: acknowledged records are never overwritten"
+        );
         // The next segment is complete before the seal that says it exists is written.
         let next = if group.sealed { Some(self.next_segment(number + 1)?) } else { None };
         record::mark_last(&mut group.blocks.bytes_mut()[group.last_at..]);
@@ -259,6 +286,8 @@ impl Wal {
             file: files::segment_name(number),
             source,
         })?;
+        let end = offset + group.blocks.bytes().len() as u64;
+        assert!(end <= self.shared.options.segment_length, "WAL-2: a group lies in one segment");
         if let Some(next) = next {
             self.shared.keep_segment(number + 1, Arc::clone(&next));
             self.file = next;

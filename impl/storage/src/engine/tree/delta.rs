@@ -1,7 +1,7 @@
-//! Changes in memory that the tree does not hold yet, and how they look over it.
+//! The delta: changes in memory that the tree does not hold yet, and merged scans over both.
 //!
-//! Keys and values stand in one arena, each value right behind its key until it outgrows its room. So a
-//! change allocates nothing of its own, and a delta of millions is freed at once.
+//! Keys and values live in one arena, each value right after its key until it outgrows its space. So a
+//! change needs no allocation of its own, and a delta of millions of keys is freed in one step.
 
 use std::cmp::Ordering;
 use std::hash::{BuildHasher, RandomState};
@@ -10,16 +10,17 @@ use std::ops::Bound;
 
 use hashbrown::HashTable;
 
+use super::checkpoint::StoredEntry;
+use super::error::TreeError;
 use super::order::Order;
-use super::{StoredEntry, TreeError, tree};
 
 /// What a key in a delta costs beside its bytes: its header, and its places in both indexes.
 const ENTRY_OVERHEAD: usize = 128;
 
-/// What stands before a key in the arena: the fields of a [`Header`].
+/// The length of the [`Header`] that precedes each key in the arena.
 const HEADER_LENGTH: usize = 4 * size_of::<usize>();
 
-/// For the length of a value: there is none.
+/// The value length of a deleted key.
 const DELETED: usize = usize::MAX;
 
 #[derive(Clone, Copy)]
@@ -91,9 +92,9 @@ pub(super) struct Delta {
     arena: Arena,
     /// Each entry with the hash of its key: growing does not fetch the keys.
     table: HashTable<(u64, usize)>,
-    /// Clients choose the keys: they must not know it.
+    /// Randomly keyed, because clients choose the keys.
     hasher: RandomState,
-    /// The same entries, for whoever wants them in order.
+    /// The same entries, in key order.
     order: Order,
 }
 
@@ -189,13 +190,13 @@ impl<'d, N: Iterator<Item = Entry<'d>>, O: Iterator<Item = Entry<'d>>> Iterator 
 /// that `before` says.
 pub(super) fn merge<'d>(
     delta: impl Iterator<Item = Entry<'d>>,
-    stored: impl Iterator<Item = Result<StoredEntry, redb::StorageError>>,
+    stored: impl Iterator<Item = Result<StoredEntry, TreeError>>,
     before: Ordering,
     visit: &mut dyn FnMut(&[u8], &[u8]) -> bool,
 ) -> Result<(), TreeError> {
     let mut delta = delta.peekable();
     for entry in stored {
-        let (key, value) = entry.map_err(tree)?;
+        let (key, value) = entry?;
         // First what only the delta has.
         while let Some((new_key, new_value)) =
             delta.next_if(|(new_key, _)| (*new_key).cmp(key.value()) == before)
@@ -210,7 +211,7 @@ pub(super) fn merge<'d>(
         let goes_on = match delta.next_if(|(new_key, _)| *new_key == key.value()) {
             Some((_, None)) => true,
             Some((_, Some(new_value))) => visit(key.value(), new_value),
-            None => visit(key.value(), value.value()),
+            None => visit(key.value(), value.bytes()),
         };
         if !goes_on {
             return Ok(());

@@ -1,63 +1,56 @@
-//! A state that is received beside the one in use, as a tree of its own.
+//! Receiving a snapshot into a second tree, beside the one in use.
 //!
 //! ```text
 //! tree          in use                       (gone)
 //! tree.staged   part by part, then durable   --install-->   tree: the new state
 //! ```
 //!
-//! The rename is the only step of an installation, so a crash leaves one state or the other, whole.
+//! Installing is a single rename, so a crash leaves either the old state or the new one, complete.
 
 use std::sync::Arc;
 
-use redb::{Database, Durability};
+use redb::Durability;
 
-use super::super::on_disk::Paced;
-use super::{APPLIED, FORMAT, FORMAT_VERSION, ITEMS, META, Opened, Place};
-use super::{TreeEngine, TreeError, TreeOptions};
-use super::{at_disk, tree};
+use super::TreeOptions;
+use super::error::{TreeError, at_disk, tree};
+use super::file::{APPLIED, FORMAT, FORMAT_VERSION, ITEMS, META, Place, TreeFile};
 use crate::disk::Disk;
+use crate::engine::checksum;
+use crate::engine::on_disk::Paced;
+use crate::engine::snapshot::Entry;
 
 /// A tree that is being received.
 #[derive(Debug)]
 pub(super) struct Staged {
-    database: Database,
-    /// The index that it is the state of, once it is whole and durable.
+    file: TreeFile,
+    /// The snapshot's index, once the tree is complete and durable.
     index: Option<u64>,
 }
 
 impl Staged {
-    /// An empty one, in place of what there may be.
+    /// Creates an empty tree, replacing any earlier staged one.
     pub(super) fn begin(place: &Place, options: &TreeOptions) -> Result<Self, TreeError> {
-        let (disk, staged) = (&place.disk, place.staged());
-        if disk.list().map_err(at_disk)?.contains(&staged) {
-            disk.remove(&staged).map_err(at_disk)?;
-        }
-        let file = disk.create(&staged).map_err(at_disk)?;
-        let Opened { database, .. } = Opened::of_file(file, options)?;
-        Ok(Self { database, index: None })
+        Ok(Self { file: place.create(&place.staged(), options)?, index: None })
     }
 
-    /// Adds some entries.
-    pub(super) fn add<'e>(
-        &mut self,
-        entries: impl IntoIterator<Item = (&'e [u8], &'e [u8])>,
-    ) -> Result<(), TreeError> {
+    pub(super) fn add(&mut self, entries: &[Entry<'_>]) -> Result<(), TreeError> {
         let _paced = Paced::begin();
-        let mut transaction = self.database.begin_write().map_err(tree)?;
+        let mut transaction = self.file.database.begin_write().map_err(tree)?;
         transaction.set_durability(Durability::None).map_err(tree)?;
         {
             let mut items = transaction.open_table(ITEMS).map_err(tree)?;
-            for (key, value) in entries {
-                items.insert(key, value).map_err(tree)?;
+            let mut buffer = Vec::new();
+            for &(key, value) in entries {
+                items.insert(key, checksum::append(key, value, &mut buffer)).map_err(tree)?;
             }
         }
         transaction.commit().map_err(tree)
     }
 
-    /// That was all: makes it durable as the state of `index`.
+    /// Makes the tree durable as the state of `index`.
     pub(super) fn finish(&mut self, disk: &Arc<dyn Disk>, index: u64) -> Result<(), TreeError> {
         let _paced = Paced::begin();
-        let mut transaction = self.database.begin_write().map_err(tree)?;
+        let mut transaction = self.file.database.begin_write().map_err(tree)?;
         transaction.set_durability(Durability::Immediate).map_err(tree)?;
         transaction.set_quick_repair(true);
         {
@@ -72,30 +65,23 @@ impl Staged {
         Ok(())
     }
 
-    /// The database, if it is the whole state of `index`.
-    pub(super) fn whole(self, index: u64) -> Option<Database> {
-        (self.index == Some(index)).then_some(self.database)
+    /// The tree, if it is the complete state of `index`.
+    pub(super) fn complete(self, index: u64) -> Option<TreeFile> {
+        (self.index == Some(index)).then_some(self.file)
     }
 }
 
-/// The state that an earlier process set aside, if it is that of `index`.
-pub(super) fn reopened(
+/// Opens the snapshot of `index` that an earlier process staged.
+pub(super) fn reopen(
     place: &Place,
     options: &TreeOptions,
     index: u64,
-) -> Result<Database, TreeError> {
+) -> Result<TreeFile, TreeError> {
     let missing = |found| TreeError::NotStaged { index, found };
-    let staged = place.staged();
-    if !place.disk.list().map_err(at_disk)?.contains(&staged) {
+    if !place.has(&place.staged())? {
         return Err(missing(None));
     }
-    let file = place.disk.open(&staged).map_err(at_disk)?;
-    let (database, applied) = TreeEngine::started(Opened::of_file(file, options)?.checked()?)?;
-    if applied == index { Ok(database) } else { Err(missing(Some(applied))) }
-}
-
-/// Lets the staged tree be the one in use, durably.
-pub(super) fn swap(place: &Place) -> Result<(), TreeError> {
-    place.disk.rename(&place.staged(), &place.name).map_err(at_disk)?;
-    place.disk.sync_directory().map_err(at_disk)
+    let file = place.open(&place.staged(), options)?;
+    let applied = file.prepare(options)?;
+    if applied == index { Ok(file) } else { Err(missing(Some(applied))) }
 }

@@ -6,9 +6,8 @@
 //! `MemoryEngine` with every acknowledged entry (`WAL-1` to `WAL-3`, `WAL-7`, `ENGINE-2`).
 //!
 //! The points are exhaustive. The images of a point are exhaustive where there are few, and sampled
-//! elsewhere: one fold leaves dozens of sectors unsynced. `crash_matrix.rs` tries all images of the
+//! elsewhere: one flush leaves dozens of sectors unsynced. `crash_matrix.rs` tries all images of the
 //! log alone.
-#![allow(clippy::unwrap_used, reason = "the functions of a test are tests too")]
 
 use std::collections::BTreeMap;
 use std::error::Error;
@@ -17,7 +16,7 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use ringleader_storage::disk::{Disk, Fault, SimulatedDisk};
-use ringleader_storage::engine::{Change, Engine, Folding, MemoryEngine, TreeEngine, TreeOptions};
+use ringleader_storage::engine::{Change, Engine, Flushing, MemoryEngine, TreeEngine, TreeOptions};
 use ringleader_storage::wal::{Lsn, Options, Wal};
 
 use Step::{Apply, Checkpoint, Commit, Trim};
@@ -25,10 +24,10 @@ use Step::{Apply, Checkpoint, Commit, Trim};
 /// Two groups fill a segment.
 const LOG: Options = Options { owner: 3, segment_length: 3 * 4096 };
 
-/// So small that `apply` folds by itself, and a fold takes several transactions.
+/// So small that `apply` flushes by itself, and a flush takes several transactions.
 const TREE: TreeOptions = TreeOptions {
     delta_bytes_max: 1_500,
-    folding: Folding::Inline,
+    folding: Flushing::Inline,
     fold_keys_max: 5,
     cache_bytes: 1 << 20,
 };
@@ -247,20 +246,20 @@ fn matrix(strike: impl Fn(&SimulatedDisk, u64)) -> usize {
 }
 
 #[test]
-fn the_script_folds_trims_and_reuses_segments() {
+fn the_script_flushes_trims_and_reuses_segments() {
     let (disk, mut told) = (SimulatedDisk::new(), Told::default());
     let mut store = Store::open(&disk).unwrap();
-    let (mut folds, mut reused) = (0, 0);
+    let (mut flushes, mut reused) = (0, 0);
     for step in script() {
         let (names, before) = (disk.list().unwrap(), told.checkpointed);
         store.step(step, &mut told).unwrap();
-        folds += usize::from(matches!(step, Apply) && told.checkpointed > before);
+        flushes += usize::from(matches!(step, Apply) && told.checkpointed > before);
         // A commit takes a name away only by renaming a trimmed segment.
         let is_gone = names.iter().any(|name| disk.open(name).is_err());
         reused += usize::from(matches!(step, Commit(_)) && is_gone);
     }
     drop(store);
-    assert_eq!((script().len(), folds, reused, disk.operations()), (54, 9, 9, POINTS));
+    assert_eq!((script().len(), flushes, reused, disk.operations()), (54, 9, 9, POINTS));
 }
 
 #[test]

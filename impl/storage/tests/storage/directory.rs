@@ -1,12 +1,15 @@
-//! The log on a real directory: what a node does in its life.
-#![allow(clippy::unwrap_used, reason = "the functions of a test are tests too")]
+//! Storage in a real directory: restarts, locking, file modes and the number of open descriptors.
 
+use std::fs::Permissions;
+use std::os::unix::fs::PermissionsExt;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use ringleader_storage::disk::{DirectoryDisk, Disk};
+use ringleader_storage::engine::{Engine, TreeEngine, TreeOptions};
 use ringleader_storage::wal::{OpenError, Options, Wal};
 
-fn disk(path: &std::path::Path) -> Arc<dyn Disk> {
+fn disk(path: &Path) -> Arc<dyn Disk> {
     Arc::new(DirectoryDisk::open(path).unwrap())
 }
 
@@ -120,4 +123,97 @@ fn a_reader_follows_a_log_that_is_being_written() {
         }
         drop(sender);
     });
+}
+
+fn mode(path: impl AsRef<Path>) -> u32 {
+    std::fs::metadata(path).unwrap().permissions().mode() & 0o7777
+}
+
+fn set_mode(path: impl AsRef<Path>, mode: u32) {
+    std::fs::set_permissions(path, Permissions::from_mode(mode)).unwrap();
+}
+
+fn files_in(path: &Path) -> impl Iterator<Item = PathBuf> {
+    std::fs::read_dir(path).unwrap().map(|it| it.unwrap().path())
+}
+
+#[test]
+fn a_new_store_is_private_and_an_existing_one_becomes_so() {
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("node/log");
+    let options = Options { owner: 1, segment_length: 8 << 10 };
+    let open = || {
+        let disk = disk(&path);
+        let (mut wal, _) = Wal::open_or_create(&disk, options).unwrap();
+        wal.append(0, b"private");
+        wal.commit().unwrap();
+        TreeEngine::open_on(&disk, "tree.redb", TreeOptions::default()).unwrap();
+        assert_eq!(mode(&path), 0o700);
+        files_in(&path).for_each(|file| assert_eq!(mode(&file), 0o600, "{}", file.display()));
+    };
+    open();
+    assert_eq!(mode(directory.path().join("node")), 0o700);
+    set_mode(&path, 0o755);
+    files_in(&path).for_each(|file| set_mode(file, 0o664));
+    open();
+}
+
+/// A data directory may be one like `/tmp`, or hold files that are not the store's.
+#[test]
+fn a_shared_directory_and_other_files_keep_their_modes() {
+    let directory = tempfile::tempdir().unwrap();
+    let script = directory.path().join("start.sh");
+    std::fs::write(&script, "").unwrap();
+    set_mode(&script, 0o755);
+    set_mode(directory.path(), 0o1777);
+    disk(directory.path()).create("file").unwrap();
+    let modes = [mode(directory.path()), mode(script), mode(directory.path().join("file"))];
+    assert_eq!(modes, [0o1777, 0o755, 0o600]);
+}
+
+/// How many descriptors of this process refer to the directory or to a file in it.
+fn descriptors_in(path: &Path) -> usize {
+    let path = path.canonicalize().unwrap();
+    let targets = files_in(Path::new("/proc/self/fd")).filter_map(|it| it.read_link().ok());
+    targets.filter(|target| target.starts_with(&path)).count()
+}
+
+#[test]
+fn a_long_log_holds_few_descriptors() {
+    let directory = tempfile::tempdir().unwrap();
+    let options = Options { owner: 1, segment_length: 8 << 10 };
+    let mut wal = Wal::create(&disk(directory.path()), options).unwrap();
+    wal.prepare_ahead();
+    let assert_few = || {
+        let count = descriptors_in(directory.path());
+        assert!((3..=16).contains(&count), "{count} descriptors");
+    };
+    // Each commit fills a segment.
+    let mut positions = Vec::new();
+    for record in 0..30 {
+        positions.push(wal.append(0, &[record]));
+        wal.commit().unwrap();
+        assert_few();
+    }
+    for (record, position) in (0..).zip(positions) {
+        assert_eq!(wal.reader().read(position).unwrap().payload, [record]);
+        assert_few();
+    }
+}
+
+#[test]
+fn a_tree_that_installs_snapshots_holds_two_descriptors_at_most() {
+    let directory = tempfile::tempdir().unwrap();
+    let disk = disk(directory.path());
+    let of_disk = descriptors_in(directory.path());
+    let mut engine = TreeEngine::open_on(&disk, "tree.redb", TreeOptions::default()).unwrap();
+    for index in 1..4 {
+        // The first transfer is abandoned.
+        engine.stage(0, b"\x01").unwrap();
+        engine.stage(0, b"\x01").unwrap();
+        assert_eq!(descriptors_in(directory.path()), of_disk + 2);
+        engine.finish_staging(index).unwrap();
+        engine.install(index).unwrap();
+        assert_eq!(descriptors_in(directory.path()), of_disk + 1);
+    }
 }

@@ -1,5 +1,4 @@
 //! The tree against a `BTreeMap`, and the tree after a crash.
-#![allow(clippy::unwrap_used, reason = "the functions of a test are tests too")]
 
 use std::collections::BTreeMap;
 use std::io;
@@ -10,19 +9,19 @@ use proptest::prelude::*;
 use redb::StorageBackend;
 use ringleader_storage::disk::{DirectoryDisk, Disk};
 use ringleader_storage::engine::{
-    Change, Engine, Folding, MemoryEngine, TreeEngine, TreeError, TreeOptions,
+    Change, Engine, Flushing, MemoryEngine, TreeEngine, TreeError, TreeOptions,
 };
 
-/// So small that a few entries fold, in several transactions.
+/// So small that a few entries flush, in several transactions.
 const SMALL: TreeOptions = TreeOptions {
     delta_bytes_max: 600,
-    folding: Folding::Inline,
+    folding: Flushing::Inline,
     fold_keys_max: 3,
     cache_bytes: 1 << 20,
 };
 
 /// The same on a thread of its own.
-const BESIDE: TreeOptions = TreeOptions { folding: Folding::Background, ..SMALL };
+const BESIDE: TreeOptions = TreeOptions { folding: Flushing::Background, ..SMALL };
 
 /// The tree in a directory, which nobody else may have open.
 fn open_in(directory: &std::path::Path) -> Result<TreeEngine, TreeError> {
@@ -219,7 +218,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 40, failure_persistence: None, ..Default::default() })]
 
     #[test]
-    fn a_tree_that_folds_beside_is_one_too(steps in prop::collection::vec(step(), 1..60)) {
+    fn a_tree_that_flushes_beside_is_one_too(steps in prop::collection::vec(step(), 1..60)) {
         is_a_btree_map(BESIDE, steps)?;
     }
 }
@@ -324,7 +323,7 @@ fn a_tree_whose_making_was_interrupted_is_made_again() {
     assert!(path.exists() && !unfinished.exists());
 }
 
-/// A tree of some folds and checkpoints: what a kill leaves of it, and what a clean stop.
+/// A tree of some flushes and checkpoints: what a kill leaves of it, and what a clean stop.
 fn killed_and_closed() -> (Log, [Vec<u8>; 2]) {
     let device = Device::default();
     let mut engine = TreeEngine::open_with_backend(device.clone(), SMALL).unwrap();
@@ -406,7 +405,7 @@ fn one_changed_byte_of_a_value_is_damage() {
     assert!(is_refused(&log, bytes, "values changed"));
 }
 
-/// The later of two changes of one key in one entry wins, and a deleted key stays deleted over folds.
+/// The later of two changes of one key in one entry wins, and a deleted key stays deleted over flushes.
 #[test]
 fn changes_of_one_entry_are_applied_in_order() {
     let mut engine = TreeEngine::open_with_backend(Device::default(), SMALL).unwrap();

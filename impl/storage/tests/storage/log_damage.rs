@@ -1,5 +1,4 @@
 //! Bytes that change after they were durable: found, named, refused; and never a panic.
-#![allow(clippy::unwrap_used, reason = "the functions of a test are tests too")]
 
 use std::sync::Arc;
 

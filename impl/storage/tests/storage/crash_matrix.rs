@@ -5,7 +5,6 @@
 //! names the log is opened again and must hold `WAL-1` to `WAL-4` (see `wal`): a prefix of what was
 //! appended, with all that was acknowledged, whole groups, and the same after opening again, also
 //! when the opening crashed at any point.
-#![allow(clippy::unwrap_used, reason = "the functions of a test are tests too")]
 
 use std::sync::Arc;
 

@@ -1,24 +1,23 @@
 //! States on their way from one engine to another, and every crash point of an installation
 //! (`ENGINE-4` of `engine`).
-#![allow(clippy::unwrap_used, reason = "the functions of a test are tests too")]
 
 use std::ops::Bound;
 use std::sync::Arc;
 
 use ringleader_storage::disk::{Disk, Image, SimulatedDisk};
 use ringleader_storage::engine::{
-    Change, Engine, Folding, MemoryEngine, PartError, Snapshot, StageError, TreeEngine, TreeError,
+    Change, Engine, Flushing, MemoryEngine, PartError, Snapshot, StageError, TreeEngine, TreeError,
     TreeOptions,
 };
 
 const INLINE: TreeOptions = TreeOptions {
     delta_bytes_max: 2_000,
-    folding: Folding::Inline,
+    folding: Flushing::Inline,
     fold_keys_max: 5,
     cache_bytes: 1 << 20,
 };
 
-const BESIDE: TreeOptions = TreeOptions { folding: Folding::Background, ..INLINE };
+const BESIDE: TreeOptions = TreeOptions { folding: Flushing::Background, ..INLINE };
 
 fn shared(disk: &SimulatedDisk) -> Arc<dyn Disk> {
     Arc::new(disk.clone())
@@ -153,7 +152,7 @@ fn what_is_no_part_of_a_snapshot_is_refused() {
         engine.stage(1, &state[0]),
         Err(StageError::Part(PartError::Order { at: 1 }))
     ));
-    assert!(matches!(engine.stage(0, b"\x02"), Err(StageError::Part(PartError::Version { .. }))));
+    assert!(matches!(engine.stage(0, b"\x03"), Err(StageError::Part(PartError::Version { .. }))));
     assert!(matches!(engine.stage(0, b"\x01abc"), Err(StageError::Part(PartError::Cut { .. }))));
     // One that is not whole, or is another one, is not installed.
     stage(&mut engine, &state).unwrap();
@@ -161,7 +160,7 @@ fn what_is_no_part_of_a_snapshot_is_refused() {
     stage(&mut engine, &state).unwrap();
     engine.finish_staging(100).unwrap();
     let error = engine.install(101).unwrap_err();
-    assert_eq!(error.to_string(), "no state up to entry 101 is set aside (one up to entry 100 is)");
+    assert_eq!(error.to_string(), "no snapshot up to entry 101 is staged (one up to entry 100 is)");
 }
 
 /// What an installation was told before it ended.

@@ -3,7 +3,6 @@
 //!
 //! A script appends records, one per group and two groups per segment, and trims twice between them;
 //! the segments that go come back at the end of the log.
-#![allow(clippy::unwrap_used, reason = "the functions of a test are tests too")]
 
 use std::sync::Arc;
 

@@ -1,0 +1,114 @@
+//! A byte that flips in a running node's tree is never served, and never copied to another node.
+
+use crate::cluster::{Cluster, eventually};
+use serde_json::{Value, json};
+use std::ops::Range;
+use std::os::unix::fs::FileExt;
+
+const BALANCE: &str = "BALANCE=1000";
+
+/// The long election timeout keeps the leader in place on a busy machine.
+const SETTINGS: &str =
+    "checkpoint_bytes = 65536\ncache_bytes = 4194304\nelection_timeout_ms = 1500";
+
+/// Together they do not fit into the cache, so some are read from the disk.
+const ACCOUNTS: Range<u32> = 0..28;
+
+fn get(account: u32, is_strong: bool) -> Value {
+    let key = json!({"id": {"S": account.to_string()}});
+    json!({"TableName": "accounts", "Key": key, "ConsistentRead": is_strong, "ProjectionExpression": "balance"})
+}
+
+fn leader(cluster: &Cluster) -> usize {
+    let leads = |id: &usize| cluster.status(*id).is_ok_and(|it| it["role"] == "leader");
+    eventually(|| (0..3).find(leads).ok_or("no node leads".to_owned()))
+}
+
+fn fill(cluster: &Cluster) {
+    cluster.create_table("accounts");
+    let padding = "x".repeat(250_000);
+    for id in ACCOUNTS.map(|it| it.to_string()) {
+        let item = json!({"id": {"S": id}, "balance": {"S": BALANCE}, "padding": {"S": padding}});
+        cluster.call(0, "PutItem", &json!({"TableName": "accounts", "Item": item}));
+    }
+}
+
+/// Changes the balances to 9000 in a node's tree.
+fn damage(cluster: &Cluster, id: usize) {
+    let path = cluster.path(format!("data-{id}/tree.redb"));
+    let file = std::fs::File::options().write(true).open(&path).unwrap();
+    let bytes = std::fs::read(&path).unwrap();
+    let starts = (0..bytes.len())
+        .filter(|&at| bytes[at] == b'B' && bytes[at..].starts_with(BALANCE.as_bytes()));
+    assert!(starts.map(|at| file.write_all_at(b"9", at as u64 + 8).unwrap()).count() > 0);
+}
+
+fn repair(cluster: &Cluster, id: usize, wait_s: &str) -> std::process::Output {
+    let config = format!("{id}.toml");
+    cluster.command().args(["repair", "--config", &config, "--wait", wait_s]).output().unwrap()
+}
+
+fn assert_balances(cluster: &Cluster, id: usize, is_strong: bool) {
+    for account in ACCOUNTS {
+        let answer = cluster.call(id, "GetItem", &get(account, is_strong));
+        assert_eq!(answer["Item"]["balance"]["S"], BALANCE);
+    }
+}
+
+#[test]
+fn a_damaged_leader_stops_instead_of_answering_and_can_be_repaired() {
+    let cluster = Cluster::configure(tempfile::tempdir().unwrap(), 3, SETTINGS);
+    let mut nodes = [0, 1, 2].map(|id| cluster.start(id, &["--bootstrap"]));
+    fill(&cluster);
+    let damaged = leader(&cluster);
+    damage(&cluster, damaged);
+
+    for answer in ACCOUNTS.map_while(|it| cluster.ask(damaged, "GetItem", &get(it, true)).ok()) {
+        assert_eq!(answer["Item"]["balance"]["S"], BALANCE);
+    }
+    assert_eq!(nodes[damaged].exit_code(), Some(4));
+    let log = cluster.log(damaged);
+    assert!(log.contains("tree.redb fails its checksum; run `ringleader repair`"), "{log}");
+    assert_balances(&cluster, (damaged + 1) % 3, true);
+
+    let repaired = repair(&cluster, damaged, "30");
+    assert!(repaired.status.success(), "{repaired:?}");
+    nodes[damaged] = cluster.start(damaged, &[]);
+    assert_balances(&cluster, damaged, false);
+}
+
+#[test]
+fn a_repair_does_not_copy_the_leaders_damage() {
+    let cluster = Cluster::configure(tempfile::tempdir().unwrap(), 3, SETTINGS);
+    let mut nodes = [0, 1, 2].map(|id| Some(cluster.start(id, &["--bootstrap"])));
+    fill(&cluster);
+    let damaged = leader(&cluster);
+    let follower = (damaged + 1) % 3;
+    nodes[follower] = None;
+    damage(&cluster, damaged);
+
+    assert_eq!(repair(&cluster, follower, "0").status.code(), Some(3));
+    assert_eq!(nodes[damaged].as_mut().unwrap().exit_code(), Some(4), "{}", cluster.log(damaged));
+
+    // The follower keeps its old store, so the two undamaged nodes are a majority.
+    nodes[follower] = Some(cluster.start(follower, &[]));
+    assert_balances(&cluster, follower, true);
+}
+
+/// An eventually consistent read takes another path through the node than a strong one.
+#[test]
+fn a_local_read_of_a_damaged_item_stops_the_node_too() {
+    let cluster = Cluster::configure(
+        tempfile::tempdir().unwrap(),
+        1,
+        "checkpoint_bytes = 65536\ncache_bytes = 4194304",
+    );
+    let mut node = cluster.start(0, &["--bootstrap"]);
+    fill(&cluster);
+    damage(&cluster, 0);
+    for answer in ACCOUNTS.map_while(|it| cluster.ask(0, "GetItem", &get(it, false)).ok()) {
+        assert_eq!(answer["Item"]["balance"]["S"], BALANCE);
+    }
+    assert_eq!(node.exit_code(), Some(4));
+    assert!(cluster.log(0).contains("run `ringleader repair`"), "{}", cluster.log(0));
+}

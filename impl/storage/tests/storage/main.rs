@@ -1,0 +1,12 @@
+//! The integration tests of this crate, in one binary so that they are linked once.
+#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+mod both_layers;
+mod crash_matrix;
+mod directory;
+mod engines;
+mod log_damage;
+mod snapshots;
+mod tree_damage;
+mod tree_formats;
+mod trimming;
