@@ -166,7 +166,9 @@ fn why(refusal: ChangeRefusal) -> &'static str {
     match refusal {
         ChangeRefusal::NothingCommitted => "its leader is new, ask again",
         ChangeRefusal::AnotherChange => "another change is on its way",
-        ChangeRefusal::NoChange => "it is so already, or nobody would be left",
+        ChangeRefusal::NoChange => {
+            "it is so already, nobody would be left, or the add was cancelled"
+        }
         ChangeRefusal::TooFewCopies => {
             "too few of those who would be left hold everything, ask again"
         }

@@ -44,6 +44,7 @@ mod snapshots;
 pub mod state;
 pub mod stored;
 pub mod timers;
+mod write_pause;
 
 pub use action::{Action, Event, LogRecord, Outcome, Refusal, Role, Status};
 pub use recovery::{FoundLog, RecoverError};

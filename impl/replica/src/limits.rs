@@ -40,9 +40,18 @@ pub const BASE_INTERVAL_BYTES: usize = 4 << 20;
 /// large `checkpoint_bytes`, it might not fit in a record, and is left out: the next one does as well.
 pub const BASE_ENTRIES_MAX: u64 = 1 << 18;
 
-/// While a newcomer catches up, logs are not trimmed for so many bytes of commands, so that it finds
-/// what follows its snapshot: half a minute of 10,000 writes a second of 1 KB.
+/// A learner or a snapshot receiver counts as stalled when this many bytes of commands are applied
+/// without any progress of its own: half a minute of 10,000 writes a second of 1 KB. Until then the
+/// leader keeps the log and the checkpoint that the peer needs.
 pub const HELD_BACK_BYTES: usize = 256 << 20;
+
+/// The growth of the log is judged against at least this limit, because even the smallest write takes
+/// a whole block.
+pub(crate) const STALLED_LOG_BYTES_MIN: u64 = 1 << 20;
+
+/// After a pause of writes that did not let a membership change begin, there is no other for this many
+/// election timeouts. A change that cannot succeed then delays writes for less than a tenth of the time.
+pub(crate) const WRITE_PAUSE_BACKOFF: u64 = 10;
 
 /// A timer that fires later than this fires late: the thread was busy or paused. The clock of the
 /// node's event loop ticks in milliseconds.

@@ -14,9 +14,10 @@ use crate::recovery::{FoundLog, OnDisk, RecoverError, fold};
 use crate::snapshots::Snapshots;
 use crate::state::{ReplicatedState, StateError};
 use crate::stored::{Stored, StoredRange};
+use crate::write_pause::{Paused, WritePause};
 use ringleader_core::group::{
-    Answer, Ask, Change, Config, Durable, Group, Message, Payload, Request, Told, Trim, Write,
-    invariant,
+    Answer, Ask, Change, Config, Durable, Group, Message, Payload, Request, Timer, Told, Trim,
+    Write, invariant,
 };
 use ringleader_core::ids::{IoNumber, LogEnd, LogIndex, ReplicaId, RequestId, Term, Tick};
 use ringleader_core::machine::{Effect, Effects, Input, Machine, Recovered};
@@ -59,7 +60,8 @@ pub struct Tuning {
     pub checkpoint_bytes: usize,
     /// The log says after so many bytes of records what it led to.
     pub base_interval_bytes: usize,
-    /// For so many bytes of applied commands logs are not trimmed because a newcomer catches up.
+    /// A learner that makes no progress keeps the log from being trimmed for at most this many bytes of
+    /// applied commands. A snapshot receiver pins its checkpoint for as long.
     pub held_back_bytes: usize,
     /// Whether the flight recording is put to the test.
     pub replay: Replay,
@@ -96,6 +98,7 @@ pub struct Replica<S: ReplicatedState> {
     writes: Vec<Command>,
     /// Their length in an append.
     writes_length: usize,
+    pause: WritePause,
     /// Which request is answered by applying which entry. Invariant: indexes above `applied`.
     answers: BTreeMap<LogIndex, RequestId>,
     /// Reads that wait for an entry to be applied.
@@ -157,6 +160,7 @@ impl<S: ReplicatedState> Replica<S> {
             last_request: RequestId(0),
             writes: Vec::new(),
             writes_length: 0,
+            pause: WritePause::new(config),
             answers: BTreeMap::new(),
             reads: BTreeMap::new(),
             ready_reads: VecDeque::new(),
@@ -208,7 +212,12 @@ impl<S: ReplicatedState> Replica<S> {
             self.hand_on_writes(now)?;
         }
         match event {
-            Event::Timer(timer) => self.feed(now, Input::Timer(timer)),
+            Event::Timer(timer) => {
+                if timer == Timer::Heartbeat && self.halted.is_none() {
+                    self.pause.on_heartbeat(&self.group);
+                }
+                self.feed(now, Input::Timer(timer))
+            }
             Event::Receive { from, message } => self.feed(now, Input::Receive { from, message }),
             Event::Write { id, command } => self.write(now, id, command),
             Event::Read { id, query } => {
@@ -229,10 +238,11 @@ impl<S: ReplicatedState> Replica<S> {
                 {
                     change = Change::AddLog(new);
                 }
-                self.request(now, id, Asked::Change, Request::Change(change))
+                self.change(now, id, change)
             }
             Event::Durable { io, positions } => self.on_durable(now, io, &positions),
-        }
+        }?;
+        self.resume_writes(now)
     }
 
     /// The state machine, if it shows every write that was answered before `now`, a reading of the clock
@@ -298,7 +308,7 @@ impl<S: ReplicatedState> Replica<S> {
                 self.apply_next()?;
             }
             let upto = self.applied;
-            let peers = self.group.voters().iter().chain(self.group.newcomer());
+            let peers = self.group.voters().iter().chain(self.group.learner());
             let matched = peers.filter_map(|peer| Some(self.group.progress(peer)?.matched));
             self.stored.held_by_all(matched.min().unwrap_or(upto));
             self.feed(now, Input::Told(Told::Applied(upto)))?;
@@ -422,6 +432,14 @@ impl<S: ReplicatedState> Replica<S> {
             self.refuse(id, Refusal::TooLong);
             return Ok(());
         }
+        if self.open.len() + self.pause.queued() >= OPEN_REQUESTS_MAX {
+            self.refuse(id, Refusal::Overloaded);
+            return Ok(());
+        }
+        if let Some(queue) = self.pause.queue() {
+            queue.push((id, command));
+            return Ok(());
+        }
         let length = ENTRY_OVERHEAD + command.len();
         if self.writes_length + length > ENTRIES_LENGTH_MAX {
             self.hand_on_writes(now)?;
@@ -431,6 +449,26 @@ impl<S: ReplicatedState> Replica<S> {
             self.writes.push(command);
         }
         Ok(())
+    }
+
+    /// Requests a membership change. A removal that only lacks a few copies first waits in a pause.
+    fn change(&mut self, now: Tick, id: RequestId, change: Change) -> Result<(), StateError> {
+        let Some(id) = self.open(id, Asked::Change) else { return Ok(()) };
+        if self.group.lacks_copies_for(change) && self.pause.begin(Some((id, change))) {
+            return Ok(());
+        }
+        self.feed(now, Input::Request { id, request: Request::Change(change) })
+    }
+
+    /// Passes on the requests that waited for a pause of writes, if it is over.
+    fn resume_writes(&mut self, now: Tick) -> Result<(), StateError> {
+        let Some(Paused { removal, writes, .. }) = self.pause.take_if_over(&self.group) else {
+            return Ok(());
+        };
+        if let Some((id, change)) = removal {
+            self.feed(now, Input::Request { id, request: Request::Change(change) })?;
+        }
+        writes.into_iter().try_for_each(|(id, command)| self.write(now, id, command))
     }
 
     /// Gives the machine the writes that came one after the other.
@@ -463,7 +501,7 @@ impl<S: ReplicatedState> Replica<S> {
             self.refuse(id, Refusal::Halted(invariant));
             return None;
         }
-        if self.open.len() >= OPEN_REQUESTS_MAX {
+        if self.open.len() + self.pause.queued() >= OPEN_REQUESTS_MAX {
             self.refuse(id, Refusal::Overloaded);
             return None;
         }
@@ -699,6 +737,9 @@ impl<S: ReplicatedState> Replica<S> {
                 }
             };
             self.actions.push(Action::Reply { id, outcome });
+        }
+        for (id, _) in self.pause.take().into_iter().flat_map(|paused| paused.writes) {
+            self.refuse(id, Refusal::Halted(invariant));
         }
         self.actions.push(Action::Halted { invariant });
     }

@@ -1,27 +1,30 @@
-//! Checkpoints and snapshots: what the machine asks about the state machine's storage.
+//! Checkpoints and snapshots: the machine's requests to the state machine's storage.
 //!
 //! ```text
 //!  core                         Replica                            state
-//!                               begin_checkpoint, by size     ──▶  durable beside what goes on
+//!                               begin_checkpoint, by size     ──▶  flushed in the background
 //!  Told::Checkpointed      ◀──  checkpointed                  ◀──
 //!  Ask::SendSnapshot part  ──▶  SnapshotPart to the peer      ◀──  the checkpoint, part by part
-//!  Ask::Stage part         ──▶                                ──▶  set aside
+//!  Ask::Stage part         ──▶                                ──▶  staged
 //!  Told::Staged            ◀──  after the last part, durable
 //!  Ask::Install            ──▶  applied = the snapshot's end  ──▶  swapped
 //! ```
 //!
-//! A leader that hears of a checkpoint lets the group trim its logs up to there. While a newcomer
-//! catches up that would take from under it what comes after its snapshot, so the machine is told
-//! later, up to a bound.
+//! A peer that catches up costs disk space: its snapshot pins an old checkpoint, and a learner also
+//! keeps the log from being trimmed. That is allowed for as long as the peer makes progress, however
+//! long the copy takes. After [`crate::Tuning::held_back_bytes`] of writes without progress the replica
+//! gives up both (`Told::Gone`), and the peer starts over from the latest checkpoint.
 //!
-//! Source: Ongaro & Ousterhout 2014, section 7; the rules are in `group/snapshot.rs` of the core.
+//! Source: Ongaro & Ousterhout 2014, section 7. The rules are in the core's `group/snapshot.rs` and
+//! `group/snapshot_sender.rs`.
 
-use crate::limits::LOG_PER_CHECKPOINT;
+use crate::limits::{LOG_PER_CHECKPOINT, STALLED_LOG_BYTES_MIN};
 use crate::replica::Replica;
 use crate::state::{ReplicatedState, Staging, StateError, StateSnapshot};
-use ringleader_core::group::{Flow, Message, SnapshotMark, Told};
+use ringleader_core::group::{Flow, Message, Progress, SnapshotMark, Told};
 use ringleader_core::ids::{LogIndex, ReplicaId, Term, Tick};
 use ringleader_core::machine::Input;
+use ringleader_core::quorum::ReplicaSet;
 use ringleader_storage::wal::Lsn;
 use ringleader_wire::Command;
 use std::collections::BTreeMap;
@@ -53,14 +56,56 @@ impl<N: StateSnapshot> Sending<N> {
     }
 }
 
+/// How far a peer has caught up.
+#[derive(Clone, Copy, Debug)]
+enum Position {
+    /// It has staged `parts` parts of the snapshot that ends at `end`.
+    Copying { end: LogIndex, parts: u32 },
+    /// It lacks `lag` committed entries.
+    Replaying { lag: u64 },
+}
+
+impl Position {
+    fn of(progress: Progress, commit: LogIndex) -> Self {
+        match progress.flow {
+            Flow::Snapshot { end, parts } => Self::Copying { end, parts },
+            Flow::Stream | Flow::Probe => {
+                Self::Replaying { lag: commit.0.saturating_sub(progress.matched.0) }
+            }
+        }
+    }
+
+    /// Whether this is progress. A peer that replays the log more slowly than it grows makes none.
+    fn is_beyond(self, best: Self) -> bool {
+        match (self, best) {
+            (Self::Copying { end, parts }, Self::Copying { end: best_end, parts: best_parts }) => {
+                (end, parts) > (best_end, best_parts)
+            }
+            (Self::Replaying { lag }, Self::Replaying { lag: best }) => lag < best,
+            (Self::Copying { .. }, Self::Replaying { .. })
+            | (Self::Replaying { .. }, Self::Copying { .. }) => true,
+        }
+    }
+}
+
+/// A peer's best position, and how much had been written when it got there.
+#[derive(Clone, Copy, Debug)]
+struct LastProgress {
+    position: Position,
+    applied_bytes: u64,
+    log_end: Option<Lsn>,
+}
+
 /// What a replica knows about checkpoints and snapshots.
 #[derive(Debug)]
 pub(crate) struct Snapshots<N> {
     sending: BTreeMap<ReplicaId, Sending<N>>,
     /// The last checkpoint that the machine knows of.
     told: LogIndex,
-    /// Bytes of commands applied since then.
-    untold_bytes: usize,
+    /// Of the learner and of the peers in `sending`.
+    last_progress: BTreeMap<ReplicaId, LastProgress>,
+    /// Bytes of commands applied since the replica started.
+    applied_bytes: u64,
     /// Bytes of commands applied since a checkpoint was begun.
     pub(crate) unbegun_bytes: usize,
     /// Where the log ends, and where it ended when a checkpoint was begun, or the replica started.
@@ -72,7 +117,8 @@ impl<N> Snapshots<N> {
         Self {
             sending: BTreeMap::new(),
             told: checkpointed,
-            untold_bytes: 0,
+            last_progress: BTreeMap::new(),
+            applied_bytes: 0,
             unbegun_bytes,
             log: None,
         }
@@ -101,7 +147,21 @@ impl<N> Snapshots<N> {
     /// A command of so many bytes was applied.
     pub(crate) fn applied(&mut self, bytes: usize) {
         self.unbegun_bytes += bytes;
-        self.untold_bytes += bytes;
+        self.applied_bytes += bytes as u64;
+    }
+
+    /// Records a peer's position. Returns whether more than `bytes_max` of commands were applied since
+    /// it last made progress, or the log, which other groups write to as well, grew by a few times that.
+    fn is_stalled(&mut self, peer: ReplicaId, position: Position, bytes_max: u64) -> bool {
+        let log_end = self.log.map(|(end, _)| end);
+        let now = LastProgress { position, applied_bytes: self.applied_bytes, log_end };
+        let last = self.last_progress.entry(peer).or_insert(now);
+        if position.is_beyond(last.position) {
+            *last = now;
+        }
+        let logged = log_end.zip(last.log_end).map_or(0, |(now, then)| now.0 - then.0);
+        now.applied_bytes - last.applied_bytes > bytes_max
+            || logged > LOG_PER_CHECKPOINT.saturating_mul(bytes_max.max(STALLED_LOG_BYTES_MIN))
     }
 }
 
@@ -113,10 +173,8 @@ impl<S: ReplicatedState> Replica<S> {
             self.state.begin_checkpoint()?;
         }
         let index = self.state.checkpointed()?;
-        let held_back = self.group.newcomer().is_some()
-            && self.snapshots.untold_bytes < self.tuning.held_back_bytes;
-        if index > self.snapshots.told && !held_back {
-            self.note_told(index);
+        if index > self.snapshots.told {
+            self.snapshots.told = index;
             self.feed(now, Input::Told(Told::Checkpointed(index)))?;
         }
         let group = &self.group;
@@ -126,12 +184,27 @@ impl<S: ReplicatedState> Replica<S> {
                 .progress(peer)
                 .is_some_and(|it| matches!(it.flow, Flow::Snapshot { end: of, .. } if of == end))
         });
-        Ok(())
+        self.give_up_on_stalled_peers(now)
     }
 
-    fn note_told(&mut self, index: LogIndex) {
-        self.snapshots.told = index;
-        self.snapshots.untold_bytes = 0;
+    /// Releases the checkpoint and the log that are kept for peers that make no progress.
+    fn give_up_on_stalled_peers(&mut self, now: Tick) -> Result<(), StateError> {
+        let receivers = self.snapshots.sending.keys().copied();
+        let peers: ReplicaSet = receivers.chain(self.group.learner()).collect();
+        self.snapshots.last_progress.retain(|&peer, _| peers.contains(peer));
+        for peer in peers.iter() {
+            let Some(progress) = self.group.progress(peer) else { continue };
+            let position = Position::of(progress, self.group.commit());
+            let is_stalled =
+                self.snapshots.is_stalled(peer, position, self.tuning.held_back_bytes as u64);
+            // Giving up frees nothing unless there is a later checkpoint.
+            if is_stalled && progress.needs_log_after() < self.snapshots.told {
+                self.snapshots.last_progress.remove(&peer);
+                self.snapshots.sending.remove(&peer);
+                self.feed(now, Input::Told(Told::Gone(peer)))?;
+            }
+        }
+        Ok(())
     }
 
     /// The machine wants a part of the state at `mark` sent. If that is not there any more, the
@@ -148,7 +221,7 @@ impl<S: ReplicatedState> Replica<S> {
                 let sending = Sending::begin(mark, self.state.snapshot()?)?;
                 self.snapshots.sending.insert(to, sending);
             } else if newest > self.snapshots.told {
-                self.note_told(newest);
+                self.snapshots.told = newest;
                 self.told.push_back(Told::Checkpointed(newest));
             }
         }
@@ -191,7 +264,7 @@ impl<S: ReplicatedState> Replica<S> {
         self.state.install(index)?;
         (self.applied, self.apply_upto) = (index, index);
         self.stored.begin_after(index);
-        self.note_told(index);
+        self.snapshots.told = index;
         self.told.push_back(Told::Installed(index));
         Ok(())
     }
@@ -200,6 +273,19 @@ impl<S: ReplicatedState> Replica<S> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_peer_stalls_while_other_groups_fill_the_log() {
+        let mut snapshots = Snapshots::<()>::new(LogIndex(7), 0);
+        let mut is_stalled_at = |log_end: u64, parts| {
+            snapshots.log_ends(Lsn(log_end << 20));
+            let position = Position::Copying { end: LogIndex(7), parts };
+            snapshots.is_stalled(ReplicaId(3), position, 10 << 20)
+        };
+        assert!(!is_stalled_at(0, 1) && !is_stalled_at(40, 1));
+        assert!(!is_stalled_at(80, 2), "it has made progress");
+        assert!(is_stalled_at(121, 2));
+    }
 
     /// Of a replica that hardly writes, in a log that others fill.
     #[test]

@@ -1,6 +1,7 @@
 //! Who leads: terms, ballots, votes (Ongaro & Ousterhout 2014, sections 5.1, 5.2 and 5.4.1).
 
 use super::snapshot::Checkpoints;
+use super::snapshot_sender::Probes;
 use super::{
     Answer, AtElection, Deadline, Group, Leader, Message, Payload, Progress, Reads, Role, Tenure,
     Timer, Write,
@@ -120,8 +121,9 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
             writes: VecDeque::new(),
             reads: Reads::default(),
             tenure: Tenure::default(),
-            catching_up: None,
+            learner: None,
             checkpoints: Checkpoints::new(),
+            probes: Probes::new(),
         });
         effects.push(Effect::Disarm { timer: Timer::Election });
         self.arm_heartbeat(effects);
@@ -164,7 +166,7 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
             let answer = Answer::Unknown;
             effects.push(Effect::Answer { id, answer, after: IoNumber::NONE });
         }
-        let undone = deposed.catching_up.map(|it| it.id);
+        let undone = deposed.learner.map(|it| it.id);
         for id in deposed.reads.into_open().chain(undone) {
             let answer = Answer::NotLeader { leader };
             effects.push(Effect::Answer { id, answer, after: IoNumber::NONE });

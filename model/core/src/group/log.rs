@@ -266,6 +266,7 @@ impl<C: Clone> Log<C> {
             self.members.push((end.index.next(), *members));
         }
         self.payloads.push_back(entry.payload);
+        debug_assert!(self.is_sound(), "LOG-2: broken by an append");
     }
 
     /// Removes every entry after `after`.
@@ -282,6 +283,7 @@ impl<C: Clone> Log<C> {
         self.payloads.truncate(keep);
         self.runs.retain(|run| run.first <= after);
         self.members.retain(|(index, _)| *index <= after);
+        debug_assert!(self.is_sound(), "LOG-2: broken by truncating after {}", after.0);
     }
 
     /// Drops the payloads up to and including `upto`; the shape stays.
@@ -319,6 +321,7 @@ impl<C: Clone> Log<C> {
         }
         let known = self.members.partition_point(|(at, _)| *at <= upto);
         self.members.drain(..known.saturating_sub(1));
+        debug_assert!(self.is_sound(), "LOG-2: broken by trimming up to {}", upto.0);
     }
 
     /// Begins anew after a snapshot: nothing but its end and its configuration is known.
@@ -330,6 +333,7 @@ impl<C: Clone> Log<C> {
             payloads: VecDeque::new(),
             members: Vec::from([(mark.members_index, mark.members)]),
         };
+        debug_assert!(self.is_sound(), "LOG-2: broken by installing {mark:?}");
     }
 }
 

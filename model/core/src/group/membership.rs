@@ -1,35 +1,38 @@
-//! Who takes part: one change at a time (Ongaro's dissertation, 2014, sections 4.1 to 4.3).
+//! Single-server membership changes (Ongaro's dissertation, 2014, sections 4.1 to 4.3).
 //!
-//! A configuration is a log entry and is in effect as soon as it is in the log, committed or not; it
-//! goes with the entry if that is truncated. Two configurations that differ by one replica have no
-//! disjoint majorities, so a leader may pass from one to the next without asking both.
+//! A configuration is a log entry. It takes effect as soon as it is in the log, committed or not, and
+//! is undone if the entry is truncated. Two configurations that differ by one replica have no disjoint
+//! majorities, so no joint consensus is needed.
 //!
-//! * A new replica first gets the log, and counts only once its durable log holds all that is
-//!   committed.
-//! * A leader changes nothing before it has committed an entry of its own term, and before the
-//!   configuration in effect is committed. Without the first two leaders may each build on the same
-//!   old configuration, and their majorities need not meet (Ongaro, "bug in single-server membership
-//!   changes", raft-dev, 10 July 2015).
-//! * A leader that removes itself leads on until that is committed, without counting itself.
-//! * A replica outside its own newest configuration campaigns only while that may still be undone
-//!   (section 4.2.2, figure 4.6).
+//! * A new replica is first a *learner*: it receives the log but does not count. It is promoted to a
+//!   voter once its durable log holds every committed entry. Only the leader knows of the learner.
+//! * Removing the learner cancels the add. Repeating the add waits for the one in progress.
+//! * A leader starts no change before it has committed an entry of its own term and the current
+//!   configuration. Without the first condition two leaders may build on the same old configuration,
+//!   and their majorities need not overlap (Ongaro, "bug in single-server membership changes",
+//!   raft-dev, 10 July 2015).
+//! * A leader that removes itself leads until that is committed, without counting itself.
+//! * A replica outside its own latest configuration campaigns only while that configuration may still
+//!   be undone (section 4.2.2, figure 4.6).
 //!
 //! Differences from the source:
-//! * A removed replica is not kept quiet by a clock (section 4.2.3): whoever holds the entry that
-//!   removed it pays no attention to its campaigns, because its log is shorter.
-//! * Catching up is not measured in rounds: the new replica must hold what is committed, durably.
-//!   Nor is anybody removed while too few of the others do.
-//! * A replica's id is never used again after it was removed. Whoever starts replicas sees to that.
+//! * No clock keeps a removed replica from disrupting the group (section 4.2.3). A replica that holds
+//!   the entry that removed it ignores its vote requests, because its log is shorter.
+//! * The learner must hold every committed entry, not just be close. Likewise, no replica is removed
+//!   while too few of the others hold them. Under steady writes that moment may never come by itself,
+//!   so a driver pauses writes briefly.
+//! * The id of a removed replica is never reused. The operator must ensure that.
 //!
 //! Invariants:
-//! * `MEMBER-1` a leader has at most one configuration that is not committed.
-//! * `MEMBER-2` a majority of the leader's configuration durably holds everything that is
-//!   committed, from the moment the configuration is in effect.
-//! * `MEMBER-3` the campaign of a replica that was removed, and lacks the entry that removed it,
-//!   changes nothing at whoever holds that entry.
-//! * `MEMBER-4` a leader outside its own configuration stops leading once that is committed.
+//! * `MEMBER-1` a leader has at most one uncommitted configuration.
+//! * `MEMBER-2` a majority of the leader's configuration durably holds every committed entry, from the
+//!   moment the configuration takes effect.
+//! * `MEMBER-3` the campaign of a removed replica that lacks the entry that removed it changes nothing
+//!   on a replica that holds that entry.
+//! * `MEMBER-4` a leader outside its own configuration steps down once that is committed.
+//! * `MEMBER-5` a leader can always cancel an add whose learner is not promoted yet.
 
-use super::{Answer, Config, Group, Message, Payload, Progress, Rename, Role};
+use super::{Answer, Config, Group, Leader, Message, Payload, Progress, Rename, Role};
 use crate::ids::{IoNumber, LogIndex, ReplicaId, RequestId};
 use crate::machine::{Effect, Effects};
 use crate::quorum::{ReplicaSet, reached_by_majority};
@@ -54,7 +57,7 @@ pub enum Change {
     Add(ReplicaId),
     /// A new log replica takes part, once it holds the leader's log.
     AddLog(ReplicaId),
-    /// A replica takes part no longer.
+    /// Removes a voter. Naming the learner cancels its add.
     Remove(ReplicaId),
 }
 
@@ -91,16 +94,16 @@ pub enum ChangeRefusal {
     NothingCommitted,
     /// Another change is not committed yet: ask again.
     AnotherChange,
-    /// It is so already, or nobody would be left.
+    /// The group is that way already, no storage replica would be left, or the add was cancelled.
     NoChange,
     /// Of those who would be left too few hold what is committed: ask again.
     TooFewCopies,
 }
 
-/// A replica on its way into the group, as its leader knows.
+/// The replica that a leader is adding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
-pub(super) struct CatchingUp {
+pub(super) struct Learner {
     /// The request that ends when it takes part.
     pub(super) id: RequestId,
     /// What is to be changed.
@@ -178,11 +181,17 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         takes_part && !self.is_log_replica()
     }
 
-    /// Who gets this leader's log without counting yet.
+    /// The same as [`Group::learner`].
     #[must_use]
     pub fn newcomer(&self) -> Option<ReplicaId> {
+        self.learner()
+    }
+
+    /// The replica that this leader is adding: it receives the log but does not vote yet.
+    #[must_use]
+    pub fn learner(&self) -> Option<ReplicaId> {
         match &self.role {
-            Role::Leader(leader) => leader.catching_up.map(|it| it.replica),
+            Role::Leader(leader) => leader.learner.map(|it| it.replica),
             Role::Follower { .. } | Role::Asking { .. } | Role::Candidate { .. } => None,
         }
     }
@@ -193,7 +202,7 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         if from == self.config.id || from.0 >= ReplicaSet::IDS {
             return false; // Not from a correct peer.
         }
-        if self.voters().contains(from) || self.newcomer() == Some(from) {
+        if self.voters().contains(from) || self.learner() == Some(from) {
             return true;
         }
         match message {
@@ -224,6 +233,17 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
 
     /// The host asks for a change of the group.
     pub(super) fn on_change(&mut self, id: RequestId, change: Change, effects: &mut Effects<Self>) {
+        if let Role::Leader(Leader { learner: Some(learner), .. }) = &mut self.role {
+            if change == learner.change {
+                // The add goes on, and its outcome is reported to the latest request.
+                let id = core::mem::replace(&mut learner.id, id);
+                effects.push(Effect::Answer { id, answer: Answer::Unknown, after: IoNumber::NONE });
+                return;
+            }
+            if change == Change::Remove(learner.replica) {
+                return self.cancel_add(id, effects);
+            }
+        }
         let answer = match (self.is_leader(), self.refuses(change)) {
             (false, _) => Answer::NotLeader { leader: self.leader() },
             (true, Some(refusal)) => Answer::ChangeRefused(refusal),
@@ -235,11 +255,29 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         effects.push(Effect::Answer { id, answer, after: IoNumber::NONE });
     }
 
+    /// Whether this leader would now refuse `change` with [`ChangeRefusal::TooFewCopies`].
+    #[must_use]
+    pub fn lacks_copies_for(&self, change: Change) -> bool {
+        self.is_leader() && self.refuses(change) == Some(ChangeRefusal::TooFewCopies)
+    }
+
+    /// Drops the learner (`MEMBER-5`). The request `id` ends like any other change, when an entry with
+    /// the resulting configuration is applied. That configuration is the current one.
+    fn cancel_add(&mut self, id: RequestId, effects: &mut Effects<Self>) {
+        let Role::Leader(leader) = &mut self.role else { return };
+        let Some(learner) = leader.learner.take() else { return };
+        leader.checkpoints.remove(&learner.replica);
+        let answer = Answer::ChangeRefused(ChangeRefusal::NoChange);
+        effects.push(Effect::Answer { id: learner.id, answer, after: IoNumber::NONE });
+        self.append_members(id, self.members(), effects);
+        self.trim_all(effects);
+    }
+
     /// Why this leader does not begin a change now.
     fn refuses(&self, change: Change) -> Option<ChangeRefusal> {
         if self.log.term_at(self.commit) != Some(self.term) {
             Some(ChangeRefusal::NothingCommitted)
-        } else if !self.members_are_committed() || self.newcomer().is_some() {
+        } else if !self.members_are_committed() || self.learner().is_some() {
             Some(ChangeRefusal::AnotherChange)
         } else {
             match change.applied_to(self.members()) {
@@ -277,25 +315,25 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
             Change::Add(replica) | Change::AddLog(replica) => {
                 let progress = Progress::unknown(self.log.last());
                 if let Role::Leader(leader) = &mut self.role {
-                    leader.catching_up = Some(CatchingUp { id, change, replica });
+                    leader.learner = Some(Learner { id, change, replica });
                     leader.peers.insert(replica, progress);
                 }
                 self.greet_one(replica, effects);
-                self.admit_newcomer(effects);
+                self.promote_learner(effects);
             }
             Change::Remove(_) => self.propose(id, change, effects),
         }
     }
 
     /// Lets the new replica take part, once it and enough of the others hold what is committed.
-    pub(super) fn admit_newcomer(&mut self, effects: &mut Effects<Self>) {
+    pub(super) fn promote_learner(&mut self, effects: &mut Effects<Self>) {
         let Role::Leader(leader) = &self.role else { return };
-        let Some(CatchingUp { id, change, replica }) = leader.catching_up else { return };
+        let Some(Learner { id, change, replica }) = leader.learner else { return };
         let next = change.applied_to(self.members()).expect("what changes nothing is refused");
         let caught_up = self.progress(replica).is_some_and(|it| it.matched >= self.commit);
         if caught_up && self.holds_enough(next) {
             if let Role::Leader(leader) = &mut self.role {
-                leader.catching_up = None;
+                leader.learner = None;
             }
             self.propose(id, change, effects);
         }
@@ -305,6 +343,10 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
     /// of us.
     fn propose(&mut self, id: RequestId, change: Change, effects: &mut Effects<Self>) {
         let next = change.applied_to(self.members()).expect("what changes nothing is refused");
+        self.append_members(id, next, effects);
+    }
+
+    fn append_members(&mut self, id: RequestId, next: Membership, effects: &mut Effects<Self>) {
         let index = self.log.last().next();
         self.end_lease();
         if let Role::Leader(leader) = &mut self.role {
@@ -316,6 +358,7 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         }
         if let Role::Leader(leader) = &mut self.role {
             leader.peers.retain(|&peer, _| next.voters.contains(peer));
+            leader.probes.retain(|&peer, _| next.voters.contains(peer));
         }
     }
 

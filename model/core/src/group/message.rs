@@ -412,7 +412,8 @@ pub enum Told {
     Failed(SnapshotMark),
     /// The state is that of the snapshot which ends here.
     Installed(LogIndex),
-    /// What was to be sent to this peer, entries or a snapshot, is no longer there.
+    /// The host no longer keeps the entries or the snapshot that this peer needs. A host also says
+    /// this of a stalled learner to bound its disk: see [`super::Group::log_reserved_after`].
     Gone(ReplicaId),
 }
 

@@ -55,6 +55,7 @@ mod repair;
 mod replication;
 pub mod session;
 mod snapshot;
+mod snapshot_sender;
 mod symmetry;
 #[cfg(test)]
 mod tests;
@@ -80,9 +81,10 @@ use core::hash::Hash;
 use disk::Durability;
 use election::Campaign;
 use lease::Tenure;
-use membership::CatchingUp;
+use membership::Learner;
 use read_index::Reads;
 use snapshot::{Checkpoints, Incoming, Snapshots};
+use snapshot_sender::Probes;
 use timing::{Deadline, Time};
 
 /// No group gets there, at a campaign a millisecond for thousands of years. Keeps a garbled term
@@ -129,10 +131,12 @@ struct Leader {
     reads: Reads,
     /// How long it leads.
     tenure: Tenure,
-    /// A replica on its way into the group. Invariant: it is no voter.
-    catching_up: Option<CatchingUp>,
+    /// The replica that is being added. Invariant: it is not a voter.
+    learner: Option<Learner>,
     /// How far the storage of each peer is. Empty unless logs are trimmed.
     checkpoints: Checkpoints,
+    /// How long each snapshot receiver has been probed without making progress.
+    probes: Probes,
 }
 
 /// One replica of a group. See the module's documentation.
@@ -389,10 +393,10 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         self.members().voters
     }
 
-    /// Whom this replica speaks to: the voters, and a leader also to a newcomer.
+    /// The replicas that this one sends to: the other voters and, on a leader, the learner.
     fn peers(&self) -> impl Iterator<Item = ReplicaId> + use<C> {
         let id = self.config.id;
-        let all = self.newcomer().map_or(self.voters(), |newcomer| self.voters().with(newcomer));
+        let all = self.learner().map_or(self.voters(), |learner| self.voters().with(learner));
         all.iter().filter(move |&peer| peer != id)
     }
 

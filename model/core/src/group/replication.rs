@@ -1,9 +1,18 @@
-//! The log: append, acknowledge, commit, apply (Ongaro & Ousterhout 2014, sections 5.3 and 5.4.2).
+//! Log replication: append, acknowledge, commit, apply (Ongaro & Ousterhout 2014, sections 5.3 and
+//! 5.4.2).
 //!
-//! A leader probes each peer with one append at a time until one fits; then it streams entries
-//! without waiting for acknowledgements, up to a bound, until the peer objects
-//! (compare `tracker/progress.go` of etcd's raft). Lost messages are found by heartbeats: an append
-//! without entries names the last entry sent, and a peer that lacks it objects.
+//! The leader tracks each peer in one of three states (compare `tracker/progress.go` of etcd's raft):
+//!
+//! ```text
+//!           acknowledged                         the next entry is trimmed
+//!  Probe  ---------------->  Stream      Probe, Stream  ------------------>  Snapshot
+//!         <----------------              Stream         <------------------
+//!             rejected                                       installed
+//! ```
+//!
+//! In `Probe` one append is in flight at a time. In `Stream` entries are pipelined, up to a bound.
+//! Heartbeats detect lost messages: an empty append names the last entry sent, and a peer that lacks
+//! that entry rejects it. `Snapshot` is described in `snapshot_sender`.
 
 use super::{
     AnnounceCommit, Answer, Ask, Entry, Group, Leader, Message, Payload, Role, Tenure, Timer, Write,
@@ -53,6 +62,30 @@ impl Progress {
     pub(super) fn unknown(last: LogIndex) -> Self {
         let flow = if last == LogIndex::ZERO { Flow::Stream } else { Flow::Probe };
         Self { matched: LogIndex::ZERO, next: last.next(), flow }
+    }
+
+    /// The entry after which the peer needs the leader's log: the end of the snapshot that it is
+    /// receiving, or else the last entry that it holds.
+    #[must_use]
+    pub fn needs_log_after(&self) -> LogIndex {
+        match self.flow {
+            Flow::Snapshot { end, .. } => end,
+            Flow::Stream | Flow::Probe => self.matched,
+        }
+    }
+
+    /// Checks the invariants of the fields after a change, for a leader whose log ends at `last`.
+    #[track_caller]
+    pub(super) fn assert_valid(&self, last: LogIndex) {
+        debug_assert!(self.matched < self.next, "`next` is not above `matched`: {self:?}");
+        debug_assert!(
+            self.next <= last.next(),
+            "{self:?} is beyond the log, which ends at {last:?}"
+        );
+        debug_assert!(
+            self.flow != Flow::Probe || self.matched < last,
+            "a probe could tell nothing new: {self:?}"
+        );
     }
 }
 
@@ -127,6 +160,8 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         entries: Vec<Entry<C>>,
         effects: &mut Effects<Self>,
     ) {
+        debug_assert!(after >= self.commit, "COMMIT-3: entry {} is committed", after.0 + 1);
+        debug_assert!(!self.is_leader() || after == self.log.last(), "a leader only appends");
         self.log.truncate(after);
         for entry in &entries {
             self.log.append(entry.clone());
@@ -150,6 +185,7 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
                 && let Some(peer) = leader.peers.get_mut(&to)
             {
                 peer.next = sent.next();
+                peer.assert_valid(last);
             }
         }
     }
@@ -201,10 +237,11 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
                 let append = Message::Append { term, prev, entries: Vec::new(), commit };
                 effects.send(peer, append, IoNumber::NONE);
             }
+            // Heartbeats probe a snapshot receiver, and it has no use for the commit index yet.
+            Some(Progress { flow: Flow::Snapshot { .. }, .. }) | None => {}
             Some(_) => {
                 self.send_append(peer, effects);
             }
-            None => {}
         }
     }
 
@@ -228,6 +265,7 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
     /// A heartbeat is due: keeps followers from campaigning, and finds what was lost.
     pub(super) fn on_heartbeat(&mut self, effects: &mut Effects<Self>) {
         if self.is_leader() {
+            self.probe_snapshot_receivers(effects);
             self.announce(effects);
             self.repeat_round(effects);
             // A change of members may have made a majority of those who confirmed it before.
@@ -356,8 +394,10 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         if matched.next() >= peer.next {
             peer.next = matched.next();
             peer.flow = Flow::Stream;
+            leader.probes.remove(&from);
         }
-        self.admit_newcomer(effects);
+        peer.assert_valid(last);
+        self.promote_learner(effects);
         self.advance_commit(effects);
         self.send_entries(from, effects);
         self.give_way(effects);
@@ -371,17 +411,25 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         hint: LogIndex,
         effects: &mut Effects<Self>,
     ) {
+        let last = self.log.last();
         let Role::Leader(leader) = &mut self.role else { return };
         let Some(peer) = leader.peers.get_mut(&from) else { return };
-        // An objection to an append before `matched`, or to one that we have gone back from
-        // since, is outdated.
-        if prev <= peer.matched || prev >= peer.next || matches!(peer.flow, Flow::Snapshot { .. }) {
+        if let Flow::Snapshot { end, .. } = peer.flow {
+            if prev == end {
+                self.on_probe_rejected(from, effects);
+            }
             return;
         }
-        // The objections to what was streamed after it are outdated by this: they name entries
-        // from `next` on. So one loss is repaired once, however much was on its way.
+        // A rejection is stale if it names an entry up to `matched`, or one that `next` has already
+        // moved back to.
+        if prev <= peer.matched || prev >= peer.next {
+            return;
+        }
+        // This makes the rejections of all later appends in flight stale, since they name entries
+        // from `next` on. So one loss causes one retransmission.
         peer.next = hint.min(prev.previous()).max(peer.matched).next();
         peer.flow = Flow::Probe;
+        peer.assert_valid(last);
         self.send_append(from, effects);
     }
 

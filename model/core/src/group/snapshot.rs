@@ -1,13 +1,13 @@
-//! What a log no longer holds: trimming it, and sending the state instead (Ongaro & Ousterhout 2014,
-//! section 7).
+//! Log trimming, and the receiving side of a snapshot transfer (Ongaro & Ousterhout 2014, section 7).
 //!
-//! A log is trimmed only below the *checkpointed* index of every storage replica that votes: what the
-//! state machine's storage durably holds, never what is merely applied. So every voter can be
-//! served from the log of any other that did not begin with a snapshot (a newcomer's, or a repaired one).
+//! A log is trimmed only up to the *checkpointed* index of every storage voter. That index is what
+//! the state machine's storage holds durably, not what is merely applied. So a voter can catch up
+//! from the log of any other, unless that log begins with a snapshot (after an add or a repair).
+//! The sending side is in `snapshot_sender`.
 //!
 //! ```text
-//! leader                                    newcomer
-//!   Ask::SendSnapshot part 0   ---------->   Ask::Stage part 0        (set aside, not in use)
+//! leader                                    learner
+//!   Ask::SendSnapshot part 0   ---------->   Ask::Stage part 0        (staged, not in use)
 //!   part 1                     <----------   Staged 1
 //!   Ask::SendSnapshot part 1   ---------->   Ask::Stage part 1, the last: flush
 //!                                            Told::Staged
@@ -16,24 +16,24 @@
 //!                                            Ask::Install: swap; Told::Installed
 //! ```
 //!
-//! A crash before the write leaves the old log and the old state; one after it leaves the new log,
-//! and recovery asks for the swap again.
+//! A crash before the write leaves the old log and the old state. A crash after it leaves the new
+//! log, and recovery requests the swap again.
 //!
 //! Differences from the source:
-//! * The group agrees on where logs begin: the leader collects checkpoints and says how far.
-//! * A log that holds the snapshot's last entry needs no snapshot: it learns that this is committed.
-//!   So an installed log always begins anew, without a suffix.
+//! * The group agrees on where logs begin: the leader collects checkpoints and announces the index.
+//! * A replica whose log holds the snapshot's last entry only learns that this entry is committed.
+//!   So an installed snapshot always starts an empty log, without a suffix.
 //! * The leader's driver reads the snapshot; the machine only names it.
 //!
 //! Invariants:
-//! * `SNAPSHOT-1` a log begins at most where the replica's own storage, or a snapshot that is durably
-//!   staged there, ends.
-//! * `SNAPSHOT-2` what a replica's state holds is what the committed entries up to there say.
-//! * `SNAPSHOT-3` no voter trims its log above the checkpoint of a storage replica that votes.
-//! * `SNAPSHOT-4` a log that durably begins with a snapshot has asked for its state, also after a
-//!   crash.
+//! * `SNAPSHOT-1` a log begins no later than the end of the replica's own storage, or of a snapshot
+//!   that it has staged durably.
+//! * `SNAPSHOT-2` a replica's state is the result of the committed entries up to its applied index.
+//! * `SNAPSHOT-3` no voter trims its log beyond the checkpoint of a storage voter.
+//! * `SNAPSHOT-4` a replica whose durable log begins with a snapshot has requested the swap, also
+//!   after a crash.
 
-use super::{Ask, Change, Flow, Group, Membership, Message, Rename, Role, Write};
+use super::{Ask, Group, Membership, Message, Rename, Role, Write};
 use crate::ids::{IoNumber, LogEnd, LogIndex, ReplicaId, Term};
 use crate::machine::{Effect, Effects};
 use alloc::collections::BTreeMap;
@@ -183,7 +183,7 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
 
     /// Where the logs of the whole group may begin: at the least checkpoint of a storage replica
     /// that votes.
-    fn trim_floor(&self) -> LogIndex {
+    pub(super) fn trim_floor(&self) -> LogIndex {
         let Role::Leader(leader) = &self.role else { return LogIndex::ZERO };
         let own = (self.config.id, self.snapshots.checkpointed);
         let of = |id: ReplicaId| {
@@ -196,12 +196,18 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         self.storage_voters().iter().map(of).min().unwrap_or_default()
     }
 
-    /// Trims our log as far as the group allows, and tells the others.
+    /// Trims the leader's log as far as the voters and the learner allow, and tells the peers.
     pub(super) fn trim_all(&mut self, effects: &mut Effects<Self>) {
+        let floor = self.trim_floor();
+        let index = self.log_reserved_after().map_or(floor, |needed| floor.min(needed));
+        self.trim_all_to(index, effects);
+    }
+
+    /// Trims the leader's log up to `index`, which every storage voter has checkpointed.
+    pub(super) fn trim_all_to(&mut self, index: LogIndex, effects: &mut Effects<Self>) {
         if self.config.trim == Trim::Never {
             return;
         }
-        let index = self.trim_floor();
         let Some(term) = self.log.term_at(index) else { return };
         let end = LogEnd { term, index };
         if self.trim_to(end, effects) {
@@ -264,64 +270,6 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
             .members_at(index)
             .unwrap_or_else(|| (LogIndex::ZERO, self.config.first_members()));
         Some(SnapshotMark { end: LogEnd { term, index }, members_index, members })
-    }
-
-    /// Sends, or sends again, the next part of a snapshot to a peer whose next entry our log no
-    /// longer holds.
-    pub(super) fn send_snapshot(&mut self, to: ReplicaId, effects: &mut Effects<Self>) {
-        let newest = self.snapshots.checkpointed;
-        let start = self.log.start().index;
-        let needs_state = !self.config.log_replicas.contains(to) && !self.adds_log_replica(to);
-        let Role::Leader(leader) = &mut self.role else { return };
-        let Some(peer) = leader.peers.get_mut(&to) else { return };
-        if !needs_state {
-            // The whole log that we hold, from its start on.
-            peer.flow = Flow::Snapshot { end: start, parts: 0 };
-            if let Some(mark) = self.own_mark(start) {
-                let (term, content) = (self.term, Vec::new());
-                let start = Message::SnapshotPart { term, mark, part: 0, last: true, content };
-                effects.send(to, start, IoNumber::NONE);
-            }
-            return;
-        }
-        let (end, part) = match peer.flow {
-            Flow::Snapshot { end, parts } if end >= start => (end, parts),
-            Flow::Snapshot { .. } | Flow::Stream | Flow::Probe => (newest, 0),
-        };
-        peer.flow = Flow::Snapshot { end, parts: part };
-        if let Some(mark) = self.own_mark(end) {
-            effects.push(Effect::Ask(Ask::SendSnapshot { to, term: self.term, mark, part }));
-        }
-    }
-
-    /// Whether this replica is on its way into the group as a log replica, or is one.
-    fn adds_log_replica(&self, replica: ReplicaId) -> bool {
-        let coming = match &self.role {
-            Role::Leader(leader) => leader.catching_up.map(|it| it.change),
-            Role::Follower { .. } | Role::Asking { .. } | Role::Candidate { .. } => None,
-        };
-        self.members().log_replicas.contains(replica) || coming == Some(Change::AddLog(replica))
-    }
-
-    /// The driver no longer has what it was to send: entries that were trimmed, or a snapshot of a
-    /// state that has moved on.
-    pub(super) fn on_gone(&mut self, to: ReplicaId, effects: &mut Effects<Self>) {
-        let (newest, last) = (self.snapshots.checkpointed, self.log.last());
-        let Role::Leader(leader) = &mut self.role else { return };
-        let Some(peer) = leader.peers.get_mut(&to).filter(|it| it.matched < last) else { return };
-        match peer.flow {
-            Flow::Snapshot { end, .. } if end < newest => {
-                peer.flow = Flow::Snapshot { end: newest, parts: 0 };
-                self.send_snapshot(to, effects);
-            }
-            // The next heartbeat tries again.
-            Flow::Snapshot { .. } => {}
-            Flow::Stream | Flow::Probe => {
-                peer.next = peer.matched.next();
-                peer.flow = Flow::Probe;
-                self.announce_one(to, effects);
-            }
-        }
     }
 
     /// A part of the leader's snapshot.
@@ -442,22 +390,6 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
             self.applying = self.applying.max(index);
             self.report_checkpoint(effects);
             self.apply_committed(effects);
-        }
-    }
-
-    /// A peer has staged so many parts: the next one, please.
-    pub(super) fn on_peer_staged(
-        &mut self,
-        from: ReplicaId,
-        (end, parts): (LogIndex, u32),
-        effects: &mut Effects<Self>,
-    ) {
-        if let Role::Leader(leader) = &mut self.role
-            && let Some(peer) = leader.peers.get_mut(&from)
-            && matches!(peer.flow, Flow::Snapshot { end: sent, .. } if sent == end)
-        {
-            peer.flow = Flow::Snapshot { end, parts };
-            self.send_snapshot(from, effects);
         }
     }
 

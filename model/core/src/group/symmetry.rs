@@ -2,7 +2,7 @@
 //! a state that behaves the same under the new names. Explorers use this to visit one state of
 //! each kind. No rule depends on the order of ids; a test of the checker counts both ways.
 
-use super::membership::CatchingUp;
+use super::membership::Learner;
 use super::{Config, Durable, Entry, Group, Leader, Message, Payload, Role, Tenure, Write};
 use crate::ids::ReplicaId;
 use crate::quorum::ReplicaSet;
@@ -119,12 +119,13 @@ impl Rename for Role {
                 writes: leader.writes.clone(),
                 reads: leader.reads.rename(name),
                 tenure: leader.tenure.rename(name),
-                catching_up: leader.catching_up.map(|it| CatchingUp {
+                learner: leader.learner.map(|it| Learner {
                     change: it.change.rename(name),
                     replica: name(it.replica),
                     ..it
                 }),
                 checkpoints: leader.checkpoints.iter().map(|(&id, &at)| (name(id), at)).collect(),
+                probes: leader.probes.iter().map(|(&id, &count)| (name(id), count)).collect(),
             }),
         }
     }

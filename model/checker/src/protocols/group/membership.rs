@@ -5,7 +5,7 @@ use super::{Event, Ghost, GroupProtocol, always, sometimes, unbroken};
 use crate::world::history::Value;
 use crate::world::node::Node;
 use crate::world::protocol::{Property, Snapshot};
-use ringleader_core::group::{Change, Group, Membership, Message, Request, invariant};
+use ringleader_core::group::{Change, Group, Membership, Message, Payload, Request, invariant};
 use ringleader_core::ids::{LogIndex, ReplicaId, RequestId, Tick};
 use ringleader_core::machine::{Effect, Effects, Input, Machine};
 use ringleader_core::quorum::ReplicaSet;
@@ -57,7 +57,16 @@ pub(super) fn requests(
         return Vec::new();
     }
     let id = RequestId(FIRST_CHANGE + u64::from(ghost.changes));
-    let is_due = |change: &&Change| change.applied_to(machine.members()).is_some();
+    // Operators never reuse the id of a removed voter.
+    let reuses_an_id = |change: &Change| {
+        let log = machine.log();
+        let mut earlier = (1..=log.last().0).filter_map(|index| log.members_at(LogIndex(index)));
+        matches!(*change, Change::Add(id) if earlier.any(|(_, it)| it.voters.contains(id)))
+    };
+    let is_due = |change: &&Change| {
+        change.applied_to(machine.members()).is_some() && !reuses_an_id(change)
+            || machine.learner().is_some_and(|learner| **change == Change::Remove(learner))
+    };
     let due = plan.iter().filter(is_due).take(if in_order { 1 } else { plan.len() });
     let is_taken = |change: &&Change| {
         let (mut after, mut effects) = (machine.clone(), Effects::new());
@@ -99,6 +108,20 @@ fn is_not_disturbed(ours: &Group<Value>, theirs: &Node<GroupProtocol>) -> bool {
     after == *ours && effects.as_slice().is_empty()
 }
 
+/// `MEMBER-5`: removing the learner ends its add at once, with no help from any other replica, and
+/// leaves the voters as they are.
+fn can_cancel_its_add(leader: &Group<Value>) -> bool {
+    let Some(learner) = leader.learner() else { return true };
+    let (mut after, mut effects) = (leader.clone(), Effects::new());
+    let (id, request) = (RequestId(0), Request::Change(Change::Remove(learner)));
+    after.step(Tick(0), Input::Request { id, request }, &mut effects);
+    let ends_the_add = |effect: &Effect<Group<Value>>| matches!(effect, Effect::Answer { id: add, .. } if add.0 >= FIRST_CHANGE);
+    effects.as_slice().iter().any(ends_the_add)
+        && after.learner().is_none()
+        && after.progress(learner).is_none()
+        && after.members() == leader.members()
+}
+
 /// What must hold while replicas come and go, instead of what speaks of fixed voters.
 pub(super) fn properties(protocol: &GroupProtocol) -> Vec<Property<GroupProtocol>> {
     let mut properties: Vec<Property<GroupProtocol>> = vec![
@@ -113,6 +136,18 @@ pub(super) fn properties(protocol: &GroupProtocol) -> Vec<Property<GroupProtocol
         }),
         always("MEMBER-4", |_, it| unbroken(it, |name| name.starts_with("MEMBER-4"))),
     ];
+    let plan = protocol.members.plan;
+    if plan.iter().any(|it| matches!(*it, Change::Add(id) if plan.contains(&Change::Remove(id)))) {
+        properties.push(always("MEMBER-5", |_, it| {
+            it.nodes.iter().all(|node| can_cancel_its_add(&node.machine))
+        }));
+        properties.push(sometimes("an add was cancelled", |protocol, it| {
+            let first_change = it.ghost.committed.iter().find_map(|it| {
+                if let Payload::Members(members) = it.entry.payload { Some(members) } else { None }
+            });
+            first_change.is_some_and(|members| members.voters == protocol.first_voters())
+        }));
+    }
     if protocol.commands > 0 {
         properties.push(sometimes("every change is committed", |protocol, it| {
             let done = |change: &Change| {

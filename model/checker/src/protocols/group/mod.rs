@@ -12,6 +12,7 @@ pub(crate) mod relevance;
 mod repair;
 mod session_tokens;
 mod sessions;
+mod snapshot_sender;
 mod snapshots;
 mod votes;
 
@@ -294,6 +295,7 @@ impl Protocol for GroupProtocol {
             add_prefixes(&mut out.sends);
         }
         leases::watch(self, (before, after), out);
+        snapshot_sender::watch((before, after), out);
         if let Err(broken) = invariant::replica_is_sound(after) {
             out.violate(broken);
         }

@@ -2,7 +2,7 @@
 //! disk, and set aside as a snapshot. Each transition is a step of its own, with crashes between.
 
 use super::relevance::{Command, To};
-use super::{AfterLoss, GroupProtocol, always, repair, sometimes};
+use super::{AfterLoss, GroupProtocol, always, repair, snapshot_sender, sometimes};
 use crate::world::history::Value;
 use crate::world::node::{Node, Outbox};
 use crate::world::protocol::{Concern, Property, Snapshot};
@@ -39,6 +39,7 @@ const FLUSH: u8 = 1;
 const SWAP: u8 = 2;
 const WIPE: u8 = 3;
 const DONATE: u8 = 4;
+const GIVE_UP: u8 = 5;
 
 impl Storage {
     pub(super) fn is_wiped(&self) -> bool {
@@ -47,6 +48,11 @@ impl Storage {
 
     pub(super) fn is_repaired(&self) -> bool {
         self.repaired
+    }
+
+    /// The last entry that storage holds durably.
+    pub(super) fn checkpointed(&self) -> LogIndex {
+        self.stored.0
     }
 
     /// What is applied.
@@ -108,6 +114,10 @@ pub(super) fn chores(protocol: &GroupProtocol, node: &Node<GroupProtocol>) -> Ve
     if swap.is_some() {
         chores.push(SWAP);
     }
+    // As in the server, only when a later checkpoint makes that worthwhile.
+    if trims && node.machine.log_reserved_after().is_some_and(|needed| needed < stored.0) {
+        chores.push(GIVE_UP);
+    }
     if repair::offer(node).is_some() {
         chores.push(DONATE);
     }
@@ -134,6 +144,9 @@ pub(super) fn do_chore(
     }
     if chore == DONATE {
         return repair::donate(node, out);
+    }
+    if chore == GIVE_UP {
+        return out.tell.extend(node.machine.learner().map(Told::Gone));
     }
     let applied = node.host.applied;
     let storage = &mut node.host.storage;
@@ -169,6 +182,7 @@ pub(super) fn describe_chore(chore: u8) -> String {
         FLUSH => "a snapshot is set aside, durably",
         WIPE => "its disk is wiped",
         DONATE => "copies its state",
+        GIVE_UP => "gives up on its stalled learner",
         _ => "the snapshot takes the state's place",
     }
     .to_owned()
@@ -282,6 +296,7 @@ pub(super) fn properties(protocol: &GroupProtocol) -> Vec<Property<GroupProtocol
         }),
     ];
     if protocol.members.may_change() {
+        properties.extend(snapshot_sender::properties());
         properties.push(sometimes(
             "a snapshot was installed, and its replica takes part",
             |_, it| {

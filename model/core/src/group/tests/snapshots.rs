@@ -1,6 +1,6 @@
 //! Snapshots, step by step: the leader that sends one, and the newcomer that gets it.
 
-use super::paper::{Happened, One, append, end};
+use super::paper::{Happened, One, append, end, rejected};
 use super::world::{config, disk};
 use crate::group::{
     Ask, Change, Config, Flow, Group, Membership, Message, Payload, Request, SnapshotMark, Timer,
@@ -81,8 +81,8 @@ fn a_newcomer_gets_the_state_part_by_part() {
     assert_eq!(flow, Flow::Snapshot { end: LogIndex(2), parts: 1 });
 }
 
-/// The host has moved on: a later state is sent from its beginning. If there is none, the next
-/// heartbeat tries again.
+/// The host has moved on: a later state is sent from its beginning. If there is none, the leader
+/// tries again after two rejected probes.
 #[test]
 fn a_state_that_is_gone_is_replaced_by_a_later_one() {
     let (mut one, _) = sender(Change::Add(ReplicaId(NEWCOMER)));
@@ -91,18 +91,54 @@ fn a_state_that_is_gone_is_replaced_by_a_later_one() {
     one.step(Input::Told(Told::Checkpointed(LogIndex(3))));
     assert_eq!(asks(&one.step(gone())), sends(mark(3, 2), 0));
     assert_eq!(asks(&one.step(gone())), []);
-    let again = asks(&one.step(Input::Timer(Timer::Heartbeat)));
-    assert_eq!(again, sends(mark(3, 2), 0));
+    assert_eq!(probe(&mut one, 3), []);
+    assert_eq!(probe(&mut one, 3), sends(mark(3, 2), 0));
 }
 
-/// The log begins after the state that was being sent: nothing could follow it.
+/// A heartbeat, which must send no part, and what the learner's rejection of its probe leads to.
+fn probe(one: &mut One, end: u64) -> Vec<Ask<char>> {
+    assert_eq!(asks(&one.step(Input::Timer(Timer::Heartbeat))), []);
+    asks(&one.hears(NEWCOMER, rejected(2, end, 0)))
+}
+
+/// `SNAPSHOT-5`.
 #[test]
-fn a_state_before_the_log_is_of_no_use() {
+fn a_part_is_repeated_only_after_two_successive_probes_were_rejected() {
+    let (mut one, _) = sender(Change::Add(ReplicaId(NEWCOMER)));
+    let staged = |parts| Message::Staged { term: Term(2), end: LogIndex(2), parts };
+    assert_eq!(probe(&mut one, 2), []);
+    assert_eq!(asks(&one.hears(NEWCOMER, rejected(2, 2, 0))), [], "a burst counts once");
+    assert_eq!(asks(&one.hears(NEWCOMER, staged(1))), sends(mark(2, 1), 1));
+    assert_eq!(asks(&one.hears(NEWCOMER, staged(1))), [], "a duplicate");
+    assert_eq!(probe(&mut one, 2), [], "progress starts the count again");
+    assert_eq!(probe(&mut one, 2), sends(mark(2, 1), 1));
+    // The learner has restarted and lost what it had staged.
+    assert_eq!(asks(&one.hears(NEWCOMER, staged(0))), []);
+    assert_eq!(probe(&mut one, 2), []);
+    assert_eq!(probe(&mut one, 2), sends(mark(2, 1), 0));
+}
+
+/// `SNAPSHOT-6` and `SNAPSHOT-7`.
+#[test]
+fn the_log_after_a_snapshot_is_kept_until_the_driver_gives_up() {
     let (mut one, _) = sender(Change::Add(ReplicaId(NEWCOMER)));
     checkpoint(&mut one, 3);
+    assert_eq!(one.replica.log().start(), end(2, 1));
+    let given_up = one.step(Input::Told(Told::Gone(ReplicaId(NEWCOMER))));
     assert_eq!(one.replica.log().start(), end(3, 2));
-    let again = asks(&one.step(Input::Timer(Timer::Heartbeat)));
-    assert_eq!(again, sends(mark(3, 2), 0));
+    assert_eq!(asks(&given_up), sends(mark(3, 2), 0));
+}
+
+/// `MEMBER-5`.
+#[test]
+fn cancelling_an_add_releases_the_log() {
+    let (mut one, _) = sender(Change::Add(ReplicaId(NEWCOMER)));
+    checkpoint(&mut one, 3);
+    let request = Request::Change(Change::Remove(ReplicaId(NEWCOMER)));
+    one.step(Input::Request { id: RequestId(10), request });
+    assert_eq!((one.replica.learner(), one.replica.log().start()), (None, end(3, 2)));
+    assert_eq!(one.hears(NEWCOMER, Message::Appended { term: Term(2), matched: LogIndex(4) }), []);
+    assert_eq!(one.replica.voters(), ReplicaSet::first(3));
 }
 
 /// There is no state to send: only where the log begins.

@@ -18,6 +18,8 @@ use ringleader_core::ids::ReplicaId;
 const JOIN_THEN_LEAVE: &[Change] = &[Change::Add(ReplicaId(3)), Change::Remove(ReplicaId(0))];
 /// A third replica joins two.
 const ONE_JOINS: &[Change] = &[Change::Add(ReplicaId(2))];
+/// The same, but the add may be cancelled, or undone after it has finished.
+const JOINS_OR_NOT: &[Change] = &[Change::Add(ReplicaId(2)), Change::Remove(ReplicaId(2))];
 /// A log replica joins three.
 const LOG_JOINS: &[Change] = &[Change::AddLog(ReplicaId(3))];
 /// Two of four leave.
@@ -55,6 +57,8 @@ pub(super) fn membership() -> Vec<Entry> {
         members: Members { requests: 1, ..members(0, ONE_LEAVES) },
         ..group(4, 2)
     };
+    let undecided = Members { in_order: false, requests: 3, ..members(1, JOINS_OR_NOT) };
+    let cancel = GroupProtocol { members: undecided, ..group(1, 1) };
     let trap = "whether the other of two can go on; the last term and command in reserve";
     let reader = GroupProtocol {
         replicas: 2,
@@ -67,6 +71,7 @@ pub(super) fn membership() -> Vec<Entry> {
     let read_trap = "whether a read is answered although whom it waited for has left";
     vec![
         entry("join", "a replica joins, then another leaves", join, 0, &ONE_TERM, 37_474),
+        entry("cancel", "an add is cancelled and repeated", cancel, 1, &ONE_TERM_OF_TWO, 2_664),
         entry("leave", "two of four leave, if elections let them", leave, 0, &NO_COMMIT, 155_218),
         entry("shrink", "two of three leave, one by one", shrink, 1, &NO_CONFLICT, 37_323),
         Entry {
@@ -125,9 +130,9 @@ pub(super) fn longer() -> Vec<Entry> {
         after_a_crash("crash-trap", (2, 1), 5_586),
         Entry {
             goal: Some(Goal { name: "PROGRESS-5", reached: has_joined, judged: |_, _| true }),
-            ..entry("snapshot-trap", joined, repeating, 1, &[], 409_600)
+            ..entry("snapshot-trap", joined, repeating, 1, &[], 404_912)
         },
-        entry("snapshot-terms", deposed, newcomer(2, 1), 0, &NO_CRASH, 460_309),
+        entry("snapshot-terms", deposed, newcomer(2, 1), 0, &NO_CRASH, 1_561_611),
         entry("pull-and-lead", leads, trimmed, 0, &NO_CRASH, 34_892),
     ]
 }
@@ -177,7 +182,7 @@ pub(super) fn snapshots() -> Vec<Entry> {
             1,
             Fsync::Immediate,
             &ONE_TERM_OF_TWO,
-            54_962,
+            172_500,
         ),
         entry(
             "snapshot-slow",
@@ -186,7 +191,7 @@ pub(super) fn snapshots() -> Vec<Entry> {
             0,
             OWN_STEP,
             &SLOW_TERM_OF_TWO,
-            42_585,
+            159_413,
         ),
     ]
 }

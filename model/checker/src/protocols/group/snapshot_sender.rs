@@ -1,0 +1,72 @@
+//! Properties of a leader that sends a snapshot: `SNAPSHOT-5` to `SNAPSHOT-7` of the core.
+//!
+//! Two of them are about what an input would do. They step a copy of the leader with that input in
+//! every reachable state, whether or not the model's own bounds allow the input there.
+
+use super::{GroupProtocol, always, unbroken};
+use crate::world::history::Value;
+use crate::world::node::Outbox;
+use crate::world::protocol::Property;
+use ringleader_core::group::{Ask, Flow, Group, Message, Timer, Told};
+use ringleader_core::ids::{LogIndex, ReplicaId, Tick};
+use ringleader_core::machine::{Effect, Effects, Input, Machine};
+
+type Replica = Group<Value>;
+
+pub(super) fn properties() -> [Property<GroupProtocol>; 3] {
+    [
+        always("SNAPSHOT-5", |_, it| {
+            it.nodes
+                .iter()
+                .all(|leader| it.nodes.iter().all(|peer| repeats_no_part(&leader.machine, peer.id)))
+        }),
+        always("SNAPSHOT-6", |_, it| unbroken(it, |name| name.starts_with("SNAPSHOT-6"))),
+        always("SNAPSHOT-7", |_, it| {
+            it.nodes
+                .iter()
+                .all(|node| trims_after_giving_up(&node.machine, node.host.storage.checkpointed()))
+        }),
+    ]
+}
+
+/// `SNAPSHOT-6`: a step that trims the log leaves the entries that the learner needs next.
+pub(super) fn watch((before, after): (&Replica, &Replica), out: &mut Outbox<GroupProtocol>) {
+    let start = after.log().start().index;
+    let learner = after.learner().and_then(|id| after.progress(id));
+    if start > before.log().start().index && learner.is_some_and(|it| it.needs_log_after() < start)
+    {
+        out.violate("SNAPSHOT-6: entries that the learner needs are not trimmed");
+    }
+}
+
+/// The state that an input leads to, and whether it sends a part of a snapshot to `peer`.
+fn step(leader: &Replica, input: Input<Replica>, peer: ReplicaId) -> (Replica, bool) {
+    let (mut after, mut effects) = (leader.clone(), Effects::new());
+    after.step(Tick(0), input, &mut effects);
+    let is_part = |effect: &Effect<Replica>| matches!(effect, Effect::Ask(Ask::SendSnapshot { to, .. }) if *to == peer);
+    let sends_a_part = effects.as_slice().iter().any(is_part);
+    (after, sends_a_part)
+}
+
+fn staged(leader: &Replica, from: ReplicaId, end: LogIndex, parts: u32) -> Input<Replica> {
+    Input::Receive { from, message: Message::Staged { term: leader.term(), end, parts } }
+}
+
+/// `SNAPSHOT-5`, for a snapshot that the log still continues. Any other has to be replaced.
+fn repeats_no_part(leader: &Replica, peer: ReplicaId) -> bool {
+    let Some(Flow::Snapshot { end, parts }) = leader.progress(peer).map(|it| it.flow) else {
+        return true;
+    };
+    let stale = (0..=parts).map(|parts| staged(leader, peer, end, parts));
+    let mut inputs = stale.chain([Input::Timer(Timer::Heartbeat)]);
+    end < leader.log().start().index || inputs.all(|input| !step(leader, input, peer).1)
+}
+
+/// `SNAPSHOT-7`: once the driver gives up, the log begins at the lowest checkpoint of a voter.
+fn trims_after_giving_up(leader: &Replica, own: LogIndex) -> bool {
+    let Some(learner) = leader.learner() else { return true };
+    let others = leader.members().storage_voters().without(leader.id());
+    let floor = others.iter().map(|peer| leader.checkpoint_of(peer)).fold(own, LogIndex::min);
+    let (after, _) = step(leader, Input::Told(Told::Gone(learner)), learner);
+    after.log().start().index >= floor
+}

@@ -1,0 +1,164 @@
+//! The leader's side of a snapshot transfer: flow control, retransmission, and the log that it
+//! reserves for a learner.
+//!
+//! One part is in flight at a time, and only an acknowledgement of progress sends the next. A
+//! heartbeat never repeats a part, which may be large and still on the link. It sends a *probe*: an
+//! empty append after the snapshot's last entry. A receiver that has installed the snapshot accepts
+//! the probe, and any other rejects it. When two successive probes were rejected without progress,
+//! the receiver is reachable and the part or its acknowledgement was lost, so the part is sent again.
+//! Probes that queued behind a slow part are answered in one burst, which counts once.
+//!
+//! A snapshot is useful only while the log still holds the entries after it. So the leader does not
+//! trim what its learner needs next. The machine knows no sizes, so it is the driver that bounds the
+//! disk: on [`super::Told::Gone`] the leader trims regardless, and the learner starts over from the
+//! latest checkpoint.
+//!
+//! Invariants:
+//! * `SNAPSHOT-5` neither a heartbeat nor an acknowledgement without progress repeats a part.
+//! * `SNAPSHOT-6` a leader does not trim the entries that its learner needs next.
+//! * `SNAPSHOT-7` when the driver gives up on a learner, the log is trimmed as if there were none.
+
+use super::{Ask, Change, Flow, Group, Message, Progress, Role};
+use crate::ids::{IoNumber, LogIndex, ReplicaId};
+use crate::machine::{Effect, Effects};
+use alloc::collections::BTreeMap;
+use alloc::vec::Vec;
+use core::fmt::Debug;
+use core::hash::Hash;
+
+/// For each snapshot receiver that was probed since its last part was sent, how that went.
+pub(super) type Probes = BTreeMap<ReplicaId, Probing>;
+
+/// The steps from sending a part to sending it again.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+pub(super) enum Probing {
+    FirstSent,
+    FirstRejected,
+    SecondSent,
+}
+
+impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
+    /// The entry after which this leader keeps its log for its learner, if it has one.
+    #[must_use]
+    pub fn log_reserved_after(&self) -> Option<LogIndex> {
+        Some(self.progress(self.learner()?)?.needs_log_after())
+    }
+
+    /// Sends the next snapshot part to a peer whose next entry is no longer in the log. Starts over
+    /// with the latest checkpoint if the log no longer continues the snapshot in transfer.
+    pub(super) fn send_snapshot(&mut self, to: ReplicaId, effects: &mut Effects<Self>) {
+        let newest = self.snapshots.checkpointed;
+        let start = self.log.start().index;
+        let needs_state = !self.config.log_replicas.contains(to) && !self.adds_log_replica(to);
+        let Role::Leader(leader) = &mut self.role else { return };
+        let Some(peer) = leader.peers.get_mut(&to) else { return };
+        leader.probes.remove(&to);
+        if !needs_state {
+            // A log replica only needs to know where the log begins.
+            peer.flow = Flow::Snapshot { end: start, parts: 0 };
+            if let Some(mark) = self.own_mark(start) {
+                let (term, content) = (self.term, Vec::new());
+                let start = Message::SnapshotPart { term, mark, part: 0, last: true, content };
+                effects.send(to, start, IoNumber::NONE);
+            }
+            return;
+        }
+        let (end, part) = match peer.flow {
+            Flow::Snapshot { end, parts } if end >= start => (end, parts),
+            Flow::Snapshot { .. } | Flow::Stream | Flow::Probe => (newest, 0),
+        };
+        peer.flow = Flow::Snapshot { end, parts: part };
+        if let Some(mark) = self.own_mark(end) {
+            effects.push(Effect::Ask(Ask::SendSnapshot { to, term: self.term, mark, part }));
+        }
+    }
+
+    /// Whether `replica` is a log replica or is being added as one.
+    fn adds_log_replica(&self, replica: ReplicaId) -> bool {
+        let coming = match &self.role {
+            Role::Leader(leader) => leader.learner.map(|it| it.change),
+            Role::Follower { .. } | Role::Asking { .. } | Role::Candidate { .. } => None,
+        };
+        self.members().log_replicas.contains(replica) || coming == Some(Change::AddLog(replica))
+    }
+
+    /// A peer has staged `parts` parts of the snapshot that ends at `end`.
+    ///
+    /// A count that went down is recorded but sends nothing. Either the peer has restarted, and the
+    /// probes will find that out, or the message is stale, and the next one corrects it.
+    pub(super) fn on_peer_staged(
+        &mut self,
+        from: ReplicaId,
+        (end, parts): (LogIndex, u32),
+        effects: &mut Effects<Self>,
+    ) {
+        if let Role::Leader(leader) = &mut self.role
+            && let Some(peer) = leader.peers.get_mut(&from)
+            && let Flow::Snapshot { end: sent, parts: known } = peer.flow
+            && sent == end
+        {
+            peer.flow = Flow::Snapshot { end, parts };
+            if parts > known {
+                self.send_snapshot(from, effects);
+            }
+        }
+    }
+
+    /// Sends the heartbeat to every peer that is receiving a snapshot.
+    pub(super) fn probe_snapshot_receivers(&mut self, effects: &mut Effects<Self>) {
+        for to in self.peers() {
+            let Some(Progress { flow: Flow::Snapshot { end, .. }, .. }) = self.progress(to) else {
+                continue;
+            };
+            if end < self.log.start().index {
+                self.send_snapshot(to, effects);
+                continue;
+            }
+            let (term, prev, commit) = (self.term, self.log_end_at(end), self.commit);
+            let probe = Message::Append { term, prev, entries: Vec::new(), commit };
+            effects.send(to, probe, IoNumber::NONE);
+            if let Role::Leader(leader) = &mut self.role {
+                let probing = leader.probes.entry(to).or_insert(Probing::FirstSent);
+                if *probing == Probing::FirstRejected {
+                    *probing = Probing::SecondSent;
+                }
+            }
+        }
+    }
+
+    /// A snapshot receiver has rejected a probe: it is reachable and still lacks the snapshot.
+    pub(super) fn on_probe_rejected(&mut self, from: ReplicaId, effects: &mut Effects<Self>) {
+        let Role::Leader(leader) = &mut self.role else { return };
+        match leader.probes.get_mut(&from) {
+            Some(probing @ Probing::FirstSent) => *probing = Probing::FirstRejected,
+            Some(Probing::SecondSent) => self.send_snapshot(from, effects),
+            Some(Probing::FirstRejected) | None => {}
+        }
+    }
+
+    /// The driver no longer keeps what `to` needs: entries that were trimmed, or the snapshot of an
+    /// earlier checkpoint.
+    pub(super) fn on_gone(&mut self, to: ReplicaId, effects: &mut Effects<Self>) {
+        if self.learner() == Some(to) {
+            self.trim_all_to(self.trim_floor(), effects);
+        }
+        let (newest, last) = (self.snapshots.checkpointed, self.log.last());
+        let Role::Leader(leader) = &mut self.role else { return };
+        let Some(peer) = leader.peers.get_mut(&to).filter(|it| it.matched < last) else { return };
+        match peer.flow {
+            Flow::Snapshot { end, .. } if end < newest => {
+                peer.flow = Flow::Snapshot { end: newest, parts: 0 };
+                self.send_snapshot(to, effects);
+            }
+            // The probes lead to another attempt.
+            Flow::Snapshot { .. } => {}
+            Flow::Stream | Flow::Probe => {
+                peer.next = peer.matched.next();
+                peer.flow = Flow::Probe;
+                peer.assert_valid(last);
+                self.announce_one(to, effects);
+            }
+        }
+    }
+}
