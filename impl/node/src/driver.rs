@@ -1,4 +1,12 @@
-//! The core task: the only place where a replica meets the world.
+//! The driver: the task that connects one replica to the log, the links, the timers and the clients.
+//!
+//! Each turn of its loop applies committed entries and answers reads for a bounded time, hands on what the
+//! replica has produced, and then waits. It wakes for a completed log write, for inputs, for a timer, or at
+//! once if entries are left. The order of that `select` is fixed: log completions come first, because they
+//! release the acknowledgements that everything else waits for.
+//!
+//! Backpressure: while too much waits for the log, the driver takes no input, so the input channel fills and
+//! its senders stop reading their sockets. If the disk then stalls, inputs are refused instead.
 
 use crate::clock::Clock;
 use crate::evidence;
@@ -81,6 +89,8 @@ pub(crate) struct Driver<S: ReplicatedState> {
     /// Where to write what led to a broken invariant.
     pub(crate) evidence: Option<PathBuf>,
     pub(crate) replay: Replay,
+    /// For how long the replica applies entries and answers reads before it takes inputs again.
+    pub(crate) apply_slice: Duration,
     pub(crate) backlog: Backlog,
     /// While the backlog is long: from when on the disk counts as stalled.
     pub(crate) stalls_at: Option<Instant>,
@@ -132,6 +142,10 @@ impl<S: ReplicatedState> Driver<S> {
         let ended = loop {
             let to_apply = self.apply()?;
             self.finish_batch()?;
+            if to_apply {
+                // Inputs may always be ready. The links must get their turn all the same.
+                tokio::task::yield_now().await;
+            }
             let is_stalled = self.watch_disk();
             // The sleep is moved only when it would end too late; if too early, it starts again.
             let deadline = self.next_deadline();
@@ -147,7 +161,7 @@ impl<S: ReplicatedState> Driver<S> {
                     }
                 }
                 () = &mut sleep => {}
-                () = tokio::task::yield_now(), if to_apply => {}
+                () = std::future::ready(()), if to_apply => {}
             }
             while batch.len() < INPUT_BATCH_MAX
                 && !self.backlog.is_long()
@@ -181,13 +195,14 @@ impl<S: ReplicatedState> Driver<S> {
         self.stalls_at.is_some_and(|at| at <= Instant::now())
     }
 
-    /// Applies some entries; whether more wait. Reports what keeps the replica from its peers for long.
+    /// Applies entries and answers reads for one slice of time. Returns whether more wait.
     fn apply(&mut self) -> Result<bool, NodeError> {
         let start = Instant::now();
-        let to_apply = self.replica.borrow_mut().apply(self.clock.now())?;
+        let has_time = || start.elapsed() < self.apply_slice;
+        let to_apply = self.replica.borrow_mut().apply_while(self.clock.now(), has_time)?;
         let took = start.elapsed();
         if took > SLOW_APPLY {
-            tracing::warn!(ms = took.as_millis(), "the tree was slow");
+            tracing::warn!(ms = took.as_millis(), "applying entries held the protocol thread");
         }
         Ok(to_apply)
     }
@@ -235,9 +250,9 @@ impl<S: ReplicatedState> Driver<S> {
         Ok(Flow::GoOn)
     }
 
-    /// The replica handles one event, now.
+    /// The replica handles one event, now. Reads that become ready are answered by [`Driver::apply`].
     fn step(&mut self, event: Event) -> Result<(), NodeError> {
-        Ok(self.replica.borrow_mut().step(self.clock.now(), event)?)
+        Ok(self.replica.borrow_mut().accept(self.clock.now(), event)?)
     }
 
     fn take_completions(&mut self) -> Result<(), NodeError> {

@@ -111,3 +111,7 @@ pub const REPAIRS_MAX: usize = 3;
 
 /// To apply one batch of entries for longer is worth a warning: a third of the usual election timeout.
 pub const SLOW_APPLY: Duration = Duration::from_millis(100);
+
+/// For how long all replicas of a node together apply entries and answer reads before they take inputs
+/// again: a tenth of the usual heartbeat interval. Each does at least one entry and one read.
+pub(crate) const APPLY_SLICE: Duration = Duration::from_millis(5);

@@ -2,6 +2,7 @@
 //! task. Whether it may is the replica's to say, by the same rule as for a read that queues.
 
 use crate::clock::Clock;
+use ringleader_core::ids::ReplicaId;
 use ringleader_replica::{Replica, ReplicatedState};
 use ringleader_wire::recording::Recording;
 use std::cell::RefCell;
@@ -31,6 +32,12 @@ impl<S: ReplicatedState> Reader<S> {
         let replica = self.replica.upgrade()?;
         let replica = replica.borrow();
         replica.readable_eventually().map(look)
+    }
+
+    /// The replica that is catching up to become a member, if this one leads.
+    #[must_use]
+    pub fn learner(&self) -> Option<ReplicaId> {
+        self.replica.upgrade()?.borrow().group().newcomer()
     }
 
     /// What the replica's machine was told last. Nothing if the node has stopped.

@@ -6,7 +6,7 @@ use crate::driver::{Backlog, Driver};
 use crate::handle::Handle;
 use crate::handshake::Peers;
 use crate::inbound::Inbound;
-use crate::limits::{INPUTS_MAX, REPAIRS_MAX, STORED_READS_MAX};
+use crate::limits::{APPLY_SLICE, INPUTS_MAX, REPAIRS_MAX, STORED_READS_MAX};
 use crate::link::Link;
 use crate::log_tasks::{read_stored, trim_log};
 use crate::log_thread;
@@ -168,6 +168,7 @@ fn start_with<S: ReplicatedState + 'static>(
     let inbound = Inbound::new(Rc::clone(&peers), inputs.clone()).with_repairs(askers);
     tasks.spawn_local(inbound.run(listener));
     tasks.spawn_local(async move { peers.compare().await });
+    let apply_slice = APPLY_SLICE / u32::try_from(states.len().max(1)).unwrap_or(u32::MAX);
     let stored = wal.reader();
     let logs = log_thread::start(wal, states.len()).map_err(NodeError::Thread)?;
     let (mut drivers, mut replicas) = (JoinSet::new(), Vec::new());
@@ -195,6 +196,7 @@ fn start_with<S: ReplicatedState + 'static>(
             group: replicas.len(),
             evidence: evidence.clone(),
             replay: tuning.replay,
+            apply_slice,
             timers: Timers::new(seed.wrapping_add(stream)),
             started: Instant::now(),
             status: Rc::clone(&standing),

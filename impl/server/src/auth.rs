@@ -1,4 +1,6 @@
-//! Who may use the API: the credentials file, and the signatures made with its keys.
+//! Who may use the node: the credentials file, and the signatures made with its keys.
 
+mod authorization;
 pub(crate) mod credentials;
 pub(crate) mod signature;
+mod time;

@@ -1,9 +1,10 @@
 //! The API port: accepts clients, and hands each to HTTP or to the native protocol.
 
 mod admin;
+mod connections;
 mod http;
-mod idle;
 mod native;
+mod pacer;
 mod response;
 mod state;
 
@@ -12,24 +13,27 @@ use crate::config::Config;
 use crate::config::tls::ApiTls;
 use crate::exit::Failure;
 use crate::limits::{
-    BODY_UNITS_MAX, DRAIN_MAX, HANDSHAKE_TIMEOUT, HEADER_TIMEOUT, NATIVE_LONG_REQUESTS_MAX,
+    ANSWER_MIB_MAX, CROWDED_IDLE_MIN, DRAIN_MAX, HANDSHAKE_TIMEOUT, NATIVE_LONG_REQUESTS_MAX,
 };
 use crate::metrics::{Metrics, SUM_UP_INTERVAL};
 use crate::service::Service;
+use connections::{Activity, Connections};
+use http::body::BodyMemory;
+use http::origin::Origins;
 use hyper_util::server::graceful::{GracefulShutdown, Watcher};
-use idle::Activity;
 use metrics_exporter_prometheus::PrometheusHandle;
+use pacer::Pacer;
 use ringleader_api::native::TLS_PROTOCOL;
-use state::Server;
+use state::{Ends, Server};
 use std::convert::Infallible;
-use std::net::SocketAddr;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{Semaphore, watch};
-use tokio::time::timeout;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
+use tokio::task::spawn_local;
+use tokio::time::{sleep, timeout};
 use tokio_rustls::TlsAcceptor;
 
 /// Wait after a connection could not be accepted, most likely for want of descriptors.
@@ -37,47 +41,64 @@ const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// How the API port treats its clients.
 pub(crate) struct Settings {
-    pub(crate) tls: Option<TlsAcceptor>,
+    tls: Option<TlsAcceptor>,
     /// Without one, everybody may do everything.
-    pub(crate) verifier: Option<Verifier>,
+    verifier: Option<Verifier>,
+    origins: Origins,
     /// Connections that may be open at once.
-    pub(crate) connections: usize,
+    connections: usize,
 }
 
 impl Settings {
     pub(crate) fn of(config: &Config, connections: usize) -> Result<Self, Failure> {
         let tls = config.api_tls.as_ref().map(ApiTls::load).transpose()?;
-        Ok(Self { tls, verifier: config.verifier()?, connections })
+        Ok(Self { tls, verifier: config.verifier()?, origins: Origins::of(config), connections })
     }
 }
 
 /// Serves clients until `stop`; then finishes the requests that it has, for at most [`DRAIN_MAX`].
 pub(crate) async fn run(
     listener: TcpListener,
-    settings: Settings,
+    Settings { tls, verifier, origins, connections }: Settings,
     service: Service,
     stop: impl Future<Output = ()>,
 ) {
-    let connections = Connections::default();
+    let metrics = Metrics::new(service.groups.all().len());
+    spawn_local(sum_up(metrics.handle()));
+    let server = Rc::new(Server {
+        service,
+        verifier,
+        origins,
+        bodies: BodyMemory::new(),
+        long_requests: Semaphore::new(NATIVE_LONG_REQUESTS_MAX),
+        answers: Semaphore::new(ANSWER_MIB_MAX),
+        listens_everywhere: listener.local_addr().is_ok_and(|it| it.ip().is_unspecified()),
+        pacer: Pacer::default(),
+        metrics,
+    });
+    let paced = Rc::clone(&server);
+    spawn_local(async move { paced.pacer.run().await });
+    let (open, shutdown) = (Rc::new(Connections::default()), Shutdown::default());
     tokio::select! {
-        never = accept(&listener, settings, service, &connections) => match never {},
+        never = accept(&listener, (tls, connections), &server, (&open, &shutdown)) => match never {},
+        () = open.sweep() => {}
         () = stop => {}
     }
     drop(listener);
-    if timeout(DRAIN_MAX, connections.finish()).await.is_err() {
+    if timeout(DRAIN_MAX, shutdown.finish()).await.is_err() {
         tracing::warn!("requests of clients are left without an answer");
     }
 }
 
-/// Those that are open, by what they speak.
+/// Tells the connections of both protocols to stop.
 #[derive(Default)]
-struct Connections {
+struct Shutdown {
     http: GracefulShutdown,
     /// Says whether the node is stopping; closed when the last connection is.
     native: watch::Sender<bool>,
 }
 
-impl Connections {
+impl Shutdown {
     /// Lets all finish what they have begun.
     async fn finish(self) {
         self.native.send_replace(true);
@@ -87,105 +108,104 @@ impl Connections {
 
 async fn accept(
     listener: &TcpListener,
-    Settings { tls, verifier, connections: slots }: Settings,
-    service: Service,
-    connections: &Connections,
+    (tls, connections): (Option<TlsAcceptor>, usize),
+    server: &Rc<Server>,
+    (open, shutdown): (&Rc<Connections>, &Shutdown),
 ) -> Infallible {
-    let body_units = Semaphore::new(BODY_UNITS_MAX);
-    let metrics = Metrics::new(service.groups.all().len());
-    tokio::task::spawn_local(sum_up(metrics.handle()));
-    let long_requests = Semaphore::new(NATIVE_LONG_REQUESTS_MAX);
-    let server = Rc::new(Server { service, verifier, body_units, long_requests, metrics });
-    let slots = Arc::new(Semaphore::new(slots));
-    let open = Rc::new(idle::Watch::default());
-    let watchman = Rc::clone(&open);
-    tokio::task::spawn_local(async move { watchman.watch_all().await });
+    let slots = Arc::new(Semaphore::new(connections));
     loop {
-        let (stream, address) = match listener.accept().await {
+        let (stream, client) = match listener.accept().await {
             Ok(accepted) => accepted,
             Err(error) => {
                 tracing::warn!(%error, "cannot accept a connection from a client");
-                tokio::time::sleep(ACCEPT_RETRY_DELAY).await;
+                open.make_room();
+                sleep(ACCEPT_RETRY_DELAY).await;
                 continue;
             }
         };
-        let slot = if let Ok(slot) = Arc::clone(&slots).try_acquire_owned() {
-            slot
-        } else {
-            let slot = Arc::clone(&slots).acquire_owned();
-            open.make_room(slot).await.expect("nobody closes it")
-        };
+        let slot = free_slot(&slots, open).await;
         // Without it, an answer waits for the client's delayed acknowledgement of the one before.
-        if let Err(error) = stream.set_nodelay(true) {
-            tracing::debug!(%address, %error, "cannot set TCP_NODELAY");
-        }
-        let activity = open.activity();
-        let newcomer = Newcomer {
-            server: Rc::clone(&server),
-            address,
-            watcher: connections.http.watcher(),
-            stopping: connections.native.subscribe(),
-            activity: Rc::clone(&activity),
+        let Ok(node) = stream.set_nodelay(true).and_then(|()| stream.local_addr()) else {
+            continue;
         };
-        let tls = tls.clone();
-        let connection = tokio::task::spawn_local(async move {
-            let _slot = slot;
-            newcomer.greet(stream, tls).await;
+        open.open(|activity| {
+            let (server, tls) = (Rc::clone(server), tls.clone());
+            let accepted = Accepted {
+                ends: Ends { client, node },
+                activity,
+                watcher: shutdown.http.watcher(),
+                stopping: shutdown.native.subscribe(),
+            };
+            let task = async move {
+                let _slot = slot;
+                server.pacer.pace(accepted.serve(&server, stream, tls)).await;
+            };
+            spawn_local(task).abort_handle()
         });
-        open.watch(activity, connection.abort_handle());
     }
 }
 
-/// A connection of which nobody knows yet what it speaks.
-struct Newcomer {
-    server: Rc<Server>,
-    address: SocketAddr,
-    /// For one that speaks HTTP.
-    watcher: Watcher,
-    /// For one that speaks the native protocol.
-    stopping: watch::Receiver<bool>,
-    activity: Rc<Activity>,
+/// Waits until another connection may be open, and closes an idle one for that.
+async fn free_slot(slots: &Arc<Semaphore>, open: &Connections) -> OwnedSemaphorePermit {
+    loop {
+        if slots.available_permits() == 0 {
+            open.make_room();
+        }
+        if let Ok(slot) = timeout(CROWDED_IDLE_MIN / 8, Arc::clone(slots).acquire_owned()).await {
+            return slot.expect("the semaphore is never closed");
+        }
+    }
 }
 
-impl Newcomer {
-    /// Finds out, and answers its requests until it ends.
-    async fn greet(self, stream: TcpStream, tls: Option<TlsAcceptor>) {
-        let address = self.address;
+/// A connection whose protocol is not known yet.
+struct Accepted {
+    ends: Ends,
+    activity: Activity,
+    /// For HTTP.
+    watcher: Watcher,
+    /// For the native protocol.
+    stopping: watch::Receiver<bool>,
+}
+
+impl Accepted {
+    /// Finds out the protocol, and answers requests until the connection ends.
+    async fn serve(self, server: &Rc<Server>, stream: TcpStream, tls: Option<TlsAcceptor>) {
+        let client = self.ends.client;
         let Some(tls) = tls else {
-            let is_native = timeout(HEADER_TIMEOUT, native::is_spoken(&stream)).await;
-            return self.converse(stream, matches!(is_native, Ok(Ok(true)))).await;
+            let is_native = native::is_spoken(&stream).await;
+            return self.serve_as(server, stream, matches!(is_native, Ok(true))).await;
         };
         match timeout(HANDSHAKE_TIMEOUT, tls.accept(stream)).await {
             Ok(Ok(stream)) => {
                 let is_native = stream.get_ref().1.alpn_protocol() == Some(TLS_PROTOCOL);
-                self.converse(stream, is_native).await;
+                self.serve_as(server, stream, is_native).await;
             }
-            Ok(Err(error)) => tracing::debug!(%address, %error, "a client is not understood"),
-            Err(_) => tracing::debug!(%address, "a client does not finish its handshake"),
+            Ok(Err(error)) => tracing::debug!(%client, %error, "a client's TLS handshake failed"),
+            Err(_) => tracing::debug!(%client, "a client did not finish its TLS handshake"),
         }
     }
 
-    async fn converse(
+    async fn serve_as(
         self,
+        server: &Rc<Server>,
         stream: impl AsyncRead + AsyncWrite + Unpin + 'static,
         is_native: bool,
     ) {
-        let Self { server, address, watcher, stopping, activity } = self;
-        if !is_native {
+        let Self { ends, activity, watcher, stopping } = self;
+        if is_native {
+            drop(watcher);
+            let reason = native::serve(server, stream, (ends, activity), stopping).await;
+            tracing::debug!(client = %ends.client, %reason, "closed a native connection");
+        } else {
             drop(stopping);
-            return http::converse(&server, stream, address, watcher, activity).await;
+            http::serve(server, stream, (ends, activity), watcher).await;
         }
-        drop(watcher);
-        // It watches over itself.
-        activity.begin();
-        let reason = native::converse(&server, stream, stopping).await;
-        tracing::debug!(%address, %reason, "closed a native connection");
     }
 }
 
 async fn sum_up(metrics: PrometheusHandle) {
     loop {
-        tokio::time::sleep(SUM_UP_INTERVAL).await;
+        sleep(SUM_UP_INTERVAL).await;
         metrics.run_upkeep();
     }
 }

@@ -3,7 +3,10 @@
 use ringleader_wire::limits::ANSWER_LENGTH_MAX;
 use std::time::Duration;
 
-/// Bytes of a request's line and headers together. Those of an SDK, tokens included, are below 4 KiB.
+/// Bytes of a request's line and headers together, as AWS allows. Those of an SDK are below 4 KiB.
+pub(crate) const HEAD_BYTES_MAX: usize = 16 << 10;
+
+/// The buffer into which they are read.
 pub(crate) const HEADER_BYTES_MAX: usize = 64 << 10;
 
 /// Wait for a client that begins an encrypted connection to finish with that: two round trips.
@@ -37,14 +40,29 @@ pub(crate) const BODY_DISCARDED_MAX: usize = 4 * BODY_LENGTH_MAX;
 /// Bodies of requests in progress are counted in units of so many bytes.
 pub(crate) const BODY_UNIT_LENGTH: usize = 64 << 10;
 
-/// Units of bodies in progress: 256 MiB of them. A body of one unit at most needs none, so that long ones
-/// cannot keep it out: [`CONNECTIONS_MAX`] bounds those, to as much again.
+/// Units of bodies in progress: 256 MiB of them. The first unit of a body is free, so that long bodies
+/// cannot keep short ones out: [`CONNECTIONS_MAX`] bounds those, to as much again.
 pub(crate) const BODY_UNITS_MAX: usize = (256 << 20) / BODY_UNIT_LENGTH;
+
+/// Bodies that may be read to their end while no unit is left: 64 MiB more.
+pub(crate) const BODY_RESERVES: usize = 4;
+
+/// MiB of items in the answers that are being put together.
+pub(crate) const ANSWER_MIB_MAX: usize = 256;
+
+/// Bytes of long answers that wait for their clients. Beyond that the slowest readers are disconnected.
+pub(crate) const UNSENT_BYTES_MAX: usize = 256 << 20;
+
+/// When no further connection fits, one that has been idle for so long is closed.
+pub(crate) const CROWDED_IDLE_MIN: Duration = Duration::from_secs(1);
+
+/// How long clients' tasks may run before the replicas get a turn: a tenth of the usual heartbeat interval.
+pub(crate) const CLIENT_SLICE: Duration = Duration::from_millis(5);
 
 /// Wait for such units: as long as the requests that hold them wait for their answers.
 pub(crate) const BODY_ROOM_TIMEOUT: Duration = ringleader_node::limits::REQUEST_TIMEOUT;
 
-/// Connections of clients that are open at once; one more waits until an idle one has gone. With
+/// Connections of clients that are open at once; an idle one is closed for one more. With
 /// 8 KiB of buffers each: 32 MiB; with buffers as large as the longest headers: 256 MiB.
 pub(crate) const CONNECTIONS_MAX: usize = 4096;
 
@@ -63,9 +81,6 @@ pub(crate) const NATIVE_READ_BYTES: usize = 64 << 10;
 /// Requests of the native protocol of more than [`BODY_UNIT_LENGTH`] that are in memory at once: 252 MiB
 /// of the longest.
 pub(crate) const NATIVE_LONG_REQUESTS_MAX: usize = 36;
-
-/// A connection of the native protocol on which nothing is asked for so long is closed.
-pub(crate) const NATIVE_IDLE_MAX: Duration = HEADER_TIMEOUT;
 
 /// Pages of the tables in memory, unless the configuration says otherwise: the upper levels of a tree of
 /// some gigabytes. A page is there once it was read.

@@ -1,20 +1,24 @@
-//! Whether a request was signed by somebody who holds a secret: AWS Signature Version 4, as far as it
-//! concerns `POST /` ("Signing AWS API requests", IAM user guide).
+//! Whether a request was signed by somebody who holds a secret: AWS Signature Version 4
+//! ("Signing AWS API requests", IAM user guide).
 //!
 //! ```text
-//! canonical request = POST \n / \n query \n headers, each name:value\n \n names;.. \n sha256(body)
+//! canonical request = method \n path \n query \n headers, each name:value\n \n names;.. \n sha256(body)
 //! string to sign    = AWS4-HMAC-SHA256 \n date and time \n scope \n sha256(canonical request)
 //! scope             = date / region / dynamodb / aws4_request
 //! key               = hmac(hmac(hmac(hmac("AWS4" + secret, date), region), service), "aws4_request")
 //! signature         = hex(hmac(key, string to sign))
 //! ```
 //!
-//! The body is hashed as it came over the wire, before it is decompressed. Differences from AWS: none
-//! that a client can see, except that the signature must be in a header, not in the query.
+//! The body is hashed as it came over the wire, before it is decompressed. Paths and queries are signed as
+//! they were sent, as botocore does: they are not encoded again.
 
+use super::authorization::{
+    ALGORITHM, Authorization, SIGNATURE_PARAMETER, Scope, incomplete, pairs,
+};
 use super::credentials::{Credentials, Secret};
-use hyper::HeaderMap;
-use hyper::header::{AUTHORIZATION, HOST, HeaderName};
+use super::time::{basic_format, unix_seconds};
+use hyper::header::{AUTHORIZATION, HOST, HeaderName, HeaderValue, InvalidHeaderValue};
+use hyper::http::request::Parts;
 use ring::digest::{SHA256, digest};
 use ring::hmac;
 use ringleader_api::native::{Challenge, proof};
@@ -25,7 +29,9 @@ use subtle::ConstantTimeEq;
 /// How far a client's clock may be off, in seconds.
 const SKEW_SECONDS_MAX: u64 = 15 * 60;
 
-const ALGORITHM: &str = "AWS4-HMAC-SHA256";
+/// For how long a presigned URL may be valid, in seconds.
+const EXPIRES_SECONDS_MAX: u64 = 7 * 24 * 3_600;
+
 const SERVICE: &str = "dynamodb";
 const TERMINATOR: &str = "aws4_request";
 
@@ -47,10 +53,6 @@ struct SigningKey {
     key: hmac::Key,
 }
 
-fn incomplete(message: String) -> ApiError {
-    ApiError::new(ErrorKind::IncompleteSignature, message)
-}
-
 fn invalid(message: String) -> ApiError {
     ApiError::new(ErrorKind::InvalidSignature, message)
 }
@@ -58,10 +60,6 @@ fn invalid(message: String) -> ApiError {
 fn unknown_key() -> ApiError {
     let message = "The security token included in the request is invalid.";
     ApiError::new(ErrorKind::UnrecognizedClient, message)
-}
-
-fn missing() -> ApiError {
-    ApiError::new(ErrorKind::MissingAuthenticationToken, "Request is missing Authentication Token")
 }
 
 fn mismatch() -> ApiError {
@@ -73,15 +71,65 @@ fn mismatch() -> ApiError {
     )
 }
 
-/// What the `Authorization` header says.
-struct Authorization<'a> {
-    access_key: &'a str,
-    date: &'a str,
-    region: &'a str,
-    service: &'a str,
-    terminator: &'a str,
-    signed_headers: &'a str,
-    signature: &'a str,
+/// A signature of which everything was checked that does not depend on the body.
+pub(crate) struct Claim {
+    key: hmac::Key,
+    /// The canonical request up to the body's hash.
+    canonical: String,
+    /// The string to sign up to the canonical request's hash.
+    to_sign: String,
+    signature: String,
+}
+
+impl Claim {
+    /// Checks the signature against the body as it was sent.
+    ///
+    /// # Errors
+    /// The answer to give if it does not match.
+    pub(crate) fn verify(mut self, body: &[u8]) -> Result<(), ApiError> {
+        let same = self.expected(body).ct_eq(self.signature.as_bytes());
+        if bool::from(same) { Ok(()) } else { Err(mismatch()) }
+    }
+
+    fn expected(&mut self, body: &[u8]) -> [u8; 64] {
+        push_hash(body, &mut self.canonical);
+        push_hash(self.canonical.as_bytes(), &mut self.to_sign);
+        hex(hmac::sign(&self.key, self.to_sign.as_bytes()).as_ref())
+    }
+}
+
+/// Signs a request that has a `Host` header and no body, at this time in seconds since 1970.
+///
+/// # Errors
+/// When the access key or the token cannot stand in a header.
+pub(crate) fn sign(
+    request: &mut Parts,
+    (access_key, secret): (&str, &Secret),
+    region: &str,
+    now_unix: u64,
+) -> Result<(), InvalidHeaderValue> {
+    let sent_at = basic_format(now_unix);
+    let date = &sent_at[..8];
+    let mut names = "host;x-amz-date".to_owned();
+    request.headers.insert("x-amz-date", HeaderValue::try_from(&sent_at)?);
+    if let Some(token) = &secret.session_token {
+        request.headers.insert("x-amz-security-token", HeaderValue::try_from(token)?);
+        names.push_str(";x-amz-security-token");
+    }
+    let scope = Scope { access_key, date, region, service: SERVICE, terminator: TERMINATOR };
+    let mut claim = Claim {
+        key: signing_key(&secret.secret_key, &scope),
+        canonical: canonical_request(request, &names).expect("the signed headers were just set"),
+        to_sign: string_to_sign(&sent_at, &scope),
+        signature: String::new(),
+    };
+    let header = format!(
+        "{ALGORITHM} Credential={access_key}/{date}/{region}/{SERVICE}/{TERMINATOR}, \
+         SignedHeaders={names}, Signature={}",
+        String::from_utf8_lossy(&claim.expected(b""))
+    );
+    request.headers.insert(AUTHORIZATION, HeaderValue::try_from(header)?);
+    Ok(())
 }
 
 impl Verifier {
@@ -89,34 +137,25 @@ impl Verifier {
         Self { credentials, region, signing_keys: RefCell::default() }
     }
 
-    /// Checks the signature of a `POST /`, with the current time in seconds since 1970.
+    /// Checks the key, the scope and the date of a request, with the current time in seconds since 1970.
     ///
     /// # Errors
     /// The answer to give to a request that is not signed as it must be.
-    pub(crate) fn verify(
-        &self,
-        query: &str,
-        headers: &HeaderMap,
-        body: &[u8],
-        now_unix: u64,
-    ) -> Result<(), ApiError> {
-        let header = headers.get(AUTHORIZATION).ok_or_else(missing)?;
-        let header = header.to_str().map_err(|_| missing())?;
-        let sent_at = text(headers, "x-amz-date");
-        let authorization = Authorization::read(header, sent_at)?;
-        let sent_at = sent_at.unwrap_or_default();
-        let secret = self.credentials.find(authorization.access_key);
-        let secret = secret.ok_or_else(unknown_key)?;
-        if secret.session_token.as_deref() != text(headers, "x-amz-security-token") {
+    pub(crate) fn claim(&self, request: &Parts, now_unix: u64) -> Result<Claim, ApiError> {
+        let of = Authorization::read(&request.headers, request.uri.query().unwrap_or_default())?;
+        let scope = of.scope()?;
+        check_time(&of, now_unix)?;
+        let secret = self.credentials.find(scope.access_key).ok_or_else(unknown_key)?;
+        if secret.session_token.as_deref() != of.session_token.as_deref() {
             return Err(unknown_key());
         }
-        self.check_scope(&authorization, sent_at)?;
-        check_skew(sent_at, now_unix)?;
-        let canonical = canonical_request(query, headers, authorization.signed_headers, body)?;
-        let text = string_to_sign(sent_at, &authorization, &canonical);
-        let expected = self.signed(&text, &authorization, secret);
-        let same = hex(expected.as_ref()).ct_eq(authorization.signature.as_bytes());
-        if bool::from(same) { Ok(()) } else { Err(mismatch()) }
+        self.check_scope(&scope, &of.sent_at)?;
+        Ok(Claim {
+            key: self.key(&scope, secret),
+            canonical: canonical_request(request, &of.signed_headers)?,
+            to_sign: string_to_sign(&of.sent_at, &scope),
+            signature: of.signature.to_string(),
+        })
     }
 
     /// Checks what somebody shows who signs in on a native connection.
@@ -137,7 +176,7 @@ impl Verifier {
         if bool::from(expected.ct_eq(shown)) { Ok(()) } else { Err(mismatch()) }
     }
 
-    fn check_scope(&self, of: &Authorization<'_>, sent_at: &str) -> Result<(), ApiError> {
+    fn check_scope(&self, of: &Scope<'_>, sent_at: &str) -> Result<(), ApiError> {
         let scoped = |what: &str| Err(invalid(what.to_owned()));
         if of.terminator != TERMINATOR {
             return scoped(&format!(
@@ -165,85 +204,39 @@ impl Verifier {
         Ok(())
     }
 
-    /// Signs a text with the key of that day, which is derived once.
-    fn signed(&self, text: &str, of: &Authorization<'_>, secret: &Secret) -> hmac::Tag {
+    /// The signing key of that day, which is derived once.
+    fn key(&self, of: &Scope<'_>, secret: &Secret) -> hmac::Key {
         let mut keys = self.signing_keys.borrow_mut();
         let known = keys.iter().find(|it| it.access_key == of.access_key && it.date == of.date);
         if let Some(known) = known {
-            return hmac::sign(&known.key, text.as_bytes());
+            return known.key.clone();
         }
-        let key = signing_key(&secret.secret_key, of.date, of.region, of.service);
-        let key = hmac::Key::new(hmac::HMAC_SHA256, &key);
         if keys.len() >= SIGNING_KEYS_MAX {
             keys.clear();
         }
-        let signed = hmac::sign(&key, text.as_bytes());
-        keys.push(SigningKey { access_key: of.access_key.into(), date: of.date.into(), key });
-        signed
+        let key = signing_key(&secret.secret_key, of);
+        let (access_key, date) = (of.access_key.into(), of.date.into());
+        keys.push(SigningKey { access_key, date, key: key.clone() });
+        key
     }
 }
 
-impl<'a> Authorization<'a> {
-    fn read(header: &'a str, sent_at: Option<&str>) -> Result<Self, ApiError> {
-        let Some(rest) = header.strip_prefix(ALGORITHM).filter(|it| it.starts_with(' ')) else {
-            return Err(incomplete(format!(
-                "Authorization header requires the algorithm '{ALGORITHM}'. Authorization={header}"
-            )));
-        };
-        let parameter = |wanted: &str| {
-            let mut parts = rest.split(',').filter_map(|part| part.trim().split_once('='));
-            parts.find_map(|(name, value)| (name == wanted).then_some(value))
-        };
-        let (credential, signed_headers, signature) =
-            (parameter("Credential"), parameter("SignedHeaders"), parameter("Signature"));
-        let missing: String = [
-            ("'Credential' parameter", credential.is_none()),
-            ("'Signature' parameter", signature.is_none()),
-            ("'SignedHeaders' parameter", signed_headers.is_none()),
-            ("existence of either a 'X-Amz-Date' or a 'Date' header", sent_at.is_none()),
-        ]
-        .iter()
-        .filter(|(_, is_missing)| *is_missing)
-        .fold(String::new(), |text, (what, _)| {
-            text + "Authorization header requires " + what + ". "
-        });
-        let (Some(credential), Some(signed_headers), Some(signature), "") =
-            (credential, signed_headers, signature, missing.as_str())
-        else {
-            return Err(incomplete(format!("{missing}Authorization={header}")));
-        };
-        // From the end: an access key may hold a slash.
-        let mut parts = credential.rsplitn(5, '/');
-        let mut part = || parts.next();
-        let (Some(terminator), Some(service), Some(region), Some(date), Some(access_key)) =
-            (part(), part(), part(), part(), part())
-        else {
-            return Err(incomplete(format!(
-                "Credential must have exactly 5 slash-delimited elements, e.g. \
-                 keyid/date/region/service/term, got '{credential}'"
-            )));
-        };
-        Ok(Self { access_key, date, region, service, terminator, signed_headers, signature })
-    }
-}
-
-fn text<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
-    headers.get(name).and_then(|value| value.to_str().ok())
-}
-
-fn check_skew(sent_at: &str, now: u64) -> Result<(), ApiError> {
+fn check_time(of: &Authorization<'_>, now: u64) -> Result<(), ApiError> {
+    let sent_at = &*of.sent_at;
     let Some(sent) = unix_seconds(sent_at) else {
         return Err(incomplete(format!(
             "Date must be in ISO-8601 'basic format'. Got '{sent_at}'. See \
              http://en.wikipedia.org/wiki/ISO_8601"
         )));
     };
-    let (earliest, latest) = (now.saturating_sub(SKEW_SECONDS_MAX), now + SKEW_SECONDS_MAX);
+    let age_max = of.expires.map_or(SKEW_SECONDS_MAX, |it| it.min(EXPIRES_SECONDS_MAX));
+    let (earliest, latest) = (now.saturating_sub(age_max), now + SKEW_SECONDS_MAX);
     if sent < earliest {
         return Err(invalid(format!(
-            "Signature expired: {sent_at} is now earlier than {} ({} - 15 min.)",
+            "Signature expired: {sent_at} is now earlier than {} ({} - {} min.)",
             basic_format(earliest),
-            basic_format(now)
+            basic_format(now),
+            age_max / 60
         )));
     }
     if sent > latest {
@@ -256,22 +249,21 @@ fn check_skew(sent_at: &str, now: u64) -> Result<(), ApiError> {
     Ok(())
 }
 
-/// The request in the one form that both sides sign.
+/// The request in the one form that both sides sign, up to the body's hash.
 ///
 /// # Errors
 /// When a header that must be signed is not, or one that is signed is not there.
-fn canonical_request(
-    query: &str,
-    headers: &HeaderMap,
-    signed_headers: &str,
-    body: &[u8],
-) -> Result<String, ApiError> {
-    let mut pairs: Vec<&str> = query.split('&').filter(|pair| !pair.is_empty()).collect();
-    pairs.sort_unstable();
+fn canonical_request(request: &Parts, signed_headers: &str) -> Result<String, ApiError> {
+    let headers = &request.headers;
+    let query = pairs(request.uri.query().unwrap_or_default());
+    let mut query: Vec<_> = query.filter(|&(name, _)| name != SIGNATURE_PARAMETER).collect();
+    query.sort_unstable();
     // Nearly all are shorter: a request of one of Amazon's libraries has some 400 bytes of headers.
     let mut canonical = String::with_capacity(1_000);
-    canonical.push_str("POST\n/\n");
-    canonical.push_str(&pairs.join("&"));
+    canonical.extend([request.method.as_str(), "\n", request.uri.path(), "\n"]);
+    for (at, (name, value)) in query.into_iter().enumerate() {
+        canonical.extend([if at == 0 { "" } else { "&" }, name, "=", value]);
+    }
     canonical.push('\n');
     let signed = |name: &str| signed_headers.split(';').any(|it| it == name);
     let must_be_signed = |name: &str| name == HOST || name.starts_with("x-amz-");
@@ -282,6 +274,10 @@ fn canonical_request(
             "'{name}' must be a 'SignedHeader' in the AWS Authorization."
         )));
     }
+    // Each header is copied once for each time that it is named.
+    if signed_headers.split(';').count() > headers.keys_len() {
+        return Err(mismatch());
+    }
     for name in signed_headers.split(';') {
         let mut values = headers.get_all(name).iter().peekable();
         if values.peek().is_none() {
@@ -290,9 +286,9 @@ fn canonical_request(
         canonical.push_str(name);
         for (at, value) in values.enumerate() {
             canonical.push(if at == 0 { ':' } else { ',' });
-            let value = value.to_str().map_err(|_| mismatch())?;
-            // Blanks around a value do not count, and several inside it count as one.
-            for (at, word) in value.split(' ').filter(|word| !word.is_empty()).enumerate() {
+            let value = String::from_utf8_lossy(value.as_bytes());
+            // White space around a value does not count, and a run of it inside counts as one blank.
+            for (at, word) in value.split_whitespace().enumerate() {
                 if at > 0 {
                     canonical.push(' ');
                 }
@@ -304,18 +300,16 @@ fn canonical_request(
     canonical.push('\n');
     canonical.push_str(signed_headers);
     canonical.push('\n');
-    push_hash(body, &mut canonical);
     Ok(canonical)
 }
 
-/// What is signed: that the request came then, is meant for us, and is this one.
-fn string_to_sign(sent_at: &str, of: &Authorization<'_>, canonical: &str) -> String {
+/// The string to sign, up to the canonical request's hash.
+fn string_to_sign(sent_at: &str, of: &Scope<'_>) -> String {
     let mut text = String::with_capacity(200);
     let scope = ["\n", of.date, "/", of.region, "/", of.service, "/", TERMINATOR, "\n"];
     for part in [ALGORITHM, "\n", sent_at].into_iter().chain(scope) {
         text.push_str(part);
     }
-    push_hash(canonical.as_bytes(), &mut text);
     text
 }
 
@@ -324,11 +318,11 @@ fn push_hash(of: &[u8], text: &mut String) {
     text.push_str(core::str::from_utf8(&hash).expect("digits and letters"));
 }
 
-fn signing_key(secret: &str, date: &str, region: &str, service: &str) -> [u8; 32] {
-    let key = authenticated(format!("AWS4{secret}").as_bytes(), date.as_bytes());
-    let key = authenticated(&key, region.as_bytes());
-    let key = authenticated(&key, service.as_bytes());
-    authenticated(&key, TERMINATOR.as_bytes())
+fn signing_key(secret: &str, of: &Scope<'_>) -> hmac::Key {
+    let key = authenticated(format!("AWS4{secret}").as_bytes(), of.date.as_bytes());
+    let parts = [of.region, of.service, TERMINATOR];
+    let key = parts.iter().fold(key, |key, part| authenticated(&key, part.as_bytes()));
+    hmac::Key::new(hmac::HMAC_SHA256, &key)
 }
 
 fn authenticated(key: &[u8], message: &[u8]) -> [u8; 32] {
@@ -344,63 +338,6 @@ fn hex(bytes: &[u8]) -> [u8; 64] {
         digits[1] = b"0123456789abcdef"[usize::from(byte & 15)];
     }
     text
-}
-
-/// Seconds since 1970 of a time like `20150830T123600Z`; none if it is no such time.
-fn unix_seconds(text: &str) -> Option<u64> {
-    let bytes = text.as_bytes();
-    let shape = bytes.len() == 16 && bytes[8] == b'T' && bytes[15] == b'Z';
-    let digits = |from: usize, to: usize| -> Option<u64> {
-        let part = bytes.get(from..to)?;
-        part.iter()
-            .try_fold(0, |sum, it| it.is_ascii_digit().then(|| sum * 10 + u64::from(it - b'0')))
-    };
-    let (year, month, day) = (digits(0, 4)?, digits(4, 6)?, digits(6, 8)?);
-    let (hour, minute, second) = (digits(9, 11)?, digits(11, 13)?, digits(13, 15)?);
-    let exists = shape
-        && year >= 1970
-        && (1..=12).contains(&month)
-        && (1..=days_in(year, month)).contains(&day)
-        && hour < 24
-        && minute < 60
-        && second < 61;
-    if !exists {
-        return None;
-    }
-    let years: u64 = (1970..year).map(|year| if is_leap(year) { 366 } else { 365 }).sum();
-    let months: u64 = (1..month).map(|month| days_in(year, month)).sum();
-    Some((((years + months + day - 1) * 24 + hour) * 60 + minute) * 60 + second)
-}
-
-fn is_leap(year: u64) -> bool {
-    year.is_multiple_of(4) && (!year.is_multiple_of(100) || year.is_multiple_of(400))
-}
-
-fn days_in(year: u64, month: u64) -> u64 {
-    match month {
-        2 => 28 + u64::from(is_leap(year)),
-        4 | 6 | 9 | 11 => 30,
-        _ => 31,
-    }
-}
-
-/// A time like `20150830T123600Z`.
-fn basic_format(unix: u64) -> String {
-    let (mut days, seconds) = (unix / 86_400, unix % 86_400);
-    let mut year = 1970;
-    while let length = if is_leap(year) { 366 } else { 365 }
-        && days >= length
-    {
-        days -= length;
-        year += 1;
-    }
-    let mut month = 1;
-    while days >= days_in(year, month) {
-        days -= days_in(year, month);
-        month += 1;
-    }
-    let (hour, minute, second) = (seconds / 3_600, seconds / 60 % 60, seconds % 60);
-    format!("{year:04}{month:02}{:02}T{hour:02}{minute:02}{second:02}Z", days + 1)
 }
 
 #[cfg(test)]

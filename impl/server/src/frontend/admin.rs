@@ -1,6 +1,69 @@
 //! The routes for operators and their tools.
+//!
+//! Health, status and metrics are open to everybody: they show no item. The flight recording and changes of
+//! members are administrative: they are served to clients on the node's own machine, never to a web page,
+//! and with `credentials` only if they are signed.
 
 mod flight;
-pub(super) mod health;
-pub(super) mod members;
-pub(super) mod status;
+mod health;
+mod members;
+mod status;
+
+use super::connections::Activity;
+use super::response::{HttpResponse, line, plain};
+use super::state::{Ends, Server};
+use hyper::header::{HOST, ORIGIN};
+use hyper::http::request::Parts;
+use hyper::{Method, StatusCode};
+
+impl Server {
+    /// Answers a request for one of these routes; `None` for any other.
+    pub(super) async fn answer_admin(
+        &self,
+        request: &Parts,
+        (ends, activity): (Ends, &Activity),
+    ) -> Option<HttpResponse> {
+        let groups = &self.service.groups;
+        Some(match (&request.method, request.uri.path()) {
+            (&Method::GET, "/ringleader/status") => {
+                plain(StatusCode::OK, "application/json", status::of(&self.service))
+            }
+            (&Method::GET, "/metrics") => {
+                let text = self.metrics.text(&groups.statuses());
+                plain(StatusCode::OK, "text/plain; version=0.0.4", text)
+            }
+            (&Method::GET, "/livez") => line(health::of_all(&groups.statuses(), health::live)),
+            (&Method::GET, "/readyz") => line(health::of_all(&groups.statuses(), health::ready)),
+            (&Method::GET, "/ringleader/flight") => match self.authorize(request, ends) {
+                Ok(()) => flight::answer(groups, request.uri.query()).await,
+                Err(reason) => line((StatusCode::FORBIDDEN, &reason)),
+            },
+            (&Method::POST, "/ringleader/members") => {
+                let authorized = self.authorize(request, ends);
+                activity.set_busy(authorized.is_ok());
+                let (status, text) = members::answer(groups, request.uri.query(), authorized).await;
+                activity.set_busy(false);
+                plain(status, "application/json", text)
+            }
+            _ => return None,
+        })
+    }
+
+    /// Whether an administrative request may be served, and why not.
+    fn authorize(&self, request: &Parts, ends: Ends) -> Result<(), String> {
+        if !ends.is_local() {
+            return Err("this route serves only clients on the node's own machine".to_owned());
+        }
+        let signed =
+            self.claim(request).and_then(|it| it.map(|claim| claim.verify(b"")).transpose());
+        let signed = signed.map_err(|error| format!("this route needs a signature: {error}"))?;
+        let host = request.headers.get(HOST).and_then(|it| it.to_str().ok());
+        if request.headers.contains_key(ORIGIN) {
+            return Err("this route serves no web page".to_owned());
+        }
+        if signed.is_none() && host.is_some_and(|it| !self.origins.is_own_host(it)) {
+            return Err("this route needs an IP address or localhost as its host".to_owned());
+        }
+        Ok(())
+    }
+}

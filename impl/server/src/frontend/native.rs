@@ -4,13 +4,15 @@
 //! writes all answers that are there in one piece. What takes a future of its own (everything but the
 //! reading, storing and removing of items) has one.
 
-use super::state::{NO_OPERATION, Server};
+use super::connections::{Activity, Unsent};
+use super::state::{Context, Ends, NO_OPERATION, Server, Target};
 use crate::limits::{
-    BODY_TIMEOUT, BODY_UNIT_LENGTH, NATIVE_ANSWERS_BYTES_MAX, NATIVE_IDLE_MAX, NATIVE_READ_BYTES,
+    BODY_TIMEOUT, BODY_UNIT_LENGTH, CLIENT_SLICE, NATIVE_ANSWERS_BYTES_MAX, NATIVE_READ_BYTES,
     NATIVE_REQUESTS_MAX, NATIVE_TASKS_MAX,
 };
 use crate::service::Stored;
-use bytes::BytesMut;
+use crate::workers;
+use bytes::{Bytes, BytesMut};
 use hyper::StatusCode;
 use ring::rand::{SecureRandom as _, SystemRandom};
 use ringleader_api::native::{self, Challenge, NativeAnswer, NativeRequest, StoredItem};
@@ -31,7 +33,7 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::sync::{SemaphorePermit, watch};
 use tokio::task::{JoinSet, yield_now};
-use tokio::time::{MissedTickBehavior, interval, sleep_until, timeout};
+use tokio::time::{sleep_until, timeout};
 
 /// Why a connection was closed.
 #[derive(Debug, thiserror::Error)]
@@ -40,8 +42,8 @@ pub(crate) enum Closed {
     Frame(#[from] FrameError),
     #[error("{0}")]
     Io(#[from] io::Error),
-    #[error("nothing was asked for {} s", NATIVE_IDLE_MAX.as_secs())]
-    Idle,
+    #[error("a long request came before the client signed in")]
+    NotSignedIn,
     #[error("a long request did not arrive within {} s", BODY_TIMEOUT.as_secs())]
     Slow,
     #[error("answers were not taken within {} s", BODY_TIMEOUT.as_secs())]
@@ -71,12 +73,14 @@ struct Open<'a> {
 /// One connection.
 struct Conversation<'a> {
     server: &'a Rc<Server>,
+    ends: Ends,
+    activity: Rc<Activity>,
     pipe: Pipe,
     /// By our numbers: two requests of a client may have the same id.
     open: BTreeMap<u64, Open<'a>>,
     last: u64,
     /// What has a future of its own.
-    tasks: JoinSet<(u64, NativeAnswer)>,
+    tasks: JoinSet<(u64, NativeAnswer, Option<Unsent>)>,
     /// Room for a long request that is arriving.
     units: Option<SemaphorePermit<'a>>,
     /// When that has to have arrived.
@@ -92,20 +96,20 @@ struct Conversation<'a> {
 
 /// Answers the requests of one connection until it ends. When the node stops, those that are open are
 /// still answered.
-pub(crate) async fn converse(
+pub(super) async fn serve(
     server: &Rc<Server>,
     mut stream: impl AsyncRead + AsyncWrite + Unpin,
+    client: (Ends, Activity),
     mut stopping: watch::Receiver<bool>,
 ) -> Closed {
-    let mut conversation = Conversation::new(server);
+    let mut conversation = Conversation::new(server, client);
     let mut bytes = BytesMut::with_capacity(NATIVE_READ_BYTES);
-    let mut watchman = interval(NATIVE_IDLE_MAX);
-    watchman.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    watchman.reset();
-    let mut asked_before = 0;
     loop {
         if let Err(error) = conversation.take_requests(&mut bytes).await {
             return error.into();
+        }
+        if !conversation.is_signed_in && bytes.len() > BODY_UNIT_LENGTH && conversation.may_ask() {
+            return Closed::NotSignedIn;
         }
         let was_full = !conversation.may_ask();
         conversation.tell_ended();
@@ -121,12 +125,13 @@ pub(crate) async fn converse(
         if is_stopping && conversation.open.is_empty() {
             return Closed::Stopping;
         }
+        conversation.activity.set_busy(conversation.is_signed_in && !conversation.open.is_empty());
         let has_room = conversation.make_room(bytes.len()).await;
         bytes.reserve(NATIVE_READ_BYTES);
         tokio::select! {
             biased;
             () = conversation.pipe.some_ended() => {}
-            Some(Ok((number, answer))) = conversation.tasks.join_next() => {
+            Some(Ok((number, answer, _unsent))) = conversation.tasks.join_next() => {
                 conversation.tell(number, &answer);
             }
             read = stream.read_buf(&mut bytes), if has_room && !is_stopping => match read {
@@ -141,20 +146,16 @@ pub(crate) async fn converse(
             () = sleep_until(conversation.must_arrive_by), if conversation.units.is_some() => {
                 return Closed::Slow;
             }
-            _ = watchman.tick() => {
-                if conversation.open.is_empty() && conversation.last == asked_before {
-                    return Closed::Idle;
-                }
-                asked_before = conversation.last;
-            }
         }
     }
 }
 
 impl<'a> Conversation<'a> {
-    fn new(server: &'a Rc<Server>) -> Self {
+    fn new(server: &'a Rc<Server>, (ends, activity): (Ends, Activity)) -> Self {
         Self {
             server,
+            ends,
+            activity: Rc::new(activity),
             pipe: Pipe::into(&server.service.groups.nodes()),
             open: BTreeMap::new(),
             last: 0,
@@ -179,6 +180,8 @@ impl<'a> Conversation<'a> {
         &mut self,
         stream: &mut (impl AsyncWrite + Unpin),
     ) -> Result<(), Closed> {
+        let length = self.answers.len();
+        let _unsent = (length > BODY_UNIT_LENGTH).then(|| self.activity.hold(length));
         for some in self.answers.chunks(NATIVE_ANSWERS_BYTES_MAX) {
             let written = async {
                 stream.write_all(some).await?;
@@ -214,19 +217,23 @@ impl<'a> Conversation<'a> {
 
     /// Hands on the requests that have arrived, as far as there is room.
     async fn take_requests(&mut self, bytes: &mut BytesMut) -> Result<(), FrameError> {
-        let before = self.last;
+        let (before, mut start) = (self.last, Instant::now());
         while self.may_ask()
             && let Some(Exchange { id, content }) = exchange::take_request(bytes)?
         {
             self.last += 1;
             let units = if content.len() > BODY_UNIT_LENGTH { self.units.take() } else { None };
             let begun = Instant::now();
-            let request = self.decode(&content);
+            let request = self.decode(content).await;
             let operation = request.as_ref().map_or(NO_OPERATION, operation_of);
             self.open.insert(self.last, Open { id, operation, begun, _units: units });
             match request {
                 Ok(request) => self.begin(self.last, request).await,
                 Err(error) => self.tell(self.last, &NativeAnswer::<PackedItem>::from(&error)),
+            }
+            if begun - start > CLIENT_SLICE {
+                yield_now().await;
+                start = Instant::now();
             }
         }
         if self.last != before {
@@ -237,14 +244,16 @@ impl<'a> Conversation<'a> {
     }
 
     /// Decodes a request within bounded memory; of strangers only those that sign in.
-    fn decode(&self, content: &[u8]) -> Result<NativeRequest, ApiError> {
-        let signs_in =
-            codec::variant(content).is_some_and(|it| NativeRequest::SIGN_IN_VARIANTS.contains(&it));
+    async fn decode(&self, content: Bytes) -> Result<NativeRequest, ApiError> {
+        let signs_in = codec::variant(&content)
+            .is_some_and(|it| NativeRequest::SIGN_IN_VARIANTS.contains(&it));
         if !self.is_signed_in && !signs_in {
             let message = "This node wants to know who asks: sign in first";
             return Err(ApiError::new(ErrorKind::MissingAuthenticationToken, message));
         }
-        let decoded = native::decoding(|| codec::decode(content, COMMAND_LENGTH_MAX))?;
+        let length = content.len();
+        let decode = move || native::decoding(|| codec::decode(&content, COMMAND_LENGTH_MAX));
+        let decoded = workers::run(length, decode).await?;
         let request: NativeRequest = decoded.map_err(|error| {
             ApiError::new(ErrorKind::Serialization, format!("The request cannot be read: {error}"))
         })?;
@@ -316,25 +325,37 @@ impl<'a> Conversation<'a> {
             return self.tell(number, &NativeAnswer::Item(stored.as_deref().map(StoredItem)));
         }
         let server = Rc::clone(self.server);
-        self.tasks.spawn_local(async move {
-            let answer = match server.service.get(get).await {
+        self.spawn(number, async move {
+            match server.service.get(get).await {
                 Ok(Answer::GetItem { item, .. }) => NativeAnswer::Item(item),
                 Ok(_) => NativeAnswer::from(&crate::service::not_understood()),
                 Err(error) => NativeAnswer::from(&error),
-            };
-            (number, answer)
+            }
         });
     }
 
     fn json(&mut self, number: u64, operation: String, body: Vec<u8>) {
-        let server = Rc::clone(self.server);
-        self.tasks.spawn_local(async move {
-            let answered = match native::parse_json(&operation, &body) {
-                Ok(request) => server.service.answer(request).await,
+        let (server, context) = (Rc::clone(self.server), Context { ends: self.ends, host: None });
+        self.spawn(number, async move {
+            let answered = match server.parse(Target::Native(operation), body.into()).await {
+                Ok(request) => server.call(request, context).await,
                 Err(error) => Err(error),
             };
-            let answer = answered.map_or_else(|it| NativeAnswer::from(&it), NativeAnswer::Json);
-            (number, answer)
+            answered.map_or_else(|it| NativeAnswer::from(&it), NativeAnswer::Json)
+        });
+    }
+
+    /// Answers a request in a task of its own.
+    fn spawn(&mut self, number: u64, answering: impl Future<Output = NativeAnswer> + 'static) {
+        let (server, activity) = (Rc::clone(self.server), Rc::clone(&self.activity));
+        self.tasks.spawn_local(async move {
+            let answer = server.pacer.pace(answering).await;
+            let length = match &answer {
+                NativeAnswer::Item(item) => item.as_ref().map_or(0, PackedItem::size),
+                NativeAnswer::Json(body) | NativeAnswer::Failed { body, .. } => body.len(),
+                NativeAnswer::Leads(_) | NativeAnswer::Challenge(_) | NativeAnswer::SignedIn => 0,
+            };
+            (number, answer, (length > BODY_UNIT_LENGTH).then(|| activity.hold(length)))
         });
     }
 

@@ -1,12 +1,17 @@
-//! Plain HTTP responses.
+//! HTTP responses.
 
 use bytes::Bytes;
 use http_body_util::Full;
-use hyper::header::{CONTENT_TYPE, HeaderValue};
+use hyper::header::{CONTENT_TYPE, HeaderName, HeaderValue};
 use hyper::{Response, StatusCode};
 
-/// An answer of one line.
-pub(super) fn told((status, text): (StatusCode, &str)) -> Response<Full<Bytes>> {
+pub(super) type HttpResponse = Response<Full<Bytes>>;
+
+/// The CRC-32 of a response's body.
+pub(super) static CHECKSUM: HeaderName = HeaderName::from_static("x-amz-crc32");
+
+/// A response of one line.
+pub(super) fn line((status, text): (StatusCode, &str)) -> HttpResponse {
     plain(status, "text/plain", format!("{text}\n"))
 }
 
@@ -14,9 +19,11 @@ pub(super) fn plain(
     status: StatusCode,
     content_type: &'static str,
     content: impl Into<Bytes>,
-) -> Response<Full<Bytes>> {
+) -> HttpResponse {
     let mut response = Response::new(Full::new(content.into()));
     *response.status_mut() = status;
+    // With those that are added later, also by the HTTP library.
+    response.headers_mut().reserve(6);
     response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
     response
 }

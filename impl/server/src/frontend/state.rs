@@ -1,21 +1,133 @@
-//! What all client connections of a node share.
+//! What all client connections of a node share, and the way from a JSON request to its answer.
 
+use super::http::body::BodyMemory;
+use super::http::origin::Origins;
+use super::pacer::Pacer;
 use crate::auth::signature::Verifier;
+use crate::limits::{ANSWER_MIB_MAX, BODY_ROOM_TIMEOUT};
 use crate::metrics::Metrics;
 use crate::service::Service;
+use crate::workers;
+use bytes::Bytes;
+use ringleader_api::{Answer, ApiError, ErrorKind, Request};
+use std::net::SocketAddr;
 use tokio::sync::Semaphore;
+use tokio::time::timeout;
 
 /// The operation of a request that cannot be read.
-pub(crate) const NO_OPERATION: &str = "none";
+pub(super) const NO_OPERATION: &str = "none";
 
-pub(crate) struct Server {
-    pub(crate) service: Service,
+pub(super) struct Server {
+    pub(super) service: Service,
     /// Without one, everybody may do everything.
-    pub(crate) verifier: Option<Verifier>,
-    /// Bounds the bytes of request bodies in memory.
-    pub(crate) body_units: Semaphore,
-    /// Bounds the long requests of the native protocol. Its own: a client that does not finish them must
-    /// not keep others from asking over HTTP.
-    pub(crate) long_requests: Semaphore,
-    pub(crate) metrics: Metrics,
+    pub(super) verifier: Option<Verifier>,
+    pub(super) origins: Origins,
+    /// Bounds the bytes of HTTP request bodies in memory.
+    pub(super) bodies: BodyMemory,
+    /// Bounds the long requests of the native protocol. It is separate, so that a client that does not
+    /// finish them cannot keep others from using HTTP.
+    pub(super) long_requests: Semaphore,
+    /// Bounds the long answers that are being put together, in MiB.
+    pub(super) answers: Semaphore,
+    /// Whether the node listens on all addresses of its machine.
+    pub(super) listens_everywhere: bool,
+    pub(super) pacer: Pacer,
+    pub(super) metrics: Metrics,
+}
+
+/// The two ends of a client's connection.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Ends {
+    pub(super) client: SocketAddr,
+    pub(super) node: SocketAddr,
+}
+
+impl Ends {
+    /// Whether the client runs on the node's machine.
+    pub(super) fn is_local(self) -> bool {
+        let client = self.client.ip().to_canonical();
+        client.is_loopback() || client == self.node.ip().to_canonical()
+    }
+}
+
+/// What the transport knows about a request.
+#[derive(Clone, Copy)]
+pub(super) struct Context<'a> {
+    pub(super) ends: Ends,
+    /// The `Host` header.
+    pub(super) host: Option<&'a str>,
+}
+
+/// How a JSON request names its operation.
+pub(super) enum Target {
+    /// The value of the `X-Amz-Target` header.
+    Http(String),
+    /// The operation alone.
+    Native(String),
+}
+
+impl Server {
+    /// Parses a request, on a worker if it is long.
+    pub(super) async fn parse(&self, target: Target, body: Bytes) -> Result<Request, ApiError> {
+        workers::run(body.len(), move || match target {
+            Target::Http(target) => ringleader_api::parse(&target, &body),
+            Target::Native(operation) => ringleader_api::native::parse_json(&operation, &body),
+        })
+        .await
+    }
+
+    /// Executes a request once there is memory for its answer.
+    pub(super) async fn call(
+        &self,
+        request: Request,
+        context: Context<'_>,
+    ) -> Result<Vec<u8>, ApiError> {
+        let operation = request.operation();
+        if operation == "DescribeEndpoints" && self.listens_everywhere {
+            // The address that the client has used is the only one known to work.
+            let node =
+                SocketAddr::new(context.ends.node.ip().to_canonical(), context.ends.node.port());
+            let endpoint = context.host.map_or_else(|| node.to_string(), str::to_owned);
+            return Ok(Answer::DescribeEndpoints(endpoint).encode(&self.service.place));
+        }
+        let mib = answer_mib(operation);
+        let _memory = if let Ok(memory) = self.answers.try_acquire_many(mib) {
+            memory
+        } else {
+            let memory = timeout(BODY_ROOM_TIMEOUT, self.answers.acquire_many(mib)).await;
+            memory.ok().and_then(Result::ok).ok_or_else(|| {
+                let message = "Too many long answers are in progress on this node";
+                ApiError::new(ErrorKind::ServiceUnavailable, message)
+            })?
+        };
+        self.service.answer(request).await
+    }
+}
+
+/// How many MiB of items the answer to an operation may hold. One item does not count.
+fn answer_mib(operation: &str) -> u32 {
+    const { assert!(16 <= ANSWER_MIB_MAX) };
+    match operation {
+        "BatchGetItem" | "BatchExecuteStatement" => 16,
+        "TransactGetItems" | "ExecuteTransaction" => 4,
+        "Query" | "Scan" | "ExecuteStatement" | "TransactWriteItems" => 1,
+        _ => 0,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_client_on_the_same_machine_is_local_by_any_of_its_addresses() {
+        let is_local = |client: &str, node: &str| {
+            Ends { client: client.parse().unwrap(), node: node.parse().unwrap() }.is_local()
+        };
+        assert!(is_local("127.0.0.1:5", "127.0.0.2:1"));
+        assert!(is_local("[::ffff:127.0.0.1]:5", "[::ffff:127.0.0.2]:1"));
+        assert!(is_local("192.0.2.1:5", "192.0.2.1:1"));
+        assert!(!is_local("192.0.2.2:5", "192.0.2.1:1"));
+        assert!(!is_local("[::ffff:192.0.2.2]:5", "[::ffff:192.0.2.1]:1"));
+    }
 }

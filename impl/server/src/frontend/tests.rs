@@ -1,6 +1,7 @@
 //! One node of a group of one, over HTTP on whatever port is free.
 
 mod groups;
+mod http;
 mod native;
 mod operations;
 
@@ -11,7 +12,6 @@ use crate::limits::*;
 use crate::random::Random;
 use crate::store::{Start, Store};
 use bytes::BytesMut;
-use http::coding;
 use ringleader_api::header;
 use ringleader_wire::recording;
 use serde::Serialize;
@@ -210,15 +210,22 @@ fn health_and_status_are_told() {
                            connection: close\r\n\r\n";
         let refused = exchange(address, from_a_page.as_bytes()).await;
         assert!(refused.starts_with("HTTP/1.1 403 ") && !refused.contains("RLFLIGHT"), "{refused}");
-        let status = get(address, "/ringleader/status").await;
-        let (_, status) = status.split_once("\r\n\r\n").unwrap();
-        let status: serde_json::Value = serde_json::from_str(status).unwrap();
+        // The cluster gets its id beside the first requests.
+        let status = loop {
+            let status = get(address, "/ringleader/status").await;
+            let (_, status) = status.split_once("\r\n\r\n").unwrap();
+            let status: serde_json::Value = serde_json::from_str(status).unwrap();
+            if status["cluster"].is_string() && status["applied"] == status["last"] {
+                break status;
+            }
+        };
         // On a slow disk it campaigns again before its own vote is durable.
         let (term, last) = (&status["term"], &status["last"]);
         assert!(term.as_u64() >= Some(1) && last.as_u64() >= Some(2), "{status}");
         let expected = serde_json::json!({
             "version": 1, "id": 0, "term": term, "role": "leader", "leader": 0, "commit": last,
-            "applied": last, "last": last, "log_start": 0, "members": [0],
+            "applied": last, "last": last, "log_start": 0, "members": [0], "region": "local",
+            "cluster": status["cluster"], "feature_level": 2, "supported_feature_level": 2,
         });
         assert_eq!(status, expected);
         for (path, said) in [("/livez", "live"), ("/readyz", "ready")] {
@@ -245,7 +252,7 @@ fn health_and_status_are_told() {
 fn a_body_over_the_limit_is_refused_however_it_is_sent() {
     with_node(|address| async move {
         let body = vec![b' '; BODY_LENGTH_MAX + 1];
-        let head = "POST / HTTP/1.1\r\nhost: test\r\nconnection: close\r\n";
+        let head = "POST / HTTP/1.1\r\nhost: test\r\nconnection: close\r\nx-amz-target: a\r\n";
         let announced = format!("{head}content-length: {}\r\n\r\n", body.len());
         let answer = exchange(address, &[announced.as_bytes(), &body].concat()).await;
         assert!(answer.starts_with("HTTP/1.1 413 "), "{answer}");
@@ -253,27 +260,6 @@ fn a_body_over_the_limit_is_refused_however_it_is_sent() {
         let request = [chunked.as_bytes(), &body, b"\r\n0\r\n\r\n"].concat();
         let answer = exchange(address, &request).await;
         assert!(answer.starts_with("HTTP/1.1 413 "), "{answer}");
-    });
-}
-
-#[test]
-fn long_bodies_that_never_come_do_not_keep_short_ones_out() {
-    with_node(|address| async move {
-        let head = "POST / HTTP/1.1\r\nhost: test\r\nexpect: 100-continue\r\n\
-                    transfer-encoding: chunked\r\n\r\n";
-        let mut silent = Vec::new();
-        for _ in 0..BODY_UNITS_MAX * BODY_UNIT_LENGTH / BODY_LENGTH_MAX {
-            let mut stream = TcpStream::connect(address).await.unwrap();
-            stream.write_all(head.as_bytes()).await.unwrap();
-            // It is told to continue once it has its room.
-            stream.read_u8().await.unwrap();
-            silent.push(stream);
-        }
-        for (length, status) in [(2, "200 "), (BODY_UNIT_LENGTH + 1, "503 ")] {
-            let body = format!("{{{}}}", " ".repeat(length - 2));
-            let answer = status_and_body(address, "ListTables", &body).await;
-            assert!(answer.starts_with(status), "{answer}");
-        }
     });
 }
 
@@ -308,47 +294,6 @@ async fn exchange_bytes(address: SocketAddr, request: &[u8]) -> (String, Vec<u8>
 }
 
 #[test]
-fn bodies_may_be_compressed_both_ways() {
-    with_node(|address| async move {
-        let post = async |headers: &str, body: &[u8]| {
-            let length = body.len();
-            let head = format!(
-                "POST / HTTP/1.1\r\nhost: test\r\nconnection: close\r\n\
-                 content-length: {length}\r\n{headers}\r\n"
-            );
-            exchange_bytes(address, &[head.as_bytes(), body].concat()).await
-        };
-        let target = "x-amz-target: DynamoDB_20120810.";
-        call(address, "CreateTable", TABLE).await;
-        let text = "la".repeat(1_000);
-        let item =
-            format!(r#"{{"TableName":"songs","Item":{{"id":{{"S":"a"}},"t":{{"S":"{text}"}}}}}}"#);
-        let packed = coding::deflate(item.as_bytes(), true).unwrap();
-        let put = format!("{target}PutItem\r\ncontent-encoding: gzip\r\n");
-        let (head, body) = post(&put, &packed).await;
-        assert!(head.starts_with("HTTP/1.1 200 ") && body == b"{}", "{head}");
-
-        let key = br#"{"TableName":"songs","Key":{"id":{"S":"a"}}}"#;
-        let get = format!("{target}GetItem\r\naccept-encoding: gzip\r\n");
-        let (head, body) = post(&get, key).await;
-        assert!(head.contains("content-encoding: gzip"), "{head}");
-        let checksum = format!("x-amz-crc32: {}\r\n", header::body_checksum(&body));
-        assert!(head.contains(&checksum), "the checksum is that of the bytes as sent: {head}");
-        let content = String::from_utf8(coding::inflate(&body, 1 << 20).unwrap()).unwrap();
-        assert!(content.contains(&text), "{content}");
-
-        let (head, body) = post(&put, &packed[..packed.len() - 1]).await;
-        assert!(head.starts_with("HTTP/1.1 400 "), "{head}");
-        assert!(String::from_utf8(body).unwrap().contains("SerializationException"));
-        let bomb = coding::deflate(&vec![b' '; BODY_LENGTH_MAX + 1], true).unwrap();
-        let (head, _) = post(&put, &bomb).await;
-        assert!(head.starts_with("HTTP/1.1 413 "), "{head}");
-        let (head, _) = post(&format!("{target}PutItem\r\ncontent-encoding: br\r\n"), b"x").await;
-        assert!(head.starts_with("HTTP/1.1 400 "), "{head}");
-    });
-}
-
-#[test]
 fn requests_may_follow_each_other_before_they_are_answered() {
     with_node(|address| async move {
         call(address, "CreateTable", TABLE).await;
@@ -371,57 +316,5 @@ fn requests_may_follow_each_other_before_they_are_answered() {
         let answers = exchange(address, (requests + &last).as_bytes()).await;
         let read: Vec<&str> = answers.split(r#""n":{"N":""#).skip(1).map(|it| &it[..1]).collect();
         assert_eq!(read, ["0", "1", "2", "3", "4", "4"], "answers come in the order of requests");
-    });
-}
-
-#[test]
-fn pages_from_elsewhere_may_ask() {
-    with_node(|address| async move {
-        let preflight =
-            b"OPTIONS / HTTP/1.1\r\nhost: test\r\nconnection: close\r\norigin: http://page\r\n\
-                          access-control-request-method: POST\r\n\
-                          access-control-request-headers: x-amz-target,authorization\r\n\r\n";
-        let answer = exchange(address, preflight).await;
-        assert!(answer.starts_with("HTTP/1.1 200 "), "{answer}");
-        for header in [
-            "access-control-allow-origin: *",
-            "access-control-allow-methods: POST",
-            "access-control-allow-headers: x-amz-target,authorization",
-        ] {
-            assert!(answer.contains(header), "{answer}");
-        }
-        let request =
-            b"POST / HTTP/1.1\r\nhost: test\r\nconnection: close\r\norigin: http://page\r\n\
-                        content-length: 0\r\n\r\n";
-        let answer = exchange(address, request).await;
-        assert!(answer.contains("access-control-expose-headers: x-amzn-requestid"), "{answer}");
-        assert!(!get(address, "/").await.contains("access-control"), "only pages are told");
-    });
-}
-
-#[test]
-fn headers_have_a_limit() {
-    with_node(|address| async move {
-        let long = "a".repeat(2 * HEADER_BYTES_MAX);
-        let request =
-            format!("GET / HTTP/1.1\r\nhost: test\r\nconnection: close\r\nx-long: {long}\r\n\r\n");
-        let answer = exchange(address, request.as_bytes()).await;
-        assert!(answer.starts_with("HTTP/1.1 431 "), "{answer}");
-    });
-}
-
-#[test]
-fn only_who_may_sign_learns_more_than_that_the_body_is_no_json() {
-    with_node_of(Some(verifier()), |address| async move {
-        let check = async |operation: &str, body: &str, expected: &str| {
-            let answer = status_and_body(address, operation, body).await;
-            assert!(answer.starts_with("400 ") && answer.contains(expected), "{answer}");
-        };
-        check("CreateTable", TABLE, "#MissingAuthenticationTokenException").await;
-        check("CreateTable", "{}", "#MissingAuthenticationTokenException").await;
-        check("CreateTable", "{", "#SerializationException").await;
-        check("Creat", "{}", "#UnknownOperationException").await;
-        let health = get(address, "/").await;
-        assert!(health.starts_with("HTTP/1.1 200 "), "health is for everybody: {health}");
     });
 }

@@ -1,7 +1,7 @@
 //! Signatures made by others: AWS's published examples, and botocore 1.43.11.
 
 use super::*;
-use hyper::header::HeaderValue;
+use hyper::{HeaderMap, Request};
 
 const SECRET: &str = "wJalrXUtnFEMI/K7MDENG+bPxRfiCYEXAMPLEKEY";
 const BODY: &[u8] = br#"{"TableName": "songs"}"#;
@@ -15,6 +15,12 @@ fn headers(all: &[(&str, &str)]) -> HeaderMap {
         (HeaderName::try_from(*name).unwrap(), HeaderValue::try_from(*value).unwrap())
     };
     all.iter().map(pair).collect()
+}
+
+fn request(uri: &str, headers: HeaderMap) -> Parts {
+    let (mut parts, ()) = Request::post(uri).body(()).unwrap().into_parts();
+    parts.headers = headers;
+    parts
 }
 
 fn authorization(scope: &str, signed: &str, signature: &str) -> String {
@@ -39,8 +45,10 @@ fn verify(change: impl FnOnce(&mut HeaderMap), body: &[u8], now: &str) -> Result
     change(&mut all);
     let verifier = Verifier::new(Credentials::parse(&credentials).unwrap(), "eu-west-3".into());
     let now = unix_seconds(now).unwrap();
-    let first = verifier.verify("", &all, body, now);
-    assert_eq!(verifier.verify("", &all, body, now), first, "also with the key it remembers");
+    let request = request("/", all);
+    let verify = || verifier.claim(&request, now)?.verify(body);
+    let first = verify();
+    assert_eq!(verify(), first, "also with the key it remembers");
     first.map_err(|it| it.to_string())
 }
 
@@ -51,32 +59,58 @@ fn set(name: &'static str, value: &str) -> impl FnOnce(&mut HeaderMap) {
 
 #[test]
 fn the_published_examples_come_out() {
-    let digits = |bytes: &[u8]| String::from_utf8(hex(bytes).into()).unwrap();
-    // "Deriving the signing key" of the general reference.
-    let key = signing_key(SECRET, "20150830", "us-east-1", "iam");
-    assert_eq!(digits(&key), "c4afb1cc5771d871763a393e44b703571b55cc28424d1a5e86da6ed3c154a4b9");
-
     // post-vanilla and post-x-www-form-urlencoded of the signature test suite.
-    let key = signing_key(SECRET, "20150830", "us-east-1", "service");
     let sent_at = "20150830T123600Z";
-    let header = authorization("AKIDEXAMPLE/20150830/us-east-1/service/aws4_request", "", "");
-    let of = Authorization::read(&header, Some(sent_at)).unwrap();
-    let signature = |canonical: &str| {
-        digits(&authenticated(&key, string_to_sign(sent_at, &of, canonical).as_bytes()))
+    let (date, region, service) = ("20150830", "us-east-1", "service");
+    let scope = Scope { access_key: "", date, region, service, terminator: TERMINATOR };
+    let verify = |all: &HeaderMap, signed: &str, body: &[u8], signature: &str| {
+        let claim = Claim {
+            key: signing_key(SECRET, &scope),
+            canonical: canonical_request(&request("/", all.clone()), signed).unwrap(),
+            to_sign: string_to_sign(sent_at, &scope),
+            signature: signature.to_owned(),
+        };
+        claim.verify(body).unwrap();
     };
     let mut all = headers(&[("host", "example.amazonaws.com"), ("x-amz-date", sent_at)]);
-    let canonical = canonical_request("", &all, "host;x-amz-date", b"").unwrap();
-    assert_eq!(
-        signature(&canonical),
-        "5da7c1a2acd57cee7505fc6676e4e544621c30862966e37dddb68e92efbe5d6b"
-    );
+    let signature = "5da7c1a2acd57cee7505fc6676e4e544621c30862966e37dddb68e92efbe5d6b";
+    verify(&all, "host;x-amz-date", b"", signature);
     set("content-type", "application/x-www-form-urlencoded")(&mut all);
-    let signed = "content-type;host;x-amz-date";
-    let canonical = canonical_request("", &all, signed, b"Param1=value1").unwrap();
-    assert_eq!(
-        signature(&canonical),
-        "ff11897932ad3f4e8b18135d722051e5ac45fc38421b1da7b9d196a0fe09473a"
-    );
+    let signature = "ff11897932ad3f4e8b18135d722051e5ac45fc38421b1da7b9d196a0fe09473a";
+    verify(&all, "content-type;host;x-amz-date", b"Param1=value1", signature);
+}
+
+/// Each line is a request that botocore signed at `SENT_AT`: what is special about it, its URI, and its
+/// headers.
+#[test]
+fn unusual_requests_that_botocore_signs_are_accepted() {
+    let keys = format!("[a]\naws_access_key_id=AKIDEXAMPLE\naws_secret_access_key={SECRET}\n");
+    let verifier = Verifier::new(Credentials::parse(&keys).unwrap(), "eu-west-3".into());
+    let now = unix_seconds(SENT_AT).unwrap();
+    for line in include_str!("botocore.jsonl").lines() {
+        let (name, uri, all): (String, String, Vec<(String, String)>) =
+            serde_json::from_str(line).unwrap();
+        let all: Vec<_> = all.iter().map(|(name, value)| (&**name, &**value)).collect();
+        let request = request(&uri, headers(&all));
+        let verify = |body, now| verifier.claim(&request, now)?.verify(body);
+        assert_eq!(verify(b"", now + 60), Ok(()), "{name}");
+        assert_eq!(verify(b" ", now), Err(mismatch()), "{name}");
+        let late = verify(b"", now + 901).unwrap_err().to_string();
+        assert!(late.contains("Signature expired"), "{name}: {late}");
+    }
+}
+
+#[test]
+fn a_signature_in_the_query_is_complete_and_the_only_one() {
+    let verifier = Verifier::new(Credentials::default(), "local".into());
+    let error = |all| {
+        let request = request("/?X-Amz-Algorithm=AWS4-HMAC-SHA256&X-Amz-Date=1", headers(all));
+        verifier.claim(&request, 0).err().unwrap().to_string()
+    };
+    let expected = "IncompleteSignatureException: AWS query-string parameters must include \
+                    'X-Amz-Credential'. ";
+    assert!(error(&[]).starts_with(expected));
+    assert!(error(&[("authorization", "x")]).starts_with("InvalidSignatureException: Found both"));
 }
 
 #[test]

@@ -12,7 +12,7 @@ const STOPPED: (StatusCode, &str) =
     (StatusCode::SERVICE_UNAVAILABLE, "the replica has stopped: an invariant is broken");
 
 /// What is said of all replicas of a node: the first that is not well speaks for them.
-pub(crate) fn of_all(
+pub(super) fn of_all(
     statuses: &[Status],
     ask: fn(&Status) -> (StatusCode, &'static str),
 ) -> (StatusCode, &'static str) {
@@ -25,7 +25,7 @@ pub(crate) fn of_all(
 }
 
 /// Whether the replica works at all.
-pub(crate) fn live(status: &Status) -> (StatusCode, &'static str) {
+pub(super) fn live(status: &Status) -> (StatusCode, &'static str) {
     match status.role {
         Role::Halted => STOPPED,
         Role::Leader | Role::Candidate | Role::Follower => (StatusCode::OK, "live"),
@@ -33,7 +33,7 @@ pub(crate) fn live(status: &Status) -> (StatusCode, &'static str) {
 }
 
 /// Whether requests that come here have a leader to go to.
-pub(crate) fn ready(status: &Status) -> (StatusCode, &'static str) {
+pub(super) fn ready(status: &Status) -> (StatusCode, &'static str) {
     match (status.role, status.leader) {
         (Role::Halted, _) => STOPPED,
         _ if status.is_of_another_kind => (

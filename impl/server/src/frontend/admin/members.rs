@@ -1,23 +1,18 @@
 //! `POST /ringleader/members?add=3`: changes who takes part in the group; `&group=1` names another one than
 //! group 0.
-//!
-//! Requests of this kind are not signed. They are taken from this machine only: whoever may run
-//! programs here may stop the node as well. A page in a browser here may not, and a proxy on this machine
-//! must not pass `/ringleader/` on.
 
 use crate::service::groups::Groups;
-use hyper::header::ORIGIN;
-use hyper::{Request, StatusCode};
-use ringleader_core::group::Change;
+use hyper::StatusCode;
+use ringleader_core::group::{Change, ChangeRefusal};
 use ringleader_core::ids::ReplicaId;
 use ringleader_core::quorum::ReplicaSet;
 use ringleader_node::ChangeOutcome;
+use ringleader_replica::Refusal;
 use serde::Serialize;
-use std::net::IpAddr;
 use std::time::Duration;
 use tokio::time::timeout;
 
-/// Whoever asks is told after so long that it was begun: to catch up may take hours.
+/// After this the client is told that the change has begun: a learner may take hours to catch up.
 const WAIT: Duration = Duration::from_secs(20);
 
 /// How a change stands.
@@ -31,15 +26,20 @@ struct Document {
     reason: Option<String>,
     /// Who leads, as far as this node knows.
     leader: Option<u8>,
+    /// The members of the group, as far as this node knows.
+    members: Vec<u8>,
+    /// Whether a refusal will pass by itself.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    retry: bool,
 }
 
 /// Begins what the query of the request says, and waits a while.
-pub(crate) async fn answer<B>(
+pub(super) async fn answer(
     groups: &Groups,
-    request: &Request<B>,
-    from: IpAddr,
+    query: Option<&str>,
+    authorized: Result<(), String>,
 ) -> (StatusCode, String) {
-    let asked = request.uri().query().and_then(change_in);
+    let asked = query.and_then(change_in);
     let part = asked.and_then(|(_, group)| groups.all().get(group));
     let node = &part.unwrap_or(&groups.all()[0]).node;
     let document = |outcome, reason| Document {
@@ -47,9 +47,10 @@ pub(crate) async fn answer<B>(
         outcome,
         reason,
         leader: node.status().leader.map(|it| it.0),
+        members: node.status().voters.iter().map(|it| it.0).collect(),
+        retry: false,
     };
-    let (status, document) = if !from.is_loopback() || request.headers().contains_key(ORIGIN) {
-        let reason = "the members are changed from the node's own machine, by no page".to_owned();
+    let (status, document) = if let Err(reason) = authorized {
         (StatusCode::FORBIDDEN, document("refused", Some(reason)))
     } else if let (Some((change, _)), Some(_)) = (asked, part) {
         tracing::info!(?change, "asked to change the members");
@@ -60,7 +61,11 @@ pub(crate) async fn answer<B>(
                 (StatusCode::MISDIRECTED_REQUEST, document("not leader", None))
             }
             Ok(ChangeOutcome::Refused(why)) => {
-                (StatusCode::CONFLICT, document("refused", Some(why.to_string())))
+                let retry = matches!(why, Refusal::Change(it) if it != ChangeRefusal::NoChange);
+                (
+                    StatusCode::CONFLICT,
+                    Document { retry, ..document("refused", Some(why.to_string())) },
+                )
             }
             Ok(ChangeOutcome::Unknown) => {
                 (StatusCode::INTERNAL_SERVER_ERROR, document("unknown", None))

@@ -2,8 +2,9 @@
 
 use crate::faults::Toll;
 use crate::service::Service;
-use ringleader_node::Handle;
+use crate::service::groups::Part;
 use ringleader_replica::Role;
+use ringleader_wire::cluster::FeatureLevel;
 use serde::Serialize;
 
 /// `GET /ringleader/status`.
@@ -24,6 +25,11 @@ struct StatusDocument {
     /// Those of them that hold no tables.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     log_replicas: Vec<u8>,
+    /// The replica that is catching up to become a member. Only a leader knows it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    learner: Option<u8>,
+    #[serde(flatten)]
+    node: Option<NodeDocument>,
     #[serde(skip_serializing_if = "Option::is_none")]
     faults: Option<Toll>,
     /// The same of the node's other groups, from the second on.
@@ -31,15 +37,31 @@ struct StatusDocument {
     groups: Vec<Self>,
 }
 
-pub(crate) fn status_of(service: &Service) -> String {
-    let mut documents = service.groups.all().iter().map(|part| document_of(&part.node));
+/// What is the same for all groups of the node.
+#[derive(Debug, Serialize)]
+struct NodeDocument {
+    cluster: Option<String>,
+    feature_level: FeatureLevel,
+    supported_feature_level: FeatureLevel,
+    region: String,
+}
+
+pub(super) fn of(service: &Service) -> String {
+    let mut documents = service.groups.all().iter().map(document_of);
     let first = documents.next().expect("a node takes part in a group");
     let faults = service.faults.as_ref().map(|it| it.toll());
-    let document = StatusDocument { faults, groups: documents.collect(), ..first };
+    let identity = service.cluster.identity();
+    let node = Some(NodeDocument {
+        cluster: identity.cluster.map(|it| it.to_string()),
+        feature_level: identity.level,
+        supported_feature_level: FeatureLevel::SUPPORTED,
+        region: service.place.region.clone(),
+    });
+    let document = StatusDocument { node, faults, groups: documents.collect(), ..first };
     serde_json::to_string(&document).expect("numbers and names are JSON")
 }
 
-fn document_of(node: &Handle) -> StatusDocument {
+fn document_of(Part { node, reader, .. }: &Part) -> StatusDocument {
     let status = node.status();
     StatusDocument {
         version: 1,
@@ -58,6 +80,8 @@ fn document_of(node: &Handle) -> StatusDocument {
         log_start: status.start.0,
         members: status.voters.iter().map(|it| it.0).collect(),
         log_replicas: status.log_replicas.iter().map(|it| it.0).collect(),
+        learner: reader.learner().map(|it| it.0),
+        node: None,
         faults: None,
         groups: Vec::new(),
     }

@@ -1,0 +1,188 @@
+//! `POST /`: one request of the `DynamoDB` API.
+//!
+//! Nothing costly is done for a client that has not signed. The steps are: check the key, the scope and the
+//! date; read the body, bounded in bytes and in time; check the signature; inflate; parse; execute.
+
+use super::body::{self, Share};
+use super::coding::{self, COMPRESSED_LENGTH_MIN, Coding};
+use crate::auth::signature::Claim;
+use crate::frontend::connections::{Activity, Unsent};
+use crate::frontend::response::{CHECKSUM, HttpResponse, plain};
+use crate::frontend::state::{Context, Ends, NO_OPERATION, Server, Target};
+use crate::limits::{BODY_TIMEOUT, BODY_UNIT_LENGTH};
+use crate::service::unix_ms;
+use crate::workers;
+use bytes::Bytes;
+use hyper::body::Incoming;
+use hyper::header::{CONTENT_ENCODING, CONTENT_TYPE, HOST, HeaderName, HeaderValue};
+use hyper::http::request::Parts;
+use hyper::{HeaderMap, Request, StatusCode};
+use ringleader_api::{ApiError, ErrorKind, header};
+use std::future::poll_fn;
+use std::pin::pin;
+use std::task::Poll;
+use std::time::Instant;
+use tokio::task::yield_now;
+use tokio::time::timeout;
+
+/// Names the operation.
+static TARGET: HeaderName = HeaderName::from_static("x-amz-target");
+
+/// The content type of the answer to a `POST` with these headers, if it is a request of the API.
+pub(super) fn content_type(headers: &HeaderMap) -> Option<&'static str> {
+    let sent = text(headers, &CONTENT_TYPE).unwrap_or_default();
+    let sent = sent.split(';').next().unwrap_or_default().trim();
+    let is = |name: &str| sent.eq_ignore_ascii_case(name);
+    // What curl, urllib and fetch send unless they are told otherwise.
+    let is_default = || ["", "application/x-www-form-urlencoded", "text/plain"].into_iter().any(is);
+    if is(header::CONTENT_TYPE) || is_default() && headers.contains_key(&TARGET) {
+        return Some(header::CONTENT_TYPE);
+    }
+    is("application/json").then_some("application/json")
+}
+
+fn text<'a>(headers: &'a HeaderMap, name: &HeaderName) -> Option<&'a str> {
+    headers.get(name).and_then(|it| it.to_str().ok())
+}
+
+impl Server {
+    pub(super) async fn answer_api(
+        &self,
+        request: Request<Incoming>,
+        content_type: &'static str,
+        (ends, activity): (Ends, &Activity),
+    ) -> HttpResponse {
+        let begun = Instant::now();
+        let (parts, body) = request.into_parts();
+        let mut share = self.bodies.share();
+        let parsed = self.receive(&parts, body, &mut share, activity).await;
+        let operation = parsed.as_ref().map_or(NO_OPERATION, |it| it.operation());
+        let answered = match parsed {
+            Ok(request) => match self.service.answer_at_once(&request) {
+                Some(body) => {
+                    // First the other requests that have arrived are read. Their answers then go out back
+                    // to back, and wake a client that waits for them once instead of each time.
+                    yield_now().await;
+                    Ok(body)
+                }
+                None => {
+                    let context = Context { ends, host: text(&parts.headers, &HOST) };
+                    Box::pin(self.call(request, context)).await
+                }
+            },
+            Err(error) => Err(error),
+        };
+        drop(share);
+        let (status, body) = match answered {
+            Ok(body) => (StatusCode::OK, body),
+            Err(error) => {
+                let status = StatusCode::from_u16(error.status());
+                (status.unwrap_or(StatusCode::INTERNAL_SERVER_ERROR), error.encode())
+            }
+        };
+        self.metrics.count(operation, status, begun.elapsed());
+        let is_long = body.len() >= COMPRESSED_LENGTH_MIN;
+        let coding = if is_long { Coding::accepted(&parts.headers) } else { Coding::Identity };
+        let response = respond(status, (content_type, coding), body, activity).await;
+        activity.set_busy(false);
+        response
+    }
+
+    /// Reads, authenticates and parses a request.
+    async fn receive(
+        &self,
+        parts: &Parts,
+        body: Incoming,
+        share: &mut Share<'_>,
+        activity: &Activity,
+    ) -> Result<ringleader_api::Request, ApiError> {
+        let target = text(&parts.headers, &TARGET).unwrap_or_default();
+        let mut body = Some(body);
+        let admitted = async {
+            let claim = self.claim(parts)?;
+            let coding = Coding::of(&parts.headers).ok_or_else(|| {
+                let message = "The body has a Content-Encoding other than gzip or deflate";
+                ApiError::new(ErrorKind::Serialization, message)
+            })?;
+            let sent = body::read(body.as_mut().expect("it is taken later"), share).await?;
+            Ok((claim, coding, sent))
+        };
+        let (claim, coding, sent) = match in_time(admitted).await? {
+            Ok(admitted) => admitted,
+            Err(error) => {
+                in_time(body::discard(body.take().expect("it is taken once"))).await?;
+                return Err(self.refusal(target, error).await);
+            }
+        };
+        if let Some(claim) = claim {
+            let signed = sent.clone();
+            workers::run(sent.len(), move || claim.verify(&signed)).await?;
+        }
+        activity.set_busy(true);
+        let content = body::inflate(sent, coding, share).await?;
+        self.parse(Target::Http(target.to_owned()), content).await
+    }
+
+    /// Checks all of a signature that does not depend on the body, if requests must be signed.
+    pub(crate) fn claim(&self, parts: &Parts) -> Result<Option<Claim>, ApiError> {
+        let Some(verifier) = &self.verifier else { return Ok(None) };
+        verifier.claim(parts, unix_ms() / 1_000).map(Some)
+    }
+
+    /// A client without a signature may learn that an operation does not exist, as from AWS.
+    async fn refusal(&self, target: &str, error: ApiError) -> ApiError {
+        if error.kind() != ErrorKind::MissingAuthenticationToken {
+            return error;
+        }
+        let parsed = self.parse(Target::Http(target.to_owned()), Bytes::from_static(b"{}")).await;
+        parsed.err().filter(|it| it.kind() == ErrorKind::UnknownOperation).unwrap_or(error)
+    }
+}
+
+/// Waits for a body. Most come with their headers, and need no timer.
+pub(super) async fn in_time<T>(reading: impl Future<Output = T>) -> Result<T, ApiError> {
+    let mut reading = pin!(reading);
+    match poll_fn(|context| Poll::Ready(reading.as_mut().poll(context))).await {
+        Poll::Ready(read) => Ok(read),
+        Poll::Pending => Box::pin(timeout(BODY_TIMEOUT, reading)).await.map_err(|_| {
+            let message = format!("The body did not arrive within {} s", BODY_TIMEOUT.as_secs());
+            ApiError::new(ErrorKind::Serialization, message)
+        }),
+    }
+}
+
+async fn respond(
+    status: StatusCode,
+    (content_type, coding): (&'static str, Coding),
+    body: Vec<u8>,
+    activity: &Activity,
+) -> HttpResponse {
+    activity.touch();
+    let unsent = (body.len() > BODY_UNIT_LENGTH).then(|| activity.hold(body.len()));
+    // A checksum alone is too fast to be worth another thread.
+    let work = if coding == Coding::Identity { 0 } else { body.len() };
+    let body = workers::run(work, move || coding::deflate(body, coding)).await;
+    let checksum = HeaderValue::from(header::body_checksum(&body));
+    let body = match unsent {
+        Some(unsent) => Bytes::from_owner(LongBody { body, _unsent: unsent }),
+        None => Bytes::from(body),
+    };
+    let mut response = plain(status, content_type, body);
+    if coding != Coding::Identity {
+        response.headers_mut().insert(CONTENT_ENCODING, HeaderValue::from_static(coding.name()));
+    }
+    response.headers_mut().insert(&CHECKSUM, checksum);
+    response
+}
+
+/// A body that counts as unsent until the HTTP library drops it.
+struct LongBody {
+    body: Vec<u8>,
+    _unsent: Unsent,
+}
+
+impl AsRef<[u8]> for LongBody {
+    fn as_ref(&self) -> &[u8] {
+        &self.body
+    }
+}

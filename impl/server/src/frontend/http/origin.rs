@@ -1,0 +1,90 @@
+//! Which web pages may use the node (CORS).
+//!
+//! Without credentials a request needs nothing but a connection, and a browser lends its connections to every
+//! page that it shows. So only pages from this machine are served, and those that `allowed_origins` names.
+//! With credentials the signature decides, and any page may call the API.
+
+use crate::config::Config;
+use crate::config::tls::host_of;
+use std::net::IpAddr;
+
+pub(crate) struct Origins {
+    /// `allowed_origins`.
+    listed: Vec<String>,
+    /// The host of `api_address`.
+    own_host: String,
+}
+
+impl Origins {
+    pub(crate) fn of(config: &Config) -> Self {
+        Self { listed: config.allowed_origins.clone(), own_host: config.api_address.host() }
+    }
+
+    /// Whether a page with this `Origin` header may use the node without a signature.
+    pub(super) fn allows(&self, origin: &str) -> bool {
+        let is_listed = self.listed.iter().any(|it| it == "*" || it.eq_ignore_ascii_case(origin));
+        let authority = origin.strip_prefix("http://").or_else(|| origin.strip_prefix("https://"));
+        is_listed || authority.is_some_and(|it| is_loopback(host_of(it)))
+    }
+
+    /// Whether no stranger can have pointed the name in this `Host` header at the node. A page that does so
+    /// (DNS rebinding) counts as the node's own, and its `GET` requests carry no `Origin`.
+    pub(crate) fn is_own_host(&self, host: &str) -> bool {
+        let host = host_of(host);
+        host.parse::<IpAddr>().is_ok()
+            || !host.contains('.')
+            || is_loopback(host)
+            || host.eq_ignore_ascii_case(&self.own_host)
+    }
+}
+
+fn is_loopback(host: &str) -> bool {
+    let last_label = host.rsplit('.').next().unwrap_or_default();
+    last_label.eq_ignore_ascii_case("localhost")
+        || host.parse::<IpAddr>().is_ok_and(|it| it.to_canonical().is_loopback())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn origins(listed: &[&str]) -> Origins {
+        let listed = listed.iter().map(|&it| it.to_owned()).collect();
+        Origins { listed, own_host: "db.example".to_owned() }
+    }
+
+    #[test]
+    fn loopback_and_listed_origins_are_allowed() {
+        let origins = origins(&["https://app.example"]);
+        for origin in [
+            "http://localhost:3000",
+            "https://app.localhost",
+            "http://127.0.0.1",
+            "http://[::1]",
+            "http://[::1]:8080",
+            "https://APP.example",
+        ] {
+            assert!(origins.allows(origin), "{origin}");
+        }
+        for origin in [
+            "null",
+            "http://app.example",
+            "https://app.example:8443",
+            "http://localhost.example",
+            "http://127.0.0.1.example",
+            "http://notlocalhost",
+        ] {
+            assert!(!origins.allows(origin), "{origin}");
+            assert!(self::origins(&["*"]).allows(origin));
+        }
+    }
+
+    #[test]
+    fn a_public_name_is_not_the_nodes_own() {
+        let origins = origins(&[]);
+        for host in ["127.0.0.1:8000", "[::1]:8000", "localhost", "node-1:8000", "db.example:1"] {
+            assert!(origins.is_own_host(host), "{host}");
+        }
+        assert!(!origins.is_own_host("page.example:8000"));
+    }
+}
