@@ -37,7 +37,7 @@ pub struct Options {
 pub enum Engine {
     /// [`crate::engine`]: the first counterexample is a shortest one.
     Own,
-    /// Stateright's breadth-first search: the arbiter of counts.
+    /// Stateright's breadth-first search: the reference of counts.
     Stateright,
 }
 

@@ -1,4 +1,4 @@
-//! The register with N copies: its small models hold with the pinned counts, and what must fail
+//! The quorum register: its small models hold with the pinned counts, and what must fail
 //! fails.
 
 use ringleader_checker::models::Listed;

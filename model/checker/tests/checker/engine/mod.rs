@@ -1,4 +1,4 @@
-//! The engine against its arbiter: stateright's checker counts the same states, as far as it can.
+//! The engine against its reference: stateright's checker counts the same states, as far as it can.
 //! And what stateright does not have: symmetry in a breadth-first search, shortest counterexamples
 //! at once, limits, and searches that go on from a file.
 
@@ -67,14 +67,14 @@ fn counts_what_stateright_counts() {
         }
         if entry.pinned() <= NAMED_MAX {
             let named = check(Engine::Own, false);
-            let arbiter = check(Engine::Stateright, false);
-            assert_eq!(named, arbiter, "{} without symmetry", entry.name());
+            let reference = check(Engine::Stateright, false);
+            assert_eq!(named, reference, "{} without symmetry", entry.name());
         }
     }
     assert!(beside >= 20, "only {beside} models are small");
 }
 
-/// More than equal counts: from each state a desk reaches the very states that the world's own steps reach,
+/// More than equal counts: from each state a worker reaches the very states that the world's own steps reach,
 /// and judges them alike. With slow disks and a crash, with four nodes, with clocks; without symmetry with chores
 /// and with transfers; and with the other protocols.
 #[test]
@@ -91,14 +91,14 @@ fn a_desk_takes_the_steps_that_the_world_defines() {
 fn compare_steps<P: Bounded>(entry: &Entry<P>) {
     const STATES_MAX: usize = 5_000;
     let world = entry.world();
-    let (mut desk, mut found) = (world.worker(Width::Narrow), engine::Found::default());
+    let (mut worker, mut found) = (world.worker(Width::Narrow), engine::Found::default());
     let (mut known, mut open) = (HashSet::new(), Vec::new());
-    world.start(&mut desk, &mut found);
+    world.start(&mut worker, &mut found);
     let mut defined = world.init_states();
     for _ in 0..STATES_MAX {
         for raw in found.take_raw() {
             let mut packed = Vec::new();
-            let verdict = world.finish(&mut desk, &raw, &mut packed);
+            let verdict = world.finish(&mut worker, &raw, &mut packed);
             let state = world.unpacked(&packed);
             for (bit, (name, _)) in world.property_names().iter().enumerate() {
                 assert_eq!(
@@ -114,9 +114,9 @@ fn compare_steps<P: Bounded>(entry: &Entry<P>) {
                 open.push(packed);
             }
         }
-        assert_eq!(defined, [], "{}: the desk left these out", entry.name);
+        assert_eq!(defined, [], "{}: the worker left these out", entry.name);
         let Some(packed) = open.pop() else { return };
-        world.expand(&mut desk, &packed, &mut found);
+        world.expand(&mut worker, &packed, &mut found);
         defined = world.next_states(&world.unpacked(&packed));
     }
 }

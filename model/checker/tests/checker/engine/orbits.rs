@@ -16,10 +16,10 @@ pub(crate) fn add_up<P: Bounded>(entry: &Entry<P>) -> usize {
     let all = engine::explore(&entry.world_with_names(), &Settings::default(), &mut |_| ());
     let all = all.expect("no checkpoint, no error");
     assert_eq!(all.states, sum as u64, "{}", entry.name);
-    let arbiter = entry.world_with_names().checker().threads(2).spawn_bfs().join();
-    assert_eq!(arbiter.unique_state_count(), sum, "{}", entry.name);
+    let reference = entry.world_with_names().checker().threads(2).spawn_bfs().join();
+    assert_eq!(reference.unique_state_count(), sum, "{}", entry.name);
     // It counts the first state among what it generated.
-    let steps = arbiter.state_count() as u64 - 1;
+    let steps = reference.state_count() as u64 - 1;
     assert_eq!(steps, all.transitions, "{}", entry.name);
     println!("{}: {} orbits, {sum} states, {steps} steps", entry.name, representatives.len());
     sum
