@@ -72,7 +72,7 @@ impl World {
                 held.extend_from_slice(value);
                 true
             };
-            let scanned = state.tables.engine().scan((Bound::Unbounded, Bound::Unbounded), keep);
+            let scanned = state.tables().engine().scan((Bound::Unbounded, Bound::Unbounded), keep);
             let is_replayed = replayed == Some(&node.id.0);
             if is_replayed && let Err(deviation) = process.replica.replay_flight() {
                 let detail = format!("{}: {deviation}", node.describe());

@@ -4,7 +4,7 @@
 use crate::oracle::Violation;
 use crate::plan::{MS, OperationKind};
 use crate::random::Random;
-use crate::state::{Heard, Words};
+use crate::workload::{Response, Workload};
 use lincheck::{CellAction, CellCall, Condition, Operation, PutIfOutcome, Token};
 use ringleader_core::ids::RequestId;
 use ringleader_replica::{Event, Outcome};
@@ -12,7 +12,7 @@ use ringleader_wire::Command;
 use std::collections::BTreeMap;
 
 /// A client that hears nothing for so long gives up.
-pub(crate) const PATIENCE: u64 = 1_500 * MS;
+pub(crate) const REQUEST_TIMEOUT: u64 = 1_500 * MS;
 
 /// One that no leader takes a request from gives up after so long.
 const LEADERLESS_MAX: u64 = 2_500 * MS;
@@ -92,7 +92,7 @@ impl Moments {
 
 /// What clients share.
 pub(crate) struct History {
-    pub(crate) words: Words,
+    pub(crate) workload: Workload,
     pub(crate) records: Vec<Recorded>,
     moments: Moments,
 }
@@ -108,7 +108,7 @@ pub(crate) enum Next {
 
 impl History {
     pub(crate) fn new(keys: u8) -> Self {
-        Self { words: Words::new(keys), records: Vec::new(), moments: Moments::default() }
+        Self { workload: Workload::new(keys), records: Vec::new(), moments: Moments::default() }
     }
 
     /// Operations for the history checker: what failed is left out, and reads that may be old.
@@ -190,7 +190,7 @@ impl Client {
 
     fn begin(&mut self, now: u64, todo: Todo, history: &mut History) {
         self.values += 1;
-        let (value, words) = (self.values, &history.words);
+        let (value, words) = (self.values, &history.workload);
         let Todo { key, kind, .. } = todo;
         let (token, new) = (Token::from(i64::from(key)), Token::from(value));
         let applied = PutIfOutcome::Applied;
@@ -268,7 +268,8 @@ impl Client {
         let is_write = history.records[current.record].command.is_some();
         let ended = match outcome {
             Outcome::Done(answer) => {
-                let heard = if is_write { Words::of_write(answer) } else { Words::of_read(answer) };
+                let heard =
+                    if is_write { Workload::of_write(answer) } else { Workload::of_read(answer) };
                 let record = &mut history.records[current.record];
                 learn(&mut self.seen, &mut record.action, heard)?;
                 Ended::Done
@@ -306,7 +307,7 @@ impl Client {
 fn learn(
     seen: &mut BTreeMap<u8, Option<i64>>,
     action: &mut CellAction,
-    heard: Heard,
+    heard: Response,
 ) -> Result<(), Violation> {
     let number = |token: Token| match token {
         Token::Number(number) => number,
@@ -314,15 +315,15 @@ fn learn(
     };
     let key = u8::try_from(number(action.key)).expect("few items");
     let now = match (&mut action.call, heard) {
-        (CellCall::Get { seen: found }, Heard::Value(value)) => {
+        (CellCall::Get { seen: found }, Response::Value(value)) => {
             *found = value.map(Token::from);
             value
         }
-        (CellCall::Put { value } | CellCall::PutIf { value, .. }, Heard::Done) => {
+        (CellCall::Put { value } | CellCall::PutIf { value, .. }, Response::Done) => {
             Some(number(*value))
         }
-        (CellCall::Delete, Heard::Done) => None,
-        (CellCall::PutIf { outcome, .. }, Heard::Refused(old)) => {
+        (CellCall::Delete, Response::Done) => None,
+        (CellCall::PutIf { outcome, .. }, Response::Refused(old)) => {
             *outcome = PutIfOutcome::Refused { old: Some(old.map(Token::from)) };
             old
         }

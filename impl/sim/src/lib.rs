@@ -38,15 +38,15 @@ mod digest;
 mod network;
 mod queue;
 
+mod durable_log;
 mod node;
-mod promised;
 mod turn;
 
-mod happen;
+mod inject;
 mod operator;
 
 mod client;
-mod state;
+mod workload;
 
 mod world;
 
@@ -56,7 +56,7 @@ mod oracle;
 pub mod run;
 
 pub mod report;
-mod story;
+mod trace;
 
 pub mod machine;
 

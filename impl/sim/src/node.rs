@@ -1,12 +1,11 @@
 //! One node: the real replica, log and tables on simulated disks, and a process that may end.
 
 use crate::clock::{Clock, DRIFT};
+use crate::durable_log::{DurableLog, Kept};
 use crate::fault::FaultKind;
 use crate::oracle::Violation;
 use crate::plan::{Latency, MS, Plan};
-use crate::promised::{Kept, Promised};
 use crate::random::Random;
-use crate::state::TableState;
 use crate::turn::describe;
 use ringleader_core::group::{
     AnnounceCommit, AtElection, Config, Durable, Group, Lease, Log, SnapshotMark, Timing, Trim,
@@ -18,8 +17,9 @@ use ringleader_replica::{
     Action, Event, FoundLog, LogRecord, RecoverError, Replica, ReplicatedState, Staging,
     StateError, StateSnapshot, StoredReader, Timers, Tuning, repair,
 };
+use ringleader_state::TableState;
 use ringleader_storage::disk::{Disk, Fault as DiskFault, Loss, SimulatedDisk};
-use ringleader_storage::engine::{Folding, TreeEngine, TreeError, TreeOptions};
+use ringleader_storage::engine::{Flushing, TreeEngine, TreeError, TreeOptions};
 use ringleader_storage::wal::{Lsn, OpenError, Options, Wal};
 use ringleader_table::Tables;
 use ringleader_wire::Command;
@@ -28,6 +28,9 @@ use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::{Arc, OnceLock};
 
 const TREE: &str = "tree";
+
+/// A snapshot part holds one or two items, so that most snapshots have several.
+const SNAPSHOT_PART_BYTES: usize = 200;
 
 /// The bit of redb's file that says which of two commits is the latest. No checksum covers it: flipped, the
 /// tree is whole and a checkpoint older. Only the log tells, and the node refuses to start as for other damage.
@@ -66,7 +69,7 @@ fn empty_tree() -> &'static SimulatedDisk {
     MADE.get_or_init(|| {
         let made = SimulatedDisk::new();
         let disk: Arc<dyn Disk> = Arc::new(made.clone());
-        let options = TreeOptions { folding: Folding::Inline, ..TreeOptions::default() };
+        let options = TreeOptions { folding: Flushing::Inline, ..TreeOptions::default() };
         let _tree = TreeEngine::open_on(&disk, TREE, options).expect("a new disk works");
         made.copied()
     })
@@ -124,7 +127,7 @@ pub(crate) struct Node {
     pub(crate) tree_stops: bool,
     /// What is to be damaged before the next start.
     pub(crate) damage: Damage,
-    pub(crate) promised: Promised,
+    pub(crate) durable_log: DurableLog,
     /// The group in flight when the process ended: it may be there or not.
     left_in_flight: Option<Vec<LogRecord>>,
     pub(crate) random: Random,
@@ -183,7 +186,7 @@ impl Node {
             log_options: Options { segment_length, ..Options::new(u64::from(number)) },
             tree_options: TreeOptions {
                 delta_bytes_max: limits.delta_bytes_max,
-                folding: Folding::Inline,
+                folding: Flushing::Inline,
                 fold_keys_max: limits.fold_keys_max,
                 cache_bytes: 1 << 20,
             },
@@ -199,7 +202,7 @@ impl Node {
             log_fails_at: None,
             tree_stops: false,
             damage: Damage::Nothing,
-            promised: Promised::default(),
+            durable_log: DurableLog::default(),
             left_in_flight: None,
             random: Random::fork(plan.seed, 100 + u64::from(number)),
         }
@@ -211,11 +214,11 @@ impl Node {
 
     /// What its disk holds, as far as it was reported.
     pub(crate) fn durable(&self) -> &Durable<Command> {
-        &self.promised.durable
+        &self.durable_log.durable
     }
 
     pub(crate) fn durable_log(&self) -> &Log<Command> {
-        &self.promised.durable.log
+        &self.durable_log.durable.log
     }
 
     /// It runs, or may start again.
@@ -286,7 +289,7 @@ impl Node {
         let found: Vec<Kept> =
             records.iter().map(|record| Kept::new(record.lsn, &record.payload)).collect();
         let flight = self.left_in_flight.take().unwrap_or_default();
-        self.promised.check(&found, &flight).map_err(|violation| {
+        self.durable_log.check(&found, &flight).map_err(|violation| {
             let detail = format!("node {}: {}", self.id.0, violation.detail);
             Violation { detail, ..violation }
         })?;
@@ -357,9 +360,9 @@ impl Node {
         let disk: Arc<dyn Disk> = Arc::new(self.log_disk.clone());
         let (mut wal, _) = Wal::open_or_create(&disk, self.log_options).expect(NEW);
         let written = write_group(&mut wal, STREAM, &records).expect(NEW);
-        let installed = std::mem::take(&mut self.promised).installed;
-        self.promised.keep(&records, written.positions.into_iter(), None);
-        self.promised.installed = installed;
+        let installed = std::mem::take(&mut self.durable_log).installed;
+        self.durable_log.keep(&records, written.positions.into_iter(), None);
+        self.durable_log.installed = installed;
         (self.left_in_flight, self.presence) = (None, Presence::Here);
         Ok(())
     }
@@ -392,13 +395,13 @@ impl Node {
         };
         let tables = Tables::open(engine);
         let tables = tables.map_err(|error| Violation::new("ENGINE-2", error.to_string()))?;
-        Ok(Ok((TableState { tables }, rebuilt)))
+        Ok(Ok((TableState::new(tables, SNAPSHOT_PART_BYTES), rebuilt)))
     }
 
     /// Flips a bit of a record that a later one knows to be durable. False if there is none.
     fn flip_in_log(&mut self) -> bool {
         let random = &mut self.random;
-        let Some(record) = self.promised.any_record(|count| random.index(count)) else {
+        let Some(record) = self.durable_log.any_record(|count| random.index(count)) else {
             return false;
         };
         let Lsn(position) = record.position;

@@ -42,7 +42,7 @@ impl World {
     /// The group that leads, if its configuration is committed and nobody is on the way in.
     fn settled(&self) -> Option<&Group<Command>> {
         let group = self.nodes[self.leader()?].group()?;
-        let is_settled = group.members_index() <= group.commit() && group.newcomer().is_none();
+        let is_settled = group.members_index() <= group.commit() && group.learner().is_none();
         is_settled.then_some(group)
     }
 
@@ -80,7 +80,7 @@ impl World {
         if self.plan.spares == 0 || self.random.below(ACTS_EVERY) > 0 {
             return Ok(());
         }
-        let Some(group) = self.settled() else { return Ok(()) };
+        let Some(group) = self.settled() else { return self.reconsider_add() };
         let voters = group.voters();
         let gone = self.operator.gone.map(ReplicaId).filter(|&gone| voters.contains(gone));
         let spare = self.plan.nodes + self.operator.joined;
@@ -106,8 +106,23 @@ impl World {
         self.ask_change(Change::Add(ReplicaId(spare)))
     }
 
+    /// Now and then repeats or cancels the add in progress.
+    fn reconsider_add(&mut self) -> Result<(), Violation> {
+        let learner = self.leader().and_then(|at| self.nodes[at].group()?.learner());
+        let Some(learner) = learner else { return Ok(()) };
+        match self.random.below(8) {
+            0 => {
+                // The request may come too late and remove a voter, whose id must not be used again.
+                self.operator.joined = self.operator.joined.max(learner.0 - self.plan.nodes + 1);
+                self.ask_change(Change::Remove(learner))
+            }
+            1 | 2 => self.ask_change(Change::Add(learner)),
+            _ => Ok(()),
+        }
+    }
+
     /// Has a lost node ask any other for a copy: one that only believes that it leads, too.
-    fn ask_for_copy(&mut self) -> Option<Repair> {
+    fn request_repair(&mut self) -> Option<Repair> {
         let gone = self.operator.gone.map(usize::from);
         let lost = gone.filter(|&at| self.nodes[at].presence == Presence::Lost)?;
         let at = self.random.index(self.nodes.len());
@@ -117,7 +132,7 @@ impl World {
 
     /// Takes the next step of a repair.
     fn repair(&mut self) -> Result<(), Violation> {
-        let Some(mut repair) = self.operator.repair.take().or_else(|| self.ask_for_copy()) else {
+        let Some(mut repair) = self.operator.repair.take().or_else(|| self.request_repair()) else {
             return Ok(());
         };
         let (at, incarnation) = repair.donor;
@@ -150,10 +165,10 @@ impl World {
     }
 
     /// Whether a newcomer that is healed is still on its way in.
-    pub(crate) fn somebody_joins(&self) -> bool {
+    pub(crate) fn is_change_in_progress(&self) -> bool {
         let group = self.leader().and_then(|at| self.nodes[at].group());
         group.is_some_and(|group| {
-            let joins = group.newcomer().is_some_and(|id| self.reachable.contains(&id.0));
+            let joins = group.learner().is_some_and(|id| self.reachable.contains(&id.0));
             joins || group.members_index() > group.commit()
         })
     }
@@ -173,13 +188,14 @@ impl World {
         let of_node = |node: &Node| {
             let durable = node.durable().log.members().map(|(at, members)| (at, members.voters));
             let held = node.group().map(|group| (group.members_index(), group.voters()));
-            let with_newcomer = node.group().and_then(|group| {
-                group.newcomer().map(|id| (group.log().last().next(), group.voters().with(id)))
+            let with_learner = node.group().and_then(|group| {
+                group.learner().map(|id| (group.log().last().next(), group.voters().with(id)))
             });
-            [durable, held, with_newcomer]
+            [durable, held, with_learner]
         };
         let here = self.nodes.iter().filter(|node| node.is_here());
-        for (at, voters) in here.flat_map(of_node).flatten().chain(self.under_way()) {
+        for (at, voters) in here.flat_map(of_node).flatten().chain(self.configurations_in_flight())
+        {
             if at > committed_at && !all.contains(&voters) {
                 all.push(voters);
             }
@@ -188,7 +204,7 @@ impl World {
     }
 
     /// Configurations in appends that nobody has looked at yet. Their leader may have lost its own copy.
-    fn under_way(&self) -> Vec<(LogIndex, ReplicaSet)> {
+    fn configurations_in_flight(&self) -> Vec<(LogIndex, ReplicaSet)> {
         let processes = self.nodes.iter().filter_map(|node| node.process.as_ref());
         let arrived = processes.flat_map(|it| &it.inbox).filter_map(|event| {
             if let Event::Receive { message, .. } = event { Some(message) } else { None }
@@ -224,5 +240,29 @@ impl World {
             }
         }
         quorum.iter().map(|id| id.0).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::network::Envelope;
+    use crate::plan::{Plan, Size};
+    use ringleader_core::group::{Entry, Membership};
+    use ringleader_core::ids::{LogEnd, Term};
+
+    /// A leader sends a configuration of four and loses power just before the heal: two are too few.
+    #[test]
+    fn the_heal_counts_a_configuration_that_is_only_in_flight() {
+        let plan = Plan { nodes: 3, spares: 1, ..Plan::of_seed(0, Size::default()) };
+        let mut world = World::new(&plan, None);
+        world.nodes.iter_mut().for_each(|node| node.presence = Presence::Here);
+        assert_eq!(world.choose_quorum().len(), 2);
+        let members = Membership { voters: ReplicaSet::first(4), ..Membership::default() };
+        let (term, prev, commit) = (Term(1), LogEnd::default(), LogIndex::ZERO);
+        let entries = vec![Entry { term, payload: Payload::Members(members) }];
+        let message = Message::Append { term, prev, entries, commit };
+        world.envelopes.put(Envelope { from: ReplicaId(0), to: ReplicaId(1), message });
+        assert_eq!(world.choose_quorum().len(), 3);
     }
 }

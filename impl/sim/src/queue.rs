@@ -6,7 +6,7 @@ use std::collections::{BinaryHeap, VecDeque};
 
 /// Something to happen. Small: what it is about waits elsewhere.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Happening {
+pub(crate) enum Scheduled {
     /// A message reaches a node.
     Arrives { slot: u32 },
     /// A node that was busy goes on.
@@ -79,7 +79,7 @@ impl<H> PartialOrd for Entry<H> {
 
 /// The event queue.
 #[derive(Debug)]
-pub(crate) struct Queue<H = Happening> {
+pub(crate) struct Queue<H = Scheduled> {
     heap: BinaryHeap<Entry<H>>,
     /// What was arranged in the order of time, the earliest first.
     in_order: VecDeque<Entry<H>>,
@@ -159,7 +159,7 @@ mod tests {
     #[test]
     fn what_is_earlier_happens_first_and_then_what_was_arranged_first() {
         let mut queue = Queue::default();
-        let fault = |number| Happening::Fault { number };
+        let fault = |number| Scheduled::Fault { number };
         for (at, number) in [(5, 1), (3, 2), (5, 3), (1, 4)] {
             queue.arrange(at, fault(number));
         }

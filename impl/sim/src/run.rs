@@ -4,7 +4,7 @@ use crate::check::UNDECIDED;
 use crate::oracle::Violation;
 use crate::plan::{Latency, Network, Plan, Size};
 use crate::report::Report;
-use crate::story::Recorder;
+use crate::trace::Recorder;
 use crate::world::World;
 use ringleader_storage::engine::caught;
 use ringleader_trace::Trace;

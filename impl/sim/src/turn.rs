@@ -6,7 +6,7 @@ use crate::network::Envelope;
 use crate::node::{Damage, Process, Started};
 use crate::oracle::Violation;
 use crate::plan::MS;
-use crate::queue::Happening;
+use crate::queue::Scheduled;
 use crate::world::{Phase, World};
 use ringleader_core::group::invariant::promise_is_durable;
 use ringleader_core::ids::{LogIndex, ReplicaId, Term, Tick};
@@ -73,7 +73,7 @@ impl World {
             }
             Started::Failed => {
                 self.nodes[at].note_disk_failure();
-                self.queue.arrange(self.now + RESTART_AFTER, Happening::Starts { node: id });
+                self.queue.arrange(self.now + RESTART_AFTER, Scheduled::Starts { node: id });
                 Ok(())
             }
         }
@@ -91,7 +91,7 @@ impl World {
         if now < process.busy_until {
             if !process.goes_on {
                 process.goes_on = true;
-                let what = Happening::GoesOn { node: id, incarnation };
+                let what = Scheduled::GoesOn { node: id, incarnation };
                 self.queue.arrange(process.busy_until, what);
             }
             self.nodes[at].process = Some(process);
@@ -119,13 +119,13 @@ impl World {
         self.read_at_once(process, local)?;
         let mut handled = 0;
         for written in process.completed.drain(..) {
-            process.replica.step(local, written.into_event())?;
+            process.replica.accept(local, written.into_event())?;
             handled += 1;
         }
         while handled < BATCH_MAX
             && let Some(event) = process.inbox.pop_front()
         {
-            process.replica.step(local, event)?;
+            process.replica.accept(local, event)?;
             handled += 1;
         }
         if process.timers.next().is_some_and(|due| due <= local) {
@@ -133,7 +133,7 @@ impl World {
             self.carry_out(at, process)?;
         }
         while let Some(timer) = process.timers.take_due(local) {
-            process.replica.step(local, Event::Timer(timer))?;
+            process.replica.accept(local, Event::Timer(timer))?;
             handled += 1;
             self.carry_out(at, process)?;
         }
@@ -143,7 +143,10 @@ impl World {
             // What is applied need not be there any more.
             leads |= self.oracle.observe(process.replica.group(), &mut process.seen)?;
         }
-        let to_apply = process.replica.apply(local)?;
+        // The server stops applying and reading when its time is up. A third of the seeds stop early.
+        let seed = self.plan.seed;
+        let mut budget = if seed.is_multiple_of(3) { 0..seed / 3 % 4 } else { 0..u64::MAX };
+        let to_apply = process.replica.apply_while(local, || budget.next().is_some())?;
         leads |= self.oracle.observe(process.replica.group(), &mut process.seen)?;
         self.carry_out(at, process)?;
         self.begin_write(at, process);
@@ -153,7 +156,7 @@ impl World {
             process.goes_on = true;
             let (node, incarnation) = (self.nodes[at].id.0, self.nodes[at].incarnation);
             let then = process.busy_until.max(self.now + 1);
-            self.queue.arrange(then, Happening::GoesOn { node, incarnation });
+            self.queue.arrange(then, Scheduled::GoesOn { node, incarnation });
         }
         if let Some(before) = before {
             let after = process.replica.status();
@@ -220,7 +223,7 @@ impl World {
                 Action::TrimLog { below } => {
                     let trimmed = process.wal.trimmer().trim(below);
                     let start = trimmed.map_err(|error| Stop::Storage(error.to_string()))?;
-                    self.nodes[at].promised.trim(below, start);
+                    self.nodes[at].durable_log.trim(below, start);
                     self.trims += 1;
                 }
                 Action::Halted { invariant } => {
@@ -251,7 +254,7 @@ impl World {
         let node = &mut self.nodes[at];
         let (latency, slowed) = node.write_latency(self.now, self.plan.disk);
         self.counts[FaultKind::SlowDisk] += u64::from(slowed);
-        let what = Happening::Written { node: node.id.0, incarnation: node.incarnation };
+        let what = Scheduled::Written { node: node.id.0, incarnation: node.incarnation };
         self.queue.arrange(self.now + latency, what);
     }
 
@@ -267,13 +270,13 @@ impl World {
         let first_operation = node.log_disk.operations();
         match write_group(&mut process.wal, STREAM, &flight) {
             Ok(written) => {
-                let installed = node.promised.installed;
+                let installed = node.durable_log.installed;
                 let places = written.positions.iter().copied();
-                node.promised.keep(&flight, places, Some(process.replica.group().log()));
+                node.durable_log.keep(&flight, places, Some(process.replica.group().log()));
                 process.completed.push(written);
                 // Its log begins with a snapshot that its tree does not hold yet: a moment too short for
                 // power to fail in it by chance.
-                let is_delicate = node.promised.installed > installed;
+                let is_delicate = node.durable_log.installed > installed;
                 if is_delicate && self.phase == Phase::Faults && self.random.chance(200_000) {
                     self.counts[FaultKind::PowerLoss] += 1;
                     self.cut_power(at, 100 * MS);
@@ -310,7 +313,7 @@ impl World {
         self.tell(at, || format!("stops: {error}"));
         let node = &mut self.nodes[at];
         node.end();
-        let what = Happening::Starts { node: node.id.0 };
+        let what = Scheduled::Starts { node: node.id.0 };
         self.queue.arrange(self.now + RESTART_AFTER, what);
         self.break_connections(at);
         Ok(())
@@ -326,7 +329,7 @@ impl World {
         // One that comes earlier looks again.
         if process.wakes_at.is_none_or(|at| at > when) {
             process.wakes_at = Some(when);
-            let what = Happening::Wakes { node: node.id.0, incarnation: node.incarnation };
+            let what = Scheduled::Wakes { node: node.id.0, incarnation: node.incarnation };
             self.queue.arrange(when, what);
         }
     }

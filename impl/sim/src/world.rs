@@ -4,7 +4,7 @@
 //! nodes is healed and the others are not; within a bound, clients must be served. *Scan*: every item
 //! is read, and what was read, what clients were told and what the replicas hold must fit together.
 
-use crate::client::{self, Client, Ended, History, Next, PATIENCE, named_by, request_id};
+use crate::client::{self, Client, Ended, History, Next, REQUEST_TIMEOUT, named_by, request_id};
 use crate::digest::Digest;
 use crate::fault::{FaultCounts, FaultKind};
 use crate::network::{Envelope, Network};
@@ -12,10 +12,10 @@ use crate::node::{Damage, ELECTION_TIMEOUT, Node};
 use crate::operator::Operator;
 use crate::oracle::{Oracle, Violation};
 use crate::plan::{MS, OperationKind, Plan};
-use crate::queue::{Happening, Queue, Slots};
+use crate::queue::{Queue, Scheduled, Slots};
 use crate::random::Random;
 use crate::report::Report;
-use crate::story::{self, Recorder};
+use crate::trace::{self, Recorder};
 use ringleader_core::group::{Group, Message};
 use ringleader_core::ids::RequestId;
 use ringleader_core::quorum::ReplicaSet;
@@ -157,7 +157,7 @@ impl World {
             self.start(node)?;
         }
         for (number, planned) in (0..).zip(&self.plan.faults) {
-            self.queue.arrange(planned.at, Happening::Fault { number });
+            self.queue.arrange(planned.at, Scheduled::Fault { number });
         }
         for client in &mut self.clients {
             let id = client.id;
@@ -167,15 +167,15 @@ impl World {
         for client in 0..self.clients.len() {
             self.arrange_client(client);
         }
-        self.queue.arrange(LOOKS_EVERY, Happening::Looks);
+        self.queue.arrange(LOOKS_EVERY, Scheduled::Looks);
         Ok(())
     }
 
-    fn happen(&mut self, what: Happening) -> Result<(), Violation> {
+    fn happen(&mut self, what: Scheduled) -> Result<(), Violation> {
         self.digest.add(self.now);
         match what {
-            Happening::Arrives { slot } => self.arrive(slot),
-            Happening::GoesOn { node, incarnation } => {
+            Scheduled::Arrives { slot } => self.arrive(slot),
+            Scheduled::GoesOn { node, incarnation } => {
                 self.digest.add(1 << 8 | u64::from(node));
                 let at = usize::from(node);
                 if let Some(process) = self.process_of(at, incarnation) {
@@ -184,7 +184,7 @@ impl World {
                 }
                 Ok(())
             }
-            Happening::Wakes { node, incarnation } => {
+            Scheduled::Wakes { node, incarnation } => {
                 self.digest.add(2 << 8 | u64::from(node));
                 let (at, now) = (usize::from(node), self.now);
                 if let Some(process) = self.process_of(at, incarnation) {
@@ -196,39 +196,39 @@ impl World {
                 }
                 Ok(())
             }
-            Happening::Written { node, incarnation } => {
+            Scheduled::Written { node, incarnation } => {
                 self.digest.add(3 << 8 | u64::from(node));
                 self.written(usize::from(node), incarnation)
             }
-            Happening::Asks { client, attempt } => {
+            Scheduled::Asks { client, attempt } => {
                 self.digest.add(4 << 8 | u64::from(client));
                 self.ask(usize::from(client), attempt);
                 Ok(())
             }
-            Happening::Asked { client, attempt, node } => {
+            Scheduled::Asked { client, attempt, node } => {
                 self.digest.add(5 << 8 | u64::from(client));
                 self.asked(client, attempt, usize::from(node))
             }
-            Happening::Answered { slot } => {
+            Scheduled::Answered { slot } => {
                 let (client, attempt, outcome) = self.answers.take(slot);
                 self.digest.add(6 << 8 | u64::from(client));
                 self.answered(client, attempt, &outcome)
             }
-            Happening::GivesUp { client, attempt } => {
+            Scheduled::GivesUp { client, attempt } => {
                 if self.clients[usize::from(client)].attempt == attempt {
                     self.answered(client, attempt, &Outcome::Unknown)?;
                 }
                 Ok(())
             }
-            Happening::Fault { number } => {
+            Scheduled::Fault { number } => {
                 self.digest.add(7 << 8);
                 self.begin_fault(number)
             }
-            Happening::Ends { number } => {
+            Scheduled::Ends { number } => {
                 self.digest.add(8 << 8);
                 self.end_fault(number)
             }
-            Happening::Starts { node } => {
+            Scheduled::Starts { node } => {
                 let at = usize::from(node);
                 let node = &self.nodes[at];
                 if node.process.is_none() && node.is_here() && self.is_wanted(at) {
@@ -236,7 +236,7 @@ impl World {
                 }
                 Ok(())
             }
-            Happening::Looks => self.look(),
+            Scheduled::Looks => self.look(),
         }
     }
 
@@ -251,7 +251,7 @@ impl World {
         let at = usize::from(to.0);
         let Some(process) = &mut self.nodes[at].process else { return Ok(()) };
         if let Some(recorder) = &mut self.recorder {
-            let (what, dull) = story::words(&message);
+            let (what, dull) = trace::describe_message(&message);
             recorder.step(to.0, Some(from.0), what, dull);
         }
         self.pulls += u64::from(matches!(message, Message::Pulled { .. }));
@@ -264,11 +264,11 @@ impl World {
         let [first, second] = self.network.send(self.now, &envelope, &mut self.counts)?;
         if let Some(at) = second {
             let slot = self.envelopes.put(envelope.clone());
-            self.queue.arrange(at, Happening::Arrives { slot });
+            self.queue.arrange(at, Scheduled::Arrives { slot });
         }
         if let Some(at) = first {
             let slot = self.envelopes.put(envelope);
-            self.queue.arrange(at, Happening::Arrives { slot });
+            self.queue.arrange(at, Scheduled::Arrives { slot });
         }
         Ok(())
     }
@@ -277,7 +277,7 @@ impl World {
     fn arrange_client(&mut self, at: usize) {
         let client = &self.clients[at];
         if let Next::Asks(when) = client.next(self.now) {
-            let what = Happening::Asks { client: client.id, attempt: client.attempt };
+            let what = Scheduled::Asks { client: client.id, attempt: client.attempt };
             self.queue.arrange(when, what);
         }
     }
@@ -288,7 +288,7 @@ impl World {
         }
         let id = self.clients[at].id;
         if !self.table_made {
-            let what = Happening::Asks { client: id, attempt };
+            let what = Scheduled::Asks { client: id, attempt };
             self.queue.arrange(self.now + 20 * MS, what);
             return;
         }
@@ -296,9 +296,9 @@ impl World {
         let Some(node) = client.ask(self.now, &self.reachable, &mut self.history) else { return };
         let attempt = client.attempt;
         let delay = 30 + self.random.below(300);
-        self.queue.arrange(self.now + delay, Happening::Asked { client: id, attempt, node });
-        let gives_up = Happening::GivesUp { client: id, attempt };
-        self.queue.arrange_in_order(self.now + PATIENCE, gives_up);
+        self.queue.arrange(self.now + delay, Scheduled::Asked { client: id, attempt, node });
+        let gives_up = Scheduled::GivesUp { client: id, attempt };
+        self.queue.arrange_in_order(self.now + REQUEST_TIMEOUT, gives_up);
     }
 
     fn asked(&mut self, client: u8, attempt: u32, at: usize) -> Result<(), Violation> {
@@ -321,7 +321,7 @@ impl World {
     pub(crate) fn answer(&mut self, client: u8, attempt: u32, outcome: Outcome) {
         let slot = self.answers.put((client, attempt, outcome));
         let delay = 30 + self.random.below(300);
-        self.queue.arrange(self.now + delay, Happening::Answered { slot });
+        self.queue.arrange(self.now + delay, Scheduled::Answered { slot });
     }
 
     fn answered(&mut self, id: u8, attempt: u32, outcome: &Outcome) -> Result<(), Violation> {
@@ -338,7 +338,7 @@ impl World {
         let next = client.hear(now, attempt, outcome, nodes, &mut self.history)?;
         let attempt = client.attempt;
         if let Next::Asks(when) = next {
-            self.queue.arrange(when, Happening::Asks { client: id, attempt });
+            self.queue.arrange(when, Scheduled::Asks { client: id, attempt });
         }
         Ok(())
     }
@@ -354,7 +354,7 @@ impl World {
     }
 
     fn look(&mut self) -> Result<(), Violation> {
-        self.queue.arrange(self.now + LOOKS_EVERY, Happening::Looks);
+        self.queue.arrange(self.now + LOOKS_EVERY, Scheduled::Looks);
         if !self.table_made {
             return self.make_table();
         }
@@ -399,7 +399,7 @@ impl World {
                 }
                 Ok(())
             }
-            Phase::Settling { .. } if self.somebody_joins() => {
+            Phase::Settling { .. } if self.is_change_in_progress() => {
                 self.phase = self.settling();
                 Ok(())
             }
@@ -442,7 +442,7 @@ impl World {
             self.heal()?;
         }
         let Some(at) = self.leader() else { return Ok(()) };
-        let command = self.history.words.create_table();
+        let command = self.history.workload.create_table();
         self.ask_node(at, MAKER, |id| Event::Write { id, command })
     }
 
@@ -561,7 +561,7 @@ impl World {
             terms: self.oracle.terms() as u64,
             changes: self.oracle.changes(),
             trims: self.trims,
-            snapshots: self.nodes.iter().map(|node| node.promised.installed).sum(),
+            snapshots: self.nodes.iter().map(|node| node.durable_log.installed).sum(),
             repairs: self.operator.repairs,
             pulls: self.pulls,
             faults: self.counts,

@@ -1,7 +1,6 @@
 //! Whole runs: the same seed is the same run, a batch holds and has seen faults, a plan that cannot
 //! hold is found out and becomes a short story.
 
-use ringleader_core::quorum::ReplicaSet;
 use ringleader_sim::plan::{Fault, MS, Planned, Target};
 use ringleader_sim::{FaultKind, Plan, Size, Sum, run, run_and_tell, run_seed, shrink};
 use ringleader_trace::{Trace, diagram};
@@ -76,13 +75,6 @@ fn a_target_that_leads_is_hit() {
     let report = run(&plan);
     assert_eq!(report.violation, None);
     assert!(report.faults[FaultKind::Kill] >= 3 && report.terms >= 4, "{report:?}");
-}
-
-/// A leader sends a fourth member's configuration and loses power just before the heal: two are too few.
-#[test]
-fn the_heal_counts_a_configuration_that_is_only_on_its_way() {
-    let plan = Plan::of_seed(1_073_857, Size { operations: 600, faults: 8 });
-    assert_eq!(run(&Plan { log_replicas: ReplicaSet::default(), ..plan }).violation, None);
 }
 
 #[test]

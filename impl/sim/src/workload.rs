@@ -1,100 +1,23 @@
-//! The tables as the state machine of a replica, and what clients say to them.
+//! The commands and queries that clients send to the tables, and the decoding of the answers.
 
-use ringleader_core::ids::LogIndex;
-use ringleader_core::machine::StateMachine;
 use ringleader_item::capacity::{ReturnCapacity, ReturnMetrics};
 use ringleader_item::{
     AttributeValue, BillingMode, Comparator, Condition, Delete, Get, Item, KeyAttribute, KeyKind,
     KeySchema, Number, Operand, PackedItem, Path, Predicate, Put, Refusal, ReturnOld, Step,
     TableDefinition, TableDescription, TableId, TableName,
 };
-use ringleader_replica::{ReplicatedState, SentState, Staging, StateError};
-use ringleader_storage::engine::{TreeEngine, TreeSnapshot};
-use ringleader_table::{self as table, Answer, Found, Read, Tables};
-use ringleader_wire::limits::{ANSWER_LENGTH_MAX, COMMAND_LENGTH_MAX};
+use ringleader_state::{CommandAnswer, ReadAnswer};
+use ringleader_table::{self as table, Answer, Found, Read};
+use ringleader_wire::limits::ANSWER_LENGTH_MAX;
 use ringleader_wire::{Command, codec};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-/// The tables below a replica.
-pub(crate) struct TableState {
-    pub(crate) tables: Tables<TreeEngine>,
-}
-
-impl StateMachine for TableState {
-    type Command = Command;
-    type Answer = Result<Command, StateError>;
-
-    fn apply(&mut self, index: LogIndex, command: &Command) -> Self::Answer {
-        self.answered(index, command).map(|answer| encoded(&answer))
-    }
-}
-
-impl TableState {
-    fn answered(&mut self, index: LogIndex, command: &Command) -> Result<Answer, StateError> {
-        let command = decoded::<table::Command>(command, COMMAND_LENGTH_MAX);
-        self.tables.apply(index, &command).map_err(StateError::new)
-    }
-}
-
-impl ReplicatedState for TableState {
-    type Snapshot = SentState<TreeSnapshot>;
-
-    /// As in the server: an answer that nobody waits for is not encoded.
-    fn apply_unasked(&mut self, index: LogIndex, command: &Command) -> Result<(), StateError> {
-        self.answered(index, command).map(drop)
-    }
-
-    fn read(&self, query: &Command) -> Result<Command, StateError> {
-        let query = decoded::<Read>(query, COMMAND_LENGTH_MAX);
-        let found = self.tables.read(&query).map_err(StateError::new)?;
-        Ok(encoded(&found))
-    }
-
-    fn applied(&self) -> LogIndex {
-        self.tables.applied()
-    }
-
-    fn begin_checkpoint(&mut self) -> Result<(), StateError> {
-        self.tables.begin_checkpoint().map_err(StateError::new)
-    }
-
-    fn checkpointed(&mut self) -> Result<LogIndex, StateError> {
-        self.tables.checkpointed().map_err(StateError::new)
-    }
-
-    fn checkpoint(&mut self) -> Result<(), StateError> {
-        self.tables.checkpoint().map_err(StateError::new)?;
-        Ok(())
-    }
-
-    fn snapshot(&self) -> Result<SentState<TreeSnapshot>, StateError> {
-        let snapshot = self.tables.snapshot().map_err(StateError::new)?;
-        Ok(SentState::new(snapshot, PART_BYTES))
-    }
-
-    fn stage(&mut self, part: u32, content: &Command) -> Result<Staging, StateError> {
-        let staged = self.tables.stage(part, content.as_bytes()).map_err(StateError::new)?;
-        Ok(if staged { Staging::Done } else { Staging::Refused })
-    }
-
-    fn finish_staging(&mut self, upto: LogIndex) -> Result<(), StateError> {
-        self.tables.finish_staging(upto).map_err(StateError::new)
-    }
-
-    fn install(&mut self, upto: LogIndex) -> Result<(), StateError> {
-        self.tables.install(upto).map_err(StateError::new)
-    }
-}
-
-/// Bytes of one part of a state: an item or two.
-const PART_BYTES: usize = 200;
-
-/// What travels and lies in logs is what clients here encoded.
+/// Decodes an answer, which the network must not have changed.
 fn decoded<T: DeserializeOwned>(bytes: &Command, limit: usize) -> T {
     match codec::decode(bytes.as_bytes(), limit) {
         Ok(value) => value,
-        Err(error) => panic!("WIRE: other bytes than a client sent: {error}"),
+        Err(error) => panic!("WIRE: an answer cannot be decoded: {error}"),
     }
 }
 
@@ -107,7 +30,7 @@ const KEY: &str = "id";
 const VALUE: &str = "value";
 
 /// What clients say about the items of one table, ready to be encoded.
-pub(crate) struct Words {
+pub(crate) struct Workload {
     table: TableName,
     /// The key attributes of each item.
     keys: Vec<Item>,
@@ -117,7 +40,7 @@ pub(crate) struct Words {
 
 /// What an answer says.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Heard {
+pub(crate) enum Response {
     /// It is done.
     Done,
     /// The item has this value, or is absent.
@@ -126,7 +49,7 @@ pub(crate) enum Heard {
     Refused(Option<i64>),
 }
 
-impl Words {
+impl Workload {
     /// Of so many items.
     pub(crate) fn new(keys: u8) -> Self {
         let table = TableName::new("items").expect("a good name");
@@ -195,14 +118,15 @@ impl Words {
     }
 
     /// What the answer to a command says.
-    pub(crate) fn of_write(answer: &Command) -> Heard {
-        let answer = decoded::<Answer>(answer, ANSWER_LENGTH_MAX);
+    pub(crate) fn of_write(answer: &Command) -> Response {
+        let result = decoded::<CommandAnswer>(answer, ANSWER_LENGTH_MAX);
+        let CommandAnswer::Applied(answer) = result else { panic!("ANSWER: {result:?}") };
         match answer {
             Answer::Written(_) | Answer::Created(_) | Answer::Refused(Refusal::TableExists(_)) => {
-                Heard::Done
+                Response::Done
             }
             Answer::Refused(Refusal::ConditionFailed { ref old }) => {
-                Heard::Refused(old.as_ref().map(value_of))
+                Response::Refused(old.as_ref().map(value_of))
             }
             Answer::Refused(_)
             | Answer::Repeated
@@ -213,12 +137,13 @@ impl Words {
     }
 
     /// What the answer to a query says.
-    pub(crate) fn of_read(answer: &Command) -> Heard {
-        let found = decoded::<Found>(answer, ANSWER_LENGTH_MAX);
-        match found {
-            Found::Item { ref item, .. } => Heard::Value(item.as_ref().map(value_of)),
+    pub(crate) fn of_read(answer: &Command) -> Response {
+        let result = decoded::<ReadAnswer>(answer, ANSWER_LENGTH_MAX);
+        let ReadAnswer::Found(found) = result else { panic!("ANSWER: {result:?}") };
+        match *found {
+            Found::Item { ref item, .. } => Response::Value(item.as_ref().map(value_of)),
             // The node that was asked has not applied that there is a table.
-            Found::Refused(Refusal::TableNotFound(_)) => Heard::Value(None),
+            Found::Refused(Refusal::TableNotFound(_)) => Response::Value(None),
             Found::Table(_)
             | Found::Tables { .. }
             | Found::Page { .. }

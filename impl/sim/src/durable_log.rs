@@ -27,7 +27,7 @@ impl Kept {
 
 /// What a node has promised to keep.
 #[derive(Default)]
-pub(crate) struct Promised {
+pub(crate) struct DurableLog {
     /// The records, oldest first, without those that were trimmed.
     records: VecDeque<Kept>,
     /// How many of them are of the last group: their damage cannot be told from a torn write.
@@ -40,7 +40,7 @@ pub(crate) struct Promised {
     pub(crate) installed: u64,
 }
 
-impl Promised {
+impl DurableLog {
     /// These records, at these places, are promised from now on. The process that wrote them holds this
     /// log, if it is still there.
     pub(crate) fn keep(

@@ -1,4 +1,4 @@
-//! A run in words: what happened to whom, as a trace that is drawn like those of the checker.
+//! A run in workload: what happened to whom, as a trace that is drawn like those of the checker.
 
 use ringleader_core::group::{Entry, Message};
 use ringleader_trace::{STEPS_MAX, Step, Trace, VERSION};
@@ -59,7 +59,7 @@ impl Recorder {
 }
 
 /// A message in a few words, and whether it is one of those that only repeat what is known.
-pub(crate) fn words(message: &Message<Command>) -> (String, bool) {
+pub(crate) fn describe_message(message: &Message<Command>) -> (String, bool) {
     let entries = |entries: &[Entry<Command>]| match entries {
         [] => "nothing".to_owned(),
         [first, ..] => format!("{} of t{}", entries.len(), first.term.0),

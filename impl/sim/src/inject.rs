@@ -4,7 +4,7 @@ use crate::fault::FaultKind;
 use crate::node::{Damage, Presence};
 use crate::oracle::Violation;
 use crate::plan::{Fault, MS, Target};
-use crate::queue::Happening;
+use crate::queue::Scheduled;
 use crate::world::{OPERATOR, Phase, World};
 use ringleader_core::group::Group;
 use ringleader_core::ids::ReplicaId;
@@ -209,7 +209,7 @@ impl World {
     }
 
     fn ends_after(&mut self, number: u32, span: u64) {
-        self.queue.arrange(self.now + span, Happening::Ends { number });
+        self.queue.arrange(self.now + span, Scheduled::Ends { number });
     }
 
     /// The node that a fault hits, if it runs.
@@ -228,7 +228,7 @@ impl World {
         }
         self.nodes[at].paused_until = 0;
         let node = self.nodes[at].id.0;
-        self.queue.arrange(self.now + span, Happening::Starts { node });
+        self.queue.arrange(self.now + span, Scheduled::Starts { node });
         self.break_connections(at);
     }
 
