@@ -155,6 +155,16 @@ pub trait Engine {
     /// When the storage below has failed.
     fn snapshot(&self) -> Result<Self::Snapshot, Self::Error>;
 
+    /// Like [`Engine::snapshot`], but the parts carry the checksums that the engine has stored, if any, and
+    /// the receiver verifies them. The first release refuses such parts, so use this only once every node
+    /// has been upgraded. The sender verifies each value either way.
+    ///
+    /// # Errors
+    /// When the storage below has failed.
+    fn snapshot_with_checksums(&self) -> Result<Self::Snapshot, Self::Error> {
+        self.snapshot()
+    }
+
     /// Sets a part of another engine's snapshot aside, after those before it; part 0 begins anew. The
     /// state in use stays as it is.
     ///

@@ -89,11 +89,7 @@ impl TreeSnapshot {
         Self { checkpoint, sends_checksums: false }
     }
 
-    /// Makes the parts carry each value's stored checksum, which the receiver verifies. The first release
-    /// refuses such parts, so use this only once every node has been upgraded. The sender verifies each
-    /// value either way.
-    #[must_use]
-    pub fn with_checksums(self) -> Self {
+    pub(super) fn with_checksums(self) -> Self {
         Self { sends_checksums: true, ..self }
     }
 }
