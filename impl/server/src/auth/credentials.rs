@@ -1,4 +1,4 @@
-//! The keys with which clients may sign: a file of the form that AWS's own tools read.
+//! The access keys with which clients may sign, from a file in the format of `~/.aws/credentials`.
 //!
 //! ```text
 //! [default]
@@ -7,16 +7,39 @@
 //! aws_session_token = optional; a request must then carry it
 //! ```
 //!
-//! Every section with a key and its secret is somebody who may sign. Settings that do not belong to
-//! credentials (`region`, say) are passed over, as those tools do.
+//! Every profile from which botocore gets a key gives the same key, secret and token here. Other settings,
+//! such as `region`, are ignored. The differences are deliberate:
+//!
+//! * A profile with an empty key or secret is skipped with a warning, like one that lacks either.
+//! * One access key with two different secrets or tokens is an error.
+//! * The first release ignored indentation and took `[DEFAULT]` for a profile, and its files still work: a
+//!   complete `[DEFAULT]` counts as a profile, and a file that yields no key is read again without
+//!   continuation lines.
 
+mod ini;
+#[cfg(test)]
+mod tests;
+
+use ini::{Indentation, Section};
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::fmt;
+
+const KEY: &str = "aws_access_key_id";
+const SECRET: &str = "aws_secret_access_key";
+
+/// In order of precedence.
+const TOKENS: [&str; 2] = ["aws_security_token", "aws_session_token"];
+
+/// Every profile inherits the settings of this section. It is not the profile `default`.
+const DEFAULTS: &str = "DEFAULT";
 
 /// Who may sign: access keys with their secrets.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub(crate) struct Credentials {
     keys: BTreeMap<String, Secret>,
+    /// The name and the access key of each profile, in the order of the file.
+    profiles: Vec<(String, String)>,
 }
 
 /// What belongs to an access key. Never printed.
@@ -26,120 +49,120 @@ pub(crate) struct Secret {
     pub(crate) session_token: Option<String>,
 }
 
-/// Names the keys, not their secrets.
+/// Shows the keys but not their secrets.
 impl fmt::Debug for Credentials {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_set().entries(self.keys.keys()).finish()
     }
 }
 
-#[derive(Default)]
-struct Section {
-    name: String,
-    key: Option<String>,
-    secret: Option<String>,
-    token: Option<String>,
-}
-
 impl Credentials {
-    /// Reads the text of a credentials file.
+    /// Reads the text of a credentials file, and logs a warning for each profile that looks like a mistake.
     ///
     /// # Errors
-    /// In words, with the line or section: not a setting, half of a pair, a key twice, no key at all.
+    /// A message that names the line or the profile: a malformed line, conflicting profiles, or no key.
     pub(crate) fn parse(text: &str) -> Result<Self, String> {
-        let mut credentials = Self::default();
-        let mut section: Option<Section> = None;
-        for (number, line) in (1..).zip(text.lines()) {
-            let line = line.trim();
-            if line.is_empty() || line.starts_with(['#', ';']) {
-                continue;
-            }
-            if let Some(name) = line.strip_prefix('[').and_then(|it| it.strip_suffix(']')) {
-                credentials.add(section.take())?;
-                section = Some(Section { name: name.trim().to_owned(), ..Section::default() });
-                continue;
-            }
-            let (name, value) = line
-                .split_once('=')
-                .ok_or_else(|| format!("line {number} is neither a [section] nor name = value"))?;
-            let Some(section) = &mut section else {
-                return Err(format!("line {number} stands before the first [section]"));
-            };
-            let value = value.trim().to_owned();
-            match name.trim() {
-                "aws_access_key_id" => section.key = Some(value),
-                "aws_secret_access_key" => section.secret = Some(value),
-                "aws_session_token" => section.token = Some(value),
-                _other => {}
-            }
-        }
-        credentials.add(section)?;
-        if credentials.keys.is_empty() {
-            return Err("no section has aws_access_key_id and aws_secret_access_key".to_owned());
+        let (credentials, warnings) = Self::parse_with_warnings(text)?;
+        for warning in warnings {
+            tracing::warn!("credentials: {warning}");
         }
         Ok(credentials)
     }
 
-    fn add(&mut self, section: Option<Section>) -> Result<(), String> {
-        let Some(Section { name, key, secret, token }) = section else { return Ok(()) };
-        let (key, secret_key) = match (key, secret) {
-            (None, None) => return Ok(()),
-            (Some(key), Some(secret)) if !key.is_empty() && !secret.is_empty() => (key, secret),
-            _ => {
-                return Err(format!(
-                    "section {name:?} has one of key and secret without the other"
+    fn parse_with_warnings(text: &str) -> Result<(Self, Vec<String>), String> {
+        let (mut credentials, mut warnings) = Self::read(text, Indentation::Continues)?;
+        if credentials.keys.is_empty()
+            && let Ok(lenient) = Self::read(text, Indentation::Ignored)
+        {
+            (credentials, warnings) = lenient;
+        }
+        if credentials.keys.is_empty() {
+            let none = || format!("no section has {KEY} and {SECRET}");
+            return Err(warnings.into_iter().next().unwrap_or_else(none));
+        }
+        Ok((credentials, warnings))
+    }
+
+    fn read(text: &str, indentation: Indentation) -> Result<(Self, Vec<String>), String> {
+        let sections = ini::parse(text, indentation)?;
+        let (mut credentials, mut warnings) = (Self::default(), Vec::new());
+        let (defaults, profiles): (Vec<_>, Vec<_>) =
+            sections.iter().partition(|it| it.name == DEFAULTS);
+        for section in profiles.iter().chain(&defaults) {
+            let name = section.name.trim();
+            if swallows_a_credential(section) {
+                warnings.push(format!(
+                    "in profile {name:?}, a credential is indented deeper than the setting above it, \
+                     so it is read as part of that setting's value"
                 ));
             }
-        };
-        let secret = Secret { secret_key, session_token: token };
-        match self.keys.insert(key.clone(), secret) {
-            None => Ok(()),
-            Some(_) => Err(format!("section {name:?} has the access key {key} a second time")),
+            let get = |setting: &str| {
+                std::iter::once(section).chain(defaults.iter().rev()).find_map(|it| it.get(setting))
+            };
+            if [KEY, SECRET].into_iter().filter_map(get).any(has_quotes_or_a_comment) {
+                warnings.push(format!(
+                    "in profile {name:?}, quotes or a comment are read as part of the key or the secret"
+                ));
+            }
+            let non_empty = |value: Option<&str>| value.filter(|it| !it.is_empty()).map(Into::into);
+            match (non_empty(get(KEY)), non_empty(get(SECRET))) {
+                (Some(key), _)
+                    if section.name == DEFAULTS && credentials.keys.contains_key(&key) => {}
+                (Some(key), Some(secret_key)) => {
+                    let session_token = non_empty(TOKENS.into_iter().find_map(get));
+                    credentials.add(name, key, Secret { secret_key, session_token })?;
+                }
+                (None, None) => {}
+                _ if section.name == DEFAULTS => {}
+                (None, _) => warnings.push(format!("profile {name:?} has a secret but no {KEY}")),
+                (_, None) => warnings.push(format!("profile {name:?} has a key but no {SECRET}")),
+            }
         }
+        Ok((credentials, warnings))
+    }
+
+    fn add(&mut self, profile: &str, key: String, secret: Secret) -> Result<(), String> {
+        match self.keys.entry(key.clone()) {
+            Entry::Vacant(entry) => drop(entry.insert(secret)),
+            Entry::Occupied(entry) if *entry.get() == secret => {}
+            Entry::Occupied(_) => {
+                let mut earlier = self.profiles.iter().filter(|(_, its)| *its == key);
+                let (other, _) = earlier.next().expect("every key comes from a profile");
+                return Err(format!(
+                    "profiles {other:?} and {profile:?} have the same access key with different \
+                     secrets or session tokens: remove one"
+                ));
+            }
+        }
+        self.profiles.push((profile.to_owned(), key));
+        Ok(())
     }
 
     /// What belongs to an access key.
     pub(crate) fn find(&self, access_key: &str) -> Option<&Secret> {
         self.keys.get(access_key)
     }
+
+    /// The access key and the secret of a profile.
+    pub(crate) fn profile(&self, name: &str) -> Option<(&str, &Secret)> {
+        let (_, key) = self.profiles.iter().find(|(its, _)| its == name)?;
+        Some((key, self.find(key)?))
+    }
+
+    /// The access key and the secret of the file's first profile that has them.
+    pub(crate) fn first(&self) -> Option<(&str, &Secret)> {
+        self.profile(&self.profiles.first()?.0)
+    }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
+fn has_quotes_or_a_comment(value: &str) -> bool {
+    value.starts_with(['"', '\''])
+        || value.split_whitespace().skip(1).any(|it| it.starts_with(['#', ';']))
+}
 
-    #[test]
-    fn every_section_with_a_pair_may_sign() {
-        let text = "# ours\n[default]\naws_access_key_id=A\naws_secret_access_key = s=1\n\
-                    region = local\n\n[empty]\n[ other ]\naws_access_key_id = B\n\
-                    aws_secret_access_key = t\naws_session_token = u\n";
-        let credentials = Credentials::parse(text).unwrap();
-        let a = Secret { secret_key: "s=1".into(), session_token: None };
-        let b = Secret { secret_key: "t".into(), session_token: Some("u".into()) };
-        assert!(credentials.find("A") == Some(&a));
-        assert!(credentials.find("B") == Some(&b));
-        assert!(credentials.find("C").is_none());
-        assert_eq!(format!("{credentials:?}"), r#"{"A", "B"}"#);
-    }
-
-    #[test]
-    fn what_is_wrong_with_a_file_is_named() {
-        let pair = "aws_access_key_id = A\naws_secret_access_key = s\n";
-        for (text, expected) in [
-            ("", "no section has aws_access_key_id and aws_secret_access_key"),
-            ("[x]\n", "no section has aws_access_key_id and aws_secret_access_key"),
-            ("a = b", "line 1 stands before the first [section]"),
-            ("[x]\n\nhello", "line 3 is neither a [section] nor name = value"),
-            (
-                "[x]\naws_access_key_id = A\n",
-                "section \"x\" has one of key and secret without the other",
-            ),
-            (
-                &format!("[x]\n{pair}[y]\n{pair}"),
-                "section \"y\" has the access key A a second time",
-            ),
-        ] {
-            assert_eq!(Credentials::parse(text), Err(expected.to_owned()), "{text}");
-        }
-    }
+/// Whether a continuation line looks like a key, a secret or a token.
+fn swallows_a_credential(section: &Section<'_>) -> bool {
+    let mut continuations = section.settings.iter().flat_map(|(_, value)| value.lines().skip(1));
+    let names = [KEY, SECRET, TOKENS[0], TOKENS[1]];
+    continuations.any(|line| names.iter().any(|name| line.to_lowercase().starts_with(name)))
 }
