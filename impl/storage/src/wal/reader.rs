@@ -111,6 +111,7 @@ impl Shared {
 
     pub(super) fn publish_end(&self, end: Lsn) {
         assert!(end >= self.end(), "WAL-1: the durable end never moves back");
+        assert!(end.0.is_multiple_of(BLOCK_LENGTH), "no acknowledged block is written again");
         self.extent().end = end;
     }
 

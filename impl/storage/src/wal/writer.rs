@@ -176,10 +176,6 @@ impl Wal {
             self.spare = group.blocks;
         }
         self.assert_invariants();
-        assert!(
-            self.position.0.is_multiple_of(BLOCK_LENGTH),
-            "no acknowledged block is written again"
-        );
         self.shared.publish_end(self.position);
         Ok(self.position)
     }

@@ -61,8 +61,10 @@ fn assert_damaged<T>(result: Result<T, TreeError>) {
     assert!(error.to_string().contains("ringleader repair"), "{error}");
 }
 
+type Read = fn(&TreeEngine) -> Result<(), TreeError>;
+
 /// Each way to read account 30.
-const READS: [fn(&TreeEngine) -> Result<(), TreeError>; 5] = [
+const READS: [Read; 5] = [
     |engine| engine.get(b"account-030").map(drop),
     |engine| engine.scan(ALL, &mut |_, _| true),
     |engine| engine.scan_back(ALL, &mut |_, _| true),
