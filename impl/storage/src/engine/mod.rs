@@ -155,16 +155,6 @@ pub trait Engine {
     /// When the storage below has failed.
     fn snapshot(&self) -> Result<Self::Snapshot, Self::Error>;
 
-    /// Like [`Engine::snapshot`], but the parts carry the checksums that the engine has stored, if any, and
-    /// the receiver verifies them. The first release refuses such parts, so use this only once every node
-    /// has been upgraded. The sender verifies each value either way.
-    ///
-    /// # Errors
-    /// When the storage below has failed.
-    fn snapshot_with_checksums(&self) -> Result<Self::Snapshot, Self::Error> {
-        self.snapshot()
-    }
-
     /// Sets a part of another engine's snapshot aside, after those before it; part 0 begins anew. The
     /// state in use stays as it is.
     ///
@@ -194,6 +184,17 @@ pub trait Snapshot {
 
     /// The index.
     fn index(&self) -> u64;
+
+    /// Makes the parts carry the checksums that the engine has stored, if it has any, so that the receiver
+    /// verifies them. The first release refuses such parts, so use this only once every node has been
+    /// upgraded. The sender verifies each value either way.
+    #[must_use]
+    fn with_checksums(self) -> Self
+    where
+        Self: Sized,
+    {
+        self
+    }
 
     /// The entries that follow this key, or all, as many as fit into `bytes_max` bytes and at least
     /// one.

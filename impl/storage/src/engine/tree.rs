@@ -332,10 +332,6 @@ impl Engine for TreeEngine {
         Ok(TreeSnapshot::new(Arc::clone(&self.checkpoint)))
     }
 
-    fn snapshot_with_checksums(&self) -> Result<TreeSnapshot, TreeError> {
-        self.snapshot().map(TreeSnapshot::with_checksums)
-    }
-
     fn stage(&mut self, part: u32, bytes: &[u8]) -> Result<(), StageError<TreeError>> {
         self.usable().map_err(StageError::Engine)?;
         if part == 0 {

@@ -69,7 +69,7 @@ const READS: [Read; 5] = [
     |engine| engine.scan(ALL, &mut |_, _| true),
     |engine| engine.scan_back(ALL, &mut |_, _| true),
     |engine| engine.snapshot()?.part(None, usize::MAX).map(drop),
-    |engine| engine.snapshot_with_checksums()?.part(None, usize::MAX).map(drop),
+    |engine| engine.snapshot()?.with_checksums().part(None, usize::MAX).map(drop),
 ];
 
 #[test]
@@ -158,7 +158,7 @@ fn a_write_that_the_disk_lost_is_detected() {
 #[test]
 fn a_receiver_refuses_a_part_that_was_damaged_on_its_way() {
     let (_, sender) = filled(UNCACHED);
-    let part = sender.snapshot_with_checksums().unwrap().part(None, usize::MAX).unwrap().bytes;
+    let part = sender.snapshot().unwrap().with_checksums().part(None, usize::MAX).unwrap().bytes;
     let mut damaged = part.clone();
     damaged[30] ^= 8;
     let mut tree = open(&SimulatedDisk::new(), UNCACHED).unwrap();

@@ -196,6 +196,5 @@ fn parts_have_version_1_unless_checksums_are_requested() {
     let snapshot = engine.snapshot().unwrap();
     assert_eq!(snapshot.part(None, 100).unwrap().bytes, plain);
     let with_checksums = b"\x02\x01\0\0\0\x07\0\0\0axyz\x54\xcb\xa3\x71";
-    let snapshot = engine.snapshot_with_checksums().unwrap();
-    assert_eq!(snapshot.part(None, 100).unwrap().bytes, with_checksums);
+    assert_eq!(snapshot.with_checksums().part(None, 100).unwrap().bytes, with_checksums);
 }

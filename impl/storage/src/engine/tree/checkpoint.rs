@@ -88,10 +88,6 @@ impl TreeSnapshot {
     pub(super) fn new(checkpoint: Arc<Checkpoint>) -> Self {
         Self { checkpoint, sends_checksums: false }
     }
-
-    pub(super) fn with_checksums(self) -> Self {
-        Self { sends_checksums: true, ..self }
-    }
 }
 
 impl Snapshot for TreeSnapshot {
@@ -99,6 +95,10 @@ impl Snapshot for TreeSnapshot {
 
     fn index(&self) -> u64 {
         self.checkpoint.index
+    }
+
+    fn with_checksums(self) -> Self {
+        Self { sends_checksums: true, ..self }
     }
 
     fn part(&self, after: Option<&[u8]>, bytes_max: usize) -> Result<Part, TreeError> {
