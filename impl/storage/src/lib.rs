@@ -1,14 +1,14 @@
-//! What a node keeps: a write-ahead log and an ordered engine, over a [`disk::Disk`].
+//! A node's durable storage: a write-ahead log and an ordered key-value engine, over a [`disk::Disk`].
 //!
-//! Everything here sees bytes. What a record or a value means is decided above (the wire crate
-//! encodes, the table interprets); how bytes survive a crash is decided here and nowhere else.
+//! This crate stores bytes and makes them survive crashes. The crates above it decide what a record or a
+//! value means.
 //!
-//! * [`disk`]: the few file operations storage needs, a real directory, and a simulated one that
-//!   can rebuild every image a crash could leave;
-//! * [`wal`]: one write-ahead log for all replicas of a node, one sync per group of records;
-//! * [`engine`]: the ordered map a table lives in, with the applied log index beside it.
+//! * [`disk`]: the file operations that storage needs, on a real directory or on a simulated one that can
+//!   produce every image a crash could leave;
+//! * [`wal`]: one write-ahead log for all replicas of a node, with group commit;
+//! * [`engine`]: the ordered map that holds the tables, with the index of the last applied log entry.
 //!
-//! Byte tables of every file are in `docs/format.md` of this crate.
+//! `docs/format.md` in this crate describes every file byte by byte.
 
 pub mod disk;
 pub mod engine;

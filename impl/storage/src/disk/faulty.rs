@@ -1,12 +1,11 @@
-//! A disk that is slow, full, fails or forgets when it is told to, for fault injection into real
-//! processes without privileges.
+//! Disk fault injection for real processes, without privileges: slow syncs, a full disk, failing syncs and
+//! simulated power loss.
 //!
-//! What it forgets is what a power loss takes: writes that no `sync` covered are kept in memory,
-//! page by page, until one does, and are gone when the process is killed; so are names (create,
-//! rename, remove) that no sync of the directory covered. Lengths are not forgotten:
-//! [`super::SimulatedDisk`] does that in tests.
+//! To simulate power loss, unsynced writes are buffered in memory, page by page, so they are lost when the
+//! process is killed. The same goes for creating, renaming and removing files before a directory sync. File
+//! lengths are never lost here; [`super::SimulatedDisk`] covers that in tests.
 //!
-//! A node has one only if it was started with a file of faults; see the harness's README.
+//! A node uses this disk only if it was started with `--inject-faults`.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -19,25 +18,25 @@ use std::time::Duration;
 use super::names::Names;
 use super::{Disk, DiskFile};
 
-/// What a faulty disk is told to do. The default is a good disk.
+/// The faults to inject. The default is none.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct DiskSetting {
-    /// Every sync, and every write that syncs, takes so much longer.
+    /// The delay added to every sync and every durable write.
     pub sync_delay: Duration,
-    /// No write has room, not even into a file that has its full length.
+    /// Every write fails for lack of space, even inside a file that has its full length.
     pub full: bool,
-    /// Every sync fails, and every write that syncs, before it has reached the disk.
+    /// Every sync and every durable write fails before it reaches the disk.
     pub sync_fails: bool,
-    /// Writes and names are kept in memory until a sync covers them.
+    /// Writes and directory operations stay in memory until they are synced.
     pub forgetful: bool,
 }
 
-/// What a faulty disk did so far.
+/// Counts of the faults injected so far.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct DiskToll {
     /// Syncs that were delayed.
     pub slowed: u64,
-    /// Writes without room.
+    /// Writes that failed for lack of space.
     pub refused: u64,
     /// Syncs that failed.
     pub failed: u64,
@@ -47,7 +46,7 @@ pub struct DiskToll {
     pub unsynced_names: u64,
 }
 
-/// Tells faulty disks and trees what to do; clones tell the same ones.
+/// Controls faulty disks. Clones control the same disks.
 #[derive(Clone, Debug, Default)]
 pub struct DiskFaults {
     shared: Arc<Shared>,
@@ -64,12 +63,12 @@ struct Shared {
 }
 
 impl DiskFaults {
-    /// From now on.
+    /// Changes the faults, with immediate effect.
     pub fn set(&self, setting: DiskSetting) {
         *self.lock() = setting;
     }
 
-    /// What was done so far.
+    /// The faults injected so far.
     #[must_use]
     pub fn toll(&self) -> DiskToll {
         let Shared { slowed, refused, failed, unsynced, unsynced_names, .. } = &*self.shared;
@@ -106,13 +105,12 @@ impl DiskFaults {
         Err(io::Error::other("injected: the sync of this file failed"))
     }
 
-    /// Whether a write to a file with these kept pages is kept too: pages that are must not be
-    /// passed by.
+    /// Whether a write must be buffered. It must not overtake pages that are buffered already.
     fn keeps(&self, kept: &Kept) -> bool {
         self.lock().forgetful || !kept.pages.is_empty()
     }
 
-    /// Tells how many bytes are kept after a change of `kept`, which held so many pages before.
+    /// Updates the count of buffered bytes after `kept` has changed.
     fn count_kept(&self, pages_before: usize, kept: &Kept) {
         let bytes = |pages: usize| pages as u64 * PAGE_LENGTH;
         // Wraps where it shrinks, as two's complement does.
@@ -121,7 +119,7 @@ impl DiskFaults {
     }
 }
 
-/// Unit of what is kept.
+/// The unit of buffering.
 const PAGE_LENGTH: u64 = 4096;
 
 /// Writes that no sync has covered yet, as whole pages over the file below.
@@ -213,18 +211,18 @@ fn index(offset: u64) -> usize {
 
 type Shelf = Arc<Mutex<Kept>>;
 
-/// A disk in front of another one, with the faults that it is told to have.
+/// Wraps another disk and injects faults.
 #[derive(Debug)]
 pub struct FaultyDisk {
     below: Arc<dyn Disk>,
     faults: DiskFaults,
-    /// What is kept of each file, whoever has it open.
+    /// The buffered pages of each file, shared by all its handles.
     shelves: Mutex<BTreeMap<String, Shelf>>,
     names: Mutex<Names>,
 }
 
 impl FaultyDisk {
-    /// Puts faults in front of a disk, and removes the files to which a power loss left no name.
+    /// Wraps a disk, and removes the files whose creation a simulated power loss undid.
     ///
     /// # Errors
     /// What the disk reports.
@@ -233,7 +231,8 @@ impl FaultyDisk {
         Ok(Self { below, faults, shelves: Mutex::default(), names: Mutex::default() })
     }
 
-    /// Works on names: on those that are kept if some are or shall be, else on the disk below.
+    /// Runs a directory operation: in the buffer if one is in use or wanted, and otherwise on the
+    /// underlying disk.
     fn with_names<T>(
         &self,
         kept: impl FnOnce(&mut Names) -> io::Result<T>,

@@ -1,13 +1,13 @@
-//! The file operations that storage needs, and nothing more.
+//! The file operations that storage needs.
 //!
-//! Two implementations: [`DirectoryDisk`] is a real directory, [`SimulatedDisk`] keeps apart what
-//! was written and what was synced, so that a test can ask for every image a crash could leave.
-//! [`FaultyDisk`] stands in front of one and is slow, full, failing or forgetful on demand.
+//! [`DirectoryDisk`] is a real directory. [`SimulatedDisk`] tracks what was written and what was synced, so
+//! that a test can enumerate every image a crash could leave. [`FaultyDisk`] wraps either and injects
+//! faults.
 //!
-//! The contract, as weak as a real disk is: a write is durable only after `sync` (or
-//! `write_durable`) returned; until then a crash keeps any subset of its sectors. A sector itself is
-//! old or new, never a mixture. Names (create, rename, remove) are durable only after
-//! `sync_directory`; until then a crash keeps any prefix of the operations on names.
+//! The contract is as weak as that of a real disk. A write is durable only after `sync` or `write_durable`
+//! has returned; until then a crash keeps any subset of its sectors. Each sector is written atomically.
+//! Creating, renaming and removing a file are durable only after `sync_directory`; until then a crash keeps
+//! any prefix of these operations.
 
 mod directory;
 mod faulty;
@@ -39,10 +39,10 @@ pub trait Disk: Debug + Send + Sync {
     /// Opens an existing file.
     ///
     /// # Errors
-    /// When there is none of this name, or what the file system reports.
+    /// When the file does not exist, or what the file system reports.
     fn open(&self, name: &str) -> io::Result<Arc<dyn DiskFile>>;
 
-    /// Gives a file another name, replacing what had it.
+    /// Renames a file, replacing any file named `to`.
     ///
     /// # Errors
     /// What the file system reports.
@@ -54,7 +54,7 @@ pub trait Disk: Debug + Send + Sync {
     /// What the file system reports.
     fn remove(&self, name: &str) -> io::Result<()>;
 
-    /// Makes every name operation so far durable.
+    /// Makes every earlier creation, rename and removal durable.
     ///
     /// # Errors
     /// What the file system reports; the names are then in doubt.
@@ -69,8 +69,8 @@ pub trait DiskFile: Debug + Send + Sync {
     /// What the file system reports.
     fn length(&self) -> io::Result<u64>;
 
-    /// Takes the space for a file of this length, where the file system can do so ahead of the
-    /// writes. Its bytes are zero.
+    /// Allocates space for a file of this length, if the file system can do so in advance. The new bytes
+    /// are zero.
     ///
     /// # Errors
     /// `StorageFull` when there is too little, or what the file system reports.
@@ -97,8 +97,8 @@ pub trait DiskFile: Debug + Send + Sync {
     /// Makes every earlier write to this file durable, by whichever process it was made.
     ///
     /// # Errors
-    /// What the file system reports. The writes are then in doubt for ever: a later `sync` may
-    /// succeed without them, so the only safe answer is to stop.
+    /// What the file system reports. The writes may then be lost, and a later `sync` may succeed without
+    /// them, so the only safe response is to stop.
     fn sync(&self) -> io::Result<()>;
 
     /// Writes and syncs these bytes, in one system call where the file system can do so.

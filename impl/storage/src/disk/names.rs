@@ -1,9 +1,8 @@
-//! Names as a power loss would leave them: what was created, renamed or removed since the last sync
-//! of the directory is seen, but not on the disk below.
+//! Directory operations that a power loss undoes. Files created, renamed or removed since the last
+//! directory sync look changed to the process, but are unchanged on the underlying disk.
 //!
-//! A new file has its bytes below under a name that no file of storage has; a sync of the directory
-//! repeats the operations there, in their order. Whoever opens the disk next removes such files: the
-//! power went before they had a name.
+//! A new file is stored under a temporary name. A directory sync replays the operations on the underlying
+//! disk, in order. Opening the disk removes leftover temporary files, as a power loss would.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -11,10 +10,10 @@ use std::sync::Arc;
 
 use super::{Disk, DiskFile};
 
-/// The end of the names below that stand for none.
+/// The suffix of temporary names.
 const NAMELESS: &str = ".nameless";
 
-/// An operation that the disk below has not seen.
+/// An operation that the underlying disk has not seen.
 #[derive(Debug)]
 enum Step {
     Create { below: String, name: String },
@@ -22,19 +21,18 @@ enum Step {
     Remove { name: String },
 }
 
-/// What no sync of the directory has covered.
+/// The operations since the last directory sync.
 #[derive(Debug, Default)]
 pub(super) struct Names {
     steps: Vec<Step>,
-    /// Where the bytes of a name are below, and `None` where it is gone. Of all other names the disk
-    /// below knows best.
+    /// The underlying name of each changed file, or `None` if it was removed.
     changed: BTreeMap<String, Option<String>>,
-    /// Files created so far: no two have the same name below, ever.
+    /// The number of files created, which keeps temporary names unique.
     created: u64,
 }
 
 impl Names {
-    /// Removes what a power loss took.
+    /// Removes leftover temporary files.
     pub(super) fn clear(below: &dyn Disk) -> io::Result<()> {
         for name in below.list()?.iter().filter(|name| name.ends_with(NAMELESS)) {
             below.remove(name)?;
@@ -47,7 +45,7 @@ impl Names {
         self.steps.len()
     }
 
-    /// The name below of a file.
+    /// The name of a file on the underlying disk.
     pub(super) fn below<'a>(&'a self, name: &'a str) -> io::Result<&'a str> {
         match self.changed.get(name) {
             None => Ok(name),
@@ -99,7 +97,7 @@ impl Names {
         Err(io::ErrorKind::NotFound.into())
     }
 
-    /// Repeats every operation on the disk below, whose directory is then to be synced.
+    /// Replays every operation on the underlying disk. The caller then syncs its directory.
     pub(super) fn flush(&mut self, below: &dyn Disk) -> io::Result<()> {
         self.changed.clear();
         for step in self.steps.drain(..) {

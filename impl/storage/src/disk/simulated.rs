@@ -1,16 +1,16 @@
-//! A disk in memory that keeps apart what was written and what was synced.
+//! An in-memory disk that tracks what was written and what was synced.
 //!
-//! It answers three questions a test has about a crash:
+//! A test controls three things:
 //!
-//! * *when*: [`SimulatedDisk::crash_after`] lets a number of operations through and refuses the rest;
-//! * *what is left*: [`SimulatedDisk::images`] yields every disk a power loss could leave: any subset
-//!   of the unsynced sectors, any prefix of the unsynced name operations;
-//! * *what fails*: [`SimulatedDisk::fail_at`] makes one operation fail, [`SimulatedDisk::set_capacity`]
-//!   fills the disk. A failed sync leaves its sectors in doubt: a later sync succeeds without
-//!   writing them, as on Linux, unless they are written again.
+//! * when the crash happens: [`SimulatedDisk::crash_after`] allows some operations and refuses the rest;
+//! * what it leaves: [`SimulatedDisk::images`] yields every disk that a power loss could leave, with any
+//!   subset of the unsynced sectors and any prefix of the unsynced directory operations;
+//! * what fails: [`SimulatedDisk::fail_at`] fails one operation, and [`SimulatedDisk::set_capacity`] fills
+//!   the disk. As on Linux, a sync after a failed one succeeds without writing the affected sectors, unless
+//!   they have been written again.
 //!
-//! A process crash (`kill -9`) is not a power loss: what was written stays readable and unsynced,
-//! which is [`SimulatedDisk::restart`].
+//! A process crash (`kill -9`) is not a power loss: what was written stays readable and unsynced.
+//! [`SimulatedDisk::restart`] simulates that.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -41,9 +41,9 @@ pub enum Fault {
 /// What a power loss took.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Loss {
-    /// Unsynced sectors, lengths and runs of names that are not as they were written last.
+    /// The unsynced sectors, lengths and sequences of directory operations that were lost.
     pub lost: usize,
-    /// Unsynced ones that are. With both above zero a write is torn.
+    /// Those that survived. If both counts are above zero, a write was torn.
     pub kept: usize,
 }
 
@@ -228,10 +228,9 @@ impl SimulatedDisk {
         }
     }
 
-    /// Power fails now. `choose` picks, for each independent choice, one of so many options: option 0
-    /// loses what is not synced, the last one keeps it as it was written last. Handles that are still
-    /// open see what is left, so whoever simulates a process refuses them first
-    /// ([`SimulatedDisk::crash_after`]).
+    /// Simulates a power loss. `choose` gets the number of options of each independent choice, and picks
+    /// one: option 0 loses what is not synced, and the last option keeps the latest write. Open handles see
+    /// the result, so a simulation of a process should first call [`SimulatedDisk::crash_after`].
     pub fn lose_power(&self, choose: &mut dyn FnMut(usize) -> usize) -> Loss {
         let mut state = self.lock();
         let mut loss = Loss::default();

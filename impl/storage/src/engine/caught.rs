@@ -1,4 +1,4 @@
-//! Panics of a library as errors, for work on bytes that nobody has checked yet.
+//! Turns a library's panics into errors, for work on bytes that have not been verified.
 
 use std::any::Any;
 use std::cell::Cell;
@@ -9,12 +9,12 @@ thread_local! {
     static CATCHING: Cell<bool> = const { Cell::new(false) };
 }
 
-/// Does some work; what a panic in it says is an error, and is not printed.
+/// Runs `work`, and returns a panic as an error instead of printing it.
 ///
 /// # Errors
-/// The first line of what a panic said.
+/// The first line of the panic message.
 ///
-/// Whatever the work has under its hands may be half done after a panic: it must not be used again.
+/// Anything that `work` was changing may be inconsistent after a panic, and must not be used again.
 pub fn caught<T>(work: impl FnOnce() -> T) -> Result<T, String> {
     static QUIET: Once = Once::new();
     QUIET.call_once(|| {
@@ -28,11 +28,11 @@ pub fn caught<T>(work: impl FnOnce() -> T) -> Result<T, String> {
     let outer = CATCHING.replace(true);
     let done = panic::catch_unwind(AssertUnwindSafe(work));
     CATCHING.set(outer);
-    done.map_err(|panic| said(panic.as_ref()))
+    done.map_err(|panic| message_of(panic.as_ref()))
 }
 
-/// The first line of what a panic said.
-fn said(panic: &(dyn Any + Send)) -> String {
+/// The first line of the panic message.
+fn message_of(panic: &(dyn Any + Send)) -> String {
     let text = panic.downcast_ref::<&str>().copied();
     let text = text.or_else(|| panic.downcast_ref::<String>().map(String::as_str));
     text.and_then(|text| text.lines().next()).unwrap_or("it cannot be read").to_owned()

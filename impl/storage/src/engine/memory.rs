@@ -1,4 +1,4 @@
-//! A `BTreeMap`: the engine of the simulator, and the oracle of every other one.
+//! An engine on a `BTreeMap`, which tests use as the oracle for other engines.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -15,7 +15,7 @@ pub struct MemoryEngine {
     items: Items,
     applied: u64,
     checkpoint: MemorySnapshot,
-    /// What is set aside, and of which index it is the whole state.
+    /// The staged snapshot, with its index once it is complete.
     staged: Option<(Items, Option<u64>)>,
 }
 
@@ -31,8 +31,8 @@ pub enum MemoryError {
         /// The last applied one.
         applied: u64,
     },
-    /// The state that is to be installed is not there.
-    #[error("no state up to entry {index} is set aside")]
+    /// The snapshot to install is missing.
+    #[error("no snapshot up to entry {index} is staged")]
     NotStaged {
         /// The last entry that it should hold.
         index: u64,

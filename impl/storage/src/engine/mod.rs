@@ -1,16 +1,17 @@
-//! The ordered map that a table lives in, with the index of the last applied log entry beside it.
+//! The storage engine's interface: an ordered map, stored with the index of the last applied log entry.
 //!
-//! What is applied is visible at once and durable at the next checkpoint. After a restart the host
-//! applies again every log entry above [`Engine::applied`].
+//! A change is visible at once and durable at the next checkpoint. After a restart the host replays every
+//! log entry above [`Engine::applied`].
 //!
-//! Invariants: `ENGINE-1` a scan, either way, yields what a `BTreeMap` given the same changes
-//! yields;
-//! `ENGINE-2` after a crash an engine holds exactly the state of its last checkpointed index, never a
-//! part of a later one;
-//! `ENGINE-4` a state that was set aside and installed is that of the snapshot it came from; a crash
-//! before the installation leaves the old state, one after it the new one.
-//! The host keeps `ENGINE-3`: it applies only entries that are durable in its
-//! own log, so that a checkpoint never holds an entry that the log could lose.
+//! Invariants:
+//!
+//! * `ENGINE-1` a scan in either direction yields what a `BTreeMap` would after the same changes;
+//! * `ENGINE-2` after a crash an engine holds exactly the state of its last checkpoint, never part of a
+//!   later one;
+//! * `ENGINE-3` the host applies only entries that are durable in its own log, so a checkpoint never holds
+//!   an entry that the log could lose;
+//! * `ENGINE-4` an installed snapshot has exactly the sender's state. A crash before the installation
+//!   leaves the old state, and a crash after it the new one.
 //!
 //! ```
 //! use std::ops::Bound;
@@ -77,8 +78,8 @@ impl Change {
 
 /// An ordered map of bytes that applies log entries.
 ///
-/// An implementation may flush or compact inside `apply` and `checkpoint` or on a thread of its
-/// own; a reader cannot tell. After an error it is unusable: the host stops, it does not retry.
+/// An implementation may flush or compact inside `apply` and `checkpoint`, or in the background. After an
+/// error the engine is unusable: the host must stop and not retry.
 pub trait Engine {
     /// What the engine reports when it fails.
     type Error: std::error::Error + Send + Sync + 'static;
@@ -86,7 +87,7 @@ pub trait Engine {
     /// The state of one checkpoint.
     type Snapshot: Snapshot<Error = Self::Error> + 'static;
 
-    /// Shows the value of a key, or that there is none.
+    /// Passes the value of a key, if it has one, to `see` without copying it.
     ///
     /// # Errors
     /// When the storage below fails.
@@ -136,8 +137,8 @@ pub trait Engine {
     /// When the storage below fails.
     fn begin_checkpoint(&mut self) -> Result<(), Self::Error>;
 
-    /// The index whose state a crash now would leave, or a later one. An engine may make checkpoints
-    /// of its own accord.
+    /// The index of the last durable checkpoint; a crash would leave this state or a later one. An engine
+    /// may also make checkpoints on its own.
     ///
     /// # Errors
     /// When the storage below has failed.
@@ -149,31 +150,31 @@ pub trait Engine {
     /// When the storage below fails.
     fn checkpoint(&mut self) -> Result<u64, Self::Error>;
 
-    /// The state of the last checkpoint, which stays as it is whatever is applied meanwhile.
+    /// The state of the last checkpoint, unaffected by later changes.
     ///
     /// # Errors
     /// When the storage below has failed.
     fn snapshot(&self) -> Result<Self::Snapshot, Self::Error>;
 
-    /// Sets a part of another engine's snapshot aside, after those before it; part 0 begins anew. The
-    /// state in use stays as it is.
+    /// Stages the next part of another engine's snapshot. Part 0 starts over. The state in use does not
+    /// change.
     ///
     /// # Errors
-    /// When the bytes are no part of a snapshot or do not follow the one before, the engine has no
-    /// place for a second state, or the storage below fails.
+    /// When the part is invalid or out of order, the engine has no place for a second state, or the storage
+    /// below fails.
     fn stage(&mut self, part: u32, bytes: &[u8]) -> Result<(), StageError<Self::Error>>;
 
-    /// What is set aside is the whole state of `index`: makes it durable, still aside.
+    /// Makes the staged snapshot durable as the complete state of `index`, without installing it.
     ///
     /// # Errors
-    /// When nothing is set aside, or the storage below fails.
+    /// When nothing is staged, or the storage below fails.
     fn finish_staging(&mut self, index: u64) -> Result<(), Self::Error>;
 
-    /// Lets what is set aside, by this process or the one before, be the state, durably and in one
-    /// step.
+    /// Atomically and durably replaces the state with the snapshot that this process or an earlier one
+    /// staged.
     ///
     /// # Errors
-    /// When the state of `index` is not set aside, or the storage below fails.
+    /// When no complete snapshot of `index` is staged, or the storage below fails.
     fn install(&mut self, index: u64) -> Result<(), Self::Error>;
 }
 
@@ -182,7 +183,7 @@ pub trait Snapshot {
     /// What it reports when it fails.
     type Error;
 
-    /// The index.
+    /// The index of the last entry that the snapshot reflects.
     fn index(&self) -> u64;
 
     /// Makes the parts carry the checksums that the engine has stored, if it has any, so that the receiver
@@ -196,18 +197,18 @@ pub trait Snapshot {
         self
     }
 
-    /// The entries that follow this key, or all, as many as fit into `bytes_max` bytes and at least
-    /// one.
+    /// The entries after the key `after`, or from the start: as many as fit into `bytes_max` bytes, and at
+    /// least one.
     ///
     /// # Errors
     /// When the storage below fails.
     fn part(&self, after: Option<&[u8]>, bytes_max: usize) -> Result<Part, Self::Error>;
 }
 
-/// Why a part of a snapshot was not set aside.
+/// Why a part of a snapshot was not staged.
 #[derive(Debug, thiserror::Error)]
 pub enum StageError<E> {
-    /// It is none, or does not follow the one before.
+    /// The part is invalid or out of order.
     #[error(transparent)]
     Part(#[from] PartError),
     /// The engine failed.

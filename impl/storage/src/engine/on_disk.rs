@@ -1,4 +1,4 @@
-//! A file of a [`Disk`](crate::disk::Disk) as what redb keeps its pages in.
+//! Adapts a file of a [`Disk`](crate::disk::Disk) to redb's storage backend, and paces large writes.
 
 use crate::disk::DiskFile;
 use redb::StorageBackend;
@@ -7,17 +7,17 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-/// After so many bytes the disk is waited for. A fold writes hundreds of megabytes at once; left to the
-/// last sync, all of them would stand in the disk's queue before the log's next write. The smaller, the
-/// sooner the log has its turn, and the longer a fold takes (`benches/checkpoint.rs`).
+/// A paced thread syncs after this many bytes. A flush writes hundreds of megabytes; with one sync at the
+/// end, the log's next write would queue behind all of them. A smaller value shortens the log's wait and
+/// lengthens the flush (`benches/checkpoint.rs`).
 const UNSYNCED_MAX: u64 = 64 << 10;
 
 thread_local! {
     static IS_PACED: Cell<bool> = const { Cell::new(false) };
 }
 
-/// As long as there is one, what its thread writes waits for the disk every now and then. Who only reads may
-/// have to write, too, when the cache is full of changed pages, and must not wait.
+/// While this guard exists, its thread syncs every [`UNSYNCED_MAX`] bytes. Readers are not paced: they also
+/// write, when they evict a dirty page from the cache, and must not wait.
 pub(super) struct Paced(());
 
 impl Paced {
@@ -39,8 +39,8 @@ pub(super) struct OnDisk {
     file: Arc<dyn DiskFile>,
     /// Bytes written since the last sync.
     unsynced: AtomicU64,
-    /// A sync failed: what was written before it may never reach the disk, and the next sync would say
-    /// nothing of it. redb does not hear of every failure, so this one stays.
+    /// Set when a sync fails. Earlier writes may then be lost although the next sync succeeds, and redb
+    /// ignores some failures, so every later sync fails too.
     failed: AtomicBool,
 }
 
@@ -76,7 +76,7 @@ impl StorageBackend for OnDisk {
         let length = data.len() as u64;
         let unsynced = self.unsynced.fetch_add(length, Ordering::Relaxed) + length;
         if unsynced >= UNSYNCED_MAX && IS_PACED.get() {
-            // Earlier than redb asks for is always allowed: a crash may keep any unsynced write.
+            // An early sync is always safe, because a crash may keep any unsynced write anyway.
             return self.sync_data();
         }
         Ok(())

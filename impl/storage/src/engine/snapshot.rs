@@ -38,25 +38,25 @@ pub struct Part {
 #[non_exhaustive]
 pub enum PartError {
     /// It was written by a later release.
-    #[error("part of a snapshot has version {found}, this program reads 1 and 2")]
+    #[error("a snapshot part has version {found}, this program reads 1 and 2")]
     Version {
         /// Its version.
         found: u8,
     },
     /// The bytes end in the middle of an entry.
-    #[error("part of a snapshot ends at byte {length}, in the middle of an entry")]
+    #[error("a snapshot part ends at byte {length}, in the middle of an entry")]
     Cut {
         /// How many there are.
         length: usize,
     },
     /// Keys come in order, each once.
-    #[error("part of a snapshot has a key at byte {at} that is not above the one before it")]
+    #[error("a snapshot part has a key at byte {at} that is not above the one before it")]
     Order {
         /// Where its entry begins.
         at: usize,
     },
     /// An entry was damaged on its way.
-    #[error("part of a snapshot has an entry at byte {at} that fails its checksum")]
+    #[error("a snapshot part has an entry at byte {at} that fails its checksum")]
     Checksum {
         /// Where the entry begins.
         at: usize,

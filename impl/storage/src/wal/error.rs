@@ -1,10 +1,10 @@
-//! What can go wrong with a log, one type per operation.
+//! The errors of a log, one type per operation.
 
 use std::io;
 
 use super::{BLOCK_LENGTH, Lsn};
 
-/// Bytes that were durable once and are not what was written.
+/// Durable bytes that have changed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{file}: damaged at byte {offset}: expected {expected}, found {found}")]
 pub struct Damage {
@@ -32,12 +32,12 @@ pub enum OpenError {
     /// Durable bytes are missing or changed. Starting anyway could forget a vote or an entry.
     #[error(transparent)]
     Damaged(#[from] Damage),
-    /// The log belongs to somebody else.
+    /// The log has another owner.
     #[error("the log belongs to owner {found}, not to {expected}")]
     OtherOwner {
-        /// Who opens it.
+        /// The owner in the options.
         expected: u64,
-        /// Whose it is.
+        /// The owner in the log.
         found: u64,
     },
     /// The log was written by another version of this format.
@@ -50,7 +50,7 @@ pub enum OpenError {
         /// The only version we read.
         supported: u32,
     },
-    /// The segment length of the options, or of the identity file, cannot be.
+    /// The segment length in the options or in the identity file is invalid.
     #[error(
         "segment length {length} is not a multiple of {} between {} and {}",
         BLOCK_LENGTH, 2 * BLOCK_LENGTH, 1 << 30
@@ -79,7 +79,7 @@ pub enum OpenError {
     },
 }
 
-/// Why a commit failed. The log is then closed for writing: nothing can be said about the group.
+/// Why a commit failed. The log then accepts no more writes, and the group may or may not be durable.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum WriteError {

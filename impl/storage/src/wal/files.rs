@@ -1,12 +1,11 @@
-//! The files of a log: their names, their headers, and how they come into being.
+//! The files of a log: their names, their headers, and how they are created.
 //!
 //! ```text
-//! creating            only while `create` is under way: whatever else is there is not yet a log
-//! identity            its header says whose log this is, and with which segment it begins; there
-//!                     from the end of `create` on
+//! creating            exists only during `create`: the other files are not a log yet
+//! identity            names the log's owner and its first segment
 //! identity.new        the next `identity`; removed when the log is opened
-//! 000000000005.wal    segment 5, and so on without a gap. Those below the first are no part of the
-//!                     log any more: they wait to be used again, and go when the log is opened
+//! 000000000005.wal    segment 5, and so on without a gap. Segments below the first are trimmed: they
+//!                     wait to be reused, and are removed when the log is opened
 //! 000000000007.new    a segment that is being prepared; removed when the log is opened
 //! ```
 
@@ -197,8 +196,7 @@ pub(super) fn prepare_segment(
     finish_segment(disk, options, number, &file)
 }
 
-/// Makes a segment out of one that is no part of the log any more. Its bytes stay: each of its
-/// records says a position in the old segment, and so is none here.
+/// Reuses a trimmed segment. Its old records stay, and are invalid because they contain old positions.
 pub(super) fn recycle_segment(
     disk: &Arc<dyn Disk>,
     options: &Options,
@@ -227,7 +225,7 @@ fn finish_segment(
     disk.open(&name).map_err(|error| ("open", error))
 }
 
-/// Lets the log begin with this segment, durably and in one step.
+/// Atomically and durably makes this segment the first of the log.
 pub(super) fn begin_with(
     disk: &Arc<dyn Disk>,
     options: &Options,

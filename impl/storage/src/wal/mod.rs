@@ -1,25 +1,24 @@
-//! A write-ahead log: records of bytes, written in groups with one sync each.
+//! A write-ahead log with group commit: records are written in groups, with one sync per group.
 //!
-//! One log serves all replicas of a node; a record names the stream (replica) it belongs to. The log
-//! is a sequence of segments of one length, each written full of zeros before it is used, so that a
-//! commit is one write of data and changes no file's length. An [`Lsn`] is a byte position in that
-//! sequence. Every group starts on a block boundary, so **no sector that holds an acknowledged record
-//! is ever written again**.
+//! One log serves all replicas of a node, and each record names the stream (replica) that it belongs to.
+//! The log is a sequence of segments of equal length. Each is filled with zeros before its first use, so a
+//! commit is one write and changes no file's length. An [`Lsn`] is a byte position in that sequence. Every
+//! group starts on a block boundary, so **no sector that holds an acknowledged record is written again**.
 //!
-//! Invariants, each with a test that fails without it (in `tests/storage`):
+//! Invariants, each with a test in `tests/storage` that fails without it:
 //!
-//! * `WAL-1` after any crash the recovered records are a contiguous prefix of the appended ones and
-//!   contain every record that a successful `commit` covered;
-//! * `WAL-2` a group is recovered whole or not at all;
-//! * `WAL-3` what recovery reports is durable before it is reported, and recovering again, also after
-//!   a crash during recovery, reports the same records;
-//! * `WAL-4` what recovery cut never comes back;
-//! * `WAL-5` each record carries the position known durable when it was written. A bad record below
-//!   the last such position is damage and `open` refuses; at or above it, it is a torn write and is
-//!   cut;
-//! * `WAL-6` after one failed write or sync nothing is ever reported durable again;
-//! * `WAL-7` a log that was trimmed begins where it was told to, or earlier, at the beginning of a
-//!   segment, also after a crash at any moment of the trimming. What was trimmed never comes back.
+//! * `WAL-1` after any crash, the recovered records are a prefix of the appended ones and include every
+//!   record that a successful `commit` covered;
+//! * `WAL-2` a group is recovered completely or not at all;
+//! * `WAL-3` recovery makes records durable before it reports them. Recovering again reports the same
+//!   records, even after a crash during recovery;
+//! * `WAL-4` records that recovery cut never come back;
+//! * `WAL-5` each record carries the position that was known to be durable when it was written. A bad
+//!   record below the last such position is damage, and `open` fails. A bad record at or above it is a
+//!   torn write, and is cut;
+//! * `WAL-6` after one failed write or sync, nothing more is reported durable;
+//! * `WAL-7` a trimmed log starts at a segment boundary at or before the requested position, even after a
+//!   crash during trimming. Trimmed records never come back.
 //!
 //! ```
 //! use std::sync::Arc;
@@ -46,10 +45,10 @@
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 //!
-//! Segments from the front of the log are used again at its end, without being filled with zeros: a
-//! record says its position, so an old one is none here.
+//! Trimmed segments are reused at the end of the log without being zeroed. Each record contains its own
+//! position, so an old record is never mistaken for a new one.
 //!
-//! Not done: repair of a damaged log from peers.
+//! A damaged log is not patched in place: the node replaces its whole store from a peer.
 
 mod blocks;
 mod error;
@@ -86,10 +85,10 @@ impl fmt::Display for Lsn {
     }
 }
 
-/// How a log is laid out and whose it is. Fixed when the log is created, compared when it is opened.
+/// The layout and the owner of a log. They are fixed when it is created, and checked when it is opened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Options {
-    /// Whose log this is (a node's id, say): a directory that was mixed up is refused.
+    /// The log's owner, such as a node's id. Another owner's directory is refused.
     pub owner: u64,
     /// Length of each segment file: a multiple of [`BLOCK_LENGTH`], at least two blocks.
     /// Records longer than [`Options::payload_length_max`] do not fit.

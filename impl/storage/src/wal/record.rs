@@ -13,8 +13,8 @@
 //!     40      n  payload
 //! ```
 //!
-//! The lsn makes a stale record of an older use of the same bytes no record here. `durable` is also
-//! the group's start: one group is in flight at a time, so all before it is durable.
+//! The lsn invalidates stale records in a reused segment. `durable` is also the start of the record's
+//! group: only one group is written at a time, so everything before it is durable.
 
 use super::Lsn;
 

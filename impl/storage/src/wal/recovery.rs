@@ -1,14 +1,13 @@
 //! Finding the end of the log after a crash, and telling a torn write from damage.
 //!
-//! Groups are read in order until one is not whole. Only the group in flight at the crash was not
-//! durable, and it knew everything before its own start to be durable. So a group that is not whole
-//! is the torn end of the log, unless a later group is found, whole in its first record, which knew
-//! a position above this one to be durable: then durable bytes have changed, and opening refuses.
-//! (The damage of the very last durable group cannot be told from a torn write by any log; the other
-//! replicas hold it.)
+//! Recovery reads groups in order until one is incomplete. Only the group that was being written at the
+//! crash can be torn, and everything before it was durable by then. So an incomplete group is the torn end
+//! of the log, unless a later group starts with a valid record that says a higher position was durable. In
+//! that case durable bytes have changed, and opening fails. (No log can tell damage to its very last group
+//! from a torn write. The other replicas hold that group.)
 //!
-//! What follows the cut is set to zero and synced before anything is reported: the bytes of a torn
-//! group could otherwise follow a new group of the same length and be taken for its successors.
+//! Everything after the cut is zeroed and synced before any record is reported. Otherwise the remains of a
+//! torn group could follow a new group of the same length, and be taken for its successors.
 
 use std::ops::{Range, RangeInclusive};
 use std::sync::Arc;
@@ -46,7 +45,7 @@ impl Recovered {
     }
 }
 
-/// A group that was in flight at the crash and is not whole. Nobody was told that it was durable.
+/// An incomplete group that was being written at the crash. It was never acknowledged.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Cut {
     /// Where the log now ends.

@@ -4,7 +4,7 @@
 //!            below
 //! before   | 4 | 5 | 6 | 7 |      the log begins with segment 4
 //! identity: the log begins with 6, durably
-//! then     (4) (5) | 6 | 7 |      4 and 5 become 8 and 9 when those are needed, or go
+//! then     (4) (5) | 6 | 7 |      4 and 5 are reused as 8 and 9, or removed
 //! ```
 //!
 //! Source: the recycled segments of `PostgreSQL`'s and `InnoDB`'s logs.
@@ -42,16 +42,16 @@ impl Spares {
     }
 }
 
-/// Removes what nobody needs any more from the front of a log. Works beside a running commit and
-/// beside readers, which find that it is gone.
+/// Removes segments from the front of a log. It may run during commits and reads; a read of a trimmed
+/// record fails.
 #[derive(Clone, Debug)]
 pub struct WalTrimmer {
     pub(super) shared: Arc<Shared>,
 }
 
 impl WalTrimmer {
-    /// Lets the log begin with the segment that holds `below`, durably. Returns where the first
-    /// record of the log is now.
+    /// Durably makes the segment that holds `below` the first. Returns the position of the log's first
+    /// record.
     ///
     /// # Errors
     /// What the disk reports. Nothing that is needed is lost, but the disk is not to be trusted.
@@ -60,7 +60,7 @@ impl WalTrimmer {
     /// When `below` is not durable.
     pub fn trim(&self, below: Lsn) -> Result<Lsn, WriteError> {
         let Shared { disk, options, .. } = &*self.shared;
-        assert!(below <= self.shared.end(), "only what is durable can be left out");
+        assert!(below <= self.shared.end(), "only durable records can be trimmed");
         // Held until the end: there is one `identity.new`.
         let mut spares = self.shared.spares.lock().expect("nothing panics under this lock");
         let before = self.shared.first();

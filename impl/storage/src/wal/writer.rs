@@ -71,9 +71,9 @@ impl Wal {
     /// Opens a log after a clean stop or a crash, and cuts a torn write from its end.
     ///
     /// # Errors
-    /// [`OpenError::NotFound`] where there is no log, [`OpenError::Damaged`] when durable bytes
-    /// are missing or changed, or what the disk reports. A node must not start on any of them: only
-    /// who set it up knows whether this node has ever voted.
+    /// [`OpenError::NotFound`] if there is no log, [`OpenError::Damaged`] if durable bytes are missing or
+    /// changed, or what the disk reports. A node must not start after any of these, because it may have
+    /// voted before.
     pub fn open(disk: &Arc<dyn Disk>, options: Options) -> Result<(Self, Recovered), OpenError> {
         options.validate()?;
         let Found::Log(names) = find_log(disk)? else {
@@ -112,9 +112,9 @@ impl Wal {
         Ok((wal, recovered))
     }
 
-    /// Opens the log where there is one, and makes one where there is nothing at all. Part of a log
-    /// is damage. A wiped directory looks like a new one: who must tell them apart keeps a mark
-    /// elsewhere, and calls `create` and `open`.
+    /// Opens the log, or creates one if the directory holds none. A partial log is damage. A wiped
+    /// directory looks like a new one, so a caller that must tell them apart keeps that fact elsewhere, and
+    /// calls `create` and `open`.
     ///
     /// # Errors
     /// As for `open` and `create`.
@@ -136,8 +136,7 @@ impl Wal {
     /// position above it.
     ///
     /// # Panics
-    /// When the payload is longer than [`Options::payload_length_max`]: who encodes records keeps
-    /// them below it.
+    /// When the payload is longer than [`Options::payload_length_max`].
     pub fn append(&mut self, stream: u64, payload: &[u8]) -> Lsn {
         let limit = self.shared.options.payload_length_max();
         assert!(
@@ -160,8 +159,8 @@ impl Wal {
     /// nothing.
     ///
     /// # Errors
-    /// The log stops at the first failure and says so ever after ([`WriteError::Stopped`]): what the
-    /// group left on the disk is known only after the next `open`.
+    /// After the first failure every commit returns [`WriteError::Stopped`]. Only the next `open` can tell
+    /// what reached the disk.
     pub fn commit(&mut self) -> Result<Lsn, WriteError> {
         if self.stopped {
             return Err(WriteError::Stopped { durable: self.shared.end() });
@@ -180,9 +179,8 @@ impl Wal {
         Ok(self.position)
     }
 
-    /// From now on prepares the next segment on a thread of its own, so that no commit waits for it
-    /// (without it the commit that fills a segment does the work). What the thread fails at is
-    /// reported by the commit that needs the segment.
+    /// From now on, prepares the next segment on a background thread, so that no commit waits for it. If
+    /// that fails, the commit that needs the segment reports the error.
     pub fn prepare_ahead(&mut self) {
         self.prepares_ahead = true;
         if self.ahead.is_none() && !self.stopped {
@@ -304,7 +302,7 @@ impl Wal {
 }
 
 impl Drop for Wal {
-    /// Waits for the preparing thread: who opens the directory next must find it at rest.
+    /// Waits for the background thread, so that the directory does not change after the log is closed.
     fn drop(&mut self) {
         if let Some(thread) = self.ahead.take() {
             // Whatever it failed at, nobody needs its segment now; the next open looks for itself.

@@ -1,4 +1,4 @@
-//! What a file of a simulated disk holds: the bytes that are durable, and those that were written.
+//! The content of a simulated file: the durable bytes, and the bytes as last written.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;

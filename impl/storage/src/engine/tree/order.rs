@@ -1,11 +1,11 @@
-//! Entries in the order of keys that are kept elsewhere: a sorted list of sorted runs.
+//! A sorted index over keys that are stored elsewhere, as a sorted list of sorted runs.
 //!
 //! A `BTreeSet` would need a copy of each key, since it takes no function to compare with.
 
 use std::cmp::Ordering;
 use std::ops::Bound;
 
-/// Entries of a run, at most. A new entry moves half a run, and a new run half the list of runs.
+/// The longest run. An insertion moves half a run on average, and a split half the list of runs.
 const RUN_MAX: usize = 128;
 
 /// The first bytes of a key, filled up with zeros, so that most comparisons need not fetch it: enough
@@ -18,7 +18,7 @@ fn head_of(key: &[u8]) -> Head {
     head.map(u64::from_be_bytes)
 }
 
-/// Numbers of entries. Whoever asks says which key a number stands for.
+/// Entry numbers in key order. Each call supplies the function from numbers to keys.
 #[derive(Debug)]
 pub(super) struct Order {
     /// Invariant: there is at least one.
