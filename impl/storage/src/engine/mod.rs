@@ -32,7 +32,6 @@
 //! ```
 
 mod caught;
-mod checksum;
 mod memory;
 mod on_disk;
 mod snapshot;
@@ -185,17 +184,6 @@ pub trait Snapshot {
 
     /// The index of the last entry that the snapshot reflects.
     fn index(&self) -> u64;
-
-    /// Makes the parts carry the checksums that the engine has stored, if it has any, so that the receiver
-    /// verifies them. The first release refuses such parts, so use this only once every node has been
-    /// upgraded. The sender verifies each value either way.
-    #[must_use]
-    fn with_checksums(self) -> Self
-    where
-        Self: Sized,
-    {
-        self
-    }
 
     /// The entries after the key `after`, or from the start: as many as fit into `bytes_max` bytes, and at
     /// least one.

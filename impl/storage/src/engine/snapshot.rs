@@ -2,22 +2,18 @@
 //!
 //! ```text
 //! offset  bytes  field (integers little endian)
-//!      0      1  version, 1 or 2
+//!      0      1  version, 1
 //!      1      4  key length k     \
 //!      5      4  value length v    | repeated, with
 //!      9      k  key               | strictly ascending keys
 //!    9+k      v  value            /
 //! ```
 //!
-//! In version 2 the last four bytes of each value are its checksum.
+//! Values travel without their stored checksums, so that every release can read a part. The sender
+//! verifies each value as it copies it, and the checksum of the network frame covers the part from there.
 
-use super::checksum;
-
-/// The version that every release reads.
-const PLAIN: u8 = 1;
-
-/// The version whose values end in a checksum.
-const WITH_CHECKSUMS: u8 = 2;
+/// Version of the parts.
+const VERSION: u8 = 1;
 
 /// The lengths before each key.
 const LENGTHS: usize = 8;
@@ -37,8 +33,8 @@ pub struct Part {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum PartError {
-    /// It was written by a later release.
-    #[error("a snapshot part has version {found}, this program reads 1 and 2")]
+    /// It was written by another version of this program.
+    #[error("a snapshot part has version {found}, this program reads {VERSION}")]
     Version {
         /// Its version.
         found: u8,
@@ -55,12 +51,6 @@ pub enum PartError {
         /// Where its entry begins.
         at: usize,
     },
-    /// An entry was damaged on its way.
-    #[error("a snapshot part has an entry at byte {at} that fails its checksum")]
-    Checksum {
-        /// Where the entry begins.
-        at: usize,
-    },
 }
 
 /// Collects entries until they are enough for a part.
@@ -72,14 +62,7 @@ pub(super) struct PartWriter {
 
 impl PartWriter {
     pub(super) fn new(bytes_max: usize) -> Self {
-        Self { part: Part { bytes: vec![PLAIN], last_key: None, is_last: true }, bytes_max }
-    }
-
-    /// A writer for values that end in their checksum.
-    pub(super) fn with_checksums(bytes_max: usize) -> Self {
-        let mut writer = Self::new(bytes_max);
-        writer.part.bytes[0] = WITH_CHECKSUMS;
-        writer
+        Self { part: Part { bytes: vec![VERSION], last_key: None, is_last: true }, bytes_max }
     }
 
     /// Adds an entry. False if the part is long enough without it; the first one always fits.
@@ -108,14 +91,14 @@ impl PartWriter {
 /// A key and its value.
 pub(super) type Entry<'b> = (&'b [u8], &'b [u8]);
 
-/// The verified entries of a part, without checksums. All keys must be above `after`.
+/// The entries of a part, all of whose keys must be above `after`.
 pub(super) fn entries<'b>(
     bytes: &'b [u8],
     after: Option<&[u8]>,
 ) -> Result<Vec<Entry<'b>>, PartError> {
     let cut = PartError::Cut { length: bytes.len() };
     let Some((&version, mut rest)) = bytes.split_first() else { return Err(cut) };
-    if version != PLAIN && version != WITH_CHECKSUMS {
+    if version != VERSION {
         return Err(PartError::Version { found: version });
     }
     let mut entries: Vec<Entry<'b>> = Vec::new();
@@ -124,10 +107,7 @@ pub(super) fn entries<'b>(
         let key_length = take_length(&mut rest).ok_or_else(|| cut.clone())?;
         let value_length = take_length(&mut rest).ok_or_else(|| cut.clone())?;
         let key = take(&mut rest, key_length).ok_or_else(|| cut.clone())?;
-        let mut value = take(&mut rest, value_length).ok_or_else(|| cut.clone())?;
-        if version == WITH_CHECKSUMS {
-            value = checksum::verify(key, value).ok_or(PartError::Checksum { at })?;
-        }
+        let value = take(&mut rest, value_length).ok_or_else(|| cut.clone())?;
         if entries.last().map(|(last, _)| *last).or(after).is_some_and(|last| last >= key) {
             return Err(PartError::Order { at });
         }
@@ -188,7 +168,6 @@ mod tests {
         #[test]
         fn any_bytes_are_entries_or_an_error(bytes in prop::collection::vec(any::<u8>(), 0..80)) {
             match entries(&bytes, None) {
-                Ok(entries) if bytes[0] == WITH_CHECKSUMS => prop_assert!(entries.is_empty()),
                 Ok(entries) => {
                     let mut writer = PartWriter::new(usize::MAX);
                     for (key, value) in entries {

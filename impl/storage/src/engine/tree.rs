@@ -34,6 +34,7 @@ use super::{Change, Engine, StageError, snapshot};
 use crate::disk::Disk;
 
 mod checkpoint;
+mod checksum;
 mod delta;
 mod error;
 mod file;
@@ -329,7 +330,7 @@ impl Engine for TreeEngine {
 
     fn snapshot(&self) -> Result<TreeSnapshot, TreeError> {
         self.usable()?;
-        Ok(TreeSnapshot::new(Arc::clone(&self.checkpoint)))
+        Ok(TreeSnapshot { checkpoint: Arc::clone(&self.checkpoint) })
     }
 
     fn stage(&mut self, part: u32, bytes: &[u8]) -> Result<(), StageError<TreeError>> {

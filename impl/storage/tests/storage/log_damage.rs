@@ -1,4 +1,4 @@
-//! Bytes that change after they were durable: found, named, refused; and never a panic.
+//! Damage to durable bytes of the log is refused with an error that locates it, and never causes a panic.
 
 use std::sync::Arc;
 

@@ -1,5 +1,4 @@
-//! States on their way from one engine to another, and every crash point of an installation
-//! (`ENGINE-4` of `engine`).
+//! Snapshot transfer between engines, and every crash point of an installation (`ENGINE-4`).
 
 use std::ops::Bound;
 use std::sync::Arc;
@@ -152,7 +151,7 @@ fn what_is_no_part_of_a_snapshot_is_refused() {
         engine.stage(1, &state[0]),
         Err(StageError::Part(PartError::Order { at: 1 }))
     ));
-    assert!(matches!(engine.stage(0, b"\x03"), Err(StageError::Part(PartError::Version { .. }))));
+    assert!(matches!(engine.stage(0, b"\x02"), Err(StageError::Part(PartError::Version { .. }))));
     assert!(matches!(engine.stage(0, b"\x01abc"), Err(StageError::Part(PartError::Cut { .. }))));
     // One that is not whole, or is another one, is not installed.
     stage(&mut engine, &state).unwrap();

@@ -6,11 +6,10 @@ use std::sync::Arc;
 
 use ringleader_storage::disk::{Disk, SimulatedDisk};
 use ringleader_storage::engine::{
-    Change, Engine, Flushing, MemoryEngine, PartError, Snapshot, StageError, TreeEngine, TreeError,
-    TreeOptions,
+    Change, Engine, Flushing, Snapshot, TreeEngine, TreeError, TreeOptions,
 };
 
-use crate::tree_formats::{Items, edit_items, items_of};
+use crate::tree_formats::{Items, edit_items};
 
 /// Without a cache, every read goes to the disk.
 const UNCACHED: TreeOptions = TreeOptions {
@@ -64,12 +63,11 @@ fn assert_damaged<T>(result: Result<T, TreeError>) {
 type Read = fn(&TreeEngine) -> Result<(), TreeError>;
 
 /// Each way to read account 30.
-const READS: [Read; 5] = [
+const READS: [Read; 4] = [
     |engine| engine.get(b"account-030").map(drop),
     |engine| engine.scan(ALL, &mut |_, _| true),
     |engine| engine.scan_back(ALL, &mut |_, _| true),
     |engine| engine.snapshot()?.part(None, usize::MAX).map(drop),
-    |engine| engine.snapshot()?.with_checksums().part(None, usize::MAX).map(drop),
 ];
 
 #[test]
@@ -153,25 +151,4 @@ fn a_write_that_the_disk_lost_is_detected() {
     engine.checkpoint().unwrap();
     disk.open("tree").unwrap().write_at(0, &before).unwrap();
     assert_damaged(engine.get(b"account-030"));
-}
-
-#[test]
-fn a_receiver_refuses_a_part_that_was_damaged_on_its_way() {
-    let (_, sender) = filled(UNCACHED);
-    let part = sender.snapshot().unwrap().with_checksums().part(None, usize::MAX).unwrap().bytes;
-    let mut damaged = part.clone();
-    damaged[30] ^= 8;
-    let mut tree = open(&SimulatedDisk::new(), UNCACHED).unwrap();
-    let mut memory = MemoryEngine::new();
-    let expected = PartError::Checksum { at: 1 };
-    assert!(matches!(tree.stage(0, &damaged), Err(StageError::Part(it)) if it == expected));
-    assert!(matches!(memory.stage(0, &damaged), Err(StageError::Part(it)) if it == expected));
-    assert_eq!((install(&mut tree, &part), install(&mut memory, &part)), (accounts(), accounts()));
-}
-
-fn install<E: Engine>(engine: &mut E, part: &[u8]) -> Items {
-    engine.stage(0, part).unwrap();
-    engine.finish_staging(1).unwrap();
-    engine.install(1).unwrap();
-    items_of(engine)
 }

@@ -36,7 +36,7 @@ fn open(disk: &SimulatedDisk) -> Result<TreeEngine, TreeError> {
     TreeEngine::open_on(&(Arc::new(disk.clone()) as Arc<dyn Disk>), "tree", OPTIONS)
 }
 
-pub(crate) fn items_of(engine: &impl Engine) -> Items {
+fn items_of(engine: &impl Engine) -> Items {
     let mut items = Items::new();
     let visit =
         &mut |key: &[u8], value: &[u8]| items.insert(key.to_vec(), value.to_vec()).is_none();
@@ -185,9 +185,9 @@ fn a_later_version_is_refused() {
     assert_eq!(error.to_string(), "the tree has format version 3, this program reads 1 to 2");
 }
 
-/// Clusters are upgraded one node at a time, so by default parts keep version 1 in both directions.
+/// Clusters are upgraded one node at a time, so parts keep version 1 in both directions.
 #[test]
-fn parts_have_version_1_unless_checksums_are_requested() {
+fn snapshot_parts_have_the_bytes_of_the_first_release() {
     let plain = b"\x01\x01\0\0\0\x03\0\0\0axyz";
     let mut engine = open(&SimulatedDisk::new()).unwrap();
     engine.stage(0, plain).unwrap();
@@ -195,6 +195,4 @@ fn parts_have_version_1_unless_checksums_are_requested() {
     engine.install(1).unwrap();
     let snapshot = engine.snapshot().unwrap();
     assert_eq!(snapshot.part(None, 100).unwrap().bytes, plain);
-    let with_checksums = b"\x02\x01\0\0\0\x07\0\0\0axyz\x54\xcb\xa3\x71";
-    assert_eq!(snapshot.with_checksums().part(None, 100).unwrap().bytes, with_checksums);
 }

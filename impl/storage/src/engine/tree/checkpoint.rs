@@ -6,10 +6,11 @@ use std::sync::Arc;
 
 use redb::{AccessGuard, ReadOnlyTable, ReadableDatabase};
 
+use super::checksum;
 use super::error::{DamageRecord, TreeError, tree};
 use super::file::{ITEMS, TreeFile};
+use crate::engine::Snapshot;
 use crate::engine::snapshot::{Part, PartWriter};
-use crate::engine::{Snapshot, checksum};
 
 /// The tree at one index, unaffected by later flushes. Its pages cannot be reused while it exists, so
 /// holding one for long makes the file grow.
@@ -80,14 +81,7 @@ impl Checkpoint {
 /// The state of a checkpoint of a [`TreeEngine`](super::TreeEngine).
 #[derive(Clone, Debug)]
 pub struct TreeSnapshot {
-    checkpoint: Arc<Checkpoint>,
-    sends_checksums: bool,
-}
-
-impl TreeSnapshot {
-    pub(super) fn new(checkpoint: Arc<Checkpoint>) -> Self {
-        Self { checkpoint, sends_checksums: false }
-    }
+    pub(super) checkpoint: Arc<Checkpoint>,
 }
 
 impl Snapshot for TreeSnapshot {
@@ -97,22 +91,13 @@ impl Snapshot for TreeSnapshot {
         self.checkpoint.index
     }
 
-    fn with_checksums(self) -> Self {
-        Self { sends_checksums: true, ..self }
-    }
-
     fn part(&self, after: Option<&[u8]>, bytes_max: usize) -> Result<Part, TreeError> {
         self.checkpoint.damage.check()?;
         let start = after.map_or(Bound::Unbounded, Bound::Excluded);
-        let mut part = if self.sends_checksums {
-            PartWriter::with_checksums(bytes_max)
-        } else {
-            PartWriter::new(bytes_max)
-        };
+        let mut part = PartWriter::new(bytes_max);
         for entry in self.checkpoint.range((start, Bound::Unbounded))? {
             let (key, value) = entry?;
-            let value = if self.sends_checksums { value.0.value() } else { value.bytes() };
-            if !part.push(key.value(), value) {
+            if !part.push(key.value(), value.bytes()) {
                 break;
             }
         }

@@ -7,10 +7,10 @@ use std::thread::JoinHandle;
 use redb::{Durability, ReadableTableMetadata, WriteTransaction};
 
 use super::checkpoint::Checkpoint;
+use super::checksum;
 use super::delta::Delta;
 use super::error::{TreeError, at_disk, tree};
 use super::file::{APPLIED, FLUSHING, ITEMS, META, TreeFile};
-use crate::engine::checksum;
 use crate::engine::on_disk::Paced;
 
 /// A delta that no longer changes, and the index of its last entry.

@@ -12,10 +12,10 @@ use std::sync::Arc;
 use redb::Durability;
 
 use super::TreeOptions;
+use super::checksum;
 use super::error::{TreeError, at_disk, tree};
 use super::file::{APPLIED, FORMAT, FORMAT_VERSION, ITEMS, META, Place, TreeFile};
 use crate::disk::Disk;
-use crate::engine::checksum;
 use crate::engine::on_disk::Paced;
 use crate::engine::snapshot::Entry;
 

@@ -9,10 +9,10 @@ use std::ops::Bound;
 
 use redb::{Database, ReadableDatabase, ReadableTable, TableDefinition, TableError};
 
+use super::checksum;
 use super::error::{TreeError, tree};
 use super::file::{FORMAT, FORMAT_VERSION, ITEMS, META};
 use super::flush;
-use crate::engine::checksum;
 
 /// Exists only during the upgrade. Its one value is the last key whose value has a checksum.
 const PROGRESS: TableDefinition<(), &[u8]> = TableDefinition::new("upgrade");

@@ -1,4 +1,4 @@
-//! The checksum that follows each value, in a tree and in a snapshot part.
+//! The checksum that follows each value, in a tree.
 //!
 //! It is the CRC-32C of the key and the value, started from the key's length instead of zero. So it
 //! also detects a value under the wrong key, and a boundary between the two that has moved.
