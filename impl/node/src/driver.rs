@@ -9,7 +9,7 @@
 //! its senders stop reading their sockets. If the disk then stalls, inputs are refused instead.
 
 use crate::clock::Clock;
-use crate::evidence;
+use crate::crash_dump;
 use crate::handle::{ChangeOutcome, Outcome, RefusedBecause};
 use crate::limits::{
     INPUT_BATCH_MAX, LOG_BACKLOG_BYTES_MAX, LOG_BACKLOG_RECORDS_MAX, LOG_STALL,
@@ -87,7 +87,7 @@ pub(crate) struct Driver<S: ReplicatedState> {
     /// Which of them this one is.
     pub(crate) group: usize,
     /// Where to write what led to a broken invariant.
-    pub(crate) evidence: Option<PathBuf>,
+    pub(crate) crash_dumps: Option<PathBuf>,
     pub(crate) replay: Replay,
     /// For how long the replica applies entries and answers reads before it takes inputs again.
     pub(crate) apply_slice: Duration,
@@ -180,7 +180,7 @@ impl<S: ReplicatedState> Driver<S> {
         };
         self.requests.end_all();
         if self.replay == Replay::Checked {
-            evidence::replay(&self.replica.borrow());
+            crash_dump::replay(&self.replica.borrow());
         }
         // After a failure of the storage nothing more may be written to it.
         ended?;
@@ -481,7 +481,7 @@ impl<S: ReplicatedState> Driver<S> {
                 }
                 Action::Halted { invariant } => {
                     tracing::error!(invariant, "this replica has stopped: an invariant is broken");
-                    self.keep_evidence();
+                    self.write_crash_dump();
                     self.timers.disarm_all();
                 }
             }
@@ -490,10 +490,10 @@ impl<S: ReplicatedState> Driver<S> {
         Ok(())
     }
 
-    fn keep_evidence(&self) {
-        let Some(directory) = &self.evidence else { return };
+    fn write_crash_dump(&self) {
+        let Some(directory) = &self.crash_dumps else { return };
         let name = format!("group-{}-{:016x}.flight", self.group, self.incarnation.0);
-        evidence::keep(&directory.join(name), self.replica.borrow().recording());
+        crash_dump::keep(&directory.join(name), self.replica.borrow().recording());
     }
 
     /// Hands on what the batch led to: one buffer per peer, replies, the status.

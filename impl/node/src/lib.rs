@@ -2,17 +2,17 @@
 //!
 //! ```text
 //!  HTTP connections ──▶ Handle ─┐                        ┌─▶ log thread ──▶ write-ahead log
-//!                               ├─▶ inputs ─▶ core task ─┤        │ (group commit)
+//!                               ├─▶ inputs ─▶ driver ─┤        │ (group commit)
 //!  peers ──▶ inbound listener ──┘             (Replica)  ├─▶ link ─┼─▶ peer
 //!                                                ▲       └─▶ link ─┼─▶ peer
 //!                                                └─────────────────┘ durable
 //! ```
 //!
-//! Each replica has a core task of its own; log, links and listener serve all of them. A frame that names a
+//! Each replica has a driver of its own; log, links and listener serve all of them. A frame that names a
 //! group goes before the first one of that group, and records of the log have their group's number.
 //!
 //! Everything but the log thread lives on one single-threaded runtime: a request meets the replica
-//! without a thread hop. Whatever is ready is one batch at every hop: the core task drains its
+//! without a thread hop. Whatever is ready is one batch at every hop: the driver drains its
 //! inputs, steps the replica for each, then hands each peer one buffer and the log one group of
 //! records. What arrives while a write is in flight is the next group.
 //!
@@ -21,10 +21,10 @@
 //! it does not lead, the request may be sent again or refused for good; after that its outcome is
 //! what the leader's node answers, or *unknown*.
 //!
-//! A read that the replica can answer alone need not reach the core task: see [`Reader`].
+//! A read that the replica can answer alone need not reach the driver: see [`Reader`].
 //!
-//! Modules: [`limits`], [`Handle`], [`Pipe`] and [`Reader`] (what a server holds), `driver` (the core task), `requests` (what
-//! is open), [`Cluster`], `handshake`, `link`, `inbound` and `transport` (peers), `log_thread`, `log_tasks`, `clock`, `evidence`.
+//! Modules: [`limits`], [`Handle`], [`Pipe`] and [`Reader`] (what a server holds), `driver` (the driver), `requests` (what
+//! is open), [`Cluster`], `handshake`, `link`, `inbound` and `transport` (peers), `log_thread`, `log_tasks`, `clock`, `crash_dump`.
 //! [`repair`] carries a copy of the state to a damaged node.
 //! [`machine`] runs any other machine on the same links, listener, log thread and clock.
 
@@ -32,8 +32,8 @@
 
 mod clock;
 mod cluster;
+mod crash_dump;
 mod driver;
-mod evidence;
 mod handle;
 mod handshake;
 mod inbound;

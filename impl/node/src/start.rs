@@ -48,8 +48,8 @@ pub struct Options {
     pub incarnation: u64,
     /// Makes its clock wrong on purpose, for fault injection only.
     pub skew: Option<Skew>,
-    /// Where it writes what its replica was told last, should that stop because an invariant is broken:
-    /// a file for each time.
+    /// The crash dump directory: a replica that halts on a broken invariant writes its flight recording
+    /// to a new file there.
     pub evidence: Option<PathBuf>,
 }
 
@@ -194,7 +194,7 @@ fn start_with<S: ReplicatedState + 'static>(
             stored_reads,
             trims: trims.clone(),
             group: replicas.len(),
-            evidence: evidence.clone(),
+            crash_dumps: evidence.clone(),
             replay: tuning.replay,
             apply_slice,
             timers: Timers::new(seed.wrapping_add(stream)),

@@ -2,6 +2,7 @@
 
 mod config;
 mod dev;
+mod endpoint;
 pub(crate) mod flight;
 mod members;
 mod repair;
@@ -9,11 +10,12 @@ mod serve;
 mod status;
 
 use crate::exit::Failure;
-use clap::{Parser, Subcommand};
+use clap::{CommandFactory, Parser, Subcommand};
+use std::io::Write as _;
 
-/// A replicated key-value database that speaks the `DynamoDB` API.
 #[derive(Debug, Parser)]
 #[command(name = "ringleader", version, arg_required_else_help = true)]
+#[command(about = "A replicated key-value database that speaks the DynamoDB API")]
 struct Arguments {
     #[command(subcommand)]
     command: Command,
@@ -21,20 +23,25 @@ struct Arguments {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Run one node of a group.
+    /// Run one node of a cluster.
     Serve(serve::Arguments),
     /// Run a whole cluster on this machine, each node a process.
     Dev(dev::Arguments),
-    /// Check a node's configuration and print it as it is in effect.
+    /// Check a node's configuration and print the settings in effect.
     Config(config::Arguments),
-    /// Say where the replica of a node stands.
+    /// Show the role, term and log position of each replica of some nodes.
     Status(status::Arguments),
-    /// Add a replica to the group, or take one out of it.
+    /// Add a replica to the cluster, or remove one.
     Members(members::Arguments),
-    /// Make the damaged or lost store of a node anew, from its peers.
+    /// Rebuild a node's damaged or lost store from its peers.
     Repair(repair::Arguments),
-    /// Go once more through what a replica was told last, step by step.
+    /// Replay a replica's flight recording.
     Flight(flight::Arguments),
+    /// Print a completion script for a shell.
+    Completions {
+        /// The shell.
+        shell: clap_complete::Shell,
+    },
 }
 
 /// Runs the subcommand that the arguments name.
@@ -47,5 +54,12 @@ pub(crate) fn run() -> Result<(), Failure> {
         Command::Members(arguments) => members::run(&arguments),
         Command::Repair(arguments) => repair::run(&arguments),
         Command::Flight(arguments) => flight::run(&arguments),
+        Command::Completions { shell } => {
+            let mut script = Vec::new();
+            clap_complete::generate(shell, &mut Arguments::command(), "ringleader", &mut script);
+            // Whoever reads may have seen enough.
+            let _ = std::io::stdout().write_all(&script);
+            Ok(())
+        }
     }
 }

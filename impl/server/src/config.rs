@@ -433,6 +433,9 @@ fn one_line(error: figment::Error) -> String {
 mod fuzz;
 
 #[cfg(test)]
+mod reference;
+
+#[cfg(test)]
 mod tests {
     use super::*;
 

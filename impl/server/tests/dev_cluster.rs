@@ -186,3 +186,26 @@ fn a_cluster_whose_last_node_died_says_so_and_how_to_go_on() {
     drop(node.stdin.take());
     assert!(node.wait().unwrap().success());
 }
+
+#[test]
+fn the_peer_port_is_the_same_at_each_start_and_credentials_bring_a_secret() {
+    let directory = tempfile::tempdir().unwrap();
+    let keys = "[default]\naws_access_key_id = A\naws_secret_access_key = s\n";
+    std::fs::write(directory.path().join("keys"), keys).unwrap();
+    let configured = |arguments: &[&str]| {
+        let dev = Dev::start_with(directory.path(), arguments);
+        let path = dev.data.clone().unwrap().join("node-0.toml");
+        let config: toml::Table = std::fs::read_to_string(path).unwrap().parse().unwrap();
+        let port = dev.port;
+        dev.stop();
+        (port, config)
+    };
+    let (port, config) = configured(&["--credentials", "keys"]);
+    let peer: u16 = config["peer_address"].as_str().unwrap()[10..].parse().unwrap();
+    // The first free port from there on.
+    assert!((port + 10_000..port + 10_010).contains(&peer), "{port}, {peer}");
+    assert!(config.contains_key("peer_secret_file"));
+    let peer = port::free().to_string();
+    let (_, config) = configured(&["--peer-port", &peer]);
+    assert_eq!(config["peer_address"].as_str(), Some(&*format!("127.0.0.1:{peer}")));
+}

@@ -13,7 +13,7 @@ const IDS: [u8; 3] = [0, 1, 2];
 
 /// Writes the certificate of an authority, `NAME.pem`, and one for this machine that it signed, with its
 /// key, `NAME-node.pem` and `NAME-node.key`.
-fn found_authority(directory: &Path, name: &str) {
+fn issue(directory: &Path, name: &str, change: fn(&mut CertificateParams)) {
     let write = |file: String, text: String| std::fs::write(directory.join(file), text).unwrap();
     let mut authority = CertificateParams::new([]).unwrap();
     authority.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
@@ -22,7 +22,9 @@ fn found_authority(directory: &Path, name: &str) {
     let issuer = Issuer::new(authority, key);
     let names = ["localhost".to_owned(), "127.0.0.1".to_owned()];
     let key = KeyPair::generate().unwrap();
-    let node = CertificateParams::new(names).unwrap().signed_by(&key, &issuer).unwrap();
+    let mut node = CertificateParams::new(names).unwrap();
+    change(&mut node);
+    let node = node.signed_by(&key, &issuer).unwrap();
     write(format!("{name}-node.pem"), node.pem());
     write(format!("{name}-node.key"), key.serialize_pem());
 }
@@ -52,7 +54,7 @@ impl Cluster {
     fn new() -> Self {
         let directory = tempfile::tempdir().unwrap();
         for name in ["ours", "theirs"] {
-            found_authority(directory.path(), name);
+            issue(directory.path(), name, |_| ());
         }
         let ports = || IDS.iter().map(|_| port::free()).collect();
         Self { directory, api: ports(), peers: ports() }
@@ -159,5 +161,37 @@ fn a_key_of_another_certificate_is_noticed_before_the_start() {
         let said = String::from_utf8(output.stderr).unwrap();
         assert_eq!(output.status.code(), Some(2), "{said}");
         assert!(said.contains(complaint), "{said}");
+    }
+}
+
+#[test]
+fn config_check_rejects_certificates_that_peers_or_clients_would_refuse() {
+    let cluster = Cluster::new();
+    drop(cluster.start(0, "ours", &["--bootstrap"]));
+    let path = cluster.directory.path();
+    issue(path, "expired", |it| it.not_after = rcgen::date_time_ymd(2020, 1, 1));
+    issue(path, "early", |it| it.not_before = rcgen::date_time_ymd(4000, 1, 1));
+    issue(path, "elsewhere", |it| *it = CertificateParams::new(["db.example".into()]).unwrap());
+    let text = std::fs::read_to_string(path.join("0.toml")).unwrap();
+    let (api, peer) = text.split_at(text.find("[peer_tls]").unwrap());
+    let of_peers = |name| format!("{api}{}", peer.replace("ours", name));
+    let of_clients = |name| format!("{}{peer}", api.replace("ours", name));
+    let by_name = |text: String| text.replacen("127.0.0.1", "localhost", 1);
+    for (text, code, words) in [
+        (text.clone(), 0, ""),
+        (of_peers("expired"), 2, "peer_tls: expired-node.pem: certificate expired"),
+        (of_peers("early"), 2, "peer_tls: early-node.pem: certificate not valid yet"),
+        (of_peers("elsewhere"), 2, "not valid for name \"127.0.0.1\""),
+        (text.replace("ours.pem", "theirs.pem"), 2, "the authority did not sign this certificate"),
+        (of_clients("expired"), 2, "api_tls: expired-node.pem: certificate expired"),
+        (by_name(of_clients("elsewhere")), 2, "not valid for name \"localhost\""),
+        // Clients may know this address by a name.
+        (of_clients("elsewhere"), 0, "warning: api_tls: "),
+    ] {
+        std::fs::write(path.join("checked.toml"), text).unwrap();
+        let arguments = ["config", "check", "--config", "checked.toml"];
+        let output = ringleader(path).args(arguments).output().unwrap();
+        let said = String::from_utf8(output.stderr).unwrap();
+        assert!(output.status.code() == Some(code) && said.contains(words), "{words}: {said}");
     }
 }

@@ -1,6 +1,7 @@
 //! Nodes of one group on one thread, over real sockets and logs on a simulated disk.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+mod handshake;
 mod list;
 mod versions;
 
@@ -70,6 +71,8 @@ struct Group {
     segment_length: u64,
     /// Where a replica that stops leaves word.
     evidence: Option<PathBuf>,
+    /// What the next node to start knows about its cluster.
+    cluster: Option<ringleader_node::Cluster>,
 }
 
 struct Node {
@@ -100,6 +103,7 @@ impl Group {
             size,
             segment_length: 1 << 16,
             evidence,
+            cluster: None,
         }
     }
 
@@ -162,8 +166,13 @@ impl Group {
         let options =
             Options { group, peers, tls: None, tuning, incarnation, skew: None, evidence };
         let states = (0..groups).map(|_| List::default()).collect();
-        let Started { replicas, running } =
-            ringleader_node::start(options, wal, &recovered, states, listener).unwrap();
+        let Started { replicas, running } = match self.cluster.take() {
+            None => ringleader_node::start(options, wal, &recovered, states, listener),
+            Some(cluster) => ringleader_node::start_in_cluster(
+                options, cluster, wal, &recovered, states, listener,
+            ),
+        }
+        .unwrap();
         let parts = |Hosted { handle, reader }| (handle, reader);
         (replicas.into_iter().map(parts).collect(), running)
     }

@@ -5,16 +5,16 @@ use crate::config::{Config, tls};
 use crate::exit::Failure;
 use std::path::PathBuf;
 
-/// Check a node's configuration and print it as it is in effect.
+/// Check a node's configuration and print the settings in effect.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   ringleader config check --config node-0.toml
   ringleader config --config node-0.toml --data-dir /var/lib/ringleader
   RINGLEADER_DATA_DIR=/var/lib/ringleader ringleader config --config node-0.toml
 
-Exit codes: 0 it can be used, 2 it cannot.")]
+Exit codes: 0 the configuration is usable, 2 it is not.")]
 pub(crate) struct Arguments {
-    /// What to do; the same if it is left out.
+    /// `check`, which is also the default.
     #[arg(value_name = "ACTION", value_parser = ["check"])]
     _action: Option<String>,
     /// The node's configuration, in TOML.

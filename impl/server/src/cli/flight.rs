@@ -1,4 +1,4 @@
-//! `ringleader flight`: goes once more through what a replica's machine was told, in another process.
+//! `ringleader flight`: replays the inputs that a replica's state machine recorded, in another process.
 
 use crate::exit::Failure;
 use ringleader_core::machine::{Effect, Input};
@@ -8,28 +8,28 @@ use std::fs::File;
 use std::io::{self, BufWriter, Read, Write};
 use std::path::{Path, PathBuf};
 
-/// Go once more through what a replica was told last, step by step.
+/// Replay a replica's flight recording.
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "A node writes such a file when one of its replicas stops because an invariant is broken, \
-and tells it on request.
+    after_help = "A flight recording holds the latest inputs of a replica. A node writes one to its data \
+directory when a replica halts on a broken invariant, and serves the current one on request.
 
 Examples:
   curl -s http://127.0.0.1:8000/ringleader/flight | ringleader flight
   curl -s 'http://127.0.0.1:8000/ringleader/flight?group=1' > one.flight
   ringleader flight one.flight --last 20 --state
 
-The protocol's own code is told everything again; times are microseconds since the node's start.
-Exit codes: 0 it ended as it had, 2 the file cannot be read, 4 it ended otherwise."
+The inputs are replayed on the protocol's own code. Times are microseconds since the node's start.
+Exit codes: 0 the replay ended in the recorded state, 2 the file cannot be read, 4 the replay diverged."
 )]
 pub(crate) struct Arguments {
     /// The file; without one, standard input.
     #[arg(value_name = "FILE")]
     pub(crate) file: Option<PathBuf>,
-    /// Show only so many inputs, the last ones.
+    /// Show only the last N inputs.
     #[arg(long, value_name = "N")]
     pub(crate) last: Option<usize>,
-    /// Show also what the replica knew at the end.
+    /// Also show the replica's final state.
     #[arg(long)]
     pub(crate) state: bool,
 }

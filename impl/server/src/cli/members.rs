@@ -1,93 +1,197 @@
-//! `ringleader members`: changes who takes part in the group, one replica at a time.
+//! `ringleader members`: adds a replica to every group of a cluster, or removes one.
+//!
+//! Each group changes on its own, so the command may end with some groups done and others not. Running it
+//! again continues where they stand.
 
-use crate::cli::status::{Trust, ask, exchange};
+use super::endpoint::{self, Signer, Trust};
+use crate::auth::credentials::{Credentials, Secret};
 use crate::exit::Failure;
+use hyper::Method;
 use ringleader_core::quorum::ReplicaSet;
 use serde_json::Value;
-use std::time::Duration;
+use std::env;
+use std::path::PathBuf;
+use std::thread;
+use std::time::{Duration, Instant};
 
-/// Longer than a node waits for a change before it answers that it was begun.
+/// Longer than a node waits for a change before it answers that the change has begun.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Add a replica to the group, or take one out of it.
+/// For how long a refusal that passes by itself is retried: several elections.
+const RETRY_FOR: Duration = Duration::from_secs(3);
+const RETRY_DELAY: Duration = Duration::from_millis(100);
+
+/// Add a replica to the cluster, or remove one.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   ringleader members --remove 2 --endpoint http://127.0.0.1:8000 --endpoint http://127.0.0.1:8001
-  ringleader members --add 3 --endpoint http://127.0.0.1:8000 --endpoint http://127.0.0.1:8001
+  ringleader members --add 3 --endpoint http://127.0.0.1:8000 --credentials /etc/ringleader/keys
 
 A node whose disk is lost needs no change of members: see `ringleader repair`.
-To replace one whose machine is gone: give the new one an id that was never used, name it in the
-`replicas` of every node's configuration (and the group's first `members`, which stay), restart the
-nodes one after another, start the new one with --bootstrap, add it, then remove the lost one.
-An id that stands in `log_replicas` joins as a log replica: it copies no tables.
-Only the leader changes the group, and a node takes this request only from its own machine: name all
-endpoints that are here. A new replica first catches up; `ringleader status` shows the members.
-Exit codes: 0 done, 2 refused or arguments, 3 begun and not done, unknown, or no leader answered.")]
+To replace a node whose machine is gone: give the new one an id that was never used, add it to
+`replicas` in every node's configuration (`members` keeps naming the first members), restart the
+nodes one at a time, start the new one with --bootstrap, add it, then remove the lost one.
+An id that is listed in `log_replicas` joins as a log replica: it copies no tables.
+
+Only a group's leader changes it, and a node takes this request only from its own machine: name all
+endpoints on this machine. A new replica first catches up as a learner. Run the command again to wait
+for it or to reach further groups; --remove of the learner cancels the add.
+
+A node with `credentials` needs a signed request. The key comes from --credentials, or else from
+AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or else from AWS's shared credentials file.
+
+Exit codes: 0 done in all groups, 2 refused or bad arguments, 3 not done yet, or no leader answered.")]
 pub(crate) struct Arguments {
-    /// The replica that is to take part.
+    /// The replica to add.
     #[arg(long, value_name = "ID", value_parser = clap::value_parser!(u8).range(..i64::from(ReplicaSet::IDS)))]
     #[arg(required_unless_present = "remove", conflicts_with = "remove")]
     add: Option<u8>,
-    /// The replica that is to take part no longer.
+    /// The replica to remove, or the learner whose add is to be cancelled.
     #[arg(long, value_name = "ID", value_parser = clap::value_parser!(u8).range(..i64::from(ReplicaSet::IDS)))]
     remove: Option<u8>,
     /// A node's API address; may be given several times.
     #[arg(long, value_name = "URL", default_value = "http://127.0.0.1:8000")]
     endpoint: Vec<String>,
-    /// Print the leader's answer as one JSON document.
+    /// Sign with a key of this credentials file.
+    #[arg(long, value_name = "FILE", env = "RINGLEADER_CREDENTIALS")]
+    credentials: Option<PathBuf>,
+    /// The profile of the credentials file; by default `default`, or else any.
+    #[arg(long, value_name = "NAME", env = "AWS_PROFILE")]
+    profile: Option<String>,
+    /// Print the answer of each group's leader as one JSON document.
     #[arg(long)]
     json: bool,
     #[command(flatten)]
     trust: Trust,
 }
 
+/// The same change, for every group.
+struct Change<'a> {
+    arguments: &'a Arguments,
+    is_add: bool,
+    id: u8,
+    signer: Option<Signer>,
+}
+
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
-    let query = match (arguments.add, arguments.remove) {
-        (Some(id), _) => format!("add={id}"),
-        (None, Some(id)) => format!("remove={id}"),
-        (None, None) => {
-            return Err(Failure::Configuration("neither --add nor --remove".to_owned()));
+    let id = arguments.add.or(arguments.remove).expect("clap demands one of them");
+    let statuses: Vec<Value> = (arguments.endpoint.iter())
+        .filter_map(|it| endpoint::status(it, &arguments.trust).ok())
+        .collect();
+    let groups = statuses.iter().map(|it| 1 + it["groups"].as_array().map_or(0, Vec::len)).max();
+    let groups = groups.unwrap_or(1);
+    // A key is read and used only if the nodes ask for one.
+    let wants_key = statuses.iter().find(|it| it["signatures"] == true);
+    let signer = wants_key.map(|it| signer(arguments, it["region"].as_str().unwrap_or_default()));
+    let change =
+        Change { arguments, is_add: arguments.add.is_some(), id, signer: signer.transpose()? };
+    let answers: Vec<_> = thread::scope(|scope| {
+        let change = &change;
+        let asking: Vec<_> = (0..groups).map(|it| scope.spawn(move || change.ask(it))).collect();
+        asking.into_iter().map(|it| it.join().expect("asking does not panic")).collect()
+    });
+    let (mut left, mut is_refused) = (Vec::new(), false);
+    for (group, answer) in answers.into_iter().enumerate() {
+        if let Err(failure) = answer.and_then(|it| change.report(it)) {
+            is_refused |= matches!(failure, Failure::Configuration(_));
+            left.push(if groups > 1 {
+                format!("group {group}: {failure}")
+            } else {
+                failure.to_string()
+            });
         }
+    }
+    match left.join("\n  ") {
+        left if left.is_empty() => Ok(()),
+        left if is_refused => Err(Failure::Configuration(left)),
+        left => Err(Failure::NoAnswer(left)),
+    }
+}
+
+impl Change<'_> {
+    /// The answer of one group's leader.
+    fn ask(&self, group: usize) -> Result<Value, Failure> {
+        let verb = if self.is_add { "add" } else { "remove" };
+        let path = format!("/ringleader/members?{verb}={}&group={group}", self.id);
+        let deadline = Instant::now() + RETRY_FOR;
+        loop {
+            let answer = self.ask_leader(&path)?;
+            if answer["retry"] != true || Instant::now() >= deadline {
+                return Ok(answer);
+            }
+            thread::sleep(RETRY_DELAY);
+        }
+    }
+
+    fn ask_leader(&self, path: &str) -> Result<Value, Failure> {
+        let Arguments { endpoint: endpoints, trust, .. } = self.arguments;
+        let mut silent = Vec::new();
+        for at in endpoints {
+            match endpoint::exchange(at, (Method::POST, path), TIMEOUT, trust, self.signer.as_ref())
+            {
+                Ok((_, answer)) if answer["outcome"] != "not leader" => return Ok(answer),
+                Ok((_, answer)) => silent.push(match answer["leader"].as_u64() {
+                    Some(leader) => format!("{at} does not lead (node {leader} does)"),
+                    None => format!("{at} does not lead"),
+                }),
+                Err(error) => silent.push(format!("{at}: {error}")),
+            }
+        }
+        Err(Failure::NoAnswer(format!("no leader answered: {}", silent.join(", "))))
+    }
+
+    fn report(&self, mut answer: Value) -> Result<(), Failure> {
+        // Only a leader that has considered the change lists its members beside a refusal.
+        let is_member = answer["members"].as_array().map(|all| all.contains(&self.id.into()));
+        let is_so_already = answer["outcome"] == "refused"
+            && answer["retry"] != true
+            && is_member == Some(self.is_add);
+        if is_so_already {
+            answer["outcome"] = "done".into();
+            answer["reason"] = "it is so already".into();
+        }
+        let reason = answer["reason"].as_str().unwrap_or("unknown");
+        if self.arguments.json {
+            println!("{answer}");
+        } else if answer["outcome"] == "done" {
+            println!("done{}", if is_so_already { ": it is so already" } else { "" });
+        }
+        match answer["outcome"].as_str().unwrap_or("unknown") {
+            "done" => Ok(()),
+            "begun" => Err(Failure::NoAnswer(
+                "begun: the learner is catching up; run this again to wait for it".to_owned(),
+            )),
+            "refused" | "not understood" => Err(Failure::Configuration(reason.to_owned())),
+            other => Err(Failure::NoAnswer(format!("the leader answered: {other}"))),
+        }
+    }
+}
+
+/// The key to sign with, from where AWS's own tools would take it.
+fn signer(arguments: &Arguments, region: &str) -> Result<Signer, Failure> {
+    let variable = |name| env::var(name).ok().filter(|it| !it.is_empty());
+    let region = region.to_owned();
+    if let (None, Some(access_key), Some(secret_key)) =
+        (&arguments.credentials, variable("AWS_ACCESS_KEY_ID"), variable("AWS_SECRET_ACCESS_KEY"))
+    {
+        let secret = Secret { secret_key, session_token: variable("AWS_SESSION_TOKEN") };
+        return Ok(Signer { access_key, secret, region });
+    }
+    let path = (arguments.credentials.clone())
+        .or_else(|| variable("AWS_SHARED_CREDENTIALS_FILE").map(PathBuf::from))
+        .unwrap_or_else(|| env::home_dir().unwrap_or_default().join(".aws/credentials"));
+    let unusable = |why: String| {
+        Failure::Configuration(format!(
+            "the nodes take only signed requests: name a key with --credentials FILE ({}: {why})",
+            path.display()
+        ))
     };
-    // Nodes that take part in several groups do so in all of them.
-    let statuses = arguments.endpoint.iter().filter_map(|it| ask(it, &arguments.trust).ok());
-    let groups = statuses.map(|it| 1 + it["groups"].as_array().map_or(0, Vec::len)).max();
-    (0..groups.unwrap_or(1)).try_for_each(|group| change(arguments, &query, group))
-}
-
-/// Has the leader of one group change it.
-fn change(arguments: &Arguments, query: &str, group: usize) -> Result<(), Failure> {
-    let mut silent = Vec::new();
-    for endpoint in &arguments.endpoint {
-        let line = format!("POST /ringleader/members?{query}&group={group}");
-        match exchange(endpoint, &line, TIMEOUT, &arguments.trust) {
-            Ok(answer) if answer.document["outcome"] == "not leader" => {
-                silent.push(format!("{endpoint} does not lead"));
-            }
-            Ok(answer) => return report(&answer.document, arguments.json),
-            Err(error) => silent.push(format!("{endpoint}: {error}")),
-        }
-    }
-    Err(Failure::NoAnswer(format!("no leader answered: {}", silent.join(", "))))
-}
-
-fn report(answer: &Value, json: bool) -> Result<(), Failure> {
-    if json {
-        println!("{answer}");
-    }
-    let text = |name: &str| answer[name].as_str().unwrap_or("unknown").to_owned();
-    match text("outcome").as_str() {
-        "done" => {
-            if !json {
-                println!("done");
-            }
-            Ok(())
-        }
-        "begun" => {
-            let what = "begun: the new replica catches up, `ringleader status` shows the members";
-            Err(Failure::NoAnswer(what.to_owned()))
-        }
-        "refused" | "not understood" => Err(Failure::Configuration(text("reason"))),
-        other => Err(Failure::NoAnswer(format!("the leader answered: {other}"))),
-    }
+    let text = std::fs::read_to_string(&path).map_err(|error| unusable(error.to_string()))?;
+    let credentials = Credentials::parse(&text).map_err(unusable)?;
+    let found = match &arguments.profile {
+        Some(profile) => credentials.profile(profile),
+        None => credentials.profile("default").or_else(|| credentials.first()),
+    };
+    let (access_key, secret) = found.ok_or_else(|| unusable("no such profile".to_owned()))?;
+    Ok(Signer { access_key: access_key.to_owned(), secret: secret.clone(), region })
 }

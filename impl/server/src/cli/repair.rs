@@ -25,13 +25,13 @@ const RETRY_DELAY: Duration = Duration::from_millis(300);
 /// How often a long copy says how far it is.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
 
-/// Make the damaged or lost store of a node anew, from its peers.
+/// Rebuild a node's damaged or lost store from its peers.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example:
   ringleader repair --config node-2.toml && ringleader serve --config node-2.toml
 
 The node must be stopped, and a majority of its group must run without it. It keeps its id.
-Nothing of the old store is used or deleted: once the copy is whole, it moves to DATA_DIR/damaged-N.
+The old store is not deleted: once the copy is complete, it moves to DATA_DIR/damaged-N.
 A repair that was interrupted can be run again.
 Exit codes: 0 repaired, 2 configuration, 3 no peer gave a copy, 4 storage.")]
 pub(crate) struct Arguments {

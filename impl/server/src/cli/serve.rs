@@ -19,26 +19,26 @@ use tokio::sync::oneshot;
 use tokio::task::LocalSet;
 use tracing_subscriber::EnvFilter;
 
-/// Run one node of a group.
+/// Run one node of a cluster.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   ringleader serve --config node-0.toml --bootstrap   # the first start of a node
   ringleader serve --config node-0.toml               # every later one
   ringleader serve --config node-0.toml --api-address 127.0.0.1:9000
 
-`ringleader config` takes the same settings and prints what they come to.
-RINGLEADER_LOG=debug shows more. Exit codes: 0 asked to stop, 2 configuration, 4 storage.")]
+`ringleader config` takes the same settings and prints those in effect.
+RINGLEADER_LOG=debug logs more. Exit codes: 0 stopped on request, 2 configuration, 4 storage.")]
 pub(crate) struct Arguments {
     /// The node's configuration, in TOML.
     #[arg(long, value_name = "FILE")]
     config: PathBuf,
-    /// Make the node's store: for its first start only. A node that lost its store needs `repair`.
+    /// Create the node's store, at its first start only. A node that lost its store needs `repair`.
     #[arg(long)]
     bootstrap: bool,
-    /// Stop when standard input ends: when whoever started the node is gone.
+    /// Stop when standard input ends, that is, when the parent process is gone.
     #[arg(long)]
     stop_with_stdin: bool,
-    /// Have the faults that this file says: a wrong clock, a bad disk. For tests of the database
+    /// Inject the clock and disk faults that this file describes. For tests of the database
     /// only; the format is in `faults.rs`.
     #[arg(long, value_name = "FILE", hide = true)]
     inject_faults: Option<PathBuf>,

@@ -1,20 +1,11 @@
-//! `ringleader status`: asks nodes where their replicas stand.
+//! `ringleader status`: shows the state of the replicas of running nodes.
 
-use crate::config::tls;
+use super::endpoint::{self, Trust};
 use crate::exit::Failure;
 use serde_json::Value;
-use std::io::{self, Read, Write};
-use std::net::{TcpStream, ToSocketAddrs};
-use std::path::PathBuf;
-use std::time::Duration;
+use std::io;
 
-/// A node that runs answers within milliseconds.
-const TIMEOUT: Duration = Duration::from_secs(2);
-
-/// A status document has some 150 bytes.
-const ANSWER_LENGTH_MAX: u64 = 64 << 10;
-
-/// Say where the replica of a node stands.
+/// Show the role, term and log position of each replica of some nodes.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   ringleader status --endpoint http://127.0.0.1:8000
@@ -34,8 +25,11 @@ pub(crate) struct Arguments {
 }
 
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
-    let answers: Vec<(&str, io::Result<Value>)> =
-        arguments.endpoint.iter().map(|it| (it.as_str(), ask(it, &arguments.trust))).collect();
+    let answers: Vec<(&str, io::Result<Value>)> = arguments
+        .endpoint
+        .iter()
+        .map(|it| (it.as_str(), endpoint::status(it, &arguments.trust)))
+        .collect();
     if arguments.json {
         println!("{}", document(&answers));
     } else {
@@ -84,79 +78,13 @@ fn in_words(status: &Value) -> String {
     let [start, members] = ["log_start", "members"].map(field);
     let logs = status.get("log_replicas").map(|ids| format!(" (log only: {ids})"));
     let members = members + &logs.unwrap_or_default();
+    let learner = status.get("learner").map(|id| format!(", learner {id}")).unwrap_or_default();
+    let cluster = status
+        .get("feature_level")
+        .map(|level| format!(", cluster {} at feature level {level}", field("cluster")));
+    let cluster = cluster.unwrap_or_default();
     format!(
-        "node {id}  {role} in term {term}, leader {leader}, members {members}, \
-         commit {commit}, applied {applied}, log after {start} up to {last}"
+        "node {id}  {role} in term {term}, leader {leader}, members {members}{learner}, \
+         commit {commit}, applied {applied}, log after {start} up to {last}{cluster}"
     )
-}
-
-/// The status document of a node.
-pub(crate) fn ask(endpoint: &str, trust: &Trust) -> io::Result<Value> {
-    let answer = exchange(endpoint, "GET /ringleader/status", TIMEOUT, trust)?;
-    if answer.status == 200 { Ok(answer.document) } else { Err(no_node()) }
-}
-
-/// What a node answered.
-pub(crate) struct NodeAnswer {
-    pub(crate) status: u16,
-    pub(crate) document: Value,
-}
-
-fn no_node() -> io::Error {
-    io::Error::other("this is no ringleader node")
-}
-
-/// How a node is asked whose API is encrypted.
-#[derive(Debug, clap::Args)]
-pub(crate) struct Trust {
-    /// For https endpoints: the authority that signed the nodes' certificates, in PEM.
-    #[arg(long, value_name = "FILE")]
-    authority: Option<PathBuf>,
-}
-
-/// One request, of this method and path, on one connection: the answer is what comes until its end.
-pub(crate) fn exchange(
-    endpoint: &str,
-    line: &str,
-    patience: Duration,
-    trust: &Trust,
-) -> io::Result<NodeAnswer> {
-    let (scheme, authority) = endpoint.split_once("://").unwrap_or(("http", endpoint));
-    let authority = authority.trim_end_matches('/');
-    let address = authority
-        .to_socket_addrs()?
-        .next()
-        .ok_or_else(|| io::Error::other("the name has no address"))?;
-    let stream = TcpStream::connect_timeout(&address, TIMEOUT)?;
-    stream.set_read_timeout(Some(patience))?;
-    stream.set_write_timeout(Some(TIMEOUT))?;
-    let request = format!(
-        "{line} HTTP/1.1\r\nhost: {authority}\r\ncontent-length: 0\r\nconnection: close\r\n\r\n"
-    );
-    let answer = match (scheme, &trust.authority) {
-        ("http", _) => converse(stream, &request)?,
-        ("https", Some(trusted)) => {
-            let host = authority.rsplit_once(':').map_or(authority, |(host, _port)| host);
-            let host = host.trim_matches(['[', ']']);
-            converse(tls::to_node(stream, host, trusted)?, &request)?
-        }
-        ("https", None) => return Err(io::Error::other("https needs --authority FILE")),
-        _ => return Err(io::Error::other("the endpoint is neither http nor https")),
-    };
-    parsed(&answer).ok_or_else(no_node)
-}
-
-fn converse(mut stream: impl Read + Write, request: &str) -> io::Result<String> {
-    stream.write_all(request.as_bytes())?;
-    stream.flush()?;
-    let mut answer = String::new();
-    stream.take(ANSWER_LENGTH_MAX).read_to_string(&mut answer)?;
-    Ok(answer)
-}
-
-fn parsed(answer: &str) -> Option<NodeAnswer> {
-    let (head, body) = answer.split_once("\r\n\r\n")?;
-    let status = head.strip_prefix("HTTP/1.1 ")?.get(..3)?.parse().ok()?;
-    let document = serde_json::from_str(body).ok()?;
-    Some(NodeAnswer { status, document })
 }

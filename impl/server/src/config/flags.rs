@@ -12,25 +12,25 @@ use std::path::PathBuf;
     next_help_heading = "Settings (flags override the environment, which overrides the file)"
 )]
 pub(crate) struct Flags {
-    /// This node's replica.
+    /// This node's replica id.
     #[arg(long, value_name = "N", env = "RINGLEADER_ID")]
     id: Option<u8>,
-    /// Where its log and tree are.
+    /// The directory of its log and tables.
     #[arg(long, value_name = "DIRECTORY", env = "RINGLEADER_DATA_DIR")]
     data_dir: Option<PathBuf>,
-    /// Where clients are served.
+    /// The address that it listens on for clients.
     #[arg(long, value_name = "HOST:PORT", env = "RINGLEADER_API_ADDRESS")]
     api_address: Option<Address>,
-    /// Where peers connect.
+    /// The address that it listens on for other nodes.
     #[arg(long, value_name = "HOST:PORT", env = "RINGLEADER_PEER_ADDRESS")]
     peer_address: Option<Address>,
-    /// How long a follower hears from no leader before it campaigns.
+    /// How long a follower waits for a leader before it starts an election.
     #[arg(long, value_name = "MS", env = "RINGLEADER_ELECTION_TIMEOUT_MS")]
     election_timeout_ms: Option<u64>,
-    /// How often a leader speaks at least.
+    /// How often a leader sends heartbeats.
     #[arg(long, value_name = "MS", env = "RINGLEADER_HEARTBEAT_INTERVAL_MS")]
     heartbeat_interval_ms: Option<u64>,
-    /// After how many bytes of changes the state is made durable.
+    /// After how many bytes of commands the tables are flushed to disk.
     #[arg(long, value_name = "BYTES", env = "RINGLEADER_CHECKPOINT_BYTES")]
     checkpoint_bytes: Option<usize>,
     /// How many bytes of the tables' pages are kept in memory.
@@ -62,7 +62,7 @@ pub(crate) struct Flags {
     /// Over how many replication groups the tables are spread.
     #[arg(long, value_name = "N", env = "RINGLEADER_GROUPS")]
     groups: Option<u32>,
-    /// Whether a leader answers strong reads alone for a while.
+    /// Whether a leader serves strong reads under a lease, without a round of messages.
     #[arg(long, value_name = "true|false", env = "RINGLEADER_LEASE")]
     lease: Option<bool>,
 }

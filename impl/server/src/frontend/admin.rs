@@ -25,9 +25,11 @@ impl Server {
     ) -> Option<HttpResponse> {
         let groups = &self.service.groups;
         Some(match (&request.method, request.uri.path()) {
-            (&Method::GET, "/ringleader/status") => {
-                plain(StatusCode::OK, "application/json", status::of(&self.service))
-            }
+            (&Method::GET, "/ringleader/status") => plain(
+                StatusCode::OK,
+                "application/json",
+                status::of(&self.service, self.verifier.is_some()),
+            ),
             (&Method::GET, "/metrics") => {
                 let text = self.metrics.text(&groups.statuses());
                 plain(StatusCode::OK, "text/plain; version=0.0.4", text)

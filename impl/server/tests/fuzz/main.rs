@@ -18,6 +18,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+mod extremes;
 mod grammar;
 mod mutation;
 mod node;
@@ -365,7 +366,7 @@ fn requests_that_nobody_should_send_get_an_answer() {
     let seed = setting("RINGLEADER_FUZZ_SEED", 1);
     let nodes = usize::try_from(setting("RINGLEADER_FUZZ_NODES", 1)).expect("it is a few");
     let signed = setting("RINGLEADER_FUZZ_SIGNED", 0) > 0;
-    let mut home = Home::new(nodes, signed);
+    let mut home = Home::new(nodes, signed, "");
     let mut nodes = home.start();
     let service = Service { nodes: nodes.iter().map(|node| node.address).collect(), signed };
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();

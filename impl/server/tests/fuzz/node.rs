@@ -26,7 +26,7 @@ pub(crate) struct Home {
 
 impl Home {
     /// For so many nodes, which take any request, or only signed ones.
-    pub(crate) fn new(nodes: usize, signed: bool) -> Self {
+    pub(crate) fn new(nodes: usize, signed: bool, settings: &str) -> Self {
         let directory = tempfile::tempdir().expect("a directory can be made");
         let local = |port| SocketAddr::from((Ipv4Addr::LOCALHOST, port));
         let mut ports: Vec<SocketAddr> = Vec::new();
@@ -51,7 +51,7 @@ impl Home {
         for (id, (api, peer)) in ports.iter().zip(&peers).enumerate() {
             let config = format!(
                 "id = {id}\ndata_dir = \"{}\"\napi_address = \"{api}\"\npeer_address = \"{peer}\"\n\
-                 {}{replicas}",
+                 {}{settings}{replicas}",
                 directory.path().join(format!("node-{id}")).display(),
                 if signed { credentials.as_str() } else { "" },
             );

@@ -1,5 +1,5 @@
 //! Signs requests as an SDK does: Signature Version 4 over host, date and target (see the server's
-//! `http::signature`, of which nothing is used here).
+//! `auth::signature`, of which nothing is used here).
 
 use crate::mutation::Envelope;
 use ring::digest::{SHA256, digest};

@@ -52,6 +52,7 @@ impl Drop for Node {
 pub(crate) struct Cluster {
     directory: tempfile::TempDir,
     api_ports: Vec<u16>,
+    peer_ports: Vec<u16>,
 }
 
 impl Cluster {
@@ -74,24 +75,69 @@ impl Cluster {
             );
             std::fs::write(directory.path().join(format!("{id}.toml")), text).unwrap();
         }
-        Self { directory, api_ports }
+        Self { directory, api_ports, peer_ports }
     }
 
     pub(crate) fn path(&self, name: impl AsRef<Path>) -> PathBuf {
         self.directory.path().join(name)
     }
 
+    pub(crate) fn endpoint(&self, id: usize) -> String {
+        format!("127.0.0.1:{}", self.api_ports[id])
+    }
+
+    pub(crate) fn peer_address(&self, id: usize) -> String {
+        format!("127.0.0.1:{}", self.peer_ports[id])
+    }
+
+    /// Replaces text in a node's configuration.
+    pub(crate) fn edit(&self, id: usize, from: &str, to: &str) {
+        let path = self.path(format!("{id}.toml"));
+        let text = std::fs::read_to_string(&path).unwrap();
+        assert!(text.contains(from), "{from} is not in {text}");
+        std::fs::write(path, text.replace(from, to)).unwrap();
+    }
+
+    /// Runs the program to its end, and returns its exit code and all its output.
+    pub(crate) fn run(&self, line: &str) -> (i32, String) {
+        let output = self.command().args(line.split(' ')).output().unwrap();
+        let said = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+        (output.status.code().unwrap(), said)
+    }
+
+    /// Runs the program, and demands its exit code and some of its words.
+    pub(crate) fn expect(&self, line: &str, code: i32, words: &str) {
+        let (found, said) = self.run(line);
+        assert!(found == code && said.contains(words), "{line}: exit code {found}: {said}");
+    }
+
     /// The server binary, to be run in the cluster's directory.
     pub(crate) fn command(&self) -> Command {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_ringleader"));
-        command.current_dir(self.directory.path()).env("RINGLEADER_LOG", "warn");
+        self.command_after("true")
+    }
+
+    /// The same, after a command of the shell. It finds no AWS key of the user who runs the tests.
+    fn command_after(&self, setup: &str) -> Command {
+        let mut command = Command::new("/bin/sh");
+        command.args([
+            "-c",
+            &format!("{setup} && exec \"$0\" \"$@\""),
+            env!("CARGO_BIN_EXE_ringleader"),
+        ]);
+        command.current_dir(self.directory.path()).env_clear().env("HOME", self.directory.path());
+        command.env("RINGLEADER_LOG", "warn");
         command
     }
 
     /// Starts a node and waits until it listens.
     pub(crate) fn start(&self, id: usize, arguments: &[&str]) -> Node {
+        self.start_after("true", id, arguments)
+    }
+
+    /// The same, after a command of the shell such as `ulimit`.
+    pub(crate) fn start_after(&self, setup: &str, id: usize, arguments: &[&str]) -> Node {
         let mut node = Node(
-            self.command()
+            self.command_after(setup)
                 .args(["serve", "--stop-with-stdin", "--config", &format!("{id}.toml")])
                 .args(arguments)
                 .stdin(Stdio::piped())
@@ -129,8 +175,13 @@ impl Cluster {
         body_of(response).map_err(|error| format!("{operation} at node {id}: {error}"))
     }
 
-    pub(crate) fn status(&self, id: usize) -> Result<Value, String> {
-        body_of(self.exchange(id, "GET /ringleader/status", "", ""))
+    /// Sends a request without a body, such as `GET /ringleader/status`.
+    pub(crate) fn route(&self, id: usize, line: &str) -> Result<Value, String> {
+        body_of(self.exchange(id, line, "", ""))
+    }
+
+    pub(crate) fn status(&self, id: usize) -> Value {
+        self.route(id, "GET /ringleader/status").unwrap()
     }
 
     /// Retries a request, which must be idempotent, until it succeeds: there may be no leader yet.

@@ -20,7 +20,9 @@ fn get(account: u32, is_strong: bool) -> Value {
 }
 
 fn leader(cluster: &Cluster) -> usize {
-    let leads = |id: &usize| cluster.status(*id).is_ok_and(|it| it["role"] == "leader");
+    let leads = |id: &usize| {
+        cluster.route(*id, "GET /ringleader/status").is_ok_and(|it| it["role"] == "leader")
+    };
     eventually(|| (0..3).find(leads).ok_or("no node leads".to_owned()))
 }
 

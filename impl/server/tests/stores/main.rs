@@ -3,7 +3,10 @@
 
 mod cluster;
 mod damage;
+mod identity;
+mod members;
 #[path = "../port/mod.rs"]
 mod port;
+mod process;
 mod rebuild;
 mod released;

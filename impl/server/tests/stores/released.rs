@@ -174,6 +174,25 @@ fn version_1_with_four_groups_opens_with_everything() {
     opens_with_everything("v1-groups-4");
 }
 
+#[test]
+fn version_1_gets_its_cluster_id_once_every_member_runs_this_release() {
+    let (directory, recorded) = unpack("v1-groups-4");
+    let cluster = Cluster::configure(directory, 4, &recorded.settings);
+    let _majority = [0, 1].map(|id| cluster.start(id, &[]));
+    cluster.create_table("more");
+    // The absent member may be an old node, which would skip new commands.
+    std::thread::sleep(std::time::Duration::from_millis(500));
+    for status in [0, 1].map(|id| cluster.status(id)) {
+        assert_eq!((&status["cluster"], &status["feature_level"]), (&Value::Null, &json!(1)));
+    }
+    let _last = cluster.start(2, &[]);
+    let id = crate::identity::id_at(&cluster, 0);
+    for node in NODES {
+        assert_eq!(crate::identity::id_at(&cluster, node), id);
+        assert_eq!(cluster.status(node)["feature_level"], 2);
+    }
+}
+
 /// Otherwise the tests above would read only trees, or only logs.
 #[test]
 fn each_fixture_has_a_checkpoint_and_a_log_tail_in_each_group() {

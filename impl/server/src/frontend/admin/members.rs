@@ -1,4 +1,4 @@
-//! `POST /ringleader/members?add=3`: changes who takes part in the group; `&group=1` names another one than
+//! `POST /ringleader/members?add=3`: changes the members of a group. `&group=1` names another group than
 //! group 0.
 
 use crate::service::groups::Groups;
@@ -26,8 +26,9 @@ struct Document {
     reason: Option<String>,
     /// Who leads, as far as this node knows.
     leader: Option<u8>,
-    /// The members of the group, as far as this node knows.
-    members: Vec<u8>,
+    /// The members, if the leader refused the change.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    members: Option<Vec<u8>>,
     /// Whether a refusal will pass by itself.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     retry: bool,
@@ -47,7 +48,7 @@ pub(super) async fn answer(
         outcome,
         reason,
         leader: node.status().leader.map(|it| it.0),
-        members: node.status().voters.iter().map(|it| it.0).collect(),
+        members: None,
         retry: false,
     };
     let (status, document) = if let Err(reason) = authorized {
@@ -61,10 +62,12 @@ pub(super) async fn answer(
                 (StatusCode::MISDIRECTED_REQUEST, document("not leader", None))
             }
             Ok(ChangeOutcome::Refused(why)) => {
+                let members = matches!(why, Refusal::Change(_))
+                    .then(|| node.status().voters.iter().map(|it| it.0).collect());
                 let retry = matches!(why, Refusal::Change(it) if it != ChangeRefusal::NoChange);
                 (
                     StatusCode::CONFLICT,
-                    Document { retry, ..document("refused", Some(why.to_string())) },
+                    Document { members, retry, ..document("refused", Some(why.to_string())) },
                 )
             }
             Ok(ChangeOutcome::Unknown) => {

@@ -44,9 +44,11 @@ struct NodeDocument {
     feature_level: FeatureLevel,
     supported_feature_level: FeatureLevel,
     region: String,
+    /// Whether requests must be signed.
+    signatures: bool,
 }
 
-pub(super) fn of(service: &Service) -> String {
+pub(super) fn of(service: &Service, signatures: bool) -> String {
     let mut documents = service.groups.all().iter().map(document_of);
     let first = documents.next().expect("a node takes part in a group");
     let faults = service.faults.as_ref().map(|it| it.toll());
@@ -56,6 +58,7 @@ pub(super) fn of(service: &Service) -> String {
         feature_level: identity.level,
         supported_feature_level: FeatureLevel::SUPPORTED,
         region: service.place.region.clone(),
+        signatures,
     });
     let document = StatusDocument { node, faults, groups: documents.collect(), ..first };
     serde_json::to_string(&document).expect("numbers and names are JSON")

@@ -1,5 +1,5 @@
-//! What is left of a replica that stopped because an invariant is broken: a file with what its machine was
-//! told last. And the test that such a recording is faithful.
+//! Writes the flight recording of a replica that halted on a broken invariant, and checks that a recording
+//! replays to the same state.
 
 use ringleader_replica::{Replica, ReplicatedState};
 use ringleader_wire::recording::{self, Recording};
@@ -13,9 +13,9 @@ pub(crate) fn keep(path: &Path, recording: Recording) {
     let path = path.to_owned();
     tokio::task::spawn_blocking(move || match write(&path, &recording) {
         Ok(()) => {
-            tracing::error!(file = %path.display(), "`ringleader flight` tells what led to it");
+            tracing::error!(file = %path.display(), "wrote a crash dump: replay it with `ringleader flight`");
         }
-        Err(error) => tracing::error!(%error, "what led to it cannot be written"),
+        Err(error) => tracing::error!(%error, "cannot write the crash dump"),
     });
 }
 
@@ -30,10 +30,13 @@ fn write(path: &Path, recording: &Recording) -> io::Result<()> {
     fs::rename(&unfinished, path)
 }
 
-/// Replays the recording of a replica that stops. The harness looks for both messages in the log.
+/// Replays the recording of a replica that stops. The harness looks for both messages in the log, the
+/// first under this target.
 pub(crate) fn replay<S: ReplicatedState>(replica: &Replica<S>) {
     match replica.replay_flight() {
-        Ok(inputs) => tracing::info!(inputs, "flight replay is equal"),
+        Ok(inputs) => {
+            tracing::info!(target: "ringleader_node::evidence", inputs, "flight replay is equal")
+        }
         Err(deviation) => panic!("FLIGHT-1: flight replay differs: {deviation}"),
     }
 }

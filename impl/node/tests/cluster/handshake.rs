@@ -1,0 +1,124 @@
+//! Nodes that know their cluster, beside nodes of feature level 1, which know no handshake.
+
+use crate::list::append;
+use crate::{Clock, Group, Node, on_one_thread};
+use ringleader_core::ids::ReplicaId;
+use ringleader_node::{Cluster, Outcome};
+use ringleader_replica::Role;
+use ringleader_wire::cluster::{ClusterId, FeatureLevel, Identity};
+use std::time::Duration;
+use tokio::net::TcpStream;
+use tokio::time::sleep;
+
+const TIMEOUT: Duration = Duration::from_millis(100);
+
+fn at(level: FeatureLevel) -> Cluster {
+    Cluster::new(Identity::new(None, level), None)
+}
+
+fn raised() -> Identity {
+    Identity::new(Some(ClusterId::from_bytes([7; 16])), FeatureLevel::SECOND)
+}
+
+async fn start(group: &mut Group, id: u8, cluster: Option<&Cluster>) -> Node {
+    group.cluster = cluster.cloned();
+    group.start(ReplicaId(id)).await
+}
+
+async fn until(mut holds: impl FnMut() -> bool) {
+    while !holds() {
+        sleep(Duration::from_millis(5)).await;
+    }
+}
+
+async fn write(node: &Node) {
+    while !matches!(node.handle.write(append(7)).await, Outcome::Done(_)) {}
+}
+
+fn is_supported(cluster: &Cluster, peers: &[u8]) -> bool {
+    cluster.is_supported_by(peers.iter().copied().map(ReplicaId).collect(), FeatureLevel::SECOND)
+}
+
+#[test]
+fn an_old_node_takes_part_until_the_level_is_raised() {
+    on_one_thread(Clock::Real, async {
+        let mut group = Group::new(TIMEOUT).await;
+        let (first, second) = (at(FeatureLevel::FIRST), at(FeatureLevel::FIRST));
+        // Two of three run, so nothing commits without both. Each leads, and each forwards.
+        let (new, old) =
+            (start(&mut group, 0, Some(&first)).await, start(&mut group, 2, None).await);
+        for (leader, follower) in [(&new, &old), (&old, &new)] {
+            write(follower).await;
+            while leader.handle.status().role != Role::Leader {
+                follower.handle.hand_over().await;
+                write(follower).await;
+            }
+        }
+        let _other = start(&mut group, 1, Some(&second)).await;
+        sleep(3 * TIMEOUT).await;
+        assert!(!is_supported(&first, &[1]), "an old node is connected, member or not");
+
+        assert!(first.learn(raised()));
+        until(|| second.identity() == raised() && is_supported(&first, &[1])).await;
+        assert!(!is_supported(&first, &[1, 2]));
+        sleep(3 * TIMEOUT).await;
+        write(&new).await;
+        sleep(3 * TIMEOUT).await;
+        assert!(old.handle.status().commit < new.handle.status().commit, "it hears nothing");
+    });
+}
+
+#[test]
+fn a_new_store_does_not_raise_the_level_of_an_old_cluster() {
+    on_one_thread(Clock::Real, async {
+        let mut group = Group::new(TIMEOUT).await;
+        let (upgraded, fresh) = (at(FeatureLevel::FIRST), at(FeatureLevel::SECOND));
+        let member = start(&mut group, 0, Some(&upgraded)).await;
+        let _late_founder = start(&mut group, 1, Some(&fresh)).await;
+        until(|| is_supported(&upgraded, &[1])).await;
+        sleep(5 * TIMEOUT).await;
+        assert_eq!(upgraded.identity().level, FeatureLevel::FIRST);
+        assert_eq!(member.handle.status().leader, None);
+        assert!(upgraded.learn(raised()));
+        write(&member).await;
+        assert_eq!(fresh.identity(), raised());
+    });
+}
+
+#[test]
+fn a_node_with_a_secret_refuses_one_that_knows_no_handshake() {
+    on_one_thread(Clock::Real, async {
+        let mut group = Group::new(TIMEOUT).await;
+        let cluster = Cluster::new(Identity::new(None, FeatureLevel::FIRST), Some(b"secret"));
+        let guarded = start(&mut group, 0, Some(&cluster)).await;
+        let old = [start(&mut group, 1, None).await, start(&mut group, 2, None).await];
+        write(&old[0]).await;
+        sleep(3 * TIMEOUT).await;
+        assert_eq!(guarded.handle.status().last.0, 0);
+    });
+}
+
+#[test]
+fn silent_strangers_do_not_keep_a_peer_out() {
+    on_one_thread(Clock::Real, async {
+        let mut group = Group::new(TIMEOUT).await;
+        let besieged = start(&mut group, 0, Some(&at(FeatureLevel::SECOND))).await;
+        let address = group.addresses[&ReplicaId(0)].clone();
+        let siege = async {
+            let mut silent = std::collections::VecDeque::new();
+            loop {
+                silent.push_front(TcpStream::connect(&address).await.unwrap());
+                silent.truncate(200);
+                if silent.len() >= 100 {
+                    sleep(Duration::from_millis(20)).await;
+                }
+            }
+        };
+        let join = async {
+            sleep(3 * TIMEOUT).await;
+            let _peer = start(&mut group, 1, Some(&at(FeatureLevel::SECOND))).await;
+            write(&besieged).await;
+        };
+        tokio::select! { () = siege => {} () = join => {} }
+    });
+}

@@ -1,0 +1,102 @@
+//! One HTTP request to a node's API address, for the subcommands that talk to running nodes.
+
+use crate::auth::credentials::Secret;
+use crate::auth::signature;
+use crate::config::tls::{self, host_of};
+use crate::service::unix_ms;
+use hyper::header::HOST;
+use hyper::{Method, Request};
+use serde_json::Value;
+use std::io::{self, Read, Write};
+use std::net::{TcpStream, ToSocketAddrs};
+use std::path::PathBuf;
+use std::time::Duration;
+
+/// A running node accepts a connection and reports its status within milliseconds.
+const TIMEOUT: Duration = Duration::from_secs(2);
+
+/// A status document has some 200 bytes for each group.
+const ANSWER_LENGTH_MAX: u64 = 64 << 10;
+
+/// How to reach a node whose API is encrypted.
+#[derive(Debug, clap::Args)]
+pub(super) struct Trust {
+    /// For https endpoints: the authority that signed the nodes' certificates, in PEM.
+    #[arg(long, value_name = "FILE")]
+    authority: Option<PathBuf>,
+}
+
+/// What signs a request.
+pub(super) struct Signer {
+    pub(super) access_key: String,
+    pub(super) secret: Secret,
+    pub(super) region: String,
+}
+
+/// The status document of a node.
+pub(super) fn status(endpoint: &str, trust: &Trust) -> io::Result<Value> {
+    match exchange(endpoint, (Method::GET, "/ringleader/status"), TIMEOUT, trust, None)? {
+        (200, document) => Ok(document),
+        _ => Err(no_node()),
+    }
+}
+
+fn no_node() -> io::Error {
+    io::Error::other("this is no ringleader node")
+}
+
+/// Sends one request without a body, and returns the status and the JSON document of its answer.
+pub(super) fn exchange(
+    endpoint: &str,
+    (method, path): (Method, &str),
+    timeout: Duration,
+    trust: &Trust,
+    signer: Option<&Signer>,
+) -> io::Result<(u16, Value)> {
+    let (scheme, authority) = endpoint.split_once("://").unwrap_or(("http", endpoint));
+    let authority = authority.trim_end_matches('/');
+    let request = Request::builder().method(method).uri(path).header(HOST, authority).body(());
+    let (mut request, ()) = request.map_err(io::Error::other)?.into_parts();
+    if let Some(Signer { access_key, secret, region }) = signer {
+        signature::sign(&mut request, (access_key, secret), region, unix_ms() / 1_000)
+            .map_err(io::Error::other)?;
+    }
+    let mut bytes = format!("{} {path} HTTP/1.1\r\n", request.method).into_bytes();
+    for (name, value) in &request.headers {
+        bytes.extend([name.as_ref(), b": ".as_slice(), value.as_bytes(), b"\r\n"].concat());
+    }
+    bytes.extend(b"content-length: 0\r\nconnection: close\r\n\r\n");
+    let stream = connect(authority)?;
+    stream.set_read_timeout(Some(timeout))?;
+    stream.set_write_timeout(Some(TIMEOUT))?;
+    let answer = match (scheme, &trust.authority) {
+        ("http", _) => send(stream, &bytes)?,
+        ("https", Some(trusted)) => {
+            send(tls::to_node(stream, host_of(authority), trusted)?, &bytes)?
+        }
+        ("https", None) => return Err(io::Error::other("https needs --authority FILE")),
+        _ => return Err(io::Error::other("the endpoint is neither http nor https")),
+    };
+    parsed(&answer).ok_or_else(no_node)
+}
+
+/// Tries each address of the host: a node on `localhost` listens on only one of them.
+fn connect(authority: &str) -> io::Result<TcpStream> {
+    let mut stream = Err(io::Error::other("the name has no address"));
+    for address in authority.to_socket_addrs()? {
+        stream = stream.or_else(|_| TcpStream::connect_timeout(&address, TIMEOUT));
+    }
+    stream
+}
+
+fn send(mut stream: impl Read + Write, request: &[u8]) -> io::Result<String> {
+    stream.write_all(request)?;
+    stream.flush()?;
+    io::read_to_string(stream.take(ANSWER_LENGTH_MAX))
+}
+
+fn parsed(answer: &str) -> Option<(u16, Value)> {
+    let (head, body) = answer.split_once("\r\n\r\n")?;
+    let status = head.strip_prefix("HTTP/1.1 ")?.get(..3)?.parse().ok()?;
+    Some((status, serde_json::from_str(body).ok()?))
+}

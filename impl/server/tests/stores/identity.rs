@@ -1,0 +1,123 @@
+//! Nodes know their cluster: a wrong address or a missing secret lets nobody in.
+
+use crate::cluster::{Cluster, Node, eventually};
+use serde_json::{Value, json};
+
+fn fresh(settings: &str) -> Cluster {
+    Cluster::configure(tempfile::tempdir().unwrap(), 3, settings)
+}
+
+fn bootstrap(cluster: &Cluster) -> [Node; 3] {
+    [0, 1, 2].map(|id| cluster.start(id, &["--bootstrap"]))
+}
+
+/// The cluster id of a node, once it has stored one.
+pub(crate) fn id_at(cluster: &Cluster, node: usize) -> String {
+    eventually(|| {
+        let marker = std::fs::read_to_string(cluster.path(format!("data-{node}/node.toml")));
+        let marker: toml::Table = marker.unwrap().parse().unwrap();
+        let id = marker.get("cluster").and_then(|it| it.as_str()).map(str::to_owned);
+        id.ok_or_else(|| format!("node {node} has no cluster id: {}", cluster.log(node)))
+    })
+}
+
+fn put(cluster: &Cluster, key: &str) {
+    cluster.create_table("songs");
+    cluster.call(0, "PutItem", &json!({"TableName": "songs", "Item": {"id": {"S": key}}}));
+}
+
+/// The items that this very node holds, once it holds any.
+fn items_at(cluster: &Cluster, node: usize) -> Value {
+    eventually(|| {
+        let page = cluster.ask(node, "Scan", &json!({"TableName": "songs"}))?;
+        if page["Count"] == 0 { Err("no items".to_owned()) } else { Ok(page["Items"].clone()) }
+    })
+}
+
+#[test]
+fn a_wrong_address_does_not_join_two_clusters() {
+    let (ours, theirs) = (fresh(""), fresh(""));
+    for node in [0, 1] {
+        theirs.edit(node, &theirs.peer_address(2), &ours.peer_address(2));
+    }
+    // Both start at once, so the first connections are made before either has an id.
+    let _theirs = [0, 1].map(|id| theirs.start(id, &["--bootstrap"]));
+    let _ours = [2, 1, 0].map(|id| ours.start(id, &["--bootstrap"]));
+    put(&theirs, "theirs");
+    put(&ours, "ours");
+    assert_eq!(items_at(&ours, 2), json!([{"id": {"S": "ours"}}]));
+    assert_eq!([1, 2].map(|node| id_at(&ours, node)), [(); 2].map(|()| id_at(&ours, 0)));
+    assert_ne!(id_at(&ours, 0), id_at(&theirs, 0));
+    // They try again five times a second.
+    std::thread::sleep(std::time::Duration::from_secs(1));
+    let warnings = |log: String| log.matches("belong to different clusters").count();
+    let both = || (warnings(ours.log(2)), warnings(theirs.log(0)));
+    eventually(|| if both() == (2, 1) { Ok(()) } else { Err(ours.log(2) + &theirs.log(0)) });
+}
+
+#[test]
+fn a_repair_copies_from_its_own_cluster_only() {
+    let (ours, theirs) = (fresh(""), fresh(""));
+    let (_theirs, [_first, _second, last]) = (bootstrap(&theirs), bootstrap(&ours));
+    put(&theirs, "theirs");
+    put(&ours, "ours");
+    let [_, _, id] = [0, 1, 2].map(|node| (id_at(&theirs, node), id_at(&ours, node)).1);
+    drop(last);
+    let swap = |from: &Cluster, to: &Cluster, peer| {
+        ours.edit(2, &from.peer_address(peer), &to.peer_address(peer));
+    };
+    swap(&ours, &theirs, 0);
+    swap(&ours, &theirs, 1);
+    ours.expect("repair --config 2.toml --wait 0", 3, "belong to different clusters");
+    // Without its store the node does not know its cluster, but its two peers disagree.
+    swap(&theirs, &ours, 1);
+    std::fs::remove_dir_all(ours.path("data-2")).unwrap();
+    ours.expect("repair --config 2.toml", 2, "nodes 0 and 1 belong to different clusters");
+    swap(&theirs, &ours, 0);
+    ours.expect("repair --config 2.toml", 0, "is repaired");
+    assert_eq!(id_at(&ours, 2), id);
+    let _last = ours.start(2, &[]);
+    assert_eq!(items_at(&ours, 2), json!([{"id": {"S": "ours"}}]));
+}
+
+#[test]
+fn a_log_replica_learns_the_id_from_its_peers() {
+    let cluster = fresh("log_replicas = [2]");
+    let _nodes = bootstrap(&cluster);
+    assert_eq!(id_at(&cluster, 2), id_at(&cluster, 0));
+}
+
+#[test]
+fn peers_and_repairs_must_have_the_secret() {
+    const SETTING: &str = "peer_secret_file = \"secret\"";
+    let cluster = fresh(SETTING);
+    std::fs::write(cluster.path("secret"), "short\n").unwrap();
+    cluster.expect("config check --config 0.toml", 2, "a secret has at least 16 bytes");
+    std::fs::write(cluster.path("secret"), "the secret of this cluster\n").unwrap();
+    std::fs::write(cluster.path("other"), "the secret of another cluster\n").unwrap();
+    let _nodes = [0, 1].map(|id| cluster.start(id, &["--bootstrap"]));
+    put(&cluster, "ours");
+    let stranger = cluster.start(2, &["--bootstrap", "--peer-secret-file", "other"]);
+    let refused = |node| cluster.log(node).contains("do not have the same peer secret");
+    eventually(|| if refused(0) && refused(2) { Ok(()) } else { Err(cluster.log(2)) });
+    assert_eq!(cluster.status(2)["last"], 0);
+    drop(stranger);
+    cluster.edit(2, SETTING, "");
+    for flags in ["", " --peer-secret-file other"] {
+        cluster.expect(&format!("repair --config 2.toml --wait 0{flags}"), 3, "same peer secret");
+    }
+    // As an editor on Windows saves it.
+    std::fs::write(cluster.path("other"), "\u{feff}the secret of this cluster\r\n").unwrap();
+    cluster.expect("repair --config 2.toml --peer-secret-file other", 0, "is repaired");
+    let _third = cluster.start(2, &["--peer-secret-file", "other"]);
+    assert_eq!(items_at(&cluster, 2), json!([{"id": {"S": "ours"}}]));
+}
+
+#[test]
+fn credentials_without_a_secret_start_with_a_warning() {
+    let cluster = fresh("credentials = \"keys\"");
+    std::fs::write(cluster.path("keys"), crate::members::KEYS).unwrap();
+    cluster.expect("config check --config 0.toml", 0, "THE PEER PORT IS NOT PROTECTED");
+    let _node = cluster.start(0, &["--bootstrap"]);
+    assert!(cluster.log(0).contains("THE PEER PORT IS NOT PROTECTED"));
+}
