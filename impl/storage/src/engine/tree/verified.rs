@@ -4,7 +4,7 @@
 //! much of what can happen later, but not everything: a damaged key or branch page makes a lookup miss,
 //! so that no value is read, and a flush would copy such a page and give it a valid checksum.
 //!
-//! This backend therefore keeps a CRC-32C of each block in memory, 1 MiB per GiB of file, and compares
+//! This backend therefore keeps a CRC-32 of each block in memory, 1 MiB per GiB of file, and compares
 //! it on every read from the disk. It learns the checksum when it writes the block, or else at the first
 //! read. For a page in use, that first read belongs to the verification at open.
 
@@ -56,8 +56,9 @@ fn in_memory(offset: u64) -> usize {
 fn blocks(offset: u64, bytes: &[u8]) -> impl Iterator<Item = (usize, u32)> {
     let offset = in_memory(offset);
     let (head, rest) = bytes.split_at(bytes.len().min(offset.next_multiple_of(BLOCK) - offset));
+    // These checksums are never stored, and `crc32fast` is faster than `crc32c` on a whole block.
     let checksum = |part: &[u8]| match part.len() {
-        BLOCK => crc32c::crc32c(part).max(UNKNOWN + 1),
+        BLOCK => crc32fast::hash(part).max(UNKNOWN + 1),
         _ => UNKNOWN,
     };
     (offset / BLOCK..).zip(head.chunks(BLOCK).chain(rest.chunks(BLOCK)).map(checksum))
