@@ -11,7 +11,8 @@ mod status;
 
 use crate::exit::Failure;
 use clap::{CommandFactory, Parser, Subcommand};
-use std::io::Write as _;
+use std::io::{self, IsTerminal, Write as _};
+use tracing_subscriber::EnvFilter;
 
 #[derive(Debug, Parser)]
 #[command(name = "ringleader", version, arg_required_else_help = true)]
@@ -46,7 +47,9 @@ enum Command {
 
 /// Runs the subcommand that the arguments name.
 pub(crate) fn run() -> Result<(), Failure> {
-    match Arguments::parse().command {
+    let command = Arguments::parse().command;
+    start_log(if matches!(command, Command::Serve(_)) { "info" } else { "warn" });
+    match command {
         Command::Serve(arguments) => serve::run(&arguments),
         Command::Dev(arguments) => dev::run(&arguments),
         Command::Config(arguments) => config::run(&arguments),
@@ -58,8 +61,18 @@ pub(crate) fn run() -> Result<(), Failure> {
             let mut script = Vec::new();
             clap_complete::generate(shell, &mut Arguments::command(), "ringleader", &mut script);
             // Whoever reads may have seen enough.
-            let _ = std::io::stdout().write_all(&script);
+            let _ = io::stdout().write_all(&script);
             Ok(())
         }
     }
+}
+
+/// Logs to standard error, at this level unless `RINGLEADER_LOG` names another.
+fn start_log(level: &str) {
+    let filter = EnvFilter::try_from_env("RINGLEADER_LOG");
+    tracing_subscriber::fmt()
+        .with_env_filter(filter.unwrap_or_else(|_| EnvFilter::new(level)))
+        .with_writer(io::stderr)
+        .with_ansi(io::stderr().is_terminal())
+        .init();
 }

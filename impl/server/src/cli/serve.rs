@@ -9,7 +9,7 @@ use crate::store::{Start, Store};
 use crate::{frontend, node, process};
 use ringleader_replica::flight::Replay;
 use std::convert::Infallible;
-use std::io::{self, IsTerminal, Write as _};
+use std::io::{self, Write as _};
 use std::mem::ManuallyDrop;
 use std::path::PathBuf;
 use tokio::io::AsyncReadExt;
@@ -17,7 +17,6 @@ use tokio::net::TcpListener;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::oneshot;
 use tokio::task::LocalSet;
-use tracing_subscriber::EnvFilter;
 
 /// Run one node of a cluster.
 #[derive(Debug, clap::Args)]
@@ -51,7 +50,6 @@ pub(crate) struct Arguments {
 }
 
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
-    start_log();
     let config = Config::load(&arguments.config, &arguments.flags)?;
     // Dropped by a panic, it would wait for the read of standard input, and the process would stay.
     let runtime = ManuallyDrop::new(runtime()?);
@@ -68,15 +66,6 @@ pub(crate) fn runtime() -> Result<tokio::runtime::Runtime, Failure> {
         .enable_all()
         .build()
         .map_err(|error| Failure::Configuration(format!("cannot start a runtime: {error}")))
-}
-
-fn start_log() {
-    let filter = EnvFilter::try_from_env("RINGLEADER_LOG");
-    tracing_subscriber::fmt()
-        .with_env_filter(filter.unwrap_or_else(|_| EnvFilter::new("info")))
-        .with_writer(io::stderr)
-        .with_ansi(io::stderr().is_terminal())
-        .init();
 }
 
 async fn serve(arguments: &Arguments, config: &Config) -> Result<(), Failure> {
