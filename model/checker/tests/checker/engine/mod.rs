@@ -78,7 +78,7 @@ fn counts_what_stateright_counts() {
 /// and judges them alike. With slow disks and a crash, with four nodes, with clocks; without symmetry with chores
 /// and with transfers; and with the other protocols.
 #[test]
-fn a_desk_takes_the_steps_that_the_world_defines() {
+fn a_worker_takes_the_steps_that_the_world_defines() {
     for name in ["crash", "even", "conflicts", "lease", "evidence", "snapshot-slow", "transfer"] {
         compare_steps(&entry(name));
     }
