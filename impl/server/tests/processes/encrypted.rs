@@ -1,7 +1,6 @@
 //! Nodes as processes that encrypt what clients say, and what they say to each other.
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
-mod port;
+use crate::port;
 
 use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair};
 use std::fmt::Write as _;

@@ -1,12 +1,16 @@
-//! Data directories under real server processes: those that earlier releases wrote, and damaged ones.
+//! The `ringleader` program as real processes: its command line, its clusters, and their data directories.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod cluster;
+mod command_line;
 mod damage;
+mod dev;
+mod encrypted;
 mod identity;
+mod machine;
 mod members;
 #[path = "../port/mod.rs"]
 mod port;
-mod process;
 mod rebuild;
 mod released;
+mod replacement;

@@ -37,7 +37,7 @@ struct Read {
 }
 
 fn unpack(fixture: &str) -> (tempfile::TempDir, Recorded) {
-    let fixtures = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/stores/fixtures");
+    let fixtures = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/processes/fixtures");
     let directory = tempfile::tempdir().unwrap();
     let mut tar = Command::new("tar");
     tar.arg("-xzf").arg(fixtures.join(format!("{fixture}.tar.gz"))).current_dir(directory.path());

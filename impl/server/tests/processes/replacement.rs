@@ -1,9 +1,8 @@
 //! Nodes as processes: their logs stay short under load, and a node whose disk is lost is replaced by
 //! a new one, which gets the state instead of a log that nobody has any more; or it is repaired;
 //! or a log replica stands in.
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
-mod port;
+use crate::port;
 
 use ringleader_client::Outcome;
 use rustix::process::{Pid, Signal, kill_process};

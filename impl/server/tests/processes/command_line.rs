@@ -1,7 +1,6 @@
 //! What the binary says to who misuses it: one line, and the exit code that says whose fault it is.
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
-mod port;
+use crate::port;
 
 use std::net::TcpListener;
 use std::path::Path;
