@@ -1,9 +1,8 @@
-//! The host of one replica: everything that the machine of the core asks of its driver, in a process
-//! that Maelstrom cuts off but never kills.
+//! The driver of one replica, for a process that Maelstrom partitions but never kills.
 //!
-//! So memory is as good as a disk here: a write is durable when it has been carried out, and what waits
-//! for it may go on at once. Whoever writes to a real disk reports [`Input::Persisted`] when the sync
-//! returns, and holds back until then whatever names a later I/O in `after`.
+//! Memory therefore serves as the disk: a write is durable as soon as it is carried out. A driver with a
+//! real disk must report [`Input::Persisted`] when the sync returns, and until then hold back every
+//! effect whose `after` names that I/O or a later one.
 
 use crate::store::{Answer, Command, Store};
 use ringleader_core::group::{
@@ -17,12 +16,12 @@ use std::collections::{BTreeMap, VecDeque};
 use std::hash::{BuildHasher, RandomState};
 use std::time::{Duration, Instant};
 
-/// What a replica wants done outside.
+/// What the replica needs its node to do.
 #[derive(Debug)]
 pub(crate) enum Action {
     /// Hand this to the network.
     Send { to: ReplicaId, message: Message<Command> },
-    /// A write has ended in the store.
+    /// The store has applied a write.
     Written { id: RequestId, answer: Answer },
     /// A read may be answered from the store as it is now.
     Readable { id: RequestId },
@@ -32,7 +31,7 @@ pub(crate) enum Action {
     Halt { invariant: &'static str },
 }
 
-/// One replica and what it stands on.
+/// One replica, its log and its store.
 pub(crate) struct Host {
     group: Group<Command>,
     effects: Effects<Group<Command>>,
@@ -73,12 +72,12 @@ impl Host {
         host
     }
 
-    /// Who leads, as far as this replica knows.
+    /// The leader, if this replica knows it.
     pub(crate) fn leader(&self) -> Option<ReplicaId> {
         self.group.leader()
     }
 
-    /// A peer has said something.
+    /// Handles a peer's message.
     pub(crate) fn receive(
         &mut self,
         from: ReplicaId,
@@ -88,7 +87,7 @@ impl Host {
         self.feed(Input::Receive { from, message }, actions);
     }
 
-    /// Somebody asks for something; the answer is among the actions, now or later.
+    /// Handles a client request. The answer appears among the actions, now or later.
     pub(crate) fn request(
         &mut self,
         id: RequestId,
@@ -98,13 +97,13 @@ impl Host {
         self.feed(Input::Request { id, request }, actions);
     }
 
-    /// How long until a timer has to fire.
-    pub(crate) fn patience(&self) -> Duration {
+    /// The time until the next timer is due.
+    pub(crate) fn until_next_timer(&self) -> Duration {
         let next = self.timers.values().min();
         next.map_or(Duration::MAX, |at| at.saturating_duration_since(Instant::now()))
     }
 
-    /// Fires the timers whose time has come.
+    /// Fires the timers that are due.
     pub(crate) fn fire(&mut self, actions: &mut Vec<Action>) {
         let now = Instant::now();
         let due = self.timers.iter().filter(|(_, at)| **at <= now);
@@ -124,7 +123,7 @@ impl Host {
         self.group.step(now, input, &mut self.effects);
     }
 
-    /// Carries out all effects in order, and tells the machine what came of them, until it is content.
+    /// Carries out all effects in order and feeds the results back, until no effect is left.
     fn carry_out(&mut self, actions: &mut Vec<Action>) {
         let mut told = VecDeque::new();
         loop {
@@ -164,7 +163,7 @@ impl Host {
                 self.log.truncate(place(after));
                 self.log.extend(entries);
             }
-            // The ballot need not survive the process, and this log is never trimmed.
+            // The hard state need not outlive the process, and this log is never trimmed.
             Write::Ballot { .. } | Write::Trim { .. } | Write::Install { .. } => {}
         }
     }
@@ -191,7 +190,7 @@ impl Host {
             Ask::SendRange { to, term, prev, last, commit } => {
                 let entries = self.log.get(place(prev.index)..place(last.index));
                 let entries = entries.map(<[_]>::to_vec).unwrap_or_default();
-                // Otherwise the leader asks again: what was here has been replaced.
+                // Otherwise these entries were replaced, and the leader will retry.
                 if entries.last().is_some_and(|entry| entry.term == last.term) {
                     let message = Message::Append { term, prev, entries, commit };
                     actions.push(Action::Send { to, message });
@@ -225,7 +224,7 @@ fn place(index: LogIndex) -> usize {
     usize::try_from(index.0).expect("a log that fits into memory")
 }
 
-/// Times for a network that delivers within some 10 ms when it is whole.
+/// Timeouts for a network with a latency of about 10 ms.
 fn config(id: ReplicaId, size: u8) -> Config {
     const MS: u64 = 1_000;
     Config {
@@ -238,7 +237,7 @@ fn config(id: ReplicaId, size: u8) -> Config {
         inflight_entries_max: 1_024,
         at_election: AtElection::AppendNoOp,
         announce_commit: AnnounceCommit::WithNextAppend,
-        // Reads ask a majority each time: they rest on no clock.
+        // Every read takes a read-index round, so none depends on a clock.
         timing: Timing {
             evidence: Some(Tick(250 * MS)),
             quorum_timeout: Some(Tick(1_000 * MS)),

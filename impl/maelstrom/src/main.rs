@@ -1,6 +1,6 @@
-//! The replication group of the core as a node of [Maelstrom](https://github.com/jepsen-io/maelstrom),
-//! a public tool that runs nodes as processes, cuts the network between them and judges their
-//! workload `lin-kv`:
+//! The replication group of the core as a node of
+//! [Maelstrom](https://github.com/jepsen-io/maelstrom), a public tool that runs nodes as processes,
+//! partitions their network and checks the history of its `lin-kv` workload:
 //!
 //! ```text
 //! cargo build --release -p ringleader-maelstrom
@@ -8,8 +8,8 @@
 //!     --rate 100 --concurrency 4n --nemesis partition
 //! ```
 //!
-//! It is also the smallest host that a replica can have: no other crate of the server is in it. Who
-//! embeds the core reads `host` first.
+//! It is also the smallest driver of a replica, and uses no other crate of the server. To embed the
+//! core, read `host` first.
 
 #![forbid(unsafe_code)]
 
@@ -34,34 +34,34 @@ fn main() -> ExitCode {
         }
     });
     let mut node: Option<Node> = None;
-    let mut said = Vec::new();
+    let mut outbox = Vec::new();
     loop {
         let heard = match &node {
             None => inbox.recv().map_err(|_| RecvTimeoutError::Disconnected),
-            Some(node) => inbox.recv_timeout(node.patience()),
+            Some(node) => inbox.recv_timeout(node.until_next_timer()),
         };
         match heard.map(|line| serde_json::from_str::<Envelope>(&line)) {
             Ok(Err(error)) => eprintln!("not a message: {error}"),
             Ok(Ok(envelope)) => match &mut node {
-                None => node = Node::start(&envelope, &mut said),
-                Some(node) => node.hear(envelope, &mut said),
+                None => node = Node::start(&envelope, &mut outbox),
+                Some(node) => node.hear(envelope, &mut outbox),
             },
             Err(RecvTimeoutError::Timeout) => {}
             Err(RecvTimeoutError::Disconnected) => return ExitCode::SUCCESS,
         }
         if let Some(node) = &mut node {
-            node.fire(&mut said);
+            node.fire(&mut outbox);
         }
-        if let Err(error) = speak(&mut said) {
-            eprintln!("nobody listens: {error}");
+        if let Err(error) = write_out(&mut outbox) {
+            eprintln!("cannot write to standard output: {error}");
             return ExitCode::FAILURE;
         }
     }
 }
 
-fn speak(said: &mut Vec<Envelope>) -> io::Result<()> {
+fn write_out(outbox: &mut Vec<Envelope>) -> io::Result<()> {
     let mut output = io::stdout().lock();
-    for envelope in said.drain(..) {
+    for envelope in outbox.drain(..) {
         serde_json::to_writer(&mut output, &envelope)?;
         output.write_all(b"\n")?;
     }

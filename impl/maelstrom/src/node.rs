@@ -1,7 +1,7 @@
 //! Maelstrom's messages: JSON objects with `src`, `dest` and a `body`, and its workload `lin-kv`.
 //!
-//! A node that does not lead hands a request to the leader and its answer back. What gets lost on the
-//! way is not asked again: it may have had its effect, and the client finds out by its own timeout.
+//! A follower forwards a request to the leader and relays the answer. A lost request is not
+//! retried, because it may have taken effect. The client times out instead.
 
 use crate::host::{Action, Host};
 use crate::store::{Answer, Command};
@@ -26,7 +26,7 @@ mod code {
     /// Certainly without effect.
     pub(super) const TEMPORARILY_UNAVAILABLE: u32 = 11;
     pub(super) const MALFORMED: u32 = 12;
-    /// Perhaps done, perhaps not.
+    /// The outcome is unknown.
     pub(super) const CRASH: u32 = 13;
     pub(super) const NO_KEY: u32 = 20;
     pub(super) const PRECONDITION_FAILED: u32 = 22;
@@ -35,17 +35,17 @@ mod code {
 /// A request that has not ended.
 struct Open {
     client: String,
-    /// Its number among those of the client.
+    /// The client's `msg_id`.
     asked: Value,
-    /// The node that handed it on.
+    /// The node that forwarded it.
     through: Option<String>,
     /// What a read reads.
     key: String,
-    /// The type of the answer when all went well.
+    /// The message type of a successful reply.
     done: String,
 }
 
-/// A node, once Maelstrom has said who it is.
+/// A node that has received Maelstrom's `init` message.
 pub(crate) struct Node {
     name: String,
     /// The names of all nodes, by replica.
@@ -56,8 +56,8 @@ pub(crate) struct Node {
 }
 
 impl Node {
-    /// Reads the first message, which must say who this node is, and answers it.
-    pub(crate) fn start(first: &Envelope, said: &mut Vec<Envelope>) -> Option<Self> {
+    /// Handles the first message, which must be `init`.
+    pub(crate) fn start(first: &Envelope, outbox: &mut Vec<Envelope>) -> Option<Self> {
         let body = &first.body;
         if body["type"] != "init" {
             return None;
@@ -68,60 +68,61 @@ impl Node {
         let size = u8::try_from(names.len()).ok()?;
         let id = u8::try_from(names.iter().position(|it| *it == name)?).ok()?;
         let reply = json!({"type": "init_ok", "in_reply_to": body["msg_id"]});
-        said.push(Envelope { src: name.clone(), dest: first.src.clone(), body: reply });
+        outbox.push(Envelope { src: name.clone(), dest: first.src.clone(), body: reply });
         let mut actions = Vec::new();
         let host = Host::start(ReplicaId(id), size, &mut actions);
         let mut node = Self { name, names, host, open: BTreeMap::new(), last: 0 };
-        node.carry_out(actions, said);
+        node.carry_out(actions, outbox);
         Some(node)
     }
 
-    /// How long until [`Node::fire`] has something to do.
-    pub(crate) fn patience(&self) -> Duration {
-        self.host.patience()
+    /// The time until [`Node::fire`] has something to do.
+    pub(crate) fn until_next_timer(&self) -> Duration {
+        self.host.until_next_timer()
     }
 
-    /// Fires the timers whose time has come.
-    pub(crate) fn fire(&mut self, said: &mut Vec<Envelope>) {
+    /// Fires the timers that are due.
+    pub(crate) fn fire(&mut self, outbox: &mut Vec<Envelope>) {
         let mut actions = Vec::new();
         self.host.fire(&mut actions);
-        self.carry_out(actions, said);
+        self.carry_out(actions, outbox);
     }
 
     /// Handles one message.
-    pub(crate) fn hear(&mut self, envelope: Envelope, said: &mut Vec<Envelope>) {
+    pub(crate) fn hear(&mut self, envelope: Envelope, outbox: &mut Vec<Envelope>) {
         let Envelope { src, mut body, .. } = envelope;
         let peer = self.names.iter().position(|name| *name == src);
         let peer = peer.and_then(|place| u8::try_from(place).ok()).map(ReplicaId);
         match (peer, body["type"].as_str()) {
             (Some(from), Some("group")) => {
-                // What cannot be read is a lost message.
-                if let Ok(message) = serde_json::from_value::<Message<Command>>(body["said"].take())
+                // A message that cannot be decoded counts as lost.
+                if let Ok(message) =
+                    serde_json::from_value::<Message<Command>>(body["outbox"].take())
                 {
                     let mut actions = Vec::new();
                     self.host.receive(from, message, &mut actions);
-                    self.carry_out(actions, said);
+                    self.carry_out(actions, outbox);
                 }
             }
             (Some(_), Some("handed")) => {
                 let client = body["client"].as_str().unwrap_or_default().to_owned();
-                self.ask(client, &body["request"], Some(src), said);
+                self.ask(client, &body["request"], Some(src), outbox);
             }
             (Some(_), Some("answered")) => {
                 let dest = body["client"].as_str().unwrap_or_default().to_owned();
-                said.push(Envelope { src: self.name.clone(), dest, body: body["reply"].take() });
+                outbox.push(Envelope { src: self.name.clone(), dest, body: body["reply"].take() });
             }
-            _ => self.ask(src, &body, None, said),
+            _ => self.ask(src, &body, None, outbox),
         }
     }
 
-    /// A client's request, from itself or through another node.
+    /// Handles a client's request, direct or forwarded.
     fn ask(
         &mut self,
         client: String,
         body: &Value,
         through: Option<String>,
-        said: &mut Vec<Envelope>,
+        outbox: &mut Vec<Envelope>,
     ) {
         let text = |field: &str| body.get(field).map(Value::to_string);
         let key = text("key").unwrap_or_default();
@@ -133,7 +134,7 @@ impl Node {
             Some("read") if !key.is_empty() => Request::Read,
             Some("write") if !key.is_empty() => match text("value") {
                 Some(value) => Request::Write(Command::Write { key, value }),
-                None => return self.refuse(&open, code::MALFORMED, "a write has a value", said),
+                None => return self.refuse(&open, code::MALFORMED, "write needs `value`", outbox),
             },
             Some("cas") if !key.is_empty() => match swap() {
                 Some((from, to)) => {
@@ -141,19 +142,31 @@ impl Node {
                     Request::Write(Command::Swap { key, from, to, create })
                 }
                 None => {
-                    return self.refuse(&open, code::MALFORMED, "a cas has from and to", said);
+                    return self.refuse(
+                        &open,
+                        code::MALFORMED,
+                        "cas needs `from` and `to`",
+                        outbox,
+                    );
                 }
             },
             Some("read" | "write" | "cas") => {
-                return self.refuse(&open, code::MALFORMED, "which key?", said);
+                return self.refuse(&open, code::MALFORMED, "which key?", outbox);
             }
-            _ => return self.refuse(&open, code::NOT_SUPPORTED, "read, write and cas are", said),
+            _ => {
+                return self.refuse(
+                    &open,
+                    code::NOT_SUPPORTED,
+                    "only read, write and cas are supported",
+                    outbox,
+                );
+            }
         };
         let leader = self.host.leader().map(|leader| self.names[usize::from(leader.0)].clone());
         match leader {
             Some(leader) if leader != self.name && open.through.is_none() => {
                 let body = json!({"type": "handed", "client": open.client, "request": body});
-                said.push(Envelope { src: self.name.clone(), dest: leader, body });
+                outbox.push(Envelope { src: self.name.clone(), dest: leader, body });
             }
             _ => {
                 self.last += 1;
@@ -161,28 +174,28 @@ impl Node {
                 self.open.insert(id, open);
                 let mut actions = Vec::new();
                 self.host.request(id, request, &mut actions);
-                self.carry_out(actions, said);
+                self.carry_out(actions, outbox);
             }
         }
     }
 
-    fn carry_out(&mut self, actions: Vec<Action>, said: &mut Vec<Envelope>) {
+    fn carry_out(&mut self, actions: Vec<Action>, outbox: &mut Vec<Envelope>) {
         for action in actions {
             match action {
                 Action::Send { to, message } => {
-                    let body = json!({"type": "group", "said": message});
+                    let body = json!({"type": "group", "outbox": message});
                     let dest = self.names[usize::from(to.0)].clone();
-                    said.push(Envelope { src: self.name.clone(), dest, body });
+                    outbox.push(Envelope { src: self.name.clone(), dest, body });
                 }
-                Action::Written { id, answer } => self.written(id, &answer, said),
+                Action::Written { id, answer } => self.written(id, &answer, outbox),
                 Action::Readable { id } => {
                     let Some(open) = self.open.remove(&id) else { continue };
                     match self.host.store.get(&open.key).map(|value| serde_json::from_str(value)) {
                         Some(Ok::<Value, _>(value)) => {
                             let body = json!({"type": open.done, "value": value});
-                            self.reply(&open, body, said);
+                            self.reply(&open, body, outbox);
                         }
-                        _ => self.refuse(&open, code::NO_KEY, "there is no such key", said),
+                        _ => self.refuse(&open, code::NO_KEY, "there is no such key", outbox),
                     }
                 }
                 Action::Ended { id, answer } => {
@@ -193,38 +206,38 @@ impl Node {
                         | group::Answer::GivesWay
                         | group::Answer::Refused
                         | group::Answer::ChangeRefused(_) => {
-                            (code::TEMPORARILY_UNAVAILABLE, "there is no leader here")
+                            (code::TEMPORARILY_UNAVAILABLE, "no leader is known")
                         }
                     };
-                    self.refuse(&open, code, text, said);
+                    self.refuse(&open, code, text, outbox);
                 }
                 Action::Halt { invariant } => panic!("{} has stopped: {invariant}", self.name),
             }
         }
     }
 
-    fn written(&mut self, id: RequestId, answer: &Answer, said: &mut Vec<Envelope>) {
+    fn written(&mut self, id: RequestId, answer: &Answer, outbox: &mut Vec<Envelope>) {
         let Some(open) = self.open.remove(&id) else { return };
         match answer {
-            Answer::Done => self.reply(&open, json!({"type": open.done}), said),
-            Answer::Missing => self.refuse(&open, code::NO_KEY, "there is no such key", said),
+            Answer::Done => self.reply(&open, json!({"type": open.done}), outbox),
+            Answer::Missing => self.refuse(&open, code::NO_KEY, "there is no such key", outbox),
             Answer::Differs(found) => {
-                let text = format!("{found} is there");
-                self.refuse(&open, code::PRECONDITION_FAILED, &text, said);
+                let text = format!("the current value is {found}");
+                self.refuse(&open, code::PRECONDITION_FAILED, &text, outbox);
             }
         }
     }
 
-    fn refuse(&self, open: &Open, code: u32, text: &str, said: &mut Vec<Envelope>) {
-        self.reply(open, json!({"type": "error", "code": code, "text": text}), said);
+    fn refuse(&self, open: &Open, code: u32, text: &str, outbox: &mut Vec<Envelope>) {
+        self.reply(open, json!({"type": "error", "code": code, "text": text}), outbox);
     }
 
-    fn reply(&self, open: &Open, mut body: Value, said: &mut Vec<Envelope>) {
+    fn reply(&self, open: &Open, mut body: Value, outbox: &mut Vec<Envelope>) {
         body["in_reply_to"] = open.asked.clone();
         let (dest, body) = match &open.through {
             None => (&open.client, body),
             Some(node) => (node, json!({"type": "answered", "client": open.client, "reply": body})),
         };
-        said.push(Envelope { src: self.name.clone(), dest: dest.clone(), body });
+        outbox.push(Envelope { src: self.name.clone(), dest: dest.clone(), body });
     }
 }

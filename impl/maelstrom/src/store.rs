@@ -1,24 +1,24 @@
-//! What the log is for: keys with values, as Maelstrom's workload `lin-kv` asks for them.
+//! The state machine: the key-value store of Maelstrom's `lin-kv` workload.
 
 use ringleader_core::ids::LogIndex;
 use ringleader_core::machine::StateMachine;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// A write. Keys and values are any JSON, written out: equal texts are equal values.
+/// A write. Keys and values are serialized JSON and are compared as text.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub(crate) enum Command {
     Write { key: String, value: String },
     Swap { key: String, from: String, to: String, create: bool },
 }
 
-/// What a write is answered.
+/// The result of a write.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Answer {
     Done,
     /// There is nothing under this key.
     Missing,
-    /// This is there, and not what was expected.
+    /// The key has this value instead of the expected one.
     Differs(String),
 }
 

@@ -1,5 +1,5 @@
-//! Three processes and a network between them that this test plays: it cuts every node off in turn
-//! while clients read, write and swap, and has the history judged.
+//! Three processes, with this test as their network. It partitions each node in turn while clients read,
+//! write and compare-and-set, and then checks the history for linearizability.
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 

@@ -1,4 +1,4 @@
-//! What goes into a replica and what comes out of it.
+//! A replica's inputs (events), outputs (actions), request outcomes and status.
 
 use crate::stored::StoredRange;
 use ringleader_core::group::{Change, ChangeRefusal, Message, Timer};
@@ -7,7 +7,7 @@ use ringleader_core::quorum::ReplicaSet;
 use ringleader_storage::wal::Lsn;
 use ringleader_wire::Command;
 
-/// What the world does to a replica.
+/// An input of a replica.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Event {
     /// An armed timer fired.
@@ -33,22 +33,23 @@ pub enum Event {
         /// The query, in the encoding of the state machine.
         query: Command,
     },
-    /// Answer this query from what is applied here, whoever leads: it was committed, and may be old.
+    /// An eventually consistent read of the local state, which is committed but may be stale.
     ReadEventual {
         /// Names the request; unique among those that are open.
         id: RequestId,
         /// The query, in the encoding of the state machine.
         query: Command,
     },
-    /// Let this peer lead; [`Outcome::GivesWay`] if that was begun.
+    /// Transfer leadership to this peer. The outcome is [`Outcome::GivesWay`] if the transfer has
+    /// started.
     Transfer {
         /// Names the request; unique among those that are open.
         id: RequestId,
         /// Who is to lead.
         to: ReplicaId,
     },
-    /// Change who takes part in the group; [`Outcome::Done`], with nothing in it, when that is
-    /// committed.
+    /// Change the membership. The outcome is an empty [`Outcome::Done`] once the change is
+    /// committed. Removing the learner cancels its add.
     Change {
         /// Names the request; unique among those that are open.
         id: RequestId,
@@ -64,7 +65,7 @@ pub enum Event {
     },
 }
 
-/// What a replica does to the world. To be carried out in the order given.
+/// An output of a replica. The driver carries them out in order.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
     /// Hand this to the network; it may be lost.
@@ -126,36 +127,37 @@ pub struct LogRecord {
 pub enum Outcome {
     /// The state machine's answer, in its encoding.
     Done(Command),
-    /// It has had and will have no effect: this replica does not lead.
+    /// This replica is not the leader. The request has no effect.
     NotLeader {
-        /// Who does, as far as this replica knows.
+        /// The leader, if this replica knows it.
         leader: Option<ReplicaId>,
     },
-    /// It has had and will have no effect.
+    /// The request has no effect.
     Refused(Refusal),
-    /// It may have an effect, now or later, or none.
+    /// The request may or may not take effect, now or later.
     Unknown,
-    /// This leader takes no more writes, and lets the peer campaign once it holds the log.
+    /// A leadership transfer has started: the leader accepts no more writes, and lets the peer
+    /// campaign once it holds the log.
     GivesWay,
 }
 
-/// Why a replica did not take a request.
+/// Why a replica refused a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
     /// Too many requests are open.
     #[error("{} requests are open, which is the limit", crate::limits::OPEN_REQUESTS_MAX)]
     Overloaded,
-    /// The command is longer than the log takes.
+    /// The command exceeds the size limit of a log entry.
     #[error(
         "the command is longer than the limit of {} bytes",
         ringleader_wire::limits::COMMAND_LENGTH_MAX
     )]
     TooLong,
-    /// The one that was to lead is no peer, or another transfer is on its way.
-    #[error("nobody can take over: no such peer, or a transfer is on its way")]
+    /// The target of a leadership transfer is no peer, or another transfer is in progress.
+    #[error("cannot transfer leadership: no such peer, or another transfer is in progress")]
     NoTransfer,
-    /// The members of the group do not change that way, or not now.
-    #[error("the group does not change: {}", why(*.0))]
+    /// The leader refused a membership change.
+    #[error("membership change refused: {}", why(*.0))]
     Change(ChangeRefusal),
     /// The replica stopped because an invariant broke.
     #[error("this replica has stopped: {0}")]
@@ -164,18 +166,22 @@ pub enum Refusal {
 
 fn why(refusal: ChangeRefusal) -> &'static str {
     match refusal {
-        ChangeRefusal::NothingCommitted => "its leader is new, ask again",
-        ChangeRefusal::AnotherChange => "another change is on its way",
+        ChangeRefusal::NothingCommitted => {
+            "the leader has not committed an entry of its term yet; retry"
+        }
+        ChangeRefusal::AnotherChange => {
+            "another change is in progress (removing a learner cancels its add)"
+        }
         ChangeRefusal::NoChange => {
-            "it is so already, nobody would be left, or the add was cancelled"
+            "it is so already, no storage replica would be left, or the add was cancelled"
         }
         ChangeRefusal::TooFewCopies => {
-            "too few of those who would be left hold everything, ask again"
+            "too few of the remaining members hold every committed entry; retry"
         }
     }
 }
 
-/// What a replica is doing in its term.
+/// A replica's role in its term.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {
     /// Leads its term.
@@ -184,18 +190,18 @@ pub enum Role {
     Candidate,
     /// Follows, or waits for a leader.
     Follower,
-    /// An invariant broke; it does nothing any more.
+    /// An invariant was violated, and the replica has stopped.
     Halted,
 }
 
-/// Where a replica stands.
+/// A replica's role, indexes and configuration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Status {
     /// Its term.
     pub term: Term,
     /// What it is doing.
     pub role: Role,
-    /// Who leads the term, as far as it knows.
+    /// The leader of the term, if known.
     pub leader: Option<ReplicaId>,
     /// Entries up to here are known to be committed.
     pub commit: LogIndex,
@@ -203,13 +209,13 @@ pub struct Status {
     pub applied: LogIndex,
     /// The last entry of its log.
     pub last: LogIndex,
-    /// The last entry that is not in its log any more.
+    /// The last entry that was trimmed from its log.
     pub start: LogIndex,
-    /// Who takes part in the group.
+    /// The voters of its latest configuration.
     pub voters: ReplicaSet,
-    /// Those of them that hold a log and no state.
+    /// The voters that hold only a log.
     pub log_replicas: ReplicaSet,
-    /// Its group and its configuration differ on whether it is one of those. It goes on voting, for
-    /// without it there may be no majority to remove it.
+    /// The group and this replica's own configuration disagree on whether it is a log replica. It
+    /// keeps voting, because without it there may be no majority to remove it.
     pub is_of_another_kind: bool,
 }

@@ -1,4 +1,5 @@
-//! Effects that wait for a write: promise 2 of [`ringleader_core::machine`], for both interpreters.
+//! Holds effects back until their write is durable: rule 2 of [`ringleader_core::machine`], for both
+//! interpreters.
 
 use ringleader_core::ids::IoNumber;
 use std::collections::BTreeMap;
@@ -22,7 +23,7 @@ impl<T> Barrier<T> {
         self.durable
     }
 
-    /// Gives the effect back if it need not wait, and keeps it otherwise.
+    /// Returns the effect if it need not wait, and keeps it otherwise.
     pub(crate) fn pass(&mut self, after: IoNumber, effect: T) -> Option<T> {
         if after <= self.durable {
             return Some(effect);

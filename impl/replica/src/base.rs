@@ -1,9 +1,8 @@
-//! Which records at the front of the log are no longer needed.
+//! Base records, which allow the front of the write-ahead log to be deleted.
 //!
-//! A replica starts from the fold of all its records, so none can go unless something says what they
-//! led to. A *base* says it: the term, the vote and the shape of the log after all records before it,
-//! in a record of its own, every few megabytes. A log may then begin at a base, if every entry that
-//! somebody may still need is in a record behind it.
+//! Recovery replays all of a replica's records, so none can be deleted unless something summarizes
+//! them. A *base* does: written every few megabytes, it holds the hard state and the shape of the
+//! log. The log may begin at a base if every entry that is still needed is in a later record.
 //!
 //! ```text
 //! records    ... | base | 41..90 | base | 91..140 | trim 95 | base | ...
@@ -11,8 +10,8 @@
 //! goes       ....................^ up to the last base before that
 //! ```
 //!
-//! Invariant: `BASE-1` the state that recovery folds from a base on is the one that it folds from the
-//! beginning, but for the payloads of entries that the log does not begin with any more.
+//! Invariant: `BASE-1` recovery from a base yields the same state as recovery from the first
+//! record, except for the payloads of trimmed entries.
 
 use ringleader_storage::wal::Lsn;
 use std::collections::VecDeque;
@@ -24,16 +23,16 @@ pub(crate) struct Bases {
     bytes: usize,
     /// Where the log ended when the last one was written, or when the replica started.
     written_at: Option<Lsn>,
-    /// Others have written so much since then that one is due.
+    /// Other groups have written so much since then that a base is due.
     overdue: bool,
-    /// Where they are, those that are durable, oldest first.
+    /// The positions of the durable bases, oldest first.
     positions: VecDeque<Lsn>,
-    /// Where the log may begin, as was said last.
+    /// The last position that `begin` returned.
     said: Lsn,
 }
 
 impl Bases {
-    /// Counts a record. Whether a base is to follow, once there are so many bytes.
+    /// Counts a record, and returns whether a base must follow it.
     pub(crate) fn is_due_after(&mut self, bytes: usize, interval_bytes: usize) -> bool {
         self.bytes += bytes;
         let due = self.bytes >= interval_bytes || self.overdue;
@@ -43,8 +42,8 @@ impl Bases {
         due
     }
 
-    /// The log ends here: it grows by the records of the node's other replicas as well, and could not be
-    /// trimmed beyond the last base of one that hardly writes.
+    /// Records the end of the shared log. It could not be trimmed beyond the last base of an idle
+    /// replica, so the other groups' writes make a base due too.
     pub(crate) fn log_ends(&mut self, end: Lsn, most: u64) {
         let written_at = self.written_at.get_or_insert(end).0;
         self.overdue |= end.0.saturating_sub(written_at) > most;
@@ -55,7 +54,8 @@ impl Bases {
         self.positions.push_back(position);
     }
 
-    /// Records from `needed` on are needed. Says where the log may begin, if that is news.
+    /// Given that the records from `needed` on are needed, returns where the log may begin, if that
+    /// has advanced.
     pub(crate) fn begin(&mut self, needed: Lsn) -> Option<Lsn> {
         while self.positions.get(1).is_some_and(|&next| next <= needed) {
             self.positions.pop_front();

@@ -1,12 +1,12 @@
-//! The flight recorder: what the machine was told last, and from which state on.
+//! The flight recorder: a machine's most recent inputs, and the state before them.
 //!
-//! Two halves follow each other: each begins with the machine as it was, and holds the inputs since. When
-//! the newer one is full, the older one goes. Made again through `step`, the inputs must lead to the same
-//! effects and the same state: that the server runs what the checker explores is thereby a test, which
-//! ends each run of the simulator, and of each node with [`Replay::Checked`]. After an invariant
-//! broke, nothing is recorded any more, and the evidence stays.
+//! The recording has two halves. Each starts with a copy of the machine and holds the inputs since. When
+//! the newer half is full, the older one is dropped. Replayed through `step`, the inputs must produce the
+//! same effects and the same state, which shows that the server runs what the checker explores. That
+//! test ends every simulator run, and every node's run with [`Replay::Checked`]. Recording stops when an
+//! invariant is violated, so the inputs that led there are kept.
 //!
-//! [`Flight::recording`] is what another process can go through again, by [`retell`].
+//! Another process can replay a [`Flight::recording`] with [`retell`].
 
 use ringleader_core::group::{Entry, Message, Payload, Request};
 use ringleader_core::ids::Tick;
@@ -21,7 +21,7 @@ const INPUTS_MAX: usize = 4_096;
 /// Bytes of commands that the inputs of one half keep in memory.
 const BYTES_MAX: usize = 1 << 20;
 
-/// Whether a replica's recording is put to the test. By default it is in builds with assertions.
+/// Whether a replica checks its own recording. Builds with debug assertions do by default.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Replay {
     /// Only inputs are recorded. A replay compares states.
@@ -36,7 +36,7 @@ impl Default for Replay {
     }
 }
 
-/// What a machine was told last.
+/// A machine's most recent inputs.
 pub struct Flight {
     replay: Replay,
     older: Option<Half>,
@@ -45,17 +45,18 @@ pub struct Flight {
 
 struct Half {
     told: Stretch,
-    /// Of the commands in it.
+    /// The bytes of the commands in it.
     bytes: usize,
-    /// Of all effects since; only with [`Replay::Checked`], since it reads every command once more.
+    /// A digest of all effects. It is computed only with [`Replay::Checked`], since that reads
+    /// every command once more.
     effects: u64,
 }
 
-/// The inputs made again led elsewhere.
+/// A replay diverged from the recording.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("of {inputs} inputs made again the {what} differ")]
+#[error("the {what} differ after replaying {inputs} inputs")]
 pub struct Deviation {
-    /// How many inputs were made again until it showed.
+    /// The number of inputs replayed until the divergence showed.
     pub inputs: usize,
     /// What differs.
     pub what: &'static str,
@@ -63,7 +64,7 @@ pub struct Deviation {
 
 impl Half {
     fn new(start: Replicated) -> Self {
-        // Room for all of them: to grow is to copy what is there, again and again.
+        // Allocate once, because growing would copy the inputs repeatedly.
         let inputs = Vec::with_capacity(INPUTS_MAX);
         Self { told: Stretch { start, inputs }, bytes: 0, effects: 0 }
     }
@@ -74,7 +75,7 @@ impl Flight {
         Self { replay, older: None, newer: Half::new(start) }
     }
 
-    /// Takes note of an input before the machine gets it.
+    /// Records an input before the machine gets it.
     pub(crate) fn before(&mut self, machine: &Replicated, now: Tick, input: &Input<Replicated>) {
         if self.newer.told.inputs.len() >= INPUTS_MAX || self.newer.bytes >= BYTES_MAX {
             let next = Half::new(machine.clone());
@@ -84,23 +85,23 @@ impl Flight {
         self.newer.told.inputs.push((now, input.clone()));
     }
 
-    /// Takes note of what it led to.
+    /// Records the effects of that input.
     pub(crate) fn after(&mut self, effects: &[Effect<Replicated>]) {
         if self.replay == Replay::Checked {
             self.newer.effects = digest(self.newer.effects, effects);
         }
     }
 
-    /// Makes everything again; `end` is the machine as it is now. Returns the number of inputs.
+    /// Replays the recording and returns the number of inputs. `end` is the machine as it is now.
     ///
     /// # Errors
-    /// When the effects or the state at the end of a half are others.
+    /// When the effects, or the state at the end of a half, differ.
     pub fn replay(&self, end: &Replicated) -> Result<usize, Deviation> {
         let mut inputs = 0;
         let ends = self.older.as_ref().map(|older| (older, &self.newer.told.start));
         for (half, end) in ends.into_iter().chain([(&self.newer, end)]) {
             let mut seen = 0;
-            let machine = tell_again(&half.told, &mut |_, _, effects| {
+            let machine = replay_stretch(&half.told, &mut |_, _, effects| {
                 if self.replay == Replay::Checked {
                     seen = digest(seen, effects);
                 }
@@ -125,21 +126,21 @@ impl Flight {
     }
 }
 
-/// Takes note of an input and of what it led to.
+/// Receives each replayed input and its effects.
 pub type Listener<'l> = dyn FnMut(Tick, &Input<Replicated>, &[Effect<Replicated>]) + 'l;
 
-/// Has machines be told again what was recorded. Returns the number of inputs.
+/// Replays a recording and returns the number of inputs.
 ///
 /// # Errors
-/// When the state at the end of a stretch is another one.
+/// When the state at the end of a stretch differs.
 ///
 /// # Panics
-/// When somebody forged the recording: a machine may rely on its driver, which was real.
+/// When the recording is forged, because a machine may rely on the driver contract.
 pub fn retell(recording: &Recording, listener: &mut Listener<'_>) -> Result<usize, Deviation> {
     let mut inputs = 0;
     let later = recording.stretches.iter().skip(1).map(|stretch| Some(&stretch.start));
     for (stretch, end) in recording.stretches.iter().zip(later.chain([recording.end.as_ref()])) {
-        let machine = tell_again(stretch, listener);
+        let machine = replay_stretch(stretch, listener);
         inputs += stretch.inputs.len();
         if end.is_some_and(|end| machine != *end) {
             return Err(Deviation { inputs, what: "states" });
@@ -149,7 +150,7 @@ pub fn retell(recording: &Recording, listener: &mut Listener<'_>) -> Result<usiz
 }
 
 /// Returns the machine after the last input.
-fn tell_again(told: &Stretch, listener: &mut Listener<'_>) -> Replicated {
+fn replay_stretch(told: &Stretch, listener: &mut Listener<'_>) -> Replicated {
     let mut machine = told.start.clone();
     let mut effects = Effects::new();
     for (now, input) in &told.inputs {

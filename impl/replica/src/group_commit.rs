@@ -1,4 +1,4 @@
-//! Writing a replica's records: what arrived while the last write was in flight is the next group.
+//! Group commit: the records that arrived during the last write are written with one sync.
 
 use crate::action::{Event, LogRecord};
 use ringleader_core::ids::IoNumber;
@@ -20,7 +20,7 @@ pub struct Written {
 }
 
 impl Written {
-    /// What the replica is to be told.
+    /// The event that reports them to the replica.
     #[must_use]
     pub fn into_event(self) -> Event {
         Event::Durable { io: self.io, positions: self.positions }
@@ -36,7 +36,7 @@ impl Written {
 /// Appends the records to a stream of the log and makes them durable, with one sync.
 ///
 /// # Errors
-/// When the log cannot be written. Nothing of the group may be taken for durable, and the process
+/// When the log cannot be written. None of the records may be considered durable, and the process
 /// must end.
 pub fn write_group(wal: &mut Wal, stream: u64, group: &[LogRecord]) -> Result<Written, WriteError> {
     let mut written = Written { positions: Vec::with_capacity(group.len()), ..Written::default() };
@@ -46,8 +46,8 @@ pub fn write_group(wal: &mut Wal, stream: u64, group: &[LogRecord]) -> Result<Wr
     durable(wal, written)
 }
 
-/// The same for the records of several replicas, each with its stream: one sync makes all of them
-/// durable. Says what was written to each stream.
+/// Like [`write_group`] for several replicas, each with its own stream and all with one sync.
+/// Returns what was written to each stream.
 ///
 /// # Errors
 /// As those of [`write_group`].

@@ -1,12 +1,12 @@
 //! The effect interpreter of any [`Machine`], without I/O: inputs in, [`Output`]s out.
 //!
-//! It keeps the promises of [`ringleader_core::machine`] that are the same in every driver: it holds
-//! sends and answers back until their write is durable, keeps the timers and draws their jitter,
-//! recovers by folding the log, and is silent after a halt. A machine that breaks its own side of the
-//! contract is halted, with one of the constants of this module as the invariant.
+//! It implements the rules of [`ringleader_core::machine`] that are the same in every driver: it
+//! holds sends and answers back until their write is durable, keeps the timers and draws their
+//! jitter, recovers by folding the log, and is silent after a halt. A machine that breaks its own
+//! side of the contract is halted, with one of the constants of this module as the invariant.
 //!
-//! Not done: the log is never trimmed, and a machine is never told of a checkpoint or a wiped disk.
-//! Why the group has [`crate::Replica`] instead: `docs/internals/decisions/two-interpreters.md`.
+//! Not supported: log trimming, checkpoints and wiped disks. Why the group has [`crate::Replica`]
+//! instead: `docs/internals/decisions/two-interpreters.md`.
 
 use crate::action::LogRecord;
 use crate::barrier::Barrier;
@@ -75,7 +75,7 @@ pub enum Output<M: Machine> {
     Ask(M::Ask),
 }
 
-/// Why a log does not lead to a machine.
+/// Why a machine cannot be recovered from a log.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum FoldError {
@@ -167,7 +167,7 @@ impl<M: Runnable> Interpreter<M> {
         self.timers.take_earliest(now)
     }
 
-    /// The machine, to look at.
+    /// The machine.
     pub fn machine(&self) -> &M {
         &self.machine
     }

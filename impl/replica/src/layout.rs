@@ -81,7 +81,7 @@ impl Positions {
         while self.points.last().is_some_and(|&(point, _)| point >= first) {
             self.points.pop();
         }
-        // Others write to the same log: few entries of one replica can be far apart.
+        // Other groups write to the same log, so a few entries of one replica can be far apart.
         let due = self.points.last().is_none_or(|&(point, at)| {
             first.0 - point.0 >= POSITION_STRIDE
                 || position.0.saturating_sub(at.0) >= SKIPPED_BYTES_MAX
@@ -92,7 +92,7 @@ impl Positions {
         self.last = LogIndex(after.0 + count);
     }
 
-    /// The log begins after this entry: where the ones before it are does not matter any more.
+    /// Drops the points of the entries up to `start`.
     pub(crate) fn trim(&mut self, start: LogIndex) {
         if self.last <= start {
             // No record is needed, so the one that the last point names may be deleted. The next
@@ -109,7 +109,8 @@ impl Positions {
         self.last = start;
     }
 
-    /// From where on records hold the entries after `start`; the end of everything if there are none.
+    /// The position of the first record needed for the entries after `start`, or the maximum if
+    /// there are none.
     pub(crate) fn needed_after(&self, start: LogIndex) -> Lsn {
         if self.last <= start {
             return Lsn(u64::MAX);

@@ -1,28 +1,30 @@
-//! The effect interpreter: carries out what the replication group of the core asks for, without
-//! doing any I/O itself. Events in, actions out; whoever drives it owns disk, network and clock.
+//! The effect interpreter: it runs the core's Raft machine over a log and a state machine, without doing
+//! any I/O itself. Events go in and actions come out. The driver owns disk, network and clock.
 //!
 //! ```text
 //!  driver                        Replica                            core
-//!  Event ───────────────▶ one input; writes that
-//!                         follow each other are one ─▶ Group::step
+//!  Event ───────────────▶ one input; consecutive
+//!                         writes are batched          ─▶ Group::step
 //!                         effects, held back until the I/O
 //!                         they wait for is durable     ◀──────────────┘
 //!  Action ◀────────────── merged over all events of a batch
 //! ```
 //!
-//! Everything that is ready is one batch: [`Replica::step`] takes any number of events, then
-//! [`Replica::take_actions`] yields at most one growing append per peer and the fewest log records.
-//! Merging is sound: two appends where the second continues the first say the same as one, a later
-//! acknowledgement says what an earlier one said, and two writes of which the second continues the
-//! first leave the same on the disk as one.
+//! [`Replica::step`] takes any number of events. [`Replica::take_actions`] then yields as few messages
+//! and log records as possible. Merging is sound: two consecutive appends are equivalent to one, a later
+//! acknowledgement implies an earlier one, and two consecutive writes leave the same on disk as one.
 //!
-//! Modules: [`state`] is what the log is for, [`action`] the vocabulary, [`Replica`] the interpreter,
-//! [`stored`] how entries are read back from the log for a peer that lags, `snapshots` how the state is
-//! sent and received instead, `base` what of the log may go, [`recovery`] the start, [`repair`] that of a damaged replica.
-//! [`flight`] remembers what the machine was told, [`conformance`] tests drivers that others wrote.
-//! Drivers share [`timers`] and [`group_commit`].
-//!
-//! Any other machine is run by [`interpreter`], which shares those two and `barrier` with [`Replica`].
+//! | Module | Contents |
+//! |---|---|
+//! | [`action`], [`state`] | events and actions; the state machine trait |
+//! | `snapshots` | checkpoints, snapshot transfers and stalled receivers |
+//! | `write_pause` | lets a membership change begin under steady writes |
+//! | `layout`, `base`, [`stored`] | where entries are in the log, which records may be deleted, reading entries back |
+//! | [`recovery`], [`repair`] | starting from a disk; restoring a damaged replica |
+//! | [`flight`] | the flight recorder |
+//! | [`timers`], [`group_commit`] | helpers that all drivers share |
+//! | [`conformance`] | a test suite for your own driver |
+//! | [`interpreter`] | the interpreter for any other machine |
 
 #![forbid(unsafe_code)]
 

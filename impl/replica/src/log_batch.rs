@@ -10,15 +10,15 @@ use ringleader_wire::record::{self, length_of};
 /// What an encoded record does to the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Extent {
-    /// Nothing: it is a ballot.
+    /// Nothing: it holds the hard state.
     None,
-    /// It lets the log begin after this entry.
+    /// It trims the log up to this entry.
     Trim(LogIndex),
-    /// It lets the log begin anew after this entry.
+    /// It restarts the log after the snapshot that ends at this entry.
     Install(LogIndex),
-    /// It says what all records before it led to.
+    /// It is a base, which summarizes all earlier records.
     Base,
-    /// It holds so many entries after this one, and ends the log with them.
+    /// It truncates the log after an entry and appends `count` others.
     Entries {
         /// The last entry that stays.
         after: LogIndex,

@@ -1,4 +1,4 @@
-//! Messages of one batch, merged where two say what one can say.
+//! The outgoing messages of one batch, merged where possible.
 
 use ringleader_core::group::{Entry, Message};
 use ringleader_core::ids::{LogEnd, LogIndex, ReplicaId};
@@ -6,7 +6,7 @@ use ringleader_wire::Command;
 use ringleader_wire::limits::ENTRIES_LENGTH_MAX;
 use ringleader_wire::record::{entry_length, length_of};
 
-/// What is to be sent, per peer in the order in which it was said.
+/// The messages to send, per peer and in order.
 #[derive(Debug, Default)]
 pub(crate) struct Outbox {
     /// In the order of their ids: there are few.
@@ -39,7 +39,7 @@ impl Outbox {
     }
 }
 
-/// Lets `last` say `next` too, if it can; nothing of `next` is needed any more then.
+/// Merges `next` into `last` if possible, and returns whether it did.
 fn merge(last: &mut Message<Command>, next: &mut Message<Command>) -> bool {
     match (last, next) {
         (
@@ -64,7 +64,7 @@ fn merge(last: &mut Message<Command>, next: &mut Message<Command>) -> bool {
     }
 }
 
-/// Adds a message, an append that is too long for a frame as several that follow each other.
+/// Adds a message. An append that is too long for a frame is split.
 fn split_into(messages: &mut Vec<Message<Command>>, mut message: Message<Command>) {
     if let Message::Pulled { entries, .. } = &mut message {
         // The candidate asks for the rest.

@@ -1,4 +1,4 @@
-//! From the records of a log to the durable state of a replica.
+//! Recovery: rebuilds a replica's durable state from the records of its log.
 
 use crate::base::Bases;
 use crate::layout::Positions;
@@ -15,16 +15,16 @@ use ringleader_wire::{Command, DecodeError};
 pub struct FoundLog<R> {
     /// Its records, and maybe those of other streams.
     pub records: R,
-    /// Which are this replica's.
+    /// The stream that holds this replica's records.
     pub stream: u64,
     /// Whether there were records before these.
     pub trimmed: bool,
 }
 
 impl<R: IntoIterator<Item = Result<Record, ReadError>>> FoundLog<R> {
-    /// Whether the log leads from nothing to everything that the state machine ever held, so that a
-    /// state machine which is lost can be built again. One that was trimmed, if only in the books, or
-    /// that began with a snapshot does not.
+    /// Whether the log is complete from its first entry, so that a lost state machine can be
+    /// rebuilt from it. A log that was trimmed, even only logically, or that began with a snapshot
+    /// is not.
     ///
     /// # Errors
     /// When a record cannot be read.
@@ -41,7 +41,7 @@ impl<R: IntoIterator<Item = Result<Record, ReadError>>> FoundLog<R> {
         Ok(true)
     }
 
-    /// What the replica's own records say, and where they are.
+    /// The replica's own records, decoded, with their positions.
     fn logged(self) -> impl Iterator<Item = Result<(Lsn, Logged), RecoverError>> {
         let own = self.stream;
         self.records.into_iter().filter_map(move |found| match found {
@@ -55,14 +55,14 @@ impl<R: IntoIterator<Item = Result<Record, ReadError>>> FoundLog<R> {
     }
 }
 
-/// Why a replica does not start from what its disk holds.
+/// Why a replica cannot start from its disk.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum RecoverError {
     /// The log cannot be read.
     #[error("{0}")]
     Read(#[from] ReadError),
-    /// A record is not one of ours.
+    /// A record cannot be decoded.
     #[error("record at position {position} of the log: {source}")]
     Record {
         /// Where it is.
@@ -78,9 +78,9 @@ pub enum RecoverError {
     Contradiction {
         /// Where it is.
         position: Lsn,
-        /// The entry that its own follow.
+        /// The entry after which it appends.
         after: u64,
-        /// The term of its first.
+        /// The term of its first entry.
         term: u64,
         /// The current term.
         current: u64,
@@ -106,14 +106,14 @@ pub enum RecoverError {
         /// The last entry that the state machine has applied.
         applied: u64,
     },
-    /// A record says that the ones before it led to something else than they did, or to nonsense.
+    /// A base is malformed or contradicts the records before it.
     #[error("record at position {position} of the log: it contradicts the records before it")]
     WrongBase {
         /// Where it is.
         position: Lsn,
     },
-    /// The log was trimmed, and nothing in it says what its beginning led to.
-    #[error("the log does not begin at its beginning, and no record says what that led to")]
+    /// The log was trimmed, and no base summarizes the missing records.
+    #[error("the front of the log is missing, and no base record summarizes it")]
     NoBase,
     /// The state that the log begins with cannot be installed.
     #[error("{0}")]
@@ -184,7 +184,7 @@ pub(crate) fn fold<R: IntoIterator<Item = Result<Record, ReadError>>>(
     Ok(disk)
 }
 
-/// Whether a base says what the records before it led to.
+/// Whether a base matches the records before it.
 fn is_led_to(durable: &Durable<Command>, base: &Durable<Command>) -> bool {
     let shape = |it: &Durable<Command>| (it.term, it.vote, it.log.start(), it.log.end());
     shape(durable) == shape(base) && durable.log.members() == base.log.members()

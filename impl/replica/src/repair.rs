@@ -1,7 +1,8 @@
-//! Both ends of a repair: a leader's copy of its state, and the store that a silent replica makes of it.
+//! Both ends of a repair: the leader's snapshot transfer, and the store that the damaged replica builds.
 //!
-//! The rules are in `group/repair.rs` of the core. A driver carries the copy, and promises two things: the
-//! replica is silent before a [`Donation`] for it begins, and it starts again only from a store that is whole.
+//! The rules are in the core's `group/repair.rs`. The driver carries the snapshot and guarantees two
+//! things: the replica has stopped before its [`Donation`] begins, and it restarts only from a complete
+//! store.
 
 use crate::action::LogRecord;
 use crate::replica::Replica;
@@ -10,27 +11,30 @@ use ringleader_core::group::{Fence, Group, SnapshotMark};
 use ringleader_core::ids::{IoNumber, ReplicaId};
 use ringleader_wire::record;
 
-/// A copy that a leader prepares for one replica.
+/// A snapshot transfer that a leader prepares to repair one replica.
 #[derive(Debug)]
+#[doc(alias = "SnapshotTransfer")]
 pub struct Donation {
     fence: Fence,
     is_for_a_log_replica: bool,
     checkpoint_is_begun: bool,
 }
 
-/// How far a [`Donation`] is.
+/// The status of a [`Donation`].
 #[derive(Debug)]
 pub enum Offer<N> {
     /// A command has to be applied first, or the checkpoint after it is not done.
     NotYet,
-    /// This state repairs the replica.
+    /// This snapshot repairs the replica.
     Ready(SnapshotMark, N),
-    /// This replica leads that term no more, or a storage replica lags behind what a log replica would skip.
+    /// This replica no longer leads that term, or a storage replica lags behind what a log replica
+    /// would skip.
     Withdrawn,
 }
 
 impl<S: ReplicatedState> Replica<S> {
-    /// Begins a copy for a replica that is silent by now. Nothing unless this one leads.
+    /// Starts a snapshot transfer for a replica that has stopped. `None` unless this replica is the
+    /// leader.
     #[must_use]
     pub fn donation(&self, to: ReplicaId) -> Option<Donation> {
         let is_for_a_log_replica = self.group.members().log_replicas.contains(to);
@@ -41,7 +45,7 @@ impl<S: ReplicatedState> Replica<S> {
         })
     }
 
-    /// Goes on with a copy; to be called every now and then.
+    /// Advances the transfer. The driver calls it periodically.
     ///
     /// # Errors
     /// When the state machine's storage fails. The replica must not be used any more.
@@ -65,7 +69,7 @@ impl<S: ReplicatedState> Replica<S> {
     }
 }
 
-/// Lets a copy of which every part is staged be the state. Returns what an empty log must hold beside it.
+/// Installs a fully staged snapshot. Returns the records that the new log must hold.
 ///
 /// # Errors
 /// When the state machine's storage fails.
@@ -78,7 +82,7 @@ pub fn restore(
     Ok(restore_log(mark))
 }
 
-/// What an empty log must hold: all that a log replica needs.
+/// The records that the new log must hold. A log replica needs nothing else.
 #[must_use]
 pub fn restore_log(mark: SnapshotMark) -> [LogRecord; 2] {
     let writes = Group::repair_writes(mark);

@@ -31,8 +31,8 @@ use std::collections::{BTreeMap, VecDeque};
 /// A request that has not ended.
 #[derive(Debug)]
 struct Open {
-    /// What the host calls it. The machine has a number: those of writes that come together follow
-    /// each other.
+    /// The host's id. The machine gets a separate number, so that batched writes are numbered
+    /// consecutively.
     id: RequestId,
     asked: Asked,
 }
@@ -53,17 +53,17 @@ enum Held {
     Answer { id: RequestId, answer: Answer },
 }
 
-/// When a replica does what no rule of the protocol asks for at a certain time.
+/// Thresholds that the protocol leaves to its driver.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Tuning {
-    /// A checkpoint is begun after so many bytes of applied commands.
+    /// A checkpoint starts after this many bytes of applied commands.
     pub checkpoint_bytes: usize,
-    /// The log says after so many bytes of records what it led to.
+    /// A base record, which lets the front of the log be deleted, is written after this many bytes.
     pub base_interval_bytes: usize,
     /// A learner that makes no progress keeps the log from being trimmed for at most this many bytes of
     /// applied commands. A snapshot receiver pins its checkpoint for as long.
     pub held_back_bytes: usize,
-    /// Whether the flight recording is put to the test.
+    /// Whether the flight recording is checked.
     pub replay: Replay,
 }
 
@@ -84,7 +84,7 @@ pub struct Replica<S: ReplicatedState> {
     pub(crate) state: S,
     pub(crate) tuning: Tuning,
     trim: Trim,
-    /// Who is a log replica, or joins as one.
+    /// The log replicas, present and future.
     log_replicas: ReplicaSet,
     effects: Effects<Group<Command>>,
     /// Effects that wait for an I/O.
@@ -93,8 +93,8 @@ pub struct Replica<S: ReplicatedState> {
     open: BTreeMap<RequestId, Open>,
     /// The number of the last request.
     last_request: RequestId,
-    /// The commands of the last requests, which the machine gets as one input. Invariant: they fit in
-    /// one append, unless there is one only.
+    /// The latest writes, which the machine gets as one input. Invariant: they fit in one append,
+    /// unless there is only one.
     writes: Vec<Command>,
     /// Their length in an append.
     writes_length: usize,
@@ -112,12 +112,12 @@ pub struct Replica<S: ReplicatedState> {
     pub(crate) snapshots: Snapshots<S::Snapshot>,
     pub(crate) stored: Stored,
     layout: Layout,
-    /// What the records on their way to the disk do to the log, oldest first.
+    /// What the records in flight do to the log, oldest first.
     records: VecDeque<(IoNumber, Extent)>,
     pub(crate) outbox: Outbox,
     log_batch: LogBatch,
     actions: Vec<Action>,
-    /// What the machine is to be told about what it asked.
+    /// Host responses that the machine has yet to get.
     pub(crate) told: VecDeque<Told>,
     halted: Option<&'static str>,
     flight: Flight,
@@ -166,8 +166,8 @@ impl<S: ReplicatedState> Replica<S> {
             ready_reads: VecDeque::new(),
             applied: checkpointed,
             apply_upto: checkpointed,
-            // Replicas apply the same bytes: with different beginnings they do not all stop at once
-            // to write their trees.
+            // All replicas apply the same bytes. An offset keeps them from checkpointing at the
+            // same time.
             snapshots: Snapshots::new(
                 checkpointed,
                 usize::from(config.id.0 % 3) * (tuning.checkpoint_bytes / 3),
@@ -209,7 +209,7 @@ impl<S: ReplicatedState> Replica<S> {
     /// In debug builds, when an invariant of the machine is broken.
     pub fn accept(&mut self, now: Tick, event: Event) -> Result<(), StateError> {
         if !matches!(event, Event::Write { .. }) {
-            self.hand_on_writes(now)?;
+            self.flush_writes(now)?;
         }
         match event {
             Event::Timer(timer) => {
@@ -224,7 +224,7 @@ impl<S: ReplicatedState> Replica<S> {
                 self.request(now, id, Asked::Read { query }, Request::Read)
             }
             Event::ReadEventual { id, query } => {
-                // Who has no state says who leads.
+                // A log replica redirects to the leader.
                 let has_state = !self.group.is_log_replica();
                 let request = if has_state { Request::ReadEventual } else { Request::Read };
                 self.request(now, id, Asked::Read { query }, request)
@@ -245,32 +245,32 @@ impl<S: ReplicatedState> Replica<S> {
         self.resume_writes(now)
     }
 
-    /// The state machine, if it shows every write that was answered before `now`, a reading of the clock
-    /// taken after the read arrived: the answer to [`Event::Read`] without the way through requests and
-    /// encodings. Nothing says that the read must ask or wait, and says no more.
+    /// The state machine, if it shows every write that was answered before `now`, a clock reading
+    /// taken after the read arrived. This is a fast path for [`Event::Read`] without a request or
+    /// encoding. On `None` the caller must use the event.
     #[must_use]
     pub fn readable(&self, now: Tick) -> Option<&S> {
         let alone = self.halted.is_none() && self.group.holds_lease(now);
         (alone && self.group.commit() <= self.applied).then_some(&self.state)
     }
 
-    /// The state machine, if this replica keeps one up to date: the answer to [`Event::ReadEventual`],
-    /// likewise.
+    /// The state machine, if this replica maintains one. This is the fast path for
+    /// [`Event::ReadEventual`].
     #[must_use]
     pub fn readable_eventually(&self) -> Option<&S> {
         (self.halted.is_none() && !self.group.is_log_replica()).then_some(&self.state)
     }
 
-    /// What the machine was told last: the evidence, once an invariant is broken.
+    /// The machine's most recent inputs, for diagnosing a violated invariant.
     #[must_use]
     pub fn recording(&self) -> Recording {
         self.flight.recording(self.halted.is_none().then_some(&self.group))
     }
 
-    /// Makes again what the machine was told last. Returns the number of inputs.
+    /// Replays the machine's most recent inputs and returns their number.
     ///
     /// # Errors
-    /// When that leads to other effects or another state than it did.
+    /// When the replay leads to other effects or another state.
     pub fn replay_flight(&self) -> Result<usize, Deviation> {
         // The halt itself is in the record, and what came later is not.
         if self.halted.is_some() { Ok(0) } else { self.flight.replay(&self.group) }
@@ -339,7 +339,7 @@ impl<S: ReplicatedState> Replica<S> {
     /// # Errors
     /// When the state machine's storage fails. The replica must not be used any more.
     pub fn take_actions(&mut self, now: Tick, actions: &mut Vec<Action>) -> Result<(), StateError> {
-        self.hand_on_writes(now)?;
+        self.flush_writes(now)?;
         if self.log_batch.is_empty() && self.outbox.is_empty() {
             actions.append(&mut self.actions);
             return Ok(());
@@ -356,7 +356,8 @@ impl<S: ReplicatedState> Replica<S> {
             self.records.push_back((record.io, extent));
             actions.push(Action::Log(record));
         }
-        // Behind all records, which led to what the machine now holds.
+        // The base follows all records of the batch, because it summarizes the machine's current
+        // log.
         let (term, vote, log) = (self.group.term(), self.group.vote(), self.group.log());
         if let Some(io) = base_after.filter(|_| log.last().0 - log.released().0 <= BASE_ENTRIES_MAX)
         {
@@ -378,7 +379,7 @@ impl<S: ReplicatedState> Replica<S> {
         self.state.checkpoint()
     }
 
-    /// Where the replica stands.
+    /// The replica's role, indexes and configuration.
     #[must_use]
     pub fn status(&self) -> Status {
         let group = &self.group;
@@ -402,19 +403,19 @@ impl<S: ReplicatedState> Replica<S> {
         }
     }
 
-    /// Who leads, as far as this replica knows; nobody once it has stopped.
+    /// The leader, if this replica knows it and has not halted.
     #[must_use]
     pub fn leader(&self) -> Option<ReplicaId> {
         if self.halted.is_some() { None } else { self.group.leader() }
     }
 
-    /// Whether an invariant broke: it does nothing any more.
+    /// Whether an invariant was violated and the replica has stopped.
     #[must_use]
     pub const fn is_halted(&self) -> bool {
         self.halted.is_some()
     }
 
-    /// The machine, for whoever checks invariants over a whole group.
+    /// The machine, for checking invariants across a group.
     #[must_use]
     pub fn group(&self) -> &Group<Command> {
         &self.group
@@ -426,7 +427,7 @@ impl<S: ReplicatedState> Replica<S> {
         &self.state
     }
 
-    /// Takes a write; the machine gets it with those that come next.
+    /// Accepts a write and batches it with those that follow.
     fn write(&mut self, now: Tick, id: RequestId, command: Command) -> Result<(), StateError> {
         if command.len() > COMMAND_LENGTH_MAX {
             self.refuse(id, Refusal::TooLong);
@@ -442,7 +443,7 @@ impl<S: ReplicatedState> Replica<S> {
         }
         let length = ENTRY_OVERHEAD + command.len();
         if self.writes_length + length > ENTRIES_LENGTH_MAX {
-            self.hand_on_writes(now)?;
+            self.flush_writes(now)?;
         }
         if self.open(id, Asked::Write).is_some() {
             self.writes_length += length;
@@ -471,8 +472,8 @@ impl<S: ReplicatedState> Replica<S> {
         writes.into_iter().try_for_each(|(id, command)| self.write(now, id, command))
     }
 
-    /// Gives the machine the writes that came one after the other.
-    fn hand_on_writes(&mut self, now: Tick) -> Result<(), StateError> {
+    /// Gives the machine the batched writes.
+    fn flush_writes(&mut self, now: Tick) -> Result<(), StateError> {
         if self.writes.is_empty() {
             return Ok(());
         }
@@ -536,7 +537,7 @@ impl<S: ReplicatedState> Replica<S> {
         }
     }
 
-    /// Tells the machine what it asked for, and what that led to.
+    /// Gives the machine the pending host responses and carries out their effects.
     fn tell(&mut self, now: Tick) -> Result<(), StateError> {
         while let Some(told) = self.told.pop_front() {
             self.step_group(now, Input::Told(told));
@@ -557,7 +558,8 @@ impl<S: ReplicatedState> Replica<S> {
         match effect {
             Effect::Write { io, write } => {
                 if matches!(write, Write::Install { .. }) {
-                    // The state is to be replaced: what it was to apply is not in the log any more.
+                    // The state will be replaced, and the entries that it was to apply have left
+                    // the log.
                     self.apply_upto = self.applied;
                 }
                 self.log_batch.push(io, write);
@@ -720,7 +722,7 @@ impl<S: ReplicatedState> Replica<S> {
         self.actions.push(Action::Reply { id, outcome });
     }
 
-    /// Ends everything that is open: what was read has no effect, what was written may have one.
+    /// Ends every open request: reads are refused, and writes have an unknown outcome.
     fn halt(&mut self, invariant: &'static str) {
         self.halted = Some(invariant);
         self.held.clear();

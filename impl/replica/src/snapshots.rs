@@ -29,7 +29,7 @@ use ringleader_storage::wal::Lsn;
 use ringleader_wire::Command;
 use std::collections::BTreeMap;
 
-/// A snapshot on its way to a peer.
+/// A snapshot that is being sent to a peer.
 #[derive(Debug)]
 struct Sending<N> {
     mark: SnapshotMark,
@@ -46,7 +46,7 @@ impl<N: StateSnapshot> Sending<N> {
         Ok(Self { mark, snapshot, parts: 1, part })
     }
 
-    /// Reads on up to a part. Nothing if there is none, or it is behind.
+    /// Reads forward to a part. `None` if there is no such part or it was passed already.
     fn part(&mut self, number: u32) -> Result<Option<(Command, bool)>, StateError> {
         while self.parts <= number && !self.part.1 {
             self.part = self.snapshot.next_part()?;
@@ -124,14 +124,14 @@ impl<N> Snapshots<N> {
         }
     }
 
-    /// The log ends here. It grows by more than commands, and by what the node's other replicas write.
+    /// Records the end of the log, which also grows by overhead and by the writes of other groups.
     pub(crate) fn log_ends(&mut self, end: Lsn) {
         let begun = self.log.map_or(end, |(_, begun)| begun);
         self.log = Some((end, begun));
     }
 
-    /// Whether a checkpoint is due after so many bytes of commands, or a few times as many of the log if
-    /// there is anything to store: `applied` is where the state is.
+    /// Whether a checkpoint is due: after `bytes` of commands, or after a few times as many bytes
+    /// of log if the state, which is at `applied`, has anything to store.
     fn is_due(&self, bytes: usize, applied: LogIndex) -> bool {
         let log = self.log.map_or(0, |(end, begun)| end.0 - begun.0);
         let log_is_long = log > LOG_PER_CHECKPOINT * bytes as u64;
@@ -166,7 +166,7 @@ impl<N> Snapshots<N> {
 }
 
 impl<S: ReplicatedState> Replica<S> {
-    /// Begins a checkpoint when enough was applied, and passes on how far the last one is.
+    /// Starts a checkpoint when one is due, and reports a finished one to the machine.
     pub(crate) fn poll_checkpoint(&mut self, now: Tick) -> Result<(), StateError> {
         if self.snapshots.is_due(self.tuning.checkpoint_bytes, self.state.applied()) {
             self.snapshots.begin();
@@ -207,8 +207,8 @@ impl<S: ReplicatedState> Replica<S> {
         Ok(())
     }
 
-    /// The machine wants a part of the state at `mark` sent. If that is not there any more, the
-    /// machine learns what is, and begins anew.
+    /// Sends a part of the snapshot `mark`. If that checkpoint is gone, the machine is told of the
+    /// current one and starts over.
     pub(crate) fn send_snapshot(
         &mut self,
         (to, term): (ReplicaId, Term),
@@ -237,7 +237,7 @@ impl<S: ReplicatedState> Replica<S> {
         Ok(())
     }
 
-    /// A part of the leader's state is to be set aside.
+    /// Stages a part of the leader's snapshot.
     pub(crate) fn stage(
         &mut self,
         (mark, part): (SnapshotMark, u32),
@@ -258,7 +258,7 @@ impl<S: ReplicatedState> Replica<S> {
         Ok(())
     }
 
-    /// What is set aside is the state from here on.
+    /// Replaces the state by the staged snapshot.
     pub(crate) fn install(&mut self, mark: SnapshotMark) -> Result<(), StateError> {
         let index = mark.end.index;
         self.state.install(index)?;

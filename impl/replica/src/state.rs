@@ -1,4 +1,4 @@
-//! What a replica applies committed commands to.
+//! The state machine that a replica applies committed commands to, and its snapshots.
 
 use ringleader_core::ids::LogIndex;
 use ringleader_core::machine::StateMachine;
@@ -19,15 +19,15 @@ impl StateError {
     }
 }
 
-/// A state machine whose commands, queries and answers are encoded bytes, and which keeps what it
-/// applied on a disk of its own, lazily.
+/// A state machine whose commands, queries and answers are encoded bytes. It checkpoints its state
+/// lazily to its own storage.
 pub trait ReplicatedState:
     StateMachine<Command = Command, Answer = Result<Command, StateError>>
 {
-    /// The state at one index, to be sent.
+    /// A snapshot of the state at one index.
     type Snapshot: StateSnapshot;
 
-    /// Applies a command as [`StateMachine::apply`] does, where nobody waits for the answer.
+    /// Applies a command like [`StateMachine::apply`] when no client waits for the answer.
     ///
     /// # Errors
     /// When the storage below fails.
@@ -52,7 +52,7 @@ pub trait ReplicatedState:
     /// a checkpoint holds.
     fn applied(&self) -> LogIndex;
 
-    /// Begins to make everything applied so far durable, beside what goes on.
+    /// Starts a checkpoint of everything applied so far, in the background.
     ///
     /// # Errors
     /// When the storage below fails.
@@ -71,34 +71,34 @@ pub trait ReplicatedState:
     /// When the storage below fails.
     fn checkpoint(&mut self) -> Result<(), StateError>;
 
-    /// The state at [`ReplicatedState::checkpointed`], as it was when that was asked last.
+    /// A snapshot at the index that [`ReplicatedState::checkpointed`] last returned.
     ///
     /// # Errors
     /// When the storage below has failed.
     fn snapshot(&self) -> Result<Self::Snapshot, StateError>;
 
-    /// Sets a part of another replica's state aside, after those before it; part 0 begins anew. The
-    /// state in use stays as it is.
+    /// Stages a part of another replica's snapshot after the earlier ones; part 0 starts over. The
+    /// state in use does not change.
     ///
     /// # Errors
     /// When the storage below fails. Bytes that are no part of a state are [`Staging::Refused`].
     fn stage(&mut self, part: u32, content: &Command) -> Result<Staging, StateError>;
 
-    /// What is set aside is the whole state up to `upto`: makes it durable, still aside.
+    /// Syncs the staged parts, which are the whole state up to `upto`.
     ///
     /// # Errors
     /// When the storage below fails.
     fn finish_staging(&mut self, upto: LogIndex) -> Result<(), StateError>;
 
-    /// Lets what is set aside, by this process or the one before, be the state, durably and in one
-    /// step.
+    /// Atomically and durably replaces the state by the snapshot that this process or its
+    /// predecessor staged.
     ///
     /// # Errors
-    /// When the state up to `upto` is not set aside, or the storage below fails.
+    /// When no snapshot up to `upto` is staged, or the storage below fails.
     fn install(&mut self, upto: LogIndex) -> Result<(), StateError>;
 }
 
-/// A state on its way to another replica. Equal states have equal parts.
+/// A snapshot that is being sent to another replica. Equal states have equal parts.
 pub trait StateSnapshot {
     /// The next part, and whether it is the last one. The first is there even if the state is empty.
     ///
@@ -107,7 +107,7 @@ pub trait StateSnapshot {
     fn next_part(&mut self) -> Result<(Command, bool), StateError>;
 }
 
-/// The snapshot of an engine on its way to another replica.
+/// An engine's snapshot that is being sent to another replica.
 #[derive(Clone, Debug)]
 pub struct SentState<S> {
     snapshot: S,
@@ -117,7 +117,7 @@ pub struct SentState<S> {
 }
 
 impl<S> SentState<S> {
-    /// Nothing of it was sent yet; a part has at most so many bytes, or one entry.
+    /// Starts at the first key. A part holds at most `part_bytes_max` bytes, or a single entry.
     pub fn new(snapshot: S, part_bytes_max: usize) -> Self {
         Self { snapshot, after: None, part_bytes_max }
     }
@@ -135,11 +135,11 @@ where
     }
 }
 
-/// What became of a part.
+/// The result of staging a part.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Staging {
     /// It is set aside.
     Done,
-    /// It is no part of a state, or not the next one.
+    /// The part is malformed or out of order.
     Refused,
 }

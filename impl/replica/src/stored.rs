@@ -40,7 +40,7 @@ pub enum StoredError {
     /// The log cannot be read.
     #[error("{0}")]
     Read(#[from] ReadError),
-    /// A record is not one of ours.
+    /// A record cannot be decoded.
     #[error("record at position {position} of the log: {source}")]
     Record {
         /// Where it is.
@@ -83,8 +83,8 @@ impl StoredRange {
     }
 }
 
-/// Reads ranges from the log. One for each peer: a peer that catches up asks for one range after
-/// another, and each goes on where the one before ended.
+/// Reads ranges from the log. Use one per peer: a peer that catches up needs consecutive ranges, so
+/// the reader keeps its position.
 #[derive(Debug)]
 pub struct StoredReader {
     log: WalReader,
@@ -109,7 +109,7 @@ struct Append {
 }
 
 impl Cursor {
-    /// Whether reading on from here finds the entries of a part from `next` on, soon.
+    /// Whether reading on from here soon reaches the entries of `part` from `next` on.
     ///
     /// From a part's position on, records follow each other without a gap up to the part's last
     /// entry, and no later record holds an entry of the part: it would have ended the part. So a
@@ -207,7 +207,7 @@ impl StoredReader {
 struct Taken {
     next: LogIndex,
     entries: Vec<Entry<Command>>,
-    /// Bytes for more; nothing once an entry did not fit. The first one is taken all the same.
+    /// The bytes left, or `None` once an entry did not fit. The first entry is always taken.
     room: Option<usize>,
 }
 

@@ -1,5 +1,5 @@
-//! The timers of a replica, and the randomness it is not allowed to have. For drivers: time is
-//! whatever their clock says, in microseconds.
+//! A replica's timers and their jitter, which the pure core cannot draw. Time is the driver's clock, in
+//! microseconds.
 
 use crate::limits::{LATE_GRACE, LATE_MAX};
 use ringleader_core::group::Timer;
@@ -35,7 +35,7 @@ pub struct Timers<T = Timer> {
 #[derive(Clone, Copy, Debug)]
 struct Armed {
     at: Tick,
-    /// It was late, and got its grace.
+    /// It was late and has had its grace period.
     deferred: bool,
 }
 
@@ -81,7 +81,7 @@ impl<T: Ord> Timers<T> {
         self.armed.iter().map(|(_, armed)| armed.at).min()
     }
 
-    /// Takes the one that has been due for longest, so that none can starve another.
+    /// Takes the timer that has been due longest, so that none starves another.
     pub(crate) fn take_earliest(&mut self, now: Tick) -> Option<T> {
         let earliest = self.next().filter(|&at| at <= now)?;
         let place = self.armed.iter().position(|(_, armed)| armed.at == earliest)?;
@@ -92,9 +92,9 @@ impl<T: Ord> Timers<T> {
 impl Timers {
     /// Takes one that is due.
     ///
-    /// An election timer that is late is late because this thread did not run: it wrote the tree,
-    /// or the process was paused. What the leader said meanwhile is still in the socket, so the
-    /// timer fires a little later, once, unless the leader is heard by then.
+    /// A late election timer means that this thread did not run: it was writing the tree, or the
+    /// process was paused. The leader's heartbeats may still be in the socket, so the timer is
+    /// deferred once.
     pub fn take_due(&mut self, now: Tick) -> Option<Timer> {
         let election = self.place(&Timer::Election).ok().map(|place| &mut self.armed[place].1);
         if let Some(election) = election

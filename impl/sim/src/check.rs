@@ -1,4 +1,4 @@
-//! What must hold at the end: what clients were told, what was committed and what replicas hold.
+//! The checks at the end of a run: client outcomes, the committed log and the data of each replica.
 
 use crate::client::Ended;
 use crate::digest;
@@ -18,14 +18,14 @@ pub(crate) const UNDECIDED: &str = "UNDECIDED";
 impl World {
     pub(crate) fn check_end(&self) -> Result<(), Violation> {
         self.oracle.check_group(&self.nodes)?;
-        self.check_promises()?;
+        self.check_answers()?;
         self.check_replicas()?;
         self.check_eventual_reads()?;
         self.check_history()
     }
 
-    /// `ANSWER-1`: what was acknowledged is committed, once; what was refused for good is not.
-    fn check_promises(&self) -> Result<(), Violation> {
+    /// `ANSWER-1`: an acknowledged write is committed exactly once, and a refused one never.
+    fn check_answers(&self) -> Result<(), Violation> {
         let mut committed: BTreeMap<u64, u32> = BTreeMap::new();
         for command in self.oracle.commands() {
             *committed.entry(digest::of(command.as_bytes())).or_default() += 1;
@@ -55,8 +55,9 @@ impl World {
         Ok(())
     }
 
-    /// `TABLE-1`: replicas that have applied as much hold the same; those of the healed quorum have
-    /// applied all. `FLIGHT-1`: what a machine was told leads to the same again, judged of one of them.
+    /// `TABLE-1`: replicas at the same applied index hold the same data, and those of the healed
+    /// quorum have applied everything. `FLIGHT-1`: one replica's flight recording replays to the
+    /// same state.
     fn check_replicas(&self) -> Result<(), Violation> {
         let (_, voters) = self.oracle.members();
         let mut in_turn = self.reachable.iter().cycle();
@@ -86,7 +87,7 @@ impl World {
                 continue;
             }
             if healed && !process.progress().1 {
-                let detail = format!("{} after a while of rest", node.describe());
+                let detail = format!("{} has not caught up after the run", node.describe());
                 return Err(Violation::new("LIVENESS", detail));
             }
             let found = digest::of(&held);

@@ -1,5 +1,4 @@
-//! Clients: each does its operations one after another, follows the leader, and remembers what it was
-//! told.
+//! Clients. Each runs one operation at a time, follows redirects to the leader and records its history.
 
 use crate::oracle::Violation;
 use crate::plan::{MS, OperationKind};
@@ -11,10 +10,10 @@ use ringleader_replica::{Event, Outcome};
 use ringleader_wire::Command;
 use std::collections::BTreeMap;
 
-/// A client that hears nothing for so long gives up.
+/// A client's request timeout.
 pub(crate) const REQUEST_TIMEOUT: u64 = 1_500 * MS;
 
-/// One that no leader takes a request from gives up after so long.
+/// A client that finds no leader gives up after this long.
 const LEADERLESS_MAX: u64 = 2_500 * MS;
 
 /// How an operation ended.
@@ -30,7 +29,7 @@ pub(crate) enum Ended {
     Unknown,
 }
 
-/// What a client did and was told.
+/// One operation of a client and its outcome.
 #[derive(Clone, Debug)]
 pub(crate) struct Recorded {
     pub(crate) client: u8,
@@ -40,7 +39,7 @@ pub(crate) struct Recorded {
     pub(crate) ended: Ended,
     /// The command, of a write.
     pub(crate) command: Option<Command>,
-    /// A read that may be old: no part of the history.
+    /// An eventual read, which is not part of the linearizability check.
     pub(crate) eventual: bool,
 }
 
@@ -64,7 +63,7 @@ pub(crate) struct Client {
     current: Option<Current>,
     /// Counts what was sent and what it waited for: an answer to an earlier attempt is stale.
     pub(crate) attempt: u32,
-    /// Whom it believes to lead.
+    /// The node that it believes to be the leader.
     leader: u8,
     /// The value it saw last of each item.
     seen: BTreeMap<u8, Option<i64>>,
@@ -111,7 +110,7 @@ impl History {
         Self { workload: Workload::new(keys), records: Vec::new(), moments: Moments::default() }
     }
 
-    /// Operations for the history checker: what failed is left out, and reads that may be old.
+    /// The operations for the history checker, without failed ones and eventual reads.
     pub(crate) fn operations(&self) -> Vec<Operation<CellAction>> {
         let mut operations = Vec::with_capacity(self.records.len());
         for (index, it) in self.records.iter().enumerate() {
@@ -163,7 +162,7 @@ impl Client {
         self.todo.is_empty() && self.current.is_none()
     }
 
-    /// When it begins its next operation, unless it is at one.
+    /// When it starts its next operation, unless one is in progress.
     pub(crate) fn next(&self, now: u64) -> Next {
         match (&self.current, self.todo.last()) {
             (None, Some(todo)) => Next::Asks(todo.at.max(now)),
@@ -171,7 +170,7 @@ impl Client {
         }
     }
 
-    /// Whom it asks now, and what; begins an operation if it is at none.
+    /// Chooses the node to send to, and starts an operation if none is in progress.
     pub(crate) fn ask(&mut self, now: u64, nodes: &[u8], history: &mut History) -> Option<u8> {
         if self.current.is_none() {
             let todo = self.todo.pop()?;
@@ -226,7 +225,7 @@ impl Client {
         self.current = Some(Current { record, kind, query, since: now, asked: None });
     }
 
-    /// The event that its request is, if it still waits for this attempt.
+    /// The request as an event, if the client still waits for this attempt.
     pub(crate) fn request(&self, attempt: u32) -> Option<Event> {
         let current = self.current.as_ref().filter(|_| attempt == self.attempt)?;
         let (id, query) = (request_id(self.id, attempt), current.query.clone());
@@ -240,7 +239,7 @@ impl Client {
         })
     }
 
-    /// Whether it waits for this node; then the attempt.
+    /// The attempt for which the client waits on this node, if any.
     pub(crate) fn waits_for(&self, node: u8) -> Option<u32> {
         let asked = self.current.as_ref().and_then(|current| current.asked);
         (asked == Some(node)).then_some(self.attempt)
@@ -263,7 +262,7 @@ impl Client {
             return Ok(Next::Nothing);
         };
         current.asked = None;
-        // What comes later is an answer to nothing.
+        // Any later answer is stale.
         self.attempt += 1;
         let is_write = history.records[current.record].command.is_some();
         let ended = match outcome {
@@ -296,14 +295,14 @@ impl Client {
         Ok(self.next(now))
     }
 
-    /// What it is at, in words.
+    /// Describes the operation in progress.
     pub(crate) fn describe(&self, history: &History) -> String {
         let action = self.current.as_ref().map(|it| history.records[it.record].action);
         action.map_or_else(String::new, |action| format!("client {}: {}", self.id, words(&action)))
     }
 }
 
-/// Takes an answer into what the history says and what the client knows.
+/// Records an answer in the history and in what the client knows.
 fn learn(
     seen: &mut BTreeMap<u8, Option<i64>>,
     action: &mut CellAction,
@@ -336,12 +335,12 @@ fn learn(
     Ok(())
 }
 
-/// Names a request among all of a run.
+/// A request id that is unique in the run.
 pub(crate) fn request_id(client: u8, attempt: u32) -> RequestId {
     RequestId(u64::from(client) << 32 | u64::from(attempt))
 }
 
-/// The client and the attempt that a request's name names.
+/// The client and the attempt in a request id.
 pub(crate) fn named_by(id: RequestId) -> (u8, u32) {
     let client = u8::try_from(id.0 >> 32).expect("made by `request_id`");
     (client, u32::try_from(id.0 & u64::from(u32::MAX)).expect("the lower half"))

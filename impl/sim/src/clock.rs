@@ -1,4 +1,4 @@
-//! The clock of a node: runs at a rate of its own, within what leases allow for.
+//! A node's clock, which drifts within the bound that leases allow.
 
 use ringleader_core::group::Drift;
 use ringleader_core::ids::Tick;

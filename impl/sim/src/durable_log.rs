@@ -1,4 +1,4 @@
-//! What a node has promised to keep: its log, as it reported it written.
+//! The log that a node has reported durable, against which each recovery is checked.
 
 use crate::digest;
 use crate::oracle::Violation;
@@ -25,24 +25,24 @@ impl Kept {
     }
 }
 
-/// What a node has promised to keep.
+/// The log that a node has reported durable.
 #[derive(Default)]
 pub(crate) struct DurableLog {
     /// The records, oldest first, without those that were trimmed.
     records: VecDeque<Kept>,
-    /// How many of them are of the last group: their damage cannot be told from a torn write.
+    /// How many of them belong to the last WAL batch, in which damage looks like a torn write.
     last_group: usize,
     /// The fold of all.
     pub(crate) durable: Durable<Command>,
     /// Records below this may be gone.
     trimmed_below: Lsn,
-    /// Snapshots that its log began with.
+    /// The number of snapshots installed.
     pub(crate) installed: u64,
 }
 
 impl DurableLog {
-    /// These records, at these places, are promised from now on. The process that wrote them holds this
-    /// log, if it is still there.
+    /// Adds records that were reported durable, with their positions. The log of the process that
+    /// wrote them is given if it still runs.
     pub(crate) fn keep(
         &mut self,
         records: &[LogRecord],
@@ -77,15 +77,15 @@ impl DurableLog {
         }
     }
 
-    /// A durable record whose damage must be noticed, if there is one; chosen by a number below the
-    /// bound that it is given.
+    /// A durable record whose damage must be detected, if there is one. The closure picks an index
+    /// below its argument.
     pub(crate) fn any_record(&self, choose: impl FnOnce(usize) -> usize) -> Option<Kept> {
         let count = self.records.len().checked_sub(self.last_group).filter(|&count| count > 0)?;
         Some(self.records[choose(count)])
     }
 
-    /// `WAL-1`, `WAL-2`: what is found is what was promised, but for what could be trimmed, and at
-    /// most the group in flight on top, whole.
+    /// `WAL-1`, `WAL-2`: recovery finds every durable record that was not trimmed, and at most the
+    /// whole batch in flight in addition.
     pub(crate) fn check(&mut self, found: &[Kept], flight: &[LogRecord]) -> Result<(), Violation> {
         let lost = |detail: String| Err(Violation::new("WAL-1", detail));
         if let Some(first) = found.first() {
@@ -114,8 +114,8 @@ impl DurableLog {
     }
 }
 
-/// Has what was read back share the commands that the log of the process holds, where they are the same:
-/// a run keeps them to its end, for each node.
+/// Shares equal commands with the log of the process, to save memory: a run keeps them to its end,
+/// for each node.
 fn share(write: &mut Write<Command>, log: &Log<Command>) {
     let Write::Append { after, entries } = write else { return };
     for (index, entry) in (after.0 + 1..).map(LogIndex).zip(entries) {

@@ -1,4 +1,4 @@
-//! What can go wrong, and how often it did.
+//! The kinds of faults, and counters of how often each had an effect.
 
 use std::fmt;
 use std::ops::{AddAssign, Index, IndexMut};
@@ -14,17 +14,17 @@ pub enum FaultKind {
     Reorder,
     /// A message arrived with a flipped bit, and was refused.
     Corrupt,
-    /// A message was dropped because its sender or receiver was cut off.
+    /// A network partition dropped a message.
     Cut,
-    /// A message was dropped because the link was cut in its direction only.
+    /// A one-way network partition dropped a message.
     OneWayCut,
-    /// A process ended; what it had written stayed with the operating system.
+    /// A process was killed. Its unsynced writes stayed in the page cache.
     Kill,
     /// A node lost power: what was not synced is gone, or some of it.
     PowerLoss,
     /// All nodes lost power at once.
     AllDown,
-    /// A process stood still, and went on.
+    /// A process was paused and resumed.
     Pause,
     /// A clock changed its rate, within the bound.
     ClockRate,
@@ -44,7 +44,7 @@ pub enum FaultKind {
     TreeError,
     /// A process ended in the middle of a checkpoint.
     CrashInCheckpoint,
-    /// A node lost power in the middle of something that it did to its tree.
+    /// A node lost power during an operation on its tree.
     CrashInTree,
     /// A node's disks were gone.
     DiskLoss,

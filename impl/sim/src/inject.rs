@@ -1,4 +1,4 @@
-//! The faults of a plan, as they come and go.
+//! Injects the faults of a plan and ends them.
 
 use crate::fault::FaultKind;
 use crate::node::{Damage, Presence};
@@ -11,7 +11,7 @@ use ringleader_core::ids::ReplicaId;
 use ringleader_replica::Event;
 
 impl World {
-    /// A fault of the plan begins, unless faults are over.
+    /// Injects a planned fault, unless the fault phase is over.
     pub(crate) fn begin_fault(&mut self, number: u32) -> Result<(), Violation> {
         if self.phase != Phase::Faults {
             return Ok(());
@@ -24,17 +24,17 @@ impl World {
                 let side =
                     (0..self.plan.nodes + self.plan.spares).filter(|node| nodes >> node & 1 == 1);
                 let side: Vec<u8> = side.collect();
-                self.tell(usize::from(side[0]), || format!("cut off: {side:?}"));
+                self.record_step(usize::from(side[0]), || format!("partitioned: {side:?}"));
             }
             Fault::OneWayCut { from, to, span } => {
                 self.network.cut_one_way(from, to, true);
                 self.ends_after(number, span);
-                self.tell(usize::from(from), || format!("is not heard by node {to}"));
+                self.record_step(usize::from(from), || format!("cannot reach node {to}"));
             }
             Fault::Kill { node, span } => {
                 if let Some(at) = self.running(node) {
                     self.counts[FaultKind::Kill] += 1;
-                    self.tell(at, || "is killed".to_owned());
+                    self.record_step(at, || "is killed".to_owned());
                     self.bring_down(at, span);
                 }
             }
@@ -49,7 +49,7 @@ impl World {
                 if let Some(at) = self.running(node) {
                     self.nodes[at].paused_until = self.now + span;
                     self.ends_after(number, span);
-                    self.tell(at, || "stands still".to_owned());
+                    self.record_step(at, || "is paused".to_owned());
                 }
             }
             Fault::ClockRate { node, rate } => {
@@ -57,25 +57,25 @@ impl World {
                 self.counts[FaultKind::ClockRate] += 1;
                 self.nodes[at].set_rate(self.now, rate);
                 self.arrange_wake(at);
-                self.tell(at, || format!("clock at {} %", rate / 10_000));
+                self.record_step(at, || format!("clock at {} %", rate / 10_000));
             }
             Fault::SlowDisk { node, extra, span } => {
                 if let Some(at) = self.running(node) {
                     self.nodes[at].slow = (extra, self.now + span);
-                    self.tell(at, || format!("disk slower by {} ms", extra / MS));
+                    self.record_step(at, || format!("disk slower by {} ms", extra / MS));
                 }
             }
             Fault::LogError { node, operation } => {
                 if let Some(at) = self.running(node) {
                     self.nodes[at].fail_log(operation);
-                    self.tell(at, || "log's disk is about to fail".to_owned());
+                    self.record_step(at, || "log's disk is about to fail".to_owned());
                 }
             }
             Fault::DiskFull { node, span } => {
                 if let Some(at) = self.running(node) {
                     self.nodes[at].fill(true);
                     self.ends_after(number, span);
-                    self.tell(at, || "disk full".to_owned());
+                    self.record_step(at, || "disk full".to_owned());
                 }
             }
             Fault::LogDamage { node } => {
@@ -145,7 +145,7 @@ impl World {
             self.counts[FaultKind::CrashInCheckpoint] += 1;
             self.cut_power(at, 100 * MS);
         } else {
-            // It asked its disk for less.
+            // The checkpoint finished before the crash point.
             self.nodes[at].tree_disk.restart();
         }
     }
@@ -154,7 +154,7 @@ impl World {
         let Some(at) = self.running(node) else { return };
         if self.may_lose(at) {
             self.counts[FaultKind::DiskLoss] += 1;
-            self.tell(at, || "loses its disks".to_owned());
+            self.record_step(at, || "loses its disks".to_owned());
             self.nodes[at].end();
             self.nodes[at].presence = Presence::Lost;
             self.break_connections(at);
@@ -170,7 +170,7 @@ impl World {
             Fault::Cut { nodes, .. } => self.network.cut(nodes, false),
             Fault::OneWayCut { from, to, .. } => self.network.cut_one_way(from, to, false),
             Fault::Pause { .. } => {
-                // Whoever that was: those whose time has come go on.
+                // Resume every node whose pause ends now.
                 for at in 0..self.nodes.len() {
                     let node = &mut self.nodes[at];
                     if node.paused_until == self.now {
@@ -178,7 +178,7 @@ impl World {
                         if node.process.is_some() {
                             self.counts[FaultKind::Pause] += 1;
                         }
-                        self.tell(at, || "goes on".to_owned());
+                        self.record_step(at, || "resumes".to_owned());
                         self.turn(at)?;
                         self.arrange_wake(at);
                     }
@@ -212,7 +212,7 @@ impl World {
         self.queue.arrange(self.now + span, Scheduled::Ends { number });
     }
 
-    /// The node that a fault hits, if it runs.
+    /// The target of a fault, if it is running.
     fn running(&self, target: Target) -> Option<usize> {
         let at = match target {
             Target::Node(node) => usize::from(node),
@@ -221,7 +221,7 @@ impl World {
         self.nodes[at].process.is_some().then_some(at)
     }
 
-    /// Ends the process of a node, and has it start again after a while.
+    /// Kills a node's process and schedules its restart.
     fn bring_down(&mut self, at: usize, span: u64) {
         if self.nodes[at].end() {
             self.counts[FaultKind::CrashInWrite] += 1;
@@ -233,32 +233,32 @@ impl World {
     }
 
     pub(crate) fn cut_power(&mut self, at: usize, span: u64) {
-        self.tell(at, || "loses power".to_owned());
+        self.record_step(at, || "loses power".to_owned());
         self.bring_down(at, span);
         let loss = self.nodes[at].lose_power();
         self.counts[FaultKind::LostWrites] += u64::from(loss.lost > 0);
         self.counts[FaultKind::TornWrite] += u64::from(loss.lost > 0 && loss.kept > 0);
     }
 
-    /// Has a node make its state durable, which stalls it.
+    /// Makes a node checkpoint, which stalls it.
     fn checkpoint(&mut self, at: usize) -> Result<(), String> {
         let stall = self.nodes[at].random.between(MS, 40 * MS);
         let now = self.now;
         let Some(process) = &mut self.nodes[at].process else { return Ok(()) };
         process.busy_until = now + stall;
         let done = process.replica.checkpoint().map_err(|error| error.to_string());
-        let words = if done.is_ok() { "makes its state durable" } else { "fails to" };
-        self.tell(at, || words.to_owned());
+        let words = if done.is_ok() { "checkpoints" } else { "fails to checkpoint" };
+        self.record_step(at, || words.to_owned());
         done
     }
 
-    /// Asks the leader to let another one lead.
+    /// Requests a leadership transfer.
     fn transfer(&mut self) -> Result<(), Violation> {
         let Some(at) = self.leader() else { return Ok(()) };
         let voters = self.nodes[at].group().map(Group::voters).unwrap_or_default();
         let others: Vec<ReplicaId> = voters.iter().filter(|id| usize::from(id.0) != at).collect();
         let to = others[self.random.index(others.len())];
-        self.tell(at, || format!("is to let node {} lead", to.0));
+        self.record_step(at, || format!("is asked to transfer leadership to node {}", to.0));
         self.ask_node(at, OPERATOR, |id| Event::Transfer { id, to })
     }
 }

@@ -1,11 +1,12 @@
-//! A deterministic simulator: the replication group of the core with everything that runs below and
-//! above it in production, on a simulated network, simulated disks and clocks of its own, from a seed.
+//! A deterministic simulator. It runs the core's Raft machine and the production code around it on a
+//! simulated network, disks and clocks, all driven by one seed.
 //!
-//! What is real: the machine (`ringleader-core`), the effect interpreter, its timers and its way to
-//! write the log (`ringleader-replica`), the write-ahead log and the tree (`ringleader-storage`), the
-//! tables (`ringleader-table`), the encoding of commands, records and some of the messages
-//! (`ringleader-wire`). What is simulated: delays, losses, cuts, pauses, crashes, power, disks, clocks
-//! and clients. Sockets, threads and the forwarding of requests between nodes are not in it.
+//! The real parts are the machine (`ringleader-core`), the effect interpreter with its timers and group
+//! commit (`ringleader-replica`), the write-ahead log and the tree (`ringleader-storage`), the server's
+//! state machine adapter (`ringleader-state`), the tables (`ringleader-table`), and the encoding of
+//! commands, records and some of the messages (`ringleader-wire`). Delays, message loss, network
+//! partitions, pauses, crashes, power loss, disks, clocks and clients are simulated. Sockets, threads
+//! and request forwarding are not covered.
 //!
 //! ```
 //! use ringleader_sim::{Size, run_seed};
@@ -16,11 +17,17 @@
 //! assert_eq!(report, run_seed(7, size)); // the same seed, the same run
 //! ```
 //!
-//! Modules in reading order: [`plan`] is what will happen, [`fault`] what can go wrong, `queue`,
-//! `clock` and `network` the world, `node`, `promised` and `turn` a replica with its storage, `happen`
-//! the faults as they come, `operator` who replaces members, `client` and `state` those who ask,
-//! `world` the run in three phases, `oracle` and `check` what must hold, [`mod@run`] runs and shrinks,
-//! [`report`] sums up, `story` tells. [`machine`] puts any other machine into the same world.
+//! | Modules, in reading order | Contents |
+//! |---|---|
+//! | [`plan`], [`fault`] | the operations and faults of a run; the kinds of faults |
+//! | `queue`, `clock`, `network` | virtual time and message delivery |
+//! | `node`, `durable_log`, `turn` | a replica with its storage, and its event loop |
+//! | `inject`, `operator` | fault injection; repairs and membership changes |
+//! | `client`, `workload` | the clients and their commands |
+//! | `world` | the three phases of a run |
+//! | `oracle`, `check` | the checks during and after a run |
+//! | [`mod@run`], [`report`], `trace` | running and shrinking, counters, diagrams |
+//! | [`machine`] | the same environment for any other machine |
 //!
 //! Architecture invariant: nothing here reads a clock, starts a thread or draws a number that does not
 //! come from the seed.

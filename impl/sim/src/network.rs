@@ -1,5 +1,5 @@
-//! The network: delays, losses, repetitions, messages that overtake others, cuts in one direction or
-//! both. Links keep the order of messages unless one is held back on purpose.
+//! The network: delay, loss, duplication, reordering, corruption and partitions. Each link keeps the
+//! order of messages unless one is deliberately delayed.
 
 use crate::fault::{FaultCounts, FaultKind};
 use crate::oracle::Violation;
@@ -26,7 +26,7 @@ const ENCODED_EVERY: u64 = 64;
 pub(crate) struct Network {
     pub(crate) plan: plan::Network,
     nodes: u8,
-    /// How many cuts each link is under, and of which kind: one way, both ways.
+    /// How many network partitions affect each link: one-way and both ways.
     cuts: Vec<(u32, u32)>,
     /// When the last message of each link arrives.
     last: Vec<u64>,
@@ -44,13 +44,13 @@ impl Network {
         usize::from(from) * usize::from(self.nodes) + usize::from(to)
     }
 
-    /// Cuts one direction of a link, or ends such a cut.
+    /// Starts or ends a one-way network partition.
     pub(crate) fn cut_one_way(&mut self, from: u8, to: u8, begins: bool) {
         let link = self.link(from, to);
         count(&mut self.cuts[link].0, begins);
     }
 
-    /// Cuts all links between the nodes whose bits are set and the others, or ends such a cut.
+    /// Starts or ends a network partition between the nodes whose bits are set and the others.
     pub(crate) fn cut(&mut self, side: u8, begins: bool) {
         for from in 0..self.nodes {
             for to in 0..self.nodes {
@@ -62,7 +62,7 @@ impl Network {
         }
     }
 
-    /// Nothing is lost any more, and nothing cut.
+    /// Ends all message loss and all network partitions.
     pub(crate) fn heal(&mut self) {
         self.cuts.fill((0, 0));
         self.plan = plan::Network { loss: 0, duplicate: 0, reorder: 0, corrupt: 0, ..self.plan };
@@ -141,7 +141,7 @@ fn encoded(frame: &Frame, corrupt: bool, random: &mut Random) -> Result<(), Viol
     }
     let mut stream = BytesMut::from(&bytes[..]);
     match frame::take(&mut stream) {
-        // The length grew: the stream waits for what never comes.
+        // The length field grew, so the stream would wait for more bytes.
         Err(_) | Ok(None) if corrupt => Ok(()),
         Ok(Some(taken)) if !corrupt && taken == *frame => Ok(()),
         other => {

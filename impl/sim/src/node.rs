@@ -1,4 +1,4 @@
-//! One node: the real replica, log and tables on simulated disks, and a process that may end.
+//! One node: the real replica, log and tables on simulated disks, in a process that can be killed.
 
 use crate::clock::{Clock, DRIFT};
 use crate::durable_log::{DurableLog, Kept};
@@ -62,8 +62,8 @@ fn config(plan: &Plan, id: ReplicaId) -> Config {
     }
 }
 
-/// A disk with a tree that nobody has used, as a process leaves it that is killed at once: nothing goes
-/// wrong while nodes make theirs, and all of them make the same.
+/// A disk with an empty tree, as left by a process that is killed right after creating it. No fault
+/// is injected at that stage, so all nodes copy the same one.
 fn empty_tree() -> &'static SimulatedDisk {
     static MADE: OnceLock<SimulatedDisk> = OnceLock::new();
     MADE.get_or_init(|| {
@@ -81,9 +81,9 @@ pub(crate) struct Process {
     pub(crate) wal: Wal,
     pub(crate) timers: Timers,
     readers: BTreeMap<ReplicaId, StoredReader>,
-    /// What has arrived and was not looked at.
+    /// Events that have not been handled yet.
     pub(crate) inbox: VecDeque<Event>,
-    /// What the log has reported and was not looked at.
+    /// Finished writes that have not been handled yet.
     pub(crate) completed: Vec<Written>,
     /// Records that wait for the write in flight.
     pub(crate) queued: Vec<LogRecord>,
@@ -91,11 +91,11 @@ pub(crate) struct Process {
     pub(crate) flight: Option<Vec<LogRecord>>,
     /// When the event queue wakes it for a timer, in true time.
     pub(crate) wakes_at: Option<u64>,
-    /// It looks at nothing before this.
+    /// It handles nothing before this time.
     pub(crate) busy_until: u64,
     /// Whether the event queue has it go on at that time.
-    pub(crate) goes_on: bool,
-    /// How much of what it knows to be committed the oracle has seen.
+    pub(crate) resume_scheduled: bool,
+    /// How much of its committed log the oracle has checked.
     pub(crate) seen: LogIndex,
     pub(crate) actions: Vec<Action>,
 }
@@ -118,7 +118,7 @@ pub(crate) struct Node {
     pub(crate) paused_until: u64,
     /// Writes of the log take so much longer, until then.
     pub(crate) slow: (u64, u64),
-    /// Something was done to its disks.
+    /// A disk fault was injected.
     disk_fails: bool,
     is_full: bool,
     /// The operation of the log's disk that fails.
@@ -128,7 +128,7 @@ pub(crate) struct Node {
     /// What is to be damaged before the next start.
     pub(crate) damage: Damage,
     pub(crate) durable_log: DurableLog,
-    /// The group in flight when the process ended: it may be there or not.
+    /// The WAL batch in flight when the process ended. It may or may not be on the disk.
     left_in_flight: Option<Vec<LogRecord>>,
     pub(crate) random: Random,
 }
@@ -163,7 +163,7 @@ pub(crate) enum Started {
         /// The tree was damaged, and is built again from the log.
         tree_rebuilt: bool,
     },
-    /// Its log was damaged, or its tree and the log is trimmed, and it says so.
+    /// It refuses to start: its log is damaged, or its tree is damaged and its log trimmed.
     Refused {
         /// What is damaged.
         what: Damage,
@@ -226,7 +226,7 @@ impl Node {
         self.presence == Presence::Here
     }
 
-    /// Whether its log certainly leads from nothing to all that its tree holds.
+    /// Whether its log is certainly complete enough to rebuild its tree.
     pub(crate) fn can_build_its_tree(&self) -> bool {
         self.durable().log.start().index == LogIndex::ZERO && self.left_in_flight.is_none()
     }
@@ -250,7 +250,7 @@ impl Node {
     /// Starts a process on what the disks hold.
     ///
     /// # Errors
-    /// When they do not hold what was promised.
+    /// When they have lost data that was reported durable.
     pub(crate) fn start(&mut self, now: u64) -> Result<Started, Violation> {
         assert!(self.process.is_none(), "a node runs one process");
         self.incarnation += 1;
@@ -258,7 +258,7 @@ impl Node {
         let damage = std::mem::take(&mut self.damage);
         let flipped = damage == Damage::Log && self.flip_in_log();
         let disk: Arc<dyn Disk> = Arc::new(self.log_disk.clone());
-        // Who never ran has no log yet, and a disk that works.
+        // A node that never ran has no log yet, and its disk works.
         let is_new = self.presence == Presence::Spare;
         if is_new {
             self.presence = Presence::Here;
@@ -326,7 +326,7 @@ impl Node {
             flight: None,
             wakes_at: None,
             busy_until: now,
-            goes_on: false,
+            resume_scheduled: false,
             actions: Vec::new(),
         }));
         Ok(Started::Runs { tree_rebuilt })
@@ -367,8 +367,8 @@ impl Node {
         Ok(())
     }
 
-    /// Opens the tree. A damaged one is built again from a whole log, as the server advises; from another
-    /// it cannot be, which only somebody who damaged it may see.
+    /// Opens the tree. A damaged tree is rebuilt from a complete log, as the server advises. With a
+    /// trimmed log the node is lost, which is acceptable only if the damage was injected.
     fn open_tree(
         &mut self,
         may_be_lost: bool,
@@ -423,7 +423,7 @@ impl Node {
         if within == 0 || file.read_at(0, &mut bytes).is_err() {
             return None;
         }
-        // Most of a page may be empty, and nobody misses what is not there.
+        // Most of a page may be unused, and a flip there would have no effect.
         let from = self.random.index(bytes.len());
         let used = (from..bytes.len()).chain(0..from).find(|&at| bytes[at] != 0);
         let bit = 8 * used.unwrap_or(from) as u64 + self.random.below(8);
@@ -440,7 +440,7 @@ impl Node {
             // Zero to all of its operations; the last choice is that it is written, unreported.
             let operations = self.random.below(4);
             self.log_disk.crash_after(operations);
-            // Whatever comes of it, nobody is told.
+            // The result is not reported.
             let _ = write_group(&mut process.wal, STREAM, flight);
         }
         self.left_in_flight = flight.or_else(|| self.left_in_flight.take());
@@ -453,7 +453,7 @@ impl Node {
         in_flight
     }
 
-    /// An operation of the log's disk fails: this many from now on.
+    /// Makes the log's disk fail after this many more operations.
     pub(crate) fn fail_log(&mut self, operation: u64) {
         let at = self.log_disk.operations() + operation;
         self.log_disk.fail_at(DiskFault::Operation(at));
@@ -469,14 +469,14 @@ impl Node {
         }
     }
 
-    /// An operation of the tree's disk fails: this many from now on.
+    /// Makes the tree's disk fail after this many more operations.
     pub(crate) fn fail_tree(&mut self, operation: u64) {
         let at = self.tree_disk.operations() + operation;
         self.tree_disk.fail_at(DiskFault::Operation(at));
         self.disk_fails = true;
     }
 
-    /// The disks take no more, or do again.
+    /// Fills the disks, or frees them again.
     pub(crate) fn fill(&mut self, full: bool) {
         let capacity = full.then_some(0);
         self.log_disk.set_capacity(capacity);
@@ -485,12 +485,12 @@ impl Node {
         self.disk_fails |= full;
     }
 
-    /// Whether something was done to its disks that a process may stop of.
+    /// Whether an injected disk fault may stop the process.
     pub(crate) fn expects_disk_failure(&self) -> bool {
         self.disk_fails
     }
 
-    /// What was done to its disks has been noticed.
+    /// Records that the injected fault has taken effect.
     pub(crate) fn note_disk_failure(&mut self) {
         self.disk_fails = self.is_full;
     }
@@ -507,7 +507,7 @@ impl Node {
         describe(self.id, self.process.as_deref())
     }
 
-    /// What was written by a group whose write failed is in doubt.
+    /// Records a WAL batch whose write failed and may or may not be on the disk.
     pub(crate) fn leave_in_doubt(&mut self, group: Vec<LogRecord>) {
         self.left_in_flight = Some(group);
     }
@@ -538,8 +538,8 @@ impl Process {
         (done.0, done == status.last)
     }
 
-    /// Ends it in the middle of whatever it does. A tree that is dropped is closed, which is much work
-    /// for a disk that takes nothing any more; redb leaves it out while a panic unwinds.
+    /// Kills the process. Dropping a tree closes it, which is wasted work on a crashed disk; redb
+    /// skips that while a panic unwinds.
     fn dies(self: Box<Self>) {
         let died = catch_unwind(AssertUnwindSafe(move || {
             let _process = self;

@@ -1,5 +1,5 @@
-//! Whoever looks after the group: repairs nodes that are damaged, or lets new ones take their places,
-//! and now and then those of some that are well. It sees what the leader says, and nothing else.
+//! The operator, who repairs or replaces damaged nodes, replaces some healthy ones, and sometimes
+//! repeats or cancels an add. Also the choice of the quorum that is healed at the end.
 
 use crate::node::{Node, Presence};
 use crate::oracle::Violation;
@@ -11,18 +11,18 @@ use ringleader_replica::Event;
 use ringleader_replica::repair::{Donation, Offer};
 use ringleader_wire::Command;
 
-/// One in so many looks leads to something.
+/// The operator acts on one poll in this many.
 const ACTS_EVERY: u64 = 3;
 
-/// What the operator knows and has in mind.
+/// The operator's state.
 #[derive(Debug, Default)]
 pub(crate) struct Operator {
     /// A member whose log or disk is gone, or may be, until it has left.
     gone: Option<u8>,
-    /// So many members that are well are to be replaced. A newcomer that a leader forgot about
-    /// waits until there is another reason to ask for it.
+    /// How many healthy members are to be replaced. A spare whose add was interrupted by an
+    /// election waits for the next reason to add one.
     pub(crate) swaps: u32,
-    /// How many of the spare nodes have taken part.
+    /// How many spare nodes have been used.
     joined: u8,
     /// A copy that is being prepared.
     repair: Option<Repair>,
@@ -30,7 +30,7 @@ pub(crate) struct Operator {
     pub(crate) repairs: u64,
 }
 
-/// A lost node has asked a process of another for a copy.
+/// A repair in progress.
 #[derive(Debug)]
 struct Repair {
     lost: usize,
@@ -39,15 +39,15 @@ struct Repair {
 }
 
 impl World {
-    /// The group that leads, if its configuration is committed and nobody is on the way in.
+    /// The leader's machine, if its configuration is committed and it has no learner.
     fn settled(&self) -> Option<&Group<Command>> {
         let group = self.nodes[self.leader()?].group()?;
         let is_settled = group.members_index() <= group.commit() && group.learner().is_none();
         is_settled.then_some(group)
     }
 
-    /// Whether the group does without what that node has promised to keep. It never has to do without
-    /// two at a time, so it is noted if it does.
+    /// Whether the group can afford to lose this node's data, and if so records the loss. At most
+    /// one node is lost at a time.
     pub(crate) fn may_lose(&mut self, at: usize) -> bool {
         let node = self.nodes[at].id;
         let voters = self.settled().map(Group::voters);
@@ -64,16 +64,17 @@ impl World {
         true
     }
 
-    /// A node that may have been gone runs again, with all that it promised.
+    /// Records that a node that might have been lost has restarted with all its data.
     pub(crate) fn is_back(&mut self, at: usize) {
         if self.operator.gone == Some(self.nodes[at].id.0) {
             self.operator.gone = None;
         }
     }
 
-    /// Looks after the group.
+    /// Takes the next step of repairing or replacing nodes.
     pub(crate) fn operate(&mut self) -> Result<(), Violation> {
-        // In the other runs a lost node stays so. In these a replacement may be under way as well.
+        // Odd seeds repair a lost node, possibly during its replacement. In even seeds it stays
+        // lost.
         if self.plan.seed % 2 == 1 {
             self.repair()?;
         }
@@ -121,7 +122,7 @@ impl World {
         }
     }
 
-    /// Has a lost node ask any other for a copy: one that only believes that it leads, too.
+    /// Makes a lost node request a snapshot from a random node, which may be a stale leader.
     fn request_repair(&mut self) -> Option<Repair> {
         let gone = self.operator.gone.map(usize::from);
         let lost = gone.filter(|&at| self.nodes[at].presence == Presence::Lost)?;
@@ -150,21 +151,21 @@ impl World {
             return self.storage_failed(at, &error.to_string());
         }
         self.operator.repairs += 1;
-        self.tell(repair.lost, || format!("is repaired from node {at}"));
+        self.record_step(repair.lost, || format!("is repaired from node {at}"));
         self.start(repair.lost)?;
         self.oracle.check_group(&self.nodes)
     }
 
     fn ask_change(&mut self, change: Change) -> Result<(), Violation> {
         let Some(at) = self.leader() else { return Ok(()) };
-        self.tell(at, || match change {
+        self.record_step(at, || match change {
             Change::Remove(node) => format!("is asked to remove node {}", node.0),
             Change::Add(node) | Change::AddLog(node) => format!("is asked to add node {}", node.0),
         });
         self.ask_node(at, OPERATOR, |id| Event::Change { id, change })
     }
 
-    /// Whether a newcomer that is healed is still on its way in.
+    /// Whether a reachable learner is catching up, or a configuration is uncommitted.
     pub(crate) fn is_change_in_progress(&self) -> bool {
         let group = self.leader().and_then(|at| self.nodes[at].group());
         group.is_some_and(|group| {
@@ -173,15 +174,15 @@ impl World {
         })
     }
 
-    /// Changes that no leader has looked at are not wanted any more.
+    /// Drops membership changes that no leader has handled yet.
     pub(crate) fn withdraw_changes(&mut self) {
         for process in self.nodes.iter_mut().filter_map(|node| node.process.as_mut()) {
             process.inbox.retain(|event| !matches!(event, Event::Change { .. }));
         }
     }
 
-    /// Every configuration that may decide something from now on: the last one that is known to be
-    /// committed, all that came after it, and those with a newcomer that a leader may let in.
+    /// Every configuration that may still decide something: the last committed one, all later ones,
+    /// and those that would result from promoting a learner.
     pub(crate) fn configurations(&self) -> Vec<ReplicaSet> {
         let (committed_at, committed) = self.oracle.members();
         let mut all = vec![committed];
@@ -203,7 +204,8 @@ impl World {
         all
     }
 
-    /// Configurations in appends that nobody has looked at yet. Their leader may have lost its own copy.
+    /// Configurations in appends that have not been handled yet. Their leader may have lost its own
+    /// copy.
     fn configurations_in_flight(&self) -> Vec<(LogIndex, ReplicaSet)> {
         let processes = self.nodes.iter().filter_map(|node| node.process.as_ref());
         let arrived = processes.flat_map(|it| &it.inbox).filter_map(|event| {
@@ -225,7 +227,7 @@ impl World {
         all
     }
 
-    /// Nodes that hold a majority of every configuration, and no more than that takes.
+    /// A small set of nodes that contains a majority of every such configuration.
     pub(crate) fn choose_quorum(&mut self) -> Vec<u8> {
         let configurations = self.configurations();
         let here = self.nodes.iter().filter(|node| node.is_here());

@@ -1,5 +1,4 @@
-//! What must hold of a group at every moment: the predicates of the core, over replicas and over what
-//! they promised to keep.
+//! Checks the core's invariants throughout a run, over the replicas and their durable logs.
 
 use crate::node::Node;
 use ringleader_core::group::invariant::{self, Committed};
@@ -10,7 +9,7 @@ use ringleader_wire::Command;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
-/// A promise that was broken.
+/// A violated property.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Violation {
     /// Its name.
@@ -30,7 +29,7 @@ impl Violation {
 pub(crate) struct Oracle {
     /// The last configuration that was committed, and where.
     members: (LogIndex, ReplicaSet),
-    /// What some replica took for committed, by index.
+    /// The entries that some replica considered committed, by index.
     committed: Vec<Committed<Command>>,
     /// Who led which term.
     leaders: BTreeMap<Term, ReplicaId>,
@@ -65,8 +64,8 @@ impl Oracle {
         self.leaders.len()
     }
 
-    /// Looks at a replica that did something. `seen` is how much of what it knows to be committed
-    /// was looked at before. Returns whether it has just begun to lead.
+    /// Checks a replica after a step. `seen` is how much of its committed log was checked before.
+    /// Returns whether it has just become leader.
     pub(crate) fn observe(
         &mut self,
         group: &Group<Command>,
@@ -95,7 +94,7 @@ impl Oracle {
         }
     }
 
-    /// `COMMIT-3`, of what the log does not begin with any more: the state holds it.
+    /// `COMMIT-3` for the trimmed part of a log.
     fn on_start(&self, group: &Group<Command>, seen: &mut LogIndex) -> Result<(), Violation> {
         let start = group.log().start();
         if *seen >= start.index {
@@ -138,7 +137,7 @@ impl Oracle {
         }
     }
 
-    /// The configuration of whoever leads the latest term that a running node knows.
+    /// The voters of the leader of the latest term that a running node knows.
     fn voters(&self, groups: &[&Group<Command>]) -> Option<ReplicaSet> {
         if self.members.0 == LogIndex::ZERO && groups.iter().all(|it| it.members_index().0 == 0) {
             return Some(self.members.1);
@@ -191,8 +190,7 @@ impl Oracle {
     }
 }
 
-/// The log of a node with all payloads: those that its machine has let go are on its disk, unless the
-/// log begins with what the state holds.
+/// A node's log with all payloads. Those that its machine has released come from its disk.
 fn whole_log(node: &Node) -> Cow<'_, Log<Command>> {
     let Some(group) = node.group() else { return Cow::Borrowed(node.durable_log()) };
     let held = group.log();

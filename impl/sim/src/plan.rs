@@ -1,5 +1,5 @@
-//! What is to happen in a run, before it runs: made from a seed, and small enough to take things out
-//! of it one by one.
+//! The plan of a run: its operations, faults and limits. It is drawn from the seed in advance, so that
+//! shrinking can remove items one by one.
 //!
 //! Each seed switches on its own choice of faults, at its own rates: a run with every fault at once
 //! hides what one of them alone would show (Groce et al., "Swarm testing", ISSTA 2012).
@@ -36,9 +36,9 @@ pub struct Plan {
     pub seed: u64,
     /// Replicas: 3 or 5.
     pub nodes: u8,
-    /// Nodes that can take the place of one; none in half of the runs, in which members stay.
+    /// Spare nodes that can replace members. Half of the runs have none, and a fixed membership.
     pub spares: u8,
-    /// Those of both that hold a log and no state: a minority, and none in most runs.
+    /// The members and spares that are log replicas: a minority, and none in most runs.
     pub log_replicas: ReplicaSet,
     /// Clients, each with one operation at a time.
     pub clients: u8,
@@ -112,17 +112,17 @@ pub struct Planned {
     pub fault: Fault,
 }
 
-/// Something that goes wrong, or that somebody does to a node.
+/// An injected fault or an operator action.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fault {
-    /// Nothing reaches these nodes or leaves them, except among themselves.
+    /// A network partition between these nodes and the others.
     Cut {
         /// Bits of node numbers.
         nodes: u8,
         /// How long.
         span: u64,
     },
-    /// Nothing that one node says reaches another.
+    /// A one-way network partition between two nodes.
     OneWayCut {
         /// The speaker.
         from: u8,
@@ -150,7 +150,7 @@ pub enum Fault {
         /// How long the first of them is down.
         span: u64,
     },
-    /// A process stands still.
+    /// A process is paused.
     Pause {
         /// Whose.
         node: Target,
@@ -180,15 +180,15 @@ pub enum Fault {
         /// Which operation from now on: writes and syncs take turns.
         operation: u64,
     },
-    /// The disk under the log takes no more.
+    /// The disk is full.
     DiskFull {
         /// Whose.
         node: Target,
         /// For how long.
         span: u64,
     },
-    /// A durable record of the log changes while the node is down. Once in a run: it is not coming
-    /// back.
+    /// A durable log record is corrupted while the node is down. This happens at most once per run,
+    /// because the node then refuses to start.
     LogDamage {
         /// Whose.
         node: u8,
@@ -205,7 +205,7 @@ pub enum Fault {
         /// Which operation from now on.
         operation: u64,
     },
-    /// A node makes its state durable. No fault; stalls it for a while.
+    /// A node checkpoints, which stalls it for a while. This is not a fault.
     Checkpoint {
         /// Which.
         node: Target,
@@ -217,22 +217,22 @@ pub enum Fault {
         /// After so many operations of its disk.
         operation: u64,
     },
-    /// A node loses power in the middle of whatever it does to its tree next: a checkpoint, or a
-    /// snapshot on its way in.
+    /// A node loses power during its next operation on the tree: a checkpoint, or staging a
+    /// snapshot.
     CrashInTree {
         /// Which.
         node: Target,
         /// After so many operations of its disk.
         operation: u64,
     },
-    /// A node's disks are gone, and what it promised with them. Another takes its place.
+    /// A node loses its disks, and a spare replaces it.
     DiskLoss {
         /// Which.
         node: Target,
     },
-    /// A member is to be replaced by a new node. No fault.
+    /// A new node replaces a healthy member. This is not a fault.
     Swap,
-    /// The leader is asked to let another lead. No fault.
+    /// A leadership transfer. This is not a fault.
     Transfer,
 }
 
@@ -241,7 +241,7 @@ pub enum Fault {
 pub enum Target {
     /// This node.
     Node(u8),
-    /// Whoever leads when it comes; nobody if nobody does.
+    /// The leader at that time, if there is one.
     Leader,
 }
 
@@ -305,7 +305,7 @@ impl Plan {
         plan
     }
 
-    /// Operations in bursts, so that they meet; returns when the last burst begins.
+    /// Draws operations in bursts, so that they overlap. Returns when the last burst begins.
     fn draw_operations(&mut self, random: &mut Random, count: u32) -> u64 {
         let burst = random.pick(&[4, 12, 40]);
         let pause = random.pick(&[20, 60, 250]) * MS;

@@ -1,36 +1,35 @@
-//! What is to happen, by virtual time; what happens at one time, in the order in which it was
-//! arranged.
+//! The event queue, ordered by virtual time and then by insertion.
 
 use std::cmp::Ordering;
 use std::collections::{BinaryHeap, VecDeque};
 
-/// Something to happen. Small: what it is about waits elsewhere.
+/// A scheduled event. It is small: its payload waits in a slot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Scheduled {
     /// A message reaches a node.
     Arrives { slot: u32 },
-    /// A node that was busy goes on.
-    GoesOn { node: u8, incarnation: u32 },
+    /// A busy node resumes.
+    Resumes { node: u8, incarnation: u32 },
     /// A timer of a node may be due.
     Wakes { node: u8, incarnation: u32 },
     /// The write in flight is done.
     Written { node: u8, incarnation: u32 },
     /// A client begins its next operation, or tries again.
     Asks { client: u8, attempt: u32 },
-    /// What a client asked reaches a node.
+    /// A client's request reaches a node.
     Asked { client: u8, attempt: u32, node: u8 },
     /// An answer reaches a client.
     Answered { slot: u32 },
-    /// A client has waited long enough.
-    GivesUp { client: u8, attempt: u32 },
+    /// A client's request times out.
+    TimesOut { client: u8, attempt: u32 },
     /// A fault of the plan begins.
     Fault { number: u32 },
     /// A fault of the plan ends.
     Ends { number: u32 },
     /// A node starts again, if it is still down.
     Starts { node: u8 },
-    /// The phase may be over.
-    Looks,
+    /// The periodic check of whether the phase is over.
+    Poll,
 }
 
 #[derive(Debug)]
@@ -117,7 +116,7 @@ impl<H> Queue<H> {
     }
 }
 
-/// Things that wait for their moment, by slot.
+/// The payloads of scheduled events.
 #[derive(Debug)]
 pub(crate) struct Slots<T> {
     slots: Vec<Option<T>>,

@@ -29,7 +29,7 @@ impl Random {
     /// # Panics
     /// Never: half of a product of two numbers is one.
     pub fn below(&mut self, bound: u64) -> u64 {
-        // The bias of a multiplication is 2^-64 times the bound: nobody sees it.
+        // The bias is 2^-64 times the bound, which is negligible.
         let product = u128::from(self.draw()) * u128::from(bound);
         u64::try_from(product >> 64).expect("the upper half of a product of two u64")
     }
@@ -52,7 +52,7 @@ impl Random {
         from[self.index(from.len())]
     }
 
-    /// True so many times in a million.
+    /// True with this probability, in parts per million.
     pub fn chance(&mut self, per_million: u32) -> bool {
         per_million > 0 && self.below(1_000_000) < u64::from(per_million)
     }

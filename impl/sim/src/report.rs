@@ -1,4 +1,4 @@
-//! What a run came to, and what many did.
+//! The counters and verdict of one run, and their sums over many.
 
 use crate::fault::FaultCounts;
 use crate::oracle::Violation;
@@ -28,7 +28,7 @@ pub struct Report {
     pub changes: u64,
     /// How often a log was trimmed.
     pub trims: u64,
-    /// Snapshots that logs began with.
+    /// Snapshots that were installed.
     pub snapshots: u64,
     /// Nodes that were repaired from a peer.
     pub repairs: u64,
@@ -36,12 +36,12 @@ pub struct Report {
     pub pulls: u64,
     /// Faults that had an effect.
     pub faults: FaultCounts,
-    /// The promise that was broken first.
+    /// The first violation.
     pub violation: Option<Violation>,
 }
 
 impl Report {
-    /// Operations whose answer, or the lack of one, was judged.
+    /// The number of operations checked, including those without an answer.
     #[must_use]
     pub fn operations(&self) -> u64 {
         self.done + self.unknown

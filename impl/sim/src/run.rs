@@ -1,4 +1,4 @@
-//! Running a plan, and making one that fails smaller.
+//! Runs a plan, and shrinks one that fails.
 
 use crate::check::UNDECIDED;
 use crate::oracle::Violation;
@@ -15,13 +15,13 @@ pub fn run_seed(seed: u64, size: Size) -> Report {
     run(&Plan::of_seed(seed, size))
 }
 
-/// Runs a plan to its end or to the first broken promise. A panic of what runs in it is one.
+/// Runs a plan to its end or to the first violation. A panic counts as one.
 #[must_use]
 pub fn run(plan: &Plan) -> Report {
     run_world(plan, None).0
 }
 
-/// Runs a plan and tells the last steps of it.
+/// Runs a plan and returns a trace of its last steps.
 #[must_use]
 pub fn run_and_tell(plan: &Plan, steps_max: usize) -> (Report, Trace) {
     let (report, recorder) = run_world(plan, Some(Recorder::default()));
@@ -43,7 +43,7 @@ fn run_world(plan: &Plan, recorder: Option<Recorder>) -> (Report, Recorder) {
     };
     let (mut report, recorder) = (world.report(violation), world.recorder.take());
     let closed = caught(|| {
-        // Storage that is closed still writes: one does for all.
+        // Closing storage still writes. Testing that on one node is enough.
         for node in world.nodes.iter_mut().skip(1) {
             node.end();
         }
@@ -55,14 +55,14 @@ fn run_world(plan: &Plan, recorder: Option<Recorder>) -> (Report, Recorder) {
     (report, recorder.unwrap_or_default())
 }
 
-/// Whether a report says that something is wrong, and not only that the checker gave up.
+/// Whether a report shows a violation, as opposed to a checker that gave up.
 #[must_use]
 pub fn is_violated(report: &Report) -> bool {
     report.violation.as_ref().is_some_and(|it| it.check != UNDECIDED)
 }
 
-/// Takes out of a failing plan whatever it fails without, in at most so many runs. What remains
-/// breaks the same promise.
+/// Removes faults and operations from a failing plan, in at most `runs_max` runs. The result
+/// violates the same property.
 #[must_use]
 pub fn shrink(plan: &Plan, runs_max: u32) -> (Plan, Report) {
     let first = run(plan);
@@ -90,7 +90,7 @@ struct Shrinker {
 }
 
 impl Shrinker {
-    /// Takes a plan for the better one if it breaks the same promise.
+    /// Keeps a plan as the smallest so far if it violates the same property.
     fn accepts(&mut self, plan: Plan) -> bool {
         if self.runs_left == 0 {
             return false;

@@ -1,4 +1,4 @@
-//! A run in workload: what happened to whom, as a trace that is drawn like those of the checker.
+//! Records the steps of a run as a trace, which is drawn like the checker's counterexamples.
 
 use ringleader_core::group::{Entry, Message};
 use ringleader_trace::{STEPS_MAX, Step, Trace, VERSION};
@@ -9,28 +9,28 @@ use std::collections::BTreeMap;
 #[derive(Debug, Default)]
 pub(crate) struct Recorder {
     steps: Vec<Told>,
-    /// What arrived last on each link: to say it again says nothing.
+    /// The last message on each link, so that repetitions can be hidden.
     last: BTreeMap<(u8, u8), String>,
 }
 
 #[derive(Debug)]
 struct Told {
     step: Step,
-    /// It says nothing new: a heartbeat, a confirmation, a timer that was early.
-    dull: bool,
+    /// It adds nothing to a diagram: a heartbeat, a confirmation or an early timer.
+    is_routine: bool,
 }
 
 impl Recorder {
-    pub(crate) fn step(&mut self, node: u8, from: Option<u8>, what: String, dull: bool) {
+    pub(crate) fn step(&mut self, node: u8, from: Option<u8>, what: String, is_routine: bool) {
         let repeated = from.is_some_and(|from| {
             self.last.insert((from, node), what.clone()).is_some_and(|before| before == what)
         });
-        let dull = dull || repeated;
-        // Beyond what a trace may have, the beginning goes.
+        let is_routine = is_routine || repeated;
+        // Drop the oldest steps beyond the limit of a trace.
         if self.steps.len() >= 2 * STEPS_MAX {
             self.steps.drain(..STEPS_MAX);
         }
-        self.steps.push(Told { step: Step { node, from, what, notes: Vec::new() }, dull });
+        self.steps.push(Told { step: Step { node, from, what, notes: Vec::new() }, is_routine });
     }
 
     /// Adds what followed from the last step.
@@ -38,7 +38,7 @@ impl Recorder {
         match self.steps.last_mut() {
             Some(told) if told.step.node == node => {
                 told.step.notes.push(what);
-                told.dull = false;
+                told.is_routine = false;
             }
             Some(_) | None => self.step(node, None, what, false),
         }
@@ -46,7 +46,7 @@ impl Recorder {
 
     /// The last steps, without those that say nothing new.
     pub(crate) fn trace(&self, seed: u64, nodes: u8, property: &str, steps_max: usize) -> Trace {
-        let told: Vec<&Told> = self.steps.iter().filter(|told| !told.dull).collect();
+        let told: Vec<&Told> = self.steps.iter().filter(|told| !told.is_routine).collect();
         let first = told.len().saturating_sub(steps_max.min(STEPS_MAX));
         Trace {
             version: VERSION,

@@ -1,4 +1,4 @@
-//! A node's turn: what the driver of the server does with what is ready, in the same order.
+//! One turn of a node's event loop, in the same order as the server's driver.
 
 use crate::client::named_by;
 use crate::fault::FaultKind;
@@ -14,7 +14,7 @@ use ringleader_replica::group_commit::{STREAM, write_group};
 use ringleader_replica::{Action, Event, Outcome, ReplicatedState, StateError};
 use ringleader_storage::wal::WriteError;
 
-/// Inputs that are looked at in one turn.
+/// The most inputs handled in one turn.
 const BATCH_MAX: usize = 64;
 
 /// A node that stopped because its storage failed is started again after this long.
@@ -51,10 +51,10 @@ impl World {
         let id = node.id.0;
         let started = node.start(self.now)?;
         let incarnation = node.incarnation;
-        self.tell(at, || match started {
+        self.record_step(at, || match started {
             Started::Runs { .. } => format!("starts, process {incarnation}"),
             Started::Refused { what: Damage::Tree } => {
-                "refuses to start: its tree is damaged, and its log not whole".to_owned()
+                "refuses to start: its tree is damaged, and its log is trimmed".to_owned()
             }
             Started::Refused { .. } => "refuses to start: its log is damaged".to_owned(),
             Started::Failed => "does not start: its disk fails".to_owned(),
@@ -89,9 +89,9 @@ impl World {
         let (id, incarnation) = (node.id.0, node.incarnation);
         let Some(mut process) = node.process.take() else { return Ok(()) };
         if now < process.busy_until {
-            if !process.goes_on {
-                process.goes_on = true;
-                let what = Scheduled::GoesOn { node: id, incarnation };
+            if !process.resume_scheduled {
+                process.resume_scheduled = true;
+                let what = Scheduled::Resumes { node: id, incarnation };
                 self.queue.arrange(process.busy_until, what);
             }
             self.nodes[at].process = Some(process);
@@ -129,7 +129,7 @@ impl World {
             handled += 1;
         }
         if process.timers.next().is_some_and(|due| due <= local) {
-            // What came may have set it anew.
+            // The inputs may have reset the timer.
             self.carry_out(at, process)?;
         }
         while let Some(timer) = process.timers.take_due(local) {
@@ -140,7 +140,7 @@ impl World {
         self.steps += handled as u64;
         let mut leads = false;
         if process.seen < process.replica.group().commit() {
-            // What is applied need not be there any more.
+            // Applied entries may be released, so the oracle checks them first.
             leads |= self.oracle.observe(process.replica.group(), &mut process.seen)?;
         }
         // The server stops applying and reading when its time is up. A third of the seeds stop early.
@@ -150,29 +150,29 @@ impl World {
         leads |= self.oracle.observe(process.replica.group(), &mut process.seen)?;
         self.carry_out(at, process)?;
         self.begin_write(at, process);
-        // What comes while it works is looked at in one go.
+        // Inputs that arrive while it is busy form one batch.
         process.busy_until = self.now + (handled as u64).div_ceil(4);
-        if (to_apply || !process.inbox.is_empty()) && !process.goes_on {
-            process.goes_on = true;
+        if (to_apply || !process.inbox.is_empty()) && !process.resume_scheduled {
+            process.resume_scheduled = true;
             let (node, incarnation) = (self.nodes[at].id.0, self.nodes[at].incarnation);
             let then = process.busy_until.max(self.now + 1);
-            self.queue.arrange(then, Scheduled::GoesOn { node, incarnation });
+            self.queue.arrange(then, Scheduled::Resumes { node, incarnation });
         }
         if let Some(before) = before {
             let after = process.replica.status();
             if (before.term, before.role) != (after.term, after.role) {
                 let text = format!("{:?} t{}", after.role, after.term.0).to_lowercase();
-                self.tell_note(at, || text);
+                self.record_note(at, || text);
             }
             if before.commit != after.commit {
-                self.tell_note(at, || format!("commit {}", after.commit.0));
+                self.record_note(at, || format!("commit {}", after.commit.0));
             }
         }
         Ok(leads)
     }
 
-    /// Answers reads that the replica can answer alone, before it looks at what came earlier, as the
-    /// server does (`impl/node/src/reader.rs`). Every other attempt, so that some always queue.
+    /// Answers local reads ahead of earlier inputs, as the server does. It takes only every other
+    /// attempt, so that some reads always go through the queue.
     fn read_at_once(&mut self, process: &mut Process, local: Tick) -> Result<(), Stop> {
         let mut at = 0;
         while let Some(event) = process.inbox.get(at) {
@@ -227,7 +227,7 @@ impl World {
                     self.trims += 1;
                 }
                 Action::Halted { invariant } => {
-                    let detail = format!("node {} has stopped itself", id.0);
+                    let detail = format!("node {} halted", id.0);
                     return Err(Violation::new(&format!("HALT: {invariant}"), detail).into());
                 }
             }
@@ -236,10 +236,11 @@ impl World {
         Ok(())
     }
 
-    /// `ELECTION-2`: whatever is said, the disk holds.
+    /// Sends a message after checking `ELECTION-2`: the disk backs what it claims.
     fn say(&mut self, at: usize, envelope: Envelope) -> Result<(), Violation> {
         if !promise_is_durable(self.nodes[at].durable(), envelope.to, &envelope.message) {
-            let detail = format!("node {at} says {:?}", envelope.message);
+            let detail =
+                format!("node {at} sends {:?}, which its disk does not back", envelope.message);
             return Err(Violation::new("ELECTION-2", detail));
         }
         self.send(envelope)
@@ -310,7 +311,7 @@ impl World {
             return Err(Violation::new("STORAGE", detail));
         }
         node.note_disk_failure();
-        self.tell(at, || format!("stops: {error}"));
+        self.record_step(at, || format!("stops: {error}"));
         let node = &mut self.nodes[at];
         node.end();
         let what = Scheduled::Starts { node: node.id.0 };
@@ -347,7 +348,7 @@ impl World {
                 return Err(Violation::new(
                     "LEASE-1",
                     format!(
-                        "node {at} leads term {}, node {other} reads alone in {}",
+                        "node {at} leads term {}, node {other} holds a lease in term {}",
                         new.0, old.0
                     ),
                 ));
@@ -357,13 +358,13 @@ impl World {
     }
 
     /// Adds a step to the story.
-    pub(crate) fn tell(&mut self, at: usize, what: impl FnOnce() -> String) {
+    pub(crate) fn record_step(&mut self, at: usize, what: impl FnOnce() -> String) {
         if let Some(recorder) = &mut self.recorder {
             recorder.step(self.nodes[at].id.0, None, what(), false);
         }
     }
 
-    fn tell_note(&mut self, at: usize, what: impl FnOnce() -> String) {
+    fn record_note(&mut self, at: usize, what: impl FnOnce() -> String) {
         if let Some(recorder) = &mut self.recorder {
             recorder.note(self.nodes[at].id.0, what());
         }

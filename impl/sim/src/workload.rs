@@ -29,7 +29,7 @@ fn encoded<T: Serialize>(value: &T) -> Command {
 const KEY: &str = "id";
 const VALUE: &str = "value";
 
-/// What clients say about the items of one table, ready to be encoded.
+/// Builds the commands and queries for the items of one table.
 pub(crate) struct Workload {
     table: TableName,
     /// The key attributes of each item.
@@ -38,7 +38,7 @@ pub(crate) struct Workload {
     reads: Vec<[Command; 2]>,
 }
 
-/// What an answer says.
+/// A decoded answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Response {
     /// It is done.
@@ -50,7 +50,7 @@ pub(crate) enum Response {
 }
 
 impl Workload {
-    /// Of so many items.
+    /// The workload for this many items.
     pub(crate) fn new(keys: u8) -> Self {
         let table = TableName::new("items").expect("a good name");
         let keys: Vec<Item> = (0..keys).map(key_of).collect();

@@ -1,8 +1,8 @@
-//! A run: nodes, network and clients under one event queue, on one thread.
+//! One run: nodes, network and clients on one event queue and one thread.
 //!
-//! Three phases. *Faults*: whatever the plan holds happens while clients work. *Quorum*: a majority of
-//! nodes is healed and the others are not; within a bound, clients must be served. *Scan*: every item
-//! is read, and what was read, what clients were told and what the replicas hold must fit together.
+//! It has three phases. In *Faults* the planned faults are injected while clients work. In *Quorum* a
+//! majority of the nodes is healed and the others are not, and clients must be served within a bound. In
+//! *Scan* every item is read. The reads, the client history and the replicas' data must then agree.
 
 use crate::client::{self, Client, Ended, History, Next, REQUEST_TIMEOUT, named_by, request_id};
 use crate::digest::Digest;
@@ -22,10 +22,9 @@ use ringleader_core::quorum::ReplicaSet;
 use ringleader_replica::{Event, Outcome};
 use std::hash::Hash;
 
-/// What a run may take before it counts as one that does not end: with 600 operations, most take some
-/// 9,000 events.
+/// A run with more events than this counts as stuck. With 600 operations, most have about 9,000.
 const EVENTS_MAX: u64 = 500_000;
-/// And so much more for each operation.
+/// The additional events allowed per operation.
 const EVENTS_PER_OPERATION_MAX: u64 = 500;
 
 /// After the heal, clients are served within so many election timeouts: a leader that is cut off
@@ -33,7 +32,7 @@ const EVENTS_PER_OPERATION_MAX: u64 = 500;
 const HEALED_MAX: u64 = 50 * ELECTION_TIMEOUT;
 
 /// How often the phases are looked at.
-const LOOKS_EVERY: u64 = 50 * MS;
+const POLL_INTERVAL: u64 = 50 * MS;
 
 /// Operations of each client in the phase in which they must succeed.
 const HEALED_OPERATIONS: u64 = 3;
@@ -41,9 +40,9 @@ const HEALED_OPERATIONS: u64 = 3;
 /// Whole logs are compared after so many events.
 const GROUP_CHECK_EVERY: u64 = 8_192;
 
-/// Who asks for the table.
+/// The client id under which the table is created.
 pub(crate) const MAKER: u8 = 255;
-/// Who asks leaders to let others lead.
+/// The client id of transfers and membership changes.
 pub(crate) const OPERATOR: u8 = 254;
 
 /// What a run is doing.
@@ -83,7 +82,7 @@ pub(crate) struct World {
     pub(crate) oracle: Oracle,
     pub(crate) counts: FaultCounts,
     pub(crate) phase: Phase,
-    /// Whom clients ask.
+    /// The nodes that clients send to.
     pub(crate) reachable: Vec<u8>,
     pub(crate) operator: Operator,
     /// How often a log was trimmed.
@@ -130,7 +129,7 @@ impl World {
         }
     }
 
-    /// Runs to the end, or to the first broken promise.
+    /// Runs to the end, or to the first violation.
     pub(crate) fn run(&mut self) -> Result<(), Violation> {
         self.begin()?;
         while let Some((at, what)) = self.queue.next() {
@@ -167,7 +166,7 @@ impl World {
         for client in 0..self.clients.len() {
             self.arrange_client(client);
         }
-        self.queue.arrange(LOOKS_EVERY, Scheduled::Looks);
+        self.queue.arrange(POLL_INTERVAL, Scheduled::Poll);
         Ok(())
     }
 
@@ -175,11 +174,11 @@ impl World {
         self.digest.add(self.now);
         match what {
             Scheduled::Arrives { slot } => self.arrive(slot),
-            Scheduled::GoesOn { node, incarnation } => {
+            Scheduled::Resumes { node, incarnation } => {
                 self.digest.add(1 << 8 | u64::from(node));
                 let at = usize::from(node);
                 if let Some(process) = self.process_of(at, incarnation) {
-                    process.goes_on = false;
+                    process.resume_scheduled = false;
                     return self.turn(at);
                 }
                 Ok(())
@@ -214,7 +213,7 @@ impl World {
                 self.digest.add(6 << 8 | u64::from(client));
                 self.answered(client, attempt, &outcome)
             }
-            Scheduled::GivesUp { client, attempt } => {
+            Scheduled::TimesOut { client, attempt } => {
                 if self.clients[usize::from(client)].attempt == attempt {
                     self.answered(client, attempt, &Outcome::Unknown)?;
                 }
@@ -236,7 +235,7 @@ impl World {
                 }
                 Ok(())
             }
-            Scheduled::Looks => self.look(),
+            Scheduled::Poll => self.look(),
         }
     }
 
@@ -251,8 +250,8 @@ impl World {
         let at = usize::from(to.0);
         let Some(process) = &mut self.nodes[at].process else { return Ok(()) };
         if let Some(recorder) = &mut self.recorder {
-            let (what, dull) = trace::describe_message(&message);
-            recorder.step(to.0, Some(from.0), what, dull);
+            let (what, is_routine) = trace::describe_message(&message);
+            recorder.step(to.0, Some(from.0), what, is_routine);
         }
         self.pulls += u64::from(matches!(message, Message::Pulled { .. }));
         process.inbox.push_back(Event::Receive { from, message });
@@ -297,7 +296,7 @@ impl World {
         let attempt = client.attempt;
         let delay = 30 + self.random.below(300);
         self.queue.arrange(self.now + delay, Scheduled::Asked { client: id, attempt, node });
-        let gives_up = Scheduled::GivesUp { client: id, attempt };
+        let gives_up = Scheduled::TimesOut { client: id, attempt };
         self.queue.arrange_in_order(self.now + REQUEST_TIMEOUT, gives_up);
     }
 
@@ -343,7 +342,7 @@ impl World {
         Ok(())
     }
 
-    /// The process of a node has ended: whoever waits for it learns that, and nothing more.
+    /// Gives an unknown outcome to every client that waits for a node whose process has ended.
     pub(crate) fn break_connections(&mut self, at: usize) {
         let node = self.nodes[at].id.0;
         for client in 0..self.clients.len() {
@@ -354,7 +353,7 @@ impl World {
     }
 
     fn look(&mut self) -> Result<(), Violation> {
-        self.queue.arrange(self.now + LOOKS_EVERY, Scheduled::Looks);
+        self.queue.arrange(self.now + POLL_INTERVAL, Scheduled::Poll);
         if !self.table_made {
             return self.make_table();
         }
@@ -446,7 +445,7 @@ impl World {
         self.ask_node(at, MAKER, |id| Event::Write { id, command })
     }
 
-    /// Has a node look at something that no client asks.
+    /// Gives a node a request that comes from no client.
     pub(crate) fn ask_node(
         &mut self,
         at: usize,
@@ -544,7 +543,7 @@ impl World {
         self.answer(client, attempt, outcome);
     }
 
-    /// What the run came to.
+    /// The run's counters and verdict.
     pub(crate) fn report(&self, violation: Option<Violation>) -> Report {
         let ended = |wanted: Ended| {
             self.history.records.iter().filter(|it| it.ended == wanted).count() as u64
@@ -569,7 +568,7 @@ impl World {
         }
     }
 
-    /// What a client was at, for the story.
+    /// Describes a recorded operation.
     pub(crate) fn words_of(&self, record: usize) -> String {
         client::words(&self.history.records[record].action)
     }

@@ -1,14 +1,12 @@
-//! The core: one pure state machine per protocol, no I/O, no clock, no randomness, no thread.
-//! `no_std` makes that a fact the compiler checks, and the lack of dependencies one that a
-//! reader can check.
+//! The protocols as pure state machines: no I/O, clock, randomness or threads. The crate is `no_std`
+//! and has no required dependency, so the compiler enforces that.
 //!
-//! Everything else in the workspace is a *driver* of these machines: the model checker explores
-//! every order of what may happen to them, the server lets it happen. Both call the same
-//! [`machine::Machine::step`].
+//! Everything else in the workspace is a *driver* of these machines. The model checker explores every
+//! order of their inputs, and the server feeds them real ones. Both call [`machine::Machine::step`].
 //!
-//! Reading order: [`ids`] names things, [`quorum`] counts them, [`machine`] is the contract
-//! between a machine and its driver, [`group`] is the first machine: a replication group,
-//! [`keyspace`] says who owns which key, [`leaderless`] holds protocols that have no leader.
+//! Reading order: [`ids`] has the newtypes, [`quorum`] the majority arithmetic, and [`machine`] the
+//! contract between a machine and its driver. [`group`] is Raft, [`keyspace`] is partitioning and
+//! routing, and [`leaderless`] is a Dynamo-style quorum register.
 #![no_std]
 #![forbid(unsafe_code)]
 extern crate alloc;

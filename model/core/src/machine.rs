@@ -11,13 +11,13 @@
 //!    earlier ones, is durable. Nothing else expresses "flush before send".
 //! 3. After a crash the machine starts again by [`Machine::recover`] from the [`Machine::fold`]
 //!    of exactly the durable prefix, and I/O numbers start at 1 again.
-//! 4. Messages may be lost, delayed, reordered and duplicated at will.
+//! 4. Messages may be lost, delayed, reordered and duplicated.
 //! 5. Timers may fire at any time while they are armed. `now` is sampled after the input was
 //!    taken from its queue, and jitter is the driver's: a machine holds no randomness.
 //!
-//! In return a machine is *total*: every input is legal in every state. What no correct peer
-//! sends is dropped. What contradicts something durable or committed ends in [`Effect::Halt`]:
-//! that replica stops, and in a model it is a violation.
+//! In return a machine is *total*: every input is legal in every state. A message that no correct
+//! peer would send is dropped. One that contradicts durable or committed state causes
+//! [`Effect::Halt`]: the replica stops, and a model reports a violation.
 //!
 //! Source: none; compare `Ready` of etcd's raft and `IOId` of openraft.
 
@@ -28,9 +28,9 @@ use alloc::vec::Vec;
 pub trait Machine: Sized {
     /// What never changes while the machine runs: who it is, limits, options.
     type Config;
-    /// What peers say to each other.
+    /// The messages between peers.
     type Message;
-    /// What the host may ask of the protocol.
+    /// A client request.
     type Request;
     /// How a request may end, unless its answer comes out of the state machine.
     type Answer;
@@ -40,9 +40,9 @@ pub trait Machine: Sized {
     type Write;
     /// What a disk holds: the fold of all writes.
     type Durable: Default;
-    /// What this protocol wants from its host beyond disk, network and timers.
+    /// A host request: what the protocol needs beyond disk, network and timers.
     type Ask;
-    /// What comes back for it.
+    /// A host response.
     type Told;
 
     /// Adds one write to what the disk holds.
@@ -61,8 +61,8 @@ pub trait Machine: Sized {
 
     /// Moves the origin of time to `now` and that of I/O numbers to `io`, both in the past.
     ///
-    /// Worlds call it after each step, so that states that differ only in when they were reached
-    /// are equal. It commutes with [`Machine::step`].
+    /// The model checker calls it after each step, so that states that differ only in when they
+    /// were reached are equal. It commutes with [`Machine::step`].
     fn rebase(&mut self, now: Tick, io: IoNumber);
 }
 
@@ -74,12 +74,11 @@ pub struct Recovered<D> {
     /// Up to where the state machine's own storage has durably applied the log; 0 if it starts
     /// empty.
     pub checkpointed: LogIndex,
-    /// The driver knows that this participant ran before, and finds nothing of it: its disk was
-    /// wiped, or exchanged.
+    /// This participant has run before, but its disk is empty: it was wiped or replaced.
     pub wiped: bool,
 }
 
-/// Everything the world can do to a machine.
+/// An input of a machine.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(
@@ -103,7 +102,7 @@ pub enum Input<M: Machine> {
     },
     /// The host asks for something.
     Request {
-        /// Names the request in its one answer.
+        /// Identifies the request in its single answer.
         id: RequestId,
         /// What is asked.
         request: M::Request,
@@ -114,7 +113,7 @@ pub enum Input<M: Machine> {
     Told(M::Told),
 }
 
-/// Everything a machine can do to the world.
+/// An output of a machine, which its driver carries out.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Effect<M: Machine> {
     /// Start making this durable; report it by [`Input::Persisted`].
@@ -157,7 +156,7 @@ pub enum Effect<M: Machine> {
         /// Which timer.
         timer: M::Timer,
     },
-    /// Ask the host for what only this protocol knows.
+    /// A host request.
     Ask(M::Ask),
     /// An invariant is broken: this replica must not go on. Nothing follows.
     Halt {
@@ -211,14 +210,14 @@ impl<M: Machine> Default for Effects<M> {
     }
 }
 
-/// What a replicated log is for: applies committed commands, one after another.
+/// The replicated state machine: it applies committed commands in order.
 ///
 /// Deterministic: equal commands in equal order give equal answers on every replica. No clock,
 /// no randomness, no I/O whose outcome may differ.
 pub trait StateMachine {
     /// What the log carries.
     type Command;
-    /// What applying one command yields; the leader hands it to whoever asked.
+    /// The result of one command, which the leader returns to the client.
     type Answer;
 
     /// Applies the command at `index`. Indexes come in order; one at or below the last that was

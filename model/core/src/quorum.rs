@@ -104,7 +104,7 @@ pub fn reached_by_majority<T: Ord + Copy + Default>(
     }
     let reached = &mut all[..size];
     reached.sort_unstable();
-    // As many as a majority are there or behind it, none of which has reached less.
+    // A majority is at this position or after it, and none of those has a lower value.
     let majority = usize::try_from(members.majority()).unwrap_or(usize::MAX);
     size.checked_sub(majority).and_then(|at| reached.get(at)).copied().unwrap_or_default()
 }

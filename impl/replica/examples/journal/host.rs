@@ -1,6 +1,6 @@
-//! A driver of the replication group that imports nothing but the core: it feeds the machine and carries
-//! out its effects, without doing any I/O itself. Whoever owns disk, network and clock asks it by
-//! [`Host::handle`] and does what [`Host::take`] says.
+//! A driver of the replication group that imports nothing but the core: it feeds the machine and
+//! carries out its effects, without doing any I/O itself. The runtime passes events to
+//! [`Host::handle`] and carries out what [`Host::take`] returns.
 
 use ringleader_core::group::{
     Answer, Ask, Config, Durable, Entry, Group, Message, Payload, Request, Timer, Told, Write,

@@ -5,9 +5,9 @@
 //! cargo run --release -p ringleader-replica --example journal -- 1000
 //! ```
 //!
-//! It starts three replicas, writes that many lines, and halfway ends the leader, which comes back from
-//! its file. Then every line that was acknowledged must stand in the journal. `tests/conformance.rs` puts the same host
-//! through thousands of worse days.
+//! It starts three replicas, writes that many lines, and kills the leader halfway, which then
+//! restarts from its file. Then every line that was acknowledged must be in the journal.
+//! `tests/replica/conformance.rs` tests the same host under thousands of fault schedules.
 
 mod host;
 

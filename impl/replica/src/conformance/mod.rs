@@ -1,23 +1,22 @@
-//! Does a driver of your own keep its side of the contract?
+//! A conformance test for your own driver of the core's Raft machine.
 //!
-//! Whoever embeds the replication group of the core in a runtime of their own writes what this package
-//! is for the server: something that feeds the machine and carries out its effects. Implement
-//! [`Driver`] for it and call [`run`]. Three replicas then live through schedules that seeds name:
-//! messages are lost, repeated and late, nodes are cut off and crash, and of the writes that were not
-//! durable yet any prefix survives. Time is virtual; a thousand runs take seconds.
+//! To embed the machine in your own runtime, you write code that feeds it inputs and carries out its
+//! effects. Implement [`Driver`] for that code and call [`run`]. It runs three replicas under seeded
+//! schedules: messages are lost, duplicated and delayed, the network is partitioned, nodes crash, and any
+//! prefix of the unsynced writes survives. Time is virtual, so a thousand runs take seconds.
 //!
-//! | promise | what a driver does that breaks it |
+//! | Check | It fails if the driver |
 //! |---|---|
-//! | `SYNC` | sends what rests on a write that is not durable |
-//! | `ANSWER` | answers twice, or a request that it never got in this life |
+//! | `SYNC` | sends a message that depends on a write that is not durable |
+//! | `ANSWER` | answers twice, or answers a request that this incarnation never got |
 //! | `ORDER` | applies other commands than its peers, or one twice |
-//! | `RECENT` | answers a write before it is applied, or a read from a state that is too old |
-//! | `SERVED` | forgets a timer, an effect or a question, so that a healthy group stands still |
-//! | `HALT` | told the machine something that cannot be: it has stopped itself |
+//! | `RECENT` | answers a write before it is applied, or a read from a stale state |
+//! | `SERVED` | drops a timer, an effect or a host request, so that a healthy group stalls |
+//! | `HALT` | gives the machine an impossible input, so that it halts |
 //!
-//! Logs are never trimmed here, so snapshots are not asked for.
+//! Logs are never trimmed here, so no snapshot is requested.
 //!
-//! `examples/journal` is such a driver, in a runtime of threads, channels and files.
+//! `examples/journal` is such a driver, built on threads, channels and files.
 
 mod random;
 mod trial;
@@ -30,16 +29,16 @@ use std::fmt::Debug;
 use std::hash::Hash;
 use std::ops::Range;
 
-/// One replica as its driver runs it, with time, disk and network in the hands of the test.
+/// One replica under your driver. The test controls time, disk and network.
 pub trait Driver: Sized {
     /// What the log carries.
     type Command: Clone + Debug + Eq + Ord + Hash;
 
-    /// A command that says this number, for [`Action::Done`] to tell it again.
+    /// A command that carries this number, which [`Action::Done`] reports back.
     fn command(number: u64) -> Self::Command;
 
-    /// Starts a replica on what its disk holds: all writes that survived, in the order in which it asked
-    /// for them. None at first.
+    /// Starts a replica from the writes that survived, in the order in which they were issued.
+    /// There are none at first.
     fn start(config: &Config, disk: &[Write<Self::Command>], now: Tick) -> Self;
 
     /// Takes one event. `now` never goes back.
@@ -71,7 +70,7 @@ pub enum Event<C> {
         /// What is asked: [`Request::Write`] or [`Request::Read`].
         request: Request<C>,
     },
-    /// So many more of its writes are durable.
+    /// This many more of its writes are durable.
     Synced(usize),
 }
 
@@ -87,7 +86,7 @@ pub enum Action<C> {
         /// What to say.
         message: Message<C>,
     },
-    /// A write is applied, or a read may look.
+    /// A write is applied, or a read is ready.
     Done {
         /// Which request.
         id: RequestId,
@@ -105,7 +104,7 @@ pub enum Action<C> {
     Halted(&'static str),
 }
 
-/// What the runs came to: enough to see that something happened in them.
+/// Counters that show what the runs covered.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Report {
     /// Runs.
@@ -120,7 +119,7 @@ pub struct Report {
     pub messages: u64,
 }
 
-/// A promise that was broken.
+/// A violation of the driver contract.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{promise}: {detail} (seed {seed}, after {} us)", at.0)]
 pub struct Violation {
@@ -128,16 +127,16 @@ pub struct Violation {
     pub promise: &'static str,
     /// How it showed.
     pub detail: String,
-    /// The run: `run(seed..seed + 1)` makes it again.
+    /// The seed. `run(seed..seed + 1)` reproduces the run.
     pub seed: u64,
     /// When in the run.
     pub at: Tick,
 }
 
-/// Makes the runs of these seeds.
+/// Runs these seeds.
 ///
 /// # Errors
-/// The first promise that is broken.
+/// The first violation.
 pub fn run<D: Driver>(seeds: Range<u64>) -> Result<Report, Violation> {
     let mut report = Report::default();
     for seed in seeds {

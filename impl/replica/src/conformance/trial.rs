@@ -1,4 +1,4 @@
-//! One run: three replicas, a few clients, what goes wrong, and what must hold all the same.
+//! One conformance run: three replicas, a few clients, injected faults and the checks.
 
 use super::{Action, Driver, Event, Random, Report, Violation};
 use ringleader_core::group::invariant::promise_is_durable;
@@ -16,15 +16,15 @@ const NODES: usize = 3;
 const CLIENTS: usize = 4;
 /// Operations of each client.
 const OPERATIONS: u32 = 12;
-/// Crashes and cuts of a run.
+/// Crashes and network partitions per run.
 const FAULTS: usize = 8;
-/// Then all is whole again.
+/// All faults have healed by this time.
 const FAULTS_END: u64 = 3_000 * MS;
-/// And so long later everybody must have been served.
+/// Every client must be served within this time after that.
 const SERVED_WITHIN: u64 = 10_000 * MS;
-/// A client that hears nothing for so long gives up.
-const PATIENCE: u64 = 700 * MS;
-/// A run that needs more does not get anywhere.
+/// A client's request timeout.
+const REQUEST_TIMEOUT: u64 = 700 * MS;
+/// A run with more events than this counts as stuck.
 const EVENTS_MAX: u64 = 1_000_000;
 
 /// What happens next.
@@ -49,7 +49,7 @@ struct Node<D: Driver> {
     synced: usize,
     /// What the durable ones say.
     durable: Durable<D::Command>,
-    /// When the last write on its way is durable.
+    /// When the last write in flight becomes durable.
     disk_free: u64,
     wakes: Option<u64>,
     is_cut: bool,
@@ -62,7 +62,7 @@ struct Asked {
     client: usize,
     /// What it writes, unless it reads.
     number: Option<u64>,
-    /// So many commands had been seen by somebody when it was first asked.
+    /// The number of commands that some client had seen when it was first requested.
     known: usize,
 }
 
@@ -85,7 +85,7 @@ struct Trial<'a, D: Driver> {
     arranged: u64,
     requests: u64,
     open: BTreeMap<RequestId, Asked>,
-    /// All commands that anybody is known to have applied, in their one order.
+    /// The commands that any replica is known to have applied, in order.
     order: Vec<u64>,
     applied: BTreeSet<u64>,
     /// How many of them some client has seen.
@@ -128,7 +128,7 @@ pub(super) fn run<D: Driver>(seed: u64, report: &mut Report) -> Result<(), Viola
         trial.now = now;
         events += 1;
         if now > end || events > EVENTS_MAX {
-            return Err(trial.broken("SERVED", "a group that is whole leaves requests open"));
+            return Err(trial.broken("SERVED", "a healed group leaves requests open"));
         }
         trial.happens(happening)?;
         let idle = trial.clients.iter().all(|client| client.left == 0 && client.at.is_none());
@@ -136,7 +136,7 @@ pub(super) fn run<D: Driver>(seed: u64, report: &mut Report) -> Result<(), Viola
             return Ok(());
         }
     }
-    Err(trial.broken("SERVED", "nothing is left that could happen"))
+    Err(trial.broken("SERVED", "no event is pending"))
 }
 
 impl<'a, D: Driver> Trial<'a, D> {
@@ -180,7 +180,7 @@ impl<'a, D: Driver> Trial<'a, D> {
         self.queue.insert((at, self.arranged), what);
     }
 
-    /// Everything starts; crashes and cuts come at random moments, and all is whole at the end.
+    /// Starts the nodes and schedules crashes and network partitions at random times.
     fn plan(&mut self) {
         for node in 0..NODES {
             self.arrange(0, Happening::Starts { node });
@@ -257,7 +257,7 @@ impl<'a, D: Driver> Trial<'a, D> {
         self.handle(node, Event::Synced(count))
     }
 
-    /// Of the writes on their way any prefix survives, although nobody will hear of it.
+    /// Any prefix of the writes in flight survives, unreported.
     fn crash(&mut self, node: usize) {
         let it = &mut self.nodes[node];
         if it.driver.take().is_none() {
@@ -286,7 +286,7 @@ impl<'a, D: Driver> Trial<'a, D> {
                 Action::Done { id, applied } => self.done(node, id, &applied)?,
                 Action::Ended { id, answer } => self.ended(node, id, answer)?,
                 Action::Halted(invariant) => {
-                    let detail = format!("node {node} has stopped itself: {invariant}");
+                    let detail = format!("node {node} halted: {invariant}");
                     return Err(self.broken("HALT", &detail));
                 }
             }
@@ -320,7 +320,8 @@ impl<'a, D: Driver> Trial<'a, D> {
     ) -> Result<(), Violation> {
         let it = &self.nodes[node];
         if !promise_is_durable(&it.durable, to, message) {
-            let detail = format!("node {node} says what its disk does not hold: {message:?}");
+            let detail =
+                format!("node {node} sends a message that its disk does not back: {message:?}");
             return Err(self.broken("SYNC", &detail));
         }
         if it.is_cut {
@@ -356,11 +357,11 @@ impl<'a, D: Driver> Trial<'a, D> {
             self.arrange(self.now + 10 * MS, Happening::Asks { client });
             return Ok(());
         }
-        // What was refused is asked again, under another id.
+        // A refused request is retried under a new id.
         let (_, number, known) = self.clients[client].at.unwrap_or(begun);
         self.clients[client].at = Some((id, number, known));
         self.open.insert(id, Asked { node, client, number, known });
-        self.arrange(self.now + PATIENCE, Happening::GivesUp { client, id });
+        self.arrange(self.now + REQUEST_TIMEOUT, Happening::GivesUp { client, id });
         let request = number.map_or(Request::Read, |number| Request::Write(D::command(number)));
         self.handle(node, Event::Asked { id, request })
     }

@@ -1,4 +1,4 @@
-//! One replica, told what happens to it, and what it asks for in return.
+//! Scenarios of one replica: the events that it gets and the actions that it returns.
 
 use crate::list::{self, Kept, List};
 use ringleader_core::group::{

@@ -158,7 +158,7 @@ impl World {
         world
     }
 
-    /// What keeps a newcomer from ever getting in happens less often where there are some: once in so
+    /// What keeps a learner from ever getting in happens less often where there are some: once in so
     /// many times.
     pub(crate) fn rarely(&mut self, times: u64) -> bool {
         !self.changes || self.random.below(times) == 0
@@ -229,7 +229,7 @@ impl World {
                 Action::Halted { invariant } => panic!("{id:?} halted: {invariant}"),
             }
         }
-        // A newcomer needs many messages in a row: none may wait for long.
+        // A learner needs many messages in a row: none may wait for long.
         while self.changes && self.network.len() > NETWORK_MAX {
             let lost = self.random.index(self.network.len());
             self.network.swap_remove(lost);
@@ -299,7 +299,7 @@ impl World {
     /// A new replica is to take part.
     pub(crate) fn ask_join(&mut self, leader: ReplicaId) {
         let group = self.nodes[&leader].replica.group();
-        let busy = group.newcomer().is_some() || group.voters().size() > u32::from(REPLICAS);
+        let busy = group.learner().is_some() || group.voters().size() > u32::from(REPLICAS);
         if self.last_id.0 + 1 < IDS && group.is_leader() && !busy {
             // One that was started and never got in may still get in.
             if self.nodes.values().any(|node| node.replica.group().id() == self.last_id)
@@ -344,7 +344,7 @@ impl World {
         let members: Vec<_> = voters.iter().collect();
         let victim = members[self.random.index(members.len())];
         let group = self.nodes[&leader].replica.group();
-        let settled = group.members_index() <= group.commit() && group.newcomer().is_none();
+        let settled = group.members_index() <= group.commit() && group.learner().is_none();
         if self.dead.is_none() && settled && here && self.last_id.0 + 1 < IDS {
             self.counts.disks_lost += 1;
             self.dead = Some(victim);

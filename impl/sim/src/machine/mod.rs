@@ -45,8 +45,8 @@ pub trait Scenario: Clone {
     /// A request has ended. Those that were open in a crash never do.
     fn answered(&mut self, _id: RequestId, _answer: <Self::Machine as Machine>::Answer) {}
 
-    /// The host of a node is asked. What it returns is told after the latency of the disk, in the
-    /// order of asking, unless the node crashes first.
+    /// Handles a host request. The response arrives after the disk's latency, in order, unless the
+    /// node crashes first.
     fn ask(
         &mut self,
         _node: ReplicaId,
@@ -87,13 +87,13 @@ pub struct Settings {
     pub span: u64,
     /// How often [`Scenario::request`] is due, each time at a random node.
     pub requests: u32,
-    /// How many cuts there are, some of them one-way.
+    /// The number of network partitions, some of them one-way.
     pub cuts: u32,
-    /// How often a process stands still, while its clock goes on.
+    /// How often a process is paused while its clock runs on.
     pub pauses: u32,
     /// How often a node loses power, and any part of what it has not synced.
     pub crashes: u32,
-    /// How long a cut, a pause or a loss of power lasts.
+    /// How long a network partition, a pause or a power loss lasts.
     pub outage: Latency,
     /// What the network does to single messages.
     pub network: Network,
@@ -140,7 +140,7 @@ pub struct Outcome<S> {
     pub trace: Trace,
 }
 
-/// Makes the run of a seed: the same one each time.
+/// Runs a seed, deterministically.
 ///
 /// # Panics
 /// When the settings have no nodes, or more than 8.
@@ -148,8 +148,8 @@ pub fn run<S: Scenario>(scenario: &S, seed: u64) -> Outcome<S> {
     world::run(scenario, seed, &schedule::draw(seed, &scenario.settings()))
 }
 
-/// If the run of a seed fails, a shorter one that breaks the same property: requests and faults are
-/// taken out, half of them first, as long as it still does.
+/// Shrinks a failing run by removing requests and faults for as long as it violates the same
+/// property.
 ///
 /// # Panics
 /// As [`run`].

@@ -33,12 +33,12 @@ pub(super) struct Process<M: Runnable> {
     pub(super) interpreter: Interpreter<M>,
     pub(super) clock: Clock,
     wal: Wal,
-    /// The group of records on its way to the disk.
+    /// The WAL batch in flight.
     in_flight: Vec<LogRecord>,
     /// The next group.
     pub(super) queued: Vec<LogRecord>,
     pub(super) paused_until: u64,
-    /// What its host has answered and the machine has not heard yet.
+    /// Host responses that the machine has yet to get.
     pub(super) told: VecDeque<M::Told>,
     /// When it looks at its timers next.
     pub(super) wakes_at: Option<u64>,
@@ -77,12 +77,12 @@ impl<M: Runnable> Node<M> {
         Ok(())
     }
 
-    /// Power fails: before the group in flight is written, before it is synced, or just after.
+    /// Loses power before the batch in flight is written, before it is synced, or just after.
     pub(super) fn crash(&mut self, counts: &mut FaultCounts) {
         let Some(mut process) = self.process.take() else { return };
         self.incarnation += 1;
         self.disk.crash_after(self.random.between(0, 2));
-        // Nobody is left to hear how it went.
+        // The process is gone, so the result is not reported.
         let _ = write_group(&mut process.wal, STREAM, &process.in_flight);
         let loss = self.disk.lose_power(&mut |options| self.random.index(options));
         self.disk.restart();
@@ -94,7 +94,7 @@ impl<M: Runnable> Node<M> {
 }
 
 impl<M: Runnable> Process<M> {
-    /// Sends the next group on its way. False if there is none, or one is in flight.
+    /// Starts writing the next batch. False if there is none, or one is in flight.
     pub(super) fn begin_write(&mut self) -> bool {
         let begins = self.in_flight.is_empty() && !self.queued.is_empty();
         if begins {
@@ -103,7 +103,7 @@ impl<M: Runnable> Process<M> {
         begins
     }
 
-    /// Makes the group in flight durable, and names its last I/O.
+    /// Makes the batch in flight durable and returns its last I/O.
     pub(super) fn end_write(&mut self) -> IoNumber {
         let written = write_group(&mut self.wal, STREAM, &std::mem::take(&mut self.in_flight));
         written.expect("this disk fails only in a crash").io

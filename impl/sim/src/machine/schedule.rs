@@ -5,7 +5,7 @@ use crate::clock::{RATE_MAX, RATE_MIN};
 use crate::random::Random;
 use ringleader_core::ids::{ReplicaId, RequestId};
 
-/// A side of a cut is the bits of one byte.
+/// One side of a network partition is a byte of node bits.
 const NODES_MAX: u8 = 8;
 
 /// Something that is done to a node.

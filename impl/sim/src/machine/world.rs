@@ -65,7 +65,7 @@ struct World<S: Scenario> {
     steps: VecDeque<Step>,
 }
 
-/// Makes the run of a schedule.
+/// Runs a schedule.
 pub(super) fn run<S: Scenario>(scenario: &S, seed: u64, plan: &[Planned]) -> Outcome<S> {
     let settings = scenario.settings();
     let ids = (0..settings.nodes).map(ReplicaId);

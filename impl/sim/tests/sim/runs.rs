@@ -1,5 +1,5 @@
-//! Whole runs: the same seed is the same run, a batch holds and has seen faults, a plan that cannot
-//! hold is found out and becomes a short story.
+//! Whole runs: a seed is deterministic, a batch passes and covers every fault, and a plan that must fail
+//! is detected and shrunk.
 
 use ringleader_sim::plan::{Fault, MS, Planned, Target};
 use ringleader_sim::{FaultKind, Plan, Size, Sum, run, run_and_tell, run_seed, shrink};

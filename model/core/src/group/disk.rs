@@ -1,11 +1,11 @@
-//! What of this replica's own log is durable, and what is still on its way.
+//! Tracks which part of this replica's log is durable and which writes are in flight.
 //!
-//! I/Os become durable in the order in which they are issued, and [`Durability::persisted`]
-//! names an *I/O*, never a log index: between issue and completion an index may have been
-//! truncated and written again.
+//! I/Os become durable in the order in which they are issued, and [`Durability::persisted`] names
+//! an *I/O*, never a log index: between issue and completion an index may have been truncated and
+//! written again.
 //!
 //! ```text
-//! issued   #1 append 1..5   #2 truncate to 2, append 3   #3 ballot
+//! issued   #1 append 1..5   #2 truncate to 2, append 3   #3 hard state
 //! memory   1 2 3'           durable so far: nothing
 //! #1 done  the disk holds 1 2 3 4 5, of which 1 2 are in our log: durable end 2
 //! #2 done  durable end 3
@@ -20,11 +20,11 @@ use alloc::collections::VecDeque;
 struct PendingAppend {
     /// Its I/O.
     io: IoNumber,
-    /// Up to where the log in memory is durable once this I/O is.
+    /// The durable end of the log once this I/O completes.
     end: LogIndex,
 }
 
-/// Follows the I/Os of one incarnation.
+/// Tracks the I/Os of one incarnation.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(super) struct Durability {
@@ -34,17 +34,17 @@ pub(super) struct Durability {
     persisted: IoNumber,
     /// Every entry of the log in memory up to here is on the disk.
     end: LogIndex,
-    /// Appends on their way. Invariant: I/O numbers above `persisted`, strictly growing.
+    /// Appends in flight. Invariant: their I/O numbers are above `persisted` and strictly increase.
     pending: VecDeque<PendingAppend>,
 }
 
 impl Durability {
-    /// After recovery the whole log is durable and no I/O is on its way.
+    /// After recovery the whole log is durable and no I/O is in flight.
     pub(super) fn recovered(end: LogIndex) -> Self {
         Self { end, ..Self::default() }
     }
 
-    /// Numbers a new I/O that leaves the log alone.
+    /// Numbers a new I/O that does not change the log.
     pub(super) fn issue(&mut self) -> IoNumber {
         self.issued.0 += 1;
         self.issued
@@ -61,13 +61,12 @@ impl Durability {
         io
     }
 
-    /// The I/O that an effect must wait for if it may only leave once everything decided so far
-    /// is durable.
+    /// The I/O to wait for before an effect that requires all earlier writes to be durable.
     pub(super) fn everything(&self) -> IoNumber {
         if self.issued > self.persisted { self.issued } else { IoNumber::NONE }
     }
 
-    /// Takes note that every I/O up to `io` is durable.
+    /// Records that every I/O up to `io` is durable.
     pub(super) fn persisted(&mut self, io: IoNumber) {
         assert!(io <= self.issued, "the driver persisted I/O {} of {}", io.0, self.issued.0);
         self.persisted = self.persisted.max(io);

@@ -1,4 +1,5 @@
-//! Who leads: terms, ballots, votes (Ongaro & Ousterhout 2014, sections 5.1, 5.2 and 5.4.1).
+//! Leader election: terms, votes and the hard state (Ongaro & Ousterhout 2014, sections 5.1, 5.2 and
+//! 5.4.1).
 
 use super::snapshot::Checkpoints;
 use super::snapshot_sender::Probes;
@@ -17,48 +18,49 @@ use core::hash::Hash;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Campaign {
     /// It misses a leader.
-    OfOurOwn,
-    /// The leader told it to.
-    ByTransfer,
+    Timeout,
+    /// The leader requested it, in a leadership transfer.
+    Transfer,
 }
 
 impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
-    /// No leader was heard from: campaigns, or asks the peers first. Not while we have promised to
-    /// wait, or know better: timers are no evidence.
+    /// Starts a pre-vote or an election. Does neither within the pre-vote window or while a lease
+    /// may hold, because a timer can fire early.
     pub(super) fn on_election_timeout(&mut self, effects: &mut Effects<Self>) {
         if self.is_leader() {
             return;
         }
         let waits = self.hears_leader(self.time.now) || self.is_bound(self.time.now);
         if !waits && self.is_log_replica() && self.config.timing.evidence.is_some() {
-            // Others forget a silent leader when they begin to poll.
+            // A storage replica forgets a silent leader when it starts a pre-vote.
             self.forget_leader();
         }
         if waits || !self.may_campaign() {
             self.arm_election(effects);
         } else if self.config.timing.evidence.is_some() {
-            self.ask_peers(effects);
+            self.start_pre_vote(effects);
         } else {
-            self.campaign(Campaign::OfOurOwn, effects);
+            self.campaign(Campaign::Timeout, effects);
         }
     }
 
-    /// Campaigns in the next term. Peers are asked only once our own ballot is durable.
+    /// Starts an election in the next term. Vote requests wait until the hard state is durable.
     pub(super) fn campaign(&mut self, why: Campaign, effects: &mut Effects<Self>) {
         self.enter(self.term.next());
         self.vote = Some(self.config.id);
-        let ballot = self.write_ballot(effects);
+        let ballot = self.write_hard_state(effects);
         self.role = Role::Candidate { votes: ReplicaSet::default(), ballot };
         let log_end = self.log.end();
         for peer in self.peers() {
-            let by_transfer = why == Campaign::ByTransfer;
+            let by_transfer = why == Campaign::Transfer;
             let request = Message::RequestVote { term: self.term, log_end, by_transfer };
             effects.send(peer, request, self.disk.everything());
         }
         self.arm_election(effects);
     }
 
-    /// Votes for whoever asks first in a term, unless our log is later than theirs.
+    /// Grants the vote to the first candidate of a term whose log is at least as up to date as
+    /// ours.
     pub(super) fn on_request_vote(
         &mut self,
         from: ReplicaId,
@@ -73,7 +75,7 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
             self.vote = Some(from);
         }
         if adopted || fresh {
-            self.write_ballot(effects);
+            self.write_hard_state(effects);
         }
         if granted {
             effects.send(from, Message::Vote { term: self.term }, self.disk.everything());
@@ -83,8 +85,7 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         }
     }
 
-    /// Counts a vote for the campaign we are running. An older one answers a campaign that is
-    /// over, and nobody can have voted in one that we have not started.
+    /// Counts a vote in the current election. Votes of earlier terms never get here.
     pub(super) fn on_vote(&mut self, from: ReplicaId, effects: &mut Effects<Self>) {
         if let Role::Candidate { votes, .. } = &mut self.role {
             *votes = votes.with(from);
@@ -92,7 +93,7 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         }
     }
 
-    /// Counts our own vote, once it is durable: until then a crash could take it back.
+    /// Counts the candidate's own vote once it is durable. Until then a crash could undo it.
     pub(super) fn count_own_vote(&mut self, effects: &mut Effects<Self>) {
         if let Role::Candidate { votes, ballot } = &mut self.role
             && self.disk.is_durable(*ballot)
@@ -110,11 +111,11 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         }
     }
 
-    /// Takes office, and probes how far each peer's log is like ours.
+    /// Becomes leader and starts probing the peers' logs.
     fn lead(&mut self, effects: &mut Effects<Self>) {
         let progress = Progress::unknown(self.log.last());
         let peers = self.peers().map(|peer| (peer, progress)).collect();
-        // Whoever could be reading alone was waited for, or has stopped.
+        // Any earlier leader's lease has expired or was given up.
         self.time.bound_until = Deadline::OVER;
         self.role = Role::Leader(Leader {
             peers,
@@ -132,11 +133,11 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
             AtElection::AppendNoOp => self.write_own(Payload::NoOp, effects),
             AtElection::Wait => {}
         }
-        self.greet(effects);
+        self.start_peers(effects);
     }
 
-    /// Adopts a newer term: whatever we were, we follow now. The caller makes it durable.
-    /// Returns whether the term was newer.
+    /// Adopts `term` if it is newer, becomes a follower, and returns true. The caller persists the
+    /// term.
     pub(super) fn adopt(&mut self, term: Term, effects: &mut Effects<Self>) -> bool {
         if term <= self.term {
             return false;
@@ -147,15 +148,14 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         true
     }
 
-    /// Begins a term: what was heard, and asked, was about an earlier one. What we promised stays.
+    /// Enters a term and resets the pre-vote state. The wait for an earlier lease still applies.
     fn enter(&mut self, term: Term) {
         self.term = term;
         self.time.heard_until = Deadline::OVER;
         self.time.polls = 0;
     }
 
-    /// Follows `leader` in the current term. A leader that is deposed by this ends what it had
-    /// promised to answer.
+    /// Becomes a follower of `leader` in the current term. A deposed leader ends its open requests.
     pub(super) fn follow(&mut self, leader: Option<ReplicaId>, effects: &mut Effects<Self>) {
         if let Some(evidence) = self.config.timing.evidence.filter(|_| leader.is_some()) {
             self.time.heard_until = Deadline::after(self.time.now, evidence);
@@ -181,9 +181,9 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         self.arm_election(effects);
     }
 
-    /// Tells a peer that acts in an old term which term there is, so that it steps down. Replies
-    /// of an old term need no answer: whoever sent them is not acting on that term.
-    pub(super) fn on_outdated(
+    /// Answers a request of an earlier term with the current term, so that its sender steps down. A
+    /// reply of an earlier term needs no answer.
+    pub(super) fn on_stale_term(
         &mut self,
         from: ReplicaId,
         message: &Message<C>,
@@ -214,15 +214,15 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         }
     }
 
-    /// Makes term and vote durable.
-    pub(super) fn write_ballot(&mut self, effects: &mut Effects<Self>) -> IoNumber {
+    /// Persists the hard state: the term and the vote.
+    pub(super) fn write_hard_state(&mut self, effects: &mut Effects<Self>) -> IoNumber {
         let io = self.disk.issue();
         let write = Write::Ballot { term: self.term, vote: self.vote };
         effects.push(Effect::Write { io, write });
         io
     }
 
-    /// (Re)starts the wait for a leader, with jitter so that two replicas rarely campaign at once.
+    /// Resets the election timer. Jitter makes split votes rare.
     pub(super) fn arm_election(&self, effects: &mut Effects<Self>) {
         let delay = self.config.election_timeout;
         effects.push(Effect::Arm { timer: Timer::Election, delay, jitter: delay });

@@ -1,7 +1,8 @@
-//! What the replication group promises, as executable predicates.
+//! Raft's invariants as executable predicates.
 //!
-//! Those over one replica run in the checker and in the server's debug build; those over the group
-//! need to see every replica, and what was ever committed, and run in the checker.
+//! Those about one replica run in the checker and in the server's debug build. Those about the
+//! group need every replica and the history of commits, so they run in the checker and the
+//! simulator.
 //!
 //! | predicate | name | source |
 //! |---|---|---|
@@ -20,7 +21,7 @@ use core::borrow::Borrow;
 use core::fmt::Debug;
 use core::hash::Hash;
 
-/// An entry that some replica took for committed, and the term of that replica.
+/// An entry that some replica considered committed, and that replica's term at the time.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Committed<C> {
     /// The entry.
@@ -29,7 +30,7 @@ pub struct Committed<C> {
     pub in_term: Term,
 }
 
-/// The relations between the fields of one replica; names the one that is broken.
+/// Checks the invariants that relate the fields of one replica.
 ///
 /// # Errors
 ///
@@ -67,7 +68,7 @@ fn released_is_applied<C: Clone + Debug + Eq + Ord + Hash>(replica: &Group<C>) -
 
 fn claimant_voted_for_itself<C>(replica: &Group<C>) -> bool {
     match replica.role {
-        Role::Follower { .. } | Role::Asking { .. } => true,
+        Role::Follower { .. } | Role::PreCandidate { .. } => true,
         Role::Candidate { .. } | Role::Leader(_) => replica.vote == Some(replica.config.id),
     }
 }
@@ -80,7 +81,7 @@ fn progress_is_within_log<C: Clone>(replica: &Group<C>) -> bool {
         peer.matched < peer.next && peer.next <= end && probes_something
     };
     match &replica.role {
-        Role::Follower { .. } | Role::Asking { .. } | Role::Candidate { .. } => true,
+        Role::Follower { .. } | Role::PreCandidate { .. } | Role::Candidate { .. } => true,
         Role::Leader(leader) => leader.peers.values().all(within),
     }
 }
@@ -118,7 +119,8 @@ pub fn no_term_is_led_twice(mut led: impl Iterator<Item = Term> + Clone) -> bool
         .all(|(term, mut others)| others.all(|other| other != term))
 }
 
-/// `ELECTION-2`: what `from` said to `to` binds it also after a crash.
+/// `ELECTION-2`: the vote, term or acknowledgement in a message to `to` survives a crash of its
+/// sender.
 #[must_use]
 pub fn promise_is_durable<C: Clone>(
     disk: &Durable<C>,
@@ -154,7 +156,7 @@ pub fn logs_match<C: Clone + Eq>(a: &Log<C>, b: &Log<C>) -> bool {
     let same_term = |index: u64| a.term_at(LogIndex(index)) == b.term_at(LogIndex(index));
     let first = a.start().index.max(b.start().index).0;
     let agree = (first..=common).rev().find(|&index| same_term(index)).unwrap_or(0);
-    // What one of them no longer holds is the state's to vouch for.
+    // Trimmed entries are covered by the checks of the state.
     (first + 1..=agree).map(LogIndex).all(|index| a.entry(index) == b.entry(index))
 }
 
@@ -166,7 +168,7 @@ pub fn committed_are_durable<C: Clone + Eq, L: Borrow<Log<C>>>(
     durable_log: impl Fn(ReplicaId) -> L,
 ) -> bool {
     let holders = voters.iter().filter(|&id| holds(durable_log(id).borrow(), committed)).count();
-    // Counted here and not by `quorum`: an oracle that shares code with the accused proves little.
+    // Deliberately not `quorum`: an oracle should not share code with what it checks.
     2 * holders > voters.iter().count()
 }
 
@@ -181,7 +183,7 @@ pub fn leader_is_complete<C: Clone + Eq>(
     holds(log, &committed[..earlier])
 }
 
-/// `COMMIT-3`: what a replica takes for committed is what was committed.
+/// `COMMIT-3`: the entries that a replica considers committed are the ones that were committed.
 #[must_use]
 pub fn commits_agree<C: Clone + Eq>(
     committed: &[Committed<C>],

@@ -1,24 +1,24 @@
-//! The leader's lease: reads without a round, for as long as nobody else can lead.
+//! Leader leases and check-quorum. A lease lets the leader serve reads without a read-index round.
 //!
-//! Whoever confirms a round promises to help elect nobody for a while, by its own clock. When a
-//! majority has confirmed, the leader is alone for a shorter while, by *its* clock, counted from
-//! the moment it *sent* the round: the promises were made later. Clocks need not agree, only their
-//! rates must be bounded: [`super::Lease::wait`].
+//! A replica that confirms a round promises to withhold its vote for a while, by its own clock. Once a
+//! majority has confirmed, the leader holds a lease for a shorter while, by *its* clock, counted from
+//! when it *sent* the round, which was before any of the promises. Clocks need not agree. Only their
+//! drift must be bounded: see [`super::Lease::wait`].
 //!
-//! A new leader needs votes from a majority, and so from somebody who has waited. It therefore
-//! never waits itself: when it is elected, every earlier lease is over. What a replica promised is
-//! not on its disk; one that restarts waits as if it had promised at that moment.
+//! A new leader needs votes from a majority, and so from a replica that has waited. Every earlier lease
+//! has therefore expired when it is elected. The promise is not persisted: a replica that restarts
+//! waits as if it had just made one.
 //!
 //! Source: Ongaro's dissertation, section 6.4.1; Gray & Cheriton 1989 (leases); `DynamoDB` 2022,
 //! section 4 (a leader renews its lease; a new one waits until the old has expired).
 //!
-//! Differences from the source: the promise is the voters', not the new leader's wait; a replica
-//! that is bound ignores a request for a vote without adopting its term.
+//! Differences from the source: the voters wait, not the new leader. A waiting replica ignores a vote
+//! request without adopting its term.
 //!
-//! * `LEASE-1` while a lease holds, nobody leads a later term.
-//! * `LEASE-2` a lease is judged by a reading of the clock taken after the read arrived.
-//! * `LEASE-3` a lease rests on the promises of a majority of the leader's newest configuration, and
-//!   ends when the leader appends another one.
+//! * `LEASE-1` while a lease holds, no replica leads a later term.
+//! * `LEASE-2` a lease is checked against a clock reading taken after the read arrived.
+//! * `LEASE-3` a lease rests on the promises of a majority of the leader's latest configuration, and
+//!   ends when the leader appends another configuration.
 
 use super::timing::Deadline;
 use super::transfer::Transfer;
@@ -29,23 +29,23 @@ use crate::quorum::ReplicaSet;
 use core::fmt::Debug;
 use core::hash::Hash;
 
-/// What a leader knows about how long it leads. Constant while [`super::Timing`] is off and nobody
-/// asks for a transfer.
+/// A leader's lease, check-quorum and transfer state. It is constant while [`super::Timing`] is off
+/// and no transfer is requested.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(super) struct Tenure {
-    /// Until then we may read alone.
+    /// The leader serves reads locally until then.
     pub(super) lease_until: Deadline,
-    /// We let a peer campaign although our lease may hold: there is none in this term any more.
+    /// A `TimeoutNow` was sent, so there is no lease for the rest of this term.
     pub(super) lease_given_up: bool,
-    /// Who was heard from since a majority was last heard from.
+    /// The peers that have answered since the check-quorum timer was last reset.
     pub(super) heard: ReplicaSet,
     /// Whom we give way to.
     pub(super) transfer: Option<Transfer>,
 }
 
 impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
-    /// Whether this replica leads and may read alone, by its clock at `now`.
+    /// Whether this replica is a leader whose lease holds at `now`, by its own clock.
     #[must_use]
     pub fn holds_lease(&self, now: Tick) -> bool {
         match &self.role {
@@ -53,25 +53,26 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
                 let given = !tenure.lease_given_up && !tenure.lease_until.is_over(now);
                 given && self.knows_commit()
             }
-            Role::Follower { .. } | Role::Asking { .. } | Role::Candidate { .. } => false,
+            Role::Follower { .. } | Role::PreCandidate { .. } | Role::Candidate { .. } => false,
         }
     }
 
-    /// Whether this replica has promised, by its clock at `now`, to help elect nobody yet.
+    /// Whether this replica must still withhold its vote at `now`, because a leader's lease may
+    /// hold.
     #[must_use]
     pub fn is_bound(&self, now: Tick) -> bool {
         !self.time.bound_until.is_over(now)
     }
 
-    /// Whether a message asks for help with an election before we may give it. A leader that gave
-    /// way has ended its lease: then nothing binds us.
+    /// Whether `message` is a vote request that arrives while a lease may hold. A leadership
+    /// transfer is exempt, because the old leader has given up its lease.
     pub(super) fn must_ignore(&self, message: &Message<C>) -> bool {
-        let unbidden = matches!(message, Message::RequestVote { by_transfer: false, .. });
-        unbidden && self.is_bound(self.time.now)
+        let is_unsolicited = matches!(message, Message::RequestVote { by_transfer: false, .. });
+        is_unsolicited && self.is_bound(self.time.now)
     }
 
-    /// Promises to help elect nobody until the leader that is confirmed now cannot be reading
-    /// alone any more.
+    /// Promises to withhold this replica's vote until the lease that it is confirming must have
+    /// expired.
     pub(super) fn bind(&mut self) {
         let own = self.config.timing.lease.map(|lease| lease.wait());
         if let Some(wait) = own.max(self.config.timing.promise) {
@@ -79,7 +80,7 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         }
     }
 
-    /// When the lease ends that a round gives which is sent now.
+    /// The end of the lease that a round sent now would grant.
     pub(super) fn lease_of_a_round(&self) -> Deadline {
         let lease = self.config.timing.lease;
         lease.map_or(Deadline::OVER, |lease| Deadline::after(self.time.now, lease.span))
@@ -92,26 +93,26 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         }
     }
 
-    /// A configuration begins. Its majority has promised nothing yet, and that of the next one may
-    /// share nobody with the majority that did: the lease begins anew with the next round (`LEASE-3`).
+    /// Ends the lease at a configuration change. The new majority has promised nothing yet, and
+    /// after a further change it may be disjoint from the one that did (`LEASE-3`).
     pub(super) fn end_lease(&mut self) {
         if let Role::Leader(leader) = &mut self.role {
             leader.tenure.lease_until = Deadline::OVER;
         }
     }
 
-    /// Starts a round for the sake of the lease, unless one is on its way.
+    /// Starts a round to renew the lease, unless one is in flight.
     pub(super) fn renew_lease(&mut self, effects: &mut Effects<Self>) {
         let wanted = match &self.role {
             Role::Leader(leader) => !leader.tenure.lease_given_up,
-            Role::Follower { .. } | Role::Asking { .. } | Role::Candidate { .. } => false,
+            Role::Follower { .. } | Role::PreCandidate { .. } | Role::Candidate { .. } => false,
         };
         if wanted && self.config.timing.lease.is_some() && !self.has_open_round() {
             self.open_round(effects);
         }
     }
 
-    /// A new leader: time for a majority to be heard from.
+    /// Resets the check-quorum timer.
     pub(super) fn watch_quorum(&self, effects: &mut Effects<Self>) {
         let alone = self.peers().next().is_none();
         if let Some(delay) = self.config.timing.quorum_timeout.filter(|_| !alone) {
@@ -119,7 +120,7 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         }
     }
 
-    /// A peer answered: it follows us. Whenever a majority has been heard from, time starts anew.
+    /// Records a peer's answer. The check-quorum timer is reset whenever a majority has answered.
     pub(super) fn note_answer(&mut self, peer: ReplicaId, effects: &mut Effects<Self>) {
         let (id, voters) = (self.config.id, self.voters());
         let Role::Leader(leader) = &mut self.role else { return };
@@ -134,8 +135,8 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         }
     }
 
-    /// No majority was heard from for too long: whatever we were asked, we cannot do. Clients must
-    /// not wait for us, and peers that still hear us must look for somebody better.
+    /// Check-quorum: a leader that has not heard from a majority steps down. Its clients stop
+    /// waiting, and the peers that still receive its heartbeats are free to elect another.
     pub(super) fn on_quorum_timeout(&mut self, effects: &mut Effects<Self>) {
         if self.is_leader() {
             self.follow(None, effects);

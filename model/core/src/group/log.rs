@@ -1,4 +1,4 @@
-//! The log of one replica: its *shape* as a whole, its payloads only where they are still needed.
+//! The Raft log in memory: its whole *shape*, and only the payloads that are still needed.
 //!
 //! The shape is the runs of equal terms, a few numbers however long the log is. It decides votes
 //! and conflicts. Payloads are kept from the first entry that this replica has not applied;
@@ -10,11 +10,11 @@
 //! payload    .   .   .   .   e   f   g        released up to 4
 //! ```
 //!
-//! What every replica's storage holds may be trimmed from the front; term and index of the last entry
-//! that went stay, and so does the configuration in effect there.
+//! Entries that every storage voter has checkpointed may be trimmed from the front. The term and
+//! index of the last trimmed entry are kept, as is the configuration in effect there.
 //!
-//! Configurations are part of the shape: whoever holds an entry must know who counts its copies,
-//! also when the entry's payload is released (`membership`).
+//! Configurations are part of the shape, because a replica must know the voters even after the
+//! payload of their entry is released (`membership`).
 //!
 //! Invariants: `LOG-1` terms never decrease along the log. `LOG-2` runs start at strictly growing
 //! indexes with strictly growing terms. `LOG-3` a payload is held for exactly the indexes above
@@ -41,17 +41,16 @@ pub struct Entry<C> {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum Payload<C> {
-    /// Nothing: a new leader's way to commit in its own term.
+    /// A no-op, which lets a new leader commit an entry of its own term.
     NoOp,
     /// A command for the state machine.
     Command(C),
-    /// Who takes part from here on: in effect as soon as it is in the log (dissertation,
-    /// section 4.1).
+    /// A configuration. It takes effect as soon as it is in the log (dissertation, section 4.1).
     Members(Membership),
 }
 
 impl<C> Payload<C> {
-    /// The same with another type of commands.
+    /// Converts the command, if there is one.
     pub fn map<D>(self, change: &mut impl FnMut(C) -> D) -> Payload<D> {
         match self {
             Self::NoOp => Payload::NoOp,
@@ -62,7 +61,7 @@ impl<C> Payload<C> {
 }
 
 impl<C> Entry<C> {
-    /// The same with another type of commands.
+    /// Converts the command, if there is one.
     pub fn map<D>(self, change: &mut impl FnMut(C) -> D) -> Entry<D> {
         Entry { term: self.term, payload: self.payload.map(change) }
     }
@@ -82,7 +81,7 @@ struct Run {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Log<C> {
-    /// The last entry that is not in the log any more, because the state holds it.
+    /// The last trimmed entry. The state covers the log up to it.
     start: LogEnd,
     /// Invariant: `LOG-2`.
     runs: Vec<Run>,
@@ -118,7 +117,7 @@ impl<C: Clone> Rename for Log<C> {
 }
 
 impl<C> Log<C> {
-    /// The same with another type of commands.
+    /// Converts every command.
     pub fn map<D>(self, change: &mut impl FnMut(C) -> D) -> Log<D> {
         let Self { start, runs, released, payloads, members } = self;
         let payloads = payloads.into_iter().map(|payload| payload.map(change)).collect();
@@ -127,8 +126,7 @@ impl<C> Log<C> {
 }
 
 impl<C: Clone> Log<C> {
-    /// Whether the parts of a log that somebody wrote down fit together (`LOG-1` to `LOG-3`): one that
-    /// was read from bytes may be anything.
+    /// Whether `LOG-1` to `LOG-3` hold. A log that was decoded from bytes need not satisfy them.
     #[must_use]
     pub fn is_sound(&self) -> bool {
         let Self { start, runs, released, payloads, members } = self;
@@ -166,14 +164,14 @@ impl<C: Clone> Log<C> {
         self.released
     }
 
-    /// The last entry that is not in the log any more; index and term 0 if there is none.
+    /// The last trimmed entry. Index and term are 0 if nothing was trimmed.
     #[must_use]
     pub fn start(&self) -> LogEnd {
         self.start
     }
 
-    /// The term of the entry at `index`, the last one that was trimmed included; term 0 at index 0
-    /// of a whole log; nothing before that, and nothing beyond the end.
+    /// The term of the entry at `index`, from [`Log::start`] to [`Log::last`] inclusive. It is 0 at
+    /// index 0 of an untrimmed log.
     #[must_use]
     pub fn term_at(&self, index: LogIndex) -> Option<Term> {
         if index == self.start.index {
@@ -194,7 +192,7 @@ impl<C: Clone> Log<C> {
 
     fn run_at(&self, index: LogIndex) -> Run {
         assert!(index > self.start.index && index <= self.last(), "LOG-2: no entry at {}", index.0);
-        // Most questions are about the newest entries.
+        // Most lookups are of recent entries.
         if let Some(last) = self.runs.last().filter(|last| last.first <= index) {
             return *last;
         }
@@ -238,7 +236,7 @@ impl<C: Clone> Log<C> {
         self.members.last().copied()
     }
 
-    /// The configuration in effect at `index`, and where it is, if it was said in this log.
+    /// The configuration in effect at `index` and its own index, if it came from this log.
     #[must_use]
     pub fn members_at(&self, index: LogIndex) -> Option<(LogIndex, Membership)> {
         let upto = self.members.partition_point(|(at, _)| *at <= index);
@@ -324,7 +322,8 @@ impl<C: Clone> Log<C> {
         debug_assert!(self.is_sound(), "LOG-2: broken by trimming up to {}", upto.0);
     }
 
-    /// Begins anew after a snapshot: nothing but its end and its configuration is known.
+    /// Replaces the log by an empty one that starts after a snapshot, with the snapshot's
+    /// configuration.
     pub fn install(&mut self, mark: SnapshotMark) {
         *self = Self {
             start: mark.end,

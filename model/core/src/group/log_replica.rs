@@ -1,11 +1,13 @@
-//! Log replicas: voters that hold a log and no state (`DynamoDB` 2022, section 5; the acceptors of Paxos).
+//! Log replicas (witnesses): voters that hold a log and no state (`DynamoDB` 2022, section 5; the
+//! acceptors of Paxos).
 //!
 //! A log replica makes a group durable again within seconds, because it copies no tree. It votes, and
 //! its durable copies count, but it never leads and never answers a read.
 //!
-//! That alone would stall: whoever has the longest log may be a log replica, which must not lead,
-//! and whose vote nobody else gets. So a candidate that is refused because its log is behind *pulls*
-//! what it lacks from whoever refused it, and campaigns again when its timer fires.
+//! That alone could deadlock: the most up-to-date log may be on a log replica, which cannot lead
+//! and will not vote for any other. So a candidate that is refused because its log is behind
+//! *pulls* the missing entries from the voter that refused, and campaigns again when its timer
+//! fires.
 //!
 //! ```text
 //! candidate (log 1 2)      RequestVote   -->   log replica (log 1 2 3)
@@ -18,9 +20,9 @@
 //!
 //! Pulling is safe under five conditions, each of which a mutant breaks:
 //! 1. It goes only towards a log that is *later*, by last term and then length.
-//! 2. It begins at an entry that both hold with one term: the last one known to be committed. (From
-//!    the last one that we hold it would never begin: that one may be nobody else's.)
-//! 3. What it replaces goes in the same I/O, and what both hold is not replaced.
+//! 2. It begins at an entry that both hold with one term: the last one known to be committed. (The
+//!    candidate's last entry would not do, because no other log may hold it.)
+//! 3. Conflicting entries are truncated in the same I/O, and matching entries are kept.
 //! 4. Pulled entries keep their terms, and are never acknowledged to a leader of those.
 //! 5. Votes compare the log as it is in memory, pulled entries included.
 //!
@@ -52,8 +54,8 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         if self.is_log_replica() { self.commit.min(self.disk.end()) } else { self.applying }
     }
 
-    /// We do not vote for a candidate. Where log replicas vote, it may need what we hold: it knows
-    /// by where our log ends.
+    /// Refuses a vote. In a group with log replicas the refusal is sent, with the end of our log,
+    /// because the candidate may need to pull from us.
     pub(super) fn refuse_vote(&self, to: ReplicaId, effects: &mut Effects<Self>) {
         if self.members().log_replicas.size() > 0 {
             let refused = Message::Refused { term: self.term, log_end: self.log.end() };
@@ -61,14 +63,14 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         }
     }
 
-    /// Whether a log that ends there is worth having: a later one holds whatever may be committed,
-    /// an earlier one need not (condition 1).
+    /// Whether a log that ends at `end` is more up to date than ours. Only such a log is sure to
+    /// hold every committed entry (condition 1).
     fn is_later_than_ours(&self, end: LogEnd) -> bool {
         end > self.log.end()
     }
 
-    /// A voter refused us: if its log is later than ours, ask for what follows the last entry that
-    /// we know to be committed. Whoever holds all that is committed holds that one too.
+    /// If the voter that refused has a more up-to-date log, pulls the entries after our commit
+    /// index. Every log that holds all committed entries holds that one.
     pub(super) fn on_refused(
         &mut self,
         from: ReplicaId,
@@ -76,8 +78,9 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         effects: &mut Effects<Self>,
     ) {
         if self.is_asking() && self.is_later_than_ours(log_end) {
-            // Only candidates pull. No majority is waited for: what we lack may say who the members are.
-            return self.campaign(Campaign::OfOurOwn, effects);
+            // Only candidates pull. Do not wait for a majority: the missing entries may change the
+            // members.
+            return self.campaign(Campaign::Timeout, effects);
         }
         if matches!(self.role, Role::Candidate { .. })
             && self.is_later_than_ours(log_end)
@@ -87,8 +90,9 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         }
     }
 
-    /// A candidate asks for what follows an entry. Whoever does not hold that entry cannot help. If our log
-    /// begins later, the candidate may hold its beginning without knowing that it is committed.
+    /// Sends a candidate the entries that follow `after`, if our log holds that entry. If our log
+    /// starts later, sends from its start: the candidate may hold that entry without knowing that
+    /// it is committed.
     pub(super) fn on_pull(&mut self, from: ReplicaId, after: LogEnd, effects: &mut Effects<Self>) {
         let prev = if after.index < self.log.start().index { self.log.start() } else { after };
         if self.log.term_at(prev.index) != Some(prev.term) || prev.index == self.log.last() {
@@ -98,26 +102,27 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         if prev.index < self.log.released() {
             let last = LogIndex(prev.index.0.saturating_add(count)).min(self.log.released());
             let last = self.log_end_at(last);
-            // Whoever has a state, and is so far ahead, leads sooner itself.
+            // A storage replica that is this far ahead can simply become leader itself.
             if self.is_log_replica() {
                 effects.push(Effect::Ask(Ask::SendPulled { to: from, term, prev, last, log_end }));
             }
             return;
         }
         let entries = self.log.entries_after(prev.index, count);
-        // What is in memory here fits in the candidate's: it need not be applied yet.
+        // Entries that fit in our memory fit in the candidate's, so it need not apply them yet.
         let pulled = Message::Pulled { term, prev, entries, log_end, commit: LogIndex::ZERO };
-        // What we hold and have not flushed is no promise: the candidate flushes it itself.
+        // This is no acknowledgement, so it need not wait for our disk. The candidate syncs its
+        // own.
         effects.send(from, pulled, IoNumber::NONE);
     }
 
-    /// Entries that a voter holds after `prev`, in a log that ends at `log_end`: taken if that log is
-    /// a later one, however many of its entries come at once. If more follow, they are asked for,
-    /// and the campaign lasts. What is committed is applied: a log may be longer than memory.
+    /// Takes pulled entries if the voter's whole log, which ends at `log_end`, is more up to date
+    /// than ours. If more follow, requests them and extends the election. Applies what is
+    /// committed, because the log may not fit in memory.
     ///
-    /// Between two such messages our log may be an earlier one than before. That takes nothing back
-    /// that counts: whoever's log is later holds all that is committed, so whatever conflicts with it
-    /// is not committed, and never will be.
+    /// Between two such messages our log may be less up to date than before. That is safe: the
+    /// voter's log holds every committed entry, so an entry that conflicts with it is not committed
+    /// and never will be.
     pub(super) fn on_pulled(
         &mut self,
         from: ReplicaId,
@@ -143,7 +148,7 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         }
     }
 
-    /// No faster than our disk takes what was pulled.
+    /// Requests more entries once the earlier ones are durable, which provides backpressure.
     fn pull(&self, from: ReplicaId, after: LogEnd, effects: &mut Effects<Self>) {
         effects.send(from, Message::Pull { term: self.term, after }, self.disk.everything());
     }

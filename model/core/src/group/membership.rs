@@ -39,30 +39,31 @@ use crate::quorum::{ReplicaSet, reached_by_majority};
 use core::fmt::Debug;
 use core::hash::Hash;
 
-/// Who takes part in a group.
+/// A configuration: the members of a group.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Membership {
-    /// Whose votes and whose copies count.
+    /// The replicas that vote and count towards commits.
     pub voters: ReplicaSet,
-    /// Those of them that hold a log and no state.
+    /// The voters that hold only a log (witnesses).
     pub log_replicas: ReplicaSet,
 }
 
-/// One step from a configuration to the next.
+/// A single-server membership change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum Change {
-    /// A new replica takes part, once it has caught up.
+    /// Adds a storage replica. It is a learner until it has caught up.
     Add(ReplicaId),
-    /// A new log replica takes part, once it holds the leader's log.
+    /// Adds a log replica. It is a learner until it holds the leader's log.
     AddLog(ReplicaId),
     /// Removes a voter. Naming the learner cancels its add.
     Remove(ReplicaId),
 }
 
 impl Change {
-    /// The configuration after this change; nothing if it changes nothing, or would leave nobody.
+    /// The configuration after this change. `None` if it changes nothing or leaves no storage
+    /// replica.
     #[must_use]
     pub fn applied_to(self, members: Membership) -> Option<Membership> {
         let Membership { voters, log_replicas } = members;
@@ -76,7 +77,7 @@ impl Change {
                 Membership { voters: voters.without(id), log_replicas: log_replicas.without(id) }
             }
         };
-        // Somebody must be able to lead, and a replica's kind never changes.
+        // Some member must be able to lead, and a replica never changes its kind.
         let known = |id| voters.contains(id);
         let same_kind = match self {
             Self::Add(id) | Self::AddLog(id) => !known(id),
@@ -86,17 +87,17 @@ impl Change {
     }
 }
 
-/// Why a leader does not begin a change.
+/// Why a leader refuses a membership change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum ChangeRefusal {
-    /// The leader has committed nothing in its term yet. It will: ask again.
+    /// The leader has not committed an entry of its own term yet. Retry.
     NothingCommitted,
-    /// Another change is not committed yet: ask again.
+    /// Another change is in progress. Retry.
     AnotherChange,
     /// The group is that way already, no storage replica would be left, or the add was cancelled.
     NoChange,
-    /// Of those who would be left too few hold what is committed: ask again.
+    /// Too few of the remaining voters hold every committed entry. Retry.
     TooFewCopies,
 }
 
@@ -104,16 +105,16 @@ pub enum ChangeRefusal {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(super) struct Learner {
-    /// The request that ends when it takes part.
+    /// The request that ends when its promotion is applied.
     pub(super) id: RequestId,
-    /// What is to be changed.
+    /// The requested change.
     pub(super) change: Change,
-    /// Who gets the log and does not count yet.
+    /// The id of the learner.
     pub(super) replica: ReplicaId,
 }
 
 impl Membership {
-    /// The voters that hold a state, and not only a log.
+    /// The voters that hold a state as well as a log.
     #[must_use]
     pub fn storage_voters(self) -> ReplicaSet {
         self.log_replicas.iter().fold(self.voters, ReplicaSet::without)
@@ -138,7 +139,7 @@ impl Rename for Change {
 }
 
 impl Config {
-    /// The configuration of a group whose log holds none.
+    /// The initial configuration, which applies until the log holds one.
     #[must_use]
     pub fn first_members(&self) -> Membership {
         Membership { voters: self.voters, log_replicas: self.log_replicas.and(self.voters) }
@@ -146,35 +147,36 @@ impl Config {
 }
 
 impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
-    /// Who takes part, in the newest configuration of this replica's log, committed or not.
+    /// The latest configuration in this replica's log, committed or not.
     #[must_use]
     pub fn members(&self) -> Membership {
         self.log.members().map_or_else(|| self.config.first_members(), |(_, members)| members)
     }
 
-    /// The voters that hold a state, and not only a log.
+    /// The voters that hold a state as well as a log.
     pub(super) fn storage_voters(&self) -> ReplicaSet {
         self.members().storage_voters()
     }
 
-    /// The configuration of a group whose log holds none.
+    /// The initial configuration, which applies until the log holds one.
     #[must_use]
     pub fn first_members(&self) -> Membership {
         self.config.first_members()
     }
 
-    /// Where the newest configuration is; 0 if it is the first one.
+    /// The index of the latest configuration, or 0 for the initial one.
     #[must_use]
     pub fn members_index(&self) -> LogIndex {
         self.log.members().map_or(LogIndex::ZERO, |(index, _)| index)
     }
 
-    /// Whether the configuration in effect cannot be undone any more, as far as this replica knows.
+    /// Whether this replica knows the latest configuration to be committed.
     pub(super) fn members_are_committed(&self) -> bool {
         self.members_index() <= self.commit
     }
 
-    /// Whether this replica may have to lead: it takes part, or may yet turn out to.
+    /// Whether this replica may campaign: it is a storage voter, or its removal may still be
+    /// undone.
     #[must_use]
     pub fn may_campaign(&self) -> bool {
         let takes_part = self.voters().contains(self.config.id) || !self.members_are_committed();
@@ -192,12 +194,12 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
     pub fn learner(&self) -> Option<ReplicaId> {
         match &self.role {
             Role::Leader(leader) => leader.learner.map(|it| it.replica),
-            Role::Follower { .. } | Role::Asking { .. } | Role::Candidate { .. } => None,
+            Role::Follower { .. } | Role::PreCandidate { .. } | Role::Candidate { .. } => None,
         }
     }
 
-    /// Whether a message is to be handled at all. Its speaker may be outside our configuration and
-    /// yet right: its log may hold one that ours does not.
+    /// Whether to handle a message at all. A sender outside our configuration may be legitimate,
+    /// because its log may hold a configuration that ours lacks.
     pub(super) fn listens_to(&self, from: ReplicaId, message: &Message<C>) -> bool {
         if from == self.config.id || from.0 >= ReplicaSet::IDS {
             return false; // Not from a correct peer.
@@ -206,12 +208,12 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
             return true;
         }
         match message {
-            // If its log is behind ours, our vote is out of the question, and its term is no
-            // concern of ours (`MEMBER-3`).
+            // A candidate with a less up-to-date log cannot get our vote, so its term is ignored
+            // too (`MEMBER-3`).
             Message::RequestVote { log_end, .. } | Message::RequestPreVote { log_end, .. } => {
                 self.log.end() <= *log_end
             }
-            // A leader, by the votes of a configuration that we may not know.
+            // The sender may have been elected in a configuration that we do not know.
             Message::Append { .. }
             | Message::Confirm { .. }
             | Message::TakeOver { .. }
@@ -231,7 +233,7 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         }
     }
 
-    /// The host asks for a change of the group.
+    /// Handles a request for a membership change.
     pub(super) fn on_change(&mut self, id: RequestId, change: Change, effects: &mut Effects<Self>) {
         if let Role::Leader(Leader { learner: Some(learner), .. }) = &mut self.role {
             if change == learner.change {
@@ -273,7 +275,7 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         self.trim_all(effects);
     }
 
-    /// Why this leader does not begin a change now.
+    /// Why this leader would refuse `change` now, if it would.
     fn refuses(&self, change: Change) -> Option<ChangeRefusal> {
         if self.log.term_at(self.commit) != Some(self.term) {
             Some(ChangeRefusal::NothingCommitted)
@@ -290,8 +292,9 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         }
     }
 
-    /// Whether these members do without any other. A log replica acknowledges all that comes before the
-    /// beginning of its log without holding it, so the storage replicas count by themselves, too.
+    /// Whether `members` hold enough copies without any other replica. A log replica acknowledges
+    /// the entries before the start of its log without holding them, so the storage replicas must
+    /// also suffice on their own.
     fn may_be_left(&self, members: Membership) -> bool {
         let storage = Membership { voters: members.storage_voters(), ..members };
         self.holds_enough(members) && self.holds_enough(storage)
@@ -318,14 +321,15 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
                     leader.learner = Some(Learner { id, change, replica });
                     leader.peers.insert(replica, progress);
                 }
-                self.greet_one(replica, effects);
+                self.start_peer(replica, effects);
                 self.promote_learner(effects);
             }
             Change::Remove(_) => self.propose(id, change, effects),
         }
     }
 
-    /// Lets the new replica take part, once it and enough of the others hold what is committed.
+    /// Promotes the learner once it, and a majority of the new configuration, hold every committed
+    /// entry.
     pub(super) fn promote_learner(&mut self, effects: &mut Effects<Self>) {
         let Role::Leader(leader) = &self.role else { return };
         let Some(Learner { id, change, replica }) = leader.learner else { return };
@@ -339,8 +343,8 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         }
     }
 
-    /// Appends the next configuration: from here on it counts. Whoever it leaves out hears no more
-    /// of us.
+    /// Appends the next configuration, which takes effect at once. A removed replica gets no
+    /// further messages.
     fn propose(&mut self, id: RequestId, change: Change, effects: &mut Effects<Self>) {
         let next = change.applied_to(self.members()).expect("what changes nothing is refused");
         self.append_members(id, next, effects);
@@ -362,8 +366,8 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         }
     }
 
-    /// A leader outside the configuration has done its part once that is committed (`MEMBER-4`).
-    /// It says so first: nobody else knows yet.
+    /// A removed leader steps down once its removal is committed (`MEMBER-4`). It first announces
+    /// the commit index, which no other replica knows yet.
     pub(super) fn leave_if_removed(&mut self, effects: &mut Effects<Self>) {
         let outside = !self.voters().contains(self.config.id);
         if self.is_leader() && outside && self.members_are_committed() {

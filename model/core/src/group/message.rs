@@ -1,5 +1,5 @@
-//! What goes into a replica and what comes out of it: messages, requests and answers, timers, I/O,
-//! and what it wants from its host.
+//! A replica's inputs and outputs: messages, client requests and answers, timers, disk writes, host
+//! requests and host responses.
 
 use super::log::{Entry, Log};
 use super::membership::{Change, ChangeRefusal};
@@ -7,107 +7,114 @@ use super::snapshot::SnapshotMark;
 use crate::ids::{LogEnd, LogIndex, ReplicaId, RequestId, Term};
 use alloc::vec::Vec;
 
-/// What replicas say to each other. Messages may be lost, delayed, reordered and duplicated.
-/// They hold neither times nor I/O numbers: saying a thing twice is saying the same.
+/// The messages between replicas. They may be lost, delayed, reordered and duplicated. They contain
+/// no times or I/O numbers, so a retransmission equals the original.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum Message<C> {
-    /// "Vote for me in `term`; my log ends at `log_end`."
+    /// A candidate's request for a vote.
     RequestVote {
         /// The candidate's term.
         term: Term,
         /// Where the candidate's log ends.
         log_end: LogEnd,
-        /// The leader of the term before told it to: that leader has stopped.
+        /// The election is part of a leadership transfer, so the old leader has given up its lease.
         by_transfer: bool,
     },
-    /// "You have my vote in `term`."
+    /// A granted vote.
     Vote {
         /// The term voted in.
         term: Term,
     },
-    /// "I lead `term`. After `prev` my log continues with `entries`; `commit` is committed."
+    /// Raft's `AppendEntries`: the leader's log continues with `entries` after `prev`.
     Append {
         /// The leader's term.
         term: Term,
         /// The entry before the first of `entries`.
         prev: LogEnd,
-        /// May be empty: then it asks whether you hold `prev`.
+        /// Empty in a heartbeat or a probe.
         entries: Vec<Entry<C>>,
         /// The leader's commit index.
         commit: LogIndex,
     },
-    /// "In `term`, my durable log is the same as yours up to `matched`."
+    /// The acknowledgement of an append: the sender's durable log matches the leader's up to
+    /// `matched`.
     Appended {
         /// The leader's term.
         term: Term,
         /// The last entry that the append verified.
         matched: LogIndex,
     },
-    /// "In `term`, I do not hold your entry `prev`; try after `hint`."
+    /// The rejection of an append: the sender does not hold the entry `prev`.
     Rejected {
         /// The leader's term.
         term: Term,
-        /// The `prev.index` of the append that did not fit.
+        /// The `prev.index` of the rejected append.
         prev: LogIndex,
         /// Below `prev`: the latest entry that may match.
         hint: LogIndex,
     },
-    /// "Do you still follow me in `term`? This is round `round`."
+    /// A read-index or lease round: the leader asks whether it still leads.
+    #[doc(alias = "ReadIndex")]
     Confirm {
         /// The leader's term.
         term: Term,
         /// Counts the leader's rounds in its term, from 1.
         round: u64,
     },
-    /// "When your round `round` reached me I knew of no term above `term`."
+    /// The answer to [`Message::Confirm`]: when it arrived, the sender knew of no term above
+    /// `term`.
     Confirmed {
         /// The leader's term.
         term: Term,
         /// The round.
         round: u64,
     },
-    /// "I miss the leader of `term`. Do you? My log ends at `log_end`. This is poll `poll`."
+    /// A pre-vote request: the sender has lost the leader of `term` and asks whether it could win
+    /// an election.
     RequestPreVote {
-        /// The speaker's term.
+        /// The sender's term.
         term: Term,
-        /// Counts the speaker's polls in its term, from 1.
+        /// Counts the sender's pre-votes in its term, from 1.
         poll: u64,
-        /// Where the speaker's log ends.
+        /// Where the sender's log ends.
         log_end: LogEnd,
     },
-    /// "I miss it too, and would vote for you. Yours was poll `poll`."
+    /// A granted pre-vote: the sender has lost the leader too, and would vote for the requester.
     PreVote {
         /// The term of both.
         term: Term,
         /// The poll.
         poll: u64,
     },
-    /// "I have stopped leading `term`, and you hold my whole log: campaign at once."
+    /// Raft's `TimeoutNow`, which ends a leadership transfer: the receiver holds the whole log and
+    /// is to start an election at once.
+    #[doc(alias = "TimeoutNow")]
     TakeOver {
         /// The leader's term.
         term: Term,
     },
-    /// "What you said is outdated: there is a `term`."
+    /// The answer to a request of an earlier term.
     NewerTerm {
-        /// The speaker's term.
+        /// The sender's term.
         term: Term,
     },
-    /// "My storage durably holds the state up to `index`."
+    /// A follower's storage durably holds the state up to `index`.
     Checkpointed {
         /// The leader's term.
         term: Term,
         /// The last entry in the state.
         index: LogIndex,
     },
-    /// "I lead `term`. Everybody's storage holds the state up to `end`: logs may begin there."
+    /// Log compaction: every storage voter has checkpointed `end`, so logs may be trimmed up to it.
     Trim {
         /// The leader's term.
         term: Term,
         /// The last entry that logs need not hold.
         end: LogEnd,
     },
-    /// "I lead `term`. My log no longer holds what you lack; this is part of the state instead."
+    /// One chunk of Raft's `InstallSnapshot`, for a peer whose next entry was trimmed.
+    #[doc(alias = "InstallSnapshot")]
     SnapshotPart {
         /// The leader's term.
         term: Term,
@@ -120,7 +127,7 @@ pub enum Message<C> {
         /// What it holds, in the state machine's own form.
         content: Vec<C>,
     },
-    /// "In `term`, I have `parts` parts of the state that ends at `end`."
+    /// The acknowledgement of a snapshot part: the sender has staged the first `parts` parts.
     Staged {
         /// The leader's term.
         term: Term,
@@ -129,14 +136,15 @@ pub enum Message<C> {
         /// How many parts, from the first on.
         parts: u32,
     },
-    /// "You do not get my vote in `term`: my log ends at `log_end`, later than yours."
+    /// A refused vote or pre-vote, in a group with log replicas. The candidate may pull from the
+    /// sender.
     Refused {
         /// The candidate's term.
         term: Term,
-        /// Where the speaker's log ends.
+        /// Where the sender's log ends.
         log_end: LogEnd,
     },
-    /// "I campaign in `term` and my log is behind yours: what follows `after`?"
+    /// A candidate whose log is behind requests the entries that follow `after`.
     Pull {
         /// The candidate's term.
         term: Term,
@@ -144,8 +152,7 @@ pub enum Message<C> {
         /// that it was given.
         after: LogEnd,
     },
-    /// "After `prev` my log, which ends at `log_end`, continues with `entries`. I lead nothing; they
-    /// keep their terms."
+    /// The answer to [`Message::Pull`]. The sender is no leader, and the entries keep their terms.
     Pulled {
         /// The candidate's term.
         term: Term,
@@ -161,7 +168,7 @@ pub enum Message<C> {
 }
 
 impl<C> Message<C> {
-    /// The term in which it was said.
+    /// The sender's term.
     #[must_use]
     pub fn term(&self) -> Term {
         match *self {
@@ -186,18 +193,18 @@ impl<C> Message<C> {
         }
     }
 
-    /// Whether it may be said before anybody has ever campaigned.
+    /// Whether it can be sent in term 0, before any election.
     pub(super) fn may_precede_campaigns(&self) -> bool {
         matches!(self, Self::RequestPreVote { .. } | Self::PreVote { .. })
     }
 
-    /// Whether only a follower of the leader says it.
+    /// Whether it is a follower's reply to its leader, which counts for check-quorum.
     pub(super) fn answers_a_leader(&self) -> bool {
         matches!(self, Self::Appended { .. } | Self::Rejected { .. } | Self::Confirmed { .. })
     }
 }
 
-/// What the host asks of its replica. Only a leader accepts, but for eventual reads.
+/// A client request. Only a leader accepts one, except for eventual reads.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum Request<C> {
@@ -207,43 +214,47 @@ pub enum Request<C> {
     /// that of the first; the others have the ids that follow it, and each is answered as if it
     /// had come alone.
     WriteAll(Vec<C>),
-    /// Say when the state machine may be read ([`Ask::ReadReady`]): it then shows every write that
-    /// was answered before.
+    /// A linearizable read: [`Ask::ReadReady`] follows once the state machine shows every write
+    /// that was answered earlier.
     Read,
-    /// Read the state machine as it is, on any replica ([`Ask::ReadReady`] at once). What it shows
-    /// was committed, and may be old: the host tells up to which entry it is applied.
+    /// An eventually consistent read, on any replica. [`Ask::ReadReady`] follows at once. The state
+    /// is committed but may be stale.
     ReadEventual,
-    /// Let this peer lead. Begun if the answer is [`Answer::GivesWay`].
+    /// A leadership transfer to this peer. It has started if the answer is [`Answer::GivesWay`].
     Transfer {
         /// Who is to lead.
         to: ReplicaId,
     },
-    /// Change who takes part, and answer when the entry that says so is applied
+    /// A membership change. It is answered when its configuration entry is applied
     /// ([`Ask::AnswerFrom`]).
     Change(Change),
-    /// As [`Request::ReadEventual`], once this entry is applied here. A client that names the last
-    /// entry that it wrote or saw, its *session token*, reads its own writes and never goes back in
-    /// time, on any replica (Terry et al. 1994). How long it waits for one that lags is the host's to say.
+    /// Like [`Request::ReadEventual`], but only once this entry is applied here. A client that
+    /// passes the last entry that it wrote or saw, its *session token*, gets read-your-writes and
+    /// monotonic reads on any replica (Terry et al. 1994). The host decides how long to wait for a
+    /// lagging replica.
     ReadAfter(LogIndex),
 }
 
-/// How a request ends when it does not end in the state machine.
+/// The outcome of a request that the state machine does not answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum Answer {
-    /// The request has had and will have no effect: this replica does not lead (any more).
+    /// This replica is not the leader. The request has no effect.
     NotLeader {
-        /// Who does, as far as this replica knows.
+        /// The leader, if this replica knows it.
         leader: Option<ReplicaId>,
     },
-    /// The command is in the log of a leader that was deposed: it may be committed, or not.
+    /// The request may or may not take effect: its leader was deposed, or a repeated add took its
+    /// place.
     Unknown,
-    /// This leader takes no more writes and lets the peer campaign as soon as it holds its log.
+    /// A leadership transfer has started: the leader accepts no more writes, and sends `TimeoutNow`
+    /// once the peer holds its whole log.
+    #[doc(alias = "TransferStarted")]
     GivesWay,
-    /// Nobody of that name is a peer, or another transfer is on its way; or this replica has no state
-    /// to read.
+    /// The target of a transfer is no peer, another transfer is in progress, or this replica has no
+    /// state to read.
     Refused,
-    /// The change has had and will have no effect: this leader does not begin it.
+    /// The leader refuses the membership change. The request has no effect.
     ChangeRefused(ChangeRefusal),
 }
 
@@ -251,13 +262,13 @@ pub enum Answer {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum Timer {
-    /// No leader was heard from.
+    /// The election timeout.
     Election,
-    /// A leader has to speak.
+    /// The leader's heartbeat interval.
     Heartbeat,
-    /// A leader heard from no majority.
+    /// Check-quorum: the leader has not heard from a majority.
     Quorum,
-    /// The peer that was to lead did not get there.
+    /// A leadership transfer has timed out.
     Transfer,
 }
 
@@ -265,28 +276,28 @@ pub enum Timer {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum Write<C> {
-    /// The current term, and the vote in it.
+    /// The hard state: the current term and the vote in it.
+    #[doc(alias = "HardState")]
     Ballot {
         /// The highest term seen.
         term: Term,
-        /// Who got this replica's vote in it.
+        /// The replica that got this one's vote in `term`.
         vote: Option<ReplicaId>,
     },
-    /// The log up to `after`, continued with `entries`. What followed before is gone: truncation
-    /// and append are one I/O.
+    /// Truncates the log after `after` and appends `entries`, as one atomic I/O.
     Append {
         /// The last entry that stays.
         after: LogIndex,
         /// What follows it.
         entries: Vec<Entry<C>>,
     },
-    /// The log begins after this entry: storage holds the state up to there.
+    /// Trims the front of the log. Storage holds the state up to there.
     Trim {
-        /// The last entry that goes.
+        /// The last entry to trim.
         upto: LogIndex,
     },
-    /// The log begins anew after a snapshot, with the configuration in effect there. The snapshot is
-    /// durable, beside the state that it is to replace.
+    /// Replaces the log by an empty one that starts after a snapshot. The snapshot is already
+    /// staged durably, beside the state that it will replace.
     Install {
         /// Which snapshot.
         mark: SnapshotMark,
@@ -299,7 +310,7 @@ pub enum Write<C> {
 pub struct Durable<C> {
     /// The highest term seen.
     pub term: Term,
-    /// Who got this replica's vote in `term`.
+    /// The replica that got this one's vote in `term`.
     pub vote: Option<ReplicaId>,
     /// The log. A driver may release payloads that its state machine has durably applied.
     pub log: Log<C>,
@@ -311,11 +322,12 @@ impl<C> Default for Durable<C> {
     }
 }
 
-/// What a replica asks of its host.
+/// A host request: work that the replica needs from its driver.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[doc(alias = "HostRequest")]
 pub enum Ask<C> {
-    /// Apply the entries up to here, in order, and say so by [`Told::Applied`]. They are
-    /// committed, and durable in this replica's log.
+    /// Apply the entries up to here in order, then report [`Told::Applied`]. They are committed and
+    /// durable in this replica's log.
     Apply {
         /// The last entry to apply.
         upto: LogIndex,
@@ -350,8 +362,8 @@ pub enum Ask<C> {
         /// The leader's commit index.
         commit: LogIndex,
     },
-    /// Send a [`Message::SnapshotPart`] of the state that `mark` names, which storage durably held
-    /// when this was asked. If it has moved on, say so by [`Told::Gone`].
+    /// Send a [`Message::SnapshotPart`] of the checkpoint that `mark` names. If that checkpoint no
+    /// longer exists, report [`Told::Gone`].
     SendSnapshot {
         /// The receiver.
         to: ReplicaId,
@@ -362,9 +374,9 @@ pub enum Ask<C> {
         /// Which part of it, counted from 0.
         part: u32,
     },
-    /// Set this part of a snapshot aside, after those before it; part 0 begins anew. After the last
-    /// one make all of it durable, and say so by [`Told::Staged`], or [`Told::Failed`]. The state in
-    /// use stays as it is.
+    /// Stage this part of a snapshot after the earlier ones; part 0 starts over. After the last
+    /// part, sync all of them and report [`Told::Staged`] or [`Told::Failed`]. The state in use
+    /// does not change.
     Stage {
         /// Which snapshot.
         mark: SnapshotMark,
@@ -375,8 +387,8 @@ pub enum Ask<C> {
         /// Whether it is the last one.
         last: bool,
     },
-    /// Let the staged snapshot be the state from here on, durably, and say so by
-    /// [`Told::Installed`]. After a crash this may be asked again.
+    /// Durably replace the state by the staged snapshot, then report [`Told::Installed`]. This may
+    /// be requested again after a crash.
     Install {
         /// Which snapshot.
         mark: SnapshotMark,
@@ -397,33 +409,34 @@ pub enum Ask<C> {
     },
 }
 
-/// What the host tells its replica.
+/// A host response: what the driver reports to its replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[doc(alias = "HostResponse")]
 pub enum Told {
-    /// The state machine has applied every entry up to here. A log replica has none, and is told so of
-    /// entries that are committed and durable, to keep them on its disk only.
+    /// The state machine has applied every entry up to here. A log replica has no state machine: it
+    /// gets this for committed, durable entries, and then keeps them on disk only.
     Applied(LogIndex),
     /// The state machine's storage durably holds the state up to here.
     Checkpointed(LogIndex),
-    /// The snapshot is set aside, as a whole and durably.
+    /// The whole snapshot is staged durably.
     Staged(SnapshotMark),
-    /// The snapshot could not be set aside.
+    /// Staging the snapshot failed.
     Failed(SnapshotMark),
-    /// The state is that of the snapshot which ends here.
+    /// The snapshot that ends here has replaced the state.
     Installed(LogIndex),
     /// The host no longer keeps the entries or the snapshot that this peer needs. A host also says
     /// this of a stalled learner to bound its disk: see [`super::Group::log_reserved_after`].
     Gone(ReplicaId),
 }
 
-/// The same things with another type of commands: the group never looks into one.
+/// Converts the commands of entries. The group never inspects a command.
 fn each<C, D>(entries: Vec<Entry<C>>, change: &mut impl FnMut(C) -> D) -> Vec<Entry<D>> {
     entries.into_iter().map(|entry| entry.map(change)).collect()
 }
 
 impl<C> Message<C> {
-    /// The same with another type of commands.
+    /// Converts every command.
     pub fn map<D>(self, change: &mut impl FnMut(C) -> D) -> Message<D> {
         match self {
             Self::RequestVote { term, log_end, by_transfer } => {
@@ -460,7 +473,7 @@ impl<C> Message<C> {
 }
 
 impl<C> Request<C> {
-    /// The same with another type of commands.
+    /// Converts every command.
     pub fn map<D>(self, change: &mut impl FnMut(C) -> D) -> Request<D> {
         match self {
             Self::Write(command) => Request::Write(change(command)),
@@ -477,7 +490,7 @@ impl<C> Request<C> {
 }
 
 impl<C> Write<C> {
-    /// The same with another type of commands.
+    /// Converts every command.
     pub fn map<D>(self, change: &mut impl FnMut(C) -> D) -> Write<D> {
         match self {
             Self::Ballot { term, vote } => Write::Ballot { term, vote },
@@ -491,7 +504,7 @@ impl<C> Write<C> {
 }
 
 impl<C> Ask<C> {
-    /// The same with another type of commands.
+    /// Converts every command.
     pub fn map<D>(self, change: &mut impl FnMut(C) -> D) -> Ask<D> {
         match self {
             Self::Apply { upto } => Ask::Apply { upto },
@@ -516,7 +529,7 @@ impl<C> Ask<C> {
 }
 
 impl<C> Durable<C> {
-    /// The same with another type of commands.
+    /// Converts every command.
     pub fn map<D>(self, change: &mut impl FnMut(C) -> D) -> Durable<D> {
         Durable { term: self.term, vote: self.vote, log: self.log.map(change) }
     }

@@ -1,4 +1,4 @@
-//! A replication group: replicas that agree on one log, under a leader per term.
+//! Raft: one replica of a replication group.
 //!
 //! One replica leads a term. It appends commands to its log and sends them to its peers while it
 //! writes them itself; an entry is *committed* once a majority of durable copies holds it, and
@@ -14,10 +14,10 @@
 //! * The leader's own copy is not special: a majority of followers may commit an entry that the
 //!   leader has not flushed. The leader *applies*, and answers, only what is in its own durable
 //!   log too, so that no state machine is ever ahead of its log.
-//! * A request for a vote leaves only when the candidate's own ballot is durable. Otherwise a
-//!   candidate that crashes could campaign twice in a term, with two different logs.
-//! * No message is sent only to refuse a vote. A message of an old term is answered by
-//!   [`Message::NewerTerm`].
+//! * A request for a vote leaves only when the candidate's hard state (term and vote) is durable.
+//!   Otherwise a candidate that crashes could campaign twice in a term, with two different logs.
+//! * A refused vote is silent, unless the group has log replicas. A message of an old term is
+//!   answered by [`Message::NewerTerm`].
 //! * Read-index rounds are their own pair of messages, and answered without waiting for a disk.
 //!
 //! Sessions are functions of the applied state ([`session`]) and no part of the machine. A
@@ -25,20 +25,20 @@
 //!
 //! Invariants (checked by [`invariant`], in the model and in the server's debug build):
 //! * `ELECTION-1` at most one leader per term.
-//! * `ELECTION-2` a promise (vote, acknowledgement) is durable before anybody can see it.
+//! * `ELECTION-2` a vote or an acknowledgement is durable before it is sent.
 //! * `LOG-4` two logs that agree on the term at an index agree up to that index.
 //! * `COMMIT-1` a committed entry is in the durable log of a majority, in every state.
 //! * `COMMIT-2` a leader's log holds every entry committed in an earlier term.
 //! * `COMMIT-3` no two replicas commit different entries at one index.
 //! * `APPLY-1` a replica applies only what is committed and durable in its own log.
-//! * `DISK-1` a replica whose disk was wiped says nothing until it is repaired (`repair`, `REPAIR-1`).
-//!   Whoever takes its place instead has an id of its own, and joins by a change of members.
+//! * `DISK-1` a replica whose disk was wiped sends nothing until it is repaired (`repair`,
+//!   `REPAIR-1`). A replacement has a new id and joins by a membership change.
 //! * `READ-1` a read returns the effect of every write that was answered before it was asked.
 //! * `READ-2` an eventual read returns what some committed prefix of the log wrote.
-//! * `PREVOTE-1`, `PREVOTE-2` (`pre_vote`) peers are asked before a campaign.
+//! * `PREVOTE-1`, `PREVOTE-2` (`pre_vote`) a pre-vote precedes an election.
 //! * `LEASE-1`, `LEASE-2` (`lease`) while a lease holds, nobody leads a later term.
-//! * `TRANSFER-1` (`transfer`) a leader gives way only to a peer that holds its whole log;
-//!   `TRANSFER-2` and only when all writes of its clients have their answers.
+//! * `TRANSFER-1` (`transfer`) leadership is transferred only to a peer that holds the whole log,
+//!   and (`TRANSFER-2`) only when every client write is answered.
 
 mod config;
 mod disk;
@@ -87,29 +87,30 @@ use snapshot::{Checkpoints, Incoming, Snapshots};
 use snapshot_sender::Probes;
 use timing::{Deadline, Time};
 
-/// No group gets there, at a campaign a millisecond for thousands of years. Keeps a garbled term
-/// from using them up.
+/// Higher terms are ignored, so that a corrupt one cannot exhaust the range. One election per
+/// millisecond would take thousands of years to get here.
 const TERM_MAX: Term = Term(1 << 48);
 
-/// What a replica is doing in its current term.
+/// A replica's role in its current term.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[expect(clippy::large_enum_variant, reason = "a replica has one, and the leader is the hot path")]
 enum Role {
     /// Accepts a leader's entries; campaigns when it hears from none.
     Follower {
-        /// Who leads this term, if it was heard from.
+        /// The leader of this term, if known.
         leader: Option<ReplicaId>,
     },
-    /// Has heard from no leader for too long, and asks the peers whether they have.
-    Asking {
-        /// The number of the poll, in this term.
+    /// Has timed out, and runs a pre-vote before starting an election.
+    PreCandidate {
+        /// The number of the pre-vote in this term.
         poll: u64,
-        /// Who misses the leader too, ourselves included.
+        /// The replicas that granted the pre-vote, including this one.
         agreed: ReplicaSet,
     },
     /// Campaigning.
     Candidate {
-        /// Who voted for us. Our own vote is among them only once it is durable.
+        /// The votes received. The candidate's own counts only once it is durable.
         votes: ReplicaSet,
         /// The I/O that holds our own vote.
         ballot: IoNumber,
@@ -118,7 +119,7 @@ enum Role {
     Leader(Leader),
 }
 
-/// What only a leader knows.
+/// The leader's volatile state.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 struct Leader {
@@ -133,7 +134,7 @@ struct Leader {
     tenure: Tenure,
     /// The replica that is being added. Invariant: it is not a voter.
     learner: Option<Learner>,
-    /// How far the storage of each peer is. Empty unless logs are trimmed.
+    /// Each peer's checkpointed index. Empty unless logs are trimmed.
     checkpoints: Checkpoints,
     /// How long each snapshot receiver has been probed without making progress.
     probes: Probes,
@@ -142,11 +143,12 @@ struct Leader {
 /// One replica of a group. See the module's documentation.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[doc(alias = "Raft")]
 pub struct Group<C> {
     config: Config,
     /// The highest term seen.
     term: Term,
-    /// Who got our vote in `term`.
+    /// The replica that got this one's vote in `term`.
     vote: Option<ReplicaId>,
     log: Log<C>,
     disk: Durability,
@@ -156,9 +158,9 @@ pub struct Group<C> {
     applying: LogIndex,
     snapshots: Snapshots,
     role: Role,
-    /// What it knows about time.
+    /// The clock reading and deadlines.
     time: Time,
-    /// An invariant broke: silent from then on.
+    /// An invariant was violated, and the replica ignores every input.
     halted: bool,
 }
 
@@ -209,7 +211,7 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Machine for Group<C> {
         let Durable { term, vote, mut log } = disk.durable;
         let applied = disk.checkpointed;
         assert!(applied <= log.last(), "APPLY-1: applied {} of {}", applied.0, log.last().0);
-        // A log that begins beyond the state begins with a snapshot whose swap a crash prevented.
+        // If the log starts beyond the state, a crash interrupted the installation of a snapshot.
         let holds_state = !config.log_replicas.contains(config.id);
         let unfinished = holds_state && log.start().index > applied;
         assert!(
@@ -244,7 +246,7 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Machine for Group<C> {
             effects.push(Effect::Halt { invariant: "DISK-1: its disk was wiped" });
             return replica;
         }
-        // We may have promised anything before: wait it out.
+        // A lease may have been confirmed just before the crash, so wait it out.
         replica.bind();
         replica.arm_election(effects);
         replica
@@ -293,7 +295,7 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Machine for Group<C> {
         self.snapshots.rebase(io);
         self.time.rebase(now);
         match &mut self.role {
-            Role::Follower { .. } | Role::Asking { .. } => {}
+            Role::Follower { .. } | Role::PreCandidate { .. } => {}
             Role::Candidate { ballot, .. } => ballot.0 = ballot.0.saturating_sub(io.0),
             Role::Leader(leader) => {
                 leader.tenure.lease_until.rebase(now);
@@ -317,12 +319,12 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         }
         let adopted = self.adopt(term, effects);
         if term < self.term {
-            self.on_outdated(from, &message, effects);
+            self.on_stale_term(from, &message, effects);
             return;
         }
-        // A grant writes the ballot with the vote in it, as one I/O.
+        // Granting a vote writes the term and the vote in one I/O.
         if adopted && !matches!(message, Message::RequestVote { .. }) {
-            self.write_ballot(effects);
+            self.write_hard_state(effects);
         }
         if message.answers_a_leader() {
             self.note_answer(from, effects);
@@ -343,7 +345,7 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
                 self.on_request_pre_vote(from, poll, log_end, effects);
             }
             Message::PreVote { poll, .. } => self.on_pre_vote(from, poll, effects),
-            Message::TakeOver { .. } => self.on_take_over(effects),
+            Message::TakeOver { .. } => self.on_timeout_now(effects),
             Message::Checkpointed { index, .. } => self.on_peer_checkpointed(from, index, effects),
             Message::Trim { end, .. } => self.on_trim(end, effects),
             Message::SnapshotPart { mark, part, last, content, .. } => {
@@ -374,7 +376,7 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         self.disk.persisted(io);
         self.swap_if_durable(effects);
         match self.role {
-            Role::Follower { .. } | Role::Asking { .. } => self.apply_committed(effects),
+            Role::Follower { .. } | Role::PreCandidate { .. } => self.apply_committed(effects),
             Role::Candidate { .. } => {
                 self.count_own_vote(effects);
                 self.apply_committed(effects);
@@ -387,7 +389,7 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         }
     }
 
-    /// Who votes and whose copies count, in the newest configuration that this replica knows.
+    /// The voters of the latest configuration that this replica knows.
     #[must_use]
     pub fn voters(&self) -> ReplicaSet {
         self.members().voters
@@ -400,7 +402,7 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         all.iter().filter(move |&peer| peer != id)
     }
 
-    /// Stops this replica: what it holds is contradicted, and going on could only spread it.
+    /// Stops this replica. Its state is inconsistent, and continuing could spread the damage.
     fn halt(&mut self, invariant: &'static str, effects: &mut Effects<Self>) {
         self.halted = true;
         effects.push(Effect::Halt { invariant });
@@ -418,7 +420,7 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         self.term
     }
 
-    /// Who got this replica's vote in the current term.
+    /// The replica that got this one's vote in the current term.
     #[must_use]
     pub fn vote(&self) -> Option<ReplicaId> {
         self.vote
@@ -466,35 +468,35 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         self.halted
     }
 
-    /// Who leads the current term, as far as this replica knows.
+    /// The leader of the current term, if this replica knows it.
     #[must_use]
     pub fn leader(&self) -> Option<ReplicaId> {
         match self.role {
             Role::Follower { leader } => leader,
-            Role::Asking { .. } | Role::Candidate { .. } => None,
+            Role::PreCandidate { .. } | Role::Candidate { .. } => None,
             Role::Leader(_) => Some(self.config.id),
         }
     }
 
-    /// How far a peer is, as far as this leader knows.
+    /// A peer's replication progress, if this replica is the leader.
     #[must_use]
     pub fn progress(&self, peer: ReplicaId) -> Option<Progress> {
         match &self.role {
             Role::Leader(leader) => leader.peers.get(&peer).copied(),
-            Role::Follower { .. } | Role::Asking { .. } | Role::Candidate { .. } => None,
+            Role::Follower { .. } | Role::PreCandidate { .. } | Role::Candidate { .. } => None,
         }
     }
 
-    /// Whose votes this candidate has counted.
+    /// The votes that this candidate has counted.
     #[must_use]
     pub fn votes(&self) -> Option<ReplicaSet> {
         match self.role {
             Role::Candidate { votes, .. } => Some(votes),
-            Role::Follower { .. } | Role::Asking { .. } | Role::Leader(_) => None,
+            Role::Follower { .. } | Role::PreCandidate { .. } | Role::Leader(_) => None,
         }
     }
 
-    /// Whether this leader has asked who still follows and has not heard from a majority yet.
+    /// Whether this leader has a read-index round in flight.
     #[must_use]
     pub fn has_open_round(&self) -> bool {
         matches!(&self.role, Role::Leader(leader) if leader.reads.has_round())
@@ -505,7 +507,7 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
     pub fn rounds(&self) -> u64 {
         match &self.role {
             Role::Leader(leader) => leader.reads.last_round(),
-            Role::Follower { .. } | Role::Asking { .. } | Role::Candidate { .. } => 0,
+            Role::Follower { .. } | Role::PreCandidate { .. } | Role::Candidate { .. } => 0,
         }
     }
 
@@ -514,7 +516,7 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
     pub fn awaits_confirmation(&self, peer: ReplicaId, round: u64) -> bool {
         match &self.role {
             Role::Leader(leader) => leader.reads.awaits(peer, round),
-            Role::Follower { .. } | Role::Asking { .. } | Role::Candidate { .. } => false,
+            Role::Follower { .. } | Role::PreCandidate { .. } | Role::Candidate { .. } => false,
         }
     }
 }

@@ -1,24 +1,23 @@
-//! Before a campaign: ask the peers whether they miss the leader too.
+//! Pre-vote: a replica asks whether it could win before it starts an election.
 //!
-//! A replica that alone has lost the leader, because of a cut link, a slow process or a restart,
-//! must not depose it. So a follower whose election timer fires first polls its peers in its
-//! *current* term, which deposes nobody, and campaigns only when a majority agrees.
+//! A replica that alone has lost the leader, through a network partition, a pause or a restart, must
+//! not depose it. So a follower whose election timer fires first polls its peers in its *current* term,
+//! and campaigns only if a majority agrees.
 //!
-//! Evidence expires. A peer that has heard from the leader refuses for as long as its own clock
-//! says that this is fresh, and not longer: a leader that is dead is replaced however sure its
-//! followers once were. Safety rests on none of this: any replica may campaign at any time.
+//! A peer refuses within the *pre-vote window* after it last heard from the leader, by its own clock.
+//! The window expires, so a dead leader is always replaced. Safety depends on none of this: any replica
+//! may campaign at any time.
 //!
 //! Source: Ongaro's dissertation, section 9.6 (pre-vote) and section 4.2.3 (peers that hear a
 //! leader refuse); `DynamoDB` 2022, section 5 (replicas ask each other before a failover).
 //!
 //! Differences from the source:
-//! * A poll is numbered within its term, and only answers to the last one count: an old answer
-//!   says what a peer missed then.
-//! * Whoever refuses is silent: a refusal would be acted on like a loss. Only a log replica speaks.
+//! * Pre-votes are numbered within a term, and only grants of the latest count.
+//! * A refusal is silent, since it would be treated like a lost message. Only a log replica sends one.
 //!
-//! * `PREVOTE-1` who agrees to a campaign hears no leader, and leads nothing.
-//! * `PREVOTE-2` a campaign that no leader asked for begins with the agreement of a majority, or in order
-//!   to pull from a log replica that misses the leader too.
+//! * `PREVOTE-1` a replica that grants a pre-vote is no leader and is outside the pre-vote window.
+//! * `PREVOTE-2` an election starts with a majority of pre-votes, unless it is part of a leadership
+//!   transfer or serves to pull from a log replica that has lost the leader too.
 
 use super::{Campaign, Group, Message, Role};
 use crate::ids::{IoNumber, LogEnd, ReplicaId, Tick};
@@ -28,49 +27,51 @@ use core::fmt::Debug;
 use core::hash::Hash;
 
 impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
-    /// Whether this replica has fresh evidence, by its clock at `now`, that its leader lives.
+    /// Whether this replica is the leader, or is within the pre-vote window at `now`.
     #[must_use]
     pub fn hears_leader(&self, now: Tick) -> bool {
         self.is_leader() || !self.time.heard_until.is_over(now)
     }
 
-    /// Whether this replica asks its peers if it should campaign.
+    /// Whether this replica is a pre-candidate, that is, runs a pre-vote.
     #[must_use]
+    #[doc(alias = "is_pre_candidate")]
     pub fn is_asking(&self) -> bool {
-        matches!(self.role, Role::Asking { .. })
+        matches!(self.role, Role::PreCandidate { .. })
     }
 
-    /// How often this replica has polled its peers in its term.
+    /// The number of pre-votes that this replica has started in its term.
     #[must_use]
     pub fn polls(&self) -> u64 {
         self.time.polls
     }
 
-    /// Whether the agreement of `peer` to this poll would still count.
+    /// Whether a grant by `peer` would still count for the pre-vote `number`.
     #[must_use]
     pub fn awaits_agreement(&self, peer: ReplicaId, number: u64) -> bool {
         match self.role {
-            Role::Asking { poll, agreed } => poll == number && !agreed.contains(peer),
+            Role::PreCandidate { poll, agreed } => poll == number && !agreed.contains(peer),
             Role::Follower { .. } | Role::Candidate { .. } | Role::Leader(_) => false,
         }
     }
 
-    /// Polls the peers: does anybody hear the leader of this term?
-    pub(super) fn ask_peers(&mut self, effects: &mut Effects<Self>) {
+    /// Starts a pre-vote in the current term.
+    pub(super) fn start_pre_vote(&mut self, effects: &mut Effects<Self>) {
         self.time.polls += 1;
         let agreed = ReplicaSet::default().with(self.config.id);
-        self.role = Role::Asking { poll: self.time.polls, agreed };
+        self.role = Role::PreCandidate { poll: self.time.polls, agreed };
         let (term, poll, log_end) = (self.term, self.time.polls, self.log.end());
         for peer in self.peers() {
             let request = Message::RequestPreVote { term, poll, log_end };
             effects.send(peer, request, self.disk.everything());
         }
         self.arm_election(effects);
-        self.count_agreement(effects);
+        self.count_pre_votes(effects);
     }
 
-    /// Agrees if we miss the leader too, and would vote for this log. A log replica says so if its log is
-    /// later: it cannot lead instead, so that somebody must pull.
+    /// Grants a pre-vote if we have lost the leader too and would vote for this log. A log replica
+    /// with a more up-to-date log refuses explicitly: it cannot lead, so the requester has to pull
+    /// from it.
     pub(super) fn on_request_pre_vote(
         &mut self,
         from: ReplicaId,
@@ -89,26 +90,26 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         }
     }
 
-    /// A peer misses the leader too.
+    /// Counts a granted pre-vote.
     pub(super) fn on_pre_vote(
         &mut self,
         from: ReplicaId,
         number: u64,
         effects: &mut Effects<Self>,
     ) {
-        if let Role::Asking { poll, agreed } = &mut self.role
+        if let Role::PreCandidate { poll, agreed } = &mut self.role
             && *poll == number
         {
             *agreed = agreed.with(from);
-            self.count_agreement(effects);
+            self.count_pre_votes(effects);
         }
     }
 
-    fn count_agreement(&mut self, effects: &mut Effects<Self>) {
-        if let Role::Asking { agreed, .. } = self.role
+    fn count_pre_votes(&mut self, effects: &mut Effects<Self>) {
+        if let Role::PreCandidate { agreed, .. } = self.role
             && agreed.is_majority_of(self.voters())
         {
-            self.campaign(Campaign::OfOurOwn, effects);
+            self.campaign(Campaign::Timeout, effects);
         }
     }
 }

@@ -1,8 +1,8 @@
-//! Reads without a log entry: the leader asks a majority whether it still leads, and then answers
-//! from what was committed when it asked (Ongaro's dissertation, section 6.4).
+//! Read-index: linearizable reads without a log entry (Ongaro's dissertation, section 6.4). The leader
+//! has a majority confirm that it still leads, then answers from the commit index that it had before.
 //!
-//! Reads that arrive while a round is on its way wait for the next one: only a round that was
-//! started *after* a read arrived can speak for it. One round serves all who waited.
+//! Only a round that started *after* a read arrived can serve it, so reads that arrive during a round
+//! wait for the next. One round serves all waiting reads.
 
 use super::{Answer, Ask, Deadline, Group, Message, Rename, Role};
 use crate::ids::{IoNumber, LogIndex, ReplicaId, RequestId, Tick};
@@ -24,17 +24,17 @@ pub(super) struct Reads {
     waiting: Vec<RequestId>,
 }
 
-/// A round of [`Message::Confirm`] on its way.
+/// A round of [`Message::Confirm`] in flight.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 struct Round {
     /// The commit index when it was started.
     index: LogIndex,
-    /// Until when its success lets us read alone: counted from when it was sent.
+    /// The end of the lease that the round grants, counted from when it was sent.
     lease_until: Deadline,
-    /// Who confirmed, this leader included.
+    /// The replicas that have confirmed, including the leader.
     confirmed: ReplicaSet,
-    /// The reads it speaks for.
+    /// The reads that it serves.
     reads: Vec<RequestId>,
 }
 
@@ -45,7 +45,7 @@ impl Reads {
         open.is_some_and(|round| !round.confirmed.contains(peer))
     }
 
-    /// Whether a round is on its way.
+    /// Whether a round is in flight.
     pub(super) fn has_round(&self) -> bool {
         self.round.is_some()
     }
@@ -93,7 +93,7 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         self.start_round(effects);
     }
 
-    /// A read of what is applied here, however old, but not older than `token`. No leader need be known.
+    /// Reads the local state once it has applied `token`. No leader needs to be known.
     pub(super) fn on_read_eventual(
         &self,
         id: RequestId,
@@ -114,7 +114,7 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         self.log.term_at(self.commit) == Some(self.term)
     }
 
-    /// Starts a round for the reads that wait, unless one is on its way.
+    /// Starts a round for the waiting reads, unless one is in flight.
     pub(super) fn start_round(&mut self, effects: &mut Effects<Self>) {
         let Role::Leader(leader) = &self.role else { return };
         if leader.reads.round.is_none() && !leader.reads.waiting.is_empty() {
@@ -140,7 +140,7 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         self.finish_round(effects);
     }
 
-    /// Asks (again) who still follows.
+    /// Sends, or resends, the round in flight.
     pub(super) fn repeat_round(&mut self, effects: &mut Effects<Self>) {
         if let Role::Leader(leader) = &self.role
             && let Some(round) = &leader.reads.round
@@ -152,8 +152,8 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         }
     }
 
-    /// A leader asks whether we still follow it. The answer waits for no disk: it says what we
-    /// know *now*, and nobody can lead a later term without a majority that knew of it durably.
+    /// Confirms a round. The answer does not wait for the disk: it reports the current term, and a
+    /// leader of a later term needs a majority that has persisted that term.
     pub(super) fn on_confirm(&mut self, from: ReplicaId, round: u64, effects: &mut Effects<Self>) {
         if self.is_leader() {
             self.halt("ELECTION-1: another replica leads our term", effects);
@@ -165,7 +165,7 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         effects.send(from, Message::Confirmed { term: self.term, round }, IoNumber::NONE);
     }
 
-    /// A peer still followed us when this round reached it.
+    /// Counts a peer's confirmation.
     pub(super) fn on_confirmed(
         &mut self,
         from: ReplicaId,

@@ -1,7 +1,9 @@
-//! Repair: a replica whose disk is damaged or lost comes back as itself, from a copy of a peer's state.
+//! Repair: a replica whose disk is damaged or lost rejoins under its old id, from a snapshot of the
+//! leader.
 //!
-//! It has forgotten its votes and what it acknowledged, and is silent (`DISK-1`). Not every copy ends
-//! that: it must hold an entry that was appended *after* the replica fell silent.
+//! The replica has forgotten its votes and acknowledgements, so it must stay silent (`DISK-1`). A
+//! snapshot repairs it only if it includes an entry that was appended *after* the replica fell
+//! silent.
 //!
 //! ```text
 //! silent replica                 leader
@@ -16,18 +18,19 @@
 //! candidate that it voted for lacks the entry, so that none can still win: its votes need no repair.
 //!
 //! Source: the problem is that of Michael et al., DISC 2017, and Alagappan et al., FAST 2018.
-//! Differences: one commit takes the place of a poll of the peers; the whole state is copied, not what is
-//! damaged; a majority must be well.
+//! Differences: one commit takes the place of a poll of the peers; the whole state is copied, not
+//! what is damaged; a majority must be healthy.
 //!
-//! * `REPAIR-1` a repaired replica counts like any other: `COMMIT-1` holds with it among the voters. Like a
-//!   newcomer's, its log begins with a snapshot: should it lead, it sends one to whoever lags behind that.
+//! * `REPAIR-1` a repaired replica counts like any other: `COMMIT-1` holds with it among the
+//!   voters. Like a learner's, its log begins with a snapshot: if it becomes leader, it sends a
+//!   snapshot to any peer that lags behind that point.
 
 use super::{Group, SnapshotMark, Write};
 use crate::ids::{LogIndex, Term};
 use core::fmt::Debug;
 use core::hash::Hash;
 
-/// Where a leader's log ended at some moment: what follows in its term was appended later.
+/// The end of a leader's log at some moment. Every later entry of that term was appended after it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Fence {
     term: Term,
@@ -43,15 +46,15 @@ impl Fence {
 }
 
 impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
-    /// The fence for a replica that is silent by now, and stays so until it is repaired. Nothing unless
-    /// this one leads: only a leader knows every entry of its term.
+    /// A fence for a replica that has stopped and stays stopped until it is repaired. `None` unless
+    /// this replica is the leader, because only the leader knows every entry of its term.
     #[must_use]
     pub fn fence(&self) -> Option<Fence> {
         self.is_leader().then(|| Fence { term: self.term, last: self.log.last() })
     }
 
-    /// Names this replica's state after the entry `applied`, if a copy of it repairs the replica for which
-    /// the fence was set.
+    /// The snapshot of this replica's state at `applied`, if it is recent enough to repair the
+    /// replica for which `fence` was set.
     ///
     /// # Panics
     ///
@@ -63,15 +66,15 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         (mark.end.term == fence.term && mark.end.index > fence.last).then_some(mark)
     }
 
-    /// Whether the mark alone repairs a log replica. It will count as holding what came before without
-    /// holding any of it, so every storage replica must.
+    /// Whether a mark alone can repair a log replica. That replica will count as holding the
+    /// earlier entries without holding any, so every storage replica must hold them.
     #[must_use]
     pub fn may_repair_a_log(&self, fence: Fence) -> bool {
         let mut others = self.storage_voters().without(self.config.id).iter();
         others.all(|peer| self.progress(peer).is_some_and(|it| it.matched >= fence.last))
     }
 
-    /// All that the log of a repaired replica holds, beside the state at `mark`.
+    /// The whole log of a repaired replica, to be stored beside the state at `mark`.
     #[must_use]
     pub fn repair_writes(mark: SnapshotMark) -> [Write<C>; 2] {
         [Write::Ballot { term: mark.end.term, vote: None }, Write::Install { mark }]

@@ -25,7 +25,7 @@ use alloc::vec::Vec;
 use core::fmt::Debug;
 use core::hash::Hash;
 
-/// How far a peer is, as its leader knows.
+/// A peer's replication progress, as its leader knows it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Progress {
@@ -33,21 +33,21 @@ pub struct Progress {
     pub matched: LogIndex,
     /// The next entry to send. Invariant: above `matched`.
     pub next: LogIndex,
-    /// Whether entries flow freely.
+    /// The replication state.
     pub flow: Flow,
 }
 
-/// Whether entries flow freely to a peer.
+/// How a leader replicates to a peer: etcd's `StateReplicate`, `StateProbe` and `StateSnapshot`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum Flow {
-    /// Entries leave as they are appended; `next` moves when they are sent.
+    /// Entries are pipelined: they are sent as they are appended, and `next` advances on sending.
     Stream,
-    /// One append at `next` is on its way; nothing more is sent until it is answered, or the
-    /// heartbeat repeats it. Invariant: an acknowledgement of it says something new, because it
-    /// carries entries or names one above `matched`.
+    /// One append at `next` is in flight. Nothing more is sent until it is answered or a heartbeat
+    /// repeats it. Invariant: acknowledging it advances `matched`, because it carries entries or
+    /// names one above `matched`.
     Probe,
-    /// The log no longer holds the entry before `next`: the state is sent instead, part by part.
+    /// The entry before `next` was trimmed, so a snapshot is sent, part by part.
     Snapshot {
         /// The last entry in that state.
         end: LogIndex,
@@ -57,8 +57,7 @@ pub enum Flow {
 }
 
 impl Progress {
-    /// A peer of a new leader whose log ends at `last`. Nothing is known; of an empty log there
-    /// is nothing to probe.
+    /// The initial progress for a leader whose log ends at `last`. An empty log needs no probe.
     pub(super) fn unknown(last: LogIndex) -> Self {
         let flow = if last == LogIndex::ZERO { Flow::Stream } else { Flow::Probe };
         Self { matched: LogIndex::ZERO, next: last.next(), flow }
@@ -93,8 +92,8 @@ impl Progress {
 const SPARE_MAX: usize = 8;
 
 impl<C: Clone + Debug + Eq + Ord + Hash> Effects<Group<C>> {
-    /// Takes back the entries of a write or an append that was carried out. If a driver does so,
-    /// steps in the steady state allocate nothing; what they do is the same either way.
+    /// Takes back the entry vector of a finished write or append, so that steps in the steady state
+    /// do not allocate. Calling it is optional and does not change behaviour.
     pub fn recycle(&mut self, mut entries: Vec<Entry<C>>) {
         if self.spare.len() < SPARE_MAX {
             entries.clear();
@@ -112,9 +111,8 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Effects<Group<C>> {
 }
 
 impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
-    /// Commands from the host: the leader appends them, and answers each once it is applied.
-    /// They leave for the peers at once, in parallel with our own write (dissertation, section
-    /// 10.2.1).
+    /// Appends client commands, each of which is answered once it is applied. They are sent to the
+    /// peers in parallel with the leader's own write (dissertation, section 10.2.1).
     pub(super) fn on_writes(
         &mut self,
         first: RequestId,
@@ -123,7 +121,7 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
     ) {
         let ids = (first.0..).map(RequestId);
         let last = self.log.last();
-        // A leader that gives way takes no more.
+        // A leader accepts no writes during a leadership transfer.
         let leader = self.gives_way_to().or(self.leader());
         let Role::Leader(Leader { writes, tenure: Tenure { transfer: None, .. }, .. }) =
             &mut self.role
@@ -217,8 +215,8 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         LogEnd { term, index }
     }
 
-    /// Speaks to every peer without sending entries: here is my term, my last entry sent, my
-    /// commit index. A probe that is on its way is repeated.
+    /// Sends every peer an empty append with the last entry sent and the commit index. A probe in
+    /// flight is repeated instead.
     pub(super) fn announce(&mut self, effects: &mut Effects<Self>) {
         for peer in self.peers() {
             self.announce_one(peer, effects);
@@ -227,7 +225,7 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
 
     pub(super) fn announce_one(&mut self, peer: ReplicaId, effects: &mut Effects<Self>) {
         match self.progress(peer) {
-            // Of what was trimmed nothing can be asked: the state is sent instead.
+            // If the last entry sent was trimmed, the last arm starts a snapshot.
             Some(progress)
                 if progress.flow == Flow::Stream
                     && progress.next.previous() >= self.log.start().index =>
@@ -245,14 +243,14 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         }
     }
 
-    /// The first words of a new leader: a probe, or entries to a peer whose log must fit.
-    pub(super) fn greet(&mut self, effects: &mut Effects<Self>) {
+    /// Starts replication to every peer: with a probe, or with entries if the logs must match.
+    pub(super) fn start_peers(&mut self, effects: &mut Effects<Self>) {
         for peer in self.peers() {
-            self.greet_one(peer, effects);
+            self.start_peer(peer, effects);
         }
     }
 
-    pub(super) fn greet_one(&mut self, peer: ReplicaId, effects: &mut Effects<Self>) {
+    pub(super) fn start_peer(&mut self, peer: ReplicaId, effects: &mut Effects<Self>) {
         let last = self.log.last();
         let streams = |it: &Progress| it.flow == Flow::Stream && it.next <= last;
         if self.progress(peer).as_ref().is_some_and(streams) {
@@ -262,22 +260,22 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         }
     }
 
-    /// A heartbeat is due: keeps followers from campaigning, and finds what was lost.
+    /// Sends heartbeats, which keep followers from campaigning and reveal lost messages.
     pub(super) fn on_heartbeat(&mut self, effects: &mut Effects<Self>) {
         if self.is_leader() {
             self.probe_snapshot_receivers(effects);
             self.announce(effects);
             self.repeat_round(effects);
-            // A change of members may have made a majority of those who confirmed it before.
+            // After a membership change the confirmations received so far may be a majority.
             self.finish_round(effects);
             self.renew_lease(effects);
-            self.repeat_take_over(effects);
-            self.say_trim(effects);
+            self.send_timeout_now(effects);
+            self.announce_trim(effects);
             self.arm_heartbeat(effects);
         }
     }
 
-    /// A leader's entries: takes those that continue a common prefix (section 5.3).
+    /// Accepts a leader's entries if they continue a common prefix (section 5.3).
     pub(super) fn on_append(
         &mut self,
         from: ReplicaId,
@@ -317,8 +315,8 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         self.apply_committed(effects);
     }
 
-    /// What an append says about entries that our log may hold: those up to its start are committed,
-    /// and in our state. An append that ends before the start is taken for one that ends there.
+    /// Skips the entries of an append that precede the start of our log. They are committed and in
+    /// our state. An append that ends before the start is treated as ending there.
     fn beyond_start(
         &self,
         prev: LogEnd,
@@ -340,9 +338,9 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         Ok((start, entries))
     }
 
-    /// Appends what is new of `entries`, which follow `prev`. What is already there stays: the
-    /// append may be old, and cutting the log at its end would take back what we acknowledged
-    /// since. Returns false if the entries contradict a committed one.
+    /// Appends those of `entries` that are new. Matching entries stay: the append may be stale, and
+    /// truncating at its end would undo later acknowledgements. Returns false if the entries
+    /// contradict a committed one.
     pub(super) fn take_entries(
         &mut self,
         prev: LogIndex,
@@ -366,8 +364,8 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         true
     }
 
-    /// Objects to an append that does not continue our log. Of a conflicting term no entry can
-    /// match unless an earlier append says so: the hint skips its whole run (end of section 5.3).
+    /// Rejects an append that does not continue our log. The hint skips the whole run of a
+    /// conflicting term (end of section 5.3).
     fn reject(&mut self, to: ReplicaId, prev: LogIndex, effects: &mut Effects<Self>) {
         let last = self.log.last();
         let hint = if prev > last { last } else { self.log.run_start(prev).previous() };
@@ -386,7 +384,8 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         let last = self.log.last();
         let Role::Leader(leader) = &mut self.role else { return };
         let Some(peer) = leader.peers.get_mut(&from) else { return };
-        // Nobody can acknowledge what we never sent: not from a correct peer.
+        // A correct peer cannot acknowledge beyond our log, and a stale acknowledgement says
+        // nothing.
         if matched > last || matched <= peer.matched {
             return;
         }
@@ -400,10 +399,10 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         self.promote_learner(effects);
         self.advance_commit(effects);
         self.send_entries(from, effects);
-        self.give_way(effects);
+        self.advance_transfer(effects);
     }
 
-    /// A peer lacks the entry before an append: go back to where it may match.
+    /// Moves `next` back to where the peer's log may match.
     pub(super) fn on_rejected(
         &mut self,
         from: ReplicaId,
@@ -433,8 +432,9 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         self.send_append(from, effects);
     }
 
-    /// Commits what a majority of durable logs holds, if its last entry is of our own term: an
-    /// older one may still be replaced, however many hold it (section 5.4.2, figure 8).
+    /// Commits what a majority holds durably, if the last such entry is of the current term. An
+    /// entry of an earlier term may still be replaced, however many replicas hold it (section
+    /// 5.4.2, figure 8).
     pub(super) fn advance_commit(&mut self, effects: &mut Effects<Self>) {
         let Role::Leader(leader) = &self.role else { return };
         let own = self.disk.end();
@@ -469,10 +469,10 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         }
         self.applying = upto;
         effects.push(Effect::Ask(Ask::Apply { upto }));
-        self.give_way(effects);
+        self.advance_transfer(effects);
     }
 
-    /// The state machine holds these entries now; peers that lag get them from the disk.
+    /// Releases applied entries from memory. Lagging peers get them from the disk.
     pub(super) fn on_applied(&mut self, index: LogIndex) {
         assert!(index <= self.releasable(), "APPLY-1: applied {} unasked", index.0);
         if index > self.log.released() {
@@ -486,7 +486,8 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
     }
 }
 
-/// What every append of a correct leader satisfies: terms grow along its log and end at its own.
+/// Whether a correct leader could have sent this append: terms never decrease, and none is above
+/// `term`.
 pub(super) fn is_well_formed<C>(term: Term, prev: LogEnd, entries: &[Entry<C>]) -> bool {
     let terms = || core::iter::once(prev.term).chain(entries.iter().map(|entry| entry.term));
     (prev.index == LogIndex::ZERO) == (prev.term == Term(0))

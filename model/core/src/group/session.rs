@@ -1,8 +1,8 @@
-//! Client sessions: a command that is sent again has its effect once (Ongaro's dissertation, section 6.3).
+//! Client sessions: a retried command takes effect once (Ongaro's dissertation, section 6.3).
 //!
-//! Whoever sends commands opens a session, by an entry of the log, and numbers what it sends. The
-//! state machine keeps, per session, the highest number it has executed and what that returned. An
-//! attempt that arrives twice is executed once and answered twice.
+//! A client opens a session with a log entry and numbers its commands. The state machine keeps, per
+//! session, the highest number it has executed and what that returned. An attempt that arrives
+//! twice is executed once and answered twice.
 //!
 //! ```text
 //! entry 4   open                      session 4
@@ -17,8 +17,8 @@
 //! expiry is an entry too, and no clock decides.
 //!
 //! Differences from the source:
-//! * A session that expired is not opened again by an attempt: nobody could tell whether that was
-//!   executed before, so it is answered *unknown* and not executed.
+//! * A session that expired is not opened again by an attempt: it may have been executed before, so
+//!   it is answered *unknown* and not executed.
 //! * A number below the highest is answered *unknown*, not from memory: its sender has gone on, and
 //!   only the last answer is kept.
 //!
@@ -28,12 +28,12 @@
 use crate::ids::LogIndex;
 use alloc::collections::BTreeMap;
 
-/// Names a session: the index of the entry that opened it. So no name is given twice.
+/// A session's id: the index of the entry that opened it, so no id is used twice.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct SessionId(pub LogIndex);
 
-/// Numbers the attempts of one session, from 1. What is sent again keeps its number.
+/// The sequence number of a command within its session, from 1. A retry keeps its number.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Attempt(pub u64);
@@ -42,7 +42,7 @@ pub struct Attempt(pub u64);
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 struct Session<A> {
-    /// The last attempt that was executed and what it returned; nothing before the first.
+    /// The last executed command and its result.
     last: Option<(Attempt, A)>,
     /// The last entry that named this session.
     used: LogIndex,
@@ -51,11 +51,11 @@ struct Session<A> {
 /// What to do with an attempt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Judgement<'a, A> {
-    /// Execute it, and say so by [`Sessions::executed`].
+    /// Execute it, then call [`Sessions::executed`].
     Execute,
     /// It was executed: this is what it returned.
     Repeat(&'a A),
-    /// Nobody can tell any more whether it was executed: do not, and answer *unknown*.
+    /// Whether it was executed is no longer known. Do not execute it, and answer *unknown*.
     Unknown,
 }
 
@@ -100,14 +100,14 @@ impl<A> Sessions<A> {
         self.0.insert(id, Session { last: Some((attempt, answer)), used: index });
     }
 
-    /// The entry at `index` names this session, whatever comes of it: it is in use.
+    /// Marks the session as used by the entry at `index`, whatever the entry's outcome.
     pub fn used(&mut self, index: LogIndex, id: SessionId) {
         if let Some(session) = self.0.get_mut(&id) {
             session.used = session.used.max(index);
         }
     }
 
-    /// An entry ends every session that no entry from `since` on has named.
+    /// Expires every session that has not been used since the entry `since`.
     pub fn expire(&mut self, since: LogIndex) {
         self.0.retain(|_, session| session.used >= since);
     }
@@ -118,7 +118,7 @@ impl<A> Sessions<A> {
         self.0.contains_key(&id)
     }
 
-    /// How many are open. Whoever applies entries bounds it, by entries that expire some.
+    /// The number of open sessions. The caller bounds it with entries that expire sessions.
     #[must_use]
     pub fn count(&self) -> usize {
         self.0.len()

@@ -41,11 +41,11 @@ use alloc::vec::Vec;
 use core::fmt::Debug;
 use core::hash::Hash;
 
-/// No log gets there, at a million entries a second for eight years. Keeps a garbled snapshot from
-/// using them up.
+/// Snapshots beyond this index are ignored, so that a corrupt one cannot exhaust the range. A
+/// million entries a second would take eight years to get here.
 const INDEX_MAX: LogIndex = LogIndex(1 << 48);
 
-/// Names a snapshot: the state after one entry, and who took part then.
+/// Snapshot metadata: the last included entry and the configuration in effect there.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct SnapshotMark {
@@ -58,7 +58,7 @@ pub struct SnapshotMark {
 }
 
 impl SnapshotMark {
-    /// What every snapshot of a correct leader of `term` satisfies.
+    /// Whether a correct leader of `term` could have sent this.
     #[must_use]
     pub fn is_well_formed(&self, term: Term) -> bool {
         let LogEnd { term: of_end, index } = self.end;
@@ -79,9 +79,9 @@ impl Rename for SnapshotMark {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum Trim {
-    /// At the beginning: nothing is trimmed.
+    /// Logs are never trimmed.
     Never,
-    /// At what the storage of every storage replica that votes durably holds.
+    /// Logs are trimmed up to the lowest checkpoint of a storage voter.
     BelowEveryCheckpoint,
 }
 
@@ -98,11 +98,11 @@ pub(super) enum Incoming {
         /// Whether these are all.
         complete: bool,
     },
-    /// The log begins with it, in memory; on disk once this I/O is durable. Then the state follows.
+    /// The log in memory starts with it. The state is swapped once the I/O is durable.
     Installing {
         /// Which.
         mark: SnapshotMark,
-        /// The I/O; nothing if it is durable.
+        /// The I/O, or `NONE` once it is durable.
         io: IoNumber,
     },
 }
@@ -113,7 +113,7 @@ pub(super) enum Incoming {
 pub(super) struct Snapshots {
     /// Our own storage durably holds the state up to here.
     pub(super) checkpointed: LogIndex,
-    /// A snapshot on its way in.
+    /// The snapshot that is being received.
     pub(super) incoming: Option<Incoming>,
 }
 
@@ -130,7 +130,7 @@ impl Snapshots {
         }
     }
 
-    /// The same under other names.
+    /// The same with every replica renamed.
     pub(super) fn rename(&self, name: &dyn Fn(ReplicaId) -> ReplicaId) -> Self {
         let mut renamed = self.clone();
         match &mut renamed.incoming {
@@ -143,7 +143,7 @@ impl Snapshots {
     }
 }
 
-/// How far the storage of each replica is, as its leader knows.
+/// Each peer's checkpointed index, as its leader knows it.
 pub(super) type Checkpoints = BTreeMap<ReplicaId, LogIndex>;
 
 impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
@@ -155,7 +155,7 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         self.trim_all(effects);
     }
 
-    /// Tells the leader how far our storage is.
+    /// Reports our checkpointed index to the leader.
     pub(super) fn report_checkpoint(&mut self, effects: &mut Effects<Self>) {
         let index = self.snapshots.checkpointed;
         if let Role::Follower { leader: Some(leader) } = self.role
@@ -167,7 +167,7 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         }
     }
 
-    /// A peer's storage holds the state up to `index`, and for good.
+    /// Records a peer's checkpointed index.
     pub(super) fn on_peer_checkpointed(
         &mut self,
         from: ReplicaId,
@@ -181,8 +181,7 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         }
     }
 
-    /// Where the logs of the whole group may begin: at the least checkpoint of a storage replica
-    /// that votes.
+    /// The lowest checkpoint of a storage voter.
     pub(super) fn trim_floor(&self) -> LogIndex {
         let Role::Leader(leader) = &self.role else { return LogIndex::ZERO };
         let own = (self.config.id, self.snapshots.checkpointed);
@@ -211,16 +210,17 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         let Some(term) = self.log.term_at(index) else { return };
         let end = LogEnd { term, index };
         if self.trim_to(end, effects) {
-            // They hold it, even if their acknowledgements were lost: none needs the state for that.
+            // The voters hold these entries even if their acknowledgements were lost, so none needs
+            // a snapshot.
             for peer in self.storage_voters().iter() {
                 self.on_appended(peer, index, effects);
             }
-            self.say_trim(effects);
+            self.announce_trim(effects);
         }
     }
 
-    /// Says (again) where logs may begin.
-    pub(super) fn say_trim(&mut self, effects: &mut Effects<Self>) {
+    /// Tells the peers where logs may begin.
+    pub(super) fn announce_trim(&mut self, effects: &mut Effects<Self>) {
         let end = self.log.start();
         if self.is_leader() && end.index > LogIndex::ZERO {
             for peer in self.peers() {
@@ -229,8 +229,8 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         }
     }
 
-    /// The leader says where logs may begin. A log that does not hold this entry, or a state that
-    /// is not that far, has nothing to trim yet; it will be said again.
+    /// Trims as the leader allows. If our log or our checkpoint is not that far yet, nothing
+    /// happens, and the next heartbeat repeats the message.
     pub(super) fn on_trim(&mut self, end: LogEnd, effects: &mut Effects<Self>) {
         if self.config.trim == Trim::BelowEveryCheckpoint {
             self.trim_to(end, effects);
@@ -254,7 +254,7 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         true
     }
 
-    /// Up to where our own copy of an entry may go.
+    /// The highest index up to which this replica may trim its own log.
     fn checkpoint_bound(&self) -> LogIndex {
         if self.is_log_replica() {
             return self.commit.min(self.disk.end()); // All that it needs is that others hold it.
@@ -262,7 +262,7 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         self.snapshots.checkpointed.min(self.log.released())
     }
 
-    /// The snapshot that this replica can offer: the state as its storage durably holds it.
+    /// The metadata of a snapshot at `index`, if the log knows that entry.
     pub(super) fn own_mark(&self, index: LogIndex) -> Option<SnapshotMark> {
         let term = self.log.term_at(index)?;
         let (members_index, members) = self
@@ -291,7 +291,7 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         self.arm_election(effects);
         let begun = mark.end.index <= self.log.start().index;
         if begun || self.log.term_at(mark.end.index) == Some(mark.end.term) {
-            self.has_already(from, mark, effects);
+            self.skip_snapshot(from, mark, effects);
             return;
         }
         if mark.end.index <= self.commit {
@@ -300,14 +300,14 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         }
         let staged = match self.snapshots.incoming {
             Some(Incoming::Installing { .. }) => return,
-            // It is being made durable: that will be the answer.
+            // It is being synced, and will be acknowledged after that.
             Some(Incoming::Staging { mark: known, complete: true, .. }) if known == mark => return,
             Some(Incoming::Staging { mark: known, parts, .. }) if known == mark => parts,
             Some(Incoming::Staging { .. }) | None => 0,
         };
         let parts = if part == staged { part + 1 } else { staged };
         if self.is_log_replica() {
-            // There is no state to set aside: only where the log begins.
+            // A log replica has no state to stage. It only needs the start of the log.
             self.snapshots.incoming = Some(Incoming::Staging { mark, parts: 1, complete: true });
             self.on_staged(mark, effects);
             return;
@@ -324,8 +324,8 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         }
     }
 
-    /// The log holds what the snapshot would bring: all that is new is that it is committed.
-    fn has_already(&mut self, from: ReplicaId, mark: SnapshotMark, effects: &mut Effects<Self>) {
+    /// The log already holds the snapshot's last entry, so only the commit index advances.
+    fn skip_snapshot(&mut self, from: ReplicaId, mark: SnapshotMark, effects: &mut Effects<Self>) {
         self.commit = self.commit.max(mark.end.index);
         if matches!(self.snapshots.incoming, Some(Incoming::Staging { .. })) {
             self.snapshots.incoming = None;
@@ -336,8 +336,8 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         self.apply_committed(effects);
     }
 
-    /// A snapshot is staged as a whole, durably: the log begins with it from here on. One write
-    /// names snapshot, configuration and log start.
+    /// Restarts the log after a snapshot that is now staged durably. One write records the
+    /// snapshot, its configuration and the start of the log.
     pub(super) fn on_staged(&mut self, mark: SnapshotMark, effects: &mut Effects<Self>) {
         let wanted = match self.snapshots.incoming {
             Some(Incoming::Staging { mark: known, complete, .. }) => known == mark && complete,
@@ -360,7 +360,7 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         }
     }
 
-    /// Staging failed: the snapshot begins again when its next part comes.
+    /// Forgets a snapshot whose staging failed. The transfer starts over.
     pub(super) fn on_staging_failed(&mut self, mark: SnapshotMark) {
         if matches!(self.snapshots.incoming, Some(Incoming::Staging { mark: known, .. }) if known == mark)
         {
@@ -380,7 +380,7 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         }
     }
 
-    /// The state is that of the snapshot now, durably.
+    /// The snapshot has durably replaced the state.
     pub(super) fn on_installed(&mut self, index: LogIndex, effects: &mut Effects<Self>) {
         if let Some(Incoming::Installing { mark, io: IoNumber::NONE }) = self.snapshots.incoming
             && mark.end.index == index
@@ -393,12 +393,14 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         }
     }
 
-    /// How far a peer's storage is, as far as this leader knows.
+    /// A peer's checkpointed index, as far as this leader knows.
     #[must_use]
     pub fn checkpoint_of(&self, peer: ReplicaId) -> LogIndex {
         match &self.role {
             Role::Leader(leader) => leader.checkpoints.get(&peer).copied().unwrap_or_default(),
-            Role::Follower { .. } | Role::Asking { .. } | Role::Candidate { .. } => LogIndex::ZERO,
+            Role::Follower { .. } | Role::PreCandidate { .. } | Role::Candidate { .. } => {
+                LogIndex::ZERO
+            }
         }
     }
 

@@ -78,7 +78,7 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
     fn adds_log_replica(&self, replica: ReplicaId) -> bool {
         let coming = match &self.role {
             Role::Leader(leader) => leader.learner.map(|it| it.change),
-            Role::Follower { .. } | Role::Asking { .. } | Role::Candidate { .. } => None,
+            Role::Follower { .. } | Role::PreCandidate { .. } | Role::Candidate { .. } => None,
         };
         self.members().log_replicas.contains(replica) || coming == Some(Change::AddLog(replica))
     }

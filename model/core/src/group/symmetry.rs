@@ -1,6 +1,6 @@
-//! Replicas are interchangeable: renaming them in a state and in everything that is said gives
-//! a state that behaves the same under the new names. Explorers use this to visit one state of
-//! each kind. No rule depends on the order of ids; a test of the checker counts both ways.
+//! Symmetry: renaming the replicas in a state and in its messages gives a state that behaves the same
+//! under the new names. The model checker uses this to visit one state of each orbit. No rule depends on
+//! the order of ids, which a test of the checker confirms by counting states both ways.
 
 use super::membership::Learner;
 use super::{Config, Durable, Entry, Group, Leader, Message, Payload, Role, Tenure, Write};
@@ -108,8 +108,8 @@ impl Rename for Role {
     fn rename(&self, name: &dyn Fn(ReplicaId) -> ReplicaId) -> Self {
         match self {
             Self::Follower { leader } => Self::Follower { leader: leader.map(name) },
-            Self::Asking { poll, agreed } => {
-                Self::Asking { poll: *poll, agreed: agreed.rename(name) }
+            Self::PreCandidate { poll, agreed } => {
+                Self::PreCandidate { poll: *poll, agreed: agreed.rename(name) }
             }
             Self::Candidate { votes, ballot } => {
                 Self::Candidate { votes: votes.rename(name), ballot: *ballot }
@@ -145,13 +145,14 @@ impl<C: Clone> Rename for Group<C> {
 }
 
 impl<C> Group<C> {
-    /// Takes it for granted that it voted for itself. Explorers do where nobody will ask for a vote in its
-    /// term any more: states that behave alike are then equal.
+    /// For model checkers: sets the vote to this replica itself. When no vote can be requested in
+    /// this term any more, that merges equivalent states.
     pub fn use_up_vote(&mut self) {
         self.vote = Some(self.config.id);
     }
 
-    /// Forgets whom it follows, as explorers let it where nobody asks a follower who leads.
+    /// Forgets the known leader. Model checkers use it to merge states where that is never
+    /// observed.
     pub fn forget_leader(&mut self) {
         if let Role::Follower { leader } = &mut self.role {
             *leader = None;

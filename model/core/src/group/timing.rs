@@ -1,4 +1,4 @@
-//! What a group may know about time: spans, deadlines and how far clocks may drift apart.
+//! Time in a group: the pre-vote window, check-quorum, leases and the bound on clock drift.
 //!
 //! Clocks are read, never compared: each replica judges by its own, and only *rates* are bounded
 //! (Liskov 1991; Ongaro's dissertation, section 6.4.1). A deadline is relative to the clock of the
@@ -6,31 +6,35 @@
 
 use crate::ids::Tick;
 
-/// Which rules about time a group follows. All off: timers say what happens, and no clock is read.
+/// Pre-vote, check-quorum and lease settings. With all of them off, the replica never reads a
+/// clock.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Timing {
-    /// Ask the peers before a campaign; having heard from the leader is evidence for so long.
-    /// Off: a follower that hears from no leader campaigns at once.
+    /// The pre-vote window: enables pre-vote, which a replica refuses for this long after it has
+    /// heard from the leader. With `None`, a follower campaigns as soon as its timer fires.
+    #[doc(alias = "pre_vote_window")]
     pub evidence: Option<Tick>,
-    /// A leader that has not heard from a majority for so long steps down. Off: it leads until it
-    /// learns of a later term.
+    /// Check-quorum: a leader that has not heard from a majority for this long steps down. With
+    /// `None`, it leads until it learns of a later term.
+    #[doc(alias = "check_quorum")]
     pub quorum_timeout: Option<Tick>,
-    /// A confirmed leader answers reads alone for a while. Off: every read is confirmed.
+    /// The leader's lease, within which it serves reads locally. With `None`, every read takes a
+    /// read-index round.
     pub lease: Option<Lease>,
-    /// Who confirms a round helps to elect nobody for at least so long, whatever its own `lease`. Where
-    /// replicas may be configured differently, it must be the longest [`Lease::wait`] that any may have.
-    /// Off: all have the same `lease`, for ever.
+    /// A replica that confirms a round withholds its vote for at least this long, whatever its own
+    /// `lease`. If replicas may be configured differently, this must be the longest [`Lease::wait`]
+    /// of any. With `None`, all replicas must always have the same `lease`.
     pub promise: Option<Tick>,
 }
 
-/// How long a confirmed leader may read alone.
+/// How long a confirmed leader may serve reads locally.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Lease {
-    /// So long after the confirming round was *sent*, by the leader's clock.
+    /// The duration, from when the confirming round was *sent*, by the leader's clock.
     pub span: Tick,
-    /// How far the rates of clocks may be off.
+    /// The bound on clock drift.
     pub drift: Drift,
 }
 
@@ -46,9 +50,9 @@ pub struct Drift {
 }
 
 impl Lease {
-    /// How long whoever confirmed a round waits, by its own clock, before it helps to elect
-    /// another leader: `span * (1 + rho) / (1 - rho)`, rounded up. The holder's clock may be the
-    /// slowest that is allowed and the waiter's the fastest.
+    /// How long a replica that confirmed a round withholds its vote, by its own clock: `span * (1 +
+    /// rho) / (1 - rho)`, rounded up. The leader's clock may be the slowest allowed and the voter's
+    /// the fastest.
     ///
     /// # Panics
     ///
@@ -87,17 +91,17 @@ impl Deadline {
     }
 }
 
-/// What every replica keeps about time, whatever its role. Constant while [`Timing`] is off.
+/// A replica's clock reading and deadlines, in any role. It is constant while [`Timing`] is off.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(super) struct Time {
     /// The driver's clock at the last step.
     pub(super) now: Tick,
-    /// Until then, having heard from the leader of this term is evidence that it lives.
+    /// The end of the pre-vote window.
     pub(super) heard_until: Deadline,
-    /// Until then we help to elect nobody: a leader may be reading alone.
+    /// The replica withholds its vote until then, because a leader's lease may hold.
     pub(super) bound_until: Deadline,
-    /// Counts our polls of the peers in this term.
+    /// The number of pre-votes started in this term.
     pub(super) polls: u64,
 }
 

@@ -1,19 +1,16 @@
-//! A leader gives way to a peer of the host's choice.
+//! Leadership transfer (Ongaro's dissertation, section 3.10).
 //!
-//! It takes no more writes, waits until the peer holds its whole log and every write has its answer,
-//! and then tells the peer to campaign at once. The peer's campaign says so, and voters that promised the old leader to wait
-//! need not: it has *stopped* reading alone before it said anything, and does not begin again in
-//! that term, even if the peer never gets there and the leader goes on.
+//! The leader stops accepting writes, waits until the target holds its whole log and every write is
+//! answered, and then sends `TimeoutNow` ([`Message::TakeOver`]). The target's vote requests are marked
+//! as a transfer, so voters need not wait for the old lease. That is safe because the leader gives up
+//! its lease before it sends the message, and takes no other in that term even if the transfer fails.
 //!
-//! Source: Ongaro's dissertation, section 3.10.
+//! Differences from the source: it does not combine a transfer with leases, and it does not wait for
+//! answers. Without that wait, clients would get unknown outcomes although nothing failed.
 //!
-//! Differences from the source: the lease, which the source does not combine with a transfer; and the
-//! wait for answers. A leader that is deposed does not know what becomes of the writes that are not
-//! committed, and clients would be told so, although nothing failed.
-//!
-//! * `TRANSFER-1` a peer is told to campaign only when it holds the leader's whole log, and a
-//!   leader that gives way takes no writes.
-//! * `TRANSFER-2` nor before every write of the leader's clients has its answer.
+//! * `TRANSFER-1` `TimeoutNow` is sent only to a peer that holds the leader's whole log, and a leader
+//!   accepts no writes during a transfer.
+//! * `TRANSFER-2` it is not sent before every client write is answered.
 
 use super::{Answer, Campaign, Group, Message, Rename, Role, Timer};
 use crate::ids::{IoNumber, ReplicaId, RequestId, Tick};
@@ -21,7 +18,7 @@ use crate::machine::{Effect, Effects};
 use core::fmt::Debug;
 use core::hash::Hash;
 
-/// A transfer on its way.
+/// A leadership transfer in progress.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub(super) struct Transfer {
@@ -38,8 +35,9 @@ impl Rename for Transfer {
 }
 
 impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
-    /// Whom this leader gives way to.
+    /// The target of the leadership transfer in progress.
     #[must_use]
+    #[doc(alias = "transfer_target")]
     pub fn gives_way_to(&self) -> Option<ReplicaId> {
         self.transfer().map(|transfer| transfer.to)
     }
@@ -47,11 +45,11 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
     fn transfer(&self) -> Option<Transfer> {
         match &self.role {
             Role::Leader(leader) => leader.tenure.transfer,
-            Role::Follower { .. } | Role::Asking { .. } | Role::Candidate { .. } => None,
+            Role::Follower { .. } | Role::PreCandidate { .. } | Role::Candidate { .. } => None,
         }
     }
 
-    /// The host wants `to` to lead. The answer says whether that was begun, not how it ends.
+    /// Starts a leadership transfer. The answer says whether it started, not how it ends.
     pub(super) fn on_transfer(
         &mut self,
         id: RequestId,
@@ -66,7 +64,7 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
                 Answer::GivesWay
             }
             Role::Leader(_) => Answer::Refused,
-            Role::Follower { .. } | Role::Asking { .. } | Role::Candidate { .. } => {
+            Role::Follower { .. } | Role::PreCandidate { .. } | Role::Candidate { .. } => {
                 Answer::NotLeader { leader }
             }
         };
@@ -74,7 +72,7 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         if answer == Answer::GivesWay {
             let delay = self.config.election_timeout;
             effects.push(Effect::Arm { timer: Timer::Transfer, delay, jitter: Tick(0) });
-            self.give_way(effects);
+            self.advance_transfer(effects);
         }
     }
 
@@ -84,9 +82,9 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         matches!(&self.role, Role::Leader(leader) if !leader.writes.is_empty())
     }
 
-    /// Tells the peer to campaign, once it holds everything and nobody waits for an answer. From then
-    /// on we never read alone in this term: the message may arrive late, or twice.
-    pub(super) fn give_way(&mut self, effects: &mut Effects<Self>) {
+    /// Sends `TimeoutNow` once the peer holds the whole log and every write is answered. The leader
+    /// then has no lease for the rest of the term, because the message may arrive late or twice.
+    pub(super) fn advance_transfer(&mut self, effects: &mut Effects<Self>) {
         let last = self.log.last();
         let Role::Leader(leader) = &mut self.role else { return };
         let Some(transfer) = &mut leader.tenure.transfer else { return };
@@ -99,29 +97,28 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         }
         transfer.told = true;
         leader.tenure.lease_given_up = true;
-        self.repeat_take_over(effects);
+        self.send_timeout_now(effects);
     }
 
     /// Says it (again).
-    pub(super) fn repeat_take_over(&mut self, effects: &mut Effects<Self>) {
+    pub(super) fn send_timeout_now(&mut self, effects: &mut Effects<Self>) {
         if let Some(Transfer { to, told: true }) = self.transfer() {
             effects.send(to, Message::TakeOver { term: self.term }, IoNumber::NONE);
         }
     }
 
-    /// The leader has stopped and wants us to lead. Nobody need be asked.
-    pub(super) fn on_take_over(&mut self, effects: &mut Effects<Self>) {
+    /// Starts an election at the leader's request, without a pre-vote.
+    pub(super) fn on_timeout_now(&mut self, effects: &mut Effects<Self>) {
         if self.is_leader() {
             self.halt("ELECTION-1: another replica leads our term", effects);
             return;
         }
         if self.may_campaign() {
-            self.campaign(Campaign::ByTransfer, effects);
+            self.campaign(Campaign::Transfer, effects);
         }
     }
 
-    /// The peer did not get there in time: we go on, but never again read alone in this term if it
-    /// was told.
+    /// Aborts the transfer. If `TimeoutNow` was sent, the lease stays given up.
     pub(super) fn on_transfer_timeout(&mut self) {
         if let Role::Leader(leader) = &mut self.role {
             leader.tenure.transfer = None;

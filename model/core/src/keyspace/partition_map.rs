@@ -1,29 +1,41 @@
-//! Who owns what, as far as somebody knows.
+//! The partition map: a router's view of which partition owns which tokens.
 //!
-//! Each router keeps such a map and learns from refusals. What it knows may be old, part by part;
-//! it covers every token all the same, so that there is always somebody to ask.
+//! Each router keeps such a map and learns from refusals. Any part of it may be stale, but it
+//! covers every token, so a request always has a destination.
 //!
 //! * `MAP-1` a map covers every token exactly once.
 //! * `MAP-2` what is known of a token never gets older.
 //!
 //! Source: Elhemali et al., USENIX ATC 2022, sections 4.1 and 6.1 (routers cache the map).
-//! Differences from the source: a map learns part by part, from those who refuse.
+//! Differences from the source: a map learns part by part, from the refusals of owners.
 
 use super::range::{KeyRange, Token};
 use crate::ids::ReplicaId;
 use alloc::vec::Vec;
 
-/// A partition. Children are named after their parent, so that splitting twice gives the same
-/// names.
+/// The id of a partition. The children of `n` are `2n` and `2n + 1`, so every replica derives the same
+/// ids without coordination. Several tables need roots of which none descends from another: take
+/// them from [`PartitionId::root`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct PartitionId(pub u64);
 
 impl PartitionId {
-    /// The names of the children, left and right; nothing below a depth that no table reaches.
+    /// The first partition of the table numbered `table`, or `None` from 2^24 on.
+    ///
+    /// All roots are at the same depth, so the partitions of two tables never share an id. Each can be
+    /// split to a depth of 39.
+    #[must_use]
+    pub fn root(table: u32) -> Option<Self> {
+        const TABLES: u32 = 1 << 24;
+        (table < TABLES).then(|| Self(u64::from(TABLES + table)))
+    }
+
+    /// The ids of the left and the right child. `None` if they would overflow, and for 0, which would be
+    /// its own child.
     #[must_use]
     pub fn children(self) -> Option<(Self, Self)> {
-        let left = self.0.checked_mul(2)?;
+        let left = self.0.checked_mul(2).filter(|&left| left > 0)?;
         Some((Self(left), Self(left + 1)))
     }
 }
@@ -161,6 +173,21 @@ mod tests {
     fn children_are_named_after_their_parent() {
         assert_eq!(PartitionId(3).children(), Some((PartitionId(6), PartitionId(7))));
         assert_eq!(PartitionId(u64::MAX).children(), None);
+        assert_eq!(PartitionId(0).children(), None);
+    }
+
+    #[test]
+    fn the_partitions_of_different_tables_never_share_an_id() {
+        let roots = [0, 1, 2, 3, (1 << 24) - 1].map(|table| PartitionId::root(table).unwrap());
+        let mut level = Vec::from(roots);
+        let mut seen = alloc::collections::BTreeSet::new();
+        for _ in 0..8 {
+            assert!(level.iter().all(|&id| seen.insert(id)));
+            level = level.iter().flat_map(|id| <[_; 2]>::from(id.children().unwrap())).collect();
+        }
+        assert_eq!(PartitionId::root(1 << 24), None);
+        let rightmost = core::iter::successors(Some(roots[4]), |id| Some(id.children()?.1));
+        assert_eq!(rightmost.count(), 1 + 39);
     }
 
     proptest::proptest! {

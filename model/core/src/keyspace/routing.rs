@@ -1,11 +1,11 @@
-//! A request router: finds the owner of a key, and tries again where it is sent.
+//! A request router: finds the owner of a key, and follows redirects.
 //!
-//! A router remembers nothing that correctness needs. What it believes may be old; whoever does
-//! not own the key refuses, and says who does. A write keeps its number through every attempt, so
-//! that it takes effect once.
+//! A router remembers nothing that correctness needs. Its map may be stale: a host that does not
+//! own the key refuses and names the owner. A write keeps its number through every attempt, so that
+//! it takes effect once.
 //!
 //! Source: Elhemali et al., USENIX ATC 2022, section 6.1. Differences from the source: no service
-//! keeps the map for routers; they learn it from those who refuse.
+//! keeps the map for routers; they learn it from refusals.
 //!
 //! Invariants: `MAP-1`, `MAP-2` of [`super::partition_map`]; `REDIRECT-1` a
 //! request is redirected once for each change, and at most twice where nothing changes any more.

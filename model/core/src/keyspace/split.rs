@@ -1,10 +1,10 @@
-//! The owner of partitions: serves their keys, splits them, hands them over.
+//! The host of partitions: it serves their keys, splits them and migrates them.
 //!
-//! A *host* stands for the replication groups that live in one place, each as one durable log
-//! whose entries apply in order. A split is one entry of the parent's log: with it the parent ends
-//! and both children begin, in place, with what the parent held and promised. A move is two
-//! entries in two logs: first the partition ends here, then it begins there; what it held is sent
-//! in between, as often as needed.
+//! A *host* stands for the replication groups that live in one place, each as one durable log whose
+//! entries apply in order. A split is one entry of the parent's log: with it the parent ends and
+//! both children begin, in place, with what the parent held and promised. A move is two entries in
+//! two logs: first the partition ends here, then it begins there; a migration snapshot ([`Parcel`])
+//! is sent in between, and retransmitted as needed.
 //!
 //! Source: Elhemali et al., USENIX ATC 2022, section 4.1 (split and move). The protocol is our own:
 //! the paper says that partitions split and move, not how.
@@ -14,7 +14,7 @@
 //! * `OWNER-2` a key without an owner gets one again: no trap.
 //! * `ITEM-1` a partition holds items of its own range only, and no item is in two.
 //! * `PROMISE-1` children and successors keep what the parent promised.
-//! * `COPY-3` nobody learns of a change before it is durable.
+//! * `COPY-3` no change is visible before it is durable.
 
 use super::partition_map::{Assignment, Epoch, PartitionId};
 use super::range::{KeyRange, Token};
@@ -83,6 +83,7 @@ pub struct Partition<V> {
 /// A partition on its way to its new home.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[doc(alias = "MigrationSnapshot")]
 pub struct Parcel<V> {
     /// What the receiver owns from now on.
     pub assignment: Assignment,
@@ -360,6 +361,10 @@ impl<V: Clone + Debug + Eq + Ord + Hash> Host<V> {
         let parent = self.open(id)?.assignment;
         let (left, right) = parent.range.split_after(at)?;
         let (left_id, right_id) = id.children()?;
+        // A child must not replace a partition of another table.
+        if [left_id, right_id].iter().any(|id| self.state.partitions.contains_key(id)) {
+            return None;
+        }
         let epoch = parent.epoch.next();
         let child = |range, partition| Assignment { range, epoch, partition, home: parent.home };
         let children = [child(left, left_id), child(right, right_id)];

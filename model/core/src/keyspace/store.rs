@@ -1,9 +1,9 @@
 //! The replicas on one node: a replication group for each partition, and how one becomes two.
 //!
-//! [`super::split`] takes a group for one log that does not fail. Here each partition is what it is: a
-//! [`Group`] that elects, lags and crashes. A split is a command in the parent's log. Whoever applies
-//! it ends the parent and begins both children in place, with what the parent held at that entry.
-//! That is the same on every replica, so that nobody has to send it.
+//! [`super::split`] takes a group for one log that does not fail. Here each partition is what it
+//! is: a [`Group`] that elects, lags and crashes. A split is a command in the parent's log. Each
+//! replica that applies it ends the parent and begins both children in place, with what the parent
+//! held at that entry. That is the same on every replica, so no data is sent.
 //!
 //! ```text
 //! parent   put a   put b   split   put c        c comes too late: its client is told of the children
@@ -15,19 +15,19 @@
 //! All I/Os of a node have one order, whichever group they are for: a child's first vote is durable
 //! only once its beginning is.
 //!
-//! A child's members are those that its parent had at the split. So nobody leaves a partition that has
-//! ended, or is about to: it would never hear of the children, which count on it. Who was on its way
-//! into the parent takes part in that alone. A log replica has no state to divide, and begins the
-//! children's logs.
+//! A child's members are those that its parent had at the split. So no member is removed from a
+//! partition that has ended or is about to: it would never learn of the children, which count on
+//! it. A learner of the parent joins the parent only. A log replica has no state to divide, and
+//! begins the children's logs.
 //!
 //! Source: none; Elhemali et al., USENIX ATC 2022, section 4.1, say that partitions split, not how.
-//! Not here: nobody joins a child who is not in the parent; a server keeps logs and items in its
-//! storage and lets go of them in memory, and it moves a child away afterwards.
+//! Not here: adding a replica to a child that is not in the parent; a server keeps logs and items
+//! in its storage and lets go of them in memory, and it moves a child away afterwards.
 //!
 //! Invariants (checked in the model):
 //! * `SPLIT-1` a child begins with the same items on every replica.
 //! * `SPLIT-2` a child begins once on each replica: what it has promised since is not forgotten.
-//! * `SPLIT-3` whoever takes part in a child has begun it, or takes part in its parent.
+//! * `SPLIT-3` every member of a child has started it or is a member of its parent.
 //! * `ITEM-1` a partition holds items of its own range only.
 
 use super::partition_map::PartitionId;

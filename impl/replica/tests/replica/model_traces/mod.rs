@@ -1,7 +1,6 @@
-//! The model's machine and the server's are one: random runs of every model of the group, with the
-//! model's one-byte commands, are made again by the type that the server runs, with commands of
-//! bytes, and every effect is compared. Messages and writes go through their encoded forms on the
-//! way.
+//! The model and the server run the same machine. Random runs of every Raft model, with one-byte
+//! commands, are replayed on the server's type, with byte-string commands, and every effect is compared.
+//! Messages and writes pass through their encodings.
 
 mod others;
 

@@ -6,7 +6,7 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-/// What many seeds came to.
+/// The combined result of many seeds.
 pub(crate) struct Batch {
     pub(crate) sum: Sum,
     pub(crate) failed: Vec<Report>,
@@ -15,7 +15,7 @@ pub(crate) struct Batch {
     pub(crate) threads: usize,
 }
 
-/// How often progress is told.
+/// How often progress is printed.
 const PROGRESS_EVERY: Duration = Duration::from_secs(5);
 
 impl Batch {
@@ -33,8 +33,9 @@ impl Batch {
         let work = || {
             let mut reports = Vec::new();
             loop {
-                // Numbers are handed out in order, and whoever has one runs it: what was run when one
-                // fails is a prefix, and the first failure of it is the same for any threads.
+                // Seeds are handed out in order and always run to the end. So the seeds run before
+                // a failure are a prefix, and the first failure does not depend on the number of
+                // threads.
                 let number = next.fetch_add(1, Ordering::Relaxed);
                 if number >= seeds || stop.load(Ordering::Relaxed) {
                     return reports;

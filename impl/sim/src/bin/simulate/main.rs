@@ -19,7 +19,7 @@ const HOLDS: u8 = 0;
 const VIOLATED: u8 = 1;
 /// Arguments that cannot be used.
 const UNUSABLE: u8 = 2;
-/// Nothing broken, but not everything decided, or a fault that never came.
+/// No violation, but a run was undecided or a kind of fault never occurred.
 const VOID: u8 = 3;
 
 /// A batch this large must have seen every kind of fault.
@@ -45,16 +45,16 @@ struct Arguments {
     /// The first seed.
     #[arg(long, default_value_t = 0, value_name = "S")]
     seed: u64,
-    /// How many seeds, one after another from the first.
+    /// How many consecutive seeds to run.
     #[arg(long, default_value_t = 100, value_name = "N")]
     seeds: u64,
-    /// Operations of clients in each run.
+    /// Client operations per run.
     #[arg(long, default_value_t = Size::default().operations, value_name = "N")]
     operations: u32,
-    /// Planned faults in each run, at least.
+    /// The minimum number of planned faults per run.
     #[arg(long, default_value_t = Size::default().faults, value_name = "N")]
     faults: u32,
-    /// Threads, each with seeds of its own. The result does not depend on them.
+    /// How many threads to use. The result does not depend on it.
     #[arg(long, default_value = "1", value_name = "N")]
     threads: NonZeroUsize,
     /// Continue after a failing seed, and count how many fail.
@@ -154,7 +154,7 @@ impl Arguments {
         format!("{program} --seed {seed} --seeds 1{operations}{faults}")
     }
 
-    /// Makes a failing run smaller and tells it.
+    /// Shrinks a failing run and draws it.
     fn story_of(&self, seed: u64, size: Size) -> Result<output::Story> {
         eprintln!("seed {seed} fails; shrinking it");
         let (plan, report) = shrink(&Plan::of_seed(seed, size), self.shrink_runs);

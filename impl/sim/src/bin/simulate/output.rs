@@ -8,12 +8,12 @@ use std::io::Write;
 
 /// What happened in a run.
 pub(crate) struct Story {
-    /// What is left of the plan of a failing seed.
+    /// The shrunk plan of a failing seed.
     pub(crate) plan: Option<Plan>,
     pub(crate) diagram: String,
 }
 
-/// The events of a second of one thread.
+/// Events per second and thread.
 #[expect(clippy::cast_precision_loss, reason = "a rate needs no more digits than that")]
 #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "a positive rate")]
 fn events_per_second(batch: &Batch) -> u64 {
@@ -41,7 +41,7 @@ pub(crate) fn text(
     )?;
     writeln!(
         out,
-        "{} logs trimmed, {} snapshots installed, {} changes of members, {} nodes repaired, {} pulls",
+        "{} logs trimmed, {} snapshots installed, {} membership changes, {} nodes repaired, {} pulls",
         sum.trims, sum.snapshots, sum.changes, sum.repairs, sum.pulls
     )?;
     writeln!(
@@ -79,7 +79,7 @@ pub(crate) fn text(
         if let Some(plan) = plan {
             writeln!(
                 out,
-                "\nit fails as well with {} nodes, {} operations and these faults:",
+                "\nshrunk to {} nodes, {} operations and these faults:",
                 plan.nodes,
                 plan.operations.len()
             )?;

@@ -1,4 +1,4 @@
-//! What the group says, in few words, for diagrams.
+//! Short descriptions of Raft messages, events and nodes, for diagrams.
 
 use super::{Event, GroupProtocol};
 use crate::world::history::Moment;

@@ -1,9 +1,8 @@
-//! The replication group's rules about time in a world: evidence, leases, transfers.
+//! Models of pre-vote, leases and leadership transfer.
 //!
-//! Two kinds of worlds ask about them. Where clocks are *free*, anything may be late, and what is
-//! asked is whether a lease is ever relied on too long. Where they are *prompt*, only links that are
-//! cut stand in the way, and what is asked is whether a leader that is heard is left alone and one
-//! that is not is replaced.
+//! There are two kinds. With *free* clocks anything may be late, and the question is whether a lease is
+//! ever relied on too long. With *prompt* clocks only network partitions delay messages, and the question
+//! is whether a reachable leader is left alone and an unreachable one is replaced.
 
 use super::{GroupProtocol, always, sometimes, unbroken};
 use crate::world::clock::Clocks;

@@ -1,4 +1,4 @@
-//! Log replicas in a world: who they are, and what must hold of them.
+//! Log replicas in the Raft models: their properties, and which pull messages are obsolete.
 
 use super::relevance::Command;
 use super::{GroupProtocol, always, unbroken};

@@ -1,5 +1,5 @@
-//! Membership in a world: a plan of changes that any leader may be asked for, and what must hold
-//! while they are under way.
+//! Membership changes in the Raft models: the changes that any leader may be asked for, and the
+//! properties that must hold meanwhile.
 
 use super::{Event, Ghost, GroupProtocol, always, sometimes, unbroken};
 use crate::world::history::Value;

@@ -1,4 +1,4 @@
-//! The replication group in a world: what its clients do, what it must keep, what may be forgotten.
+//! The checker's adapter for Raft: client requests, the host, ghost state and reductions.
 
 pub mod catalog;
 
@@ -479,7 +479,7 @@ impl Protocol for GroupProtocol {
         to: ReplicaId,
         may_crash: bool,
     ) -> bool {
-        // An objection is spent by its sender's later term, which that may forget.
+        // A rejection is spent by its sender's later term, which that may forget.
         matches!(message, Message::Rejected { .. }) && repair::may_forget(self, from)
             || relevance::sender((&from.machine, view), message, to, may_crash)
     }

@@ -1,4 +1,4 @@
-//! What must hold of the replication group in every state, and what some state must show.
+//! The safety properties of the Raft models, and the situations that each model must reach.
 
 use super::{
     AfterLoss, Clients, GroupProtocol, View, leases, log_replicas, membership, repair,

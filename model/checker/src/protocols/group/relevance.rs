@@ -1,4 +1,5 @@
-//! What a message on its way still means to its receiver and to its sender.
+//! Decides whether a message in flight can still affect its receiver or its sender. An obsolete one is
+//! dropped, which reduces the state space.
 
 use super::{View, log_replicas, snapshots};
 use crate::world::protocol::Concern;

@@ -1,7 +1,7 @@
 //! Hosts that repair a replica whose disk was wiped, by the rules of the core's `repair`.
 //!
-//! Hosts speak on a connection of their own. Here their two messages share the network with all others,
-//! and are told from those by a term in which nobody leads.
+//! Real hosts use a separate connection. Here their two messages share the network with all others, and
+//! are marked by a term that has no leader.
 
 use super::{GroupProtocol, always, sometimes};
 use crate::world::history::Value;

@@ -1,8 +1,7 @@
-//! Client sessions in a world: commands that are sent again, and sessions that expire.
+//! Client sessions in the Raft models: retried commands and expiring sessions.
 //!
-//! Two sessions are open from the start: odd commands are attempts of one, even ones of the other, each
-//! numbered by itself. What the state machine makes of the committed entries is worked out by the core's
-//! own judgement; what it must have made of them is counted here.
+//! Two sessions are open from the start, one for odd commands and one for even ones. The core's session
+//! code decides what the committed entries do, and this module independently counts what they should do.
 
 use super::{Event, Ghost, GroupProtocol, always, sometimes};
 use crate::world::history::Value;

@@ -1,5 +1,5 @@
-//! What a replica's state machine and its storage hold, where logs do not hold everything: in memory, on
-//! disk, and set aside as a snapshot. Each transition is a step of its own, with crashes between.
+//! A model of the state machine's storage, for logs that are trimmed: the applied state, the checkpoint
+//! and a staged snapshot. Each transition is a separate step, so a crash can come between any two.
 
 use super::relevance::{Command, To};
 use super::{AfterLoss, GroupProtocol, always, repair, snapshot_sender, sometimes};

@@ -1,5 +1,4 @@
-//! What a replica remembers of others that makes no difference any more: for whom it voted, and whom it
-//! follows.
+//! A reduction: it forgets a vote or a known leader once that can make no difference.
 
 use super::{GroupProtocol, View};
 use crate::world::node::Node;

@@ -1,4 +1,4 @@
-//! The models of the keyspace: splits, moves, routers that know less.
+//! The keyspace models: splits, moves and routers with stale maps.
 
 use crate::check::liveness::Goal;
 use crate::protocols::Entry;

@@ -1,5 +1,5 @@
-//! Routers and the owners of partitions in a world: what clients and the control plane do, what
-//! must hold while partitions split and move, what may be forgotten.
+//! The checker's adapter for routers and partition hosts: client and control-plane requests, the
+//! properties of splits and moves, and reductions.
 
 pub mod catalog;
 

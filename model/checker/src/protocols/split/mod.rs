@@ -1,4 +1,4 @@
-//! Partitions with a group each in a world: three replicas of a parent that splits, and of its children.
+//! The checker's adapter for a split with full Raft groups: three replicas of a parent and its children.
 
 pub mod catalog;
 

@@ -1,4 +1,4 @@
-//! What fits together in a log that somebody wrote down, and what does not.
+//! [`Log::is_sound`] accepts consistent logs and rejects inconsistent ones.
 
 use super::*;
 use crate::quorum::ReplicaSet;

@@ -1,4 +1,4 @@
-//! What a replica says of itself to whoever explores or watches it, and whom it hears at all.
+//! A replica's accessors, and which senders it ignores.
 
 use super::paper::{One, append, appended, end, request_vote};
 use super::world::{config, disk};

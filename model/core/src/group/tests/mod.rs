@@ -1,14 +1,14 @@
-//! What the group does, told five ways: stories as transcripts, the paper sentence by sentence,
-//! laws over arbitrary inputs, the log against a dumb twin, and long random runs.
+//! Five kinds of tests of the group: golden transcripts, the paper sentence by sentence, laws over
+//! arbitrary inputs, the log against a naive reference, and long random runs.
 
 extern crate std;
 
 mod broken;
+mod invariants;
 mod known;
 mod laws;
-mod log_twin;
+mod log_reference;
 mod paper;
-mod promises;
 mod pull;
 mod random;
 mod script;

@@ -574,7 +574,7 @@ fn a_leader_probes_backwards() {
     let happened = one.hears(1, rejected(4, 4, 3));
     assert_eq!(sent(&happened), [(1, append(4, end(3, 3), &[3], 0))]);
     assert_eq!(next(&one), (4, Flow::Probe));
-    // A repetition of the first objection is outdated.
+    // A repetition of the first rejection is outdated.
     assert!(sent(&one.hears(1, rejected(4, 4, 3))).is_empty());
     one.hears(1, rejected(4, 3, 1));
     assert_eq!(next(&one), (2, Flow::Probe));

@@ -13,7 +13,7 @@
 //! transfer N M t the host of N asks, calling that t, that M lead
 //! option L       before all else: append L | in-flight L | wait | at-once | trim | replicas N |
 //!                log-replica N, and
-//!                newcomers N: so many more that are no members yet
+//!                learners N: so many more that are no members yet
 //! log N: 1 1 4   before all else: replica N starts with entries of these terms
 //! term N T       before all else: replica N starts in term T
 //! timeout N      the election timer of replica N fires; `heartbeat N`: the other one
@@ -50,7 +50,7 @@ pub(super) struct Stage {
     terms: BTreeMap<u8, u64>,
     logs: BTreeMap<u8, Vec<u64>>,
     world: Option<World<char>>,
-    newcomers: u8,
+    learners: u8,
     /// What the client calls each request; requests are numbered as they come.
     names: Vec<String>,
 }
@@ -58,7 +58,7 @@ pub(super) struct Stage {
 impl Stage {
     pub(super) fn new() -> Self {
         let (terms, logs) = (BTreeMap::new(), BTreeMap::new());
-        Self { config: config(), terms, logs, world: None, newcomers: 0, names: Vec::new() }
+        Self { config: config(), terms, logs, world: None, learners: 0, names: Vec::new() }
     }
 
     /// Carries out one command, and says what came of it.
@@ -80,7 +80,7 @@ impl Stage {
         }
         let of_replica = words.get(1).filter(|_| words[0] != "pass");
         let id = of_replica.map_or(ReplicaId(0), |it| ReplicaId(it.parse().expect(line)));
-        let nodes = u8::try_from(self.config.voters.size()).unwrap() + self.newcomers;
+        let nodes = u8::try_from(self.config.voters.size()).unwrap() + self.learners;
         let open = || open(&self.config, nodes, &self.terms, &self.logs);
         let world = self.world.get_or_insert_with(open);
         match words[0] {
@@ -165,7 +165,7 @@ impl Stage {
                 let drift = Drift { parts: 1, of: 3 };
                 self.config.timing.lease = Some(Lease { span: Tick(span), drift });
             }
-            ("newcomers", Some(value)) => self.newcomers = u8::try_from(value).unwrap(),
+            ("learners", Some(value)) => self.learners = u8::try_from(value).unwrap(),
             ("trim", None) => self.config.trim = Trim::BelowEveryCheckpoint,
             ("log-replica", Some(id)) => {
                 let id = ReplicaId(u8::try_from(id).unwrap());

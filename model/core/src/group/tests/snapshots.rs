@@ -1,4 +1,4 @@
-//! Snapshots, step by step: the leader that sends one, and the newcomer that gets it.
+//! Snapshots, step by step: the leader that sends one, and the learner that gets it.
 
 use super::paper::{Happened, One, append, end, rejected};
 use super::world::{config, disk};
@@ -12,7 +12,7 @@ use crate::quorum::ReplicaSet;
 use alloc::vec;
 use alloc::vec::Vec;
 
-const NEWCOMER: u8 = 3;
+const LEARNER: u8 = 3;
 
 fn trims() -> Config {
     Config { trim: Trim::BelowEveryCheckpoint, ..config() }
@@ -41,7 +41,7 @@ fn messages(happened: &Happened) -> Vec<Message<char>> {
 }
 
 /// The leader of term 2 with entries 1 1 2, all committed; everybody's storage holds the first two,
-/// and no log does. A newcomer lacks everything.
+/// and no log does. A learner lacks everything.
 fn sender(change: Change) -> (One, Happened) {
     let mut one = One::leads_with(&trims(), 2, &[1, 1]);
     one.persist();
@@ -53,7 +53,7 @@ fn sender(change: Change) -> (One, Happened) {
     assert_eq!(one.replica.log().start(), end(2, 1));
     one.step(Input::Request { id: RequestId(9), request: Request::Change(change) });
     let nothing = Message::Rejected { term: Term(2), prev: LogIndex(3), hint: LogIndex::ZERO };
-    let answered = one.hears(NEWCOMER, nothing);
+    let answered = one.hears(LEARNER, nothing);
     (one, answered)
 }
 
@@ -67,17 +67,17 @@ fn checkpoint(one: &mut One, index: u64) {
 }
 
 fn sends(mark: SnapshotMark, part: u32) -> Vec<Ask<char>> {
-    vec![Ask::SendSnapshot { to: ReplicaId(NEWCOMER), term: Term(2), mark, part }]
+    vec![Ask::SendSnapshot { to: ReplicaId(LEARNER), term: Term(2), mark, part }]
 }
 
 #[test]
-fn a_newcomer_gets_the_state_part_by_part() {
-    let (mut one, answered) = sender(Change::Add(ReplicaId(NEWCOMER)));
+fn a_learner_gets_the_state_part_by_part() {
+    let (mut one, answered) = sender(Change::Add(ReplicaId(LEARNER)));
     assert_eq!(asks(&answered), sends(mark(2, 1), 0));
     let staged = |index, parts| Message::Staged { term: Term(2), end: LogIndex(index), parts };
-    assert_eq!(asks(&one.hears(NEWCOMER, staged(2, 1))), sends(mark(2, 1), 1));
-    assert_eq!(asks(&one.hears(NEWCOMER, staged(1, 1))), [], "of another snapshot");
-    let flow = one.replica.progress(ReplicaId(NEWCOMER)).unwrap().flow;
+    assert_eq!(asks(&one.hears(LEARNER, staged(2, 1))), sends(mark(2, 1), 1));
+    assert_eq!(asks(&one.hears(LEARNER, staged(1, 1))), [], "of another snapshot");
+    let flow = one.replica.progress(ReplicaId(LEARNER)).unwrap().flow;
     assert_eq!(flow, Flow::Snapshot { end: LogIndex(2), parts: 1 });
 }
 
@@ -85,8 +85,8 @@ fn a_newcomer_gets_the_state_part_by_part() {
 /// tries again after two rejected probes.
 #[test]
 fn a_state_that_is_gone_is_replaced_by_a_later_one() {
-    let (mut one, _) = sender(Change::Add(ReplicaId(NEWCOMER)));
-    let gone = || Input::Told(Told::Gone(ReplicaId(NEWCOMER)));
+    let (mut one, _) = sender(Change::Add(ReplicaId(LEARNER)));
+    let gone = || Input::Told(Told::Gone(ReplicaId(LEARNER)));
     assert_eq!(asks(&one.step(gone())), []);
     one.step(Input::Told(Told::Checkpointed(LogIndex(3))));
     assert_eq!(asks(&one.step(gone())), sends(mark(3, 2), 0));
@@ -98,22 +98,22 @@ fn a_state_that_is_gone_is_replaced_by_a_later_one() {
 /// A heartbeat, which must send no part, and what the learner's rejection of its probe leads to.
 fn probe(one: &mut One, end: u64) -> Vec<Ask<char>> {
     assert_eq!(asks(&one.step(Input::Timer(Timer::Heartbeat))), []);
-    asks(&one.hears(NEWCOMER, rejected(2, end, 0)))
+    asks(&one.hears(LEARNER, rejected(2, end, 0)))
 }
 
 /// `SNAPSHOT-5`.
 #[test]
 fn a_part_is_repeated_only_after_two_successive_probes_were_rejected() {
-    let (mut one, _) = sender(Change::Add(ReplicaId(NEWCOMER)));
+    let (mut one, _) = sender(Change::Add(ReplicaId(LEARNER)));
     let staged = |parts| Message::Staged { term: Term(2), end: LogIndex(2), parts };
     assert_eq!(probe(&mut one, 2), []);
-    assert_eq!(asks(&one.hears(NEWCOMER, rejected(2, 2, 0))), [], "a burst counts once");
-    assert_eq!(asks(&one.hears(NEWCOMER, staged(1))), sends(mark(2, 1), 1));
-    assert_eq!(asks(&one.hears(NEWCOMER, staged(1))), [], "a duplicate");
+    assert_eq!(asks(&one.hears(LEARNER, rejected(2, 2, 0))), [], "a burst counts once");
+    assert_eq!(asks(&one.hears(LEARNER, staged(1))), sends(mark(2, 1), 1));
+    assert_eq!(asks(&one.hears(LEARNER, staged(1))), [], "a duplicate");
     assert_eq!(probe(&mut one, 2), [], "progress starts the count again");
     assert_eq!(probe(&mut one, 2), sends(mark(2, 1), 1));
     // The learner has restarted and lost what it had staged.
-    assert_eq!(asks(&one.hears(NEWCOMER, staged(0))), []);
+    assert_eq!(asks(&one.hears(LEARNER, staged(0))), []);
     assert_eq!(probe(&mut one, 2), []);
     assert_eq!(probe(&mut one, 2), sends(mark(2, 1), 0));
 }
@@ -121,10 +121,10 @@ fn a_part_is_repeated_only_after_two_successive_probes_were_rejected() {
 /// `SNAPSHOT-6` and `SNAPSHOT-7`.
 #[test]
 fn the_log_after_a_snapshot_is_kept_until_the_driver_gives_up() {
-    let (mut one, _) = sender(Change::Add(ReplicaId(NEWCOMER)));
+    let (mut one, _) = sender(Change::Add(ReplicaId(LEARNER)));
     checkpoint(&mut one, 3);
     assert_eq!(one.replica.log().start(), end(2, 1));
-    let given_up = one.step(Input::Told(Told::Gone(ReplicaId(NEWCOMER))));
+    let given_up = one.step(Input::Told(Told::Gone(ReplicaId(LEARNER))));
     assert_eq!(one.replica.log().start(), end(3, 2));
     assert_eq!(asks(&given_up), sends(mark(3, 2), 0));
 }
@@ -132,19 +132,19 @@ fn the_log_after_a_snapshot_is_kept_until_the_driver_gives_up() {
 /// `MEMBER-5`.
 #[test]
 fn cancelling_an_add_releases_the_log() {
-    let (mut one, _) = sender(Change::Add(ReplicaId(NEWCOMER)));
+    let (mut one, _) = sender(Change::Add(ReplicaId(LEARNER)));
     checkpoint(&mut one, 3);
-    let request = Request::Change(Change::Remove(ReplicaId(NEWCOMER)));
+    let request = Request::Change(Change::Remove(ReplicaId(LEARNER)));
     one.step(Input::Request { id: RequestId(10), request });
     assert_eq!((one.replica.learner(), one.replica.log().start()), (None, end(3, 2)));
-    assert_eq!(one.hears(NEWCOMER, Message::Appended { term: Term(2), matched: LogIndex(4) }), []);
+    assert_eq!(one.hears(LEARNER, Message::Appended { term: Term(2), matched: LogIndex(4) }), []);
     assert_eq!(one.replica.voters(), ReplicaSet::first(3));
 }
 
 /// There is no state to send: only where the log begins.
 #[test]
 fn a_log_replica_gets_the_beginning_of_the_log() {
-    let (_, answered) = sender(Change::AddLog(ReplicaId(NEWCOMER)));
+    let (_, answered) = sender(Change::AddLog(ReplicaId(LEARNER)));
     assert_eq!(asks(&answered), []);
     let part = Message::SnapshotPart {
         term: Term(2),
@@ -267,9 +267,9 @@ fn an_append_may_begin_before_the_log() {
     assert!(!one.replica.is_halted());
 }
 
-/// Found by the model `pull-trimmed`: the objection is older than the checkpoint.
+/// Found by the model `pull-trimmed`: the rejection is older than the checkpoint.
 #[test]
-fn a_late_objection_brings_no_snapshot_to_a_voter_that_holds_what_was_trimmed() {
+fn a_late_rejection_brings_no_snapshot_to_a_voter_that_holds_what_was_trimmed() {
     let mut one = One::leads_with(&trims(), 2, &[1, 1]);
     one.persist();
     one.hears(1, Message::Appended { term: Term(2), matched: LogIndex(3) });

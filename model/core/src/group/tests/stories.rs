@@ -77,7 +77,7 @@ stories! {
     released_entries_come_from_disk
     group_of_one
     a_cut_follower_does_not_depose
-    evidence_expires
+    the_pre_vote_window_expires
     a_deaf_leader_steps_down
     lease_from_the_time_of_sending
     a_read_after_a_pause_is_confirmed
@@ -93,7 +93,7 @@ stories! {
     a_removed_leader_leaves
     a_removed_replica_is_not_heard
     one_of_two_leaves
-    a_newcomer_gets_the_state
+    a_learner_gets_the_state
     a_candidate_pulls
     a_log_replica_joins
 }

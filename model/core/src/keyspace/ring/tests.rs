@@ -1,4 +1,4 @@
-//! The ring against a dumb twin: exhaustively where it is tiny, statistically where it is large.
+//! The ring against a naive reference: exhaustively for tiny rings, statistically for large ones.
 
 use super::*;
 use alloc::vec;

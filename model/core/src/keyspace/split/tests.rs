@@ -70,6 +70,20 @@ fn done(value: Option<u8>) -> Message<u8> {
 }
 
 #[test]
+fn a_split_is_refused_if_the_id_of_a_child_is_taken() {
+    for (parent, other) in [(1, 2), (1, 3), (0, 7)] {
+        let created = [assignment(1, 1000, 1, parent, 0), assignment(1001, 2000, 1, other, 0)];
+        let mut host = host(0, Vec::from(created));
+        let split = Change::Split { partition: PartitionId(parent), at: Token(500) };
+        let effects = change(&mut host, split);
+        assert!(
+            matches!(effects[..], [Effect::Answer { answer: Outcome::Refused, .. }]),
+            "{effects:?}"
+        );
+    }
+}
+
+#[test]
 fn an_answer_waits_for_the_log() {
     let mut host = host(0, Vec::from([assignment(1, 1000, 1, 1, 0)]));
     let effects = put(&mut host, 1, 1, 7, 70);

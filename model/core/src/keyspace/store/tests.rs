@@ -228,7 +228,7 @@ fn a_partition_that_goes_on_takes_members() {
     let request = Request { partition: PARENT, access: Access::Change(Change::Add(ReplicaId(1))) };
     node.step(Input::Request { id: RequestId(8), request });
     assert_eq!(node.answers, [], "not refused");
-    assert!(!node.sent.is_empty(), "the newcomer is sent the log");
+    assert!(!node.sent.is_empty(), "the learner is sent the log");
 }
 
 /// The configuration names those of the first partition, which may have changed before the split.

@@ -1,5 +1,5 @@
-//! Coordinating requests: ask every owner, count different nodes, answer when enough have
-//! answered.
+//! The coordinator of the quorum register: it contacts every owner and answers once R or W distinct
+//! nodes have replied.
 
 use super::{
     Answer, Ask, COUNTER_MAX, Message, Operation, Order, Phase, Placement, Purpose, Quorum, Repair,

@@ -1,4 +1,4 @@
-//! What a register with N copies promises, as executable predicates.
+//! The invariants of the quorum register as executable predicates.
 //!
 //! | predicate | name |
 //! |---|---|

@@ -1,4 +1,4 @@
-//! One register with N copies: writes wait for W copies, reads for R, both chosen per request.
+//! A quorum register with N copies: writes wait for W copies, reads for R, both chosen per request.
 //!
 //! Every node is a *replica*, which keeps a copy, and a *request coordinator*, which asks the
 //! owners of the register and counts who answered. A copy is a value with a *stamp*; stamps are
@@ -35,13 +35,13 @@
 
 mod coordinator;
 pub mod invariant;
+mod message;
 mod replica;
 mod symmetry;
 #[cfg(test)]
 mod tests;
-mod words;
 
-pub use words::{
+pub use message::{
     Answer, Ask, Config, Durable, ForeignEpoch, Message, Order, Placement, Repair, Request, Ring,
     RingEpoch, Stamp, Timer, Told, Version, Write,
 };

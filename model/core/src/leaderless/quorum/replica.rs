@@ -1,4 +1,4 @@
-//! Keeping copies: what a node does for the coordinators of others, and for itself.
+//! The replica side of the quorum register: storing a copy and answering coordinators.
 
 use super::{Ask, COUNTER_MAX, ForeignEpoch, Message, Quorum, RingEpoch, Version, Write};
 use crate::ids::{IoNumber, ReplicaId};

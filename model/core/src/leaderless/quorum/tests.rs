@@ -1,4 +1,4 @@
-//! Stories of a register with N copies: what is said, in which order, and what waits for the disk.
+//! Scenarios of the quorum register: which messages are sent, in which order, and after which writes.
 
 use super::*;
 use crate::ids::LogIndex;

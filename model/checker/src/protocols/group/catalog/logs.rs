@@ -1,4 +1,4 @@
-//! Models of what happens to logs besides growing: membership, snapshots, log replicas.
+//! The models of membership changes, snapshots, log replicas, repair and sessions.
 
 use super::timed::{IN_TURN_CRASH, IN_TURN_ONE_ENTRY};
 use super::{
@@ -120,9 +120,9 @@ pub(super) fn standard() -> Vec<Entry> {
 
 /// More terms, and crashes before a search for traps.
 pub(super) fn longer() -> Vec<Entry> {
-    let joined = "whether a newcomer gets the state and takes part, if its leader does not crash";
-    let repeating = GroupProtocol { heartbeats: true, ..newcomer(1, 1) };
-    let deposed = "a newcomer gets the state while leaders change";
+    let joined = "whether a learner gets the state and takes part, if its leader does not crash";
+    let repeating = GroupProtocol { heartbeats: true, ..with_learner(1, 1) };
+    let deposed = "a learner gets the state while leaders change";
     let leads = "who has pulled from a log that begins later goes on to lead";
     let trimmed =
         GroupProtocol { log_replicas: 0b100, trim: Trim::BelowEveryCheckpoint, ..group(3, 1) };
@@ -132,7 +132,7 @@ pub(super) fn longer() -> Vec<Entry> {
             goal: Some(Goal { name: "PROGRESS-5", reached: has_joined, judged: |_, _| true }),
             ..entry("snapshot-trap", joined, repeating, 1, &[], 404_912)
         },
-        entry("snapshot-terms", deposed, newcomer(2, 1), 0, &NO_CRASH, 1_561_611),
+        entry("snapshot-terms", deposed, with_learner(2, 1), 0, &NO_CRASH, 1_561_611),
         entry("pull-and-lead", leads, trimmed, 0, &NO_CRASH, 34_892),
     ]
 }
@@ -145,7 +145,7 @@ fn after_a_crash(name: &'static str, (terms, commands): (u64, u8), pinned: usize
 }
 
 /// A third replica joins two whose logs are trimmed.
-const fn newcomer(terms: u64, commands: u8) -> GroupProtocol {
+const fn with_learner(terms: u64, commands: u8) -> GroupProtocol {
     GroupProtocol {
         trim: Trim::BelowEveryCheckpoint,
         members: Members { outside: 1, plan: ONE_JOINS, in_order: true, requests: 1 },
@@ -153,7 +153,7 @@ const fn newcomer(terms: u64, commands: u8) -> GroupProtocol {
     }
 }
 
-/// A leader that was asked to take the newcomer in has committed that. There is one term: once the leader
+/// A leader that was asked to take the learner in has committed that. There is one term: once the leader
 /// has crashed nothing is demanded.
 fn has_joined(world: &World<GroupProtocol>, state: &State) -> bool {
     let machines = world.nodes_of(state).into_iter().map(|node| &node.machine);
@@ -162,7 +162,7 @@ fn has_joined(world: &World<GroupProtocol>, state: &State) -> bool {
         || leaders.all(|it| it.voters().size() == 3 && it.members_index() <= it.commit())
 }
 
-/// Snapshots: logs begin later, and a newcomer gets the state.
+/// Snapshots: logs begin later, and a learner gets the state.
 pub(super) fn snapshots() -> Vec<Entry> {
     let entry = |name, question, protocol, crashes, fsync, unreachable, pinned| Entry {
         name,
@@ -177,8 +177,8 @@ pub(super) fn snapshots() -> Vec<Entry> {
     vec![
         entry(
             "snapshot",
-            "a newcomer gets the state, for logs begin later; a crash at each point",
-            newcomer(1, 1),
+            "a learner gets the state, for logs begin later; a crash at each point",
+            with_learner(1, 1),
             1,
             Fsync::Immediate,
             &ONE_TERM_OF_TWO,
@@ -187,7 +187,7 @@ pub(super) fn snapshots() -> Vec<Entry> {
         entry(
             "snapshot-slow",
             "the same on slow disks: the write that names the snapshot takes time",
-            newcomer(1, 1),
+            with_learner(1, 1),
             0,
             OWN_STEP,
             &SLOW_TERM_OF_TWO,

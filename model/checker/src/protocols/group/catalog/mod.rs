@@ -1,7 +1,7 @@
-//! The models by name, their bounds, and how many states each has.
+//! The Raft models by name, with their bounds and state counts.
 //!
-//! A pinned count notices an accidental change of protocol or world: a change that means to alter
-//! it says so, with the new number, in the same commit.
+//! A pinned count detects an accidental change of the protocol or the world. A deliberate change updates
+//! the number in the same commit.
 
 pub mod ladder;
 mod logs;

@@ -1,4 +1,4 @@
-//! The models about time: leases, evidence, transfers.
+//! The models with clocks: leases, pre-vote, check-quorum and leadership transfer.
 
 use super::{
     CALM_ONE_ENTRY, CRASH, Entry, LATE_LEADER, LOST_WRITE, PERSIST, REPLACED, bounds, group,

@@ -1,4 +1,4 @@
-//! What is said, asked and written: the nouns of a register with N copies.
+//! The messages, requests, answers and disk writes of the quorum register.
 
 use crate::ids::{ReplicaId, Tick};
 use alloc::collections::BTreeMap;

@@ -1,5 +1,4 @@
-//! The predicates of [`crate::group::invariant`] tell good from bad: a check that cannot fail
-//! promises nothing.
+//! Each predicate of [`crate::group::invariant`] accepts a good state and rejects a bad one.
 
 use super::world::{World, config, disk};
 use crate::group::invariant::{

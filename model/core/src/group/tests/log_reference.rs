@@ -1,4 +1,4 @@
-//! The log, with its runs of terms and released payloads, against a dumb twin: a vector of
+//! The log, with its runs of terms and released payloads, against a naive reference: a vector of
 //! entries and a number.
 
 use crate::group::{Entry, Log, Membership, Payload};
