@@ -14,7 +14,6 @@ use ringleader_core::ids::LogIndex;
 use ringleader_trace::Trace;
 use stateright::{Checker, Model};
 use std::collections::{BTreeSet, HashSet, VecDeque};
-use std::time::Duration;
 
 /// More states than this take seconds.
 const STATES_MAX: usize = 130_000;
@@ -48,20 +47,11 @@ fn small_models_hold_with_the_pinned_counts() {
     assert!(tried >= 4, "only {tried} models are small");
 }
 
-/// `model check --bounds quick` takes less than a minute of CPU in all, for ever. What one model
-/// costs per state here, with assertions and on a busy machine, stands for all; so the bar of this
-/// test is ten times as high, and the number of states has one of its own.
+/// This bounds the size of the quick tier. `.ci/run` bounds its CPU time, in a release build.
 #[test]
 fn the_quick_tier_stays_quick() {
     let states: usize = models::quick().iter().map(|it| it.pinned()).sum();
     assert!((4_000_000..11_000_000).contains(&states), "{states} states in the quick tier");
-    let one = entry("commands");
-    let report = one.check(None, Options { threads: 1, ..Options::default() }, &mut |_| ());
-    let cpu = report.cpu.unwrap_or(report.elapsed);
-    assert!(cpu > Duration::ZERO, "nothing was measured");
-    let times = u32::try_from(states / one.pinned).expect("a few hundred");
-    let all = cpu * times;
-    assert!(all < Duration::from_mins(10), "{all:?} at the rate of {cpu:?} for {}", one.name);
 }
 
 /// Explores without stateright, comparing whole states instead of fingerprints.

@@ -328,7 +328,7 @@ fn a_file_of_another_search_or_a_damaged_one_is_refused() {
         assert!(error.contains(says), "{error}");
     };
     refused(&good, "another", "is of another search: \"pipelining, 64 bits\"");
-    refused(&[&[good[0] ^ 1], &good[1..]].concat(), "pipelining", "it is no checkpoint");
+    refused(&[&[good[0] ^ 1], &good[1..]].concat(), "pipelining", "it is not a checkpoint");
     refused(&[&good[..8], &[9], &good[9..]].concat(), "pipelining", "version 9");
     for length in (0..good.len()).step_by(good.len() / 97) {
         refused(&good[..length], "pipelining", "damaged");
