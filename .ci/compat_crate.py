@@ -93,7 +93,10 @@ def main() -> None:
     write_program(crate / "examples/public_api.rs", uses)
     write_program(crate / "examples/doc_examples.rs", snippets)
     # With the checkout's profile and lock file, third-party crates are not checked again.
-    profile = inline_table(read_manifest(checkout)["profile"]["dev"])
+    settings = read_manifest(checkout).get("profile", {}).get("dev", {})
+    profile = inline_table(
+        {k: v for k, v in settings.items() if not isinstance(v, dict)}
+    )
     manifest = [
         f"profile.dev = {profile}",
         '[workspace]\n[package]\nname = "compat"\nedition = "2024"',
