@@ -3,10 +3,12 @@
 use crate::list::append;
 use crate::{Clock, Group, Node, on_one_thread};
 use ringleader_core::ids::ReplicaId;
+use ringleader_node::limits::INBOUND_CONNECTIONS_MAX;
 use ringleader_node::{Cluster, Outcome};
 use ringleader_replica::Role;
 use ringleader_wire::cluster::{ClusterId, FeatureLevel, Identity};
 use std::time::Duration;
+use tokio::io::AsyncReadExt;
 use tokio::net::TcpStream;
 use tokio::time::sleep;
 
@@ -102,23 +104,19 @@ fn a_node_with_a_secret_refuses_one_that_knows_no_handshake() {
 fn silent_strangers_do_not_keep_a_peer_out() {
     on_one_thread(Clock::Real, async {
         let mut group = Group::new(TIMEOUT).await;
-        let besieged = start(&mut group, 0, Some(&at(FeatureLevel::SECOND))).await;
+        let node = start(&mut group, 0, Some(&at(FeatureLevel::SECOND))).await;
         let address = group.addresses[&ReplicaId(0)].clone();
-        let siege = async {
-            let mut silent = std::collections::VecDeque::new();
-            loop {
-                silent.push_front(TcpStream::connect(&address).await.unwrap());
-                silent.truncate(200);
-                if silent.len() >= 100 {
-                    sleep(Duration::from_millis(20)).await;
-                }
-            }
-        };
-        let join = async {
-            sleep(3 * TIMEOUT).await;
-            let _peer = start(&mut group, 1, Some(&at(FeatureLevel::SECOND))).await;
-            write(&besieged).await;
-        };
-        tokio::select! { () = siege => {} () = join => {} }
+        let mut silent = Vec::new();
+        for _ in 0..=INBOUND_CONNECTIONS_MAX {
+            silent.push(TcpStream::connect(&address).await.unwrap());
+        }
+        let [oldest, .., newest] = &mut silent[..] else { unreachable!() };
+        tokio::select! {
+            biased;
+            _ = newest.read_u8() => panic!("the newest connection was turned away"),
+            _ = oldest.read_u8() => {}
+        }
+        let _peer = start(&mut group, 1, Some(&at(FeatureLevel::SECOND))).await;
+        write(&node).await;
     });
 }
