@@ -2,9 +2,9 @@
 //!
 //! * `PEER-1` with a secret, both ends prove that they have it before anything else is exchanged.
 //! * `PEER-2` two nodes with different cluster ids never exchange a replica's message.
-//! * `PEER-3` while either node has no id, the acceptor connects to the address at which its own
-//!   configuration lists the dialer, and accepts only if the same process answers there. One wrong address
-//!   therefore cannot join two clusters, even at their first start or during an upgrade.
+//! * `PEER-3` the acceptor connects to the address at which its own configuration lists the dialer, and
+//!   refuses if another process answers there. While either node has no id, it also refuses if none does.
+//!   One wrong address therefore cannot join two clusters, even at their first start.
 //! * `PEER-4` a peer that knows no handshake is accepted only at feature level 1 and without a secret.
 //!
 //! The messages are in [`ringleader_wire::cluster`].
@@ -96,6 +96,10 @@ impl Peers {
         let mut old = None;
         if let Some(cluster) = &self.cluster {
             match timeout(HANDSHAKE_TIMEOUT, self.greet(cluster, to, purpose)).await? {
+                // A repair is not probed, so a peer without an id might be anybody's.
+                Ok((_, report)) if purpose == Purpose::Repair && is_less_known(report, cluster) => {
+                    return Err(HandshakeError::Rejected(to, Rejection::Foreign));
+                }
                 Ok((stream, report)) if cluster.learn(report.identity) => {
                     cluster.note_support(to, report.supported);
                     return Ok(Established { stream, old: None });
@@ -242,12 +246,15 @@ impl Peers {
         if purpose == Purpose::Repair {
             return Ok(());
         }
-        if ours.cluster.is_none() || theirs.identity.cluster.is_none() {
-            match self.probe(cluster, hello.from).await {
-                Ok(listed) if listed.incarnation == hello.incarnation => {}
-                Ok(_) => return Err(Rejection::Foreign),
-                Err(_) => return Err(Rejection::Unverified),
+        match self.probe(cluster, hello.from).await {
+            // Also with equal ids: a cluster that was started from copied directories has the same one.
+            Ok(listed) if listed.incarnation != hello.incarnation => {
+                return Err(Rejection::Foreign);
             }
+            Err(_) if ours.cluster.and(theirs.identity.cluster).is_none() => {
+                return Err(Rejection::Unverified);
+            }
+            Ok(_) | Err(_) => {}
         }
         cluster.note_support(hello.from, theirs.supported);
         // A new store begins at the highest level. It must not pass that level on to a cluster that
@@ -276,11 +283,13 @@ impl Peers {
             if !cluster.is_proven(&[], None) {
                 return Err(rejected(Rejection::Secret));
             }
-            // If the listed peer knows the handshake, this is somebody else, or that peer in a moment
-            // in which it took this node for an old one.
-            let is_level_one = cluster.identity().level == FeatureLevel::FIRST;
-            if is_level_one && self.probe(cluster, hello.from).await.is_ok() {
-                return Err(rejected(Rejection::Unverified));
+            if cluster.identity().level == FeatureLevel::FIRST {
+                match self.probe(cluster, hello.from).await {
+                    // An old node hangs up; its `repair` holds the port and does not answer.
+                    Err(HandshakeError::NoHandshake | HandshakeError::Timeout(_)) => {}
+                    // The dialer is not the listed peer, or took this node for an old one.
+                    Ok(_) | Err(_) => return Err(rejected(Rejection::Unverified)),
+                }
             }
             old = Some(cluster.admit_old(hello.from).ok_or_else(|| rejected(Rejection::Level))?);
         }
@@ -291,6 +300,11 @@ impl Peers {
         let is_right = to == self.id && self.others().any(|peer| peer == from);
         if is_right { Ok(()) } else { Err(Rejection::Misdirected) }
     }
+}
+
+/// Whether this node knows its cluster id and the peer knows none.
+fn is_less_known(peer: Report, cluster: &Cluster) -> bool {
+    peer.identity.cluster.is_none() && cluster.identity().cluster.is_some()
 }
 
 /// What a proof covers. The dialer's has two messages and the acceptor's three, so neither can stand for

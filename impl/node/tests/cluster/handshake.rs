@@ -1,12 +1,15 @@
 //! Nodes that know their cluster, beside nodes of feature level 1, which know no handshake.
 
-use crate::list::append;
+use crate::list::{List, append};
 use crate::{Clock, Group, Node, on_one_thread};
 use ringleader_core::ids::ReplicaId;
+use ringleader_core::quorum::ReplicaSet;
 use ringleader_node::limits::INBOUND_CONNECTIONS_MAX;
+use ringleader_node::repair::{RepairError, fetch_in_cluster};
 use ringleader_node::{Cluster, Outcome};
 use ringleader_replica::Role;
-use ringleader_wire::cluster::{ClusterId, FeatureLevel, Identity};
+use ringleader_wire::cluster::{ClusterId, FeatureLevel, Identity, Rejection};
+use ringleader_wire::frame::{GroupNumber, Hello, Incarnation, Layout};
 use std::time::Duration;
 use tokio::io::AsyncReadExt;
 use tokio::net::TcpStream;
@@ -118,5 +121,42 @@ fn silent_strangers_do_not_keep_a_peer_out() {
         }
         let _peer = start(&mut group, 1, Some(&at(FeatureLevel::SECOND))).await;
         write(&node).await;
+    });
+}
+
+#[test]
+fn a_repair_takes_nothing_from_a_node_without_the_cluster_id() {
+    on_one_thread(Clock::Real, async {
+        let mut group = Group::new(TIMEOUT).await;
+        group.size = 1;
+        let foreign = start(&mut group, 0, Some(&at(FeatureLevel::FIRST))).await;
+        write(&foreign).await;
+        let hello = Hello { from: ReplicaId(2), to: ReplicaId(0), incarnation: Incarnation(1) };
+        let question =
+            (hello, GroupNumber(0), Layout { groups: 1, first_members: ReplicaSet::first(1) });
+        let (ours, peer) = (Cluster::new(raised(), None), (&*group.addresses[&hello.to], None));
+        let fetched = fetch_in_cluster(&ours, peer, question, None::<&mut List>, drop).await;
+        assert!(matches!(fetched, Err(RepairError::Rejected(Rejection::Foreign))), "{fetched:?}");
+    });
+}
+
+#[test]
+fn a_copy_with_the_same_cluster_id_is_refused() {
+    on_one_thread(Clock::Real, async {
+        let (mut original, mut copy) = (Group::new(TIMEOUT).await, Group::new(TIMEOUT).await);
+        let last = ReplicaId(2);
+        copy.addresses.insert(last, original.addresses[&last].clone());
+        let listed = Cluster::new(raised(), None);
+        let _nodes = [
+            start(&mut original, 1, Some(&Cluster::new(raised(), None))).await,
+            start(&mut original, 2, Some(&listed)).await,
+        ];
+        // A handshake that the original's node 2 accepted would be reported here.
+        let (stray, neighbour) = (Cluster::new(raised(), None), Cluster::new(raised(), None));
+        let _copies =
+            [start(&mut copy, 1, Some(&stray)).await, start(&mut copy, 0, Some(&neighbour)).await];
+        until(|| is_supported(&stray, &[0]) && is_supported(&listed, &[1])).await;
+        sleep(3 * TIMEOUT).await;
+        assert!(!is_supported(&stray, &[2]));
     });
 }

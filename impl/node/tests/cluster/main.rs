@@ -160,7 +160,9 @@ impl Group {
         };
         let (wal, recovered) = Wal::open_or_create(&self.disks[&id], options).unwrap();
         let peers = self.addresses.clone();
-        let incarnation = u64::from(id.0) + 100;
+        // A handshake tells two processes with one id apart by this.
+        let port = self.cluster.as_ref().map_or(0, |_| listener.local_addr().unwrap().port());
+        let incarnation = u64::from(id.0) + 100 + (u64::from(port) << 8);
         let (group, tuning) = (self.config(id), self.tuning);
         let evidence = self.evidence.clone();
         let options =

@@ -8,7 +8,7 @@ use crate::auth::credentials::{Credentials, Secret};
 use crate::exit::Failure;
 use hyper::Method;
 use ringleader_core::quorum::ReplicaSet;
-use serde_json::Value;
+use serde_json::{Value, json};
 use std::env;
 use std::path::PathBuf;
 use std::thread;
@@ -115,7 +115,10 @@ impl Change<'_> {
         let path = format!("/ringleader/members?{verb}={}&group={group}", self.id);
         let deadline = Instant::now() + RETRY_FOR;
         loop {
-            let answer = self.ask_leader(&path)?;
+            let answer = match self.ask_leader(&path) {
+                Err(silence @ Failure::NoAnswer(_)) => self.seen_done(group).ok_or(silence),
+                answer => answer,
+            }?;
             if answer["retry"] != true || Instant::now() >= deadline {
                 return Ok(answer);
             }
@@ -125,10 +128,11 @@ impl Change<'_> {
 
     fn ask_leader(&self, path: &str) -> Result<Value, Failure> {
         let Arguments { endpoint: endpoints, trust, .. } = self.arguments;
-        let mut silent = Vec::new();
+        let (mut silent, mut forbidden) = (Vec::new(), None);
         for at in endpoints {
             match endpoint::exchange(at, (Method::POST, path), TIMEOUT, trust, self.signer.as_ref())
             {
+                Ok((403, answer)) => forbidden = answer["reason"].as_str().map(str::to_owned),
                 Ok((_, answer)) if answer["outcome"] != "not leader" => return Ok(answer),
                 Ok((_, answer)) => silent.push(match answer["leader"].as_u64() {
                     Some(leader) => format!("{at} does not lead (node {leader} does)"),
@@ -137,7 +141,28 @@ impl Change<'_> {
                 Err(error) => silent.push(format!("{at}: {error}")),
             }
         }
-        Err(Failure::NoAnswer(format!("no leader answered: {}", silent.join(", "))))
+        // An endpoint on another machine refuses, but that is not why the change is not made.
+        Err(match forbidden.filter(|_| silent.is_empty()) {
+            Some(reason) => Failure::Configuration(reason),
+            None => Failure::NoAnswer(format!("no leader answered: {}", silent.join(", "))),
+        })
+    }
+
+    /// An answer for a group that is led from another machine, if a follower here shows that the change is
+    /// committed.
+    fn seen_done(&self, group: usize) -> Option<Value> {
+        self.arguments.endpoint.iter().find_map(|at| {
+            let status = endpoint::status(at, &self.arguments.trust).ok()?;
+            let status = group.checked_sub(1).map_or(&status, |other| &status["groups"][other]);
+            let leader = status["leader"].as_u64().filter(|_| status["role"] == "follower")?;
+            let is_member = status["members"].as_array()?.contains(&self.id.into());
+            // Only a leader knows its learner.
+            let advice = if self.is_add { "" } else { "; to cancel an add, ask the leader" };
+            let reason = format!("it is so already, as node {leader}'s follower sees it{advice}");
+            (is_member == self.is_add && status["commit"] == status["last"]).then(
+                || json!({"version": 1, "outcome": "done", "reason": reason, "leader": leader}),
+            )
+        })
     }
 
     fn report(&self, mut answer: Value) -> Result<(), Failure> {
@@ -154,13 +179,17 @@ impl Change<'_> {
         if self.arguments.json {
             println!("{answer}");
         } else if answer["outcome"] == "done" {
-            println!("done{}", if is_so_already { ": it is so already" } else { "" });
+            println!(
+                "done{}",
+                answer["reason"].as_str().map(|it| format!(": {it}")).unwrap_or_default()
+            );
         }
         match answer["outcome"].as_str().unwrap_or("unknown") {
             "done" => Ok(()),
             "begun" => Err(Failure::NoAnswer(
                 "begun: the learner is catching up; run this again to wait for it".to_owned(),
             )),
+            "refused" if answer["retry"] == true => Err(Failure::NoAnswer(reason.to_owned())),
             "refused" | "not understood" => Err(Failure::Configuration(reason.to_owned())),
             other => Err(Failure::NoAnswer(format!("the leader answered: {other}"))),
         }

@@ -53,6 +53,8 @@ fn a_change_that_reached_only_some_groups_is_resumed() {
     eventually(|| add(0).or_else(|_| add(1)));
     let said = until_done(&cluster, &members(&cluster, "--add 2"));
     assert!(said.starts_with("done: it is so already\n"), "{said}");
+    // Node 2 leads no group, as if the leaders were on other machines.
+    until_done(&cluster, &format!("members --add 2 --endpoint {}", cluster.endpoint(2)));
     eventually(|| {
         let all = of_groups(&cluster.status(2), "members");
         if all == vec![json!([0, 1, 2]); 3] { Ok(()) } else { Err(format!("{all:?}")) }
