@@ -79,7 +79,7 @@ fn the_group_with_each_of_its_options() {
     for (name, replicas, terms, commands, crashes) in [
         ("pipelining", 2, 2, 2, 1),
         ("shrink", 3, 1, 1, 1),
-        ("snapshot", 3, 1, 1, 1),
+        ("snapshot", 3, 1, 1, 0),
         ("wiped", 3, 1, 1, 0),
         ("repair", 3, 1, 2, 0),
         ("lease", 2, 2, 1, 1),

@@ -56,8 +56,8 @@ impl<N: Copy + Ord> TokenRing<N> {
         Self { last, tokens: BTreeMap::new() }
     }
 
-    /// Gives a position to a node. If two want the same, the lower id has it, whoever came first.
-    /// Returns whether this node has it now.
+    /// Gives a position to a node, and returns whether that node now has it. If two nodes want the
+    /// same position, the lower id wins, in whichever order they come.
     pub fn insert(&mut self, token: Token, node: N) -> bool {
         if token > self.last {
             return false;
@@ -72,7 +72,7 @@ impl<N: Copy + Ord> TokenRing<N> {
         self.tokens.retain(|_, owner| *owner != node);
     }
 
-    /// Who owns a token: the next ring token clockwise. Nobody if the ring is empty.
+    /// The owner of a token: the next ring token clockwise. `None` if the ring is empty.
     #[must_use]
     pub fn owner(&self, token: Token) -> Option<N> {
         self.clockwise(token).next()

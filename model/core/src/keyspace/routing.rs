@@ -25,7 +25,7 @@ pub struct RouterConfig {
     pub id: ReplicaId,
     /// May be as old as the first map there was.
     pub map: PartitionMap,
-    /// Ask again after so long.
+    /// The interval between retries.
     pub retry_interval: Tick,
 }
 
@@ -114,8 +114,8 @@ struct Open<V> {
 pub struct Router<V> {
     config: RouterConfig,
     map: PartitionMap,
-    /// In the order of arrival. Of those on one token only the first is on its way: an owner tells
-    /// repeated writes by their numbers, which must reach it in order.
+    /// In order of arrival. Only the first request for each token is in flight, because an owner
+    /// detects repeated writes by their numbers, which must reach it in order.
     open: Vec<Open<V>>,
 }
 
@@ -175,8 +175,8 @@ impl<V: Clone + Debug + Eq + Ord + Hash> Router<V> {
         self.forward(request.token, effects);
     }
 
-    /// Somebody does not own the key. If they know better than we do, we ask there; if not, the
-    /// owner is on its way to its new home, and we ask again later.
+    /// Handles a refusal. If it carries a newer assignment, the request goes there. Otherwise the
+    /// partition is migrating, and the request is retried later.
     fn on_refused(&mut self, number: u64, known: Option<Assignment>, effects: &mut Effects<Self>) {
         let is_news = known.is_some_and(|it| self.map.learn(it));
         let Some(position) = self.position(number).filter(|_| is_news) else { return };
@@ -195,7 +195,7 @@ impl<V: Clone + Debug + Eq + Ord + Hash> Router<V> {
         }
     }
 
-    /// Sends the first request on a token to whoever is believed to own it.
+    /// Sends the first request for a token to its owner according to the map.
     fn forward(&self, token: Token, effects: &mut Effects<Self>) {
         let Some(open) = self.first_on(token) else { return };
         let Assignment { epoch, home, .. } = self.map.find(token);
@@ -208,7 +208,7 @@ impl<V: Clone + Debug + Eq + Ord + Hash> Router<V> {
         self.open.iter().find(|it| it.request.token == token)
     }
 
-    /// The request with this number, if it is on its way.
+    /// The request with this number, if it is in flight.
     fn position(&self, number: u64) -> Option<usize> {
         let position = self.open.iter().position(|it| it.id.0 == number)?;
         let token = self.open[position].request.token;

@@ -33,7 +33,7 @@ pub struct HostConfig {
     pub id: ReplicaId,
     /// The partitions that were created here.
     pub created: Vec<Assignment>,
-    /// Send a partition that moves again after so long.
+    /// The interval between retransmissions of a migration snapshot.
     pub resend_interval: Tick,
 }
 
@@ -80,7 +80,7 @@ pub struct Partition<V> {
     pub promised: u64,
 }
 
-/// A partition on its way to its new home.
+/// A migration snapshot: a partition in transit to its new host.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[doc(alias = "MigrationSnapshot")]
@@ -196,7 +196,7 @@ impl<V> Default for Durable<V> {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Host<V> {
     config: HostConfig,
-    /// What the disk will hold once every write on its way is durable.
+    /// What the disk will hold once every write in flight is durable.
     state: Durable<V>,
     issued: IoNumber,
     persisted: IoNumber,

@@ -81,7 +81,7 @@ pub enum Access<V> {
     Read(Token),
 }
 
-/// What somebody asks of a partition's replica here.
+/// A request to a partition's replica on this node.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Request<V> {
     /// Which partition.
@@ -95,7 +95,7 @@ pub struct Request<V> {
 pub enum Answer<V> {
     /// What a read found, or a write wrote.
     Value(Option<V>),
-    /// Somebody else takes part now.
+    /// The membership has changed.
     Changed,
     /// The partition has ended: these own its range. Of a split: it did that. Of anything else: it
     /// has had and will have no effect.
@@ -106,7 +106,7 @@ pub enum Answer<V> {
     Group(group::Answer),
 }
 
-/// What one replica of a partition says to another.
+/// A message between the replicas of a partition.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Message<V> {
@@ -253,8 +253,8 @@ impl<V: Clone + Debug + Eq + Ord + Hash> Machine for Store<V> {
             Input::Timer(Timer { partition, timer }) => {
                 self.feed(partition, now, Input::Timer(timer), effects);
             }
-            // Who does not know a partition yet has none of what it began with: it says nothing in
-            // that group until it has applied the split itself.
+            // A node that does not know a partition yet lacks its initial state, so it stays silent
+            // in that group until it has applied the split itself.
             Input::Receive { from, message: Message { partition, message } } => {
                 self.feed(partition, now, Input::Receive { from, message }, effects);
             }
@@ -391,7 +391,7 @@ impl<V: Clone + Debug + Eq + Ord + Hash> Store<V> {
                     replica.answer_reads(effects);
                 }
                 Effect::Ask(Ask::Apply { upto }) => self.apply(partition, upto, now, effects),
-                // Nothing leaves these logs, so that nobody lacks what is in no log.
+                // These logs are never trimmed, so no snapshot is needed.
                 Effect::Ask(
                     Ask::SendRange { .. }
                     | Ask::SendPulled { .. }

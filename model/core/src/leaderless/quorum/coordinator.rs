@@ -106,7 +106,7 @@ impl<V: Clone + Debug + Eq + Ord + Hash> Quorum<V> {
         self.speak(&operation, effects);
     }
 
-    /// Says what an operation has to say to everybody who has not answered it.
+    /// Sends an operation's current message to every node that has not answered it.
     fn speak(&mut self, operation: &Operation<V>, effects: &mut Effects<Self>) {
         let answered = match &operation.phase {
             Phase::Asking { heard, .. } => *heard,
@@ -178,7 +178,7 @@ impl<V: Clone + Debug + Eq + Ord + Hash> Quorum<V> {
         }
     }
 
-    /// A copy says what it holds. The first `r` answers decide; later ones are not waited for.
+    /// Handles a replica's answer. The first `r` answers decide, and later ones are not awaited.
     pub(super) fn on_copy(
         &mut self,
         from: ReplicaId,
@@ -219,7 +219,7 @@ impl<V: Clone + Debug + Eq + Ord + Hash> Quorum<V> {
         }
     }
 
-    /// Enough copies have said what they hold.
+    /// Continues once enough replicas have answered.
     fn heard_enough(&mut self, operation: Operation<V>, effects: &mut Effects<Self>) {
         let Operation { request, purpose, phase, retries, stand_ins } = operation;
         let Phase::Asking { best, heard, at, .. } = phase else { return };
@@ -268,8 +268,8 @@ impl<V: Clone + Debug + Eq + Ord + Hash> Quorum<V> {
         }
     }
 
-    /// Asks again whoever is silent; in a sloppy quorum, also somebody in their stead. Gives up
-    /// what was asked for often enough.
+    /// Retries with the nodes that have not answered and, in a sloppy quorum, with stand-ins. Gives
+    /// up after the last attempt.
     pub(super) fn on_retry(&mut self, effects: &mut Effects<Self>) {
         let sloppy = self.config.placement == Placement::Sloppy;
         let operations = core::mem::take(&mut self.operations);
@@ -329,7 +329,7 @@ impl<V: Clone + Debug + Eq + Ord + Hash> Quorum<V> {
     }
 }
 
-/// Ends a request that nobody can answer any more.
+/// Ends a request that can no longer be answered.
 pub(super) fn give_up<V: Clone + Debug + Eq + Ord + Hash>(
     operation: &Operation<V>,
     effects: &mut Effects<Quorum<V>>,

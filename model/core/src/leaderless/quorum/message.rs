@@ -52,12 +52,11 @@ pub struct Config {
     pub placement: Placement,
     /// What to do with a request of another ring.
     pub foreign_epoch: ForeignEpoch,
-    /// Ask again, and in a sloppy quorum turn to stand-ins, after so long.
+    /// The interval between retries. A sloppy quorum also turns to stand-ins then.
     pub retry_interval: Tick,
     /// Give a request up when the timer fires for it once more than this.
     pub retries_max: u8,
-    /// Counters and numbers are set aside on the disk so many at once: one write per so many
-    /// requests. At least 1.
+    /// How many counters and request numbers one disk write reserves. At least 1.
     pub reserved_at_once: u64,
 }
 
@@ -138,7 +137,7 @@ pub enum Answer<V> {
     Written(Stamp),
     /// The highest version among as many copies as were asked for; nothing if they held nothing.
     Found(Option<Version<V>>),
-    /// There are only so many copies, and at least one must be asked for. Nothing was done.
+    /// The quorum is 0 or exceeds the number of copies. The request has no effect.
     NoSuchQuorum {
         /// How many copies there are.
         copies: u8,

@@ -253,8 +253,8 @@ impl<V: Clone + Debug + Eq + Ord + Hash> Quorum<V> {
         }
     }
 
-    /// The host found a later ring. Requests of the earlier one end: nobody may answer them any
-    /// more.
+    /// The host has found a later ring. Requests of the earlier one end, since no replica may
+    /// answer them any more.
     fn on_ring(&mut self, ring: Ring, effects: &mut Effects<Self>) {
         if ring.epoch <= self.ring.epoch {
             return;
@@ -279,7 +279,7 @@ impl<V: Clone + Debug + Eq + Ord + Hash> Quorum<V> {
         if self.issued > self.persisted { self.issued } else { IoNumber::NONE }
     }
 
-    /// Says something to a node, which may be this one.
+    /// Sends a message to a node, which may be this one.
     fn say(
         &mut self,
         to: ReplicaId,
