@@ -1,6 +1,7 @@
 """A three-node `ringleader dev` cluster, and a thread that kills one node after the other."""
 
 import json
+import os
 import random
 import re
 import signal
@@ -32,12 +33,13 @@ def three_free_ports():
 class Cluster:
     """Processes and endpoints. Nodes that died are started again by the line that `dev` prints."""
 
-    def __init__(self, server, directory, *arguments):
+    def __init__(self, server, directory, *arguments, environment=None):
         self.server = server
         self.directory = directory
         self.port = three_free_ports()
         command = [server, "dev", "--port", str(self.port), "--data", str(directory), *arguments]
-        self.dev = subprocess.Popen(command, stdout=subprocess.PIPE, text=True)
+        self.environment = {**os.environ, **(environment or {})}
+        self.dev = subprocess.Popen(command, stdout=subprocess.PIPE, text=True, env=self.environment)
         self.processes = {}
         self.again = {}
         for line in self.dev.stdout:
@@ -99,6 +101,7 @@ class Cluster:
             stdout=subprocess.PIPE,
             stderr=subprocess.DEVNULL,
             text=True,
+            env=self.environment,
         )
         self.again[node] = process
         if "ready" not in process.stdout.readline():

@@ -8,6 +8,7 @@ import boto3
 import pytest
 from botocore.config import Config
 from cluster import Cluster, Killer
+from wire import Wire
 
 ROUNDS = 6
 
@@ -17,10 +18,15 @@ RETRIES = Config(
 )
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
+TARGET = pathlib.Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target"))
+
+# No client may look for credentials outside this machine.
+os.environ["AWS_EC2_METADATA_DISABLED"] = "true"
 
 
 def pytest_addoption(parser):
     parser.addoption("--kill-every", type=float, help="kill a node every so many seconds")
+    parser.addoption("--thorough", action="store_true", help="let Terraform change tables, too")
 
 
 def pytest_configure(config):
@@ -38,6 +44,15 @@ def pytest_collection_modifyitems(config, items):
             item.add_marker(skip)
 
 
+def installed(name):
+    """A directory that .ci/install-sdks makes. Without it the test is skipped, or fails in CI."""
+    directory = TARGET / name
+    if not directory.exists():
+        stop = pytest.fail if os.environ.get("RINGLEADER_SDK_REQUIRED") else pytest.skip
+        stop(f"{directory} is missing: run .ci/install-sdks")
+    return directory
+
+
 @pytest.fixture(scope="session")
 def server():
     target = os.environ.get("CARGO_TARGET_DIR", ROOT / "target")
@@ -46,7 +61,8 @@ def server():
 
 def pytest_generate_tests(metafunc):
     """While nodes are killed, every test runs often enough to meet some of it."""
-    if metafunc.config.getoption("--kill-every") is not None:
+    is_skipped = metafunc.definition.get_closest_marker("calm") is not None
+    if metafunc.config.getoption("--kill-every") is not None and not is_skipped:
         metafunc.fixturenames.append("round")
         metafunc.parametrize("round", range(ROUNDS))
 
@@ -95,6 +111,12 @@ def db(clients):
     return clients[next(TURNS) % len(clients)]
 
 
+@pytest.fixture
+def wire(db):
+    """Raw requests to the node of `db`."""
+    return Wire(db.meta.endpoint_url)
+
+
 NAMES = itertools.count(1)
 
 
@@ -119,11 +141,7 @@ def make(db):
             ],
             **options,
         }
-        try:
-            db.create_table(**definition)
-        except db.exceptions.ResourceInUseException:
-            # A repeated call whose first attempt was not answered.
-            pass
+        db.create_table(**definition)
         db.get_waiter("table_exists").wait(TableName=name, WaiterConfig={"Delay": 1})
         return name
 

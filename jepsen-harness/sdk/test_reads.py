@@ -122,11 +122,11 @@ def test_a_page_is_a_megabyte(db, make):
         ConsistentRead=True,
         ReturnConsumedCapacity="TOTAL",
     )
-    assert numbers(page) == list(range(10, 19))
-    assert page["LastEvaluatedKey"]["n"] == {"N": "18"}
-    assert page["ConsumedCapacity"]["CapacityUnits"] == 288.0
+    assert numbers(page) == list(range(10, 18))
+    assert page["LastEvaluatedKey"]["n"] == {"N": "17"}
+    assert page["ConsumedCapacity"]["CapacityUnits"] == 256.0
     whole = db.scan(TableName=table, ConsistentRead=True)
-    assert len(whole["Items"]) == 9
+    assert len(whole["Items"]) == 8
 
 
 INDEXED = {

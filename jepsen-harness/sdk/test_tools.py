@@ -6,7 +6,7 @@ import shutil
 import subprocess
 
 import pytest
-from conftest import ROOT
+from conftest import ROOT, installed
 from test_reads import eventually
 
 
@@ -64,7 +64,7 @@ def test_pynamodb(cluster, monkeypatch):
     Order.delete_table()
 
 
-def test_what_an_infrastructure_tool_asks(db, make, fails):
+def test_what_an_infrastructure_tool_asks(db, make):
     """A table is made with everything, then read back call by call, twice with the same result."""
     table = make("id", Tags=[{"Key": "stage", "Value": "test"}], DeletionProtectionEnabled=False)
 
@@ -80,8 +80,7 @@ def test_what_an_infrastructure_tool_asks(db, make, fails):
     assert first == state()
     assert first[0]["DeletionProtectionEnabled"] is False
     assert first[1] == {"TimeToLiveStatus": "DISABLED"}
-    # It takes this answer for "there are no backups here".
-    fails("UnknownOperationException", db.describe_continuous_backups, TableName=table)
+    assert "ContinuousBackupsDescription" in db.describe_continuous_backups(TableName=table)
 
 
 @pytest.mark.calm
@@ -98,15 +97,11 @@ def test_rust(cluster):
 
 
 @pytest.mark.calm
-@pytest.mark.skipif(shutil.which("npm") is None, reason="npm is not installed")
-def test_javascript(cluster):
-    target = pathlib.Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target"))
-    directory = target / "sdk-javascript"
-    directory.mkdir(parents=True, exist_ok=True)
-    if not (directory / "node_modules" / "@aws-sdk").exists():
-        install = ["npm", "install", "--silent", "--no-fund", "--no-audit", "@aws-sdk/client-dynamodb@3"]
-        subprocess.run(install, cwd=directory, check=True)
-    shutil.copy(pathlib.Path(__file__).parent / "smoke.mjs", directory)
-    command = ["node", "smoke.mjs", cluster.endpoint(0)]
-    done = subprocess.run(command, cwd=directory, capture_output=True, text=True)
+@pytest.mark.parametrize("node", range(3))
+@pytest.mark.parametrize("script", ["smoke.mjs", "electrodb.mjs", "dynamoose.mjs"])
+def test_javascript(cluster, script, node):
+    directory = installed("sdk-javascript")
+    shutil.copy(pathlib.Path(__file__).parent / "javascript" / script, directory)
+    command = ["node", script, cluster.endpoint(node)]
+    done = subprocess.run(command, cwd=directory, capture_output=True, text=True, timeout=120)
     assert done.stdout == "ok\n", done.stdout + done.stderr

@@ -3,6 +3,7 @@
 import uuid
 
 import pytest
+from wire import index, item, values
 
 
 @pytest.mark.calm
@@ -106,3 +107,52 @@ def test_a_large_transaction(db, make):
     gets = [{"Get": {"TableName": table, "Key": {"id": {"S": str(n)}}}} for n in range(100)]
     found = db.transact_get_items(TransactItems=gets)["Responses"]
     assert all(one["Item"]["text"] == text for one in found)
+
+
+@pytest.mark.calm
+def test_which_faults_cancel_and_which_refuse(wire, make):
+    table = make("id", attributes={"a": "S"}, GlobalSecondaryIndexes=[index("by_a", "a")])
+
+    def put(**attributes):
+        return {"Put": {"TableName": table, "Item": item(**attributes)}}
+
+    def refusal(*parts):
+        return wire.refusal("TransactWriteItems", {"TransactItems": parts})
+
+    for parts, codes in [
+        ([put(id=1), put(id=2)], ["ValidationError", "None"]),
+        ([put(id="1"), put(id="2", a=1)], ["None", "ValidationError"]),
+    ]:
+        reasons = refusal(*parts).body["CancellationReasons"]
+        assert [reason["Code"] for reason in reasons] == codes
+        assert {"Code": "None"} in reasons
+    empty = {"TableName": table, "Key": item(id="1"), "UpdateExpression": "SET a = :a", **values(a="")}
+    for parts in [[put(id=1), put(id="")], [put(id="1", a="")], [{"Update": empty}]]:
+        found = refusal(*parts)
+        assert (found.code, "empty string" in found.message) == ("ValidationException", True)
+    assert "size cannot exceed" in refusal(*(put(id=str(n), v="x" * 400_000) for n in range(11))).message
+
+
+@pytest.mark.calm
+def test_capacity_and_shape_of_answers(wire, make):
+    table = make("id", attributes={"a": "S"}, GlobalSecondaryIndexes=[index("by_a", "a")])
+    put = {"Put": {"TableName": table, "Item": item(id="1", a="x")}}
+    [consumed] = wire.TransactWriteItems(TransactItems=[put], ReturnConsumedCapacity="INDEXES")["ConsumedCapacity"]
+    parts = [consumed, consumed["Table"], consumed["GlobalSecondaryIndexes"]["by_a"]]
+    assert [part["WriteCapacityUnits"] for part in parts] == [3, 2, 1]
+    get = {"Get": {"TableName": table, "Key": item(id="1"), "ProjectionExpression": "absent"}}
+    assert wire.TransactGetItems(TransactItems=[get])["Responses"] == [{}]
+
+
+@pytest.mark.calm
+def test_a_cancellation_with_more_old_items_than_an_answer_holds(wire, make):
+    table = make("id")
+    checks = []
+    for number in range(20):
+        wire.PutItem(TableName=table, Item=item(id=str(number), v="x" * 400_000))
+        check = {"TableName": table, "Key": item(id=str(number)), "ConditionExpression": "attribute_not_exists(id)"}
+        checks.append({"ConditionCheck": {**check, "ReturnValuesOnConditionCheckFailure": "ALL_OLD"}})
+    reasons = wire.refusal("TransactWriteItems", {"TransactItems": checks}).body["CancellationReasons"]
+    assert [reason["Code"] for reason in reasons] == ["ConditionalCheckFailed"] * 20
+    assert ["Item" in reason for reason in reasons] == [True] * 15 + [False] * 5
+    wire.DeleteTable(TableName=table)

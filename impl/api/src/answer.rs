@@ -6,8 +6,8 @@ mod table;
 use crate::value::{push_attributes, push_item, push_list, push_stored, push_text};
 use account::{push_collections, push_consumed, push_consumed_list};
 use ringleader_item::{
-    BatchedWrite, Called, Consumed, ItemCollection, KeysAndAttributes, PackedItem, Page, TableName,
-    TableReport, UpdateTimeToLive,
+    BatchedWrite, Called, Consumed, ItemCollection, KeysAndAttributes, PackedItem, Page,
+    TableDetails, TableName, TableReport, UpdateTimeToLive,
 };
 use std::collections::BTreeMap;
 
@@ -137,11 +137,11 @@ pub enum Answer {
         /// What it cost, a table each, if asked for.
         consumed: Vec<Consumed>,
     },
-    /// The table has the labels.
+    /// The table has the tags.
     TagResource,
-    /// The table no longer has the labels.
+    /// The table no longer has the tags.
     UntagResource,
-    /// The table's labels.
+    /// The table's tags.
     ListTagsOfResource(BTreeMap<String, String>),
     /// The attribute by which items expire, if they do.
     DescribeTimeToLive(Option<String>),
@@ -160,9 +160,9 @@ impl Answer {
         let mut out = String::new();
         match self {
             Self::CreateTable(table) | Self::UpdateTable(table) | Self::DeleteTable(table) => {
-                table::push_table(&mut out, "TableDescription", table, place);
+                return encode_changed_table(&table.clone().into(), place, 0);
             }
-            Self::DescribeTable(table) => table::push_table(&mut out, "Table", table, place),
+            Self::DescribeTable(table) => return encode_table(&table.clone().into(), place, 0),
             Self::ListTables { names, last } => table::push_names(&mut out, names, last.as_ref()),
             Self::PutItem(written) | Self::UpdateItem(written) | Self::DeleteItem(written) => {
                 push_written(&mut out, written);
@@ -212,6 +212,18 @@ impl Answer {
         }
         out.into_bytes()
     }
+}
+
+/// The body of the answer to `DescribeTable` at a time, in milliseconds since 1970.
+#[must_use]
+pub fn encode_table(table: &TableDetails, place: &Place, now_unix_ms: u64) -> Vec<u8> {
+    table::encode("Table", table, place, now_unix_ms)
+}
+
+/// The body of the answer to `CreateTable`, `UpdateTable` or `DeleteTable`.
+#[must_use]
+pub fn encode_changed_table(table: &TableDetails, place: &Place, now_unix_ms: u64) -> Vec<u8> {
+    table::encode("TableDescription", table, place, now_unix_ms)
 }
 
 /// The body of the answer to a `GetItem` that wants the whole item and nothing else, from the item's
@@ -336,14 +348,14 @@ fn push_batched_write(out: &mut String, write: &BatchedWrite) {
 }
 
 /// The members of an object that is being written.
-struct Members<'o> {
+pub(crate) struct Members<'o> {
     out: &'o mut String,
     first: bool,
 }
 
 impl Members<'_> {
     /// Begins the next member; the caller writes its value.
-    fn next(&mut self, name: &str) -> &mut String {
+    pub(crate) fn next(&mut self, name: &str) -> &mut String {
         if !self.first {
             self.out.push(',');
         }
@@ -353,7 +365,7 @@ impl Members<'_> {
         self.out
     }
 
-    fn text(&mut self, name: &str, value: &str) {
+    pub(crate) fn text(&mut self, name: &str, value: &str) {
         push_text(self.next(name), value);
     }
 
@@ -361,13 +373,13 @@ impl Members<'_> {
         self.next(name).push_str(&value.to_string());
     }
 
-    fn consumed(&mut self, consumed: Option<&Consumed>) {
+    pub(crate) fn consumed(&mut self, consumed: Option<&Consumed>) {
         if let Some(consumed) = consumed {
             push_consumed(self.next("ConsumedCapacity"), consumed);
         }
     }
 
-    fn consumed_list(&mut self, consumed: &[Consumed]) {
+    pub(crate) fn consumed_list(&mut self, consumed: &[Consumed]) {
         if !consumed.is_empty() {
             push_consumed_list(self.next("ConsumedCapacity"), consumed);
         }
@@ -380,7 +392,7 @@ impl Members<'_> {
     }
 }
 
-fn push_object(out: &mut String, write: impl FnOnce(&mut Members<'_>)) {
+pub(crate) fn push_object(out: &mut String, write: impl FnOnce(&mut Members<'_>)) {
     out.push('{');
     write(&mut Members { out: &mut *out, first: true });
     out.push('}');

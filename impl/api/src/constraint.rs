@@ -8,7 +8,8 @@
 
 use crate::ApiError;
 use crate::json::Json;
-use crate::shape::{Member, Shape};
+use crate::shape::{self, Member, Shape};
+use ringleader_item::limits::BATCH_GET_MAX;
 use std::fmt::{self, Write as _};
 
 /// The service reports so many violations and no more.
@@ -47,18 +48,25 @@ impl fmt::Display for At<'_> {
 #[derive(Debug, Default)]
 pub(crate) struct Violations {
     found: Vec<String>,
+    /// An error that is answered alone, whatever else is violated.
+    first: Option<ApiError>,
 }
 
 impl Violations {
-    /// The violations in the members of a structure.
-    pub(crate) fn of(members: &[Member], json: &Json<'_>) -> Self {
-        let mut violations = Self::default();
-        violations.structure(members, json, &At::Root);
+    /// The violations in the input of an operation.
+    pub(crate) fn of(operation: &str, json: &Json<'_>) -> Self {
+        let mut violations = Self { first: checked_first(operation, json), ..Self::default() };
+        if violations.first.is_none() {
+            violations.structure(shape::input(operation), json, &At::Root);
+        }
         violations
     }
 
     /// All violations as one error.
     pub(crate) fn check(&mut self) -> Result<(), ApiError> {
+        if let Some(error) = self.first.take() {
+            return Err(error);
+        }
         let found = std::mem::take(&mut self.found);
         if found.is_empty() {
             return Ok(());
@@ -137,6 +145,58 @@ impl Violations {
             _ => {}
         }
     }
+}
+
+/// What the service checks before the constraints of its model, or reports in other words than theirs.
+fn checked_first(operation: &str, json: &Json<'_>) -> Option<ApiError> {
+    let violated = |at: &str, rule: String| {
+        Some(ApiError::validation(format!(
+            "1 validation error detected: Value at '{at}' failed to satisfy constraint: {rule}"
+        )))
+    };
+    let is_named = shape::input(operation).iter().any(|it| it.name == "TableName" && it.required);
+    match json.member("TableName") {
+        Some(Json::Text(name)) if is_named && !name.starts_with("arn:") => {
+            if let Some(error) = table_name_error(name) {
+                return Some(error);
+            }
+        }
+        None if is_named && operation.ends_with("Table") => {
+            return Some(ApiError::validation(
+                "The parameter 'TableName' is required but was not present in the request",
+            ));
+        }
+        _ => {}
+    }
+    match (operation, json.member("RequestItems"), json.member("Limit")) {
+        ("BatchGetItem" | "BatchWriteItem", Some(Json::Object(tables)), _) if tables.is_empty() => {
+            let message = format!("The requestItems parameter is required for {operation}");
+            Some(ApiError::validation(message))
+        }
+        ("BatchGetItem", Some(Json::Object(tables)), _) => {
+            let has_too_many = |wanted: &Json<'_>| matches!(wanted.member("Keys"), Some(Json::List(keys)) if keys.len() > BATCH_GET_MAX);
+            let (name, _) = tables.iter().find(|(_, wanted)| has_too_many(wanted))?;
+            let at = format!("RequestItems.{name:.SHOWN_MAX$}.member.Keys");
+            violated(&at, at_most("length", BATCH_GET_MAX))
+        }
+        ("Query", _, Some(Json::Integer(..1))) => violated("Limit", at_least("value", 1)),
+        _ => None,
+    }
+}
+
+/// What is wrong with a text as a table's name.
+pub(crate) fn table_name_error(name: &str) -> Option<ApiError> {
+    // The model's bounds leave room for a resource name, and are checked before those of a name.
+    let mut broken = broken_text_rules(&shape::TABLE, name);
+    if broken.is_empty() {
+        broken = broken_text_rules(&shape::NAME, name);
+    }
+    let mut violations = Violations::default();
+    for rule in broken {
+        let at = At::Member(&At::Root, "TableName");
+        violations.report(&shown(&Json::Text(name.into())), &at, &rule);
+    }
+    violations.check().err()
 }
 
 fn is_scalar(shape: &Shape) -> bool {

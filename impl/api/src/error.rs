@@ -4,7 +4,9 @@
 use crate::Place;
 use crate::value::{push_item, push_list, push_text};
 use ringleader_item::allowance::Exceeded;
-use ringleader_item::{CancellationReason, PackedItem, Refusal, TableChangeError, TableName};
+use ringleader_item::{
+    CancellationReason, PackedItem, Refusal, Rejection, TableChangeError, TableName, UpdateError,
+};
 use std::fmt;
 
 /// A request that ends in an error.
@@ -22,9 +24,21 @@ enum Detail {
     /// The stored item, for a failed condition that asked for it.
     Item(PackedItem),
     /// Why a transaction was cancelled, for each of its parts.
-    Reasons(Vec<CancellationReason>),
+    Reasons(Vec<Reason>),
+    /// The document has a type only, as on AWS. The words are for logs.
+    Bare,
+    /// The error is answered only if this table exists.
+    IfExists(TableName),
     /// The table that does not exist. Some operations name it, in words of their own.
     NoTable(TableName),
+}
+
+/// What one part of a transaction or one statement of a batch failed with.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Reason {
+    pub(crate) code: &'static str,
+    pub(crate) message: Option<String>,
+    pub(crate) item: Option<PackedItem>,
 }
 
 /// The types of error answers.
@@ -75,6 +89,20 @@ pub enum ErrorKind {
     InternalServer,
     /// The request certainly had no effect; it may be sent again.
     ServiceUnavailable,
+    /// An `INSERT` statement names an item that exists.
+    DuplicateItem,
+    /// There is no such table, as the backup operations say it.
+    TableNotFound,
+    /// The resource has no policy.
+    PolicyNotFound,
+    /// There is no such backup.
+    BackupNotFound,
+    /// There is no such export.
+    ExportNotFound,
+    /// There is no such import.
+    ImportNotFound,
+    /// There is no such global table.
+    GlobalTableNotFound,
 }
 
 impl ErrorKind {
@@ -120,6 +148,15 @@ impl ErrorKind {
             Self::RequestTooLarge => "com.amazon.coral.service#RequestEntityTooLargeException",
             Self::InternalServer => "com.amazonaws.dynamodb.v20120810#InternalServerError",
             Self::ServiceUnavailable => "com.amazon.coral.service#ServiceUnavailableException",
+            Self::DuplicateItem => "com.amazonaws.dynamodb.v20120810#DuplicateItemException",
+            Self::TableNotFound => "com.amazonaws.dynamodb.v20120810#TableNotFoundException",
+            Self::PolicyNotFound => "com.amazonaws.dynamodb.v20120810#PolicyNotFoundException",
+            Self::BackupNotFound => "com.amazonaws.dynamodb.v20120810#BackupNotFoundException",
+            Self::ExportNotFound => "com.amazonaws.dynamodb.v20120810#ExportNotFoundException",
+            Self::ImportNotFound => "com.amazonaws.dynamodb.v20120810#ImportNotFoundException",
+            Self::GlobalTableNotFound => {
+                "com.amazonaws.dynamodb.v20120810#GlobalTableNotFoundException"
+            }
         }
     }
 
@@ -148,7 +185,14 @@ impl ErrorKind {
             | Self::IncompleteSignature
             | Self::UnrecognizedClient
             | Self::InvalidSignature
-            | Self::AccessDenied => 400,
+            | Self::AccessDenied
+            | Self::DuplicateItem
+            | Self::TableNotFound
+            | Self::PolicyNotFound
+            | Self::BackupNotFound
+            | Self::ExportNotFound
+            | Self::ImportNotFound
+            | Self::GlobalTableNotFound => 400,
         }
     }
 }
@@ -171,6 +215,87 @@ impl ApiError {
     /// A parameter that exists in the API and not here: refused, never ignored.
     pub(crate) fn unsupported(parameter: &str) -> Self {
         Self::validation(format!("The parameter {parameter} is not supported yet"))
+    }
+
+    /// A request whose parameters do not fit together.
+    pub(crate) fn invalid(message: impl fmt::Display) -> Self {
+        Self::validation(format!("One or more parameter values were invalid: {message}"))
+    }
+
+    /// The same error with a document that has only a type.
+    pub(crate) fn bare(self) -> Self {
+        Self { detail: Detail::Bare, ..self }
+    }
+
+    /// The same error, to be answered only after the table has been found.
+    pub(crate) fn if_exists(self, table: &TableName) -> Self {
+        Self { detail: Detail::IfExists(table.clone()), ..self }
+    }
+
+    /// The table that must be looked up before this error is answered.
+    pub(crate) fn awaited_table(&self) -> Option<&TableName> {
+        if let Detail::IfExists(table) = &self.detail { Some(table) } else { None }
+    }
+
+    /// A validation error in the form of a constraint violation, unless it has that already.
+    pub(crate) fn counted(mut self) -> Self {
+        let is_counted = self.message.starts_with(|first: char| first.is_ascii_digit());
+        if self.kind == ErrorKind::Validation && !is_counted && self != Self::item_too_large() {
+            self.message.insert_str(0, "1 validation error detected: ");
+        }
+        self
+    }
+
+    /// The same error with words in front.
+    pub(crate) fn prefixed(self, prefix: &str) -> Self {
+        Self { message: shortened(format!("{prefix}{}", self.message)), ..self }
+    }
+
+    /// The error of an update that was given as `AttributeUpdates`.
+    #[must_use]
+    pub fn of_legacy_update(self) -> Self {
+        if self == Refusal::Update(UpdateError::Type).into() {
+            return Self::validation("Type mismatch for attribute to update");
+        }
+        self
+    }
+
+    /// The error of `INSERT` statements, for which a failed condition means that the item exists.
+    /// `is_insert` tells them by their position in the transaction, or by 0 for a single statement.
+    pub(crate) fn of_inserts(self, is_insert: impl Fn(usize) -> bool) -> Self {
+        const DUPLICATE: &str = "Duplicate primary key exists in table";
+        if self.kind == ErrorKind::ConditionalCheckFailed && is_insert(0) {
+            return Self::new(ErrorKind::DuplicateItem, DUPLICATE);
+        }
+        let Detail::Reasons(mut reasons) = self.detail else { return self };
+        for (at, reason) in reasons.iter_mut().enumerate() {
+            if reason.code == "ConditionalCheckFailed" && is_insert(at) {
+                *reason =
+                    Reason { code: "DuplicateItem", message: Some(DUPLICATE.into()), item: None };
+            }
+        }
+        Self::cancelled(reasons)
+    }
+
+    /// The error as that of one statement of a batch.
+    pub(crate) fn into_reason(self) -> Reason {
+        const CODES: [(ErrorKind, &str); 8] = [
+            (ErrorKind::Validation, "ValidationError"),
+            (ErrorKind::ConditionalCheckFailed, "ConditionalCheckFailed"),
+            (ErrorKind::DuplicateItem, "DuplicateItem"),
+            (ErrorKind::ResourceNotFound, "ResourceNotFound"),
+            (ErrorKind::ItemCollectionSizeLimitExceeded, "ItemCollectionSizeLimitExceeded"),
+            (ErrorKind::ProvisionedThroughputExceeded, "ProvisionedThroughputExceeded"),
+            (ErrorKind::TransactionConflict, "TransactionConflict"),
+            // The one code that says: it had no effect, send it again.
+            (ErrorKind::ServiceUnavailable, "ThrottlingError"),
+        ];
+        let code = CODES.iter().find(|(kind, _)| *kind == self.kind);
+        Reason {
+            code: code.map_or("InternalServerError", |(_, code)| code),
+            message: Some(self.message),
+            item: if let Detail::Item(item) = self.detail { Some(item) } else { None },
+        }
     }
 
     /// An item that is larger than any may be.
@@ -228,11 +353,27 @@ impl ApiError {
         &self.message
     }
 
+    /// About how many bytes its document has.
+    #[must_use]
+    pub fn size(&self) -> usize {
+        let size = |item: &PackedItem| item.as_bytes().len();
+        let items = match &self.detail {
+            Detail::Item(item) => size(item),
+            Detail::Reasons(reasons) => reasons.iter().flat_map(|it| &it.item).map(size).sum(),
+            Detail::Nothing | Detail::Bare | Detail::IfExists(_) | Detail::NoTable(_) => 0,
+        };
+        self.message.len() + items
+    }
+
     /// The error document.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         let mut out = String::from(r#"{"__type":"#);
         push_text(&mut out, self.kind.type_name());
+        if self.detail == Detail::Bare {
+            out.push('}');
+            return out.into_bytes();
+        }
         if let Detail::Reasons(reasons) = &self.detail {
             out.push_str(r#","CancellationReasons":"#);
             push_list(&mut out, reasons, push_reason);
@@ -254,21 +395,34 @@ impl ApiError {
 const CONDITION_FAILED: &str = "The conditional request failed";
 const NO_RESOURCE: &str = "Requested resource not found";
 
-fn push_reason(out: &mut String, reason: &CancellationReason) {
+impl From<CancellationReason> for Reason {
+    fn from(reason: CancellationReason) -> Self {
+        let code = reason.code();
+        let (message, item) = match reason {
+            CancellationReason::None => (None, None),
+            CancellationReason::ConditionalCheckFailed { item } => {
+                (Some(CONDITION_FAILED.into()), item)
+            }
+            CancellationReason::ItemCollectionSizeLimitExceeded => {
+                (Some("Collection size exceeded.".into()), None)
+            }
+            CancellationReason::TransactionConflict => {
+                (Some("Transaction is ongoing for the item.".into()), None)
+            }
+            CancellationReason::ValidationError(message) => (Some(message), None),
+        };
+        Self { code, message, item }
+    }
+}
+
+pub(crate) fn push_reason(out: &mut String, reason: &Reason) {
     out.push_str(r#"{"Code":"#);
-    push_text(out, reason.code());
-    let message = match reason {
-        CancellationReason::None => None,
-        CancellationReason::ConditionalCheckFailed { .. } => Some(CONDITION_FAILED),
-        CancellationReason::ItemCollectionSizeLimitExceeded => Some("Collection size exceeded."),
-        CancellationReason::TransactionConflict => Some("Transaction is ongoing for the item."),
-        CancellationReason::ValidationError(message) => Some(message.as_str()),
-    };
-    if let Some(message) = message {
+    push_text(out, reason.code);
+    if let Some(message) = &reason.message {
         out.push_str(r#","Message":"#);
         push_text(out, message);
     }
-    if let CancellationReason::ConditionalCheckFailed { item: Some(item) } = reason {
+    if let Some(item) = &reason.item {
         out.push_str(r#","Item":"#);
         push_item(out, item);
     }
@@ -330,7 +484,9 @@ impl From<Refusal> for ApiError {
                 "Resource cannot be deleted as it is currently protected against deletion. Disable \
                  deletion protection first.",
             ),
-            Refusal::TransactionCancelled(reasons) => Self::cancelled(reasons),
+            Refusal::TransactionCancelled(reasons) => {
+                Self::cancelled(reasons.into_iter().map(Reason::from).collect())
+            }
             Refusal::TransactionInProgress => Self::new(
                 ErrorKind::TransactionInProgress,
                 "The transaction with the given request token is already in progress.",
@@ -350,21 +506,34 @@ impl From<Refusal> for ApiError {
                 "Transaction request cannot include multiple operations on one item",
             ),
             Refusal::TransactionTooLarge => {
-                Self::validation("Transaction size has exceeded the maximum allowed size")
+                Self::validation("Transaction payload size cannot exceed 4MB")
             }
         }
     }
 }
 
 impl ApiError {
-    fn cancelled(reasons: Vec<CancellationReason>) -> Self {
-        let codes: Vec<_> = reasons.iter().map(CancellationReason::code).collect();
+    fn cancelled(reasons: Vec<Reason>) -> Self {
+        let codes: Vec<_> = reasons.iter().map(|reason| reason.code).collect();
         let message = format!(
             "Transaction cancelled, please refer cancellation reasons for specific reasons [{}]",
             codes.join(", ")
         );
         let detail = Detail::Reasons(reasons);
         Self { detail, ..Self::new(ErrorKind::TransactionCanceled, message) }
+    }
+}
+
+impl From<Rejection> for ApiError {
+    fn from(rejection: Rejection) -> Self {
+        match rejection {
+            Rejection::Refused(refusal) => refusal.into(),
+            Rejection::IndexBacklog => Self::new(
+                ErrorKind::ProvisionedThroughputExceeded,
+                "Too many updates of global secondary indexes are pending. Try again shortly.",
+            ),
+            Rejection::Invalid(_) | _ => Self::validation(rejection.to_string()),
+        }
     }
 }
 

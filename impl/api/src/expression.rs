@@ -6,6 +6,7 @@ pub(crate) mod key_condition;
 pub(crate) mod placeholders;
 pub(crate) mod projection;
 mod reserved;
+mod term;
 mod token;
 pub(crate) mod update;
 mod wording;

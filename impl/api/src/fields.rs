@@ -4,12 +4,11 @@
 use crate::ApiError;
 use crate::constraint::Violations;
 use crate::json::Json;
-use crate::shape;
 use ringleader_item::allowance::{self, ELEMENT_SIZE};
 use std::borrow::Cow;
 use std::fmt::Display;
 
-/// Bytes of allowance for what is made of one element of a parameter, such as a part of a transaction,
+/// Bytes of the memory budget for what is made of one element of a parameter, such as a part of a transaction,
 /// in vectors that double. Its maps, lists and expressions count by themselves.
 const PART_SIZE: usize = 1_024;
 
@@ -41,7 +40,7 @@ impl<'a> Fields<'a> {
 
     /// The members of an operation's input, and which constraints they violate.
     pub(crate) fn of_input(operation: &str, json: Json<'a>) -> Result<Self, ApiError> {
-        let violations = Violations::of(shape::input(operation), &json);
+        let violations = Violations::of(operation, &json);
         let fields = Self::of(json, format_args!("{operation}Input"))?;
         Ok(Self { violations, ..fields })
     }
@@ -92,7 +91,7 @@ impl<'a> Fields<'a> {
     }
 
     pub(crate) fn list(&mut self, name: &str) -> Result<Option<Vec<Json<'a>>>, ApiError> {
-        self.take(name).map(|json| list(json, "java.util.List")).transpose()
+        self.take(name).map(list).transpose()
     }
 
     pub(crate) fn map(
@@ -138,7 +137,13 @@ pub(crate) fn text(json: Json<'_>) -> Result<Cow<'_, str>, ApiError> {
 pub(crate) fn boolean(json: &Json<'_>) -> Result<bool, ApiError> {
     match json {
         Json::Bool(value) => Ok(*value),
-        Json::Text(_) => Err(ApiError::serialization("Unexpected token received from parser")),
+        Json::Text(text) => {
+            let is_among = |words: [&str; 3]| words.iter().any(|it| it.eq_ignore_ascii_case(text));
+            if is_among(["true", "yes", "1"]) || is_among(["false", "no", "0"]) {
+                return Ok(is_among(["true", "yes", "1"]));
+            }
+            Err(ApiError::serialization("Unexpected token received from parser"))
+        }
         Json::Null | Json::Integer(_) | Json::Decimal(_) | Json::List(_) | Json::Object(_) => {
             Err(scalar_mismatch(json, "Boolean"))
         }
@@ -149,7 +154,7 @@ fn long(json: &Json<'_>) -> Result<i64, ApiError> {
     if let Json::Integer(value) = json { Ok(*value) } else { Err(scalar_mismatch(json, "Long")) }
 }
 
-pub(crate) fn list<'a>(json: Json<'a>, type_name: &str) -> Result<Vec<Json<'a>>, ApiError> {
+pub(crate) fn list(json: Json<'_>) -> Result<Vec<Json<'_>>, ApiError> {
     match json {
         Json::List(elements) => {
             allowance::take((elements.len() + 1) * ELEMENT_SIZE)?;
@@ -157,7 +162,7 @@ pub(crate) fn list<'a>(json: Json<'a>, type_name: &str) -> Result<Vec<Json<'a>>,
         }
         Json::Object(_) => Err(structure_not_expected()),
         Json::Null | Json::Bool(_) | Json::Integer(_) | Json::Decimal(_) | Json::Text(_) => {
-            Err(ApiError::serialization(format!("Unexpected field type, expected {type_name}")))
+            Err(ApiError::serialization("Unexpected field type"))
         }
     }
 }

@@ -36,10 +36,20 @@ impl<'a> Json<'a> {
     pub(crate) fn parse(body: &'a [u8]) -> Result<Self, ApiError> {
         let budget = Cell::new(NODES_MAX);
         let mut parser = serde_json::Deserializer::from_slice(body);
-        Tree(&budget)
-            .deserialize(&mut parser)
-            .and_then(|tree| parser.end().map(|()| tree))
-            .map_err(|error| ApiError::serialization(format!("the body is not JSON: {error}")))
+        Tree(&budget).deserialize(&mut parser).and_then(|tree| parser.end().map(|()| tree)).map_err(
+            |error| {
+                let refusal = ApiError::serialization(format!("the body is not JSON: {error}"));
+                // A limit of ours is explained. Broken syntax is not, as on AWS.
+                if error.is_data() { refusal } else { refusal.bare() }
+            },
+        )
+    }
+
+    /// The member of an object that is there and not `null`.
+    pub(crate) fn member(&self, name: &str) -> Option<&Self> {
+        let Self::Object(members) = self else { return None };
+        let (_, value) = members.iter().rfind(|(member, _)| member == name)?;
+        (*value != Self::Null).then_some(value)
     }
 
     /// The parser's name for a scalar, as it stands in the API's texts.

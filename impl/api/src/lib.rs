@@ -1,7 +1,7 @@
-//! The `DynamoDB` API as pure translation: bytes of a request in, a typed [`Request`] out; a typed
+//! The `DynamoDB` API as pure translation: bytes of a request in, a typed [`Call`] out; a typed
 //! [`Answer`] or [`ApiError`] in, bytes out. No I/O, no table, no clock.
 //!
-//! The order of checks is the API's: the operation's name, the JSON and its types
+//! The order of checks is the API's: the JSON, the operation's name, the JSON's types
 //! (`SerializationException`), enumerations and ranges (`N validation errors detected: ..`), rules
 //! between parameters, expressions. What needs a table (its existence, its key, the condition) is
 //! the table's business and comes back as a [`ringleader_item::Refusal`].
@@ -18,6 +18,9 @@
 //! | `value` | attribute values from and to JSON |
 //! | `expression` | conditions, key conditions, projections, updates: words, placeholders, parsers |
 //! | [`request`] | one file per operation |
+//! | `call` | which operation is read how; every supported request as one type |
+//! | [`partiql`] | statements, compiled to the operations above |
+//! | `features` | true answers about features that this server does not have |
 //! | [`answer`] | what is said in return |
 //! | [`header`] | request id and checksum of an answer |
 //! | [`native`] | the same without JSON, for the native protocol |
@@ -25,17 +28,22 @@
 #![forbid(unsafe_code)]
 
 pub mod answer;
+mod call;
 mod constraint;
 pub mod error;
 mod expression;
+mod features;
 mod fields;
 pub mod header;
 mod json;
 pub mod native;
+pub mod partiql;
 pub mod request;
 mod shape;
 mod value;
 
 pub use answer::{Answer, Place, Written};
+pub use call::{Call, Wording, parse_call};
 pub use error::{ApiError, ErrorKind};
+pub use features::FeatureRequest;
 pub use request::{Request, parse};

@@ -5,7 +5,7 @@
 //! others travel as JSON inside it, and so are read by the same rules as over HTTP.
 
 use crate::header::TARGET_PREFIX;
-use crate::{ApiError, Request};
+use crate::{ApiError, Call, Request, Wording};
 use ring::hmac;
 use ringleader_item::limits::{ITEM_SIZE_MAX, STRUCTURE_SIZE_MAX};
 use ringleader_item::{Delete, Get, PackedItem, Put, allowance};
@@ -40,9 +40,17 @@ const STRUCTURE_PER_BYTE: usize = 8;
 /// # Errors
 /// Those of [`crate::parse`], and one for a request of too many small parts.
 pub fn parse_json(operation: &str, body: &[u8]) -> Result<Request, ApiError> {
+    parse_json_call(operation, body, Wording::May2026).and_then(Call::into_request)
+}
+
+/// [`parse_json`] for every supported request.
+///
+/// # Errors
+/// Those of [`crate::parse_call`], and one for a request of too many small parts.
+pub fn parse_json_call(operation: &str, body: &[u8], wording: Wording) -> Result<Call, ApiError> {
     let target = format!("{TARGET_PREFIX}{operation}");
     let limit = STRUCTURE_SIZE_MAX + STRUCTURE_PER_BYTE * body.len();
-    within(limit, || crate::request::translate(&target, body))?
+    within(limit, || crate::call::translate(&target, body, wording))?
 }
 
 /// Runs `decode`, which deserializes a [`NativeRequest`], within the same bound.

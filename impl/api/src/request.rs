@@ -1,23 +1,20 @@
 //! Requests: from operation name and body to a typed request. One file per operation.
 
-mod batch;
-mod create_table;
-mod delete_item;
-mod get_item;
+pub(crate) mod batch;
+pub(crate) mod create_table;
+pub(crate) mod delete_item;
+pub(crate) mod get_item;
 mod legacy;
-mod parameters;
-mod put_item;
-mod read;
-mod table;
-mod transaction;
-mod update_item;
+pub(crate) mod parameters;
+pub(crate) mod put_item;
+pub(crate) mod read;
+pub(crate) mod table;
+mod table_parts;
+pub(crate) mod transaction;
+pub(crate) mod update_item;
+pub(crate) mod update_table;
 
-use crate::fields::Fields;
-use crate::header::TARGET_PREFIX;
-use crate::json::Json;
-use crate::{ApiError, ErrorKind};
-use ringleader_item::allowance;
-use ringleader_item::limits::HTTP_STRUCTURE_SIZE_MAX;
+use crate::{ApiError, Call, Wording};
 use ringleader_item::{
     BatchGet, BatchWrite, Delete, Get, ListTables, Put, Query, Scan, TableDefinition, TableName,
     TagTable, TransactGet, TransactWrite, UntagTable, Update, UpdateTable, UpdateTimeToLive,
@@ -56,11 +53,11 @@ pub enum Request {
     TransactGetItems(TransactGet),
     /// Write several items, all or nothing.
     TransactWriteItems(TransactWrite),
-    /// Label a table.
+    /// Tag a table.
     TagResource(TagTable),
-    /// Remove labels of a table.
+    /// Remove tags of a table.
     UntagResource(UntagTable),
-    /// Tell the labels of a table.
+    /// Tell the tags of a table.
     ListTagsOfResource(TableName),
     /// Tell whether items expire.
     DescribeTimeToLive(TableName),
@@ -103,92 +100,11 @@ impl Request {
     }
 }
 
-/// Bytes of an unknown target that its error repeats.
-const TARGET_SHOWN_MAX: usize = 256;
-
-/// Operations of the service that this server does not have yet.
-const KNOWN_OPERATIONS: &[&str] = &[
-    "BatchExecuteStatement",
-    "CreateBackup",
-    "CreateGlobalTable",
-    "DeleteBackup",
-    "DeleteResourcePolicy",
-    "DescribeBackup",
-    "DescribeContinuousBackups",
-    "DescribeContributorInsights",
-    "DescribeExport",
-    "DescribeGlobalTable",
-    "DescribeGlobalTableSettings",
-    "DescribeImport",
-    "DescribeKinesisStreamingDestination",
-    "DescribeTableReplicaAutoScaling",
-    "DisableKinesisStreamingDestination",
-    "EnableKinesisStreamingDestination",
-    "ExecuteStatement",
-    "ExecuteTransaction",
-    "ExportTableToPointInTime",
-    "GetResourcePolicy",
-    "ImportTable",
-    "ListBackups",
-    "ListContributorInsights",
-    "ListExports",
-    "ListGlobalTables",
-    "ListImports",
-    "PutResourcePolicy",
-    "RestoreTableFromBackup",
-    "RestoreTableToPointInTime",
-    "UpdateContinuousBackups",
-    "UpdateContributorInsights",
-    "UpdateGlobalTable",
-    "UpdateGlobalTableSettings",
-    "UpdateKinesisStreamingDestination",
-    "UpdateTableReplicaAutoScaling",
-];
-
-/// Translates a request: the value of `X-Amz-Target`, and the body.
+/// Translates a request that a [`Request`] can express, given the value of `X-Amz-Target` and the body.
+/// Errors have the wording of May 2026. [`crate::parse_call`] translates every supported request.
 ///
 /// # Errors
 /// The answer to give, for a request that can be refused without looking at a table.
 pub fn parse(target: &str, body: &[u8]) -> Result<Request, ApiError> {
-    allowance::within(HTTP_STRUCTURE_SIZE_MAX, || translate(target, body))?
-}
-
-/// [`parse`] within the allowance of whoever calls.
-pub(crate) fn translate(target: &str, body: &[u8]) -> Result<Request, ApiError> {
-    let operation = target.strip_prefix(TARGET_PREFIX).unwrap_or_default();
-    let read = match operation {
-        "CreateTable" => |fields| create_table::create(fields).map(Request::CreateTable),
-        "DescribeTable" => |fields| table::name(fields).map(Request::DescribeTable),
-        "ListTables" => |fields| table::list(fields).map(Request::ListTables),
-        "UpdateTable" => |fields| create_table::update(fields).map(Request::UpdateTable),
-        "DeleteTable" => |fields| table::name(fields).map(Request::DeleteTable),
-        "PutItem" => |fields| put_item::read(fields).map(Request::PutItem),
-        "GetItem" => |fields| get_item::read(fields).map(Request::GetItem),
-        "UpdateItem" => |fields| update_item::read(fields).map(Request::UpdateItem),
-        "DeleteItem" => |fields| delete_item::read(fields).map(Request::DeleteItem),
-        "Query" => |fields| read::query(fields).map(Request::Query),
-        "Scan" => |fields| read::scan(fields).map(Request::Scan),
-        "BatchGetItem" => |fields| batch::get(fields).map(Request::BatchGetItem),
-        "BatchWriteItem" => |fields| batch::write(fields).map(Request::BatchWriteItem),
-        "TransactGetItems" => |fields| transaction::get(fields).map(Request::TransactGetItems),
-        "TransactWriteItems" => |it| transaction::write(it).map(Request::TransactWriteItems),
-        "TagResource" => |fields| table::tag(fields).map(Request::TagResource),
-        "UntagResource" => |fields| table::untag(fields).map(Request::UntagResource),
-        "ListTagsOfResource" => |it| table::list_tags(it).map(Request::ListTagsOfResource),
-        "DescribeTimeToLive" => |fields| table::name(fields).map(Request::DescribeTimeToLive),
-        "UpdateTimeToLive" => |it| table::update_time_to_live(it).map(Request::UpdateTimeToLive),
-        "DescribeLimits" => |_| Ok(Request::DescribeLimits),
-        "DescribeEndpoints" => |_| Ok(Request::DescribeEndpoints),
-        known if KNOWN_OPERATIONS.contains(&known) => {
-            let message = format!("The operation {known} is not supported yet");
-            return Err(ApiError::new(ErrorKind::UnknownOperation, message));
-        }
-        _ => {
-            let target = &target[..target.floor_char_boundary(TARGET_SHOWN_MAX)];
-            let message = format!("There is no operation {target:?}");
-            return Err(ApiError::new(ErrorKind::UnknownOperation, message));
-        }
-    };
-    let mut fields = Fields::of_input(operation, Json::parse(body)?)?;
-    read(&mut fields)
+    crate::parse_call(target, body, Wording::May2026).and_then(Call::into_request)
 }

@@ -55,10 +55,10 @@ const fn map_of(value: &'static Shape) -> Shape {
 const UNBOUNDED: usize = usize::MAX;
 
 const ANY: Shape = Shape::Any;
-const NAME: Shape = Shape::Text { min: 3, max: 255, name: true };
+pub(crate) const NAME: Shape = Shape::Text { min: 3, max: 255, name: true };
 const ATTRIBUTE_NAME: Shape = text(0, 65_535);
 const KEY_ATTRIBUTE_NAME: Shape = text(1, 255);
-const TABLE: Shape = text(1, 1_024);
+pub(crate) const TABLE: Shape = text(1, 1_024);
 const POSITIVE: Shape = Shape::Number { min: 1, max: i64::MAX };
 const TABLE_NAME: Member = required("TableName", &TABLE);
 const INDEX_NAME: Member = required("IndexName", &NAME);
@@ -470,12 +470,64 @@ const UPDATE_TIME_TO_LIVE: &[Member] = &[
     ),
 ];
 
+const STATEMENT: Member = required("Statement", &text(1, 8_192));
+const PARAMETERS: Member = optional("Parameters", &list(1, UNBOUNDED, &ANY));
+const PARAMETERIZED: Shape = Shape::Structure(&[STATEMENT, PARAMETERS, RETURN_ON_FAILURE]);
+
+const EXECUTE_STATEMENT: &[Member] = &[
+    STATEMENT,
+    PARAMETERS,
+    optional("NextToken", &text(1, 32_768)),
+    RETURN_CAPACITY,
+    LIMIT,
+    RETURN_ON_FAILURE,
+];
+const BATCH_EXECUTE_STATEMENT: &[Member] =
+    &[required("Statements", &list(1, 25, &PARAMETERIZED)), RETURN_CAPACITY];
+const EXECUTE_TRANSACTION: &[Member] = &[
+    required("TransactStatements", &list(1, 100, &PARAMETERIZED)),
+    optional("ClientRequestToken", &text(1, 36)),
+    RETURN_CAPACITY,
+];
+
+const UPDATE_CONTINUOUS_BACKUPS: &[Member] = &[
+    TABLE_NAME,
+    required(
+        "PointInTimeRecoverySpecification",
+        &Shape::Structure(&[
+            required("PointInTimeRecoveryEnabled", &ANY),
+            optional("RecoveryPeriodInDays", &Shape::Number { min: 1, max: 35 }),
+        ]),
+    ),
+];
+const UPDATE_CONTRIBUTOR_INSIGHTS: &[Member] = &[
+    TABLE_NAME,
+    READ_INDEX,
+    required("ContributorInsightsAction", &Shape::Word(&["ENABLE", "DISABLE"])),
+];
+const LIST_CONTRIBUTOR_INSIGHTS: &[Member] = &[
+    optional("TableName", &TABLE),
+    optional("MaxResults", &Shape::Number { min: i64::MIN, max: 100 }),
+];
+const LIST_BACKUPS: &[Member] = &[
+    optional("TableName", &TABLE),
+    optional("Limit", &Shape::Number { min: 1, max: 100 }),
+    optional("BackupType", &Shape::Word(&["USER", "SYSTEM", "AWS_BACKUP", "ALL"])),
+];
+const SHORT_PAGE: Shape = Shape::Number { min: 1, max: 25 };
+const LONG_ARN: Shape = text(37, 1_024);
+
 /// The members of an operation's input that are constrained.
 pub(crate) fn input(operation: &str) -> &'static [Member] {
     match operation {
         "CreateTable" => CREATE_TABLE,
         "UpdateTable" => UPDATE_TABLE,
-        "DescribeTable" | "DeleteTable" | "DescribeTimeToLive" => &[TABLE_NAME],
+        "DescribeTable"
+        | "DeleteTable"
+        | "DescribeTimeToLive"
+        | "DescribeContinuousBackups"
+        | "DescribeKinesisStreamingDestination"
+        | "DescribeTableReplicaAutoScaling" => &[TABLE_NAME],
         "ListTables" => LIST_TABLES,
         "PutItem" => PUT_ITEM,
         "GetItem" => GET_ITEM,
@@ -489,8 +541,25 @@ pub(crate) fn input(operation: &str) -> &'static [Member] {
         "TransactGetItems" => TRANSACT_GET_ITEMS,
         "TagResource" => TAG_RESOURCE,
         "UntagResource" => UNTAG_RESOURCE,
-        "ListTagsOfResource" => &[RESOURCE],
+        "ListTagsOfResource" | "GetResourcePolicy" | "DeleteResourcePolicy" => &[RESOURCE],
         "UpdateTimeToLive" => UPDATE_TIME_TO_LIVE,
+        "ExecuteStatement" => EXECUTE_STATEMENT,
+        "BatchExecuteStatement" => BATCH_EXECUTE_STATEMENT,
+        "ExecuteTransaction" => EXECUTE_TRANSACTION,
+        "UpdateContinuousBackups" => UPDATE_CONTINUOUS_BACKUPS,
+        "DescribeContributorInsights" => &[TABLE_NAME, READ_INDEX],
+        "UpdateContributorInsights" => UPDATE_CONTRIBUTOR_INSIGHTS,
+        "ListContributorInsights" => LIST_CONTRIBUTOR_INSIGHTS,
+        "ListBackups" => LIST_BACKUPS,
+        "ListExports" => const { &[optional("MaxResults", &SHORT_PAGE)] },
+        "ListImports" => const { &[optional("PageSize", &SHORT_PAGE)] },
+        "ListGlobalTables" => &[LIMIT],
+        "DescribeBackup" | "DeleteBackup" => const { &[required("BackupArn", &LONG_ARN)] },
+        "DescribeExport" => const { &[required("ExportArn", &LONG_ARN)] },
+        "DescribeImport" => const { &[required("ImportArn", &LONG_ARN)] },
+        "DescribeGlobalTable" | "DescribeGlobalTableSettings" => {
+            const { &[required("GlobalTableName", &NAME)] }
+        }
         _ => &[],
     }
 }

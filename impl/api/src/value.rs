@@ -21,8 +21,7 @@ const EMPTY: &str =
     "Supplied AttributeValue is empty, must contain exactly one of the supported datatypes";
 const AMBIGUOUS: &str = "Supplied AttributeValue has more than one datatypes set, must contain \
                          exactly one of the supported datatypes";
-/// Source: developer guide, "Naming rules"; the words are ours.
-const UNNAMED: &str = "An attribute name must be at least one character long";
+const UNNAMED: &str = "Empty attribute name";
 const INVALID: &str = "One or more parameter values were invalid: ";
 
 /// Reads attribute values and remembers the first invalid one.
@@ -132,7 +131,7 @@ impl ValueReader {
                 AttributeValue::M(entries)
             }
             "L" => {
-                let elements = list(json, "java.util.List")?;
+                let elements = list(json)?;
                 let Some(depth) = self.deeper(depth) else { return Ok(Some(AttributeValue::Null)) };
                 let values = elements.into_iter().map(|json| self.value(json, depth));
                 AttributeValue::L(values.collect::<Result<_, _>>()?)
@@ -153,7 +152,7 @@ impl ValueReader {
         None
     }
 
-    fn number(&mut self, text: &str) -> Option<Number> {
+    pub(crate) fn number(&mut self, text: &str) -> Option<Number> {
         let error = match Number::parse(text) {
             Ok(number) => return Some(number),
             Err(error) => error,
@@ -233,7 +232,7 @@ impl ValueReader {
 }
 
 fn members_of_set(json: Json<'_>) -> Result<Vec<Json<'_>>, ApiError> {
-    let members = list(json, "java.util.List")?;
+    let members = list(json)?;
     allowance::take(allowance::of_map(members.len()))?;
     Ok(members)
 }
@@ -265,11 +264,11 @@ fn bytes(json: Json<'_>) -> Result<Vec<u8>, ApiError> {
         )));
     }
     STANDARD.decode(text.as_bytes()).map_err(|error| match error {
-        base64::DecodeError::InvalidByte(_, byte) => ApiError::serialization(format!(
-            "Invalid Base64 character: '{}'",
-            char::from(byte).escape_default()
-        )),
-        base64::DecodeError::InvalidLength(_)
+        base64::DecodeError::InvalidByte(_, byte) if byte != b'=' => ApiError::serialization(
+            format!("Invalid Base64 character: '{}'", char::from(byte).escape_default()),
+        ),
+        base64::DecodeError::InvalidByte(..)
+        | base64::DecodeError::InvalidLength(_)
         | base64::DecodeError::InvalidLastSymbol(..)
         | base64::DecodeError::InvalidPadding => {
             ApiError::serialization("Invalid last non-pad Base64 character dectected")

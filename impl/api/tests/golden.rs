@@ -170,7 +170,7 @@ fn create_table_refuses_what_is_wrong_or_not_there_yet() {
         ),
         (
             format!(r#"{billing},"OnDemandThroughput":{{"MaxReadRequestUnits":5}}"#),
-            "The parameter OnDemandThroughput is not supported yet",
+            "WarmThroughput, OnDemandThroughput or a composite index key is not supported yet",
         ),
     ];
     for (rest, expected) in cases {
@@ -306,7 +306,7 @@ fn projections() {
         ),
         (
             r#","AttributesToGet":["a","a"]"#,
-            "One or more parameter values were invalid: Duplicate value in attribute names",
+            "One or more parameter values were invalid: Duplicate value in attribute name: a",
         ),
     ];
     for (rest, expected) in cases {
@@ -328,11 +328,11 @@ fn wrong_conditions_are_refused_in_the_words_of_the_api() {
             "The expression has redundant parentheses;",
         ),
         ("(a = b", "", r#"Syntax error; token: "<EOF>", near: "b""#),
-        ("a = b)", "", r#"Syntax error; token: ")", near: "b )""#),
+        ("a = b)", "", r#"Syntax error; token: ")", near: "b)""#),
         ("a ~ b", "", r#"Syntax error; token: "~", near: "a ~ b""#),
         ("AND a = b", "", r#"Syntax error; token: "AND", near: "AND a""#),
-        ("a[b] = c", "", r#"Syntax error; token: "b", near: "[ b ]""#),
-        ("a.1 = c", "", r#"Syntax error; token: "1", near: ". 1 =""#),
+        ("a[b] = c", "", r#"Syntax error; token: "b", near: "[b]""#),
+        ("a.1 = c", "", r#"Syntax error; token: "1", near: ".1 =""#),
         ("foo(a)", "", "Invalid function name; function: foo"),
         ("foo(a) b", "", r#"Syntax error; token: "b", near: ") b""#),
         (
@@ -359,9 +359,13 @@ fn wrong_conditions_are_refused_in_the_words_of_the_api() {
         (
             "size(:v) = a",
             five,
-            "Operator or function requires a document path; operator or function: size",
+            "Incorrect operand type for operator or function; operator or function: size, operand type: N",
         ),
-        ("size(a)", "", r#"Syntax error; token: "<EOF>", near: ")""#),
+        (
+            "size(a)",
+            "",
+            "The function is not allowed to be used this way in an expression; function: size",
+        ),
         (
             "a = attribute_exists(b)",
             "",
@@ -512,8 +516,8 @@ fn wrong_values_are_refused_in_the_words_of_the_api() {
 #[test]
 fn attributes_have_names() {
     let body = r#"{"TableName":"orders","Item":{"id":{"S":"a"},"":{"N":"1"}}}"#;
-    let expected = "ValidationException: One or more parameter values were invalid: An attribute name \
-                    must be at least one character long";
+    let expected =
+        "ValidationException: One or more parameter values were invalid: Empty attribute name";
     assert_eq!(error("PutItem", body), expected);
     let inner = r#"{"TableName":"orders","Item":{"id":{"S":"a"},"v":{"M":{"":{"N":"1"}}}}}"#;
     assert!(request("PutItem", inner).is_ok(), "a map inside an item is a document like any other");
@@ -527,7 +531,7 @@ fn wrong_json_types_come_before_wrong_values() {
         (r#"{"N":1.5}"#, "DECIMAL_VALUE cannot be converted to String"),
         (r#"{"S":{}}"#, "Start of structure or map found where not expected"),
         (r#"{"S":[]}"#, "Unrecognized collection type class java.lang.String"),
-        (r#"{"BOOL":"true"}"#, "Unexpected token received from parser"),
+        (r#"{"BOOL":"maybe"}"#, "Unexpected token received from parser"),
         (r#"{"B":"A"}"#, "Base64 encoded length is expected a multiple of 4 bytes but found: 1"),
         (r#"{"B":"AA!="}"#, "Invalid Base64 character: '!'"),
         (r#"{"B":"AB=="}"#, "Invalid last non-pad Base64 character dectected"),
@@ -552,7 +556,7 @@ fn wrong_json_types_come_before_wrong_values() {
 #[test]
 fn constraints_are_told_all_at_once_and_before_rules() {
     assert_eq!(
-        error("PutItem", r#"{"ReturnValues":"SOME","TableName":"a","Expected":{}}"#),
+        error("PutItem", r#"{"ReturnValues":"SOME","TableName":"abc","Expected":{}}"#),
         "ValidationException: 2 validation errors detected: Value null at 'item' failed to satisfy constraint: Member must not be null; Value 'SOME' at 'returnValues' failed to satisfy constraint: Member must satisfy enum value set: [ALL_NEW, UPDATED_OLD, ALL_OLD, NONE, UPDATED_NEW]"
     );
     let put =
@@ -570,7 +574,7 @@ fn constraints_are_told_all_at_once_and_before_rules() {
     for table in ["ab", "a b c", &"x".repeat(256)] {
         let message = error("DescribeTable", &format!(r#"{{"TableName":"{table}"}}"#));
         assert!(
-            message.starts_with("ValidationException: Invalid table/index name.  "),
+            message.contains(&format!("detected: Value '{table}' at 'tableName' failed")),
             "{message}"
         );
     }
@@ -585,8 +589,8 @@ fn constraints_are_told_all_at_once_and_before_rules() {
 #[test]
 fn unknown_operations_are_named() {
     assert_eq!(
-        error("ExecuteStatement", "{}"),
-        "UnknownOperationException: The operation ExecuteStatement is not supported yet"
+        error("CreateBackup", "{}"),
+        "UnknownOperationException: The operation CreateBackup is not supported yet"
     );
     let unknown = |target| parse(target, b"{}").unwrap_err();
     for target in ["", "PutItem", "DynamoDB_20120810.", "DynamoDB_20120810.putitem", "X.PutItem"] {

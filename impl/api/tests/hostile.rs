@@ -4,6 +4,9 @@
 #![allow(clippy::unwrap_used, reason = "a test may, and clippy sees only the functions marked so")]
 #![allow(clippy::wildcard_enum_match_arm, reason = "most kinds have nothing to be carried out")]
 
+#[path = "hostile/statements.rs"]
+mod statements;
+
 use proptest::prelude::*;
 use ringleader_api::{Request, parse};
 use ringleader_item::{

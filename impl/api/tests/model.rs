@@ -34,6 +34,26 @@ fn tells(message: &str, rule: &str) -> bool {
     })
 }
 
+/// The words of the service for the few violations that it does not report in the general form.
+fn restated(operation: &str, body: &str, rule: &str) -> Option<&'static str> {
+    let is_about = |member: &str, part: &str| {
+        rule.starts_with(&format!("at '{member}'")) && rule.contains(part)
+    };
+    if operation.ends_with("Table") && is_about("tableName", "not be null") {
+        Some("The parameter 'TableName' is required but was not present in the request")
+    } else if body == r#"{"RequestItems":{}}"# {
+        Some("The requestItems parameter is required for Batch")
+    } else if operation == "Query" && is_about("limit", "greater") {
+        Some("Value at 'Limit' failed to satisfy constraint: Member must have value greater than")
+    } else if is_about("requestItems.abc.member.keys", "less than") {
+        Some(
+            "Value at 'RequestItems.abc.member.Keys' failed to satisfy constraint: Member must have",
+        )
+    } else {
+        None
+    }
+}
+
 #[test]
 fn every_constraint_of_the_model_is_enforced() {
     let (mut violated, mut kept) = (0, 0);
@@ -50,7 +70,10 @@ fn every_constraint_of_the_model_is_enforced() {
         }
         let error = answer.expect_err(body);
         assert_eq!(error.kind(), ErrorKind::Validation, "{operation} {body}: {error}");
-        assert!(tells(error.message(), rule), "{operation} {body}\nwants {rule}\nsays {error}");
+        let message = error.message();
+        let is_told = restated(operation, body, rule)
+            .map_or_else(|| tells(message, rule), |it| message.contains(it));
+        assert!(is_told, "{operation} {body}\nwants {rule}\nsays {error}");
         violated += 1;
     }
     assert_eq!((kept, violated), (20, 403), "operations, constraints");

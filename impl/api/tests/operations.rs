@@ -65,11 +65,8 @@ fn update_expressions_become_programs() {
             vec![set("a", vec![five(), IfNotExists(at("b")), five(), Plus])],
         ),
         (
-            "SET a = list_append(if_not_exists(a, :l), list_append(b, :l))",
-            vec![set(
-                "a",
-                vec![list(), IfNotExists(at("a")), from("b"), list(), ListAppend, ListAppend],
-            )],
+            "SET a = list_append(if_not_exists(a, :l), b)",
+            vec![set("a", vec![list(), IfNotExists(at("a")), from("b"), ListAppend])],
         ),
         (
             "REMOVE a, b ADD c :n, d :s DELETE e :s SET f = :l",
@@ -86,7 +83,6 @@ fn update_expressions_become_programs() {
     for (expression, expected) in cases {
         assert_eq!(actions(expression), expected, "{expression}");
     }
-    // Functions inside each other cost memory and no stack.
     let deep = format!("SET a = {}b{}", "if_not_exists(c,".repeat(200), ", :n)".repeat(0));
     let deep = deep + &")".repeat(200);
     assert_eq!(actions(&deep)[0], {
@@ -198,7 +194,7 @@ fn legacy_conditions_mean_what_expressions_mean() {
         ),
         (
             r#""ComparisonOperator":"NOT_CONTAINS","AttributeValueList":[{"N":"1"}]"#,
-            "NOT contains(a, :x)",
+            "NOT contains(a, :x) AND attribute_exists(a)",
             1,
         ),
         (
@@ -254,8 +250,8 @@ fn wrong_legacy_parameters_are_refused() {
             format!("{invalid}Value cannot be used when Exists is false for Attribute: a"),
         ),
         (
-            r#""Expected":{"a":{"Value":{"S":"x"},"ComparisonOperator":"NULL"}}"#,
-            format!("{invalid}Value or Exists cannot be used with ComparisonOperator for Attribute: a"),
+            r#""Expected":{"a":{"Exists":true,"ComparisonOperator":"NULL"}}"#,
+            format!("{invalid}Exists and ComparisonOperator cannot be used together for Attribute: a"),
         ),
         (
             r#""Expected":{"a":{"ComparisonOperator":"EQ"}}"#,
@@ -343,8 +339,7 @@ fn key_conditions_become_tests() {
 fn wrong_key_conditions_are_refused() {
     let text = r#"":v":{"S":"x"}"#;
     let invalid = "Invalid KeyConditionExpression: ";
-    let operator =
-        |name: &str| format!("{invalid}Invalid operator used in KeyConditionExpression: {name}");
+    let operator = |name: &str| format!("Invalid operator used in KeyConditionExpression: {name}");
     let cases = [
         (by("p = :v OR s = :v", V), operator("OR")),
         (by("NOT p = :v", V), operator("NOT")),
@@ -353,15 +348,15 @@ fn wrong_key_conditions_are_refused() {
         (by("contains(p, :v)", V), operator("contains")),
         (
             by("p.x = :v", V),
-            format!("{invalid}KeyConditionExpressions cannot have conditions on nested attributes"),
+            "KeyConditionExpressions cannot have conditions on nested attributes".into(),
         ),
         (
             by("size(p) = :v", V),
-            format!("{invalid}KeyConditionExpressions cannot contain nested operations"),
+            "KeyConditionExpressions cannot contain nested operations".into(),
         ),
         (
             by("p = s AND p = :v", V),
-            format!("{invalid}Invalid condition in KeyConditionExpression: Multiple attribute names used in one condition"),
+            "Invalid condition in KeyConditionExpression: Multiple attribute names used in one condition".into(),
         ),
         (
             by("p = :v AND p < :v", V),
@@ -435,7 +430,7 @@ fn queries_and_scans_and_their_options() {
         ),
         (
             r#","Select":"ALL_PROJECTED_ATTRIBUTES""#,
-            "One or more parameter values were invalid: ALL_PROJECTED_ATTRIBUTES can be used only when Scanning using an IndexName",
+            "ALL_PROJECTED_ATTRIBUTES can be used only when Querying using an IndexName",
         ),
         (
             r#","FilterExpression":"a.name = b""#,
@@ -453,7 +448,7 @@ fn queries_and_scans_and_their_options() {
 
 #[test]
 fn batches_and_what_they_leave_undone() {
-    let body_of = r##"{"RequestItems":{"orders":{"Keys":[{"id":{"S":"a"}},{"id":{"S":"b"}}],"ConsistentRead":true,"ProjectionExpression":"#a, b","ExpressionAttributeNames":{"#a":"name"}},"others":{"Keys":[{"n":{"N":"1"}}],"AttributesToGet":["x"]}}}"##;
+    let body_of = r##"{"RequestItems":{"orders":{"Keys":[{"id":{"S":"a"}},{"id":{"S":"b"}}],"ConsistentRead":true,"ProjectionExpression":"#a, b","ExpressionAttributeNames":{"#a":"name"}},"others":{"Keys":[{"n":{"N":"1"}}],"ProjectionExpression":"x"}}}"##;
     let request = read!(BatchGetItem, body_of);
     let found = BTreeMap::from([(name("orders"), vec![PackedItem::pack(&key())])]);
     let answer = Answer::BatchGetItem {
@@ -562,7 +557,7 @@ fn a_transaction_of_four_megabytes_fits() {
     assert_eq!(size(&items(rest)), 4 * 1_048_576);
     assert_eq!(
         refused("TransactWriteItems", &items(rest + 1)),
-        "ValidationException: Transaction request exceeds the maximum aggregate size of 4 MB"
+        "ValidationException: Transaction payload size cannot exceed 4MB. Payload Size: 4194305"
     );
 }
 

@@ -56,7 +56,7 @@ fn tables_with_indexes_and_options() {
     };
     assert_eq!(
         body(&Answer::DescribeTable(report)),
-        r#"{"Table":{"TableName":"orders","TableStatus":"UPDATING","TableId":"00000000-0000-0000-0000-000000000001","TableArn":"arn:aws:dynamodb:local:000000000000:table/orders","CreationDateTime":2.000,"AttributeDefinitions":[{"AttributeName":"id","AttributeType":"S"},{"AttributeName":"at","AttributeType":"N"},{"AttributeName":"day","AttributeType":"B"}],"KeySchema":[{"AttributeName":"id","KeyType":"HASH"},{"AttributeName":"at","KeyType":"RANGE"}],"ItemCount":3,"TableSizeBytes":300,"ProvisionedThroughput":{"NumberOfDecreasesToday":0,"ReadCapacityUnits":0,"WriteCapacityUnits":0},"BillingModeSummary":{"BillingMode":"PAY_PER_REQUEST","LastUpdateToPayPerRequestDateTime":2.000},"LocalSecondaryIndexes":[{"IndexName":"by-day","KeySchema":[{"AttributeName":"id","KeyType":"HASH"},{"AttributeName":"day","KeyType":"RANGE"}],"Projection":{"ProjectionType":"KEYS_ONLY"},"IndexSizeBytes":0,"ItemCount":0,"IndexArn":"arn:aws:dynamodb:local:000000000000:table/orders/index/by-day"}],"GlobalSecondaryIndexes":[{"IndexName":"of-day","KeySchema":[{"AttributeName":"day","KeyType":"HASH"}],"Projection":{"ProjectionType":"INCLUDE","NonKeyAttributes":["x"]},"IndexStatus":"CREATING","Backfilling":true,"ProvisionedThroughput":{"NumberOfDecreasesToday":0,"ReadCapacityUnits":0,"WriteCapacityUnits":0},"IndexSizeBytes":9,"ItemCount":1,"IndexArn":"arn:aws:dynamodb:local:000000000000:table/orders/index/of-day"}],"TableClassSummary":{"TableClass":"STANDARD_INFREQUENT_ACCESS"},"DeletionProtectionEnabled":true}}"#
+        r#"{"Table":{"TableName":"orders","TableStatus":"UPDATING","TableId":"00000000-0000-0000-0000-000000000001","TableArn":"arn:aws:dynamodb:local:000000000000:table/orders","CreationDateTime":2.000,"AttributeDefinitions":[{"AttributeName":"id","AttributeType":"S"},{"AttributeName":"at","AttributeType":"N"},{"AttributeName":"day","AttributeType":"B"}],"KeySchema":[{"AttributeName":"id","KeyType":"HASH"},{"AttributeName":"at","KeyType":"RANGE"}],"ItemCount":3,"TableSizeBytes":300,"ProvisionedThroughput":{"NumberOfDecreasesToday":0,"ReadCapacityUnits":0,"WriteCapacityUnits":0},"WarmThroughput":{"ReadUnitsPerSecond":12000,"WriteUnitsPerSecond":4000,"Status":"ACTIVE"},"BillingModeSummary":{"BillingMode":"PAY_PER_REQUEST","LastUpdateToPayPerRequestDateTime":2.000},"LocalSecondaryIndexes":[{"IndexName":"by-day","KeySchema":[{"AttributeName":"id","KeyType":"HASH"},{"AttributeName":"day","KeyType":"RANGE"}],"Projection":{"ProjectionType":"KEYS_ONLY"},"IndexSizeBytes":0,"ItemCount":0,"IndexArn":"arn:aws:dynamodb:local:000000000000:table/orders/index/by-day"}],"GlobalSecondaryIndexes":[{"IndexName":"of-day","KeySchema":[{"AttributeName":"day","KeyType":"HASH"}],"Projection":{"ProjectionType":"INCLUDE","NonKeyAttributes":["x"]},"IndexStatus":"CREATING","Backfilling":true,"ProvisionedThroughput":{"NumberOfDecreasesToday":0,"ReadCapacityUnits":0,"WriteCapacityUnits":0},"IndexSizeBytes":9,"ItemCount":1,"IndexArn":"arn:aws:dynamodb:local:000000000000:table/orders/index/of-day"}],"TableClassSummary":{"TableClass":"STANDARD_INFREQUENT_ACCESS"},"DeletionProtectionEnabled":true}}"#
     );
 }
 
@@ -132,7 +132,7 @@ fn changes_of_tables() {
     );
     assert_eq!(
         refused("UpdateTable", &change(r#","GlobalSecondaryIndexUpdates":[{}]"#)),
-        "ValidationException: One or more parameter values were invalid: One of GlobalSecondaryIndexUpdate Update, Create or Delete must not be null"
+        "ValidationException: One or more parameter values were invalid: One of GlobalSecondaryIndexUpdate.Update, GlobalSecondaryIndexUpdate.Create, GlobalSecondaryIndexUpdate.Delete must not be null"
     );
     assert_eq!(
         refused("UpdateTable", &change(r#","ReplicaUpdates":[{}]"#)),
@@ -154,8 +154,8 @@ fn names_labels_and_expiry() {
     assert_eq!((untag.table, untag.keys), (name("orders"), vec!["k".to_owned()]));
     assert_eq!(read!(ListTagsOfResource, &format!("{{{arn}}}")), name("orders"));
     assert_eq!(
-        refused("ListTagsOfResource", r#"{"ResourceArn":"orders"}"#),
-        "ValidationException: Invalid TableArn: Invalid ResourceArn provided as input orders"
+        refused("ListTagsOfResource", r#"{"ResourceArn":"arn:aws:s3:::orders"}"#),
+        "ValidationException: Invalid TableArn: Invalid ResourceArn provided as input arn:aws:s3:::orders"
     );
     let twice = r#""Tags":[{"Key":"k","Value":"1"},{"Key":"k","Value":"2"}]"#;
     assert!(refused("TagResource", &format!("{{{arn},{twice}}}")).contains("Duplicate tag key"));

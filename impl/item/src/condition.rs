@@ -216,6 +216,15 @@ impl Condition {
         self.evaluate(Evaluation::new(&item, semantics))
     }
 
+    /// Bytes of the names and values in it.
+    #[must_use]
+    pub fn size(&self) -> usize {
+        let operands = self.tests().flat_map(|predicate| predicate.parts().1);
+        let values =
+            operands.map(|it| if let Operand::Value(value) = it { value.size() } else { 0 });
+        values.chain(self.paths().map(Path::size)).sum()
+    }
+
     /// How many of its tests may have to go through a whole attribute, however short the condition is.
     #[must_use]
     pub fn scans(&self) -> usize {
@@ -273,6 +282,12 @@ fn pop(stack: &mut Vec<bool>) -> bool {
 
 impl Predicate {
     fn paths(&self) -> impl Iterator<Item = &Path> {
+        let (path, operands) = self.parts();
+        path.into_iter().chain(operands.filter_map(Operand::path))
+    }
+
+    /// The path that it tests directly, if any, and its operands.
+    fn parts(&self) -> (Option<&Path>, impl Iterator<Item = &Operand>) {
         let none: &[Operand] = &[];
         let (path, operands, candidates) = match self {
             Self::Exists(path) | Self::NotExists(path) | Self::HasType { path, .. } => {
@@ -290,8 +305,7 @@ impl Predicate {
                 (None, [Some(operand), None, None], candidates.as_slice())
             }
         };
-        let operands = operands.into_iter().flatten().chain(candidates);
-        path.into_iter().chain(operands.filter_map(Operand::path))
+        (path, operands.into_iter().flatten().chain(candidates))
     }
 }
 
@@ -460,6 +474,12 @@ impl Path {
     #[must_use]
     pub fn attribute(name: &str) -> Self {
         Self { root: name.to_owned(), elements: Vec::new() }
+    }
+
+    /// Bytes of the names in it.
+    pub(crate) fn size(&self) -> usize {
+        let size = |it: &PathElement| if let PathElement::Name(name) = it { name.len() } else { 4 };
+        self.root.len() + self.elements.iter().map(size).sum::<usize>()
     }
 
     /// What an item holds at this path.

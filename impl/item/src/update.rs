@@ -244,6 +244,22 @@ impl UpdateProgram {
         &self.actions
     }
 
+    /// Bytes of the names and values in it.
+    #[must_use]
+    pub fn size(&self) -> usize {
+        let of_step = |step: &ValueStep| match step {
+            ValueStep::Path(path) | ValueStep::IfNotExists(path) => path.size(),
+            ValueStep::Value(value) => value.size(),
+            ValueStep::ListAppend | ValueStep::Plus | ValueStep::Minus => 1,
+        };
+        let of_action = |action: &Action| match action {
+            Action::Set { value, .. } => value.iter().map(of_step).sum(),
+            Action::Add { value, .. } | Action::Delete { value, .. } => value.size(),
+            Action::Remove { .. } => 0,
+        };
+        self.actions.iter().map(|action| action.path().size() + of_action(action)).sum()
+    }
+
     /// Whether it only takes away, so that it leaves no item where there was none.
     #[must_use]
     pub fn only_removes(&self) -> bool {

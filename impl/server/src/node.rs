@@ -55,7 +55,8 @@ pub(crate) fn start(
     };
     let nodes = service.groups.nodes();
     for node in &nodes {
-        spawn_local(maintenance::run(node.clone(), nodes.clone()));
+        let cluster = service.cluster.clone();
+        spawn_local(maintenance::run(node.clone(), nodes.clone(), cluster, service.index_lag));
     }
     Ok((service, running))
 }

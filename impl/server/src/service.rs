@@ -1,28 +1,31 @@
-//! One API request: from its typed form to what the node is asked, and from that to bytes.
+//! One API request: from its typed form to commands and reads, and from their results to bytes.
 
 mod batch;
+pub(crate) mod encoding;
 mod eventual;
 pub(crate) mod groups;
 pub(crate) mod maintenance;
+mod replica;
+mod size;
+mod tables;
 
 use crate::config::ErrorWording;
 use crate::faults::{Injected, wall_offset_ms};
 use crate::random::Random;
-use crate::service::groups::{Groups, Part};
+use crate::workers;
+use encoding::{Encoder, not_understood};
+use groups::{Groups, Part};
+use replica::Consistency;
 use ring::digest::{SHA256, digest};
-use ringleader_api::answer::Written;
-use ringleader_api::{Answer, ApiError, ErrorKind, Place, Request};
+use ringleader_api::answer::{Written, encode_table};
+use ringleader_api::{Answer, ApiError, Call, ErrorKind, Place, Request, Wording, partiql};
 use ringleader_item::{
-    BillingMode, Consumed, Get, ItemCollection, ListTables, Query, Refusal, ReturnCapacity, Scan,
-    TableChangeError, TableDefinition, TableDescription, TableId, TableName, TableReport,
-    TransactGet, TransactPart, TransactWrite,
+    Consumed, Get, ItemCollection, Page, ReturnCapacity, TableDetails, TableName, TransactPart,
+    TransactWrite,
 };
-use ringleader_node::{Cluster, Outcome, RefusedBecause};
-use ringleader_state::{CommandAnswer, ReadAnswer, TableState};
+use ringleader_node::Cluster;
+use ringleader_state::TableState;
 use ringleader_table::{Answer as TableAnswer, Command, Found, Read};
-use ringleader_wire::codec;
-use ringleader_wire::limits::{ANSWER_LENGTH_MAX, COMMAND_LENGTH_MAX};
-use serde::Serialize;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -46,104 +49,173 @@ pub(crate) struct Service {
 /// What the tree holds for a key, if anything. Nobody has looked at the bytes.
 pub(crate) struct Stored(pub(crate) Option<Vec<u8>>);
 
-/// What a read must have seen.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Consistency {
-    /// Every write that was acknowledged before it.
-    Strong,
-    /// Some prefix of the writes.
-    Eventual,
-}
-
-impl Consistency {
-    fn of(consistent_read: bool) -> Self {
-        if consistent_read { Self::Strong } else { Self::Eventual }
-    }
-}
+/// What several writes cost and which item collections they wrote to.
+type AllWritten = (Vec<Consumed>, BTreeMap<TableName, Vec<ItemCollection>>);
 
 impl Service {
+    pub(crate) fn wording(&self) -> Wording {
+        match self.error_wording {
+            ErrorWording::Latest => Wording::Latest,
+            ErrorWording::May2026 => Wording::May2026,
+        }
+    }
+
+    pub(crate) fn encoder(&self) -> Encoder {
+        Encoder::new(&self.cluster, self.index_lag)
+    }
+
     /// The answer to a request that needs nobody else, if this is one: then [`Service::answer`], whose
     /// future is large, is not needed.
-    pub(crate) fn answer_at_once(&self, request: &Request) -> Option<Vec<u8>> {
-        let Request::GetItem(get) = request else { return None };
+    pub(crate) fn answer_at_once(&self, call: &Call) -> Option<Vec<u8>> {
+        let Call::Request(Request::GetItem(get)) = call else { return None };
         self.whole_item(get)
     }
 
-    /// Answers a request.
-    pub(crate) async fn answer(&self, request: Request) -> Result<Vec<u8>, ApiError> {
-        let of_resource = |error: ApiError| error.of_resource(&self.place);
-        let answer = match request {
-            Request::PutItem(put) => {
-                let part = self.groups.of(&put.table);
-                Answer::PutItem(write_item(part, &Command::Put(put)).await?)
+    /// Answers a request. `invocation` is the id that an SDK sends with every attempt of one call.
+    pub(crate) async fn answer(
+        &self,
+        call: Call,
+        invocation: Option<&str>,
+    ) -> Result<Vec<u8>, ApiError> {
+        let Call::Request(request) = call else {
+            // On the heap, so that the future of a request on items stays small.
+            return Box::pin(self.answer_other(call, invocation)).await;
+        };
+        if let Request::DescribeTable(name) = &request {
+            let table = self.table(name, Consistency::Strong).await.map_err(ApiError::of_table)?;
+            return Ok(encode_table(&table, &self.place, unix_ms()));
+        }
+        if let Request::DeleteTable(name) = &request {
+            return Box::pin(self.delete_table(name)).await;
+        }
+        let answer = self.execute(request).await?;
+        // Only the descriptions of tables, which are encoded above, name the region.
+        let place = Place { region: String::new(), account: String::new() };
+        Ok(workers::run(size::of_answer(&answer), move || answer.encode(&place)).await)
+    }
+
+    /// Answers a call that is more than a [`Request`].
+    async fn answer_other(
+        &self,
+        call: Call,
+        invocation: Option<&str>,
+    ) -> Result<Vec<u8>, ApiError> {
+        match call {
+            Call::CreateTable(table) => self.create_table(*table, invocation).await,
+            Call::UpdateTable(change) => self.update_table(*change).await,
+            Call::LegacyUpdate(update) => {
+                let answer = self.answer(Request::UpdateItem(update).into(), invocation).await;
+                answer.map_err(ApiError::of_legacy_update)
             }
+            Call::Statements(statements) => statements.execute(self).await,
+            Call::Feature(request) => {
+                let table = match request.table() {
+                    Some(name) => self.table(name, Consistency::Strong).await.map(Some),
+                    None => Ok(None),
+                };
+                let table = table.map(|table| table.map(|table| table.report.description));
+                request.answer(table.as_ref().map(Option::as_ref).map_err(Clone::clone))
+            }
+            Call::InAccount { account, call } if account == self.place.account => {
+                self.answer(*call, invocation).await
+            }
+            Call::InAccount { account, .. } => {
+                let ours = &self.place.account;
+                let message = format!(
+                    "Access is denied: the resource is in account {account}, not in {ours}"
+                );
+                Err(ApiError::new(ErrorKind::AccessDenied, message))
+            }
+            Call::Invalid { operation, table, error } => {
+                let found = self.table(&table, Consistency::Strong).await;
+                found
+                    .map_err(|it| if operation == "Query" { it } else { it.of_table() })
+                    .and(Err(error))
+            }
+            Call::Request(_) | _ => Err(ApiError::not_supported(call.operation())),
+        }
+    }
+
+    /// Executes a request whose answer is no description of a table.
+    async fn execute(&self, request: Request) -> Result<Answer, ApiError> {
+        let of_resource = |error: ApiError| error.of_resource(&self.place);
+        Ok(match request {
+            Request::PutItem(put) => Answer::PutItem(
+                self.write_item(self.groups.of(&put.table), Command::Put(put)).await?,
+            ),
             Request::UpdateItem(update) => {
                 let part = self.groups.of(&update.table);
-                Answer::UpdateItem(write_item(part, &Command::Update(update)).await?)
+                Answer::UpdateItem(self.write_item(part, Command::Update(update)).await?)
             }
             Request::DeleteItem(delete) => {
                 let part = self.groups.of(&delete.table);
-                Answer::DeleteItem(write_item(part, &Command::Delete(delete)).await?)
+                Answer::DeleteItem(self.write_item(part, Command::Delete(delete)).await?)
             }
             Request::GetItem(get) => self.get(get).await?,
-            Request::Query(query) => self.query(query).await?,
-            Request::Scan(scan) => self.scan(scan).await?,
-            Request::BatchGetItem(batch) => self.batch_get(batch).await?,
-            Request::BatchWriteItem(batch) => self.batch_write(batch).await?,
-            Request::TransactGetItems(gets) => self.transact_get(gets).await?,
+            Request::Query(query) => {
+                let (part, of_index) = (self.groups.of(&query.table), query.index.is_some());
+                let consistency = Consistency::of(query.consistent_read);
+                let (page, consumed) =
+                    self.page(part, Read::Query(query), consistency, of_index).await?;
+                Answer::Query { page, consumed }
+            }
+            Request::Scan(scan) => {
+                let (part, of_index) = (self.groups.of(&scan.table), scan.index.is_some());
+                let consistency = Consistency::of(scan.consistent_read);
+                let (page, consumed) =
+                    self.page(part, Read::Scan(scan), consistency, of_index).await?;
+                Answer::Scan { page, consumed }
+            }
+            Request::BatchGetItem(batch) => Box::pin(self.batch_get(batch)).await?,
+            Request::BatchWriteItem(batch) => Box::pin(self.batch_write(batch)).await?,
+            Request::TransactGetItems(gets) => {
+                let part = self.groups.of_all(gets.gets.iter().map(|get| &get.table))?;
+                let found = self.read(part, Read::Moment(gets), Consistency::Strong).await?;
+                let Found::Moment { items, consumed } = found else { return Err(not_understood()) };
+                Answer::TransactGetItems { items, consumed }
+            }
             Request::TransactWriteItems(write) => {
                 let part = self.groups.of_all(write.parts.iter().map(TransactPart::table))?;
-                let (consumed, collections) = write_all(part, &transaction(write)?).await?;
+                let command =
+                    workers::run(size::of_transaction(&write), || transaction(write)).await?;
+                let (consumed, collections) = self.write_all(part, command).await?;
                 Answer::TransactWriteItems { collections, consumed }
             }
-            Request::CreateTable(definition) => self.create_table(definition).await?,
-            Request::DescribeTable(name) => {
-                Answer::DescribeTable(self.table(name).await.map_err(ApiError::of_table)?)
-            }
             Request::ListTables(list) => self.list_tables(list).await?,
-            Request::UpdateTable(update) => {
-                if update.keeps_mode {
-                    let table =
-                        self.table(update.table.clone()).await.map_err(ApiError::of_table)?;
-                    if table.description.definition.billing == BillingMode::PayPerRequest {
-                        return Err(Refusal::Change(TableChangeError::ThroughputOnDemand).into());
-                    }
-                }
-                let part = self.groups.of(&update.table);
-                Answer::UpdateTable(change(part, &Command::UpdateTable(update)).await?)
-            }
-            Request::DeleteTable(name) => {
-                let part = self.groups.of(&name);
-                Answer::DeleteTable(change(part, &Command::DeleteTable(name)).await?)
-            }
             Request::TagResource(tag) => {
-                let part = self.groups.of(&tag.table);
-                write(part, &Command::Tag(tag)).await.map_err(of_resource)?;
+                self.write(self.groups.of(&tag.table), Command::Tag(tag))
+                    .await
+                    .map_err(of_resource)?;
                 Answer::TagResource
             }
             Request::UntagResource(untag) => {
                 let part = self.groups.of(&untag.table);
-                write(part, &Command::Untag(untag)).await.map_err(of_resource)?;
+                self.write(part, Command::Untag(untag)).await.map_err(of_resource)?;
                 Answer::UntagResource
             }
             Request::ListTagsOfResource(name) => {
-                let table = self.table(name).await.map_err(of_resource)?;
-                Answer::ListTagsOfResource(table.description.definition.tags)
+                let table = self.table(&name, Consistency::Strong).await.map_err(of_resource)?;
+                Answer::ListTagsOfResource(table.report.description.definition.tags)
             }
             Request::DescribeTimeToLive(name) => {
-                let table = self.table(name).await.map_err(ApiError::of_table)?;
-                Answer::DescribeTimeToLive(table.description.expiry_attribute)
+                let table =
+                    self.table(&name, Consistency::Strong).await.map_err(ApiError::of_table)?;
+                Answer::DescribeTimeToLive(table.report.description.expiry_attribute)
             }
             Request::UpdateTimeToLive(update) => {
-                let part = self.groups.of(&update.table);
-                let written = write(part, &Command::UpdateTimeToLive(update.clone())).await;
-                written.map_err(ApiError::of_table)?;
+                let (part, command) =
+                    (self.groups.of(&update.table), Command::UpdateTimeToLive(update.clone()));
+                self.write(part, command).await.map_err(ApiError::of_table)?;
                 Answer::UpdateTimeToLive(update)
             }
             Request::DescribeLimits => Answer::DescribeLimits,
             Request::DescribeEndpoints => Answer::DescribeEndpoints(self.endpoint.clone()),
-        };
-        Ok(answer.encode(&self.place))
+            // These come as calls of their own, or are answered by `answer`.
+            Request::CreateTable(_)
+            | Request::UpdateTable(_)
+            | Request::DescribeTable(_)
+            | Request::DeleteTable(_) => return Err(ApiError::not_supported(request.operation())),
+        })
     }
 
     /// The answer to a read that wants a whole item and nothing else, printed from the bytes in which
@@ -168,132 +240,81 @@ impl Service {
     }
 
     pub(crate) async fn get(&self, get: Get) -> Result<Answer, ApiError> {
-        let consistency = Consistency::of(get.consistent_read);
-        let part = self.groups.of(&get.table);
-        let found = read(part, &Read::Item(get), consistency).await?;
+        let (part, consistency) =
+            (self.groups.of(&get.table), Consistency::of(get.consistent_read));
+        let found = self.read(part, Read::Item(get), consistency).await?;
         let Found::Item { item, consumed } = found else { return Err(not_understood()) };
         Ok(Answer::GetItem { item, consumed })
     }
 
-    async fn query(&self, query: Query) -> Result<Answer, ApiError> {
-        let consistency = Consistency::of(query.consistent_read);
-        let part = self.groups.of(&query.table);
-        let found = read(part, &Read::Query(query), consistency).await?;
-        let Found::Page { page, consumed } = found else { return Err(not_understood()) };
-        Ok(Answer::Query { page, consumed })
-    }
-
-    async fn scan(&self, scan: Scan) -> Result<Answer, ApiError> {
-        let consistency = Consistency::of(scan.consistent_read);
-        let part = self.groups.of(&scan.table);
-        let found = read(part, &Read::Scan(scan), consistency).await?;
-        let Found::Page { page, consumed } = found else { return Err(not_understood()) };
-        Ok(Answer::Scan { page, consumed })
-    }
-
-    async fn transact_get(&self, gets: TransactGet) -> Result<Answer, ApiError> {
-        let part = self.groups.of_all(gets.gets.iter().map(|get| &get.table))?;
-        let found = read(part, &Read::Moment(gets), Consistency::Strong).await?;
-        let Found::Moment { items, consumed } = found else { return Err(not_understood()) };
-        Ok(Answer::TransactGetItems { items, consumed })
-    }
-
-    async fn create_table(&self, definition: TableDefinition) -> Result<Answer, ApiError> {
-        let id = TableId(u128::from_le_bytes(self.random.bytes()));
-        let created_unix_ms = unix_ms();
-        let table = TableDescription { definition, id, created_unix_ms, expiry_attribute: None };
-        let part = self.groups.of(&table.definition.name);
-        let answer = write(part, &Command::CreateTable(table)).await?;
-        let TableAnswer::Created(table) = answer else { return Err(ApiError::outcome_unknown()) };
-        Ok(Answer::CreateTable(TableReport::creating(table)))
-    }
-
-    async fn list_tables(&self, list: ListTables) -> Result<Answer, ApiError> {
-        let limit = usize::from(list.limit);
-        let (mut names, mut more) = (Vec::new(), false);
-        for part in self.groups.all() {
-            let found = read(part, &Read::Tables(list.clone()), Consistency::Strong).await?;
-            let Found::Tables { names: some, last } = found else { return Err(not_understood()) };
-            names.extend(some);
-            more |= last.is_some();
+    async fn page(
+        &self,
+        part: &Part,
+        read: Read,
+        consistency: Consistency,
+        of_index: bool,
+    ) -> Result<(Page, Option<Consumed>), ApiError> {
+        if of_index && consistency == Consistency::Eventual {
+            self.catch_up(part).await;
         }
-        names.sort_unstable();
-        more |= names.len() > limit;
-        names.truncate(limit);
-        let resume = names.last().filter(|_| more).cloned();
-        Ok(Answer::ListTables { names, last: resume })
+        let found = self.read(part, read, consistency).await?;
+        let Found::Page { page, consumed } = found else { return Err(not_understood()) };
+        Ok((page, consumed))
     }
 
-    async fn table(&self, name: TableName) -> Result<TableReport, ApiError> {
-        let part = self.groups.of(&name);
-        let found = read(part, &Read::Table(name), Consistency::Strong).await?;
-        let Found::Table(report) = found else { return Err(not_understood()) };
-        Ok(*report)
+    async fn write_item(&self, part: &Part, command: Command) -> Result<Written, ApiError> {
+        let answer = self.write(part, command).await?;
+        let TableAnswer::Written(written) = answer else { return Err(ApiError::outcome_unknown()) };
+        let ringleader_table::Written { attributes, consumed, collection } = written;
+        Ok(Written { attributes, consumed, collection })
+    }
+
+    async fn write_all(&self, part: &Part, command: Command) -> Result<AllWritten, ApiError> {
+        let answer = self.write(part, command).await?;
+        let TableAnswer::AllWritten { consumed, collections } = answer else {
+            return Err(ApiError::outcome_unknown());
+        };
+        Ok((consumed, collections))
     }
 }
 
-async fn change(part: &Part, command: &Command) -> Result<TableReport, ApiError> {
-    let answer = write(part, command).await.map_err(ApiError::of_table)?;
-    let TableAnswer::Changed(report) = answer else { return Err(ApiError::outcome_unknown()) };
-    Ok(*report)
-}
-
-async fn write_item(part: &Part, command: &Command) -> Result<Written, ApiError> {
-    let answer = write(part, command).await?;
-    let TableAnswer::Written(written) = answer else { return Err(ApiError::outcome_unknown()) };
-    let ringleader_table::Written { attributes, consumed, collection } = written;
-    Ok(Written { attributes, consumed, collection })
-}
-
-async fn write_all(part: &Part, command: &Command) -> Result<AllWritten, ApiError> {
-    let answer = write(part, command).await?;
-    let TableAnswer::AllWritten { consumed, collections } = answer else {
-        return Err(ApiError::outcome_unknown());
-    };
-    Ok((consumed, collections))
-}
-
-/// Has a command applied, unless the table refuses it.
-async fn write(part: &Part, command: &Command) -> Result<TableAnswer, ApiError> {
-    applied(part.node.write(encoded(command)?).await)
-}
-
-/// Reads, unless the table refuses it.
-async fn read(part: &Part, read: &Read, consistency: Consistency) -> Result<Found, ApiError> {
-    let at_leader = async {
-        match part.reader.read(|state| state.tables().read(read)) {
-            Some(Ok(found)) => Ok(found),
-            // What the replica cannot say, its task is asked: that knows who leads, and ends the
-            // node if it is the tree that fails.
-            None | Some(Err(_)) => found(part.node.read(encoded(read)?).await),
+impl partiql::Backend for Service {
+    async fn table(&self, name: &TableName, consistent: bool) -> Result<TableDetails, ApiError> {
+        if consistent {
+            return Service::table(self, name, Consistency::Strong).await;
         }
-    };
-    if consistency == Consistency::Eventual {
-        return eventual::read(async || read_here(part, read).await, at_leader).await;
+        // A follower may not know yet of an index that the client has been told about.
+        self.catch_up(self.groups.of(name)).await;
+        Service::table(self, name, Consistency::Eventual).await
     }
-    let found = at_leader.await?;
-    if let Found::Refused(refusal) = found { Err(refusal.into()) } else { Ok(found) }
+
+    async fn execute(&self, request: Request) -> Result<Answer, ApiError> {
+        // One request may run dozens of reads, which must not keep the thread together.
+        tokio::task::yield_now().await;
+        Service::execute(self, request).await
+    }
+
+    async fn compute<T: Send + 'static>(
+        &self,
+        bytes: usize,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> T {
+        workers::run(bytes, work).await
+    }
 }
 
-async fn read_here(part: &Part, read: &Read) -> Result<Found, ApiError> {
-    match part.reader.read_eventual(|state| state.tables().read(read)) {
-        Some(Ok(found)) => Ok(found),
-        None | Some(Err(_)) => found(part.node.read_eventual(encoded(read)?).await),
-    }
-}
-
-/// What several writes cost and which item collections they wrote to.
-type AllWritten = (Vec<Consumed>, BTreeMap<TableName, Vec<ItemCollection>>);
-
-/// A transaction with its time and the fingerprint of what it asks. What it wants to be told is not
-/// part of that.
-fn transaction(write: TransactWrite) -> Result<Command, ApiError> {
-    let mut asked = write.clone();
-    asked.capacity = ReturnCapacity::None;
-    let digest = digest(&SHA256, encoded(&asked)?.as_bytes());
-    let (fingerprint, _) = digest.as_ref().split_first_chunk().expect("a digest has 32 bytes");
-    let fingerprint = u128::from_be_bytes(*fingerprint);
+/// A transaction with its time and the fingerprint of what it asks. What it wants returned is not part of
+/// that. Stored tokens hold fingerprints, so their computation never changes.
+fn transaction(mut write: TransactWrite) -> Result<Command, ApiError> {
+    let capacity = std::mem::replace(&mut write.capacity, ReturnCapacity::None);
+    let fingerprint = fingerprint(&encoding::bytes(&write)?);
+    write.capacity = capacity;
     Ok(Command::Transact { write, fingerprint, now_unix_ms: unix_ms() })
+}
+
+fn fingerprint(bytes: &[u8]) -> u128 {
+    let digest = digest(&SHA256, bytes);
+    u128::from_be_bytes(*digest.as_ref().first_chunk().expect("a digest has 32 bytes"))
 }
 
 /// The time, in milliseconds since 1970; a clock before that is taken for 1970.
@@ -301,52 +322,4 @@ pub(crate) fn unix_ms() -> u64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     let ms = u64::try_from(since.as_millis()).unwrap_or(u64::MAX);
     ms.saturating_add_signed(wall_offset_ms())
-}
-
-/// What applying a command returned, unless the table refused it.
-pub(crate) fn applied(outcome: Outcome) -> Result<TableAnswer, ApiError> {
-    let answer = done(outcome)?;
-    // The command was applied; that its answer cannot be read does not undo it.
-    let answer = codec::decode(answer.as_bytes(), ANSWER_LENGTH_MAX)
-        .map_err(|_| ApiError::outcome_unknown())?;
-    match answer {
-        CommandAnswer::Applied(TableAnswer::Refused(refusal)) => Err(refusal.into()),
-        CommandAnswer::Applied(answer) => Ok(answer),
-        CommandAnswer::NotUnderstood => Err(not_understood()),
-        // The command was applied, and its answer is lost.
-        CommandAnswer::TooLong | _ => Err(ApiError::outcome_unknown()),
-    }
-}
-
-pub(crate) fn encoded<T: Serialize>(value: &T) -> Result<ringleader_wire::Command, ApiError> {
-    codec::encode(value, COMMAND_LENGTH_MAX)
-        .map(ringleader_wire::Command::from)
-        .map_err(|error| ApiError::new(ErrorKind::Validation, error.to_string()))
-}
-
-fn found(outcome: Outcome) -> Result<Found, ApiError> {
-    match codec::decode(done(outcome)?.as_bytes(), ANSWER_LENGTH_MAX) {
-        Ok(ReadAnswer::Found(found)) => Ok(*found),
-        Ok(ReadAnswer::TooLong) => {
-            Err(ApiError::new(ErrorKind::Validation, "The answer would exceed the maximum size"))
-        }
-        Ok(_) | Err(_) => Err(not_understood()),
-    }
-}
-
-fn done(outcome: Outcome) -> Result<ringleader_wire::Command, ApiError> {
-    match outcome {
-        Outcome::Done(answer) => Ok(answer),
-        Outcome::Unknown => Err(ApiError::outcome_unknown()),
-        Outcome::Refused(because) => Err(refused(because)),
-    }
-}
-
-fn refused(because: RefusedBecause) -> ApiError {
-    ApiError::new(ErrorKind::ServiceUnavailable, because.to_string())
-}
-
-pub(crate) fn not_understood() -> ApiError {
-    let message = "the leader runs another version of this program";
-    ApiError::new(ErrorKind::ServiceUnavailable, message)
 }

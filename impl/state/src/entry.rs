@@ -2,7 +2,7 @@
 
 use ringleader_core::ids::LogIndex;
 use ringleader_replica::StateError;
-use ringleader_table::{Answer, Found};
+use ringleader_table::{Answer, Found, v2};
 use ringleader_wire::cluster::FeatureLevel;
 use ringleader_wire::limits::{ANSWER_LENGTH_MAX, COMMAND_LENGTH_MAX};
 use ringleader_wire::{Command, codec};
@@ -19,10 +19,11 @@ pub enum ReadAnswer {
     NotUnderstood,
     /// The answer is longer than a node may send.
     TooLong,
+    /// The result of a version 2 query.
+    FoundV2(Box<v2::Found>),
 }
 
 /// The result of a command. The order of the variants is the wire form.
-#[expect(clippy::large_enum_variant, reason = "the other variants are rare")]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum CommandAnswer {
@@ -32,6 +33,8 @@ pub enum CommandAnswer {
     NotUnderstood,
     /// The command was applied, but its answer is longer than a node may send.
     TooLong,
+    /// What applying a version 2 command returned.
+    AppliedV2(v2::Answer),
 }
 
 /// A committed entry that this release cannot apply.

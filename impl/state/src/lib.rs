@@ -7,6 +7,9 @@
 //! |---|---|---|
 //! | below `80` | a [`ringleader_table::Command`] | 1 |
 //! | `81` | a [`ringleader_wire::cluster::Identity`]: fixes the cluster id and raises the feature level | 2 |
+//! | `82` | a [`ringleader_table::v2::Command`] | 2 |
+//!
+//! A query is a [`ringleader_table::Read`], or a [`ringleader_table::v2::Read`] after the byte `82`.
 //!
 //! * `STATE-1` a replica never skips a committed entry: it stops at one that it cannot decode.
 //! * `STATE-2` the size of an answer never stops a replica.
@@ -20,7 +23,7 @@ mod tables;
 
 pub use entry::{CommandAnswer, ReadAnswer};
 pub use replicated::TableState;
-pub use tables::NO_OP;
+pub use tables::{NO_OP, VERSION_2_TAG};
 
 #[cfg(test)]
 mod tests;

@@ -8,6 +8,9 @@ use ringleader_table::{Command, Tables};
 use ringleader_wire::codec;
 use ringleader_wire::limits::COMMAND_LENGTH_MAX;
 
+/// The first byte of a version 2 command or query.
+pub const VERSION_2_TAG: u8 = 0x82;
+
 /// A command without an effect, at every feature level.
 pub const NO_OP: Command = Command::Follow { limit: 0 };
 
@@ -17,12 +20,22 @@ pub(crate) fn apply<E: Engine>(
     index: LogIndex,
     entry: &[u8],
 ) -> Result<CommandAnswer, StateError> {
+    if let [VERSION_2_TAG, content @ ..] = entry {
+        let applied = tables.apply_v2(index, &decoded(index, content)?);
+        return applied.map(CommandAnswer::AppliedV2).map_err(StateError::new);
+    }
     let applied = tables.apply(index, &decoded(index, entry)?);
     applied.map(CommandAnswer::Applied).map_err(StateError::new)
 }
 
 /// Answers a query.
 pub(crate) fn read<E: Engine>(tables: &Tables<E>, query: &[u8]) -> Result<ReadAnswer, StateError> {
+    if let [VERSION_2_TAG, content @ ..] = query {
+        let Ok(query) = codec::decode(content, COMMAND_LENGTH_MAX) else {
+            return Ok(ReadAnswer::NotUnderstood);
+        };
+        return Ok(ReadAnswer::FoundV2(Box::new(tables.read_v2(&query).map_err(StateError::new)?)));
+    }
     let Ok(query) = codec::decode(query, COMMAND_LENGTH_MAX) else {
         return Ok(ReadAnswer::NotUnderstood);
     };

@@ -68,7 +68,6 @@ impl From<crate::Command> for Operation {
 /// What applying a command yields, on every replica the same.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
-#[expect(clippy::large_enum_variant, reason = "nearly all answers are of the large variant")]
 pub enum Answer {
     /// An answer that version 1 has as well; never a refusal.
     Base(crate::Answer),
@@ -81,7 +80,6 @@ pub enum Answer {
 /// What can be read.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
-#[expect(clippy::large_enum_variant, reason = "nearly all reads are of the large variant")]
 pub enum Read {
     /// A read that version 1 has as well, validated more strictly.
     Base(crate::Read),

@@ -1,52 +1,70 @@
-//! Tables: descriptions, names, labels, expiry, limits.
+//! Tables: descriptions, names, tags, expiry, limits.
 
 use super::{Members, Place, push_object};
 use crate::value::{push_list, push_text};
 use ringleader_item::{
-    BillingMode, Extent, IndexProjection, KeyAttribute, KeySchema, TableClass, TableName,
-    TableReport, TableStatus, UpdateTimeToLive,
+    BillingMode, Capacity, Extent, IndexProjection, KeyAttribute, KeyLayout, Rates, SourceKind,
+    TableClass, TableDetails, TableName, TableStatus, Throughput, UpdateTimeToLive,
 };
 use std::collections::BTreeMap;
 
 /// `DescribeLimits`: what an account and a table may provision. Nothing enforces them here.
 pub(super) const LIMITS: &str = r#"{"AccountMaxReadCapacityUnits":80000,"AccountMaxWriteCapacityUnits":80000,"TableMaxReadCapacityUnits":40000,"TableMaxWriteCapacityUnits":40000}"#;
 
-pub(super) fn push_table(out: &mut String, member: &str, report: &TableReport, place: &Place) {
-    push_object(out, |members| {
-        push_object(members.next(member), |members| push_report(members, report, place));
+pub(super) fn encode(
+    member: &str,
+    table: &TableDetails,
+    place: &Place,
+    now_unix_ms: u64,
+) -> Vec<u8> {
+    let mut out = String::new();
+    let arn = place.table(&table.description().definition.name);
+    push_object(&mut out, |members| {
+        push_object(members.next(member), |members| push_table(members, table, &arn, now_unix_ms));
     });
+    out.into_bytes()
 }
 
-fn push_report(members: &mut Members<'_>, report: &TableReport, place: &Place) {
-    let table = &report.description;
-    let definition = &table.definition;
-    let arn = place.table(&definition.name);
-    let created = timestamp(table.created_unix_ms);
+fn push_table(members: &mut Members<'_>, table: &TableDetails, arn: &str, now_unix_ms: u64) {
+    let (description, extent) = (table.description(), table.report.extent);
+    let (definition, options) = (&description.definition, &table.options);
     members.text("TableName", definition.name.as_str());
-    members.text("TableStatus", status_name(report.extent.status));
-    members.text("TableId", &table.id.to_string());
-    members.text("TableArn", &arn);
-    members.next("CreationDateTime").push_str(&created);
-    push_definitions(members, report);
-    push_schema(members, &definition.key_schema);
-    members.number("ItemCount", report.extent.items);
-    members.number("TableSizeBytes", report.extent.bytes);
-    let (read_units, write_units) = match definition.billing {
-        BillingMode::PayPerRequest => (0, 0),
-        BillingMode::Provisioned { read_units, write_units } => (read_units, write_units),
-    };
-    push_throughput(members, read_units, write_units);
-    if definition.billing == BillingMode::PayPerRequest {
+    members.text("TableStatus", status_name(extent.status));
+    members.text("TableId", &description.id.to_string());
+    members.text("TableArn", arn);
+    // The answer to a deletion leaves out the schema.
+    let is_deleted = extent.status == TableStatus::Deleting;
+    if !is_deleted {
+        push_time(members, "CreationDateTime", Some(description.created_unix_ms));
+        push_definitions(members, table);
+        push_schema(members, definition.layout(options, None).expect("a table has a key"));
+    }
+    members.number("ItemCount", extent.items);
+    members.number("TableSizeBytes", extent.bytes);
+    let provisioned = definition.billing.throughput();
+    push_capacity(members, provisioned, &options.capacity, extent.status, now_unix_ms);
+    let is_on_demand = definition.billing == BillingMode::PayPerRequest;
+    let since =
+        options.on_demand_since_unix_ms.or(is_on_demand.then_some(description.created_unix_ms));
+    if since.is_some() {
         push_object(members.next("BillingModeSummary"), |members| {
-            members.text("BillingMode", "PAY_PER_REQUEST");
-            members.next("LastUpdateToPayPerRequestDateTime").push_str(&created);
+            members
+                .text("BillingMode", if is_on_demand { "PAY_PER_REQUEST" } else { "PROVISIONED" });
+            push_time(members, "LastUpdateToPayPerRequestDateTime", since);
         });
     }
-    push_local_indexes(members, report, &arn);
-    push_global_indexes(members, report, &arn);
-    if definition.class == TableClass::InfrequentAccess {
+    if !is_deleted {
+        push_indexes(members, SourceKind::Local, table, arn, now_unix_ms);
+        push_indexes(members, SourceKind::Global, table, arn, now_unix_ms);
+    }
+    if definition.class == TableClass::InfrequentAccess || options.class_is_explicit {
         push_object(members.next("TableClassSummary"), |members| {
-            members.text("TableClass", "STANDARD_INFREQUENT_ACCESS");
+            let class = match definition.class {
+                TableClass::Standard => "STANDARD",
+                TableClass::InfrequentAccess => "STANDARD_INFREQUENT_ACCESS",
+            };
+            members.text("TableClass", class);
+            push_time(members, "LastUpdateDateTime", options.class_changed_unix_ms);
         });
     }
     let protected = if definition.deletion_protection { "true" } else { "false" };
@@ -62,22 +80,18 @@ fn status_name(status: TableStatus) -> &'static str {
     }
 }
 
-/// Seconds since 1970, with milliseconds.
-fn timestamp(unix_ms: u64) -> String {
-    format!("{}.{:03}", unix_ms / 1_000, unix_ms % 1_000)
-}
-
-fn attributes(schema: &KeySchema) -> impl Iterator<Item = &KeyAttribute> {
-    std::iter::once(&schema.partition).chain(&schema.sort)
+/// A time, if there is one: seconds since 1970, with milliseconds.
+fn push_time(members: &mut Members<'_>, name: &str, unix_ms: Option<u64>) {
+    if let Some(unix_ms) = unix_ms {
+        let seconds = format!("{}.{:03}", unix_ms / 1_000, unix_ms % 1_000);
+        members.next(name).push_str(&seconds);
+    }
 }
 
 /// Every attribute that is part of some key, once.
-fn push_definitions(members: &mut Members<'_>, report: &TableReport) {
-    let definition = &report.description.definition;
-    let local = definition.local_indexes.iter().map(|index| &index.sort);
-    let global = definition.global_indexes.iter().flat_map(|index| attributes(&index.key_schema));
+fn push_definitions(members: &mut Members<'_>, table: &TableDetails) {
     let mut all: Vec<&KeyAttribute> = Vec::new();
-    for attribute in attributes(&definition.key_schema).chain(local).chain(global) {
+    for attribute in table.description().definition.key_attributes(&table.options) {
         if !all.contains(&attribute) {
             all.push(attribute);
         }
@@ -90,8 +104,9 @@ fn push_definitions(members: &mut Members<'_>, report: &TableReport) {
     });
 }
 
-fn push_schema(members: &mut Members<'_>, schema: &KeySchema) {
-    let roles = attributes(schema).zip(["HASH", "RANGE"]);
+fn push_schema(members: &mut Members<'_>, layout: KeyLayout<'_>) {
+    let partition = layout.partition().map(|attribute| (attribute, "HASH"));
+    let roles = partition.chain(layout.sort().map(|attribute| (attribute, "RANGE")));
     push_list(members.next("KeySchema"), roles, |out, (attribute, role)| {
         push_object(out, |members| {
             members.text("AttributeName", &attribute.name);
@@ -100,12 +115,47 @@ fn push_schema(members: &mut Members<'_>, schema: &KeySchema) {
     });
 }
 
-fn push_throughput(members: &mut Members<'_>, read_units: u64, write_units: u64) {
+/// The provisioned, on-demand and warm throughput of a table or a global index.
+fn push_capacity(
+    members: &mut Members<'_>,
+    provisioned: Option<Throughput>,
+    capacity: &Capacity,
+    status: TableStatus,
+    now_unix_ms: u64,
+) {
     push_object(members.next("ProvisionedThroughput"), |members| {
-        members.number("NumberOfDecreasesToday", 0);
-        members.number("ReadCapacityUnits", read_units);
-        members.number("WriteCapacityUnits", write_units);
+        push_time(members, "LastIncreaseDateTime", capacity.increased_unix_ms);
+        push_time(members, "LastDecreaseDateTime", capacity.decreased_unix_ms);
+        members.number("NumberOfDecreasesToday", capacity.decreases_today(now_unix_ms));
+        members.number("ReadCapacityUnits", provisioned.map_or(0, |it| it.read_units));
+        members.number("WriteCapacityUnits", provisioned.map_or(0, |it| it.write_units));
     });
+    if !capacity.on_demand.is_unset() {
+        push_object(members.next("OnDemandThroughput"), |members| {
+            push_rates(
+                members,
+                ["MaxReadRequestUnits", "MaxWriteRequestUnits"],
+                capacity.on_demand,
+            );
+        });
+    }
+    // The default is reported once the table or the index is there.
+    let is_there = matches!(status, TableStatus::Active | TableStatus::Updating);
+    if is_there || !capacity.warm.is_unset() {
+        push_object(members.next("WarmThroughput"), |members| {
+            let warm = capacity.warm_throughput(provisioned);
+            push_rates(members, ["ReadUnitsPerSecond", "WriteUnitsPerSecond"], warm);
+            members.text("Status", if is_there { "ACTIVE" } else { status_name(status) });
+        });
+    }
+}
+
+fn push_rates(members: &mut Members<'_>, names: [&str; 2], rates: Rates) {
+    for (name, rate) in names.into_iter().zip([rates.read, rates.write]) {
+        if let Some(rate) = rate {
+            members.next(name).push_str(&rate.to_string());
+        }
+    }
 }
 
 fn push_projection(members: &mut Members<'_>, projection: &IndexProjection) {
@@ -125,46 +175,41 @@ fn push_extent(members: &mut Members<'_>, extent: Extent, arn: &str, index: &str
     members.text("IndexArn", &format!("{arn}/index/{index}"));
 }
 
-fn push_local_indexes(members: &mut Members<'_>, report: &TableReport, arn: &str) {
-    let definition = &report.description.definition;
-    if definition.local_indexes.is_empty() {
+/// The list of the local or of the global indexes, unless it is empty.
+fn push_indexes(
+    members: &mut Members<'_>,
+    kind: SourceKind,
+    table: &TableDetails,
+    arn: &str,
+    now_unix_ms: u64,
+) {
+    let (report, definition) = (&table.report, &table.description().definition);
+    let layouts = definition.index_layouts(&table.options);
+    let mut indexes = layouts.filter(|(_, layout)| layout.kind() == kind).peekable();
+    if indexes.peek().is_none() {
         return;
     }
-    let list = members.next("LocalSecondaryIndexes");
-    push_list(list, &definition.local_indexes, |out, index| {
-        let extent = report.indexes.get(&index.name).copied().unwrap_or_default();
-        let partition = definition.key_schema.partition.clone();
-        let schema = KeySchema { partition, sort: Some(index.sort.clone()) };
+    let list =
+        if kind == SourceKind::Local { "LocalSecondaryIndexes" } else { "GlobalSecondaryIndexes" };
+    push_list(members.next(list), indexes, |out, (name, layout)| {
+        let extent = report.indexes.get(name).copied().unwrap_or_default();
         push_object(out, |members| {
-            members.text("IndexName", index.name.as_str());
-            push_schema(members, &schema);
-            push_projection(members, &index.projection);
-            push_extent(members, extent, arn, index.name.as_str());
-        });
-    });
-}
-
-fn push_global_indexes(members: &mut Members<'_>, report: &TableReport, arn: &str) {
-    let definition = &report.description.definition;
-    if definition.global_indexes.is_empty() {
-        return;
-    }
-    let comes_with_table = report.extent.status == TableStatus::Creating;
-    let list = members.next("GlobalSecondaryIndexes");
-    push_list(list, &definition.global_indexes, |out, index| {
-        let extent = report.indexes.get(&index.name).copied().unwrap_or_default();
-        let throughput = index.throughput.map_or((0, 0), |it| (it.read_units, it.write_units));
-        push_object(out, |members| {
-            members.text("IndexName", index.name.as_str());
-            push_schema(members, &index.key_schema);
-            push_projection(members, &index.projection);
-            members.text("IndexStatus", status_name(extent.status));
-            // An index that comes with its table has nothing to be filled from.
-            if extent.status == TableStatus::Creating && !comes_with_table {
-                members.next("Backfilling").push_str("true");
+            members.text("IndexName", name.as_str());
+            push_schema(members, layout);
+            push_projection(members, layout.projection());
+            if let Some(index) = definition.global_indexes.iter().find(|index| index.name == *name)
+            {
+                members.text("IndexStatus", status_name(extent.status));
+                // An index that comes with its table has nothing to be filled from.
+                if extent.status == TableStatus::Creating
+                    && report.extent.status != TableStatus::Creating
+                {
+                    members.next("Backfilling").push_str("true");
+                }
+                let capacity = table.options.capacity_of(name);
+                push_capacity(members, index.throughput, &capacity, extent.status, now_unix_ms);
             }
-            push_throughput(members, throughput.0, throughput.1);
-            push_extent(members, extent, arn, index.name.as_str());
+            push_extent(members, extent, arn, name.as_str());
         });
     });
 }

@@ -4,7 +4,7 @@
 //! condition  = condition OR condition | condition AND condition | NOT condition
 //!            | ( condition ) | function ( operand, .. ) | operand comparator operand
 //!            | operand BETWEEN operand AND operand | operand IN ( operand, .. )
-//! operand    = path | :value | size ( path )
+//! operand    = path | :value | size ( operand ) | ( operand )
 //! path       = name { . name | [ digits ] }        name = word | #name
 //! ```
 //!
@@ -13,9 +13,10 @@
 
 use super::cursor::Cursor;
 use super::placeholders::Placeholders;
-use super::token::TokenKind;
+use super::term::{PREDICATES, Term};
 use super::wording::Wrong;
 use crate::ApiError;
+use ringleader_item::condition::size_of_value;
 use ringleader_item::limits::{IN_OPERANDS_MAX, OPERATORS_MAX};
 use ringleader_item::{AttributeValue, Comparator, Condition, Operand, Path, Predicate, Step};
 
@@ -40,37 +41,11 @@ enum Pending {
     Not,
 }
 
-/// A function of the language. The one that yields a number is part of the operands.
-#[derive(Clone, Copy)]
-enum Function {
-    Exists,
-    NotExists,
-    HasType,
-    BeginsWith,
-    Contains,
-}
+/// What can follow the first operand of a comparison.
+const COMPARING: [&str; 8] = ["=", "<>", "<", "<=", ">", ">=", "BETWEEN", "IN"];
 
-impl Function {
-    fn named(name: &str) -> Option<Self> {
-        Some(match name {
-            "attribute_exists" => Self::Exists,
-            "attribute_not_exists" => Self::NotExists,
-            "attribute_type" => Self::HasType,
-            "begins_with" => Self::BeginsWith,
-            "contains" => Self::Contains,
-            _ => return None,
-        })
-    }
-
-    fn operand_count(self) -> usize {
-        match self {
-            Self::Exists | Self::NotExists => 1,
-            Self::HasType | Self::BeginsWith | Self::Contains => 2,
-        }
-    }
-}
-
-const TYPE_NAMES: [&str; 10] = ["B", "NULL", "SS", "BOOL", "L", "BS", "N", "NS", "S", "M"];
+pub(crate) const TYPE_NAMES: [&str; 10] =
+    ["B", "NULL", "SS", "BOOL", "L", "BS", "N", "NS", "S", "M"];
 
 struct Parser<'t, 'p, 'r> {
     cursor: Cursor<'t, 'p, 'r>,
@@ -105,7 +80,9 @@ impl<'t, 'p, 'r> Parser<'t, 'p, 'r> {
     fn operand_side(&mut self) -> Result<(), String> {
         loop {
             let at = self.cursor.position();
-            if self.cursor.accept_sign("(") {
+            if self.cursor.is_group_before(&COMPARING) {
+                return self.predicate();
+            } else if self.cursor.accept_sign("(") {
                 self.pending.push(Pending::Parenthesis);
                 self.open.push(at);
             } else if self.cursor.accept_keyword("NOT") {
@@ -168,9 +145,16 @@ impl<'t, 'p, 'r> Parser<'t, 'p, 'r> {
     }
 
     fn predicate(&mut self) -> Result<(), String> {
-        let predicate = match self.cursor.call() {
-            Some(name) if name != "size" => self.function(name)?,
-            _ => self.comparison()?,
+        let first = Term::parse(&mut self.cursor)?;
+        let is_compared = self.cursor.peek(0).is_some_and(|token| {
+            COMPARING.iter().any(|word| word.eq_ignore_ascii_case(token.text))
+        });
+        let predicate = match first {
+            Term::Call(name, operands) if !is_compared => self.function(name, operands),
+            Term::Path(_) | Term::Value(_) | Term::Call(..) | Term::Invalid => {
+                let left = self.operand(first);
+                self.comparison(left)?
+            }
         };
         // An expression with an error of meaning has no steps that anybody will run, but its
         // shape must stay whole until the end of the text.
@@ -179,36 +163,23 @@ impl<'t, 'p, 'r> Parser<'t, 'p, 'r> {
         Ok(())
     }
 
-    /// `name ( operand, .. )`
-    fn function(&mut self, name: &str) -> Result<Option<Predicate>, String> {
-        self.cursor.advance();
-        let operands = self.operand_list()?;
-        let Some(function) = Function::named(name) else {
-            self.cursor.mean(&match name {
-                "if_not_exists" | "list_append" => Wrong::FunctionInCondition(name),
-                _ => Wrong::Function(name),
-            });
-            return Ok(None);
-        };
-        if operands.len() != function.operand_count() {
-            self.cursor.mean(&Wrong::OperandCount(name, operands.len()));
-            return Ok(None);
+    /// A call where a truth value is needed.
+    fn function(&mut self, name: &str, terms: Vec<Term<'_>>) -> Option<Predicate> {
+        if !PREDICATES.contains(&name) {
+            self.misplaced(name);
+            return None;
         }
-        let Some(operands) = operands.into_iter().collect::<Option<Vec<_>>>() else {
-            return Ok(None);
-        };
-        let mut operands = operands.into_iter();
+        let count = if name.ends_with("exists") { 1 } else { 2 };
+        let mut operands = self.operands(name, terms, count)?.into_iter();
         let mut next = || operands.next().expect("the operands were counted");
-        Ok(match function {
-            Function::Exists => self.only_path(name, next()).map(Predicate::Exists),
-            Function::NotExists => self.only_path(name, next()).map(Predicate::NotExists),
-            Function::HasType => {
-                let path = self.only_path(name, next());
-                let type_name = self.type_name(&next());
-                let parts = path.zip(type_name);
-                parts.map(|(path, type_name)| Predicate::HasType { path, type_name })
+        match name {
+            "attribute_exists" => self.only_path(name, next()).map(Predicate::Exists),
+            "attribute_not_exists" => self.only_path(name, next()).map(Predicate::NotExists),
+            "attribute_type" => {
+                let operand = next();
+                self.type_name(&next()).map(|type_name| has_type(operand, type_name))
             }
-            Function::BeginsWith => {
+            "begins_with" => {
                 let (operand, prefix) = (next(), next());
                 let allowed = |value: &AttributeValue| {
                     matches!(value, AttributeValue::S(_) | AttributeValue::B(_))
@@ -217,23 +188,31 @@ impl<'t, 'p, 'r> Parser<'t, 'p, 'r> {
                 self.check_distinct(name, &operand, &[&prefix]);
                 Some(Predicate::BeginsWith { operand, prefix })
             }
-            Function::Contains => {
+            _ => {
                 let (container, content) = (next(), next());
                 self.check_distinct(name, &container, &[&content]);
                 Some(Predicate::Contains { container, content })
             }
-        })
+        }
     }
 
-    /// `( operand, .. )`; what means nothing is `None`.
-    fn operand_list(&mut self) -> Result<Vec<Option<Operand>>, String> {
-        self.cursor.require_sign("(")?;
-        let mut operands = vec![self.operand()?];
-        while self.cursor.accept_sign(",") {
-            operands.push(self.operand()?);
+    /// Records that a function cannot stand where it is called.
+    fn misplaced(&mut self, name: &str) {
+        self.cursor.mean(&match name {
+            "if_not_exists" | "list_append" => Wrong::FunctionInCondition(name),
+            _ if name == "size" || PREDICATES.contains(&name) => Wrong::FunctionHere(name),
+            _ => Wrong::Function(name),
+        });
+    }
+
+    /// The operands of a function that takes `count`; `None` if one means nothing.
+    fn operands(&mut self, name: &str, terms: Vec<Term<'_>>, count: usize) -> Option<Vec<Operand>> {
+        let operands: Vec<_> = terms.into_iter().map(|term| self.operand(term)).collect();
+        if operands.len() != count {
+            self.cursor.mean(&Wrong::OperandCount(name, operands.len()));
+            return None;
         }
-        self.cursor.require_sign(")")?;
-        Ok(operands)
+        operands.into_iter().collect()
     }
 
     fn only_path(&mut self, name: &str, operand: Operand) -> Option<Path> {
@@ -252,14 +231,14 @@ impl<'t, 'p, 'r> Parser<'t, 'p, 'r> {
             }
             Operand::Value(AttributeValue::S(name)) => Wrong::TypeName(name, &TYPE_NAMES),
             Operand::Value(value) => Wrong::OperandType(NAME, value.type_name()),
-            Operand::Path(_) | Operand::Size(_) => Wrong::OperandType(NAME, "path"),
+            Operand::Size(_) => Wrong::OperandType(NAME, "N"),
+            Operand::Path(_) => Wrong::OperandType(NAME, "{NS,SS,L,BS,N,M,B,BOOL,NULL,S}"),
         });
         None
     }
 
     /// `operand comparator operand`, BETWEEN or IN.
-    fn comparison(&mut self) -> Result<Option<Predicate>, String> {
-        let left = self.operand()?;
+    fn comparison(&mut self, left: Option<Operand>) -> Result<Option<Predicate>, String> {
         if self.cursor.accept_keyword("BETWEEN") {
             return self.between(left);
         }
@@ -276,7 +255,7 @@ impl<'t, 'p, 'r> Parser<'t, 'p, 'r> {
             _ => return Err(self.cursor.syntax_error()),
         };
         self.cursor.advance();
-        let right = self.operand()?;
+        let right = self.next_operand()?;
         let (Some(left), Some(right)) = (left, right) else { return Ok(None) };
         let sign = comparator.sign();
         if !matches!(comparator, Comparator::Equal | Comparator::NotEqual) {
@@ -288,11 +267,11 @@ impl<'t, 'p, 'r> Parser<'t, 'p, 'r> {
 
     /// What follows `operand BETWEEN`.
     fn between(&mut self, operand: Option<Operand>) -> Result<Option<Predicate>, String> {
-        let low = self.operand()?;
+        let low = self.next_operand()?;
         if !self.cursor.accept_keyword("AND") {
             return Err(self.cursor.syntax_error());
         }
-        let high = self.operand()?;
+        let high = self.next_operand()?;
         let (Some(operand), Some(low), Some(high)) = (operand, low, high) else {
             return Ok(None);
         };
@@ -316,7 +295,8 @@ impl<'t, 'p, 'r> Parser<'t, 'p, 'r> {
 
     /// What follows `operand IN`.
     fn within(&mut self, operand: Option<Operand>) -> Result<Option<Predicate>, String> {
-        let candidates = self.operand_list()?;
+        let candidates = Term::parse_list(&mut self.cursor)?;
+        let candidates: Vec<_> = candidates.into_iter().map(|term| self.operand(term)).collect();
         if candidates.len() > IN_OPERANDS_MAX {
             self.cursor.mean(&Wrong::TooManyCandidates(candidates.len()));
         }
@@ -326,42 +306,33 @@ impl<'t, 'p, 'r> Parser<'t, 'p, 'r> {
         Ok(Some(Predicate::In { operand, candidates }))
     }
 
-    /// A path, a value or a size; `None` if it means nothing.
-    fn operand(&mut self) -> Result<Option<Operand>, String> {
-        if let Some(function) = self.cursor.call() {
-            return self.size(function);
-        }
-        let Some(token) = self.cursor.peek(0) else { return Err(self.cursor.syntax_error()) };
-        if token.kind != TokenKind::ValuePlaceholder {
-            return Ok(self.cursor.path()?.map(Operand::Path));
-        }
-        Ok(self.cursor.value()?.map(Operand::Value))
+    fn next_operand(&mut self) -> Result<Option<Operand>, String> {
+        let term = Term::parse(&mut self.cursor)?;
+        Ok(self.operand(term))
     }
 
-    /// `size ( path )`: the one function that stands for a value. Its operand is not a function,
-    /// so this does not recurse.
-    fn size(&mut self, function: &str) -> Result<Option<Operand>, String> {
-        if function != "size" {
-            // Not remembered but told at once: to read on would be to recurse.
-            return Err(match Function::named(function) {
-                Some(_) => Wrong::FunctionHere(function),
-                None => Wrong::Function(function),
+    /// A path, a value or a size; `None` if the term means nothing. The size of a value is a value.
+    fn operand(&mut self, term: Term<'_>) -> Option<Operand> {
+        let measured = match term {
+            Term::Path(path) => return Some(Operand::Path(path)),
+            Term::Value(value) => return Some(Operand::Value(value)),
+            Term::Invalid => return None,
+            Term::Call("size", terms) => self.operands("size", terms, 1)?.pop()?,
+            Term::Call(name, _) => {
+                self.misplaced(name);
+                return None;
             }
-            .into());
-        }
-        self.cursor.advance();
-        self.cursor.require_sign("(")?;
-        let is_value =
-            self.cursor.peek(0).is_some_and(|token| token.kind == TokenKind::ValuePlaceholder);
-        if is_value {
-            self.cursor.advance();
-            self.cursor.mean(&Wrong::NoPath("size"));
-            self.cursor.require_sign(")")?;
-            return Ok(None);
-        }
-        let path = self.cursor.path()?;
-        self.cursor.require_sign(")")?;
-        Ok(path.map(Operand::Size))
+        };
+        let type_name = match measured {
+            Operand::Path(path) => return Some(Operand::Size(path)),
+            Operand::Value(value) => match size_of_value(&value) {
+                Some(size) => return Some(Operand::Value(size.into())),
+                None => value.type_name(),
+            },
+            Operand::Size(_) => "N",
+        };
+        self.cursor.mean(&Wrong::OperandType("size", type_name));
+        None
     }
 
     /// Values of other types than the operator takes; what a path leads to is not known yet.
@@ -372,9 +343,12 @@ impl<'t, 'p, 'r> Parser<'t, 'p, 'r> {
         allowed: fn(&AttributeValue) -> bool,
     ) {
         for operand in operands {
-            if let Operand::Value(value) = operand
-                && !allowed(value)
-            {
+            let value = match operand {
+                Operand::Path(_) => continue,
+                Operand::Value(value) => value,
+                Operand::Size(_) => &AttributeValue::N(ringleader_item::Number::ZERO),
+            };
+            if !allowed(value) {
                 self.cursor.mean(&Wrong::OperandType(operator, value.type_name()));
             }
         }
@@ -388,6 +362,26 @@ impl<'t, 'p, 'r> Parser<'t, 'p, 'r> {
             self.cursor.mean(&Wrong::SameOperand(operator, path));
         }
     }
+}
+
+/// `attribute_type(operand, type)`. Only the type of a path is unknown until the item is there.
+pub(crate) fn has_type(operand: Operand, type_name: String) -> Predicate {
+    match operand {
+        Operand::Path(path) => Predicate::HasType { path, type_name },
+        Operand::Value(value) => constant(value.type_name() == type_name),
+        Operand::Size(_) if type_name == "N" => Predicate::Compare {
+            left: operand,
+            comparator: Comparator::GreaterOrEqual,
+            right: Operand::Value(0_u64.into()),
+        },
+        Operand::Size(_) => constant(false),
+    }
+}
+
+/// A predicate that is always true or always false.
+pub(crate) fn constant(holds: bool) -> Predicate {
+    let (left, right) = (Operand::Value(holds.into()), Operand::Value(true.into()));
+    Predicate::Compare { left, comparator: Comparator::Equal, right }
 }
 
 fn is_ordered(value: &AttributeValue) -> bool {

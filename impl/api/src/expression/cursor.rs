@@ -1,6 +1,6 @@
 //! A place in an expression, and what conditions and projections have in common: paths, and errors.
 //!
-//! Errors of syntax come before errors of meaning anywhere in the text, so the first of the latter
+//! Errors of syntax come before errors of meaning anywhere in the text, so the foremost of the latter
 //! is remembered until the end of the text is reached.
 
 use super::placeholders::Placeholders;
@@ -10,21 +10,24 @@ use super::wording::Wrong;
 use ringleader_item::limits::{EXPRESSION_SIZE_MAX, PATH_LENGTH_MAX};
 use ringleader_item::{AttributeValue, Path, PathElement, allowance};
 
-/// Bytes of allowance for what is made of one word.
+/// Bytes of the memory budget for what is made of one word.
 const WORD_SIZE: usize = 128;
 
-/// Takes from the allowance of the request.
+/// Takes from the memory budget of the request.
 pub(super) fn spend(bytes: usize) -> Result<(), String> {
     allowance::take(bytes).map_err(|error| error.to_string())
 }
 
 /// The words of an expression, read from front to back.
 pub(super) struct Cursor<'t, 'p, 'r> {
+    text: &'t str,
     tokens: Vec<Token<'t>>,
     next: usize,
     pub(super) placeholders: &'p mut Placeholders<'r>,
-    /// The first error of meaning.
-    meaning: Option<String>,
+    /// The foremost error of meaning, with its rank.
+    meaning: Option<(u8, String)>,
+    /// For each opening parenthesis, by position, where its closing one is. Found when first needed.
+    closing: Option<Vec<usize>>,
 }
 
 impl<'t, 'p, 'r> Cursor<'t, 'p, 'r> {
@@ -41,12 +44,12 @@ impl<'t, 'p, 'r> Cursor<'t, 'p, 'r> {
             return Err(Wrong::Empty.into());
         }
         spend(tokens.len() * WORD_SIZE)?;
-        Ok(Self { tokens, next: 0, placeholders, meaning: None })
+        Ok(Self { text, tokens, next: 0, placeholders, meaning: None, closing: None })
     }
 
-    /// The first error of meaning, once the end is reached.
+    /// The foremost error of meaning, once the end is reached.
     pub(super) fn finish(self) -> Result<(), String> {
-        self.meaning.map_or(Ok(()), Err)
+        self.meaning.map_or(Ok(()), |(_, message)| Err(message))
     }
 
     pub(super) fn at_end(&self) -> bool {
@@ -89,7 +92,37 @@ impl<'t, 'p, 'r> Cursor<'t, 'p, 'r> {
 
     /// Remembers an error of meaning.
     pub(super) fn mean(&mut self, wrong: &Wrong<'_>) {
-        self.meaning.get_or_insert_with(|| wrong.to_string());
+        if self.meaning.as_ref().is_none_or(|(rank, _)| wrong.rank() < *rank) {
+            self.meaning = Some((wrong.rank(), wrong.to_string()));
+        }
+    }
+
+    /// Whether a parenthesis opens here, and one of these words follows the one that closes it.
+    pub(super) fn is_group_before(&mut self, words: &[&str]) -> bool {
+        if self.peek(0).is_none_or(|token| token.text != "(") {
+            return false;
+        }
+        let closing = self.closing.get_or_insert_with(|| {
+            let (mut closing, mut open) = (vec![self.tokens.len(); self.tokens.len()], Vec::new());
+            for (at, token) in self.tokens.iter().enumerate() {
+                match token.text {
+                    "(" => open.push(at),
+                    ")" => open.pop().into_iter().for_each(|start| closing[start] = at),
+                    _ => {}
+                }
+            }
+            closing
+        });
+        let after = self.tokens.get(closing[self.next] + 1);
+        after.is_some_and(|token| words.iter().any(|word| is_keyword(token.text, word)))
+    }
+
+    /// Reads the closing parentheses for `count` opening ones, of which more than one are redundant.
+    pub(super) fn close(&mut self, count: usize) -> Result<(), String> {
+        if count > 1 {
+            self.mean(&Wrong::Parentheses);
+        }
+        (0..count).try_for_each(|_| self.require_sign(")"))
     }
 
     /// The next word is not what it must be.
@@ -97,14 +130,16 @@ impl<'t, 'p, 'r> Cursor<'t, 'p, 'r> {
         let token = self.peek(0).map_or("<EOF>", |token| token.text);
         let start = self.next.saturating_sub(1).min(self.tokens.len() - 1);
         let end = (self.next + 2).min(self.tokens.len());
-        let near = self.tokens[start..end].iter().map(|token| token.text);
-        let near = near.collect::<Vec<_>>().join(" ");
-        Wrong::Syntax { token, near: &near }.into()
+        // Tokens are slices of the text.
+        let offset = |token: &Token<'_>| token.text.as_ptr().addr() - self.text.as_ptr().addr();
+        let last = &self.tokens[end - 1];
+        let near = &self.text[offset(&self.tokens[start])..offset(last) + last.text.len()];
+        Wrong::Syntax { token, near }.into()
     }
 
     /// The name of the function that is called next.
     pub(super) fn call(&self) -> Option<&'t str> {
-        let name = self.peek(0).filter(|token| token.kind == TokenKind::Word)?;
+        let name = self.peek(0).filter(|it| it.kind == TokenKind::Word && !is_operator(it.text))?;
         self.peek(1).filter(|token| token.text == "(").map(|_| name.text)
     }
 
@@ -152,7 +187,7 @@ impl<'t, 'p, 'r> Cursor<'t, 'p, 'r> {
     fn name(&mut self) -> Result<Option<String>, String> {
         let Some(token) = self.peek(0) else { return Err(self.syntax_error()) };
         match token.kind {
-            TokenKind::Word if !KEYWORDS.iter().any(|word| is_keyword(token.text, word)) => {
+            TokenKind::Word if !is_operator(token.text) => {
                 self.next += 1;
                 if is_reserved(token.text) {
                     self.mean(&Wrong::Reserved(token.text));
@@ -194,6 +229,10 @@ impl<'t, 'p, 'r> Cursor<'t, 'p, 'r> {
 
 /// The words that are operators wherever they stand.
 const KEYWORDS: [&str; 5] = ["AND", "OR", "NOT", "BETWEEN", "IN"];
+
+fn is_operator(word: &str) -> bool {
+    KEYWORDS.iter().any(|keyword| is_keyword(word, keyword))
+}
 
 fn is_keyword(word: &str, keyword: &str) -> bool {
     word.eq_ignore_ascii_case(keyword)

@@ -6,19 +6,23 @@ use super::placeholders::Placeholders;
 use super::wording::Wrong;
 use crate::ApiError;
 use ringleader_item::{
-    AttributeValue, Comparator, KeyCondition, KeyTest, Operand, Path, Predicate, Step,
+    AttributeValue, Comparator, Condition, KeyCondition, KeyTest, Operand, Path, Predicate, Step,
 };
 use std::collections::BTreeMap;
 
 const MEMBER: &str = "KeyConditionExpression";
 
-/// Parses a key condition.
+/// Parses the text of a key condition, which may still be any condition.
 pub(crate) fn parse(
     text: &str,
     placeholders: &mut Placeholders<'_>,
-) -> Result<KeyCondition, ApiError> {
-    let condition = condition::parse(MEMBER, text, placeholders)?;
-    let invalid = |wrong: &Wrong<'_>| ApiError::validation(format!("Invalid {MEMBER}: {wrong}"));
+) -> Result<Condition, ApiError> {
+    condition::parse(MEMBER, text, placeholders)
+}
+
+/// The tests on key attributes that a condition consists of.
+pub(crate) fn tests(condition: &Condition) -> Result<KeyCondition, ApiError> {
+    let invalid = |wrong: &Wrong<'_>| ApiError::validation(wrong.to_string());
     let mut tests = BTreeMap::new();
     for step in condition.steps() {
         let predicate = match step {
@@ -33,9 +37,6 @@ pub(crate) fn parse(
                 "{MEMBER}s must only contain one condition per key"
             )));
         }
-    }
-    if tests.len() > 2 {
-        return Err(ApiError::validation("Conditions can be of length 1 or 2 only"));
     }
     Ok(KeyCondition { tests })
 }
@@ -78,7 +79,7 @@ fn key_test(predicate: &Predicate) -> Result<(String, KeyTest), Wrong<'static>> 
     }
 }
 
-fn flipped(comparator: Comparator) -> Comparator {
+pub(crate) fn flipped(comparator: Comparator) -> Comparator {
     match comparator {
         Comparator::Less => Comparator::Greater,
         Comparator::LessOrEqual => Comparator::GreaterOrEqual,

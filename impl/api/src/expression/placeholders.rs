@@ -90,7 +90,12 @@ impl<'a> Placeholders<'a> {
     pub(crate) fn check_contents(&self) -> Result<(), ApiError> {
         for (key, name) in self.names.iter().flatten() {
             check_key(NAMES, key, '#')?;
-            if name.content.is_empty() || name.content.len() > 65_535 {
+            if name.content.is_empty() {
+                return Err(ApiError::validation(format!(
+                    "{NAMES} contains invalid value: Empty attribute name for key {key}"
+                )));
+            }
+            if name.content.len() > 65_535 {
                 return Err(ApiError::validation(format!(
                     "{NAMES} contains invalid value: Name must have a length of 1 to 65535 bytes \
                      for key {key}"
@@ -101,6 +106,10 @@ impl<'a> Placeholders<'a> {
         for (key, value) in self.values.iter().flatten() {
             check_key(VALUES, key, ':')?;
             if let Err(message) = &value.content {
+                // The service reports an empty set without saying where it is.
+                if message.ends_with("not be empty") {
+                    return Err(ApiError::validation(message));
+                }
                 return Err(ApiError::validation(format!(
                     "{VALUES} contains invalid value: {message} for key {key}"
                 )));

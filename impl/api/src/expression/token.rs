@@ -1,7 +1,7 @@
 //! The words of expressions.
 
 use winnow::ascii::multispace0;
-use winnow::combinator::{alt, preceded, repeat, terminated};
+use winnow::combinator::{alt, opt, preceded, repeat, terminated};
 use winnow::error::EmptyError;
 use winnow::token::{any, one_of, take_while};
 use winnow::{Parser, Result};
@@ -40,20 +40,15 @@ fn token<'a>(input: &mut &'a str) -> Result<Token<'a>, EmptyError> {
     let name = || take_while(1.., ('a'..='z', 'A'..='Z', '0'..='9', '_'));
     alt((
         take_while(1.., '0'..='9').map(|text| Token { kind: TokenKind::Digits, text }),
-        name().map(|text| Token { kind: TokenKind::Word, text }),
+        (one_of(('a'..='z', 'A'..='Z')), opt(name()))
+            .take()
+            .map(|text| Token { kind: TokenKind::Word, text }),
         ('#', name()).take().map(|text| Token { kind: TokenKind::NamePlaceholder, text }),
         (':', name()).take().map(|text| Token { kind: TokenKind::ValuePlaceholder, text }),
         alt(("<>", "<=", ">=")).map(|text| Token { kind: TokenKind::Sign, text }),
-        one_of(
-            "=<>()[].,+-"
-                .as_bytes()
-                .iter()
-                .map(|byte| char::from(*byte))
-                .collect::<Vec<_>>()
-                .as_slice(),
-        )
-        .take()
-        .map(|text| Token { kind: TokenKind::Sign, text }),
+        one_of(['=', '<', '>', '(', ')', '[', ']', '.', ',', '+', '-'])
+            .take()
+            .map(|text| Token { kind: TokenKind::Sign, text }),
         any.take().map(|text| Token { kind: TokenKind::Unknown, text }),
     ))
     .parse_next(input)

@@ -4,15 +4,17 @@
 //! update   = clause { clause }                        each keyword once, in any order
 //! clause   = SET path = value { , path = value } | REMOVE path { , path }
 //!          | ADD path :value { , path :value } | DELETE path :value { , path :value }
-//! value    = operand [ + operand | - operand ]
+//! value    = sum | ( sum )
+//! sum      = operand [ + operand | - operand ]
 //! operand  = path | :value | if_not_exists ( path , operand ) | list_append ( operand , operand )
+//!          | ( operand )
 //! ```
 //!
-//! Functions inside each other wait on a stack of the parser's own, as in conditions.
+//! An operand of `list_append` cannot be another `list_append`.
 
 use super::cursor::Cursor;
 use super::placeholders::Placeholders;
-use super::token::TokenKind;
+use super::term::{PREDICATES, Term};
 use super::wording::Wrong;
 use crate::ApiError;
 use ringleader_item::limits::OPERATORS_MAX;
@@ -29,21 +31,15 @@ pub(crate) fn parse(
 ) -> Result<UpdateProgram, ApiError> {
     let invalid = |message| ApiError::validation(format!("Invalid {MEMBER}: {message}"));
     let cursor = Cursor::start(text, placeholders).map_err(invalid)?;
-    let parser = Parser { cursor, actions: Vec::new(), operators: 0 };
+    let parser = Parser { cursor, actions: Vec::new(), paths: Vec::new(), operators: 0 };
     parser.update().map_err(invalid)
-}
-
-/// A function that waits for its operands.
-enum Frame {
-    /// `if_not_exists(path, ..`
-    IfNotExists(Option<Path>),
-    /// `list_append(..`, with the number of operands that are complete.
-    ListAppend(u8),
 }
 
 struct Parser<'t, 'p, 'r> {
     cursor: Cursor<'t, 'p, 'r>,
     actions: Vec<Action>,
+    /// The targets of all actions, also of those whose value has an error.
+    paths: Vec<Path>,
     operators: usize,
 }
 
@@ -64,13 +60,12 @@ impl Parser<'_, '_, '_> {
                 self.action(CLAUSES[clause])?;
             }
         }
+        if let Some((first, second, error)) = first_clash(&self.paths) {
+            self.cursor.mean(&Wrong::Paths(first, second, error));
+        }
         self.cursor.finish()?;
         if self.operators > OPERATORS_MAX {
             return Err(Wrong::TooManyOperators(self.operators).into());
-        }
-        let paths: Vec<Path> = self.actions.iter().map(|action| action.path().clone()).collect();
-        if let Some((first, second, error)) = first_clash(&paths) {
-            return Err(Wrong::Paths(first, second, error).into());
         }
         Ok(UpdateProgram::new(self.actions)
             .expect("the parser balances values, and their number and places were checked"))
@@ -78,6 +73,7 @@ impl Parser<'_, '_, '_> {
 
     fn action(&mut self, clause: &str) -> Result<(), String> {
         let path = self.cursor.path()?;
+        self.paths.extend(path.clone());
         let action = match clause {
             "SET" => {
                 self.cursor.require_sign("=")?;
@@ -86,7 +82,7 @@ impl Parser<'_, '_, '_> {
             }
             "REMOVE" => path.map(|path| Action::Remove { path }),
             _ => {
-                let value = self.placeholder()?;
+                let value = self.cursor.value()?;
                 let value = value.filter(|value| self.allowed(clause, value));
                 path.zip(value).map(|(path, value)| match clause {
                     "ADD" => Action::Add { path, value },
@@ -109,134 +105,78 @@ impl Parser<'_, '_, '_> {
         allowed
     }
 
-    /// `operand [ + operand | - operand ]`; `None` if it means nothing.
+    /// The right-hand side of a SET; `None` if it means nothing.
     fn value(&mut self) -> Result<Option<Vec<ValueStep>>, String> {
-        let mut steps = Some(Vec::new());
-        self.operand(&mut steps)?;
-        for (sign, step) in [("+", ValueStep::Plus), ("-", ValueStep::Minus)] {
-            if self.cursor.accept_sign(sign) {
-                self.check_number(sign, steps.as_deref());
-                let mut right = Some(Vec::new());
-                self.operand(&mut right)?;
-                self.check_number(sign, right.as_deref());
-                self.operators += 1;
-                steps = steps.zip(right).map(|(mut steps, right)| {
-                    steps.extend(right);
-                    steps.push(step);
-                    steps
-                });
-                break;
-            }
+        let mut parentheses = 0;
+        while !self.cursor.is_group_before(&["+", "-"]) && self.cursor.accept_sign("(") {
+            parentheses += 1;
         }
+        let left = Term::parse(&mut self.cursor)?;
+        let signs = [("+", ValueStep::Plus), ("-", ValueStep::Minus)];
+        let steps = match signs.into_iter().find(|(sign, _)| self.cursor.accept_sign(sign)) {
+            Some((sign, step)) => {
+                let right = Term::parse(&mut self.cursor)?;
+                self.binary(sign, "N", [left, right], step)
+            }
+            None => self.operand(left),
+        };
+        self.cursor.close(parentheses)?;
         Ok(steps)
     }
 
-    /// Appends the steps of an operand.
-    fn operand(&mut self, steps: &mut Option<Vec<ValueStep>>) -> Result<(), String> {
-        let mut frames: Vec<Frame> = Vec::new();
-        loop {
-            if let Some(name) = self.cursor.call() {
-                frames.push(self.open(name)?);
-                continue;
-            }
-            let mut step = self.leaf()?;
-            // An operand is complete; with it maybe the functions that waited for it.
-            loop {
-                match (steps.as_mut(), step.take()) {
-                    (Some(all), Some(step)) => all.push(step),
-                    _ => *steps = None,
-                }
-                let Some(frame) = frames.pop() else { return Ok(()) };
-                match frame {
-                    Frame::ListAppend(0) => {
-                        self.check_list(steps.as_deref());
-                        self.cursor.require_sign(",")?;
-                        frames.push(Frame::ListAppend(1));
-                        break;
-                    }
-                    Frame::ListAppend(_) => {
-                        self.check_list(steps.as_deref());
-                        self.close("list_append")?;
-                        step = Some(ValueStep::ListAppend);
-                    }
-                    Frame::IfNotExists(path) => {
-                        self.close("if_not_exists")?;
-                        step = path.map(ValueStep::IfNotExists);
-                    }
-                }
-            }
-        }
-    }
-
-    /// `name (`, for `if_not_exists` with the path and the comma.
-    fn open(&mut self, name: &str) -> Result<Frame, String> {
-        self.operators += 1;
-        match name {
-            "list_append" => {
-                self.cursor.advance();
-                self.cursor.require_sign("(")?;
-                Ok(Frame::ListAppend(0))
-            }
-            "if_not_exists" => {
-                self.cursor.advance();
-                self.cursor.require_sign("(")?;
-                if self.cursor.peek(0).is_some_and(|it| it.kind == TokenKind::ValuePlaceholder) {
-                    return Err(Wrong::NoPath(name).into());
-                }
-                let path = self.cursor.path()?;
-                if self.cursor.accept_sign(")") {
-                    return Err(Wrong::OperandCount(name, 1).into());
-                }
-                self.cursor.require_sign(",")?;
-                Ok(Frame::IfNotExists(path))
-            }
-            "attribute_exists"
-            | "attribute_not_exists"
-            | "attribute_type"
-            | "begins_with"
-            | "contains"
-            | "size" => Err(Wrong::FunctionInUpdate(name).into()),
-            _ => Err(Wrong::Function(name).into()),
-        }
-    }
-
-    fn close(&mut self, name: &str) -> Result<(), String> {
-        if self.cursor.peek(0).is_some_and(|token| token.text == ",") {
-            return Err(Wrong::OperandCount(name, 3).into());
-        }
-        self.cursor.require_sign(")")
-    }
-
-    /// A path or a value.
-    fn leaf(&mut self) -> Result<Option<ValueStep>, String> {
-        let is_value = |kind| kind == TokenKind::ValuePlaceholder;
-        if self.cursor.peek(0).is_some_and(|token| is_value(token.kind)) {
-            return Ok(self.placeholder()?.map(ValueStep::Value));
-        }
-        Ok(self.cursor.path()?.map(ValueStep::Path))
-    }
-
-    fn placeholder(&mut self) -> Result<Option<AttributeValue>, String> {
-        self.cursor.value()
-    }
-
-    /// The operand that was completed last, if it is a value, must be a number.
-    fn check_number(&mut self, sign: &str, steps: Option<&[ValueStep]>) {
-        let wrong = match steps.and_then(<[_]>::last) {
-            Some(ValueStep::Value(AttributeValue::N(_))) => return,
-            Some(ValueStep::Value(value)) => value.type_name(),
-            Some(ValueStep::ListAppend) => "L",
-            _ => return,
+    /// The steps that compute a term; `None` if it means nothing.
+    fn operand(&mut self, term: Term<'_>) -> Option<Vec<ValueStep>> {
+        let (name, terms) = match term {
+            Term::Path(path) => return Some(vec![ValueStep::Path(path)]),
+            Term::Value(value) => return Some(vec![ValueStep::Value(value)]),
+            Term::Invalid => return None,
+            Term::Call(name, terms) => (name, terms),
         };
-        self.cursor.mean(&Wrong::OperandType(sign, wrong));
+        let wrong = match (name, <[_; 2]>::try_from(terms)) {
+            ("list_append", Ok(terms)) => {
+                if !terms.iter().any(|term| matches!(term, Term::Call("list_append", _))) {
+                    return self.binary(name, "L", terms, ValueStep::ListAppend);
+                }
+                Wrong::FunctionHere(name)
+            }
+            ("if_not_exists", Ok([Term::Path(path), otherwise])) => {
+                self.operators += 1;
+                let mut steps = self.operand(otherwise)?;
+                steps.push(ValueStep::IfNotExists(path));
+                return Some(steps);
+            }
+            ("if_not_exists", Ok(_)) => Wrong::NoPath(name),
+            ("list_append" | "if_not_exists", Err(terms)) => Wrong::OperandCount(name, terms.len()),
+            _ if name == "size" || PREDICATES.contains(&name) => Wrong::FunctionInUpdate(name),
+            _ => Wrong::Function(name),
+        };
+        self.cursor.mean(&wrong);
+        None
     }
 
-    fn check_list(&mut self, steps: Option<&[ValueStep]>) {
-        if let Some(ValueStep::Value(value)) = steps.and_then(<[_]>::last)
-            && !matches!(value, AttributeValue::L(_))
-        {
-            self.cursor.mean(&Wrong::OperandType("list_append", value.type_name()));
-        }
+    /// The steps of an operator or a function whose two operands must be of the type `wanted`.
+    fn binary(
+        &mut self,
+        name: &str,
+        wanted: &str,
+        [left, right]: [Term<'_>; 2],
+        step: ValueStep,
+    ) -> Option<Vec<ValueStep>> {
+        self.operators += 1;
+        let mut typed = |term| {
+            let steps = self.operand(term)?;
+            let found = match steps.last() {
+                Some(ValueStep::Value(value)) => value.type_name(),
+                Some(ValueStep::ListAppend) => "L",
+                _ => wanted,
+            };
+            if found != wanted {
+                self.cursor.mean(&Wrong::OperandType(name, found));
+            }
+            Some(steps)
+        };
+        let (left, right) = (typed(left), typed(right));
+        Some(left?.into_iter().chain(right?).chain([step]).collect())
     }
 }
 

@@ -71,6 +71,24 @@ pub(super) enum Wrong<'a> {
     PathInKey,
 }
 
+impl Wrong<'_> {
+    /// Of several errors in one expression, the first of the lowest rank is reported.
+    #[expect(clippy::wildcard_enum_match_arm, reason = "all other errors are of the last rank")]
+    pub(super) fn rank(&self) -> u8 {
+        match self {
+            Self::Parentheses => 0,
+            Self::Function(_) => 1,
+            Self::FunctionHere(_) | Self::FunctionInCondition(_) | Self::FunctionInUpdate(_) => 2,
+            Self::Reserved(_) => 3,
+            Self::ClauseTwice(_) => 4,
+            Self::UndefinedName(_) => 5,
+            Self::UndefinedValue(_) => 6,
+            Self::Paths(..) => 7,
+            _ => 8,
+        }
+    }
+}
+
 impl From<Wrong<'_>> for String {
     fn from(wrong: Wrong<'_>) -> Self {
         wrong.to_string()

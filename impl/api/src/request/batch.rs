@@ -24,26 +24,26 @@ struct KeysText<'a> {
     consistent_read: bool,
     projection: ProjectionText<'a>,
     placeholders: Placeholders<'a>,
-    legacy: Legacy,
 }
 
 impl<'a> KeysText<'a> {
-    fn take(json: Json<'a>, values: &mut ValueReader) -> Result<Self, ApiError> {
+    fn take(
+        json: Json<'a>,
+        values: &mut ValueReader,
+        legacy: &mut Legacy,
+    ) -> Result<Self, ApiError> {
         let mut fields = Fields::of(json, "KeysAndAttributes")?;
-        let mut legacy = Legacy::take(&mut fields)?;
         let keys = fields.list("Keys")?.unwrap_or_default();
         Ok(Self {
             keys: keys.into_iter().map(|json| values.entries(json)).collect::<Result<_, _>>()?,
             consistent_read: fields.boolean("ConsistentRead")?.unwrap_or(false),
-            projection: ProjectionText::take(&mut fields, &mut legacy)?,
+            projection: ProjectionText::take(&mut fields, legacy)?,
             placeholders: Placeholders::take_names(&mut fields)?,
-            legacy,
         })
     }
 
     fn check(mut self) -> Result<KeysAndAttributes, ApiError> {
         let expression = self.projection.expression.is_some();
-        self.legacy.check_mixture(&[("ProjectionExpression", expression)])?;
         self.placeholders.check_needed(expression, &[])?;
         self.placeholders.check_contents()?;
         let projection = self.projection.parse(&mut self.placeholders)?;
@@ -61,15 +61,19 @@ impl<'a> KeysText<'a> {
     }
 }
 
-pub(super) fn get(fields: &mut Fields<'_>) -> Result<BatchGet, ApiError> {
+pub(crate) fn get(fields: &mut Fields<'_>) -> Result<BatchGet, ApiError> {
     let mut values = ValueReader::default();
     let tables = fields.map("RequestItems", format_args!("{TYPES}.KeysAndAttributes"))?;
-    let read = |(name, json)| Ok((name, KeysText::take(json, &mut values)?));
+    let mut legacy = Legacy::default();
+    let read = |(name, json)| Ok((name, KeysText::take(json, &mut values, &mut legacy)?));
     let texts = tables.unwrap_or_default().into_iter().map(read);
     let texts = texts.collect::<Result<Vec<_>, ApiError>>()?;
     let capacity = capacity(fields)?;
     fields.check_constraints()?;
 
+    // The two styles cannot be mixed even across tables.
+    let has_expression = texts.iter().any(|(_, text)| text.projection.expression.is_some());
+    legacy.check_mixture(&[("ProjectionExpression", has_expression)])?;
     values.check()?;
     let (mut tables, mut called) = (BTreeMap::new(), Called::new());
     for (name, text) in texts {
@@ -130,12 +134,12 @@ impl WriteText {
     }
 }
 
-pub(super) fn write(fields: &mut Fields<'_>) -> Result<BatchWrite, ApiError> {
+pub(crate) fn write(fields: &mut Fields<'_>) -> Result<BatchWrite, ApiError> {
     let mut values = ValueReader::default();
     let tables = fields.map("RequestItems", "java.util.List")?.unwrap_or_default();
     let mut texts = Vec::with_capacity(tables.len());
     for (name, json) in tables {
-        let writes = if json == Json::Null { Vec::new() } else { list(json, "java.util.List")? };
+        let writes = if json == Json::Null { Vec::new() } else { list(json)? };
         let writes = writes.into_iter().map(|json| WriteText::take(json, &mut values));
         texts.push((name, writes.collect::<Result<Vec<_>, _>>()?));
     }
@@ -150,6 +154,11 @@ pub(super) fn write(fields: &mut Fields<'_>) -> Result<BatchWrite, ApiError> {
     }
     let (mut tables, mut called) = (BTreeMap::new(), Called::new());
     for (name, writes) in texts {
+        if writes.is_empty() {
+            let message =
+                format!("The batch write request list for a table cannot be null or empty: {name}");
+            return Err(ApiError::validation(message));
+        }
         let writes = writes.into_iter().map(WriteText::check).collect::<Result<_, _>>()?;
         if tables.insert(table_of(&name, &mut called)?, writes).is_some() {
             return Err(named_twice());

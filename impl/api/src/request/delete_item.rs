@@ -6,7 +6,7 @@ use crate::fields::Fields;
 use crate::value::ValueReader;
 use ringleader_item::Delete;
 
-pub(super) fn read(fields: &mut Fields<'_>) -> Result<Delete, ApiError> {
+pub(crate) fn read(fields: &mut Fields<'_>) -> Result<Delete, ApiError> {
     let mut values = ValueReader::default();
     let table = TableNameText::take(fields)?;
     let key = values.attributes(fields, "Key")?;
@@ -15,8 +15,8 @@ pub(super) fn read(fields: &mut Fields<'_>) -> Result<Delete, ApiError> {
 
     let table = table.check()?;
     write.check_rules(&[])?;
-    let return_values = write.check_returns_old()?;
     values.check()?;
+    let return_values = write.check_returns_old()?;
     let condition = write.condition()?;
     write.placeholders.check_used()?;
     Ok(Delete {

@@ -8,7 +8,7 @@ use crate::fields::Fields;
 use crate::value::ValueReader;
 use ringleader_item::Get;
 
-pub(super) fn read(fields: &mut Fields<'_>) -> Result<Get, ApiError> {
+pub(crate) fn read(fields: &mut Fields<'_>) -> Result<Get, ApiError> {
     let mut values = ValueReader::default();
     let table = TableNameText::take(fields)?;
     let key = values.attributes(fields, "Key")?;

@@ -2,21 +2,33 @@
 //! `KeyConditions` with `ConditionalOperator`, `AttributeUpdates`. Each is translated into what the
 //! expressions become; the names are attributes, never paths.
 //!
-//! Source: developer guide, "Legacy conditional parameters". Where the guide does not say what holds
-//! for an absent attribute, the translation decides: NE and `NOT_CONTAINS` hold.
+//! Source: developer guide, "Legacy conditional parameters". Of the comparisons, only NE
+//! and NULL hold for an absent attribute.
 
 use crate::ApiError;
 use crate::fields::Fields;
 use crate::value::ValueReader;
 use ringleader_item::{
     Action, AttributeValue, Comparator, Condition, KeyCondition, KeyTest, Operand, Path, Predicate,
-    Step, UpdateProgram, ValueStep,
+    Step, TableName, UpdateProgram, ValueStep,
 };
 
 const INVALID: &str = "One or more parameter values were invalid: ";
 const TYPES: &str = "com.amazonaws.dynamodb.v20120810";
 
+/// The legacy parameters, in the order in which an error lists them.
+const PARAMETERS: [&str; 7] = [
+    "AttributesToGet",
+    "ScanFilter",
+    "QueryFilter",
+    "AttributeUpdates",
+    "Expected",
+    "ConditionalOperator",
+    "KeyConditions",
+];
+
 /// The legacy parameters that a request has, and how their conditions are combined.
+#[derive(Default)]
 pub(super) struct Legacy {
     present: Vec<&'static str>,
     operator: Option<String>,
@@ -119,10 +131,13 @@ impl Legacy {
     pub(super) fn check_mixture(&self, expressions: &[(&str, bool)]) -> Result<(), ApiError> {
         let used: Vec<&str> =
             expressions.iter().filter(|(_, present)| *present).map(|(name, _)| *name).collect();
-        let mut legacy = self.present.clone();
-        if self.operator.is_some() {
-            legacy.push("ConditionalOperator");
-        }
+        let is_present = |name: &&str| match *name {
+            "ConditionalOperator" => self.operator.is_some(),
+            // It clashes only with the expression that replaces it.
+            "KeyConditions" if !used.contains(&"KeyConditionExpression") => false,
+            name => self.present.contains(&name),
+        };
+        let legacy: Vec<_> = PARAMETERS.into_iter().filter(is_present).collect();
         if used.is_empty() || legacy.is_empty() {
             return Ok(());
         }
@@ -185,10 +200,14 @@ impl Comparison {
                 (None, None) => Err(wrong("Value must be provided when Exists is null")),
             };
         };
-        if self.value.is_some() || self.exists.is_some() {
-            return Err(wrong("Value or Exists cannot be used with ComparisonOperator"));
+        if self.exists.is_some() {
+            return Err(wrong("Exists and ComparisonOperator cannot be used together"));
         }
-        let values = check_values(&operator, self.values.unwrap_or_default())?;
+        if self.value.is_some() && self.values.is_some() {
+            return Err(wrong("Value and AttributeValueList cannot be used together"));
+        }
+        let values = self.values.unwrap_or_else(|| self.value.into_iter().collect());
+        let values = check_values(&operator, values)?;
         let operand = || Operand::Path(path());
         let mut given = values.into_iter().map(Operand::Value);
         let mut next = || given.next().expect("their number was checked");
@@ -205,11 +224,14 @@ impl Comparison {
                 Predicate::Compare { left: operand(), comparator: comparator(sign), right: next() }
             }
         };
-        let negated = (operator == "NOT_CONTAINS").then_some(Step::Not);
-        Ok(std::iter::once(Step::Test(predicate)).chain(negated).collect())
+        let mut steps = vec![Step::Test(predicate)];
+        if operator == "NOT_CONTAINS" {
+            steps.extend([Step::Not, Step::Test(Predicate::Exists(path())), Step::And]);
+        }
+        Ok(steps)
     }
 
-    fn key_test(self) -> Result<KeyTest, ApiError> {
+    fn key_test(self, table: &TableName) -> Result<KeyTest, ApiError> {
         let operator = self.operator.unwrap_or_default();
         let values = check_values(&operator, self.values.unwrap_or_default())?;
         let mut given = values.into_iter();
@@ -225,18 +247,19 @@ impl Comparison {
             _ => {
                 return Err(ApiError::validation(
                     "Attempted conditional constraint is not an indexable operation",
-                ));
+                )
+                .if_exists(table));
             }
         })
     }
 }
 
 /// The key condition of `KeyConditions`.
-pub(super) fn key_condition(comparisons: Comparisons) -> Result<KeyCondition, ApiError> {
-    if !(1..=2).contains(&comparisons.len()) {
-        return Err(ApiError::validation("Conditions can be of length 1 or 2 only"));
-    }
-    let test = |(name, comparison): (String, Comparison)| Ok((name, comparison.key_test()?));
+pub(super) fn key_condition(
+    comparisons: Comparisons,
+    table: &TableName,
+) -> Result<KeyCondition, ApiError> {
+    let test = |(name, comparison): (String, Comparison)| Ok((name, comparison.key_test(table)?));
     Ok(KeyCondition { tests: comparisons.into_iter().map(test).collect::<Result<_, ApiError>>()? })
 }
 
@@ -336,6 +359,15 @@ impl AttributeUpdate {
             ))),
             ("ADD", Some(value @ (N(_) | Ss(_) | Ns(_) | Bs(_)))) => {
                 Ok(Action::Add { path, value })
+            }
+            ("ADD", Some(list @ AttributeValue::L(_))) => {
+                let value = vec![
+                    ValueStep::Value(AttributeValue::L(Vec::new())),
+                    ValueStep::IfNotExists(path.clone()),
+                    ValueStep::Value(list),
+                    ValueStep::ListAppend,
+                ];
+                Ok(Action::Set { path, value })
             }
             ("ADD", Some(value)) => unsupported("ADD action", &value),
             (_, Some(value)) => Ok(Action::Set { path, value: vec![ValueStep::Value(value)] }),

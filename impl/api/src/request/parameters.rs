@@ -2,18 +2,16 @@
 
 use super::legacy::{self, Comparisons, Legacy};
 use crate::ApiError;
+use crate::constraint::table_name_error;
 use crate::expression::placeholders::Placeholders;
 use crate::expression::{condition, projection};
 use crate::fields::Fields;
+use ringleader_item::projection::first_clash;
 use ringleader_item::{
     Condition, IndexName, Path, Projection, ReturnCapacity, ReturnMetrics, ReturnOld, ReturnValues,
     TableName,
 };
 use std::borrow::Cow;
-
-const INVALID_NAME: &str = "Invalid table/index name.  Table/index names must be between 3 and 255 \
-                            characters long, and may contain only the characters a-z, A-Z, 0-9, \
-                            '_', '-', and '.'";
 
 /// `TableName` before it is checked: a name, or a resource name that ends in one. The service model
 /// allows the length of a resource name, not only of a table's name.
@@ -30,31 +28,28 @@ impl<'a> TableNameText<'a> {
 }
 
 /// A table's name from itself or from its resource name.
-pub(super) fn table_name(text: &str) -> Result<TableName, ApiError> {
-    let name = match text.strip_prefix("arn:") {
-        Some(_) => of_resource(text).unwrap_or_default(),
-        None => text,
-    };
-    TableName::new(name).map_err(|_| ApiError::validation(INVALID_NAME))
+pub(crate) fn table_name(text: &str) -> Result<TableName, ApiError> {
+    let name = of_resource(text).map_or(text, |(_, name)| name);
+    TableName::new(name)
+        .map_err(|error| table_name_error(name).unwrap_or_else(|| ApiError::invalid(error)))
 }
 
-/// The table's name in `arn:PARTITION:dynamodb:REGION:ACCOUNT:table/NAME`.
-pub(super) fn of_resource(arn: &str) -> Option<&str> {
-    let parts: Vec<&str> = arn.splitn(6, ':').collect();
+/// The account and the table's name in `arn:PARTITION:dynamodb:REGION:ACCOUNT:table/NAME`.
+pub(super) fn of_resource(arn: &str) -> Option<(&str, &str)> {
+    let parts: Vec<&str> = arn.strip_prefix("arn:")?.splitn(5, ':').collect();
     match parts[..] {
-        ["arn", _, "dynamodb", _, _, resource] => resource.strip_prefix("table/"),
+        [_, "dynamodb", _, account, resource] => Some((account, resource.strip_prefix("table/")?)),
         _ => None,
     }
 }
 
 /// `IndexName`, which was constrained.
 pub(super) fn index_name(text: Option<&str>) -> Result<Option<IndexName>, ApiError> {
-    let name = |text| IndexName::new(text).map_err(|_| ApiError::validation(INVALID_NAME));
-    text.map(name).transpose()
+    text.map(|text| IndexName::new(text).map_err(ApiError::invalid)).transpose()
 }
 
 /// `ReturnConsumedCapacity`
-pub(super) fn capacity(fields: &mut Fields<'_>) -> Result<ReturnCapacity, ApiError> {
+pub(crate) fn capacity(fields: &mut Fields<'_>) -> Result<ReturnCapacity, ApiError> {
     Ok(match fields.text("ReturnConsumedCapacity")?.as_deref() {
         Some("TOTAL") => ReturnCapacity::Total,
         Some("INDEXES") => ReturnCapacity::Indexes,
@@ -69,7 +64,7 @@ pub(super) fn metrics(fields: &mut Fields<'_>) -> Result<ReturnMetrics, ApiError
 }
 
 /// `ReturnValuesOnConditionCheckFailure`
-pub(super) fn on_failure(fields: &mut Fields<'_>) -> Result<ReturnOld, ApiError> {
+pub(crate) fn on_failure(fields: &mut Fields<'_>) -> Result<ReturnOld, ApiError> {
     let old = fields.text("ReturnValuesOnConditionCheckFailure")?.as_deref() == Some("ALL_OLD");
     Ok(if old { ReturnOld::AllOld } else { ReturnOld::None })
 }
@@ -172,10 +167,11 @@ impl<'a> ProjectionText<'a> {
         }
         let Some(attributes) = &self.attributes else { return Ok(None) };
         let paths: Vec<Path> = attributes.iter().map(|name| Path::attribute(name)).collect();
-        let duplicate = |_| {
-            ApiError::validation(
-                "One or more parameter values were invalid: Duplicate value in attribute names",
-            )
+        let duplicate = |error| match first_clash(&paths) {
+            Some((path, ..)) => {
+                ApiError::invalid(format!("Duplicate value in attribute name: {}", path.root))
+            }
+            None => ApiError::invalid(error),
         };
         Projection::new(&paths).map(Some).map_err(duplicate)
     }

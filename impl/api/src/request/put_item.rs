@@ -7,7 +7,7 @@ use crate::value::ValueReader;
 use ringleader_item::limits::ITEM_SIZE_MAX;
 use ringleader_item::{Item, PackedItem, Put};
 
-pub(super) fn read(fields: &mut Fields<'_>) -> Result<Put, ApiError> {
+pub(crate) fn read(fields: &mut Fields<'_>) -> Result<Put, ApiError> {
     let mut values = ValueReader::default();
     let table = TableNameText::take(fields)?;
     let item = values.attributes(fields, "Item")?;
@@ -16,8 +16,8 @@ pub(super) fn read(fields: &mut Fields<'_>) -> Result<Put, ApiError> {
 
     let table = table.check()?;
     write.check_rules(&[])?;
-    let return_values = write.check_returns_old()?;
     values.check()?;
+    let return_values = write.check_returns_old()?;
     let item = pack(&item.unwrap_or_default())?;
     let condition = write.condition()?;
     write.placeholders.check_used()?;
@@ -33,7 +33,7 @@ pub(super) fn read(fields: &mut Fields<'_>) -> Result<Put, ApiError> {
 }
 
 /// An item to store, if it is not too large.
-pub(super) fn pack(item: &Item) -> Result<PackedItem, ApiError> {
+pub(crate) fn pack(item: &Item) -> Result<PackedItem, ApiError> {
     if item.size() > ITEM_SIZE_MAX {
         return Err(ApiError::item_too_large());
     }

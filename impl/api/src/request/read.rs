@@ -2,12 +2,13 @@
 
 use super::legacy::{self, Comparisons, Legacy};
 use super::parameters::{ProjectionText, TableNameText, capacity, index_name};
-use crate::ApiError;
 use crate::expression::placeholders::Placeholders;
 use crate::expression::{condition, key_condition};
 use crate::fields::Fields;
 use crate::value::ValueReader;
-use ringleader_item::{Condition, IndexName, Query, Scan, Segment, Select};
+use crate::{ApiError, Wording};
+use ringleader_item::limits::KEY_ATTRIBUTES_MAX;
+use ringleader_item::{Condition, IndexName, Projection, Query, Scan, Segment, Select};
 use std::borrow::Cow;
 
 /// What queries and scans have in common.
@@ -52,13 +53,14 @@ impl<'a> Reading<'a> {
     fn check_rules(&mut self, keys: Option<bool>) -> Result<(), ApiError> {
         let mut with_values = vec![("FilterExpression", self.filter.is_some())];
         with_values.extend(keys.map(|present| ("KeyConditionExpression", present)));
-        let mut expressions = with_values.clone();
-        expressions.push(("ProjectionExpression", self.projection.expression.is_some()));
+        let mut expressions = vec![("ProjectionExpression", self.projection.expression.is_some())];
+        expressions.extend(&with_values);
         self.legacy.check_mixture(&expressions)?;
         let any = expressions.iter().any(|(_, present)| *present);
         self.placeholders.check_needed(any, &with_values)?;
         self.legacy.check_operator(self.old_filter.as_ref().map(Vec::len))?;
-        std::mem::take(&mut self.values).check()?;
+        let start = std::mem::take(&mut self.values).check();
+        start.map_err(|error| error.prefixed("The provided starting key is invalid: "))?;
         self.placeholders.check_contents()
     }
 
@@ -74,8 +76,7 @@ impl<'a> Reading<'a> {
         index_name(self.index.as_deref())
     }
 
-    fn select(&mut self, verb: &str) -> Result<Select, ApiError> {
-        let projection = self.projection.parse(&mut self.placeholders)?;
+    fn select(&self, projection: Option<Projection>) -> Result<Select, ApiError> {
         let parameter = if self.projection.expression.is_some() {
             "ProjectionExpression"
         } else {
@@ -98,10 +99,9 @@ impl<'a> Reading<'a> {
                 "Must specify the AttributesToGet or ProjectionExpression when choosing to get \
                  SPECIFIC_ATTRIBUTES",
             )),
-            (Some("ALL_PROJECTED_ATTRIBUTES"), None) => Err(ApiError::validation(format!(
-                "One or more parameter values were invalid: ALL_PROJECTED_ATTRIBUTES can be used \
-                 only when {verb} using an IndexName"
-            ))),
+            (Some("ALL_PROJECTED_ATTRIBUTES"), None) => Err(ApiError::validation(
+                "ALL_PROJECTED_ATTRIBUTES can be used only when Querying using an IndexName",
+            )),
             (Some("ALL_PROJECTED_ATTRIBUTES") | None, Some(_)) => Ok(Select::AllProjected),
             (_, _) => Ok(Select::AllAttributes),
         }
@@ -112,7 +112,7 @@ impl<'a> Reading<'a> {
     }
 }
 
-pub(super) fn query(fields: &mut Fields<'_>) -> Result<Query, ApiError> {
+pub(crate) fn query(fields: &mut Fields<'_>, wording: Wording) -> Result<Query, ApiError> {
     let mut reading = Reading::take(fields, "QueryFilter")?;
     let keys = fields.text("KeyConditionExpression")?;
     let old_keys = reading.legacy.conditions(fields, "KeyConditions")?;
@@ -122,9 +122,16 @@ pub(super) fn query(fields: &mut Fields<'_>) -> Result<Query, ApiError> {
     let table = reading.table.check()?;
     let index = reading.index()?;
     reading.check_rules(Some(keys.is_some()))?;
+    let projection = reading.projection.parse(&mut reading.placeholders)?;
+    let filter = reading.filter()?;
+    let keys =
+        keys.map(|text| key_condition::parse(&text, &mut reading.placeholders)).transpose()?;
+    if keys.is_some() || old_keys.is_some() {
+        reading.placeholders.check_used()?;
+    }
     let condition = match (&keys, old_keys) {
-        (Some(text), _) => key_condition::parse(text, &mut reading.placeholders)?,
-        (None, Some(comparisons)) => legacy::key_condition(comparisons)?,
+        (Some(keys), _) => key_condition::tests(keys)?,
+        (None, Some(comparisons)) => legacy::key_condition(comparisons, &table)?,
         (None, None) => {
             return Err(ApiError::validation(
                 "Either the KeyConditions or KeyConditionExpression parameter must be specified in \
@@ -132,9 +139,14 @@ pub(super) fn query(fields: &mut Fields<'_>) -> Result<Query, ApiError> {
             ));
         }
     };
-    let filter = reading.filter()?;
-    let select = reading.select("Querying")?;
-    reading.placeholders.check_used()?;
+    // Only an index can have a key of more than two attributes; its table will know.
+    let most = if index.is_some() { 2 * KEY_ATTRIBUTES_MAX } else { 2 };
+    if !(1..=most).contains(&condition.tests.len()) {
+        return Err(ApiError::validation("Conditions can be of length 1 or 2 only"));
+    }
+    let is_counted = projection.is_some() && wording == Wording::Latest;
+    let select = reading.select(projection);
+    let select = select.map_err(|error| if is_counted { error.counted() } else { error })?;
     Ok(Query {
         table,
         index,
@@ -149,7 +161,7 @@ pub(super) fn query(fields: &mut Fields<'_>) -> Result<Query, ApiError> {
     })
 }
 
-pub(super) fn scan(fields: &mut Fields<'_>) -> Result<Scan, ApiError> {
+pub(crate) fn scan(fields: &mut Fields<'_>) -> Result<Scan, ApiError> {
     let mut reading = Reading::take(fields, "ScanFilter")?;
     let number = fields.integer("Segment")?;
     let total = fields.integer("TotalSegments")?;
@@ -157,11 +169,12 @@ pub(super) fn scan(fields: &mut Fields<'_>) -> Result<Scan, ApiError> {
 
     let table = reading.table.check()?;
     let index = reading.index()?;
-    let segment = segment(number, total)?;
     reading.check_rules(None)?;
+    let projection = reading.projection.parse(&mut reading.placeholders)?;
     let filter = reading.filter()?;
-    let select = reading.select("Scanning")?;
     reading.placeholders.check_used()?;
+    let segment = segment(number, total)?;
+    let select = reading.select(projection)?;
     Ok(Scan {
         table,
         index,

@@ -1,21 +1,21 @@
 //! Operations on tables as a whole, creation and change aside.
 
 use super::parameters::{TableNameText, of_resource};
-use crate::ApiError;
 use crate::fields::Fields;
 use crate::json::Json;
+use crate::{ApiError, Call, ErrorKind, Request};
 use ringleader_item::limits::TAGS_MAX;
 use ringleader_item::{ListTables, TableName, TagTable, UntagTable, UpdateTimeToLive};
 use std::collections::BTreeMap;
 
 /// Operations with a table's name and nothing else.
-pub(super) fn name(fields: &mut Fields<'_>) -> Result<TableName, ApiError> {
+pub(crate) fn name(fields: &mut Fields<'_>) -> Result<TableName, ApiError> {
     let table = TableNameText::take(fields)?;
     fields.check_constraints()?;
     table.check()
 }
 
-pub(super) fn list(fields: &mut Fields<'_>) -> Result<ListTables, ApiError> {
+pub(crate) fn list(fields: &mut Fields<'_>) -> Result<ListTables, ApiError> {
     const LIMIT_DEFAULT: u8 = 100;
     let start = fields.text("ExclusiveStartTableName")?;
     let limit = fields.integer("Limit")?;
@@ -27,7 +27,7 @@ pub(super) fn list(fields: &mut Fields<'_>) -> Result<ListTables, ApiError> {
 
 const SPECIFICATION: &str = "TimeToLiveSpecification";
 
-/// A list of labels, which a table may have.
+/// A list of tags, which a table may have.
 pub(super) fn tags(tags: Vec<Json<'_>>) -> Result<Vec<(String, String)>, ApiError> {
     let read = |json| {
         let mut fields = Fields::of(json, "Tag")?;
@@ -38,7 +38,7 @@ pub(super) fn tags(tags: Vec<Json<'_>>) -> Result<Vec<(String, String)>, ApiErro
     tags.into_iter().map(read).collect()
 }
 
-/// Labels whose keys are distinct.
+/// Tags whose keys are distinct.
 pub(super) fn checked_tags(
     tags: Vec<(String, String)>,
 ) -> Result<BTreeMap<String, String>, ApiError> {
@@ -54,6 +54,16 @@ pub(super) fn checked_tags(
                 "One or more parameter values were invalid: Tag keys cannot start with aws:",
             ));
         }
+        let is_allowed =
+            |it: char| it.is_alphanumeric() || it.is_whitespace() || "+-=._:/".contains(it);
+        for (what, text) in [("Key", &key), ("Value", &value)] {
+            if !text.chars().all(is_allowed) {
+                return Err(ApiError::validation(format!(
+                    "The Tag {what} provided is invalid, {what}: {text}. A tag has only letters, \
+                     digits, white space and +-=._:/"
+                )));
+            }
+        }
         if checked.insert(key.clone(), value).is_some() {
             return Err(ApiError::validation(format!("Duplicate tag key detected: {key}")));
         }
@@ -61,42 +71,63 @@ pub(super) fn checked_tags(
     Ok(checked)
 }
 
-/// The table of `ResourceArn`.
-fn resource(arn: Option<&str>) -> Result<TableName, ApiError> {
+/// The call that `on` makes of the table of a `ResourceArn`, if the account is ours.
+pub(crate) fn on_resource(
+    arn: Option<&str>,
+    on: impl FnOnce(TableName) -> Result<Call, ApiError>,
+) -> Result<Call, ApiError> {
     let arn = arn.unwrap_or_default();
-    of_resource(arn).and_then(|name| TableName::new(name).ok()).ok_or_else(|| {
+    if !arn.starts_with("arn:") || arn.split(':').count() < 6 {
+        let message =
+            format!("Access is denied: {arn} is not the name of a resource of this account");
+        return Err(ApiError::new(ErrorKind::AccessDenied, message));
+    }
+    let named =
+        of_resource(arn).and_then(|(account, name)| Some((account, TableName::new(name).ok()?)));
+    let (account, table) = named.ok_or_else(|| {
         ApiError::validation(format!(
             "Invalid TableArn: Invalid ResourceArn provided as input {arn}"
         ))
-    })
+    })?;
+    Ok(Call::InAccount { account: account.to_owned(), call: Box::new(on(table)?) })
 }
 
-pub(super) fn tag(fields: &mut Fields<'_>) -> Result<TagTable, ApiError> {
+pub(crate) fn tag(fields: &mut Fields<'_>) -> Result<Call, ApiError> {
     let arn = fields.text("ResourceArn")?;
     let tags = tags(fields.list("Tags")?.unwrap_or_default())?;
     fields.check_constraints()?;
-    Ok(TagTable { table: resource(arn.as_deref())?, tags: checked_tags(tags)? })
+    on_resource(arn.as_deref(), |table| {
+        if tags.is_empty() {
+            return Err(ApiError::validation("Atleast one Tag needs to be provided as Input."));
+        }
+        Ok(Request::TagResource(TagTable { table, tags: checked_tags(tags)? }).into())
+    })
 }
 
-pub(super) fn untag(fields: &mut Fields<'_>) -> Result<UntagTable, ApiError> {
+pub(crate) fn untag(fields: &mut Fields<'_>) -> Result<Call, ApiError> {
     let arn = fields.text("ResourceArn")?;
-    let keys = fields.texts("TagKeys")?;
+    let keys = fields.texts("TagKeys")?.unwrap_or_default();
     fields.check_constraints()?;
-    Ok(UntagTable { table: resource(arn.as_deref())?, keys: keys.unwrap_or_default() })
+    on_resource(arn.as_deref(), |table| {
+        if keys.is_empty() {
+            return Err(ApiError::validation("Atleast one Tag Key needs to be provided as Input."));
+        }
+        Ok(Request::UntagResource(UntagTable { table, keys }).into())
+    })
 }
 
-pub(super) fn list_tags(fields: &mut Fields<'_>) -> Result<TableName, ApiError> {
+pub(crate) fn list_tags(fields: &mut Fields<'_>) -> Result<Call, ApiError> {
     let arn = fields.text("ResourceArn")?;
     let token = fields.text("NextToken")?;
     fields.check_constraints()?;
-    if token.is_some() {
-        // All labels of a table fit one answer, so we never gave a token.
-        return Err(ApiError::validation("Invalid NextToken"));
-    }
-    resource(arn.as_deref())
+    on_resource(arn.as_deref(), |table| match token {
+        // All tags of a table fit one answer, so we never gave a token.
+        Some(_) => Err(ApiError::validation("Invalid NextToken")),
+        None => Ok(Request::ListTagsOfResource(table).into()),
+    })
 }
 
-pub(super) fn update_time_to_live(fields: &mut Fields<'_>) -> Result<UpdateTimeToLive, ApiError> {
+pub(crate) fn update_time_to_live(fields: &mut Fields<'_>) -> Result<UpdateTimeToLive, ApiError> {
     let table = TableNameText::take(fields)?;
     let (mut enabled, mut attribute) = (None, None);
     if let Some(mut fields) = fields.structure(SPECIFICATION, SPECIFICATION)? {

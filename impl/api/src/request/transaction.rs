@@ -123,7 +123,7 @@ impl<'a> PartText<'a> {
     }
 }
 
-pub(super) fn write(fields: &mut Fields<'_>) -> Result<TransactWrite, ApiError> {
+pub(crate) fn write(fields: &mut Fields<'_>) -> Result<TransactWrite, ApiError> {
     let mut values = ValueReader::default();
     let elements = fields.list("TransactItems")?.unwrap_or_default();
     let texts = elements.into_iter().map(|json| PartText::take(json, &mut values));
@@ -142,14 +142,14 @@ pub(super) fn write(fields: &mut Fields<'_>) -> Result<TransactWrite, ApiError> 
     let parts = texts.into_iter().map(|text| text.ok_or_else(one_verb)?.check());
     let parts = parts.collect::<Result<Vec<_>, _>>()?;
     if size > TRANSACTION_SIZE_MAX {
-        return Err(ApiError::validation(
-            "Transaction request exceeds the maximum aggregate size of 4 MB",
-        ));
+        return Err(ApiError::validation(format!(
+            "Transaction payload size cannot exceed 4MB. Payload Size: {size}"
+        )));
     }
     Ok(TransactWrite { parts, token, capacity, metrics })
 }
 
-pub(super) fn get(fields: &mut Fields<'_>) -> Result<TransactGet, ApiError> {
+pub(crate) fn get(fields: &mut Fields<'_>) -> Result<TransactGet, ApiError> {
     let mut values = ValueReader::default();
     let elements = fields.list("TransactItems")?.unwrap_or_default();
     let mut texts = Vec::new();

@@ -2,13 +2,13 @@
 
 use super::legacy;
 use super::parameters::{TableNameText, WriteParameters};
-use crate::ApiError;
 use crate::expression::update;
 use crate::fields::Fields;
 use crate::value::ValueReader;
+use crate::{ApiError, Call, Request};
 use ringleader_item::{Update, UpdateProgram};
 
-pub(super) fn read(fields: &mut Fields<'_>) -> Result<Update, ApiError> {
+pub(crate) fn read(fields: &mut Fields<'_>) -> Result<Call, ApiError> {
     let mut values = ValueReader::default();
     let table = TableNameText::take(fields)?;
     let key = values.attributes(fields, "Key")?;
@@ -21,6 +21,7 @@ pub(super) fn read(fields: &mut Fields<'_>) -> Result<Update, ApiError> {
     write.check_rules(&[("UpdateExpression", expression.is_some())])?;
     values.check()?;
     write.placeholders.check_contents()?;
+    let is_legacy = updates.is_some();
     let update = match (&expression, updates) {
         (Some(text), _) => update::parse(text, &mut write.placeholders)?,
         (None, Some(updates)) => legacy::update(updates)?,
@@ -28,7 +29,7 @@ pub(super) fn read(fields: &mut Fields<'_>) -> Result<Update, ApiError> {
     };
     let condition = write.condition()?;
     write.placeholders.check_used()?;
-    Ok(Update {
+    let update = Update {
         table,
         key: key.unwrap_or_default(),
         update,
@@ -37,5 +38,6 @@ pub(super) fn read(fields: &mut Fields<'_>) -> Result<Update, ApiError> {
         return_values_on_failure: write.on_failure,
         capacity: write.capacity,
         metrics: write.metrics,
-    })
+    };
+    Ok(if is_legacy { Call::LegacyUpdate(update) } else { Request::UpdateItem(update).into() })
 }

@@ -10,7 +10,7 @@ use crate::limits::{
     BODY_TIMEOUT, BODY_UNIT_LENGTH, CLIENT_SLICE, NATIVE_ANSWERS_BYTES_MAX, NATIVE_READ_BYTES,
     NATIVE_REQUESTS_MAX, NATIVE_TASKS_MAX,
 };
-use crate::service::Stored;
+use crate::service::{Stored, encoding};
 use crate::workers;
 use bytes::{Bytes, BytesMut};
 use hyper::StatusCode;
@@ -20,7 +20,7 @@ use ringleader_api::{Answer, ApiError, ErrorKind};
 use ringleader_item::{Get, PackedItem};
 use ringleader_node::{Outcome, Pipe};
 use ringleader_replica::Role;
-use ringleader_table::{Answer as TableAnswer, Command};
+use ringleader_table::{Answer as TableAnswer, Command, v2};
 use ringleader_wire::codec;
 use ringleader_wire::exchange::{self, Exchange};
 use ringleader_wire::frame::FrameError;
@@ -284,7 +284,8 @@ impl<'a> Conversation<'a> {
                 (self.server.service.groups.number_of(&delete.table), Command::Delete(delete))
             }
         };
-        match crate::service::encoded(&command) {
+        // The request was just decoded, so replicas can decode it, too.
+        match self.server.service.encoder().command(command.into()) {
             Ok(command) => self.pipe.write(group, number, command).await,
             Err(error) => self.tell(number, &NativeAnswer::<PackedItem>::from(&error)),
         }
@@ -328,14 +329,15 @@ impl<'a> Conversation<'a> {
         self.spawn(number, async move {
             match server.service.get(get).await {
                 Ok(Answer::GetItem { item, .. }) => NativeAnswer::Item(item),
-                Ok(_) => NativeAnswer::from(&crate::service::not_understood()),
+                Ok(_) => NativeAnswer::from(&encoding::not_understood()),
                 Err(error) => NativeAnswer::from(&error),
             }
         });
     }
 
     fn json(&mut self, number: u64, operation: String, body: Vec<u8>) {
-        let (server, context) = (Rc::clone(self.server), Context { ends: self.ends, host: None });
+        let (server, context) =
+            (Rc::clone(self.server), Context { ends: self.ends, host: None, invocation: None });
         self.spawn(number, async move {
             let answered = match server.parse(Target::Native(operation), body.into()).await {
                 Ok(request) => server.call(request, context).await,
@@ -396,8 +398,10 @@ fn operation_of(request: &NativeRequest) -> &'static str {
 
 /// What a write that ended is answered.
 fn written(outcome: Outcome) -> NativeAnswer {
-    match crate::service::applied(outcome) {
-        Ok(TableAnswer::Written(written)) => NativeAnswer::Item(written.attributes),
+    match encoding::applied(outcome) {
+        Ok(v2::Answer::Base(TableAnswer::Written(written))) => {
+            NativeAnswer::Item(written.attributes)
+        }
         Ok(_) => NativeAnswer::from(&ApiError::outcome_unknown()),
         Err(error) => NativeAnswer::from(&error),
     }

@@ -9,7 +9,7 @@ use crate::metrics::Metrics;
 use crate::service::Service;
 use crate::workers;
 use bytes::Bytes;
-use ringleader_api::{Answer, ApiError, ErrorKind, Request};
+use ringleader_api::{Answer, ApiError, Call, ErrorKind};
 use std::net::SocketAddr;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
@@ -56,6 +56,8 @@ pub(super) struct Context<'a> {
     pub(super) ends: Ends,
     /// The `Host` header.
     pub(super) host: Option<&'a str>,
+    /// The id that an SDK sends with every attempt of one call.
+    pub(super) invocation: Option<&'a str>,
 }
 
 /// How a JSON request names its operation.
@@ -68,10 +70,13 @@ pub(super) enum Target {
 
 impl Server {
     /// Parses a request, on a worker if it is long.
-    pub(super) async fn parse(&self, target: Target, body: Bytes) -> Result<Request, ApiError> {
+    pub(super) async fn parse(&self, target: Target, body: Bytes) -> Result<Call, ApiError> {
+        let wording = self.service.wording();
         workers::run(body.len(), move || match target {
-            Target::Http(target) => ringleader_api::parse(&target, &body),
-            Target::Native(operation) => ringleader_api::native::parse_json(&operation, &body),
+            Target::Http(target) => ringleader_api::parse_call(&target, &body, wording),
+            Target::Native(operation) => {
+                ringleader_api::native::parse_json_call(&operation, &body, wording)
+            }
         })
         .await
     }
@@ -79,7 +84,7 @@ impl Server {
     /// Executes a request once there is memory for its answer.
     pub(super) async fn call(
         &self,
-        request: Request,
+        request: Call,
         context: Context<'_>,
     ) -> Result<Vec<u8>, ApiError> {
         let operation = request.operation();
@@ -100,7 +105,7 @@ impl Server {
                 ApiError::new(ErrorKind::ServiceUnavailable, message)
             })?
         };
-        self.service.answer(request).await
+        self.service.answer(request, context.invocation).await
     }
 }
 

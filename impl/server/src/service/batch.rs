@@ -1,20 +1,27 @@
-//! Batches: cut into parts that are commands and answers of a moderate length.
+//! Batches, split into parts that are commands and answers of a moderate length.
 
-use super::{AllWritten, Consistency, Service, not_understood};
+use super::{AllWritten, Consistency, Service, not_understood, size};
 use crate::limits::BATCH_PART_BYTES_MAX;
+use crate::workers;
 use ringleader_api::{Answer, ApiError, ErrorKind};
 use ringleader_item::limits::BATCH_GET_SIZE_MAX;
 use ringleader_item::{
     BatchGet, BatchWrite, BatchedWrite, Called, Consumed, KeysAndAttributes, PackedItem, Refusal,
     TableName,
 };
-use ringleader_table::{Command, Found, Read, check_batch};
+use ringleader_table::{Command, Found, Read, check_batch_with};
 use std::collections::BTreeMap;
 
 impl Service {
     /// Reads strong and eventual tables apart, each in parts, up to the API's bytes in all.
-    pub(super) async fn batch_get(&self, batch: BatchGet) -> Result<Answer, ApiError> {
+    pub(super) async fn batch_get(&self, mut batch: BatchGet) -> Result<Answer, ApiError> {
         let mut read = ReadSoFar::default();
+        // Only the answer needs the text of a projection, which may be long.
+        let texts = batch
+            .tables
+            .iter_mut()
+            .map(|(name, it)| (name.clone(), std::mem::take(&mut it.written)));
+        let mut texts: BTreeMap<_, _> = texts.collect();
         let (strong, eventual): (BTreeMap<_, _>, BTreeMap<_, _>) =
             batch.tables.into_iter().partition(|(_, wanted)| wanted.consistent_read);
         let strong = self.groups.split(strong).into_iter().map(|it| (Consistency::Strong, it));
@@ -26,16 +33,22 @@ impl Service {
             while !left.tables.is_empty() && read.bytes < BATCH_GET_SIZE_MAX {
                 let size_max = BATCH_PART_BYTES_MAX.min(BATCH_GET_SIZE_MAX - read.bytes);
                 let part = Read::Items { batch: left.clone(), size_max };
-                let found = super::read(at, &part, consistency).await?;
+                let found = self.read(at, part, consistency).await?;
                 let Found::Items { found, unprocessed, consumed } = found else {
                     return Err(not_understood());
                 };
                 read.add(found, consumed);
                 left.tables = unprocessed;
+                if !left.tables.is_empty() {
+                    tokio::task::yield_now().await;
+                }
             }
             read.unprocessed.extend(left.tables);
         }
-        let ReadSoFar { found, unprocessed, consumed, .. } = read;
+        let ReadSoFar { found, mut unprocessed, consumed, .. } = read;
+        for (name, keys) in &mut unprocessed {
+            keys.written = texts.remove(name).unwrap_or_default();
+        }
         let consumed = consumed.into_values().collect();
         Ok(Answer::BatchGetItem { found, unprocessed, consumed, called: batch.called })
     }
@@ -57,8 +70,9 @@ impl Service {
         let mut written = WrittenSoFar::default();
         let mut unprocessed: BTreeMap<TableName, Vec<BatchedWrite>> = BTreeMap::new();
         for (at, (group, part)) in parts.drain(..).enumerate() {
-            let command = Command::WriteBatch(part);
-            match super::write_all(&self.groups.all()[group], &command).await {
+            // The failure of the first part is that of the request.
+            let kept = if at == 0 { BTreeMap::new() } else { part.tables.clone() };
+            match self.write_all(&self.groups.all()[group], Command::WriteBatch(part)).await {
                 Ok(answer) => written.add(answer),
                 Err(error)
                     if at == 0
@@ -70,8 +84,7 @@ impl Service {
                     return Err(error);
                 }
                 Err(_) => {
-                    let Command::WriteBatch(part) = command else { continue };
-                    for (table, writes) in part.tables {
+                    for (table, writes) in kept {
                         unprocessed.entry(table).or_default().extend(writes);
                     }
                 }
@@ -90,13 +103,17 @@ impl Service {
         }
         let mut tables = BTreeMap::new();
         for name in whole.keys() {
-            tables.insert(name.clone(), self.table(name.clone()).await?.description);
+            tables.insert(name.clone(), self.table(name, Consistency::Strong).await?);
         }
         let whole = BatchWrite { tables: whole, ..parts[0].1.clone() };
-        let find = |name: &TableName| {
-            tables.get(name).cloned().ok_or_else(|| Refusal::TableNotFound(name.clone()))
-        };
-        check_batch(&whole, find).map_err(ApiError::from)
+        let bytes = whole.tables.values().flatten().map(size::of_batched).sum();
+        let checking = workers::run(bytes, move || {
+            check_batch_with(&whole, |name| {
+                let table = tables.get(name).ok_or_else(|| Refusal::TableNotFound(name.clone()))?;
+                Ok((table.description(), &table.options))
+            })
+        });
+        checking.await.map_err(ApiError::from)
     }
 }
 
@@ -145,17 +162,14 @@ fn add_up(sums: &mut BTreeMap<TableName, Consumed>, consumed: Vec<Consumed>) {
     }
 }
 
-/// Cuts a batch into parts of a moderate length; most are one.
+/// Splits a batch into parts of a moderate length; most are one.
 fn parts_of(batch: BatchWrite) -> Vec<BatchWrite> {
     let BatchWrite { tables, capacity, metrics, called: _ } = batch;
     let empty = || BatchWrite { tables: BTreeMap::new(), capacity, metrics, called: Called::new() };
     let (mut parts, mut part, mut bytes) = (Vec::new(), empty(), 0);
     for (table, writes) in tables {
         for write in writes {
-            let length = match &write {
-                BatchedWrite::Put(item) => item.as_bytes().len(),
-                BatchedWrite::Delete(key) => key.size(),
-            };
+            let length = size::of_batched(&write);
             if bytes > 0 && bytes + length > BATCH_PART_BYTES_MAX {
                 parts.push(std::mem::replace(&mut part, empty()));
                 bytes = 0;

@@ -1,10 +1,10 @@
 //! An eventual read that this node's replica refuses: it may lag, and not know a table, or a change of
 //! one, that the client was told of. So the leader is asked, but only *whether* there is such a thing.
 //! What the leader shows is newer than what the next read would find here, and whoever asks one node
-//! never sees it go back. (Found by `jepsen run --workload sessions`, on a node that had just started.)
+//! never sees it go back.
 
 use ringleader_api::{ApiError, ErrorKind};
-use ringleader_table::Found;
+use ringleader_table::v2::Found;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
@@ -18,16 +18,16 @@ pub(super) async fn read(
     at_leader: impl Future<Output = Result<Found, ApiError>>,
 ) -> Result<Found, ApiError> {
     let found = here().await?;
-    if !matches!(found, Found::Refused(_)) {
+    if !matches!(found, Found::Rejected(_)) {
         return Ok(found);
     }
-    if let Found::Refused(refusal) = at_leader.await? {
-        return Err(refusal.into());
+    if let Found::Rejected(rejection) = at_leader.await? {
+        return Err(rejection.into());
     }
     let deadline = Instant::now() + LEARN_MAX;
     while Instant::now() < deadline {
         let found = here().await?;
-        if !matches!(found, Found::Refused(_)) {
+        if !matches!(found, Found::Rejected(_)) {
             return Ok(found);
         }
         sleep(LOOK_INTERVAL).await;
@@ -42,12 +42,12 @@ mod tests {
     use ringleader_item::{Item, PackedItem, Refusal, TableName};
 
     fn refused() -> Found {
-        Found::Refused(Refusal::TableNotFound(TableName::new("songs".to_owned()).unwrap()))
+        Found::Rejected(Refusal::TableNotFound(TableName::new("songs").unwrap()).into())
     }
 
     fn item(version: u64) -> Found {
         let item = PackedItem::pack(&Item::from([("version", version.into())]));
-        Found::Item { item: Some(item), consumed: None }
+        Found::Base(ringleader_table::Found::Item { item: Some(item), consumed: None })
     }
 
     fn run(

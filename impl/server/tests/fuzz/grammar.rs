@@ -8,7 +8,7 @@ use serde_json::{Map, Value, json};
 pub(crate) const TABLES: [&str; 3] = ["fuzz-plain", "fuzz-sorted", "fuzz-binary"];
 
 /// How often each operation is asked for, relative to the others.
-const OPERATIONS: [(&str, usize); 22] = [
+const OPERATIONS: [(&str, usize); 26] = [
     ("PutItem", 20),
     ("UpdateItem", 20),
     ("GetItem", 12),
@@ -19,6 +19,10 @@ const OPERATIONS: [(&str, usize); 22] = [
     ("BatchWriteItem", 5),
     ("TransactWriteItems", 6),
     ("TransactGetItems", 3),
+    ("ExecuteStatement", 6),
+    ("BatchExecuteStatement", 2),
+    ("ExecuteTransaction", 2),
+    ("DescribeContinuousBackups", 1),
     ("CreateTable", 2),
     ("DescribeTable", 1),
     ("ListTables", 1),
@@ -115,6 +119,27 @@ struct Writer<'r> {
 }
 
 impl Writer<'_> {
+    /// A `PartiQL` statement on one item, with its parameters.
+    fn statement(&mut self) -> Value {
+        let table = *self.random.one(&TABLES);
+        let key = self.key(table);
+        let keys = key.as_object().expect("a key is an object");
+        let clause =
+            keys.keys().map(|name| format!("{name} = ?")).collect::<Vec<_>>().join(" AND ");
+        let (text, parameters) = match self.random.below(4) {
+            0 => (format!(r#"INSERT INTO "{table}" VALUE ?"#), vec![json!({ "M": key })]),
+            other => {
+                let verb = match other {
+                    1 => format!(r#"SELECT a, size(b) FROM "{table}""#),
+                    2 => format!(r#"UPDATE "{table}" SET c = [1, 'x'] REMOVE d"#),
+                    _ => format!(r#"DELETE FROM "{table}""#),
+                };
+                (format!("{verb} WHERE {clause}"), keys.values().cloned().collect())
+            }
+        };
+        json!({"Statement": text, "Parameters": parameters})
+    }
+
     fn body(&mut self, operation: &str) -> Value {
         let arn = |table: &str| format!("arn:aws:dynamodb:local:000000000000:table/{table}");
         let table = *self.random.one(&TABLES);
@@ -132,13 +157,18 @@ impl Writer<'_> {
                 });
                 json!({ "TransactItems": gets })
             }
+            "ExecuteStatement" => self.statement(),
+            "BatchExecuteStatement" => json!({"Statements": self.several(2, Self::statement)}),
+            "ExecuteTransaction" => json!({"TransactStatements": self.several(2, Self::statement)}),
             "CreateTable" => {
                 let mut body = self::table(table);
                 body["TableName"] = self.new_table().into();
                 body
             }
             "DeleteTable" => json!({"TableName": self.new_table()}),
-            "DescribeTable" | "DescribeTimeToLive" => json!({"TableName": table}),
+            "DescribeTable" | "DescribeTimeToLive" | "DescribeContinuousBackups" => {
+                json!({"TableName": table})
+            }
             "ListTables" => json!({"Limit": 1 + self.random.below(100)}),
             "UpdateTable" => self.update_table(table),
             "TagResource" => {

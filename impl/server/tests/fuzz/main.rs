@@ -349,7 +349,7 @@ async fn fuzz(service: Service, nodes: &mut [Node], requests: u64, seed: u64) {
     assert!(accepted * 5 > found.sent, "only {accepted} of {} requests were accepted", found.sent);
     assert_eq!(
         found.accepted.len(),
-        22,
+        26,
         "operations that accepted something: {:?}",
         found.accepted
     );

@@ -28,6 +28,9 @@ use tokio::time::timeout;
 /// Names the operation.
 static TARGET: HeaderName = HeaderName::from_static("x-amz-target");
 
+/// Is the same in all attempts of one call of an SDK.
+static INVOCATION: HeaderName = HeaderName::from_static("amz-sdk-invocation-id");
+
 /// The content type of the answer to a `POST` with these headers, if it is a request of the API.
 pub(super) fn content_type(headers: &HeaderMap) -> Option<&'static str> {
     let sent = text(headers, &CONTENT_TYPE).unwrap_or_default();
@@ -66,7 +69,8 @@ impl Server {
                     Ok(body)
                 }
                 None => {
-                    let context = Context { ends, host: text(&parts.headers, &HOST) };
+                    let invocation = text(&parts.headers, &INVOCATION);
+                    let context = Context { ends, host: text(&parts.headers, &HOST), invocation };
                     Box::pin(self.call(request, context)).await
                 }
             },
@@ -77,7 +81,8 @@ impl Server {
             Ok(body) => (StatusCode::OK, body),
             Err(error) => {
                 let status = StatusCode::from_u16(error.status());
-                (status.unwrap_or(StatusCode::INTERNAL_SERVER_ERROR), error.encode())
+                let body = workers::run(error.size(), move || error.encode()).await;
+                (status.unwrap_or(StatusCode::INTERNAL_SERVER_ERROR), body)
             }
         };
         self.metrics.count(operation, status, begun.elapsed());
@@ -95,7 +100,7 @@ impl Server {
         body: Incoming,
         share: &mut Share<'_>,
         activity: &Activity,
-    ) -> Result<ringleader_api::Request, ApiError> {
+    ) -> Result<ringleader_api::Call, ApiError> {
         let target = text(&parts.headers, &TARGET).unwrap_or_default();
         let mut body = Some(body);
         let admitted = async {

@@ -1,0 +1,216 @@
+//! From an operation's name and a body to a typed [`Call`].
+
+use crate::features::{self, FeatureRequest};
+use crate::fields::Fields;
+use crate::header::TARGET_PREFIX;
+use crate::json::Json;
+use crate::request::{
+    batch, create_table, delete_item, get_item, put_item, read, table, transaction, update_item,
+    update_table,
+};
+use crate::{ApiError, ErrorKind, Request, partiql};
+use ringleader_item::limits::HTTP_STRUCTURE_SIZE_MAX;
+use ringleader_item::{
+    Capacity, TableChange, TableDefinition, TableName, TableOptions, Update, allowance,
+};
+
+/// Which of AWS's versions of the error messages to answer with.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Wording {
+    /// The newest known, of August 2026. Validation errors of `PutItem`, `UpdateItem` and `DeleteItem`,
+    /// and a `Select` that contradicts the projection of a `Query`, begin with
+    /// `1 validation error detected: `.
+    #[default]
+    Latest,
+    /// That of May 2026, without this beginning.
+    May2026,
+}
+
+/// Any supported request, well formed as far as one can tell without looking at a table.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Call {
+    /// A request that needs nothing more than [`Request`] holds.
+    Request(Request),
+    /// Create a table.
+    CreateTable(Box<(TableDefinition, TableOptions)>),
+    /// Change a table.
+    UpdateTable(Box<TableChange>),
+    /// An update given as `AttributeUpdates`, see [`ApiError::of_legacy_update`].
+    LegacyUpdate(Update),
+    /// Statements in `PartiQL`.
+    Statements(Box<partiql::Statements>),
+    /// A question about a feature that is switched off.
+    Feature(FeatureRequest),
+    /// A call on a resource name. Access is denied unless the account is the server's.
+    InAccount {
+        /// The account in the resource name.
+        account: String,
+        /// What to do with the table.
+        call: Box<Call>,
+    },
+    /// An invalid request whose table is looked up first.
+    Invalid {
+        /// The operation's name.
+        operation: &'static str,
+        /// The table. If it does not exist, that is the answer.
+        table: TableName,
+        /// The answer otherwise.
+        error: ApiError,
+    },
+}
+
+impl From<Request> for Call {
+    fn from(request: Request) -> Self {
+        Self::Request(request)
+    }
+}
+
+impl Call {
+    /// The operation's name.
+    #[must_use]
+    pub fn operation(&self) -> &'static str {
+        match self {
+            Self::Request(request) => request.operation(),
+            Self::CreateTable(_) => "CreateTable",
+            Self::UpdateTable(_) => "UpdateTable",
+            Self::LegacyUpdate(_) => "UpdateItem",
+            Self::Statements(statements) => statements.operation(),
+            Self::Feature(request) => request.operation(),
+            Self::InAccount { call, .. } => call.operation(),
+            Self::Invalid { operation, .. } => operation,
+        }
+    }
+
+    /// The call as a [`Request`], unless that would lose a part of it.
+    pub(crate) fn into_request(self) -> Result<Request, ApiError> {
+        let lost = || {
+            ApiError::not_supported("WarmThroughput, OnDemandThroughput or a composite index key")
+        };
+        match self {
+            Self::Request(request) => Ok(request),
+            Self::CreateTable(table) => {
+                let (definition, options) = *table;
+                let is_plain =
+                    options.capacity == Capacity::default() && options.indexes.is_empty();
+                is_plain.then_some(Request::CreateTable(definition)).ok_or_else(lost)
+            }
+            Self::UpdateTable(change) if change.has_options() => Err(lost()),
+            Self::UpdateTable(change) => Ok(Request::UpdateTable(change.update)),
+            Self::LegacyUpdate(update) => Ok(Request::UpdateItem(update)),
+            Self::Statements(_) | Self::Feature(_) => Err(unsupported(self.operation())),
+            Self::InAccount { call, .. } => call.into_request(),
+            Self::Invalid { error, .. } => Err(error),
+        }
+    }
+}
+
+/// Bytes of an unknown target that its error repeats.
+const TARGET_SHOWN_MAX: usize = 256;
+
+/// Operations of the service that this server does not have.
+const UNSUPPORTED_OPERATIONS: &[&str] = &[
+    "CancelBulkOperation",
+    "CreateBackup",
+    "CreateGlobalTable",
+    "DescribeBulkOperation",
+    "DisableKinesisStreamingDestination",
+    "EnableKinesisStreamingDestination",
+    "ExportTableToPointInTime",
+    "ImportTable",
+    "ListBulkOperations",
+    "PutResourcePolicy",
+    "RestoreTableFromBackup",
+    "RestoreTableToPointInTime",
+    "SearchVectors",
+    "StartBulkPutItems",
+    "UpdateGlobalTable",
+    "UpdateGlobalTableSettings",
+    "UpdateKinesisStreamingDestination",
+    "UpdateTableReplicaAutoScaling",
+];
+
+fn unsupported(operation: &str) -> ApiError {
+    let message = format!("The operation {operation} is not supported yet");
+    ApiError::new(ErrorKind::UnknownOperation, message)
+}
+
+/// Translates a request: the value of `X-Amz-Target`, and the body.
+///
+/// # Errors
+/// The answer to give, for a request that can be refused without looking at a table.
+pub fn parse_call(target: &str, body: &[u8], wording: Wording) -> Result<Call, ApiError> {
+    allowance::within(HTTP_STRUCTURE_SIZE_MAX, || translate(target, body, wording))?
+}
+
+type Read = fn(&mut Fields<'_>, Wording) -> Result<Call, ApiError>;
+
+/// How the input of an operation is read.
+fn reader(operation: &str) -> Option<Read> {
+    fn plain<T>(read: Result<T, ApiError>, wrap: fn(T) -> Request) -> Result<Call, ApiError> {
+        read.map(|read| wrap(read).into())
+    }
+    Some(match operation {
+        "CreateTable" => |it, _| Ok(Call::CreateTable(Box::new(create_table::create(it)?))),
+        "DescribeTable" => |it, _| plain(table::name(it), Request::DescribeTable),
+        "ListTables" => |it, _| plain(table::list(it), Request::ListTables),
+        "UpdateTable" => |it, _| Ok(Call::UpdateTable(Box::new(update_table::update(it)?))),
+        "DeleteTable" => |it, _| plain(table::name(it), Request::DeleteTable),
+        "PutItem" => |it, _| plain(put_item::read(it), Request::PutItem),
+        "GetItem" => |it, _| plain(get_item::read(it), Request::GetItem),
+        "UpdateItem" => |it, _| update_item::read(it),
+        "DeleteItem" => |it, _| plain(delete_item::read(it), Request::DeleteItem),
+        "Query" => |it, wording| plain(read::query(it, wording), Request::Query),
+        "Scan" => |it, _| plain(read::scan(it), Request::Scan),
+        "BatchGetItem" => |it, _| plain(batch::get(it), Request::BatchGetItem),
+        "BatchWriteItem" => |it, _| plain(batch::write(it), Request::BatchWriteItem),
+        "TransactGetItems" => |it, _| plain(transaction::get(it), Request::TransactGetItems),
+        "TransactWriteItems" => |it, _| plain(transaction::write(it), Request::TransactWriteItems),
+        "TagResource" => |it, _| table::tag(it),
+        "UntagResource" => |it, _| table::untag(it),
+        "ListTagsOfResource" => |it, _| table::list_tags(it),
+        "DescribeTimeToLive" => |it, _| plain(table::name(it), Request::DescribeTimeToLive),
+        "UpdateTimeToLive" => {
+            |it, _| plain(table::update_time_to_live(it), Request::UpdateTimeToLive)
+        }
+        "DescribeLimits" => |_, _| Ok(Request::DescribeLimits.into()),
+        "DescribeEndpoints" => |_, _| Ok(Request::DescribeEndpoints.into()),
+        "ExecuteStatement" => |it, _| partiql::request::single(it),
+        "BatchExecuteStatement" => |it, _| partiql::request::batch(it),
+        "ExecuteTransaction" => |it, _| partiql::request::transaction(it),
+        _ => return None,
+    })
+}
+
+/// [`parse_call`] within the memory budget of whoever calls.
+pub(crate) fn translate(target: &str, body: &[u8], wording: Wording) -> Result<Call, ApiError> {
+    let operation = target.strip_prefix(TARGET_PREFIX).unwrap_or_default();
+    let Some(read) = reader(operation) else { return translate_other(target, operation, body) };
+    let error = match read(&mut Fields::of_input(operation, Json::parse(body)?)?, wording) {
+        Ok(call) => return Ok(call),
+        Err(error) => error,
+    };
+    if let Some(table) = error.awaited_table().cloned() {
+        let operation = if operation == "Query" { "Query" } else { "UpdateTable" };
+        return Ok(Call::Invalid { operation, table, error });
+    }
+    let writes_item = matches!(operation, "PutItem" | "UpdateItem" | "DeleteItem");
+    Err(if writes_item && wording == Wording::Latest { error.counted() } else { error })
+}
+
+/// Translates a request for a feature that is switched off, and refuses all others.
+fn translate_other(target: &str, operation: &str, body: &[u8]) -> Result<Call, ApiError> {
+    if let Some(operation) = features::OPERATIONS.iter().find(|known| **known == operation) {
+        return features::read(operation, &mut Fields::of_input(operation, Json::parse(body)?)?);
+    }
+    if !body.is_empty() {
+        Json::parse(body)?;
+    }
+    if UNSUPPORTED_OPERATIONS.contains(&operation) {
+        return Err(unsupported(operation));
+    }
+    let target = &target[..target.floor_char_boundary(TARGET_SHOWN_MAX)];
+    let message = format!("There is no operation {target:?}");
+    Err(ApiError::new(ErrorKind::UnknownOperation, message).bare())
+}

@@ -1,0 +1,164 @@
+//! Operations that ask about features this server does not have: backups, exports, imports, global
+//! tables, Kinesis destinations, contributor insights and resource policies.
+//!
+//! Infrastructure tools call them for every table. The answers are true: the feature is off, the list is
+//! empty, the thing is not found. A request to switch a feature on is refused.
+
+use crate::answer::push_object;
+use crate::fields::Fields;
+use crate::request::parameters::table_name;
+use crate::request::table::on_resource;
+use crate::{ApiError, Call, ErrorKind};
+use ringleader_item::{TableDescription, TableName};
+
+pub(crate) const OPERATIONS: [&str; 19] = [
+    "DeleteBackup",
+    "DeleteResourcePolicy",
+    "DescribeBackup",
+    "DescribeContinuousBackups",
+    "DescribeContributorInsights",
+    "DescribeExport",
+    "DescribeGlobalTable",
+    "DescribeGlobalTableSettings",
+    "DescribeImport",
+    "DescribeKinesisStreamingDestination",
+    "DescribeTableReplicaAutoScaling",
+    "GetResourcePolicy",
+    "ListBackups",
+    "ListContributorInsights",
+    "ListExports",
+    "ListGlobalTables",
+    "ListImports",
+    "UpdateContinuousBackups",
+    "UpdateContributorInsights",
+];
+
+/// A question about a feature that is switched off.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct FeatureRequest {
+    operation: &'static str,
+    /// The table that must exist.
+    table: Option<TableName>,
+    /// The global index of that table that must exist.
+    index: Option<String>,
+    /// The answer if they do.
+    answer: Result<String, ApiError>,
+}
+
+impl FeatureRequest {
+    /// The operation's name.
+    #[must_use]
+    pub fn operation(&self) -> &'static str {
+        self.operation
+    }
+
+    /// The table to look up for [`FeatureRequest::answer`], if the request names one.
+    #[must_use]
+    pub fn table(&self) -> Option<&TableName> {
+        self.table.as_ref()
+    }
+
+    /// The body of the answer, given the result of looking up [`FeatureRequest::table`].
+    ///
+    /// # Errors
+    /// The error to answer with.
+    pub fn answer(
+        self,
+        table: Result<Option<&TableDescription>, ApiError>,
+    ) -> Result<Vec<u8>, ApiError> {
+        let table = table.map_err(|error| match &self.table {
+            Some(name)
+                if error.kind() == ErrorKind::ResourceNotFound
+                    && self.operation.ends_with("ContinuousBackups") =>
+            {
+                ApiError::new(ErrorKind::TableNotFound, format!("Table not found: {name}"))
+            }
+            _ => error.of_table(),
+        })?;
+        if let (Some(TableDescription { definition, .. }), Some(index)) = (table, &self.index)
+            && definition.global_indexes.iter().all(|known| known.name.as_str() != index)
+        {
+            let table = &definition.name;
+            let message = format!(
+                "Requested resource not found: Index: {index} not found for table: {table}"
+            );
+            return Err(ApiError::new(ErrorKind::ResourceNotFound, message));
+        }
+        self.answer.map(String::into_bytes)
+    }
+}
+
+pub(crate) fn read(operation: &'static str, fields: &mut Fields<'_>) -> Result<Call, ApiError> {
+    let table = fields.text("TableName")?;
+    let index = fields.owned("IndexName")?;
+    let mut subject = None;
+    for member in ["ResourceArn", "BackupArn", "ExportArn", "ImportArn", "GlobalTableName"] {
+        subject = subject.or(fields.owned(member)?);
+    }
+    let expects_policy = fields.text("ExpectedRevisionId")?.is_some();
+    let mut enables = fields.text("ContributorInsightsAction")?.as_deref() == Some("ENABLE");
+    if let Some(mut recovery) = fields.structure(RECOVERY, RECOVERY)? {
+        enables |= recovery.boolean("PointInTimeRecoveryEnabled")? == Some(true);
+    }
+    fields.check_constraints()?;
+
+    let table = table.as_deref().map(table_name).transpose()?;
+    let name = table.as_ref().map_or("", TableName::as_str);
+    let subject = subject.unwrap_or_default();
+    let missing =
+        |kind, what: &str| Err(ApiError::new(kind, format!("{what} not found: {subject}")));
+    let answer = match operation {
+        "UpdateContinuousBackups" if enables => {
+            Err(ApiError::not_supported("Point-in-time recovery"))
+        }
+        "UpdateContributorInsights" if enables => {
+            Err(ApiError::not_supported("Contributor Insights"))
+        }
+        "DescribeContinuousBackups" | "UpdateContinuousBackups" => Ok(NO_BACKUPS.to_owned()),
+        "DescribeContributorInsights" | "UpdateContributorInsights" => {
+            Ok(about(name, index.as_deref(), "ContributorInsightsStatus", r#""DISABLED""#))
+        }
+        "DescribeKinesisStreamingDestination" => {
+            Ok(about(name, None, "KinesisDataStreamDestinations", "[]"))
+        }
+        "DescribeTableReplicaAutoScaling" => Err(ApiError::new(
+            ErrorKind::ResourceNotFound,
+            format!("Global table with name: '{name}' does not exist."),
+        )),
+        "ListBackups" => Ok(r#"{"BackupSummaries":[]}"#.to_owned()),
+        "ListContributorInsights" => Ok(r#"{"ContributorInsightsSummaries":[]}"#.to_owned()),
+        "ListExports" => Ok(r#"{"ExportSummaries":[]}"#.to_owned()),
+        "ListGlobalTables" => Ok(r#"{"GlobalTables":[]}"#.to_owned()),
+        "ListImports" => Ok(r#"{"ImportSummaryList":[]}"#.to_owned()),
+        "DescribeBackup" | "DeleteBackup" => missing(ErrorKind::BackupNotFound, "Backup"),
+        "DescribeExport" => missing(ErrorKind::ExportNotFound, "Export"),
+        "DescribeImport" => missing(ErrorKind::ImportNotFound, "Import"),
+        "DeleteResourcePolicy" if !expects_policy => Ok("{}".to_owned()),
+        "GetResourcePolicy" | "DeleteResourcePolicy" => {
+            missing(ErrorKind::PolicyNotFound, "Resource-based policy")
+        }
+        _ => missing(ErrorKind::GlobalTableNotFound, "Global table"),
+    };
+    let call = |table| Call::Feature(FeatureRequest { operation, table, index, answer });
+    if operation.ends_with("ResourcePolicy") {
+        return on_resource(Some(&subject), |table| Ok(call(Some(table))));
+    }
+    // A table's backups outlive it, so listing them does not look it up.
+    Ok(call(table.filter(|_| operation != "ListBackups")))
+}
+
+const RECOVERY: &str = "PointInTimeRecoverySpecification";
+const NO_BACKUPS: &str = r#"{"ContinuousBackupsDescription":{"ContinuousBackupsStatus":"DISABLED","PointInTimeRecoveryDescription":{"PointInTimeRecoveryStatus":"DISABLED"}}}"#;
+
+/// An answer that names a table, maybe an index, and has one more member.
+fn about(table: &str, index: Option<&str>, member: &str, json: &str) -> String {
+    let mut out = String::new();
+    push_object(&mut out, |members| {
+        members.text("TableName", table);
+        if let Some(index) = index {
+            members.text("IndexName", index);
+        }
+        members.next(member).push_str(json);
+    });
+    out
+}

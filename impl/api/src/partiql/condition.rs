@@ -1,0 +1,298 @@
+//! A `WHERE` clause as a [`Condition`], and what it says about key attributes.
+#![expect(
+    clippy::wildcard_enum_match_arm,
+    reason = "each function knows a few kinds of expression"
+)]
+
+use super::syntax::Expression;
+use crate::ApiError;
+use crate::expression::condition::{TYPE_NAMES, constant, has_type};
+use crate::expression::key_condition::flipped;
+use ringleader_item::condition::size_of_value;
+use ringleader_item::limits::IN_OPERANDS_MAX;
+use ringleader_item::{
+    AttributeValue, Comparator, Condition, Item, KeyAttribute, KeyLayout, KeyTest, Operand,
+    Predicate, Step,
+};
+
+/// The condition that steps form.
+pub(super) fn checked(steps: Vec<Step>) -> Result<Condition, ApiError> {
+    Condition::new(steps)
+        .map_err(|error| ApiError::validation(format!("The WHERE clause is {error}")))
+}
+
+/// The steps that test whether all of these expressions hold; none for no expressions.
+pub(super) fn conjunction(parts: &[&Expression]) -> Result<Vec<Step>, ApiError> {
+    let mut steps = Vec::new();
+    join(&mut steps, parts.iter().copied(), &Step::And)?;
+    Ok(steps)
+}
+
+fn join<'e>(
+    steps: &mut Vec<Step>,
+    parts: impl Iterator<Item = &'e Expression>,
+    with: &Step,
+) -> Result<(), ApiError> {
+    for (at, part) in parts.enumerate() {
+        push(steps, part)?;
+        steps.extend((at > 0).then(|| with.clone()));
+    }
+    Ok(())
+}
+
+fn push(steps: &mut Vec<Step>, expression: &Expression) -> Result<(), ApiError> {
+    match expression {
+        Expression::And(parts) => return join(steps, parts.iter(), &Step::And),
+        Expression::Or(parts) => return join(steps, parts.iter(), &Step::Or),
+        Expression::Not(inner) => {
+            push(steps, inner)?;
+            steps.push(Step::Not);
+        }
+        _ => steps.push(Step::Test(predicate(expression)?)),
+    }
+    Ok(())
+}
+
+fn predicate(expression: &Expression) -> Result<Predicate, ApiError> {
+    let ordered = |name: &str, expression| typed(name, expression, &["S", "N", "B"]);
+    Ok(match expression {
+        Expression::Compare(
+            left,
+            comparator @ (Comparator::Equal | Comparator::NotEqual),
+            right,
+        ) => Predicate::Compare {
+            left: operand(left)?,
+            comparator: *comparator,
+            right: operand(right)?,
+        },
+        Expression::Compare(left, comparator, right) => Predicate::Compare {
+            left: ordered(comparator.sign(), left)?,
+            comparator: *comparator,
+            right: ordered(comparator.sign(), right)?,
+        },
+        Expression::Between(operands) => {
+            let [operand, low, high] = operands.each_ref().map(|it| ordered("BETWEEN", it));
+            Predicate::Between { operand: operand?, low: low?, high: high? }
+        }
+        Expression::In(_, candidates) if candidates.len() > IN_OPERANDS_MAX => {
+            return Err(ApiError::validation(format!(
+                "The IN operator is provided with too many operands; number of operands: {}",
+                candidates.len()
+            )));
+        }
+        Expression::In(left, candidates) => {
+            let candidates = candidates.iter().map(operand).collect::<Result<_, _>>()?;
+            Predicate::In { operand: operand(left)?, candidates }
+        }
+        Expression::IsMissing(path) => Predicate::NotExists(path.clone()),
+        Expression::Call(name, operands) => function(name, operands)?,
+        Expression::Value(AttributeValue::Bool(holds)) => constant(*holds),
+        Expression::Path(_) => Predicate::Compare {
+            left: operand(expression)?,
+            comparator: Comparator::Equal,
+            right: Operand::Value(true.into()),
+        },
+        _ => return Err(ApiError::validation("A condition must be true or false")),
+    })
+}
+
+fn function(name: &str, operands: &[Expression]) -> Result<Predicate, ApiError> {
+    Ok(match (name, operands) {
+        ("begins_with", [value, prefix]) => Predicate::BeginsWith {
+            operand: typed(name, value, &["S", "B"])?,
+            prefix: typed(name, prefix, &["S", "B"])?,
+        },
+        ("contains", [container, content]) => {
+            Predicate::Contains { container: operand(container)?, content: operand(content)? }
+        }
+        ("attribute_type", [value, Expression::Value(AttributeValue::S(type_name))])
+            if TYPE_NAMES.contains(&type_name.as_str()) =>
+        {
+            has_type(operand(value)?, type_name.clone())
+        }
+        ("attribute_type", [_, _]) => {
+            let names = TYPE_NAMES.join(",");
+            let message = format!("Invalid attribute type name found; valid types: {{{names}}}");
+            return Err(ApiError::validation(message));
+        }
+        ("attribute_exists", [Expression::Path(path)]) => Predicate::Exists(path.clone()),
+        ("attribute_not_exists" | "missing", [Expression::Path(path)]) => {
+            Predicate::NotExists(path.clone())
+        }
+        _ => return Err(wrong_call(name, operands.len())),
+    })
+}
+
+/// The error for a call that means nothing where it stands.
+pub(super) fn wrong_call(name: &str, count: usize) -> ApiError {
+    let wanted = match name {
+        "size" | "attribute_exists" | "attribute_not_exists" | "missing" | "exists" => 1,
+        "begins_with" | "contains" | "attribute_type" | "list_append" | "if_not_exists"
+        | "set_add" | "set_delete" => 2,
+        _ => return ApiError::validation(format!("Unrecognized function: {name}")),
+    };
+    ApiError::validation(if count == wanted {
+        format!("The function is not allowed to be used this way in a statement; function: {name}")
+    } else {
+        format!(
+            "Incorrect number of operands for operator or function; operator or function: {name}, \
+             number of operands: {count}"
+        )
+    })
+}
+
+pub(super) fn wrong_type(name: &str, value: &AttributeValue) -> ApiError {
+    ApiError::validation(format!(
+        "Incorrect operand type for operator or function; operator or function: {name}, operand \
+         type: {}",
+        value.type_name()
+    ))
+}
+
+/// An operand that, if it is a value, has one of these types.
+fn typed(name: &str, expression: &Expression, types: &[&str]) -> Result<Operand, ApiError> {
+    match expression {
+        Expression::Value(value) if !types.contains(&value.type_name()) => {
+            Err(wrong_type(name, value))
+        }
+        _ => operand(expression),
+    }
+}
+
+pub(super) fn operand(expression: &Expression) -> Result<Operand, ApiError> {
+    match expression {
+        Expression::Path(path) => Ok(Operand::Path(path.clone())),
+        Expression::Value(value) => Ok(Operand::Value(value.clone())),
+        Expression::Call(name, operands) => match (name.as_str(), operands.as_slice()) {
+            ("size", [Expression::Path(path)]) => Ok(Operand::Size(path.clone())),
+            ("size", [Expression::Value(value)]) => {
+                let size = size_of_value(value).ok_or_else(|| wrong_type(name, value))?;
+                Ok(Operand::Value(size.into()))
+            }
+            _ => Err(wrong_call(name, operands.len())),
+        },
+        Expression::Sum(..) => {
+            Err(ApiError::validation("Arithmetic on attributes is not supported in a condition"))
+        }
+        _ => Err(ApiError::validation("A condition cannot be the operand of a comparison")),
+    }
+}
+
+/// The expressions that must all hold for this one to hold.
+pub(super) fn conjuncts(expression: &Expression) -> Vec<&Expression> {
+    match expression {
+        Expression::And(parts) => parts.iter().flat_map(conjuncts).collect(),
+        _ => vec![expression],
+    }
+}
+
+fn is_attribute(expression: &Expression, name: &str) -> bool {
+    matches!(expression, Expression::Path(path) if path.root == name && path.elements.is_empty())
+}
+
+fn value_of(expression: &Expression) -> Option<&AttributeValue> {
+    if let Expression::Value(value) = expression { Some(value) } else { None }
+}
+
+/// The comparison of an attribute with a value that an expression is, with the attribute on the left.
+fn comparison<'e>(
+    expression: &'e Expression,
+    name: &str,
+) -> Option<(Comparator, &'e AttributeValue)> {
+    match expression {
+        Expression::Compare(left, comparator, right) if is_attribute(left, name) => {
+            Some((*comparator, value_of(right)?))
+        }
+        Expression::Compare(left, comparator, right) if is_attribute(right, name) => {
+            Some((flipped(*comparator), value_of(left)?))
+        }
+        _ => None,
+    }
+}
+
+/// The value that an expression says an attribute is equal to.
+pub(super) fn equality<'e>(expression: &'e Expression, name: &str) -> Option<&'e AttributeValue> {
+    comparison(expression, name).filter(|(it, _)| *it == Comparator::Equal).map(|(_, value)| value)
+}
+
+/// The range of an attribute that an expression selects, if it selects one.
+pub(super) fn range(expression: &Expression, attribute: &KeyAttribute) -> Option<KeyTest> {
+    let name = &attribute.name;
+    // A value that cannot be a key does not narrow the read; the filter still applies it.
+    let usable = |value: &AttributeValue| {
+        let fits = attribute.form(value)?.len() <= ringleader_item::limits::SORT_KEY_SIZE_MAX;
+        fits.then(|| value.clone())
+    };
+    let bound = |expression| usable(value_of(expression)?);
+    if let Some((comparator, value)) = comparison(expression, name) {
+        return Some(match comparator {
+            Comparator::Equal | Comparator::NotEqual => return None,
+            Comparator::Less => KeyTest::Less(usable(value)?),
+            Comparator::LessOrEqual => KeyTest::LessOrEqual(usable(value)?),
+            Comparator::Greater => KeyTest::Greater(usable(value)?),
+            Comparator::GreaterOrEqual => KeyTest::GreaterOrEqual(usable(value)?),
+        });
+    }
+    match expression {
+        Expression::Between(operands) if is_attribute(&operands[0], name) => {
+            Some(KeyTest::Between { low: bound(&operands[1])?, high: bound(&operands[2])? })
+        }
+        Expression::Call(function, operands) if function == "begins_with" => match &operands[..] {
+            [operand, prefix] if is_attribute(operand, name) => {
+                bound(prefix).map(KeyTest::BeginsWith)
+            }
+            _ => None,
+        },
+        _ => None,
+    }
+}
+
+/// The values that an attribute must be among for an expression to hold, if it is limited to some.
+pub(super) fn candidates<'e>(
+    expression: &'e Expression,
+    name: &str,
+) -> Option<Vec<&'e AttributeValue>> {
+    match expression {
+        Expression::In(operand, all) if is_attribute(operand, name) => {
+            all.iter().map(value_of).collect()
+        }
+        Expression::And(parts) => {
+            parts.iter().filter_map(|part| candidates(part, name)).min_by_key(Vec::len)
+        }
+        Expression::Or(parts) => {
+            let each: Option<Vec<_>> = parts.iter().map(|part| candidates(part, name)).collect();
+            each.map(|each| each.concat())
+        }
+        _ => equality(expression, name).map(|value| vec![value]),
+    }
+}
+
+/// The value, if it has the type of a key attribute.
+pub(super) fn key_value<'v>(
+    attribute: &KeyAttribute,
+    value: &'v AttributeValue,
+) -> Result<&'v AttributeValue, ApiError> {
+    if value.type_name() == attribute.kind.name() {
+        return Ok(value);
+    }
+    Err(ApiError::validation(format!(
+        "Key attribute's data type should match its data type in table's schema: Key {}",
+        attribute.name
+    )))
+}
+
+/// The primary key that a clause fixes, and the rest of the clause. `None` if it fixes none.
+pub(super) fn split_key<'e>(
+    clause: Option<&'e Expression>,
+    layout: KeyLayout<'_>,
+) -> Result<Option<(Item, Vec<&'e Expression>)>, ApiError> {
+    let (mut key, mut rest) = (Item::new(), clause.map(conjuncts).unwrap_or_default());
+    for attribute in layout.attributes() {
+        let fixes =
+            |(at, part): (usize, &&'e Expression)| Some((at, equality(part, &attribute.name)?));
+        let Some((at, value)) = rest.iter().enumerate().find_map(fixes) else { return Ok(None) };
+        key.insert(attribute.name.clone(), key_value(attribute, value)?.clone());
+        rest.remove(at);
+    }
+    Ok(Some((key, rest)))
+}

@@ -1,0 +1,343 @@
+//! Running statements on a [`Backend`], and printing their answers.
+
+use super::columns::Rows;
+use super::page_token::Position;
+use super::request::in_transaction;
+use super::syntax::Verb;
+use super::{Backend, Bound, Kind, Statements, select, write};
+use crate::answer::push_object;
+use crate::error::push_reason;
+use crate::value::{push_attributes, push_item, push_list};
+use crate::{Answer, ApiError, Request};
+use ringleader_item::limits::{PAGE_SIZE_MAX, TRANSACTION_SIZE_MAX};
+use ringleader_item::{
+    Consumed, Get, Item, PackedItem, Refusal, ReturnCapacity, ReturnMetrics, TableDetails,
+    TableName, TransactGet, TransactPart, TransactWrite,
+};
+use std::collections::{BTreeMap, BTreeSet};
+use std::future::poll_fn;
+use std::sync::Arc;
+use std::task::Poll;
+
+impl Statements {
+    /// Executes the statements, and returns the body of the answer.
+    ///
+    /// # Errors
+    /// The error to answer with.
+    pub async fn execute(self, backend: &impl Backend) -> Result<Vec<u8>, ApiError> {
+        let Self { kind, capacity } = self;
+        let body = match kind {
+            Kind::Single { statement, limit, next_token } if statement.statement.is_read() => {
+                page(backend, *statement, limit, next_token, capacity).await
+            }
+            Kind::Single { statement, .. } => single_write(backend, *statement, capacity).await,
+            Kind::Batch(statements) => batch(backend, statements, capacity).await,
+            Kind::Transaction { statements, token } => {
+                transaction(backend, statements, token, capacity).await
+            }
+        };
+        body.map(String::into_bytes)
+    }
+}
+
+/// A statement on one item, compiled.
+enum Single {
+    Read(Get, Rows),
+    Write(TransactPart),
+}
+
+/// Compiles a statement on one item, and returns it with the item's key.
+async fn compile(
+    backend: &impl Backend,
+    bound: Bound,
+    table: Arc<TableDetails>,
+    capacity: ReturnCapacity,
+    operation: &'static str,
+) -> Result<(Single, Item), ApiError> {
+    let compiling = backend.compute(bound.size, move || {
+        if let Verb::Select(selection) = &bound.statement.verb {
+            let (get, rows) = select::single_item(&bound, selection, &table, operation)?;
+            let key = get.key.clone();
+            return Ok((Single::Read(Get { capacity, ..get }, rows), key));
+        }
+        write::compile(bound, &table, capacity).map(|(part, key)| (Single::Write(part), key))
+    });
+    compiling.await
+}
+
+/// The tables of a request, each looked up once.
+#[derive(Default)]
+struct Catalogue(BTreeMap<TableName, Result<Arc<TableDetails>, ApiError>>);
+
+impl Catalogue {
+    async fn table(
+        &mut self,
+        backend: &impl Backend,
+        name: &TableName,
+        consistent: bool,
+    ) -> Result<Arc<TableDetails>, ApiError> {
+        if !self.0.contains_key(name) {
+            self.0.insert(name.clone(), backend.table(name, consistent).await.map(Arc::new));
+        }
+        self.0[name].clone()
+    }
+}
+
+/// Whether a statement must be compiled for the table as it is now.
+fn needs_latest(bound: &Bound) -> bool {
+    bound.consistent_read || !bound.statement.is_read()
+}
+
+fn bytes_of<'i>(items: impl IntoIterator<Item = &'i PackedItem>) -> usize {
+    items.into_iter().map(|item| item.as_bytes().len()).sum()
+}
+
+/// Adds to the account of each table what was consumed of it.
+fn add_up(sums: &mut Vec<Consumed>, consumed: Option<Consumed>) {
+    let Some(consumed) = consumed else { return };
+    match sums.iter_mut().find(|sum| sum.table == consumed.table) {
+        Some(sum) => sum.add(&consumed),
+        None => sums.push(consumed),
+    }
+}
+
+/// One page of a `SELECT`: its reads in order, until the limit or a megabyte is reached.
+async fn page(
+    backend: &impl Backend,
+    bound: Bound,
+    mut limit: Option<u32>,
+    next_token: Option<String>,
+    capacity: ReturnCapacity,
+) -> Result<String, ApiError> {
+    let table = backend.table(&bound.statement.table, bound.consistent_read).await?;
+    let (checksum, size) = (bound.checksum, bound.size);
+    let planning = backend.compute(size, move || {
+        let Verb::Select(selection) = &bound.statement.verb else { unreachable!("it is a read") };
+        select::plan(&bound, selection, &table, capacity)
+    });
+    let (plan, rows) = planning.await?;
+    let position = next_token.map(|token| Position::decode(&token, checksum, plan.len()));
+    let mut position = position.transpose()?.unwrap_or_default();
+    let (mut items, mut sums, mut bytes) = (Vec::new(), Vec::new(), 0);
+    while position.read < plan.len() && limit != Some(0) && bytes < PAGE_SIZE_MAX {
+        let answer =
+            backend.execute(plan.request(position.read, position.start.take(), limit)).await?;
+        let (Answer::Query { page, consumed } | Answer::Scan { page, consumed }) = answer else {
+            return Err(ApiError::outcome_unknown());
+        };
+        add_up(&mut sums, consumed);
+        limit =
+            limit.map(|limit| limit.saturating_sub(page.scanned.try_into().unwrap_or(u32::MAX)));
+        bytes += bytes_of(page.items.iter().flatten());
+        items.extend(page.items.into_iter().flatten());
+        position.start = page.last;
+        if position.start.is_some() {
+            break;
+        }
+        position.read += 1;
+    }
+    let next = (position.read < plan.len()).then_some(position);
+    // Each item is tested against the whole statement.
+    let printing = backend.compute(bytes + items.len() * size / 8, move || {
+        let mut out = String::new();
+        push_object(&mut out, |members| {
+            push_list(members.next("Items"), &rows.of(items), push_item);
+            if let Some(next) = next {
+                members.text("NextToken", &next.encode(checksum));
+                if let Some(last) = &next.start {
+                    push_attributes(members.next("LastEvaluatedKey"), last);
+                }
+            }
+            members.consumed(sums.first());
+        });
+        out
+    });
+    Ok(printing.await)
+}
+
+/// What a statement on one item returns, and what it cost.
+type Outcome = Result<(Option<PackedItem>, Option<Consumed>), ApiError>;
+
+async fn run(backend: &impl Backend, single: Single) -> Outcome {
+    let is_insert = matches!(single, Single::Write(TransactPart::Put(_)));
+    let (request, rows) = match single {
+        Single::Read(get, rows) => (Request::GetItem(get), Some(rows)),
+        Single::Write(TransactPart::Put(put)) => (Request::PutItem(put), None),
+        Single::Write(TransactPart::Update(update)) => (Request::UpdateItem(update), None),
+        Single::Write(TransactPart::Delete(delete)) => (Request::DeleteItem(delete), None),
+        Single::Write(TransactPart::Check(_)) => {
+            unreachable!("EXISTS is parsed only in a transaction")
+        }
+    };
+    let answer = backend.execute(request).await.map_err(|error| error.of_inserts(|_| is_insert))?;
+    match (answer, rows) {
+        (Answer::GetItem { item, consumed }, Some(rows)) => {
+            Ok((backend.compute(bytes_of(&item), move || rows.of(item).pop()).await, consumed))
+        }
+        (Answer::PutItem(it) | Answer::UpdateItem(it) | Answer::DeleteItem(it), None) => {
+            Ok((it.attributes, it.consumed))
+        }
+        _ => Err(ApiError::outcome_unknown()),
+    }
+}
+
+async fn single_write(
+    backend: &impl Backend,
+    bound: Bound,
+    capacity: ReturnCapacity,
+) -> Result<String, ApiError> {
+    let table = Arc::new(backend.table(&bound.statement.table, true).await?);
+    let (single, _) = compile(backend, bound, table, capacity, "ExecuteStatement").await?;
+    let (item, consumed) = run(backend, single).await?;
+    let printing = backend.compute(bytes_of(&item), move || {
+        let mut out = String::new();
+        push_object(&mut out, |members| {
+            push_list(members.next("Items"), &item, push_item);
+            members.consumed(consumed.as_ref());
+        });
+        out
+    });
+    Ok(printing.await)
+}
+
+/// Runs futures concurrently, and returns their results in order.
+async fn join_all<F: Future>(futures: impl Iterator<Item = F>) -> Vec<F::Output> {
+    let mut all: Vec<_> = futures.map(|future| (Box::pin(future), None)).collect();
+    poll_fn(|context| {
+        for (future, output) in all.iter_mut().filter(|(_, output)| output.is_none()) {
+            if let Poll::Ready(ready) = future.as_mut().poll(context) {
+                *output = Some(ready);
+            }
+        }
+        if all.iter().all(|(_, output)| output.is_some()) { Poll::Ready(()) } else { Poll::Pending }
+    })
+    .await;
+    all.into_iter().filter_map(|(_, output)| output).collect()
+}
+
+async fn batch(
+    backend: &impl Backend,
+    statements: Vec<Result<Bound, ApiError>>,
+    capacity: ReturnCapacity,
+) -> Result<String, ApiError> {
+    let consistent = statements.iter().flatten().any(needs_latest);
+    let (mut catalogue, mut keys) = (Catalogue::default(), BTreeSet::new());
+    let (mut names, mut compiled) = (Vec::new(), Vec::new());
+    for bound in statements {
+        let name = bound.as_ref().ok().map(|bound| bound.statement.table.clone());
+        let compiling = async {
+            let bound = bound?;
+            let table = catalogue.table(backend, &bound.statement.table, consistent).await?;
+            compile(backend, bound, table, capacity, "BatchExecuteStatement").await
+        };
+        let single = compiling.await;
+        if let Ok((_, key)) = &single
+            && !key.is_empty()
+            && !keys.insert((name.clone(), PackedItem::pack(key).into_bytes()))
+        {
+            return Err(Refusal::DuplicateKeys.into());
+        }
+        names.push(name);
+        compiled.push(single);
+    }
+    let outcomes =
+        join_all(compiled.into_iter().map(|it| async { run(backend, it?.0).await })).await;
+    // An error may carry an item, too.
+    let bytes = outcomes
+        .iter()
+        .map(|it| it.as_ref().map_or_else(ApiError::size, |(item, _)| bytes_of(item)));
+    let printing = backend.compute(bytes.sum(), move || {
+        let (mut out, mut sums) = (String::new(), Vec::new());
+        for (_, consumed) in outcomes.iter().flatten() {
+            add_up(&mut sums, consumed.clone());
+        }
+        push_object(&mut out, |members| {
+            push_list(
+                members.next("Responses"),
+                names.iter().zip(outcomes),
+                |out, (name, outcome)| {
+                    push_object(out, |members| {
+                        if let Some(name) = name {
+                            members.text("TableName", name.as_str());
+                        }
+                        match outcome {
+                            Ok((Some(item), _)) => push_item(members.next("Item"), &item),
+                            Ok((None, _)) => {}
+                            Err(error) => push_reason(members.next("Error"), &error.into_reason()),
+                        }
+                    });
+                },
+            );
+            members.consumed_list(&sums);
+        });
+        out
+    });
+    Ok(printing.await)
+}
+
+async fn transaction(
+    backend: &impl Backend,
+    statements: Vec<Bound>,
+    token: Option<String>,
+    capacity: ReturnCapacity,
+) -> Result<String, ApiError> {
+    let mut catalogue = Catalogue::default();
+    let (mut gets, mut all_rows, mut parts) = (Vec::new(), Vec::new(), Vec::new());
+    for (at, bound) in statements.into_iter().enumerate() {
+        let table = catalogue.table(backend, &bound.statement.table, true).await?;
+        let compiled =
+            compile(backend, bound, table, ReturnCapacity::None, "ExecuteTransaction").await;
+        match compiled.map_err(in_transaction(at))?.0 {
+            Single::Read(get, rows) => {
+                gets.push(get);
+                all_rows.push(rows);
+            }
+            Single::Write(part) => parts.push(part),
+        }
+    }
+    let inserted = |part: &TransactPart| {
+        if let TransactPart::Put(put) = part { Some(put.item.size()) } else { None }
+    };
+    let inserted: Vec<_> = parts.iter().map(inserted).collect();
+    if inserted.iter().flatten().sum::<usize>() > TRANSACTION_SIZE_MAX {
+        return Err(Refusal::TransactionTooLarge.into());
+    }
+    let request = if parts.is_empty() {
+        Request::TransactGetItems(TransactGet { gets, capacity })
+    } else {
+        Request::TransactWriteItems(TransactWrite {
+            parts,
+            token,
+            capacity,
+            metrics: ReturnMetrics::None,
+        })
+    };
+    let is_insert = |at: usize| inserted.get(at).is_some_and(Option::is_some);
+    let answer = backend.execute(request).await.map_err(|error| error.of_inserts(is_insert))?;
+    let (items, consumed) = if let Answer::TransactGetItems { items, consumed } = answer {
+        (items, consumed)
+    } else if let Answer::TransactWriteItems { consumed, .. } = answer {
+        (Vec::new(), consumed)
+    } else {
+        return Err(ApiError::outcome_unknown());
+    };
+    let printing = backend.compute(bytes_of(items.iter().flatten()), move || {
+        let mut out = String::new();
+        push_object(&mut out, |members| {
+            push_list(
+                members.next("Responses"),
+                all_rows.iter().zip(items),
+                |out, (rows, item)| {
+                    push_object(out, |members| {
+                        if let Some(row) = rows.of(item).pop() {
+                            push_item(members.next("Item"), &row);
+                        }
+                    });
+                },
+            );
+            members.consumed_list(&consumed);
+        });
+        out
+    });
+    Ok(printing.await)
+}

@@ -1,0 +1,297 @@
+//! The expressions and literals of a statement.
+
+use super::Parser;
+use crate::ApiError;
+use crate::partiql::lexer::Token;
+use crate::partiql::syntax::{Expression, malformed};
+use crate::value::ValueReader;
+use ringleader_item::limits::{NESTING_MAX, OPERATORS_MAX};
+use ringleader_item::{AttributeValue, Comparator, Number, UpdateError};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Expressions inside each other, at most: enough for an item of the deepest nesting in a condition.
+const DEPTH_MAX: usize = 2 * NESTING_MAX;
+
+const COMPARATORS: [(&str, Comparator); 7] = [
+    ("=", Comparator::Equal),
+    ("<>", Comparator::NotEqual),
+    ("!=", Comparator::NotEqual),
+    ("<", Comparator::Less),
+    ("<=", Comparator::LessOrEqual),
+    (">", Comparator::Greater),
+    (">=", Comparator::GreaterOrEqual),
+];
+
+/// The types that `IS` tests for, and their names in `DynamoDB`.
+const TYPES: [(&str, &str); 11] = [
+    ("NULL", "NULL"),
+    ("BOOL", "BOOL"),
+    ("BOOLEAN", "BOOL"),
+    ("STRING", "S"),
+    ("NUMBER", "N"),
+    ("DECIMAL", "N"),
+    ("BLOB", "B"),
+    ("LIST", "L"),
+    ("MAP", "M"),
+    ("TUPLE", "M"),
+    ("STRUCT", "M"),
+];
+
+type Parsed = Result<Expression, ApiError>;
+
+impl Parser<'_> {
+    fn count_operator(&mut self) -> Result<(), ApiError> {
+        self.operators += 1;
+        if self.operators > OPERATORS_MAX {
+            let message =
+                format!("The statement has more than {OPERATORS_MAX} operators and functions");
+            return Err(ApiError::validation(message));
+        }
+        Ok(())
+    }
+
+    /// Parses something one level further down.
+    fn nested(&mut self, parse: fn(&mut Self) -> Parsed) -> Parsed {
+        if self.depth == DEPTH_MAX {
+            let message = format!("The statement is nested more than {DEPTH_MAX} levels deep");
+            return Err(ApiError::validation(message));
+        }
+        self.depth += 1;
+        let parsed = parse(self);
+        self.depth -= 1;
+        parsed
+    }
+
+    pub(super) fn expression(&mut self) -> Parsed {
+        self.joined("OR", Expression::Or, |it| it.joined("AND", Expression::And, Self::negation))
+    }
+
+    fn joined(
+        &mut self,
+        keyword: &str,
+        join: fn(Vec<Expression>) -> Expression,
+        part: fn(&mut Self) -> Parsed,
+    ) -> Parsed {
+        let mut parts = vec![part(self)?];
+        while self.accept(keyword) {
+            self.count_operator()?;
+            parts.push(part(self)?);
+        }
+        Ok(if parts.len() == 1 { parts.swap_remove(0) } else { join(parts) })
+    }
+
+    fn negation(&mut self) -> Parsed {
+        if !self.accept("NOT") {
+            return self.test();
+        }
+        self.count_operator()?;
+        Ok(Expression::Not(Box::new(self.nested(Self::negation)?)))
+    }
+
+    fn test(&mut self) -> Parsed {
+        let left = self.sum()?;
+        let is_type_test = self.accept("IS");
+        let is_negated = self.accept("NOT");
+        let test = if is_type_test {
+            self.type_test(left)?
+        } else if self.accept("BETWEEN") {
+            let low = self.sum()?;
+            self.require("AND")?;
+            Expression::Between(Box::new([left, low, self.sum()?]))
+        } else if self.accept("IN") {
+            Expression::In(Box::new(left), self.candidates()?)
+        } else if is_negated {
+            return Err(self.expected("BETWEEN or IN"));
+        } else if let Some((_, comparator)) = COMPARATORS.iter().find(|it| self.accept_sign(it.0)) {
+            Expression::Compare(Box::new(left), *comparator, Box::new(self.sum()?))
+        } else {
+            return Ok(left);
+        };
+        self.count_operator()?;
+        Ok(if is_negated { Expression::Not(Box::new(test)) } else { test })
+    }
+
+    /// What follows `IS` or `IS NOT`.
+    fn type_test(&mut self, operand: Expression) -> Parsed {
+        if self.accept("MISSING") {
+            let Expression::Path(path) = operand else {
+                return Err(ApiError::validation("IS MISSING requires a document path"));
+            };
+            return Ok(Expression::IsMissing(path));
+        }
+        let named = TYPES.iter().find(|(keyword, _)| self.accept(keyword));
+        let (_, name) = named.ok_or_else(|| self.expected("MISSING, NULL or a type"))?;
+        let operands = vec![operand, Expression::Value((*name).into())];
+        Ok(Expression::Call("attribute_type".into(), operands))
+    }
+
+    /// What follows `IN`: operands in brackets or parentheses, or a parameter that is a list.
+    fn candidates(&mut self) -> Result<Vec<Expression>, ApiError> {
+        for (open, close) in [("[", "]"), ("(", ")")] {
+            if self.accept_sign(open) {
+                let candidates = self.separated(Self::sum)?;
+                return self.require_sign(close).map(|()| candidates);
+            }
+        }
+        let AttributeValue::L(list) = self.value()? else {
+            return Err(malformed("Expected a list after IN"));
+        };
+        Ok(list.into_iter().map(Expression::Value).collect())
+    }
+
+    /// A sum of two numbers is a number.
+    pub(super) fn sum(&mut self) -> Parsed {
+        let (mut first, mut rest) = (self.nested(Self::term)?, Vec::new());
+        while let Some(sign) = ["+", "-"].into_iter().find(|sign| self.accept_sign(sign)) {
+            self.count_operator()?;
+            let (subtracts, term) = (sign == "-", self.nested(Self::term)?);
+            if let Expression::Value(AttributeValue::N(sum)) = &mut first
+                && let Expression::Value(AttributeValue::N(term)) = term
+                && rest.is_empty()
+            {
+                let too_large = |error| ApiError::validation(UpdateError::from(error).to_string());
+                *sum =
+                    sum.plus(if subtracts { term.negated() } else { term }).map_err(too_large)?;
+            } else {
+                rest.push((subtracts, term));
+            }
+        }
+        Ok(if rest.is_empty() { first } else { Expression::Sum(Box::new(first), rest) })
+    }
+
+    fn term(&mut self) -> Parsed {
+        if self.accept_sign("(") {
+            let inner = self.expression()?;
+            return self.require_sign(")").map(|()| inner);
+        }
+        if let Some(value) = self.literal()? {
+            return Ok(Expression::Value(value));
+        }
+        if let [(_, Token::Word(name)), (_, Token::Sign("(")), ..] = self.tokens[self.next..] {
+            self.next += 2;
+            self.count_operator()?;
+            let operands = self.separated(Self::expression)?;
+            self.require_sign(")")?;
+            return Ok(Expression::Call(name.to_ascii_lowercase(), operands));
+        }
+        self.path().map(Expression::Path)
+    }
+
+    /// An expression that must be a value.
+    pub(super) fn value(&mut self) -> Result<AttributeValue, ApiError> {
+        let start = self.next;
+        let Expression::Value(value) = self.sum()? else {
+            self.next = start;
+            return Err(self.expected("a literal or a parameter"));
+        };
+        Ok(value)
+    }
+
+    /// A literal or a parameter, if one comes next.
+    fn literal(&mut self) -> Result<Option<AttributeValue>, ApiError> {
+        let words =
+            [("TRUE", true.into()), ("FALSE", false.into()), ("NULL", AttributeValue::Null)];
+        if let Some((_, value)) = words.into_iter().find(|(word, _)| self.accept(word)) {
+            return Ok(Some(value));
+        }
+        let Some(token) = self.peek().cloned() else { return Ok(None) };
+        self.next += 1;
+        let value = match token {
+            Token::Text(text) => AttributeValue::S(text),
+            Token::Number(text) => AttributeValue::N(number(text)?),
+            Token::Sign("?") => return Ok(self.parameters.next()),
+            Token::Sign(sign @ ("-" | "+")) => {
+                let Expression::Value(AttributeValue::N(number)) = self.nested(Self::term)? else {
+                    return Err(malformed(format!("Expected a number after '{sign}'")));
+                };
+                AttributeValue::N(if sign == "-" { number.negated() } else { number })
+            }
+            Token::Sign("[") => AttributeValue::L(self.elements("]", Self::value)?),
+            Token::Sign("<<") => set(self.elements(">>", Self::value)?)?,
+            Token::Sign("{") => map(self.elements("}", Self::entry)?)?,
+            Token::Sign(_) | Token::Word(_) | Token::Quoted(_) => {
+                self.next -= 1;
+                return Ok(None);
+            }
+        };
+        // The outermost map may be an item, which is no level of its attributes.
+        if levels(&value) > NESTING_MAX {
+            return Err(ApiError::validation(UpdateError::TooDeep.to_string()));
+        }
+        Ok(Some(value))
+    }
+
+    /// The elements of a collection, which may be empty, and its closing sign.
+    fn elements<T>(
+        &mut self,
+        close: &str,
+        element: fn(&mut Self) -> Result<T, ApiError>,
+    ) -> Result<Vec<T>, ApiError> {
+        if self.accept_sign(close) {
+            return Ok(Vec::new());
+        }
+        let elements = self.separated(element)?;
+        self.require_sign(close).map(|()| elements)
+    }
+
+    fn entry(&mut self) -> Result<(String, AttributeValue), ApiError> {
+        let AttributeValue::S(name) = self.value()? else {
+            return Err(malformed("The names in a tuple must be strings"));
+        };
+        self.require_sign(":")?;
+        Ok((name, self.value()?))
+    }
+}
+
+fn number(text: &str) -> Result<Number, ApiError> {
+    let mut reader = ValueReader::default();
+    let number = reader.number(text);
+    reader.check().map(|()| number.unwrap_or(Number::ZERO))
+}
+
+/// Lists and maps inside each other.
+fn levels(value: &AttributeValue) -> usize {
+    if let AttributeValue::M(map) = value {
+        1 + map.values().map(levels).max().unwrap_or(0)
+    } else if let AttributeValue::L(list) = value {
+        1 + list.iter().map(levels).max().unwrap_or(0)
+    } else {
+        0
+    }
+}
+
+fn map(entries: Vec<(String, AttributeValue)>) -> Result<AttributeValue, ApiError> {
+    let count = entries.len();
+    let map: BTreeMap<_, _> = entries.into_iter().collect();
+    if map.len() < count {
+        return Err(ApiError::validation("A tuple contains duplicate attribute names"));
+    }
+    Ok(AttributeValue::M(map))
+}
+
+fn set(members: Vec<AttributeValue>) -> Result<AttributeValue, ApiError> {
+    use AttributeValue::{B, Bs, N, Ns, S, Ss};
+    let mut set = match members.first() {
+        Some(S(_)) => Ss(BTreeSet::new()),
+        Some(N(_)) => Ns(BTreeSet::new()),
+        Some(_) => Bs(BTreeSet::new()),
+        None => return Err(ApiError::validation("Empty bags are not supported")),
+    };
+    for member in members {
+        let is_new = match (&mut set, member) {
+            (Ss(set), S(member)) => set.insert(member),
+            (Ns(set), N(member)) => set.insert(member),
+            (Bs(set), B(member)) => set.insert(member),
+            _ => {
+                return Err(ApiError::validation(
+                    "Unsupported data type in Bag. DynamoDB only supports either numbers, strings or \
+                     binary values in bags",
+                ));
+            }
+        };
+        if !is_new {
+            return Err(ApiError::invalid("Input collection contains duplicates"));
+        }
+    }
+    Ok(set)
+}

@@ -1,0 +1,466 @@
+//! The parameters that `CreateTable` and `UpdateTable` share: attribute definitions, keys, indexes,
+//! throughput and options.
+
+use super::parameters::index_name;
+use crate::ApiError;
+use crate::fields::Fields;
+use crate::json::Json;
+use ringleader_item::limits::KEY_ATTRIBUTES_MAX;
+use ringleader_item::{
+    BillingMode, Capacity, GlobalIndex, IndexName, IndexOptions, IndexProjection, KeyAttribute,
+    KeyKind, KeySchema, LocalIndex, Rates, TableClass, Throughput,
+};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The largest throughput that can be asked for.
+const UNITS_MAX: i64 = 1_000_000_000_000;
+
+/// A list element of a name and a word: an attribute's type, or its role in a key.
+struct NameAndWord {
+    name: String,
+    word: String,
+}
+
+impl NameAndWord {
+    fn take_list(
+        fields: &mut Fields<'_>,
+        list: &str,
+        element: &str,
+        word: &str,
+    ) -> Result<Option<Vec<Self>>, ApiError> {
+        let Some(elements) = fields.list(list)? else { return Ok(None) };
+        let read = |json: Json<'_>| {
+            let mut fields = Fields::of(json, element)?;
+            let name = fields.text("AttributeName")?.unwrap_or_default().into_owned();
+            Ok(Self { name, word: fields.text(word)?.unwrap_or_default().into_owned() })
+        };
+        elements.into_iter().map(read).collect::<Result<_, _>>().map(Some)
+    }
+}
+
+/// The attributes that a request gives types to.
+#[derive(Default)]
+pub(super) struct Definitions {
+    /// In the order of the request.
+    pub(super) all: Vec<KeyAttribute>,
+    kinds: BTreeMap<String, KeyKind>,
+}
+
+impl Definitions {
+    pub(super) fn take(fields: &mut Fields<'_>) -> Result<Option<Self>, ApiError> {
+        let list = "AttributeDefinitions";
+        let taken = NameAndWord::take_list(fields, list, "AttributeDefinition", "AttributeType");
+        let Some(taken) = taken? else { return Ok(None) };
+        let attribute = |NameAndWord { name, word }| {
+            let kind = [KeyKind::S, KeyKind::N].into_iter().find(|kind| kind.name() == word);
+            KeyAttribute { name, kind: kind.unwrap_or(KeyKind::B) }
+        };
+        let all: Vec<_> = taken.into_iter().map(attribute).collect();
+        Ok(Some(Self { kinds: all.iter().map(|it| (it.name.clone(), it.kind)).collect(), all }))
+    }
+
+    fn attribute(&self, name: &str) -> Option<KeyAttribute> {
+        Some(KeyAttribute { name: name.to_owned(), kind: *self.kinds.get(name)? })
+    }
+
+    pub(super) fn names(&self) -> String {
+        self.all.iter().map(|definition| definition.name.as_str()).collect::<Vec<_>>().join(", ")
+    }
+
+    pub(super) fn check_distinct(&self) -> Result<(), ApiError> {
+        if self.kinds.len() < self.all.len() {
+            return Err(ApiError::validation("Cannot have two attributes with the same name"));
+        }
+        Ok(())
+    }
+}
+
+/// The first name that comes a second time.
+pub(super) fn repeated<'n>(mut names: impl Iterator<Item = &'n str>) -> Option<&'n str> {
+    let mut seen = BTreeSet::new();
+    names.find(|name| !seen.insert(*name))
+}
+
+/// `KeySchema` before it is checked.
+pub(super) struct KeyText(Vec<NameAndWord>);
+
+impl KeyText {
+    pub(super) fn take(fields: &mut Fields<'_>) -> Result<Option<Self>, ApiError> {
+        let taken = NameAndWord::take_list(fields, "KeySchema", "KeySchemaElement", "KeyType");
+        Ok(taken?.map(Self))
+    }
+
+    /// The key of a table or a local index: a partition attribute, and maybe a sort attribute.
+    pub(super) fn simple(&self, definitions: &Definitions) -> Result<KeySchema, ApiError> {
+        if self.0.len() > 2 {
+            let shown = self.0.iter().take(10).map(|NameAndWord { name, word }| {
+                format!("KeySchemaElement(attributeName={name}, keyType={word})")
+            });
+            return Err(ApiError::validation(format!(
+                "1 validation error detected: Value '[{}]' at 'keySchema' failed to satisfy \
+                 constraint: Member must have length less than or equal to 2",
+                shown.collect::<Vec<_>>().join(", ")
+            )));
+        }
+        if self.0[0].word == "HASH" && self.0.get(1).is_some_and(|second| second.word != "RANGE") {
+            return Err(invalid_key("The second KeySchemaElement is not a RANGE key type"));
+        }
+        self.composite(definitions).map(|(schema, _)| schema)
+    }
+
+    /// The key of a global index: its first attribute of each kind, and options with the others.
+    fn composite(&self, definitions: &Definitions) -> Result<(KeySchema, IndexOptions), ApiError> {
+        let partition_count = self.0.iter().take_while(|key| key.word == "HASH").count();
+        if partition_count == 0 {
+            return Err(invalid_key("The first KeySchemaElement is not a HASH key type"));
+        }
+        if self.0[partition_count..].iter().any(|key| key.word == "HASH") {
+            return Err(invalid_key("All HASH key attributes must precede RANGE key attributes"));
+        }
+        for (role, count) in [("HASH", partition_count), ("RANGE", self.0.len() - partition_count)]
+        {
+            if count > KEY_ATTRIBUTES_MAX {
+                return Err(invalid_key(&format!(
+                    "The KeySchema exceeds the maximum allowed number of {role} key attributes: a \
+                     global secondary index has at most {KEY_ATTRIBUTES_MAX}"
+                )));
+            }
+        }
+        if definitions.all.len() < self.0.len() {
+            return Err(invalid_key("Some index key attribute have no definition"));
+        }
+        let names = || self.0.iter().map(|key| key.name.as_str());
+        match repeated(names()) {
+            Some(_) if self.0.len() == 2 && partition_count == 1 => {
+                return Err(ApiError::validation(
+                    "Both the Hash Key and the Range Key element in the KeySchema have the same name",
+                ));
+            }
+            Some(name) => {
+                return Err(invalid_key(&format!("Two key attributes have the same name: {name}")));
+            }
+            None => {}
+        }
+        let attributes: Option<Vec<_>> = names().map(|name| definitions.attribute(name)).collect();
+        let mut attributes = attributes.map(Vec::into_iter).ok_or_else(|| {
+            ApiError::invalid(format!(
+                "Some index key attributes are not defined in AttributeDefinitions. Keys: [{}], \
+                 AttributeDefinitions: [{}]",
+                names().collect::<Vec<_>>().join(", "),
+                definitions.names()
+            ))
+        })?;
+        let mut options = IndexOptions::default();
+        let partition = attributes.next().expect("there is a partition attribute");
+        options.more_partition = attributes.by_ref().take(partition_count - 1).collect();
+        let sort = attributes.next();
+        options.more_sort = attributes.collect();
+        Ok((KeySchema { partition, sort }, options))
+    }
+}
+
+fn invalid_key(message: &str) -> ApiError {
+    ApiError::validation(format!("Invalid KeySchema: {message}"))
+}
+
+/// `OnDemandThroughput` and `WarmThroughput` before they are checked.
+pub(super) struct CapacityText {
+    on_demand: Option<Rates>,
+    warm: Option<Rates>,
+}
+
+impl CapacityText {
+    const ON_DEMAND: [&str; 3] =
+        ["OnDemandThroughput", "MaxReadRequestUnits", "MaxWriteRequestUnits"];
+    const WARM: [&str; 3] = ["WarmThroughput", "ReadUnitsPerSecond", "WriteUnitsPerSecond"];
+
+    pub(super) fn take(fields: &mut Fields<'_>) -> Result<Self, ApiError> {
+        let mut rates = |[name, read, write]: [&str; 3]| -> Result<_, ApiError> {
+            let Some(mut fields) = fields.structure(name, name)? else { return Ok(None) };
+            Ok(Some(Rates::new(fields.long(read)?, fields.long(write)?)))
+        };
+        Ok(Self { on_demand: rates(Self::ON_DEMAND)?, warm: rates(Self::WARM)? })
+    }
+
+    /// The settings, where -1 removes a maximum.
+    pub(super) fn check(&self) -> Result<Capacity, ApiError> {
+        let check = |rates: Option<Rates>, [name, read, write]: [&str; 3], removable: bool| {
+            let Some(rates) = rates else { return Ok(Rates::default()) };
+            if rates.is_unset() {
+                let message = format!("{name} must have at least one of {read} and {write}");
+                return Err(ApiError::invalid(message));
+            }
+            let is_valid =
+                |it| (1..=UNITS_MAX).contains(&it) || removable && it == Rates::UNLIMITED;
+            for (member, rate) in [(read, rates.read), (write, rates.write)] {
+                if rate.is_some_and(|rate| !is_valid(rate)) {
+                    return Err(ApiError::invalid(format!(
+                        "Requested {member} for {name} is outside of valid range"
+                    )));
+                }
+            }
+            Ok(rates)
+        };
+        let mut capacity = Capacity::default();
+        capacity.on_demand = check(self.on_demand, Self::ON_DEMAND, true)?;
+        capacity.warm = check(self.warm, Self::WARM, false)?;
+        Ok(capacity)
+    }
+}
+
+/// The settings that a new table or index starts with, given its provisioned throughput.
+pub(super) fn initial_capacity(
+    mut capacity: Capacity,
+    provisioned: Option<Throughput>,
+) -> Result<Capacity, ApiError> {
+    let limited = |rate: Option<i64>| rate.filter(|rate| *rate != Rates::UNLIMITED);
+    let Rates { read, write, .. } = capacity.on_demand;
+    capacity.on_demand = Rates::new(limited(read), limited(write));
+    let Some(provisioned) = provisioned.map(Rates::from) else { return Ok(capacity) };
+    for (kind, maximum, warm, units) in [
+        ("Read", capacity.on_demand.read, capacity.warm.read, provisioned.read),
+        ("Write", capacity.on_demand.write, capacity.warm.write, provisioned.write),
+    ] {
+        if maximum.is_some() {
+            return Err(ApiError::invalid(format!(
+                "Max{kind}RequestUnits for OnDemandThroughput cannot be specified when the table \
+                 BillingMode is PROVISIONED"
+            )));
+        }
+        if warm.is_some() && warm < units {
+            return Err(ApiError::invalid(format!(
+                "Requested {kind}UnitsPerSecond for WarmThroughput is lower than \
+                 {kind}CapacityUnits of ProvisionedThroughput"
+            )));
+        }
+    }
+    Ok(capacity)
+}
+
+/// `ProvisionedThroughput` before it is checked.
+pub(super) struct ThroughputText {
+    read_units: Option<i64>,
+    write_units: Option<i64>,
+}
+
+impl ThroughputText {
+    pub(super) fn take(fields: &mut Fields<'_>) -> Result<Option<Self>, ApiError> {
+        const NAME: &str = "ProvisionedThroughput";
+        let Some(mut fields) = fields.structure(NAME, NAME)? else { return Ok(None) };
+        Ok(Some(Self {
+            read_units: fields.long("ReadCapacityUnits")?,
+            write_units: fields.long("WriteCapacityUnits")?,
+        }))
+    }
+
+    pub(super) fn check(&self) -> Result<Throughput, ApiError> {
+        let units = |units: Option<i64>, name: &str| {
+            let units = units.unwrap_or_default();
+            if units > UNITS_MAX {
+                let message = format!("Given value {units} for {name} is out of bounds");
+                return Err(ApiError::validation(message));
+            }
+            Ok(units.unsigned_abs())
+        };
+        Ok(Throughput {
+            read_units: units(self.read_units, "ReadCapacityUnits")?,
+            write_units: units(self.write_units, "WriteCapacityUnits")?,
+        })
+    }
+}
+
+/// An index before it is checked.
+pub(super) struct IndexText {
+    name: Option<String>,
+    key: Option<KeyText>,
+    projection_type: Option<String>,
+    included: Option<Vec<String>>,
+    pub(super) throughput: Option<ThroughputText>,
+    pub(super) capacity: CapacityText,
+}
+
+impl IndexText {
+    pub(super) fn take(json: Json<'_>, element: &str) -> Result<Self, ApiError> {
+        let mut fields = Fields::of(json, element)?;
+        let (mut projection_type, mut included) = (None, None);
+        let name = fields.owned("IndexName")?;
+        let key = KeyText::take(&mut fields)?;
+        if let Some(mut fields) = fields.structure("Projection", "Projection")? {
+            projection_type = fields.owned("ProjectionType")?;
+            included = fields.texts("NonKeyAttributes")?;
+        }
+        let throughput = ThroughputText::take(&mut fields)?;
+        let capacity = CapacityText::take(&mut fields)?;
+        Ok(Self { name, key, projection_type, included, throughput, capacity })
+    }
+
+    pub(super) fn take_list(
+        fields: &mut Fields<'_>,
+        list: &str,
+        element: &str,
+    ) -> Result<Option<Vec<Self>>, ApiError> {
+        let Some(elements) = fields.list(list)? else { return Ok(None) };
+        elements
+            .into_iter()
+            .map(|json| Self::take(json, element))
+            .collect::<Result<_, _>>()
+            .map(Some)
+    }
+
+    pub(super) fn name(&self) -> Result<IndexName, ApiError> {
+        let name = index_name(self.name.as_deref())?;
+        name.ok_or_else(|| ApiError::invalid("an index without a name"))
+    }
+
+    fn key(&self) -> Result<&KeyText, ApiError> {
+        self.key.as_ref().ok_or_else(|| ApiError::invalid("an index without a key"))
+    }
+
+    fn projection(&self) -> Result<IndexProjection, ApiError> {
+        if let Some(name) = repeated(self.included.iter().flatten().map(String::as_str)) {
+            return Err(ApiError::invalid(format!(
+                "Duplicate element in NonKeyAttributes: {name}"
+            )));
+        }
+        match (self.projection_type.as_deref(), &self.included) {
+            (Some("KEYS_ONLY"), None) => Ok(IndexProjection::KeysOnly),
+            (Some("INCLUDE"), Some(names)) => Ok(IndexProjection::Include(names.clone())),
+            (Some("INCLUDE"), None) => Err(ApiError::invalid(
+                "ProjectionType is INCLUDE, but NonKeyAttributes is not specified",
+            )),
+            (Some(_), None) => Ok(IndexProjection::All),
+            (Some(other), Some(_)) => Err(ApiError::invalid(format!(
+                "ProjectionType is {other}, but NonKeyAttributes is specified"
+            ))),
+            (None, _) => Err(ApiError::invalid("Unknown ProjectionType: null")),
+        }
+    }
+
+    pub(super) fn local(
+        &self,
+        table: &KeySchema,
+        definitions: &Definitions,
+    ) -> Result<LocalIndex, ApiError> {
+        let name = self.name()?;
+        let key = self.key()?.simple(definitions)?;
+        if key.partition != table.partition {
+            return Err(ApiError::invalid(format!(
+                "Index KeySchema does not have the same leading hash key as table KeySchema for \
+                 index: {name}. index hash key: {}, table hash key: {}",
+                key.partition.name, table.partition.name
+            )));
+        }
+        let Some(sort) = key.sort else {
+            return Err(ApiError::invalid(format!(
+                "Index KeySchema does not have a range key for index: {name}"
+            )));
+        };
+        Ok(LocalIndex { name, sort, projection: self.projection()? })
+    }
+
+    pub(super) fn global(
+        &self,
+        billing: Option<BillingMode>,
+        definitions: &Definitions,
+    ) -> Result<(GlobalIndex, IndexOptions), ApiError> {
+        let name = self.name()?;
+        let (key_schema, mut options) = self.key()?.composite(definitions)?;
+        let projection = self.projection()?;
+        let throughput = self.throughput.as_ref().map(ThroughputText::check).transpose()?;
+        match (billing, throughput) {
+            (Some(BillingMode::PayPerRequest), Some(_)) => Err(ApiError::invalid(format!(
+                "Neither ReadCapacityUnits nor WriteCapacityUnits can be specified for index: \
+                 {name} when BillingMode is PAY_PER_REQUEST"
+            ))),
+            (Some(BillingMode::Provisioned { .. }), None) => Err(ApiError::invalid(format!(
+                "ReadCapacityUnits and WriteCapacityUnits must both be specified for index: {name}"
+            ))),
+            _ => {
+                options.capacity = initial_capacity(self.capacity.check()?, throughput)?;
+                Ok((GlobalIndex { name, key_schema, projection, throughput }, options))
+            }
+        }
+    }
+}
+
+/// Options that tables of both operations have.
+pub(super) struct Options {
+    pub(super) class: Option<TableClass>,
+    pub(super) deletion_protection: Option<bool>,
+    pub(super) capacity: CapacityText,
+    /// Whether the request switches off a stream, or encryption with a key of its own.
+    pub(super) disables_stream: bool,
+    pub(super) disables_encryption: bool,
+    /// Why the options are refused: they contradict each other, or ask for what this server lacks.
+    refusal: Option<ApiError>,
+}
+
+impl Options {
+    /// Options that switch a feature off are accepted; `lacking` are parameters that we never accept.
+    pub(super) fn take(
+        fields: &mut Fields<'_>,
+        lacking: &[&'static str],
+    ) -> Result<Self, ApiError> {
+        const STREAM: &str = "StreamSpecification";
+        const ENCRYPTION: &str = "SSESpecification";
+        let class = fields.text("TableClass")?.map(|class| match &*class {
+            "STANDARD_INFREQUENT_ACCESS" => TableClass::InfrequentAccess,
+            _ => TableClass::Standard,
+        });
+        let deletion_protection = fields.boolean("DeletionProtectionEnabled")?;
+        let mut refusals = Vec::new();
+        let (mut stream, mut encryption) =
+            (fields.structure(STREAM, STREAM)?, fields.structure(ENCRYPTION, ENCRYPTION)?);
+        if let Some(stream) = &mut stream {
+            if stream.boolean("StreamEnabled")? == Some(true) {
+                refusals.push(ApiError::unsupported(STREAM));
+            }
+            if stream.text("StreamViewType")?.is_some() {
+                refusals.push(ApiError::invalid(
+                    "StreamViewType cannot be specified when StreamEnabled is false",
+                ));
+            }
+        }
+        if let Some(encryption) = &mut encryption {
+            let (kind, key) = (encryption.text("SSEType")?, encryption.text("KMSMasterKeyId")?);
+            if encryption.boolean("Enabled")?.unwrap_or(kind.is_some() || key.is_some()) {
+                refusals.push(ApiError::unsupported(ENCRYPTION));
+            }
+        }
+        let given = lacking.iter().filter(|name| fields.take(name).is_some());
+        refusals.extend(given.map(|name| ApiError::unsupported(name)));
+        Ok(Self {
+            class,
+            deletion_protection,
+            capacity: CapacityText::take(fields)?,
+            disables_stream: stream.is_some(),
+            disables_encryption: encryption.is_some(),
+            refusal: refusals.into_iter().next(),
+        })
+    }
+
+    pub(super) fn check(&self) -> Result<(), ApiError> {
+        self.refusal.clone().map_or(Ok(()), Err)
+    }
+}
+
+pub(super) fn billing_mode(
+    mode: Option<&str>,
+    throughput: Option<&ThroughputText>,
+) -> Result<BillingMode, ApiError> {
+    match (mode, throughput) {
+        (Some("PAY_PER_REQUEST"), None) => Ok(BillingMode::PayPerRequest),
+        (Some("PAY_PER_REQUEST"), Some(_)) => Err(ApiError::invalid(
+            "Neither ReadCapacityUnits nor WriteCapacityUnits can be specified when BillingMode is \
+             PAY_PER_REQUEST",
+        )),
+        (_, Some(throughput)) => {
+            let Throughput { read_units, write_units } = throughput.check()?;
+            Ok(BillingMode::Provisioned { read_units, write_units })
+        }
+        (_, None) => Err(ApiError::invalid(
+            "ReadCapacityUnits and WriteCapacityUnits must both be specified when BillingMode is \
+             PROVISIONED",
+        )),
+    }
+}

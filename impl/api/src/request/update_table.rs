@@ -1,0 +1,140 @@
+//! `UpdateTable`.
+
+use super::parameters::TableNameText;
+use super::table_parts::{Definitions, IndexText, Options, ThroughputText, billing_mode, repeated};
+use crate::ApiError;
+use crate::fields::Fields;
+use crate::json::Json;
+use ringleader_item::{Capacity, IndexName, IndexOptions, IndexUpdate, TableChange, UpdateTable};
+
+#[derive(Clone, Copy)]
+enum Verb {
+    Create,
+    Update,
+    Delete,
+}
+
+/// The actions of one element of `GlobalSecondaryIndexUpdates`, which must be exactly one.
+fn take_actions(json: Json<'_>) -> Result<Vec<(Verb, IndexText)>, ApiError> {
+    let mut fields = Fields::of(json, "GlobalSecondaryIndexUpdate")?;
+    let mut found = Vec::new();
+    for (name, verb) in
+        [("Create", Verb::Create), ("Update", Verb::Update), ("Delete", Verb::Delete)]
+    {
+        if let Some(json) = fields.take(name) {
+            found
+                .push((verb, IndexText::take(json, &format!("{name}GlobalSecondaryIndexAction"))?));
+        }
+    }
+    Ok(found)
+}
+
+fn only_action(mut actions: Vec<(Verb, IndexText)>) -> Result<(Verb, IndexText), ApiError> {
+    match actions.pop() {
+        Some(action) if actions.is_empty() => Ok(action),
+        Some(_) => Err(ApiError::invalid(
+            "Only one global secondary index action is allowed per GlobalSecondaryIndexUpdate object",
+        )),
+        None => Err(ApiError::invalid(
+            "One of GlobalSecondaryIndexUpdate.Update, GlobalSecondaryIndexUpdate.Create, \
+             GlobalSecondaryIndexUpdate.Delete must not be null",
+        )),
+    }
+}
+
+/// Adds the action on one index to a change.
+fn add_action(
+    change: &mut TableChange,
+    (verb, index): &(Verb, IndexText),
+    definitions: &Definitions,
+) -> Result<(), ApiError> {
+    let name = index.name()?;
+    let throughput = index.throughput.as_ref().map(ThroughputText::check).transpose();
+    let throughput = throughput.map_err(|error| error.if_exists(&change.update.table))?;
+    let mut options = IndexOptions::default();
+    let update = match verb {
+        Verb::Create => {
+            let (created, settings) = index.global(change.update.billing, definitions)?;
+            options = settings;
+            Some(IndexUpdate::Create(created))
+        }
+        Verb::Delete => Some(IndexUpdate::Delete(name.clone())),
+        Verb::Update => {
+            options.capacity = index.capacity.check()?;
+            if throughput.is_none() && options.capacity == Capacity::default() {
+                return Err(ApiError::invalid(format!(
+                    "At least one of ProvisionedThroughput, OnDemandThroughput and WarmThroughput \
+                     must be specified for index: {name}"
+                )));
+            }
+            throughput.map(|throughput| IndexUpdate::Update { name: name.clone(), throughput })
+        }
+    };
+    change.update.indexes.extend(update);
+    if options != IndexOptions::default() {
+        change.indexes.insert(name, options);
+    }
+    Ok(())
+}
+
+pub(crate) fn update(fields: &mut Fields<'_>) -> Result<TableChange, ApiError> {
+    let table = TableNameText::take(fields)?;
+    let definitions = Definitions::take(fields)?.unwrap_or_default();
+    let mode = fields.text("BillingMode")?;
+    let throughput = ThroughputText::take(fields)?;
+    let actions = fields.list("GlobalSecondaryIndexUpdates")?.unwrap_or_default();
+    let actions = actions.into_iter().map(take_actions).collect::<Result<Vec<_>, _>>()?;
+    let options = Options::take(
+        fields,
+        &[
+            "ReplicaUpdates",
+            "MultiRegionConsistency",
+            "GlobalTableWitnessUpdates",
+            "GlobalTableSettingsReplicationMode",
+            "DisassociationProtectionEnabled",
+            "VectorIndexUpdates",
+        ],
+    )?;
+    fields.check_constraints()?;
+
+    let table = table.check()?;
+    options.check()?;
+    let billing = match (mode.as_deref(), &throughput) {
+        (None, None) => None,
+        (mode, throughput) => Some(billing_mode(mode, throughput.as_ref())?),
+    };
+    definitions.check_distinct()?;
+    let actions = actions.into_iter().map(only_action).collect::<Result<Vec<_>, _>>()?;
+    let names = actions.iter().map(|(_, index)| index.name()).collect::<Result<Vec<_>, _>>()?;
+    if let Some(name) = repeated(names.iter().map(IndexName::as_str)) {
+        return Err(ApiError::invalid(format!(
+            "Only one global secondary index update per index is allowed simultaneously. Index: {name}"
+        )));
+    }
+    let Options { class, deletion_protection, .. } = options;
+    let keeps_mode = mode.is_none() && throughput.is_some();
+    let indexes = Vec::new();
+    let update = UpdateTable { table, billing, keeps_mode, class, deletion_protection, indexes };
+    let mut change = TableChange::from(update);
+    change.capacity = options.capacity.check()?;
+    actions.iter().try_for_each(|action| add_action(&mut change, action, &definitions))?;
+    change.attributes = definitions.all;
+    let changes_description = billing.is_some()
+        || class.is_some()
+        || deletion_protection.is_some()
+        || !actions.is_empty();
+    if changes_description || change.has_options() {
+        return Ok(change);
+    }
+    Err(if options.disables_stream {
+        ApiError::validation("Table has no stream to disable").if_exists(&change.update.table)
+    } else if options.disables_encryption {
+        let error = ApiError::invalid("The table has no KMS encryption to disable");
+        error.if_exists(&change.update.table)
+    } else {
+        ApiError::validation(
+            "At least one of ProvisionedThroughput, BillingMode, UpdateStreamEnabled, \
+             GlobalSecondaryIndexUpdates or SSESpecification or ReplicaUpdates is required",
+        )
+    })
+}

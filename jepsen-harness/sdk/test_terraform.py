@@ -1,0 +1,72 @@
+"""Terraform with the real AWS provider, from a local mirror and with every outside check switched off."""
+
+import os
+import pathlib
+import shutil
+import subprocess
+
+import pytest
+from conftest import installed
+from wire import Wire
+
+
+@pytest.mark.calm
+def test_apply_plan_and_destroy(cluster, tmp_path, request):
+    prefix = installed("sdk-terraform")
+    shutil.copy(pathlib.Path(__file__).parent / "terraform" / "main.tf", tmp_path)
+    settings = tmp_path / "terraformrc"
+    mirror = (
+        f'provider_installation {{\n  filesystem_mirror {{ path = "{prefix / "plugins"}" }}\n}}\n'
+    )
+    settings.write_text("disable_checkpoint = true\n" + mirror)
+    follower = cluster.endpoint((cluster.wait_for_leader() + 1) % 3)
+    environment = {
+        "PATH": os.environ["PATH"],
+        "HOME": str(tmp_path),
+        "AWS_EC2_METADATA_DISABLED": "true",
+        "CHECKPOINT_DISABLE": "1",
+        "TF_CLI_CONFIG_FILE": str(settings),
+        "TF_INPUT": "0",
+        "TF_VAR_endpoint": follower,
+    }
+
+    def terraform(*arguments):
+        command = [prefix / "bin" / "terraform", *arguments, "-no-color"]
+        done = subprocess.run(
+            command,
+            cwd=tmp_path,
+            env=environment,
+            capture_output=True,
+            text=True,
+            timeout=300,
+            check=False,
+        )
+        assert done.returncode == 0, done.stdout + done.stderr
+        return done.stdout
+
+    wire = Wire(follower)
+    terraform("init")
+    assert "2 added" in terraform("apply", "-auto-approve")
+    assert "No changes" in terraform("plan", "-detailed-exitcode")
+    assert (
+        wire.DescribeTimeToLive(TableName="terraform-orders")["TimeToLiveDescription"][
+            "AttributeName"
+        ]
+        == "until"
+    )
+
+    # Each command spends some 15 s of CPU on starting the provider.
+    if request.config.getoption("--thorough"):
+        environment["TF_VAR_revised"] = "true"
+        assert "0 added, 2 changed, 0 destroyed" in terraform("apply", "-auto-approve")
+        orders = wire.settle("terraform-orders")
+        assert orders["OnDemandThroughput"]["MaxReadRequestUnits"] == 200
+        assert wire.ListTagsOfResource(ResourceArn=orders["TableArn"])["Tags"] == [
+            {"Key": "team", "Value": "sales"}
+        ]
+
+    assert "2 destroyed" in terraform("destroy", "-auto-approve", "-refresh=false")
+    assert (
+        wire.refusal("DescribeTable", {"TableName": "terraform-orders"}).code
+        == "ResourceNotFoundException"
+    )
