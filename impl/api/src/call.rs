@@ -187,7 +187,8 @@ fn reader(operation: &str) -> Option<Read> {
 pub(crate) fn translate(target: &str, body: &[u8], wording: Wording) -> Result<Call, ApiError> {
     let operation = target.strip_prefix(TARGET_PREFIX).unwrap_or_default();
     let Some(read) = reader(operation) else { return translate_other(target, operation, body) };
-    let error = match read(&mut Fields::of_input(operation, Json::parse(body)?)?, wording) {
+    let call = read(&mut Fields::of_input(operation, Json::parse(body)?)?, wording);
+    let error = match call.and_then(crate::expansion::checked) {
         Ok(call) => return Ok(call),
         Err(error) => error,
     };

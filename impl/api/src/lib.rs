@@ -17,6 +17,7 @@
 //! | `constraint` | the violations of a request, collected into one answer |
 //! | `value` | attribute values from and to JSON |
 //! | `expression` | conditions, key conditions, projections, updates: words, placeholders, parsers |
+//! | `expansion` | the bound on what placeholders expand to |
 //! | [`request`] | one file per operation |
 //! | `call` | which operation is read how; every supported request as one type |
 //! | [`partiql`] | statements, compiled to the operations above |
@@ -31,6 +32,7 @@ pub mod answer;
 mod call;
 mod constraint;
 pub mod error;
+mod expansion;
 mod expression;
 mod features;
 mod fields;

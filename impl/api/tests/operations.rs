@@ -656,3 +656,27 @@ fn pages_costs_and_collections() {
         r#"{"ItemCollectionMetrics":{"orders":[{"ItemCollectionKey":{"id":{"S":"a"}},"SizeEstimateRangeGB":[0.0,1.0]}]},"ConsumedCapacity":[{"TableName":"orders","CapacityUnits":3.5,"WriteCapacityUnits":3.5}]}"#
     );
 }
+
+#[test]
+fn every_use_of_a_placeholder_counts() {
+    let lists = vec![r#"{"L":[{"NULL":true}]}"#; 20_000].join(",");
+    let uses = |count: usize| {
+        let condition = (0..count).map(|at| format!("v{at}=:v")).collect::<Vec<_>>().join(" OR ");
+        format!(
+            r#"{{"TableName":"orders","Key":{{"id":{{"S":"a"}}}},"ConditionExpression":"{condition}",
+            "ExpressionAttributeValues":{{":v":{{"L":[{lists}]}}}}}}"#
+        )
+    };
+    assert!(dialogue::request("DeleteItem", &uses(5)).is_ok());
+    let parts = format!(
+        r#"{{"TransactItems":[{}]}}"#,
+        vec![format!(r#"{{"Delete":{}}}"#, uses(5)); 4].join(",")
+    );
+    let filter = uses(20).replace("ConditionExpression", "FilterExpression");
+    for (operation, body) in
+        [("DeleteItem", uses(20)), ("TransactWriteItems", parts), ("Scan", filter)]
+    {
+        let error = dialogue::request(operation, &body).map(drop).unwrap_err();
+        assert!(error.message().contains("too many values"), "{operation}: {error}");
+    }
+}

@@ -98,6 +98,28 @@ pub fn of_copy(value: &AttributeValue) -> usize {
     }
 }
 
+/// What the maps, lists and sets of one operation's expressions may take, with a copy of a value for each
+/// use of it. Replicas decode a command on the thread that sends heartbeats. The largest value that an
+/// item can hold, a list of 80,000 maps, fits once.
+pub const EXPRESSION_STRUCTURE_MAX: usize = 90_000 * (NODE_SIZE + ELEMENT_SIZE);
+
+/// What deserializing a value takes from the allowance.
+#[must_use]
+pub fn of_structure(value: &AttributeValue) -> usize {
+    use AttributeValue::{B, Bool, Bs, L, M, N, Ns, Null, S, Ss};
+    let of_entries =
+        |count: usize| count.checked_sub(1).map_or(0, |more| NODE_SIZE + more * ENTRY_SIZE);
+    match value {
+        M(map) => of_entries(map.len()) + map.values().map(of_structure).sum::<usize>(),
+        L(list) if list.is_empty() => 0,
+        L(list) => (list.len() + 1) * ELEMENT_SIZE + list.iter().map(of_structure).sum::<usize>(),
+        Ss(set) => of_entries(set.len()),
+        Ns(set) => of_entries(set.len()),
+        Bs(set) => of_entries(set.len()),
+        S(_) | N(_) | B(_) | Bool(_) | Null => 0,
+    }
+}
+
 /// Deserializes a sequence whose elements are far larger in memory than on the wire.
 pub(crate) fn sequence<'de, D: Deserializer<'de>, T: Deserialize<'de>>(
     deserializer: D,

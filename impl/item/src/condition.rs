@@ -219,10 +219,13 @@ impl Condition {
     /// Bytes of the names and values in it.
     #[must_use]
     pub fn size(&self) -> usize {
+        self.values().map(AttributeValue::size).chain(self.paths().map(Path::size)).sum()
+    }
+
+    /// The values in it, once for each use.
+    pub fn values(&self) -> impl Iterator<Item = &AttributeValue> {
         let operands = self.tests().flat_map(|predicate| predicate.parts().1);
-        let values =
-            operands.map(|it| if let Operand::Value(value) = it { value.size() } else { 0 });
-        values.chain(self.paths().map(Path::size)).sum()
+        operands.filter_map(|it| if let Operand::Value(value) = it { Some(value) } else { None })
     }
 
     /// How many of its tests may have to go through a whole attribute, however short the condition is.

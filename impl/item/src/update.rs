@@ -260,6 +260,21 @@ impl UpdateProgram {
         self.actions.iter().map(|action| action.path().size() + of_action(action)).sum()
     }
 
+    /// The values in it, once for each use.
+    pub fn values(&self) -> impl Iterator<Item = &AttributeValue> {
+        self.actions.iter().flat_map(|action| {
+            let (steps, own): (&[ValueStep], _) = match action {
+                Action::Set { value, .. } => (value, None),
+                Action::Add { value, .. } | Action::Delete { value, .. } => (&[], Some(value)),
+                Action::Remove { .. } => (&[], None),
+            };
+            let given = steps
+                .iter()
+                .map(|it| if let ValueStep::Value(value) = it { Some(value) } else { None });
+            given.chain([own]).flatten()
+        })
+    }
+
     /// Whether it only takes away, so that it leaves no item where there was none.
     #[must_use]
     pub fn only_removes(&self) -> bool {

@@ -3,6 +3,7 @@
 
 use super::unix_ms;
 use ringleader_api::{ApiError, ErrorKind};
+use ringleader_item::allowance::{self, EXPRESSION_STRUCTURE_MAX};
 use ringleader_item::{Capacity, TableOptions};
 use ringleader_node::{Cluster, Outcome};
 use ringleader_state::{CommandAnswer, ReadAnswer, VERSION_2_TAG};
@@ -38,15 +39,18 @@ impl Encoder {
         bytes(&(VERSION_2_TAG, command)).map(Command::from)
     }
 
-    /// The same, once it is certain that replicas can decode it: they stop at an entry that they cannot.
+    /// The same, once it is certain that replicas can decode it, and quickly: they stop at an entry that
+    /// they cannot decode, and send no heartbeat meanwhile.
     pub(super) fn checked_command(self, operation: v2::Operation) -> Result<Command, ApiError> {
         let entry = self.command(operation)?;
-        let decoded = match entry.as_bytes() {
+        let decode = || match entry.as_bytes() {
             [VERSION_2_TAG, rest @ ..] => {
                 codec::decode::<v2::Command>(rest, COMMAND_LENGTH_MAX).map(drop)
             }
             all => codec::decode::<table::Command>(all, COMMAND_LENGTH_MAX).map(drop),
         };
+        // A tenth more, for the keys and paths around the largest expressions.
+        let decoded = allowance::within(EXPRESSION_STRUCTURE_MAX / 10 * 11, decode)?;
         let invalid = |error| format!("The request cannot be replicated: {error}");
         decoded
             .map(|()| entry)
@@ -182,6 +186,18 @@ mod tests {
         assert_eq!(entry(LEVEL_2, &change).unwrap().as_bytes()[0], VERSION_2_TAG);
         let described = LEVEL_1.read(&v2::Read::Table(songs())).unwrap();
         assert_eq!(described.as_bytes(), bytes(&table::Read::Table(songs())).unwrap());
+    }
+
+    #[test]
+    fn a_command_that_would_take_long_to_decode_is_not_proposed() {
+        let map = AttributeValue::M([("a".to_owned(), AttributeValue::Null)].into());
+        let entry = |maps| {
+            let key = Item::from([("id", AttributeValue::L(vec![map.clone(); maps]))]);
+            let delete = ringleader_item::Delete::new(songs(), key);
+            LEVEL_2.checked_command(table::Command::Delete(delete).into()).map(drop)
+        };
+        assert_eq!(entry(80_000), Ok(()));
+        assert!(entry(120_000).unwrap_err().message().starts_with("The request is too large"));
     }
 
     #[test]

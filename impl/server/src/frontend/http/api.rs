@@ -61,19 +61,18 @@ impl Server {
         let parsed = self.receive(&parts, body, &mut share, activity).await;
         let operation = parsed.as_ref().map_or(NO_OPERATION, |it| it.operation());
         let answered = match parsed {
-            Ok(request) => match self.service.answer_at_once(&request) {
-                Some(body) => {
+            Ok(request) => {
+                if let Some(body) = self.service.answer_at_once(&request) {
                     // First the other requests that have arrived are read. Their answers then go out back
                     // to back, and wake a client that waits for them once instead of each time.
                     yield_now().await;
                     Ok(body)
-                }
-                None => {
+                } else {
                     let invocation = text(&parts.headers, &INVOCATION);
                     let context = Context { ends, host: text(&parts.headers, &HOST), invocation };
                     Box::pin(self.call(request, context)).await
                 }
-            },
+            }
             Err(error) => Err(error),
         };
         drop(share);
