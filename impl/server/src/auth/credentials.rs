@@ -11,7 +11,6 @@
 //! such as `region`, are ignored. The differences are deliberate:
 //!
 //! * A profile with an empty key or secret is skipped with a warning, like one that lacks either.
-//! * One access key with two different secrets or tokens is an error.
 //! * The first release ignored indentation and took `[DEFAULT]` for a profile, and its files still work: a
 //!   complete `[DEFAULT]` counts as a profile, and a file that yields no key is read again without
 //!   continuation lines.
@@ -22,7 +21,6 @@ mod tests;
 
 use ini::{Indentation, Section};
 use std::collections::BTreeMap;
-use std::collections::btree_map::Entry;
 use std::fmt;
 
 const KEY: &str = "aws_access_key_id";
@@ -37,9 +35,10 @@ const DEFAULTS: &str = "DEFAULT";
 /// Who may sign: access keys with their secrets.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub(crate) struct Credentials {
-    keys: BTreeMap<String, Secret>,
-    /// The name and the access key of each profile, in the order of the file.
-    profiles: Vec<(String, String)>,
+    /// Two profiles may give one access key different secrets or tokens.
+    keys: BTreeMap<String, Vec<Secret>>,
+    /// The name, the access key and the secret of each profile, in the order of the file.
+    profiles: Vec<(String, String, Secret)>,
 }
 
 /// What belongs to an access key. Never printed.
@@ -60,7 +59,7 @@ impl Credentials {
     /// Reads the text of a credentials file, and logs a warning for each profile that looks like a mistake.
     ///
     /// # Errors
-    /// A message that names the line or the profile: a malformed line, conflicting profiles, or no key.
+    /// A message that names the line or the profile: a malformed line, or no key.
     pub(crate) fn parse(text: &str) -> Result<Self, String> {
         let (credentials, warnings) = Self::parse_with_warnings(text)?;
         for warning in warnings {
@@ -110,7 +109,7 @@ impl Credentials {
                     if section.name == DEFAULTS && credentials.keys.contains_key(&key) => {}
                 (Some(key), Some(secret_key)) => {
                     let session_token = non_empty(TOKENS.into_iter().find_map(get));
-                    credentials.add(name, key, Secret { secret_key, session_token })?;
+                    credentials.add(name, key, Secret { secret_key, session_token });
                 }
                 (None, None) => {}
                 _ if section.name == DEFAULTS => {}
@@ -121,32 +120,23 @@ impl Credentials {
         Ok((credentials, warnings))
     }
 
-    fn add(&mut self, profile: &str, key: String, secret: Secret) -> Result<(), String> {
-        match self.keys.entry(key.clone()) {
-            Entry::Vacant(entry) => drop(entry.insert(secret)),
-            Entry::Occupied(entry) if *entry.get() == secret => {}
-            Entry::Occupied(_) => {
-                let mut earlier = self.profiles.iter().filter(|(_, its)| *its == key);
-                let (other, _) = earlier.next().expect("every key comes from a profile");
-                return Err(format!(
-                    "profiles {other:?} and {profile:?} have the same access key with different \
-                     secrets or session tokens: remove one"
-                ));
-            }
+    fn add(&mut self, profile: &str, key: String, secret: Secret) {
+        let secrets = self.keys.entry(key.clone()).or_default();
+        if !secrets.contains(&secret) {
+            secrets.push(secret.clone());
         }
-        self.profiles.push((profile.to_owned(), key));
-        Ok(())
+        self.profiles.push((profile.to_owned(), key, secret));
     }
 
-    /// What belongs to an access key.
-    pub(crate) fn find(&self, access_key: &str) -> Option<&Secret> {
-        self.keys.get(access_key)
+    /// The secrets of an access key.
+    pub(crate) fn find(&self, access_key: &str) -> &[Secret] {
+        self.keys.get(access_key).map_or(&[], Vec::as_slice)
     }
 
     /// The access key and the secret of a profile.
     pub(crate) fn profile(&self, name: &str) -> Option<(&str, &Secret)> {
-        let (_, key) = self.profiles.iter().find(|(its, _)| its == name)?;
-        Some((key, self.find(key)?))
+        let (_, key, secret) = self.profiles.iter().find(|(its, ..)| its == name)?;
+        Some((key, secret))
     }
 
     /// The access key and the secret of the file's first profile that has them.

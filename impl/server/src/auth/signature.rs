@@ -48,7 +48,7 @@ pub(crate) struct Verifier {
 
 /// What is derived from a secret for one day.
 struct SigningKey {
-    access_key: String,
+    secret_key: String,
     date: String,
     key: hmac::Key,
 }
@@ -73,7 +73,8 @@ fn mismatch() -> ApiError {
 
 /// A signature of which everything was checked that does not depend on the body.
 pub(crate) struct Claim {
-    key: hmac::Key,
+    /// One for each secret of the access key.
+    keys: Vec<hmac::Key>,
     /// The canonical request up to the body's hash.
     canonical: String,
     /// The string to sign up to the canonical request's hash.
@@ -87,14 +88,15 @@ impl Claim {
     /// # Errors
     /// The answer to give if it does not match.
     pub(crate) fn verify(mut self, body: &[u8]) -> Result<(), ApiError> {
-        let same = self.expected(body).ct_eq(self.signature.as_bytes());
-        if bool::from(same) { Ok(()) } else { Err(mismatch()) }
+        let signature = std::mem::take(&mut self.signature);
+        let is_same = |expected: [u8; 64]| bool::from(expected.ct_eq(signature.as_bytes()));
+        if self.expected(body).any(is_same) { Ok(()) } else { Err(mismatch()) }
     }
 
-    fn expected(&mut self, body: &[u8]) -> [u8; 64] {
+    fn expected(&mut self, body: &[u8]) -> impl Iterator<Item = [u8; 64]> {
         push_hash(body, &mut self.canonical);
         push_hash(self.canonical.as_bytes(), &mut self.to_sign);
-        hex(hmac::sign(&self.key, self.to_sign.as_bytes()).as_ref())
+        self.keys.iter().map(|key| hex(hmac::sign(key, self.to_sign.as_bytes()).as_ref()))
     }
 }
 
@@ -118,7 +120,7 @@ pub(crate) fn sign(
     }
     let scope = Scope { access_key, date, region, service: SERVICE, terminator: TERMINATOR };
     let mut claim = Claim {
-        key: signing_key(&secret.secret_key, &scope),
+        keys: vec![signing_key(&secret.secret_key, &scope)],
         canonical: canonical_request(request, &names).expect("the signed headers were just set"),
         to_sign: string_to_sign(&sent_at, &scope),
         signature: String::new(),
@@ -126,7 +128,7 @@ pub(crate) fn sign(
     let header = format!(
         "{ALGORITHM} Credential={access_key}/{date}/{region}/{SERVICE}/{TERMINATOR}, \
          SignedHeaders={names}, Signature={}",
-        String::from_utf8_lossy(&claim.expected(b""))
+        String::from_utf8_lossy(&claim.expected(b"").next().expect("there is one key"))
     );
     request.headers.insert(AUTHORIZATION, HeaderValue::try_from(header)?);
     Ok(())
@@ -145,13 +147,10 @@ impl Verifier {
         let of = Authorization::read(&request.headers, request.uri.query().unwrap_or_default())?;
         let scope = of.scope()?;
         check_time(&of, now_unix)?;
-        let secret = self.credentials.find(scope.access_key).ok_or_else(unknown_key)?;
-        if secret.session_token.as_deref() != of.session_token.as_deref() {
-            return Err(unknown_key());
-        }
+        let secrets = self.secrets(scope.access_key, of.session_token.as_deref())?;
         self.check_scope(&scope, &of.sent_at)?;
         Ok(Claim {
-            key: self.key(&scope, secret),
+            keys: secrets.map(|secret| self.key(&scope, secret)).collect(),
             canonical: canonical_request(request, &of.signed_headers)?,
             to_sign: string_to_sign(&of.sent_at, &scope),
             signature: of.signature.to_string(),
@@ -168,12 +167,19 @@ impl Verifier {
         session_token: Option<&str>,
         (challenge, shown): (&Challenge, &[u8; 32]),
     ) -> Result<(), ApiError> {
-        let secret = self.credentials.find(access_key).ok_or_else(unknown_key)?;
-        if secret.session_token.as_deref() != session_token {
-            return Err(unknown_key());
-        }
-        let expected = proof(&secret.secret_key, challenge);
-        if bool::from(expected.ct_eq(shown)) { Ok(()) } else { Err(mismatch()) }
+        let is_same = |it: &Secret| bool::from(proof(&it.secret_key, challenge).ct_eq(shown));
+        if self.secrets(access_key, session_token)?.any(is_same) { Ok(()) } else { Err(mismatch()) }
+    }
+
+    /// The secrets that belong to an access key with this token; at least one.
+    fn secrets(
+        &self,
+        access_key: &str,
+        token: Option<&str>,
+    ) -> Result<impl Iterator<Item = &Secret>, ApiError> {
+        let all = self.credentials.find(access_key).iter();
+        let mut found = all.filter(move |it| it.session_token.as_deref() == token).peekable();
+        if found.peek().is_some() { Ok(found) } else { Err(unknown_key()) }
     }
 
     fn check_scope(&self, of: &Scope<'_>, sent_at: &str) -> Result<(), ApiError> {
@@ -207,7 +213,7 @@ impl Verifier {
     /// The signing key of that day, which is derived once.
     fn key(&self, of: &Scope<'_>, secret: &Secret) -> hmac::Key {
         let mut keys = self.signing_keys.borrow_mut();
-        let known = keys.iter().find(|it| it.access_key == of.access_key && it.date == of.date);
+        let known = keys.iter().find(|it| it.secret_key == secret.secret_key && it.date == of.date);
         if let Some(known) = known {
             return known.key.clone();
         }
@@ -215,8 +221,8 @@ impl Verifier {
             keys.clear();
         }
         let key = signing_key(&secret.secret_key, of);
-        let (access_key, date) = (of.access_key.into(), of.date.into());
-        keys.push(SigningKey { access_key, date, key: key.clone() });
+        let (secret_key, date) = (secret.secret_key.clone(), of.date.into());
+        keys.push(SigningKey { secret_key, date, key: key.clone() });
         key
     }
 }

@@ -9,8 +9,9 @@ fn file(short: &str) -> String {
 
 /// Each profile as `name key secret token`.
 fn profiles(credentials: &Credentials) -> String {
-    let describe = |(name, key): &(String, String)| {
-        let Secret { secret_key, session_token } = credentials.find(key).unwrap();
+    let describe = |(name, key, secret): &(String, String, Secret)| {
+        assert!(credentials.find(key).contains(secret));
+        let Secret { secret_key, session_token } = secret;
         format!("{name} {key} {secret_key} {}", session_token.as_deref().unwrap_or("-"))
     };
     credentials.profiles.iter().map(describe).collect::<Vec<_>>().join(", ")
@@ -95,6 +96,11 @@ fn quotes_and_inline_comments_cause_a_warning() {
 }
 
 #[test]
+fn one_key_may_have_two_secrets() {
+    assert_forms(&[("[x]\n<key>=A\n<secret>=s\n[y]\n<key>=A\n<secret>=t", "x A s -, y A t -")]);
+}
+
+#[test]
 fn an_error_names_its_cause() {
     for (text, expected) in [
         ("", "no section has aws_access_key_id and aws_secret_access_key"),
@@ -102,11 +108,6 @@ fn an_error_names_its_cause() {
         ("a = b", "line 1 comes before the first [section]"),
         ("[x]\r\n\rhello", "line 3 is neither a [section] nor name = value"),
         ("[x]\n<key> = A\n", "profile \"x\" has a key but no aws_secret_access_key"),
-        (
-            "[x]\n<key>=A\n<secret>=s\n[y]\n<key>=A\n<secret>=t",
-            "profiles \"x\" and \"y\" have the same access key with different secrets or session \
-             tokens: remove one",
-        ),
     ] {
         assert_eq!(Credentials::parse(&file(text)), Err(expected.to_owned()), "{text:?}");
     }

@@ -30,7 +30,8 @@ fn authorization(scope: &str, signed: &str, signature: &str) -> String {
 /// The request that botocore signed; `change` may spoil it.
 fn verify(change: impl FnOnce(&mut HeaderMap), body: &[u8], now: &str) -> Result<(), String> {
     let credentials = format!(
-        "[a]\naws_access_key_id=AKIDEXAMPLE\naws_secret_access_key={SECRET}\n[b]\n\
+        "[stale]\naws_access_key_id=AKIDEXAMPLE\naws_secret_access_key=another\n\
+         [a]\naws_access_key_id=AKIDEXAMPLE\naws_secret_access_key={SECRET}\n[b]\n\
          aws_access_key_id=TEMPORARY\naws_secret_access_key={SECRET}\naws_session_token=TOKEN/+=\n"
     );
     let mut all = headers(&[
@@ -65,7 +66,7 @@ fn the_published_examples_come_out() {
     let scope = Scope { access_key: "", date, region, service, terminator: TERMINATOR };
     let verify = |all: &HeaderMap, signed: &str, body: &[u8], signature: &str| {
         let claim = Claim {
-            key: signing_key(SECRET, &scope),
+            keys: vec![signing_key(SECRET, &scope)],
             canonical: canonical_request(&request("/", all.clone()), signed).unwrap(),
             to_sign: string_to_sign(sent_at, &scope),
             signature: signature.to_owned(),
