@@ -35,7 +35,7 @@ fn write(path: &Path, recording: &Recording) -> io::Result<()> {
 pub(crate) fn replay<S: ReplicatedState>(replica: &Replica<S>) {
     match replica.replay_flight() {
         Ok(inputs) => {
-            tracing::info!(target: "ringleader_node::evidence", inputs, "flight replay is equal")
+            tracing::info!(target: "ringleader_node::evidence", inputs, "flight replay is equal");
         }
         Err(deviation) => panic!("FLIGHT-1: flight replay differs: {deviation}"),
     }

@@ -138,7 +138,7 @@ async fn accept(
             };
             let task = async move {
                 let _slot = slot;
-                server.pacer.pace(accepted.serve(&server, stream, tls)).await;
+                server.pacer.pace(Box::pin(accepted.serve(&server, stream, tls))).await;
             };
             spawn_local(task).abort_handle()
         });

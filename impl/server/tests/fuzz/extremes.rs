@@ -31,10 +31,10 @@ struct Batch {
 fn signed(
     name: &'static str,
     connections: usize,
-    call: (&str, Value),
+    (operation, body): (&str, Value),
     expected: &'static str,
 ) -> Batch {
-    let mut envelope = Envelope::new(call.0, call.1.to_string().into_bytes());
+    let mut envelope = Envelope::new(operation, body.to_string().into_bytes());
     signer::sign(&mut envelope);
     let mut request = Vec::new();
     envelope.write(&mut request);
