@@ -1,6 +1,7 @@
 //! The API port: accepts clients, and hands each to HTTP or to the native protocol.
 
 mod admin;
+mod answers;
 mod connections;
 mod http;
 mod native;
@@ -12,11 +13,10 @@ use crate::auth::signature::Verifier;
 use crate::config::Config;
 use crate::config::tls::ApiTls;
 use crate::exit::Failure;
-use crate::limits::{
-    ANSWER_MIB_MAX, CROWDED_IDLE_MIN, DRAIN_MAX, HANDSHAKE_TIMEOUT, NATIVE_LONG_REQUESTS_MAX,
-};
+use crate::limits::{CROWDED_IDLE_MIN, DRAIN_MAX, HANDSHAKE_TIMEOUT, NATIVE_LONG_REQUESTS_MAX};
 use crate::metrics::{Metrics, SUM_UP_INTERVAL};
 use crate::service::Service;
+use answers::AnswerMemory;
 use connections::{Activity, Connections};
 use http::body::BodyMemory;
 use http::origin::Origins;
@@ -71,7 +71,7 @@ pub(crate) async fn run(
         origins,
         bodies: BodyMemory::new(),
         long_requests: Semaphore::new(NATIVE_LONG_REQUESTS_MAX),
-        answers: Semaphore::new(ANSWER_MIB_MAX),
+        answers: AnswerMemory::new(),
         listens_everywhere: listener.local_addr().is_ok_and(|it| it.ip().is_unspecified()),
         pacer: Pacer::default(),
         metrics,

@@ -47,8 +47,9 @@ pub(crate) const BODY_UNITS_MAX: usize = (256 << 20) / BODY_UNIT_LENGTH;
 /// Bodies that may be read to their end while no unit is left: 64 MiB more.
 pub(crate) const BODY_RESERVES: usize = 4;
 
-/// MiB of items in the answers that are being put together.
-pub(crate) const ANSWER_MIB_MAX: usize = 256;
+/// Items of the largest size that answers in progress may hold: 250 MiB, for eventual reads and again for
+/// all other requests.
+pub(crate) const ANSWER_ITEMS_MAX: usize = 640;
 
 /// Bytes of long answers that wait for their clients. Beyond that the slowest readers are disconnected.
 pub(crate) const UNSENT_BYTES_MAX: usize = 256 << 20;

@@ -1,18 +1,17 @@
 //! What all client connections of a node share, and the way from a JSON request to its answer.
 
+use super::answers::AnswerMemory;
 use super::http::body::BodyMemory;
 use super::http::origin::Origins;
 use super::pacer::Pacer;
 use crate::auth::signature::Verifier;
-use crate::limits::{ANSWER_MIB_MAX, BODY_ROOM_TIMEOUT};
 use crate::metrics::Metrics;
 use crate::service::Service;
 use crate::workers;
 use bytes::Bytes;
-use ringleader_api::{Answer, ApiError, Call, ErrorKind};
+use ringleader_api::{Answer, ApiError, Call};
 use std::net::SocketAddr;
 use tokio::sync::Semaphore;
-use tokio::time::timeout;
 
 /// The operation of a request that cannot be read.
 pub(super) const NO_OPERATION: &str = "none";
@@ -27,8 +26,8 @@ pub(super) struct Server {
     /// Bounds the long requests of the native protocol. It is separate, so that a client that does not
     /// finish them cannot keep others from using HTTP.
     pub(super) long_requests: Semaphore,
-    /// Bounds the long answers that are being put together, in MiB.
-    pub(super) answers: Semaphore,
+    /// Bounds the long answers that are being put together.
+    pub(super) answers: AnswerMemory,
     /// Whether the node listens on all addresses of its machine.
     pub(super) listens_everywhere: bool,
     pub(super) pacer: Pacer,
@@ -95,28 +94,8 @@ impl Server {
             let endpoint = context.host.map_or_else(|| node.to_string(), str::to_owned);
             return Ok(Answer::DescribeEndpoints(endpoint).encode(&self.service.place));
         }
-        let mib = answer_mib(operation);
-        let _memory = if let Ok(memory) = self.answers.try_acquire_many(mib) {
-            memory
-        } else {
-            let memory = timeout(BODY_ROOM_TIMEOUT, self.answers.acquire_many(mib)).await;
-            memory.ok().and_then(Result::ok).ok_or_else(|| {
-                let message = "Too many long answers are in progress on this node";
-                ApiError::new(ErrorKind::ServiceUnavailable, message)
-            })?
-        };
+        let _memory = self.answers.reserve(&request).await?;
         self.service.answer(request, context.invocation).await
-    }
-}
-
-/// How many MiB of items the answer to an operation may hold. One item does not count.
-fn answer_mib(operation: &str) -> u32 {
-    const { assert!(16 <= ANSWER_MIB_MAX) };
-    match operation {
-        "BatchGetItem" | "BatchExecuteStatement" => 16,
-        "TransactGetItems" | "ExecuteTransaction" => 4,
-        "Query" | "Scan" | "ExecuteStatement" | "TransactWriteItems" => 1,
-        _ => 0,
     }
 }
 

@@ -91,7 +91,13 @@ fn batches() -> Vec<Batch> {
     });
     let scan = json!({"TableName": TABLE, "ConsistentRead": true, "Select": "COUNT"});
     let short = json!({"TableName": "missing", "Item": item(0, long_list(1_500))});
+    let uses: Vec<_> = (0..60).map(|number| format!("v{number} = :v")).collect();
+    let expanding = json!({
+        "TableName": TABLE, "Key": key(100), "ConditionExpression": uses.join(" OR "),
+        "ExpressionAttributeValues": {":v": {"L": vec![long_list(1); 20_000]}},
+    });
     vec![
+        signed("a value that is used many times", 3, ("DeleteItem", expanding), "Validation"),
         signed("cancelled transactions", 6, cancelled, "TransactionCanceled"),
         unsigned_bomb(),
         signed("items of too many parts", 6, put(long_list(490_000)), "ValidationException"),

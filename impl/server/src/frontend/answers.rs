@@ -1,0 +1,81 @@
+//! Bounds the memory of answers that are being put together. A request reserves room for the longest answer
+//! that it can have before it is executed, so a refusal has no effect.
+
+use crate::limits::{ANSWER_ITEMS_MAX, BODY_ROOM_TIMEOUT};
+use ringleader_api::{ApiError, Call, ErrorKind, Request};
+use tokio::sync::{Semaphore, SemaphorePermit};
+use tokio::time::timeout;
+
+/// Items of the largest size in a page of 1 MiB, a transaction of 4 MiB and a batch of 16 MiB.
+const PAGE: usize = 3;
+const TRANSACTION: usize = 10;
+const BATCH: usize = 40;
+
+pub(super) struct AnswerMemory {
+    /// For reads that this node answers alone. They must not wait for requests that wait for a leader.
+    eventual: Semaphore,
+    other: Semaphore,
+}
+
+impl AnswerMemory {
+    pub(super) fn new() -> Self {
+        Self { eventual: Semaphore::new(ANSWER_ITEMS_MAX), other: Semaphore::new(ANSWER_ITEMS_MAX) }
+    }
+
+    pub(super) async fn reserve(&self, call: &Call) -> Result<SemaphorePermit<'_>, ApiError> {
+        let (items, is_eventual) = longest_answer(call);
+        let items = u32::try_from(items).expect("at most a batch");
+        let pool = if is_eventual { &self.eventual } else { &self.other };
+        if let Ok(room) = pool.try_acquire_many(items) {
+            return Ok(room);
+        }
+        let room = timeout(BODY_ROOM_TIMEOUT, pool.acquire_many(items)).await;
+        room.ok().and_then(Result::ok).ok_or_else(|| {
+            let message = "Too many long answers are in progress on this node";
+            ApiError::new(ErrorKind::ServiceUnavailable, message)
+        })
+    }
+}
+
+/// How many items of the largest size the answer may hold, and whether the call is an eventual read. An
+/// operation on one item does not count: the number of connections bounds those.
+fn longest_answer(call: &Call) -> (usize, bool) {
+    match call {
+        Call::Request(Request::Query(query)) => (PAGE, !query.consistent_read),
+        Call::Request(Request::Scan(scan)) => (PAGE, !scan.consistent_read),
+        Call::Request(Request::BatchGetItem(batch)) => {
+            let keys: usize = batch.tables.values().map(|it| it.keys.len()).sum();
+            (keys.min(BATCH), batch.tables.values().all(|it| !it.consistent_read))
+        }
+        Call::Request(Request::TransactGetItems(all)) => (all.gets.len().min(TRANSACTION), false),
+        _ => match call.operation() {
+            "BatchExecuteStatement" | "ExecuteTransaction" => (TRANSACTION, false),
+            "ExecuteStatement" | "TransactWriteItems" => (1, false),
+            _ => (0, false),
+        },
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::{Value, json};
+
+    fn call(operation: &str, body: &Value) -> Call {
+        let target = format!("DynamoDB_20120810.{operation}");
+        ringleader_api::parse(&target, body.to_string().as_bytes()).unwrap().into()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_batch_counts_by_its_keys_and_does_not_hold_up_eventual_reads() {
+        let memory = AnswerMemory::new();
+        let keys = json!({"Keys": [{"id": {"S": "a"}}], "ConsistentRead": true});
+        let batch = call("BatchGetItem", &json!({"RequestItems": {"songs": keys}}));
+        let mut waiting = Vec::new();
+        for _ in 0..ANSWER_ITEMS_MAX {
+            waiting.push(memory.reserve(&batch).await.unwrap());
+        }
+        assert_eq!(memory.reserve(&batch).await.unwrap_err().kind(), ErrorKind::ServiceUnavailable);
+        assert!(memory.reserve(&call("Scan", &json!({"TableName": "songs"}))).await.is_ok());
+    }
+}
