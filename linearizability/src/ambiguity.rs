@@ -5,6 +5,9 @@
 //! right it is; who reads it must know.
 
 use std::collections::HashMap;
+use std::hash::BuildHasher as _;
+
+use rustc_hash::{FxBuildHasher, FxHashMap};
 
 use crate::history::Operation;
 use crate::models::cell::CellAction;
@@ -82,16 +85,21 @@ impl Ambiguity {
         wrote: impl Fn(&A) -> Option<(Token, Token)>,
         saw: impl Fn(&A) -> Option<(Token, Token)>,
     ) -> Self {
-        // Of each value, when the second write of it began, and the first of unknown outcome.
-        let mut writes: HashMap<(Token, Token), Vec<(u64, bool)>> = HashMap::new();
-        for operation in history {
-            if let Some(written) = wrote(&operation.action) {
-                let begun = (operation.invoked, operation.is_known());
-                writes.entry(written).or_default().push(begun);
+        // Values are mostly distinct, and sorting their hashes shows that much faster than a table.
+        let written = history.iter().filter_map(|operation| wrote(&operation.action));
+        let mut hashes: Vec<u64> = written.map(|it| FxBuildHasher.hash_one(it)).collect();
+        hashes.sort_unstable();
+        let repeats = hashes.windows(2).any(|pair| pair[0] == pair[1]);
+        // For each value: when its first two writes began, and when the first of unknown outcome did.
+        let mut writes: FxHashMap<(Token, Token), [u64; 3]> = FxHashMap::default();
+        for operation in history.iter().take_while(|_| repeats) {
+            let Some(written) = wrote(&operation.action) else { continue };
+            let [first, second, unknown] = writes.entry(written).or_insert([u64::MAX; 3]);
+            *second = operation.invoked.max(*first).min(*second);
+            *first = operation.invoked.min(*first);
+            if !operation.is_known() {
+                *unknown = operation.invoked.min(*unknown);
             }
-        }
-        for writes in writes.values_mut() {
-            writes.sort_unstable();
         }
         let mut ambiguity = Self::default();
         for operation in history {
@@ -99,13 +107,11 @@ impl Ambiguity {
                 continue;
             };
             ambiguity.reads += 1;
-            let Some(writes) = writes.get(&seen).filter(|writes| writes.len() > 1) else {
-                continue;
-            };
-            if writes[1].0 <= returned {
+            if let Some([_, second, unknown]) = writes.get(&seen)
+                && *second <= returned
+            {
                 ambiguity.ambiguous += 1;
-                let unknown = writes.iter().find(|(_, known)| !known);
-                ambiguity.unknown += usize::from(unknown.is_some_and(|(at, _)| *at <= returned));
+                ambiguity.unknown += usize::from(*unknown <= returned);
             }
         }
         ambiguity

@@ -9,7 +9,8 @@ use std::time::{Duration, Instant};
 use crate::history::Operation;
 use crate::meter::Meter;
 use crate::model::{Access, Model};
-use crate::register::quick;
+use crate::progress::Progress;
+use crate::register::{clusters, quick};
 use crate::search::{Limits, Outcome, Rules, Shortage, search, tiny};
 use crate::zone::{Finding, Zones};
 
@@ -449,8 +450,15 @@ impl Round<'_> {
                 let steps = if never.is_some() { CONTRADICTED_STEPS } else { u64::MAX };
                 let steps = self.steps.min(steps);
                 let limits = Limits { steps, deadline: self.deadline, stop: Some(&stop) };
-                let share = self.meter.share();
-                let mut found = search(&partition.operations, model, self.rules, &limits, share);
+                let (operations, share) = (&partition.operations, || self.meter.share());
+                let shortcut = self
+                    .rules
+                    .narrow
+                    .then(|| clusters::linearize(operations, model, &limits, share()));
+                let mut found = match shortcut.flatten() {
+                    Some((order, steps)) => (Outcome::Legal(order), steps),
+                    None => search(operations, model, self.rules, &limits, share()),
+                };
                 if let (Some(position), Outcome::Undecided { .. }) = (never, &found.0) {
                     found.0 = Outcome::Illegal { position, states: Vec::new() };
                 }
@@ -467,7 +475,11 @@ impl Round<'_> {
             work()
         } else {
             std::thread::scope(|scope| {
-                let spawned: Vec<_> = (0..helpers).map(|_| scope.spawn(work)).collect();
+                let spawn = |_| {
+                    let progress = Progress::current();
+                    scope.spawn(move || progress.observe(work))
+                };
+                let spawned: Vec<_> = (0..helpers).map(spawn).collect();
                 let mut done = work();
                 for helper in spawned {
                     done.extend(helper.join().expect("a search does not panic"));

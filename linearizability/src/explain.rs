@@ -6,18 +6,23 @@ use std::fmt::Write as _;
 use crate::checker::states_before_failure;
 use crate::format::{Fault, Vocabulary};
 use crate::history::Operation;
-use crate::model::{Model, Nature};
+use crate::judge::Finding;
+use crate::model::Model;
 use crate::models::cell::{Cell, CellAction, CellCall, CellValue, Condition, PutIfOutcome};
 use crate::models::key_value::{KeyValue, KeyValueAction, KeyValueCall};
+use crate::shrink::Counterexample;
 use crate::token::Names;
 use crate::{Budget, Verdict, check};
 
 mod because;
 mod lanes;
 mod objects;
+mod prose;
+mod states;
 
 pub(crate) use lanes::draw;
 pub use objects::ObjectSpeech;
+use prose::{Prose, Whole};
 
 /// Puts a model's things into words.
 pub trait Speech<M: Model> {
@@ -31,6 +36,19 @@ pub trait Speech<M: Model> {
     /// writers nothing is.
     fn is_source(&self, _reader: &M::Action, _writer: &M::Action) -> bool {
         false
+    }
+    /// For a register, the one value on which the action is legal.
+    fn needed(&self, _action: &M::Action) -> Option<String> {
+        None
+    }
+    /// For a register, the value with which the action replaces the one before.
+    fn written(&self, _action: &M::Action) -> Option<String> {
+        None
+    }
+    /// Whether an explanation may list the possible states: false if the model stands for several
+    /// states of the real object by one.
+    fn lists_states(&self) -> bool {
+        true
     }
 }
 
@@ -101,7 +119,15 @@ impl Speech<Cell> for CellSpeech<'_> {
     }
 
     fn is_source(&self, reader: &CellAction, writer: &CellAction) -> bool {
-        reader.saw().is_some() && reader.saw() == writer.wrote()
+        reader.saw().is_some() && reader.saw() == writer.wrote() && writer.saw() != writer.wrote()
+    }
+
+    fn needed(&self, action: &CellAction) -> Option<String> {
+        action.saw().map(|value| self.value(value))
+    }
+
+    fn written(&self, action: &CellAction) -> Option<String> {
+        action.wrote().filter(|value| action.saw() != Some(*value)).map(|value| self.value(value))
     }
 }
 
@@ -150,21 +176,20 @@ pub struct Explanation {
 impl Explanation {
     /// For whoever gave no time to look for more.
     pub(crate) fn short(key: &str, line: usize) -> Self {
-        let summary = format!("key {key}: no order allows what returned in line {line}");
-        let prose =
-            "The time was too short to find out which few operations show that.\n".to_owned();
+        let summary = format!("key {key}: no order allows the operation of line {line}");
+        let prose = "There was no time left to find a small counterexample.\n".to_owned();
         Self { summary, prose, picture: String::new() }
     }
 }
 
-/// How many states a sentence lists.
-const STATES_LISTED_MAX: usize = 6;
-
 /// Enough for any part that a person would read.
-const STEPS_FOR_STATES: u64 = 1 << 18;
+const STEPS_FOR_FAILURE: u64 = 1 << 18;
+
+/// The most characters of an operation that the picture shows.
+const LABEL_WIDTH: usize = 72;
 
 /// Explains why `part`, all of one key, is illegal; nothing if it is not, or if the budget is too small
-/// to tell.
+/// to tell. What it says about possible values holds for `part` alone, and says so.
 #[must_use]
 pub fn explain<M: Model>(
     part: &[Operation<M::Action>],
@@ -173,140 +198,89 @@ pub fn explain<M: Model>(
     speech: &impl Speech<M>,
     budget: &Budget,
 ) -> Option<Explanation> {
+    explain_in(None, part, faults, (model, speech), budget).map(|(explanation, _)| explanation)
+}
+
+/// The history that a part is taken from, and the positions of its key's operations and of the part.
+pub(crate) type Origin<'a, A> = (&'a [Operation<A>], &'a [usize], &'a [usize]);
+
+/// As [`explain`], speaking of the whole history if it is given. Also returns the position in `part`
+/// of the operation that fails.
+pub(crate) fn explain_in<M: Model>(
+    origin: Option<Origin<'_, M::Action>>,
+    part: &[Operation<M::Action>],
+    faults: &[Fault],
+    (model, speech): (&M, &impl Speech<M>),
+    budget: &Budget,
+) -> Option<(Explanation, usize)> {
     let Verdict::Illegal(illegal) = check(part, model, budget) else { return None };
-    // Searched once more as it is, without the model's narrowing, for states that mean something.
-    let (position, states) = states_before_failure(part, model, STEPS_FOR_STATES)
-        .unwrap_or((illegal.position, illegal.states));
-    let failing = &part[position];
-    let key = speech.key(&illegal.key);
-    let name = |operation: &Operation<M::Action>| {
-        let action = speech.action(operation);
-        format!("{action} by process {} (line {})", operation.process, operation.index)
+    // Searched once more without narrowing, which can give an unknown operation a return.
+    let position = states_before_failure(part, model, STEPS_FOR_FAILURE)
+        .map_or(illegal.position, |(position, _)| position);
+    let whole = origin.map(|(history, partition, positions)| Whole {
+        operations: partition.iter().map(|at| &history[*at]).collect(),
+        failing: &history[positions[position]],
+    });
+    let prose = Prose { part, failing: &part[position], whole, model, speech };
+    let (key, failing) = (speech.key(&illegal.key), prose.name(prose.failing));
+    let summary = match part.len() {
+        1 => format!("key {key}: no order allows {failing}"),
+        count => format!("key {key}: no order of {count} operations allows {failing}"),
     };
-    let failing_name = name(failing);
-    let summary = format!("key {key}: no order of {} operations allows {failing_name}", part.len());
-
-    let mut values: Vec<String> =
-        states.iter().take(STATES_LISTED_MAX).map(|state| speech.state(state)).collect();
-    if states.len() > STATES_LISTED_MAX {
-        values.push("..".to_owned());
-    }
-    let mut prose = format!(
-        "{failing_name}, which returned at {}.\nWhatever order the others of these {} operations took \
-         effect in, they could just before that only leave {} under key {key}.\n",
-        failing.returned.unwrap_or(failing.invoked),
-        part.len(),
-        values.join(" or ")
-    );
-    let mut sources = String::new();
-    let told = source_sentences(part, failing, model, speech, &name, &mut sources);
-    order_sentences(part, failing, &told, &name, &mut prose);
-    prose.push_str(&sources);
-    let labels: Vec<String> = part.iter().map(|operation| speech.action(operation)).collect();
-    let picture = draw(part, &labels, position, faults);
-    Some(Explanation { summary, prose, picture })
-}
-
-/// What must come before the failing operation, except for what is told already, and what need
-/// not.
-fn order_sentences<A>(
-    part: &[Operation<A>],
-    failing: &Operation<A>,
-    told: &[&Operation<A>],
-    name: &impl Fn(&Operation<A>) -> String,
-    prose: &mut String,
-) {
-    for other in part.iter().filter(|other| other.precedes(failing)) {
-        // The last ones say it for those that had to come before them.
-        let is_told = told.iter().any(|it| std::ptr::eq(*it, other));
-        if is_told
-            || part.iter().any(|between| other.precedes(between) && between.precedes(failing))
-        {
-            continue;
-        }
-        let _ = writeln!(
-            prose,
-            "It must come after {}, which returned at {}, before it was invoked at {}.",
-            name(other),
-            other.returned.unwrap_or(other.invoked),
-            failing.invoked
-        );
-    }
-    for other in part {
-        if !other.precedes(failing) && !std::ptr::eq(other, failing) {
-            let when = match other.returned {
-                Some(_) => "was running at the same time",
-                None => "had no known outcome by then",
-            };
-            let _ = writeln!(prose, "{} {when}.", name(other));
-        }
-    }
-}
-
-/// Where what the failing operation saw can come from, and why it is too late for that: because of
-/// the operations that are returned.
-fn source_sentences<'a, M: Model>(
-    part: &'a [Operation<M::Action>],
-    reader: &Operation<M::Action>,
-    model: &M,
-    speech: &impl Speech<M>,
-    name: &impl Fn(&Operation<M::Action>) -> String,
-    prose: &mut String,
-) -> Vec<&'a Operation<M::Action>> {
-    let mut told = Vec::new();
-    let wrote_it = |other: &Operation<M::Action>| speech.is_source(&reader.action, &other.action);
-    for source in part.iter().filter(|other| wrote_it(other)) {
-        let overwriting = part.iter().filter(|other| {
-            model.nature(&other.action) != Nature::Pure
-                && !wrote_it(other)
-                && other.precedes(reader)
-        });
-        let after_source =
-            overwriting.map(|other| (other, source.precedes(other))).find(|(other, in_time)| {
-                *in_time || because::always_before(part, source, other, reader, model)
-            });
-        let Some((other, in_time)) = after_source else {
-            let _ = writeln!(prose, "What it saw can come from {}.", name(source));
-            continue;
-        };
-        let [source_name, other_name] = [source, other].map(name);
-        let why = match source.returned {
-            Some(returned) if in_time => {
-                format!(
-                    "that returned at {returned}, before the other was invoked at {}",
-                    other.invoked
-                )
-            }
-            Some(_) | None => "that comes first in every order that explains the others".to_owned(),
-        };
-        let _ = writeln!(
-            prose,
-            "It must come after {other_name}, because that returned at {}, before it was invoked \
-             at {}; but before {other_name}, because it saw what {source_name} wrote, and {why}.",
-            other.returned.unwrap_or(other.invoked),
-            reader.invoked
-        );
-        told.push(other);
-    }
-    told
+    let label = |operation| abbreviate(&speech.action(operation), LABEL_WIDTH);
+    let picture = draw(part, &part.iter().map(label).collect::<Vec<_>>(), position, faults);
+    Some((Explanation { summary, prose: prose.tell(budget), picture }, position))
 }
 
 /// Lists the operations of a counterexample, one per line.
 #[must_use]
 pub fn list<M: Model>(part: &[Operation<M::Action>], speech: &impl Speech<M>) -> String {
+    listing(part, |operation| speech.action(operation))
+}
+
+fn listing<A>(part: &[Operation<A>], words: impl Fn(&Operation<A>) -> String) -> String {
     let mut text = String::new();
-    for operation in part {
-        let returned = operation.returned.map_or("?".to_owned(), |returned| returned.to_string());
-        let _ = writeln!(
-            text,
-            "line {:<6} process {:<4} {} .. {returned}  {}",
-            operation.index,
-            operation.process,
-            operation.invoked,
-            speech.action(operation)
-        );
+    for operation @ Operation { index, process, invoked, returned, .. } in part {
+        let returned = returned.map_or("?".to_owned(), |returned| returned.to_string());
+        let words = words(operation);
+        let _ =
+            writeln!(text, "line {index:<6} process {process:<4} {invoked} .. {returned}  {words}");
     }
     text
+}
+
+/// An illegal finding from its key, the positions and descriptions of its operations, which of those
+/// fails, and its summary and prose.
+pub(crate) fn excerpt(
+    key: String,
+    (positions, part): (Vec<usize>, &[Operation<String>]),
+    failing: usize,
+    (summary, prose): (String, String),
+    faults: &[Fault],
+) -> Finding {
+    let labels: Vec<String> = part.iter().map(|it| abbreviate(&it.action, LABEL_WIDTH)).collect();
+    Finding::Illegal {
+        key,
+        first_line: part[failing].index,
+        counterexample: Counterexample { positions, cut: u64::MAX },
+        listing: listing(part, |it| it.action.clone()),
+        explanation: Explanation { summary, prose, picture: draw(part, &labels, failing, faults) },
+    }
+}
+
+/// `a, b and c`.
+pub(crate) fn enumerate(items: impl IntoIterator<Item = String>, conjunction: &str) -> String {
+    let mut items: Vec<String> = items.into_iter().collect();
+    let last = items.pop().unwrap_or_default();
+    if items.is_empty() { last } else { format!("{} {conjunction} {last}", items.join(", ")) }
+}
+
+/// A text, cut off after `width` characters.
+pub(crate) fn abbreviate(text: &str, width: usize) -> String {
+    match text.char_indices().nth(width) {
+        Some((end, _)) => format!("{} ..", &text[..end]),
+        None => text.to_owned(),
+    }
 }
 
 /// Whether a fault touched the time from `start` to `end`.

@@ -1,6 +1,6 @@
 //! Histories: operations with their intervals, and the builder that makes them from events.
 
-use std::collections::BTreeMap;
+use rustc_hash::FxHashMap;
 
 /// One operation of one client.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -90,14 +90,14 @@ pub struct Builder<A> {
     /// Operations in the order of invocation; failed ones leave a hole.
     operations: Vec<Option<Operation<A>>>,
     /// The open operation of each process, as position in `operations`.
-    open: BTreeMap<u64, usize>,
+    open: FxHashMap<u64, usize>,
     /// The time of the last event.
     now: u64,
 }
 
 impl<A> Default for Builder<A> {
     fn default() -> Self {
-        Self { operations: Vec::new(), open: BTreeMap::new(), now: 0 }
+        Self { operations: Vec::new(), open: FxHashMap::default(), now: 0 }
     }
 }
 

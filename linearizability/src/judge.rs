@@ -4,11 +4,11 @@
 use std::time::{Duration, Instant};
 
 use crate::checker::{Budget, Cost, Verdict, check_and_count};
-use crate::explain::{Explanation, Speech, explain, list};
+use crate::explain::{Explanation, Speech, explain_in, list};
 use crate::format::Document;
 use crate::history::Operation;
 use crate::model::Model;
-use crate::replay::{Perform, replay};
+use crate::replay::{Perform, opening, replay_on};
 use crate::search::Shortage;
 use crate::shrink::{Counterexample, shrink};
 
@@ -39,7 +39,7 @@ pub enum Finding {
     Illegal {
         /// The key.
         key: String,
-        /// The line of the first operation whose return nothing survives, in the whole history.
+        /// The line of the first operation on that key that cannot be linearized.
         first_line: usize,
         /// Few operations that are illegal by themselves.
         counterexample: Counterexample,
@@ -99,7 +99,7 @@ where
     let line = |position: usize| history[position].index;
     let finding = match verdict {
         Verdict::Legal(legal) => {
-            let replayed = replay(history, &legal.order);
+            let replayed = replay_on(opening(model, history), history, &legal.order);
             assert!(replayed.is_ok(), "the linearization does not replay: {replayed:?}");
             Finding::Legal(legal.order)
         }
@@ -110,14 +110,21 @@ where
             let counterexample = shrink(history, &illegal.partition, model, time);
             let part = counterexample.operations(history);
             let limits = Budget { time: left(), ..Budget::unlimited() };
-            let explained = explain(&part, &document.faults, model, speech, &limits);
+            let origin = (&history[..], &illegal.partition[..], &counterexample.positions[..]);
+            let explained =
+                explain_in(Some(origin), &part, &document.faults, (model, speech), &limits);
             assert!(
                 explained.is_some() || budget.time.is_some(),
                 "shrinking keeps the history illegal"
             );
-            let (key, first_line) = (speech.key(&illegal.key), line(illegal.position));
+            // Narrowing may blame a write of unknown outcome for the return of its reader.
+            let first_line = match &explained {
+                Some((_, failing)) if !history[illegal.position].is_known() => part[*failing].index,
+                _ => line(illegal.position),
+            };
+            let key = speech.key(&illegal.key);
             let (explanation, listing) = match explained {
-                Some(explanation) => (explanation, list(&part, speech)),
+                Some((explanation, _)) => (explanation, list(&part, speech)),
                 None => (Explanation::short(&key, first_line), String::new()),
             };
             Finding::Illegal { key, first_line, counterexample, listing, explanation }

@@ -17,15 +17,19 @@
 //! assert!(matches!(check(&history, &Cell, &Budget::unlimited()), Verdict::Illegal(_)));
 //! ```
 //!
-//! Modules in reading order: [`token`] and [`history`] are the nouns, [`model`] says what a legal
-//! step is and [`models`] has ready ones, [`search`] decides one partition, [`checker`] a whole
-//! history, [`replay`] checks the evidence for *legal*, [`levels`] decides others than linearizability within its [`patience`], [`format`](mod@format) reads files, [`shrink`]
-//! and [`explain`] make the evidence for *illegal* readable;
-//! [`judge`](mod@judge) does all of it, [`ambiguity`] says what a legal verdict may hide, [`page`] draws it.
-//! [`generate`](mod@generate) makes histories.
+//! | modules | contents |
+//! |---|---|
+//! | [`token`], [`history`] | keys, values and operations |
+//! | [`model`], [`models`] | what a legal step is, and ready models |
+//! | [`search`], [`checker`], [`stream`] | linearizability of one key, of a history, of a running one |
+//! | [`levels`], [`workloads`] | other consistency and isolation levels; Jepsen's invariants |
+//! | [`patience`], [`progress`] | resource limits, and how far a check has come |
+//! | [`format`](mod@format), [`generate`](mod@generate) | reading, writing and making histories |
+//! | [`replay`], [`shrink`], [`explain`], [`ambiguity`], [`page`] | the evidence for a verdict |
+//! | [`judge`](mod@judge) | a verdict with its evidence |
 //!
 //! Architecture invariant: this crate knows no database, no network and no other crate of this
-//! workspace; an oracle that shares code with the accused proves little.
+//! workspace. A checker that shares code with the system under test can share its bugs.
 
 #![forbid(unsafe_code)]
 
@@ -51,11 +55,15 @@ pub mod checker;
 
 pub mod patience;
 
+pub mod progress;
+
 pub mod stream;
 
 pub mod replay;
 
 pub mod levels;
+
+pub mod workloads;
 
 pub mod format;
 
@@ -79,7 +87,7 @@ pub use history::Operation;
 pub use model::{Access, Model, Nature, Quotient};
 pub use models::cell::{Cell, CellAction, CellCall, Condition, PutIfOutcome};
 pub use models::key_value::{KeyValue, KeyValueAction, KeyValueCall};
-pub use patience::{MemoryLimit, Patience};
+pub use patience::{MemoryLimit, Patience, ResourceLimits};
 pub use search::{Rules, Shortage};
 pub use stream::{Stream, StreamLoad, StreamVerdict};
 pub use token::{Names, Token};

@@ -78,6 +78,12 @@ pub trait Model: Sync {
     /// The state of every key before the first operation.
     fn initial(&self) -> Self::State;
 
+    /// For a model that starts in another state than its actions' [`Perform`](crate::replay::Perform)
+    /// does: the action that takes a key there.
+    fn prelude(&self, _key: &Self::Key) -> Option<Self::Action> {
+        None
+    }
+
     /// The state after `action` in `state`, or nothing when its answer contradicts `state`.
     fn step(&self, state: &Self::State, action: &Self::Action) -> Option<Self::State>;
 

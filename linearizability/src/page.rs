@@ -1,8 +1,8 @@
-//! A history and its verdict as one HTML page that needs nothing else: a lane for each process,
-//! faults as bands, the operations of the counterexample marked, partial linearizations drawn
-//! through the lanes, states on hovering. It draws what is in view, so that histories of 100,000
-//! operations can be looked at.
+//! A history and its verdict as one self-contained HTML page: a timeline with a lane for each process,
+//! the counterexample and where its failing operation cannot be placed, and cycles of transactions as
+//! graphs. Only what is in view is drawn, so histories of 100,000 operations stay usable.
 
+mod cycle;
 mod orders;
 
 use std::collections::BTreeMap;
@@ -14,6 +14,7 @@ use crate::explain::Speech;
 use crate::format::{Document, Fault};
 use crate::history::Operation;
 use crate::judge::{Finding, Judgement};
+use crate::levels::isolation::{Anomaly, Isolation};
 use crate::model::Model;
 
 pub use orders::Order;
@@ -52,6 +53,33 @@ pub struct Page {
     pub faults: Vec<Fault>,
     /// Linearizations, whole or partial.
     pub orders: Vec<Order>,
+}
+
+/// What a page shows besides the [`Page`] itself.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Details {
+    /// The line of the failing operation. If no marked operation has it, the one that returned last is
+    /// taken to fail.
+    pub failing_line: Option<usize>,
+    /// Remarks on the verdict.
+    pub notes: Vec<String>,
+    /// The anomalies of transactions.
+    pub anomalies: Vec<Anomaly>,
+    /// The levels that they rule out.
+    pub ruled_out: Vec<Isolation>,
+}
+
+impl Details {
+    /// What a judgement tells by itself.
+    #[must_use]
+    pub fn of(judgement: &Judgement) -> Self {
+        let failing_line = match judgement.finding {
+            Finding::Illegal { first_line, .. } => Some(first_line),
+            Finding::Legal(_) | Finding::Undecided { .. } => None,
+        };
+        Self { failing_line, ..Self::default() }
+    }
 }
 
 impl Page {
@@ -99,33 +127,85 @@ impl Page {
         let history = &document.operations;
         let mut page = Self::new(title, verdict, judgement, &document.faults)
             .with_bars(history, |it| (speech.key(&model.key(&it.action)), speech.action(it)));
-        page.orders = orders::of(judgement, history, model, speech);
+        page.orders = Order::all(judgement, history, model, speech);
         page
     }
 
     /// The page.
     #[must_use]
     pub fn render(&self) -> String {
+        self.render_with(&Details::default())
+    }
+
+    /// The page, with details.
+    #[must_use]
+    pub fn render_with(&self, details: &Details) -> String {
         let mut html = String::from("<!DOCTYPE html>\n<html lang=\"en\"><head>\n");
         let title = escape(&self.title);
         let _ = writeln!(html, "<meta charset=\"utf-8\"><title>{title}: lincheck</title>");
+        html.push_str("<meta name=\"viewport\" content=\"width=device-width\">\n");
         let _ = writeln!(html, "<style>\n{}</style></head><body>", include_str!("page/page.css"));
         let _ =
             writeln!(html, "<h1>{title}</h1>\n<p class=\"verdict\">{}</p>", escape(&self.verdict));
-        if !self.story.is_empty() {
-            let _ = writeln!(html, "<pre>{}</pre>", escape(&self.story));
+        let (summary, story) = self.story.split_once("\n\n").unwrap_or((&self.story, ""));
+        let summary = if details.anomalies.is_empty() { summary } else { "" };
+        let levels: Vec<&str> = details.ruled_out.iter().map(|level| level.name()).collect();
+        let levels = (!levels.is_empty()).then(|| format!("Rules out: {}.", levels.join(", ")));
+        let notes = details.notes.iter().map(|note| format!("Note: {note}."));
+        let remarks = [summary.to_owned()].into_iter().chain(levels).chain(notes);
+        for remark in remarks.filter(|it| !it.is_empty()) {
+            let _ = writeln!(html, "<p class=\"note\">{}</p>", escape(&remark));
+        }
+        // The anomaly that decides the verdict comes before the timeline, the others after it.
+        let (worst, others) = details.anomalies.split_at(details.anomalies.len().min(1));
+        for anomaly in worst {
+            self.anomaly(anomaly, &mut html);
         }
         html.push_str(include_str!("page/page.html"));
+        if !story.is_empty() && worst.is_empty() {
+            let _ = writeln!(
+                html,
+                "<h2>Explanation</h2>\n<pre class=\"story\">{}</pre>",
+                escape(story)
+            );
+        }
+        for anomaly in others {
+            self.anomaly(anomaly, &mut html);
+        }
         // No text of the history can end the script: `<` is escaped.
-        let data = self.data().to_string().replace('<', "\\u003c");
+        let data = self.data(details.failing_line).to_string().replace('<', "\\u003c");
         let _ = writeln!(html, "<script type=\"application/json\" id=\"data\">{data}</script>");
         let _ =
             writeln!(html, "<script>\n{}</script>\n</body></html>", include_str!("page/page.js"));
         html
     }
 
+    fn anomaly(&self, anomaly: &Anomaly, html: &mut String) {
+        let _ = writeln!(html, "<h2>{}</h2>", escape(&anomaly.summary));
+        let mut story = String::new();
+        if !anomaly.cycle.is_empty() {
+            html.push_str(&cycle::draw(anomaly, &self.bars));
+            html.push_str(
+                "<p class=\"hint\">An arrow points to the transaction that must come later. ww: it \
+                 wrote a later version. wr: it read the write. rw: it wrote a later version than was \
+                 read. process, realtime: it began after the other had returned.</p>\n",
+            );
+        }
+        for bar in anomaly.transactions.iter().filter_map(|at| self.bars.get(*at)) {
+            let _ = writeln!(story, "T{} (process {}): {}", bar.line, bar.process, bar.label);
+        }
+        let _ = writeln!(
+            html,
+            "<pre class=\"story\">{}\n{}</pre>",
+            escape(&story),
+            escape(&anomaly.prose)
+        );
+    }
+
     /// What the script draws.
-    fn data(&self) -> Value {
+    fn data(&self, failing_line: Option<usize>) -> Value {
+        let marked = self.marked.iter().filter_map(|at| Some((at, self.bars.get(*at)?)));
+        let failing = marked.max_by_key(|(_, bar)| (Some(bar.line) == failing_line, bar.returned));
         let lanes = self.lanes();
         let mut keys: BTreeMap<&str, usize> = BTreeMap::new();
         for bar in &self.bars {
@@ -162,6 +242,7 @@ impl Page {
             "keys": key_names,
             "bars": bars,
             "marked": self.marked,
+            "failing": failing.map(|(at, _)| at),
             "faults": bands,
             "orders": orders,
         })

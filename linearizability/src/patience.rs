@@ -1,6 +1,5 @@
-//! How long a check may take and how much the process may hold meanwhile, where nothing is searched:
-//! while a file is read, and in the levels that are linear. What is searched counts its own memory
-//! ([`Budget`](crate::Budget)).
+//! Resource limits for the parts of a check that are not a search: reading a file, and the levels that
+//! take linear time. A search counts its own memory against a [`Budget`](crate::Budget).
 
 use std::time::{Duration, Instant};
 
@@ -18,7 +17,10 @@ pub struct MemoryLimit {
     pub held: fn() -> u64,
 }
 
-/// A limit of time and one of memory; either may be missing.
+/// The standard name of [`Patience`].
+pub type ResourceLimits = Patience;
+
+/// Resource limits: a deadline and a memory limit, either of which may be missing.
 #[derive(Clone, Copy, Debug)]
 pub struct Patience {
     deadline: Option<Instant>,

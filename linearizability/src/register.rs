@@ -26,6 +26,7 @@
 use crate::model::Access;
 use crate::token::Token;
 
+pub(crate) mod clusters;
 pub(crate) mod quick;
 
 /// No value, or no operation.

@@ -3,10 +3,11 @@
 
 mod objects;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use crate::history::Operation;
+use crate::model::Model;
 use crate::models::cell::{CellAction, CellCall, Condition, PutIfOutcome};
 use crate::models::key_value::{KeyValueAction, KeyValueCall};
 use crate::token::Token;
@@ -51,8 +52,34 @@ pub enum ReplayError {
 /// # Errors
 /// Names the first rule that it breaks.
 pub fn replay<A: Perform>(history: &[Operation<A>], order: &[usize]) -> Result<(), ReplayError> {
+    replay_on(A::Whole::default(), history, order)
+}
+
+/// The whole object before the history, after the model's [prelude](Model::prelude) on each key.
+pub(crate) fn opening<M: Model>(
+    model: &M,
+    history: &[Operation<M::Action>],
+) -> <M::Action as Perform>::Whole
+where
+    M::Action: Perform,
+{
+    let mut whole = Default::default();
+    let keys = || history.iter().map(|operation| model.key(&operation.action));
+    if keys().next().is_some_and(|key| model.prelude(&key).is_some()) {
+        for prelude in keys().collect::<BTreeSet<_>>().iter().filter_map(|key| model.prelude(key)) {
+            assert!(prelude.perform(&mut whole), "the prelude is legal");
+        }
+    }
+    whole
+}
+
+/// As [`replay`], starting from `whole`.
+pub(crate) fn replay_on<A: Perform>(
+    mut whole: A::Whole,
+    history: &[Operation<A>],
+    order: &[usize],
+) -> Result<(), ReplayError> {
     let mut placed = vec![false; history.len()];
-    let mut whole = A::Whole::default();
     let mut last_invoked: Option<usize> = None;
     for at in order.iter().copied() {
         let operation = history.get(at).ok_or(ReplayError::Beyond(at))?;
@@ -87,8 +114,16 @@ pub fn replay_by_process<A: Perform>(
     history: &[Operation<A>],
     order: &[usize],
 ) -> Result<(), ReplayError> {
+    replay_by_process_on(A::Whole::default(), history, order)
+}
+
+/// As [`replay_by_process`], starting from `whole`.
+pub(crate) fn replay_by_process_on<A: Perform>(
+    mut whole: A::Whole,
+    history: &[Operation<A>],
+    order: &[usize],
+) -> Result<(), ReplayError> {
     let mut placed = vec![false; history.len()];
-    let mut whole = A::Whole::default();
     // Operations of one process stand in the history in its order, also when their times are equal.
     let turn = |at: usize| (history[at].invoked, at);
     // The latest operation of each process among those placed.

@@ -1,7 +1,8 @@
 //! Keys and values: small copyable tokens, and the table of names for those that were text.
 
-use std::collections::BTreeMap;
 use std::fmt;
+
+use rustc_hash::FxHashMap;
 
 /// A key or a value of a history.
 ///
@@ -30,7 +31,7 @@ pub struct Names {
     /// Every text once, by index.
     texts: Vec<String>,
     /// The index of each text.
-    indexes: BTreeMap<String, u32>,
+    indexes: FxHashMap<String, u32>,
 }
 
 impl Names {

@@ -1,12 +1,9 @@
 //! What a check may cost: steps, memory, threads; and what it says when it had too little.
 
-mod generator;
-mod hard;
-
 use std::num::NonZeroUsize;
 
-use generator::{Mix, Random, Shape, generate};
-use hard::{exponential, stale};
+use crate::generator::{Mix, Random, Shape, generate};
+use crate::hard::{exponential, stale};
 use lincheck::{
     Budget, Cell, CellAction, Condition, Operation, PutIfOutcome, Shortage, Token, Verdict,
     check_and_count,

@@ -1,8 +1,6 @@
 //! The binary: verdicts, exit codes, the JSON document, and what it says about files that are no
 //! histories.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on panics")]
-
 use std::fs;
 use std::io::Write as _;
 use std::process::{Command, Output, Stdio};
@@ -75,17 +73,18 @@ fn a_legal_history_is_one_line_and_exit_0() {
 fn an_illegal_history_is_exit_1_with_the_operations_that_show_it() {
     let (code, out, _) = check("item", STALE);
     assert_eq!(code, 1);
-    let story = out.split_once("0.000 s\n").map_or(out.as_str(), |(_, story)| story);
+    let story = out.split_once(" s in all)\n").map_or(out.as_str(), |(_, story)| story);
     let expected = "  key k1: no order of 3 operations allows get -> 7 by process 1 (line 9)
-  (nothing survives the return of line 9 in the whole history)
 
     line 3      process 0    10 .. 20  put 7
     line 7      process 0    30 .. 40  put 8
     line 9      process 1    41 .. 50  get -> 7
 
-    get -> 7 by process 1 (line 9), which returned at 50.
-    Whatever order the others of these 3 operations took effect in, they could just before that only leave 8 under key k1.
-    It must come after put 8 by process 0 (line 7), because that returned at 40, before it was invoked at 41; but before put 8 by process 0 (line 7), because it saw what put 7 by process 0 (line 3) wrote, and that returned at 20, before the other was invoked at 30.
+    get -> 7 by process 1 (line 9) ran from 41 to 50.
+    By the whole history up to its return, key k1 can have held only 8 during that time.
+    7 can only come from put 7 by process 0 (line 3).
+    put 8 by process 0 (line 7) comes after the write of line 3, which had returned when it was invoked at 30.
+    Line 7 returned at 40, so it had overwritten that before line 9 was invoked.
 
     process 0    |-- put 7 --| |-- put 8 --|
     process 1                                |== get -> 7 ==|
@@ -279,16 +278,12 @@ fn an_answer_that_means_nothing_to_the_model_is_refused() {
 fn the_same_holds_for_the_other_formats() {
     let invoke = r#"{"process":3,"type":"invoke","f":"put","key":"k","value":1,"time":5}"#;
     let cases = [
-        (
-            "item",
-            String::new(),
-            "the file is empty",
-        ),
+        ("item", String::new(), "the file is empty"),
         (
             "item",
             "once upon a time".to_owned(),
-            "no history in a known format; expected one of json-lines, jepsen-log, jepsen-edn, \
-             porcupine, binary",
+            "no history in a known format; expected JSON lines, a JSON array, EDN, jepsen.log, \
+             history.txt or lincheck's binary format",
         ),
         (
             "item",
@@ -318,9 +313,9 @@ fn the_same_holds_for_the_other_formats() {
         ("kv", invoke.to_owned(), "line 1: value is 1; expected a text"),
         (
             "register",
-            "[{:process 0, :type :invoke, :f :read}\n {:process 0, :type :ok, :f :read, :value [1]}"
+            "[{:process 0, :type :invoke, :f :read}\n {:process 0, :type :ok, :f :write}]"
                 .to_owned(),
-            "line 2: value is [1]; expected a whole number, a text or null",
+            "line 2: f is write, but line 1 invoked with read",
         ),
         (
             "register",
@@ -329,7 +324,8 @@ fn the_same_holds_for_the_other_formats() {
         ),
         (
             "list-append",
-            r#"{"process":0,"type":"invoke","f":"txn","value":[["append","x"]],"time":1}"#.to_owned(),
+            r#"{"process":0,"type":"invoke","f":"txn","value":[["append","x"]],"time":1}"#
+                .to_owned(),
             "line 1: value is [\"append\",\"x\"]; expected [\"append\", key, value] or [\"r\", key, \
              values]",
         ),

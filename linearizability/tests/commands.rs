@@ -1,8 +1,6 @@
 //! The other things that the binary does: models and levels found out or given, reports, pages,
 //! conversion, generation, and the recipe for a CI job.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on panics")]
-
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
@@ -147,8 +145,9 @@ fn each_level_has_its_own_verdict() {
     assert!(told.contains("G-single-realtime: a cycle of"), "{told}");
     assert!(told.contains("So each of them must come before itself."), "{told}");
     let refused = lincheck(&["check", "--level", "serializable", &stale]);
-    let expected = format!("error: {stale}: model cas-register has no level serializable\n");
-    assert_eq!(text(&refused.stderr), expected);
+    let expected =
+        format!("error: {stale}: model cas-register has no level serializable; it has lin");
+    assert!(text(&refused.stderr).starts_with(&expected));
 }
 
 #[test]
@@ -264,7 +263,7 @@ fn reports_name_every_file() {
     written.sort();
     assert_eq!(written, ["001-legal.html", "002-illegal.html"]);
     let page = fs::read_to_string(Path::new(&pages).join("002-illegal.html")).unwrap();
-    assert!(page.contains("illegal (linearizable), 1 operations"), "{page}");
+    assert!(page.contains(">not linearizable (cas-register, 1 operations"), "{page}");
     for outside in ["http://", "https://", "src=", "@import"] {
         assert!(!page.contains(outside), "a page needs nothing else, but has {outside}");
     }
@@ -272,7 +271,7 @@ fn reports_name_every_file() {
     let both = lincheck(&["check", "--html", &one, &legal, &illegal]);
     assert_eq!(both.status.code(), Some(2), "one page for two files");
     assert_eq!(lincheck(&["check", "--html", &one, &legal]).status.code(), Some(0));
-    assert!(fs::read_to_string(&one).unwrap().contains("legal (linearizable)"));
+    assert!(fs::read_to_string(&one).unwrap().contains(">linearizable ("));
 }
 
 #[test]
@@ -293,7 +292,7 @@ fn a_stream_is_judged_as_it_comes() {
     assert_eq!(watch(&[], &legal), (0, format!("{legal}  register  4 events  legal\n")));
     let (code, told) = watch(&[], &stale);
     let expected =
-        "nothing survives the return of line 5 (key 0, which held 2, writes under way aside)\n";
+        "line 5 cannot be linearized (key 0, which held 2, not counting pending writes)\n";
     assert!(code == 1 && told.contains("illegal") && told.ends_with(expected), "{told}");
     let expected = "legal, if nothing of unknown outcome takes effect after 1.5 s\n";
     let (code, told) = watch(&["--unknown-expires", "1.5"], &legal);

@@ -1,17 +1,12 @@
 //! Convergence against its definition: every order of the writes, and for each final read every
 //! choice of those whose outcome is unknown.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on panics")]
-
-#[path = "generator/random.rs"]
-mod random;
-
 use std::collections::BTreeSet;
 
+use crate::generator::Random;
 use lincheck::levels::convergence::{self, Converge, SiblingAction, SiblingCall, Verdict};
 use lincheck::models::set::{SetAction, SetCall};
 use lincheck::{CellAction, Operation, Token};
-use random::Random;
 
 type Values = BTreeSet<Token>;
 

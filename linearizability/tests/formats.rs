@@ -1,14 +1,10 @@
 //! Files: every format with every model it can hold, converted back and forth; and damaged in every
 //! way, which must be an error that names a line, never a panic.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on panics")]
-
-#[path = "generator/random.rs"]
-mod random;
-
 use std::fs;
 use std::path::PathBuf;
 
+use crate::generator::Random;
 use lincheck::format::record::Entry;
 use lincheck::format::transactions::read_with as read_transactions;
 use lincheck::format::{
@@ -18,7 +14,6 @@ use lincheck::generate::{Shape, generate};
 use lincheck::levels::transactions::{ListOperation, VersionedOperation};
 use lincheck::models::set::SetCall;
 use lincheck::{CellAction, Token};
-use random::Random;
 
 fn data(path: &str) -> Vec<u8> {
     let histories = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/histories");

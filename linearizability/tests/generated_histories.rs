@@ -1,9 +1,7 @@
 //! Histories too large for a brute-force oracle, but legal by construction; and the same with one
 //! stale read planted.
 
-mod generator;
-
-use generator::{Mix, Random, Shape, generate};
+use crate::generator::{Mix, Random, Shape, generate};
 use lincheck::replay::replay;
 use lincheck::{Budget, Cell, CellAction, CellCall, Operation, Token, Verdict, check};
 
@@ -110,4 +108,25 @@ fn more_operations_may_be_pending_than_a_word_has_bits() {
 
 fn value_process(value: i64) -> u64 {
     value.cast_unsigned()
+}
+
+#[test]
+fn a_hot_item_with_deletes_and_conditions_on_presence_needs_few_steps() {
+    use lincheck::generate::{Shape, generate};
+    for (seed, unknown) in [(9, 0.0), (1, 0.0), (2, 0.02)] {
+        let vocabulary = lincheck::format::Vocabulary::Item;
+        let shape = Shape {
+            vocabulary,
+            operations: 1_000,
+            clients: 100,
+            keys: 1,
+            unknown,
+            values: None,
+            seed,
+        };
+        let history = generate(&shape);
+        let verdict = lincheck::check(&history, &lincheck::Cell, &lincheck::Budget::steps(1 << 22));
+        let lincheck::Verdict::Legal(legal) = verdict else { panic!("seed {seed}: {verdict:?}") };
+        assert_eq!(lincheck::replay::replay(&history, &legal.order), Ok(()));
+    }
 }

@@ -1,17 +1,13 @@
 //! The key-value model against a brute-force oracle: appends, puts, deletes and
 //! compare-and-sets of few texts, unknown outcomes, equal times. Here an operation can be hidden by a put but not by an append.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on panics")]
-
 use std::sync::Arc;
 
+use crate::second_opinions::{cautious_verdicts, verdicts};
 use lincheck::replay::replay;
 use lincheck::{KeyValue, KeyValueAction, KeyValueCall, Operation, Token, Verdict};
 use proptest::prelude::*;
 use proptest::test_runner::{Config, TestRunner};
-use second_opinions::{cautious_verdicts, verdicts};
-
-mod second_opinions;
 
 fn perform(text: &str, call: &KeyValueCall) -> Option<String> {
     match call {

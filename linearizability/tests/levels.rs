@@ -1,13 +1,9 @@
 //! Sequential consistency, session guarantees and convergence: against trying every order, and by
 //! the example from which each has its name.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on panics")]
-
-#[path = "generator/random.rs"]
-mod random;
-
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::generator::Random;
 use lincheck::levels::convergence::{self, SiblingAction, SiblingCall, Violation};
 use lincheck::levels::sequential;
 use lincheck::levels::session::{self, Guarantee};
@@ -15,7 +11,6 @@ use lincheck::levels::transactions::{self, Access, Action, RealTime, Transaction
 use lincheck::models::set::{SetAction, SetCall};
 use lincheck::replay::{Perform, replay_by_process};
 use lincheck::{Budget, Cell, CellAction, MemoryLimit, Operation, Patience, Shortage, Token};
-use random::Random;
 
 fn cases() -> u64 {
     std::env::var("LINCHECK_FUZZ_CASES").ok().and_then(|n| n.parse().ok()).unwrap_or(20_000)

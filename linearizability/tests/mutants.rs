@@ -1,10 +1,8 @@
-//! Mutants: a rule of the checker broken, to see a test notice. Text files in `mutants/`: a text that
+//! Mutants: a rule of the checker broken, to see a test kill it. Text files in `mutants/`: a text that
 //! occurs once in a source file, what replaces it, and the test that must fail.
 //!
 //! Every run sees that they still apply. `LINCHECK_MUTANTS=1` builds each in a copy of this crate and runs
 //! its test with more cases; it takes some minutes.
-
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on panics")]
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -75,7 +73,9 @@ fn copy(from: &Path, to: &Path) {
 /// Whether a test passes in the copy.
 fn passes(copy: &Path, target: &Path, test: &str) -> bool {
     let status = Command::new(env!("CARGO"))
-        .args(["test", "--release", "--offline", "-p", "lincheck", "--test", test])
+        .args(["test", "--release", "--offline", "-p", "lincheck", "--test", "main"])
+        // The tests of that module, and not those of one whose name ends the same.
+        .args(["--", &format!("{test}::"), "--skip", &format!("_{test}::")])
         .current_dir(copy)
         .env("CARGO_TARGET_DIR", target)
         .env("LINCHECK_FUZZ_CASES", "300000")
@@ -87,7 +87,7 @@ fn passes(copy: &Path, target: &Path, test: &str) -> bool {
 }
 
 #[test]
-fn every_mutant_is_noticed_by_its_test() {
+fn every_mutant_is_killed_by_its_test() {
     if std::env::var_os("LINCHECK_MUTANTS").is_none() {
         return;
     }
@@ -107,8 +107,8 @@ fn every_mutant_is_noticed_by_its_test() {
         fs::write(&file, source.replace(&mutant["find"], &mutant["replace"])).unwrap();
         let survived = passes(&workspace, &target, &mutant["test"]);
         fs::write(&file, source).unwrap();
-        println!("{name}: {}", if survived { "not noticed" } else { "noticed" });
-        assert!(!survived, "{name} is not noticed by {}", mutant["test"]);
+        println!("{name}: {}", if survived { "survived" } else { "killed" });
+        assert!(!survived, "{name} is not killed by {}", mutant["test"]);
     }
     assert!(passes(&workspace, &target, "oracle"), "without a mutant the test passes");
 }

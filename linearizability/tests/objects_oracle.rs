@@ -1,18 +1,13 @@
 //! Sets, queues, mutexes and counters against trying every order: small random histories with
 //! equal times and unknown outcomes, some answers wrong.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on panics")]
-
-#[path = "generator/random.rs"]
-mod random;
-
+use crate::generator::Random;
 use lincheck::models::counter::{Counter, CounterAction, CounterCall};
 use lincheck::models::mutex::{Mutex, MutexAction, MutexCall};
 use lincheck::models::queue::{Queue, QueueAction, QueueCall, Taken};
 use lincheck::models::set::{Set, SetAction, SetCall};
 use lincheck::replay::{Perform, replay};
 use lincheck::{Budget, Model, Operation, Token, Verdict, check, check_by_search};
-use random::Random;
 
 fn cases() -> u64 {
     std::env::var("LINCHECK_FUZZ_CASES").ok().and_then(|n| n.parse().ok()).unwrap_or(20_000)

@@ -3,17 +3,13 @@
 //! ambiguous and distinct values. Every legal verdict must come with a linearization that the
 //! oracle's own semantics accept.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on panics")]
-
 use std::time::Duration;
 
+use crate::second_opinions::{cautious_verdicts, verdicts};
 use lincheck::shrink::{Counterexample, shrink, without};
 use lincheck::{Cell, CellAction, CellCall, Condition, Operation, PutIfOutcome, Token, Verdict};
 use proptest::prelude::*;
 use proptest::test_runner::{Config, TestRunner};
-use second_opinions::{cautious_verdicts, verdicts};
-
-mod second_opinions;
 
 type Value = Option<i64>;
 

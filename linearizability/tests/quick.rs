@@ -1,9 +1,7 @@
 //! The quick search for short histories of one register against the general one: histories too long to
 //! try every order, of few values, with unknown outcomes, some reads changed.
 
-mod generator;
-
-use generator::{Mix, Random, Shape, generate};
+use crate::generator::{Mix, Random, Shape, generate};
 use lincheck::replay::replay;
 use lincheck::{
     Budget, Cell, CellAction, CellCall, Operation, Token, Verdict, check_by_search, check_quickly,

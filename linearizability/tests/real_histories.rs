@@ -1,17 +1,13 @@
 //! The verdicts of Porcupine's own test data: Jepsen logs of etcd, and key-value histories.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on panics")]
-
 use std::fs;
 use std::path::PathBuf;
 use std::time::Instant;
 
+use crate::store::store;
 use lincheck::format::texts::Texts;
 use lincheck::format::{Format, Vocabulary, read_with};
 use lincheck::{Budget, Cell, KeyValue, Verdict, check};
-use store::store;
-
-mod store;
 
 fn data(path: &str) -> PathBuf {
     PathBuf::from(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/histories")).join(path)

@@ -2,11 +2,9 @@
 //! does not depend on the rules of the search, so only this tells that each still does its work. Whoever changes the search on purpose takes over the
 //! numbers that the test prints.
 
-mod generator;
-
 use std::fs;
 
-use generator::{Mix, Shape, generate};
+use crate::generator::{Mix, Shape, generate};
 use lincheck::format::porcupine;
 use lincheck::{
     Budget, Cell, CellAction, KeyValue, Model, Operation, Rules, Token, Verdict, check_and_count,

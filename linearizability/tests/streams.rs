@@ -1,9 +1,7 @@
 //! The streaming check says what the check of the whole says; with an expiry, what trying every order
 //! says when unknown operations have a last moment; and its memory stays small.
 
-mod generator;
-
-use generator::{Mix, Random, Shape, generate};
+use crate::generator::{Mix, Random, Shape, generate};
 use lincheck::history::Event;
 use lincheck::{
     Budget, Cell, CellAction, CellCall, Operation, Shortage, Stream, StreamVerdict, Token, Verdict,

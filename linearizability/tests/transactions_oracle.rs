@@ -1,19 +1,14 @@
 //! Transactions, compared with trying every serial order: small random histories of lists and of
 //! versioned values, most of them damaged.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on panics")]
-
-#[path = "generator/random.rs"]
-mod random;
-
 use std::collections::BTreeMap;
 
+use crate::generator::Random;
 use lincheck::Token;
 use lincheck::levels::transactions::{
     Access, Action, Anomaly, AnomalyClass, Ending, ListOperation, Observed, RealTime, Transactions,
     Verdict, VersionedOperation, check_inferred, list_append, read_write,
 };
-use random::Random;
 
 fn cases() -> u64 {
     std::env::var("LINCHECK_FUZZ_CASES").ok().and_then(|n| n.parse().ok()).unwrap_or(30_000)

@@ -5,7 +5,7 @@ use crate::history::Operation;
 use crate::model::Model;
 
 /// Places looked at; with more the question stays open.
-const PLACES_MAX: u32 = 10_000;
+const PLACES_MAX: u32 = 1_000;
 
 /// With more operations it stays open at once: nobody reads that many, and each place looks at all pairs.
 const OPERATIONS_MAX: usize = 32;
@@ -20,7 +20,7 @@ struct Orders<'a, M: Model> {
 }
 
 /// Whether `first` takes effect before `second` in every legal order of `part` without `reader`;
-/// false if there are too many orders to tell, or none.
+/// false if there are too many orders to tell.
 pub(super) fn always_before<M: Model>(
     part: &[Operation<M::Action>],
     first: &Operation<M::Action>,

@@ -41,6 +41,26 @@ impl Datum {
         if *self == Self::Nil { Some(None) } else { self.token(names).map(Some) }
     }
 
+    /// The value in a form that has a [`token`](Self::token), unless it is nil: collections become
+    /// their notation, booleans, decimals and symbols their notation after a `#`.
+    #[must_use]
+    pub fn scalar(self) -> Self {
+        match self {
+            Self::Nil | Self::Number(_) | Self::Text(_) | Self::Keyword(_) => self,
+            Self::Bool(_) | Self::Other(_) => Self::Text(format!("#{self}")),
+            Self::Vector(_) => Self::Text(self.to_string()),
+            Self::Map(mut entries) => {
+                entries.sort_by_cached_key(|(key, _)| key.to_string());
+                Self::Text(Self::Map(entries).to_string())
+            }
+        }
+    }
+
+    /// The token of any value but nil.
+    pub(crate) fn any_token(&self, names: &mut Names) -> Option<Token> {
+        self.token(names).or_else(|| self.clone().scalar().token(names))
+    }
+
     /// A text or a keyword. Where JSON stands for EDN, a text with a colon is a keyword.
     #[must_use]
     pub fn word(&self) -> Option<&str> {

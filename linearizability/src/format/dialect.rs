@@ -47,13 +47,13 @@ pub trait Dialect {
 }
 
 /// A key that must be there.
-pub(super) fn key(record: &Record, names: &mut Names) -> Result<Token, Problem> {
+pub(crate) fn key(record: &Record, names: &mut Names) -> Result<Token, Problem> {
     let key = record.key.as_ref().and_then(|key| key.token(names));
     key.ok_or_else(|| record.wrong("key", "a text or a whole number"))
 }
 
 /// A key that may be left out: then there is only one.
-pub(super) fn key_or_only(record: &Record, names: &mut Names) -> Result<Token, Problem> {
+pub(crate) fn key_or_only(record: &Record, names: &mut Names) -> Result<Token, Problem> {
     if record.key.is_none() { Ok(Token::from(0)) } else { key(record, names) }
 }
 
@@ -185,7 +185,7 @@ pub fn event<D: Dialect>(
 }
 
 /// The error of an operation that the model does not have.
-pub(super) fn unknown_f(record: &Record, expected: &'static str) -> Problem {
+pub(crate) fn unknown_f(record: &Record, expected: &'static str) -> Problem {
     match &record.f {
         Some(f) => Problem::UnknownF { found: f.clone(), expected },
         None => record.wrong("f", expected),

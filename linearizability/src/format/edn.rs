@@ -1,5 +1,6 @@
 //! As much of Clojure's notation as histories use: nil, truth, numbers, keywords, texts, vectors,
-//! lists, sets, maps, comments. Tags are skipped; symbols and other numbers are kept as they stand.
+//! lists, sets, maps, comments. Tags are skipped; symbols, characters and other numbers are kept as
+//! they stand.
 //!
 //! Source: the edn format, <https://github.com/edn-format/edn>.
 
@@ -58,20 +59,31 @@ impl<'a> Parser<'a> {
         self.lines
     }
 
-    fn rest(&self) -> &'a str {
+    pub(super) fn rest(&self) -> &'a str {
         &self.text[self.at..]
     }
 
-    /// Skips white space, commas and comments.
+    /// Skips white space, commas, comments and values discarded by `#_`.
     pub fn skip_space(&mut self) {
+        self.skip_space_at(0);
+    }
+
+    fn skip_space_at(&mut self, depth: usize) {
         loop {
-            let rest = self.rest();
-            let trimmed = rest.trim_start_matches(|c: char| c.is_whitespace() || c == ',');
-            self.at += rest.len() - trimmed.len();
-            if !trimmed.starts_with(';') {
-                break;
+            match &self.text.as_bytes()[self.at..] {
+                [b' ' | b',' | b'\t'..=b'\r' | 0, ..] => self.at += 1,
+                [b';', ..] => self.at += self.rest().find('\n').unwrap_or(self.rest().len()),
+                [b'#', b'_', ..] if depth < DEPTH_MAX => {
+                    self.at += 2;
+                    if self.nested(depth + 1).is_err() {
+                        return;
+                    }
+                }
+                [0x80..=0xFF, ..] if self.rest().starts_with(char::is_whitespace) => {
+                    self.at += self.rest().len() - self.rest().trim_start().len();
+                }
+                _ => return,
             }
-            self.at += trimmed.find('\n').unwrap_or(trimmed.len());
         }
     }
 
@@ -97,7 +109,9 @@ impl<'a> Parser<'a> {
 
     fn word(&mut self) -> &'a str {
         let rest = self.rest();
-        let ends = |c: char| c.is_whitespace() || ",;\"[]{}()".contains(c);
+        let ends = |c: char| {
+            matches!(c, ',' | ';' | '"' | '[' | ']' | '{' | '}' | '(' | ')') || c.is_whitespace()
+        };
         let word = &rest[..rest.find(ends).unwrap_or(rest.len())];
         self.at += word.len();
         word
@@ -111,64 +125,109 @@ impl<'a> Parser<'a> {
         self.nested(0)
     }
 
+    /// Reads the next value. If it is a map, tagged or not, calls `field` for each entry whose key is
+    /// a keyword or a string, and returns true.
+    pub(super) fn fields(&mut self, mut field: impl FnMut(&str, Datum)) -> Result<bool, EdnError> {
+        if self.rest().starts_with('#') && !self.rest().starts_with("#{") {
+            self.word();
+            self.skip_space();
+        }
+        if !self.take('{') {
+            return self.value().map(|_| false);
+        }
+        loop {
+            self.skip_space();
+            if self.take('}') {
+                return Ok(true);
+            }
+            if self.take(':') {
+                let name = self.word();
+                field(name, self.value_of_key(0)?);
+            } else {
+                let (key, value) = (self.nested(1)?, self.value_of_key(0)?);
+                if let Some(name) = key.word() {
+                    field(name, value);
+                }
+            }
+        }
+    }
+
     fn nested(&mut self, depth: usize) -> Result<Datum, EdnError> {
         if depth > DEPTH_MAX {
             let message = format!("nested deeper than {DEPTH_MAX}");
             return Err(EdnError { lines_before: self.lines_before(), message });
         }
-        self.skip_space();
-        if self.take('"') {
-            return self.string();
-        }
-        for (open, close) in [('[', ']'), ('(', ')')] {
-            if self.take(open) {
-                return self.members(close, depth);
+        self.skip_space_at(depth);
+        let first = self.text.as_bytes().get(self.at).copied().unwrap_or_default();
+        self.at += usize::from(matches!(first, b'"' | b'[' | b'(' | b'{' | b'#' | b':' | b'\\'));
+        match first {
+            b'"' => self.string(),
+            b'[' => self.members(']', depth),
+            b'(' => self.members(')', depth),
+            b'{' => self.map(depth),
+            b'#' => self.dispatch(depth),
+            b':' => Ok(Datum::Keyword(self.word().to_owned())),
+            b'\\' => {
+                let start = self.at - 1;
+                self.at += self.rest().chars().next().map_or(0, char::len_utf8);
+                self.word();
+                Ok(Datum::Other(self.text[start..self.at].to_owned()))
             }
+            _ => Ok(match self.word() {
+                "" => return Err(self.expected("a value")),
+                "nil" => Datum::Nil,
+                "true" => Datum::Bool(true),
+                "false" => Datum::Bool(false),
+                // `3N` is the integer 3.
+                word => (word.strip_suffix('N').unwrap_or(word).parse())
+                    .map_or_else(|_| Datum::Other(word.to_owned()), Datum::Number),
+            }),
         }
+    }
+
+    /// What follows a `#`.
+    fn dispatch(&mut self, depth: usize) -> Result<Datum, EdnError> {
+        let start = self.at - 1;
         if self.take('{') {
-            return self.map(depth);
+            return self.members('}', depth);
         }
-        if self.take('#') {
-            if self.take('{') {
-                return self.members('}', depth);
-            }
-            self.word(); // a tag: what follows is what it tags
-            return self.nested(depth + 1);
+        if self.take('<') {
+            // How old versions of Clojure print Java objects.
+            let end = self.rest().find('>').ok_or_else(|| self.expected("a closing >"))?;
+            self.at += end + 1;
+        } else if !self.word().starts_with(['#', '\'']) {
+            return self.nested(depth + 1); // a tag: what follows is what it tags
         }
-        if self.take(':') {
-            return Ok(Datum::Keyword(self.word().to_owned()));
-        }
-        Ok(match self.word() {
-            "" => return Err(self.expected("a value")),
-            "nil" => Datum::Nil,
-            "true" => Datum::Bool(true),
-            "false" => Datum::Bool(false),
-            word => word.parse().map_or_else(|_| Datum::Other(word.to_owned()), Datum::Number),
-        })
+        Ok(Datum::Other(self.text[start..self.at].to_owned()))
     }
 
     fn string(&mut self) -> Result<Datum, EdnError> {
         let mut text = String::new();
         let mut characters = self.rest().char_indices();
-        let end = loop {
-            match characters.next() {
-                Some((offset, '"')) => {
+        while let Some((offset, character)) = characters.next() {
+            match character {
+                '"' => {
                     self.at += offset + 1;
                     return Ok(Datum::Text(text));
                 }
-                Some((_, '\\')) => match characters.next() {
-                    Some((_, 'n')) => text.push('\n'),
-                    Some((_, 't')) => text.push('\t'),
-                    Some((_, 'r')) => text.push('\r'),
-                    Some((_, escaped)) => text.push(escaped),
-                    None => break self.rest().len(),
+                '\\' => match characters.next().map(|(_, escaped)| escaped) {
+                    Some('n') => text.push('\n'),
+                    Some('t') => text.push('\t'),
+                    Some('r') => text.push('\r'),
+                    Some('b') => text.push('\x08'),
+                    Some('f') => text.push('\x0c'),
+                    Some('u') => {
+                        let digits = characters.as_str().get(..4).unwrap_or_default();
+                        match u32::from_str_radix(digits, 16).ok().and_then(char::from_u32) {
+                            Some(coded) => text.extend(characters.nth(3).map(|_| coded)),
+                            None => text.push_str("\\u"),
+                        }
+                    }
+                    escaped => text.extend(escaped),
                 },
-                Some((offset, '\n')) => break offset,
-                Some((_, plain)) => text.push(plain),
-                None => break self.rest().len(),
+                plain => text.push(plain),
             }
-        };
-        self.at += end;
+        }
         let lines_before = self.lines_before();
         let message =
             "line ends in the middle; expected a closing quote; the file may be truncated";
@@ -178,7 +237,7 @@ impl<'a> Parser<'a> {
     fn members(&mut self, close: char, depth: usize) -> Result<Datum, EdnError> {
         let mut members = Vec::new();
         loop {
-            self.skip_space();
+            self.skip_space_at(depth);
             if self.take(close) {
                 return Ok(Datum::Vector(members));
             }
@@ -189,16 +248,19 @@ impl<'a> Parser<'a> {
     fn map(&mut self, depth: usize) -> Result<Datum, EdnError> {
         let mut entries = Vec::new();
         loop {
-            self.skip_space();
+            self.skip_space_at(depth);
             if self.take('}') {
                 return Ok(Datum::Map(entries));
             }
-            let key = self.nested(depth + 1)?;
-            self.skip_space();
-            if self.rest().starts_with('}') {
-                return Err(self.expected("a value for the last key"));
-            }
-            entries.push((key, self.nested(depth + 1)?));
+            entries.push((self.nested(depth + 1)?, self.value_of_key(depth)?));
         }
+    }
+
+    fn value_of_key(&mut self, depth: usize) -> Result<Datum, EdnError> {
+        self.skip_space_at(depth);
+        if self.rest().starts_with('}') {
+            return Err(self.expected("a value for the last key"));
+        }
+        self.nested(depth + 1)
     }
 }

@@ -1,23 +1,27 @@
-//! The log text of a Jepsen run.
+//! Jepsen's `jepsen.log` (or its console output) and `history.txt`.
 //!
 //! ```text
 //! INFO  jepsen.util - 4   :invoke   :cas   [1 0]
-//! INFO  jepsen.util - 4   :fail     :cas   [1 0]
+//! 2026-01-05 10:00:00,001{GMT}  INFO  [jepsen worker 4] jepsen.util: 4  :fail  :cas  [1 0]
+//! INFO [2026-01-05 10:00:00,001] jepsen worker 4 - jepsen.util 4  :info  :write  3  :timeout
+//! 4  :ok  :read  3
 //! ```
 //!
-//! Newer versions write `jepsen.util: 4`. Columns stand apart by tabs, and an error may be a fifth.
-//! There is no time in it; the number of the line stands for it. A `cas` that fails with its
-//! arguments found another value there; whatever else fails had no effect. Lines of other loggers
-//! and of the nemesis are not events.
+//! An event is a process, a type, an operation, an EDN value and optionally an error. In a log,
+//! everything that the event logger did not write is skipped: the test map, other loggers, stack
+//! traces, the analysis. In `history.txt`, every line is an event or continues an error. The line
+//! number stands for the time. [`jepsen`](super::jepsen) says what the events mean.
 
 use super::datum::Datum;
-use super::edn;
-use super::record::{Entry, Kind, Record};
-use super::{Document, FormatError, Problem, Vocabulary, read_with};
+use super::edn::Parser;
+use super::jepsen::Events;
+use super::knossos::{self, Conventions};
+use super::record::{Entry, Fields, Kind};
+use super::{Document, FormatError, Problem, Vocabulary};
 use crate::models::cell::CellAction;
 
-/// What stands before an event.
-pub(super) const MARKS: [&str; 2] = ["jepsen.util - ", "jepsen.util: "];
+/// The loggers that Jepsen's versions have used for events.
+const LOGGERS: [&str; 2] = ["jepsen.util", "jepsen.print"];
 
 /// Calls `each` for every event.
 ///
@@ -27,21 +31,34 @@ pub fn read(
     text: &str,
     each: &mut dyn FnMut(usize, Entry) -> Result<(), Problem>,
 ) -> Result<(), FormatError> {
-    for (line, content) in text.lines().enumerate().map(|(at, line)| (at + 1, line)) {
-        let Some((_, event)) = MARKS.iter().find_map(|mark| content.split_once(mark)) else {
-            continue;
+    let is_log = text.lines().find_map(|line| {
+        logged_event(line).map(|_| true).or_else(|| is_bare_event(line).then_some(false))
+    });
+    let Some(is_log) = is_log else {
+        let cause = "the log has no operations; the test may have stopped before it ran, or \
+                     logged none (use history.edn from the same directory)";
+        return Err(Problem::Syntax(cause.to_owned()).at(1));
+    };
+    let mut events = Events::new(each);
+    // Whether the line may be a heading, or part of the error of the event above.
+    let mut may_be_text = true;
+    for (line, content) in (1..).zip(text.lines()) {
+        let event = if is_log {
+            logged_event(content)
+        } else {
+            let has_type = content.split_whitespace().take(3).any(is_type);
+            let is_text = content.trim().is_empty() || may_be_text && !has_type;
+            (!is_text).then_some(content)
         };
-        if event.trim_start().starts_with(':') {
-            continue; // the nemesis speaks
-        }
-        let record = record(event, line as u64);
-        let entry = record.map(Entry::Event);
-        entry.and_then(|entry| each(line, entry)).map_err(|problem| problem.at(line))?;
+        let Some(event) = event else { continue };
+        let (fields, has_error) = fields(event, line).map_err(|problem| problem.at(line))?;
+        may_be_text = has_error;
+        events.push(line, fields)?;
     }
-    Ok(())
+    events.finish()
 }
 
-/// Reads a history on one register.
+/// Reads a history of registers as Knossos does.
 ///
 /// # Errors
 /// Names the first line that is wrong.
@@ -49,42 +66,81 @@ pub fn read_register(
     text: &str,
     vocabulary: Vocabulary,
 ) -> Result<Document<CellAction>, FormatError> {
-    read_with(&vocabulary, |each| read(text, each))
+    knossos::read_registers(vocabulary, Conventions::KNOSSOS, |each| read(text, each))
 }
 
-fn record(event: &str, line: u64) -> Result<Record, Problem> {
-    let mut words = event.split_whitespace();
-    let field = |found: Option<&str>, field, expected| Problem::Field {
-        field,
-        found: found.map_or("missing".to_owned(), str::to_owned),
-        expected,
+/// The first word of a text, and the rest.
+fn word(text: &str) -> (&str, &str) {
+    let text = text.trim_start();
+    text.split_at(text.bytes().position(|it| it.is_ascii_whitespace()).unwrap_or(text.len()))
+}
+
+fn is_process(word: &str) -> bool {
+    word == ":nemesis" || word.parse::<u64>().is_ok()
+}
+
+fn is_type(word: &str) -> bool {
+    word.strip_prefix(':').and_then(Kind::of).is_some()
+}
+
+/// Whether a line starts with a process and a type.
+pub(super) fn is_bare_event(line: &str) -> bool {
+    let (process, rest) = word(line);
+    is_process(process) && is_type(word(rest).0)
+}
+
+/// The event in a line of a log.
+pub(super) fn logged_event(line: &str) -> Option<&str> {
+    let mut names = line.match_indices('j').map(|(at, _)| &line[at..]);
+    let rest = names.find_map(|name| LOGGERS.iter().find_map(|it| name.strip_prefix(it)))?;
+    let event = rest.strip_prefix([':', ' '])?.trim_start_matches([' ', '-']);
+    let (process, rest) = word(event);
+    (is_process(process) && word(rest).0.starts_with(':')).then_some(event)
+}
+
+/// The fields of an event, and whether free text follows its value.
+fn fields(event: &str, line: usize) -> Result<(Fields, bool), Problem> {
+    let wrong = |field, found: &str, expected| {
+        let found = if found.is_empty() { "missing" } else { found }.to_owned();
+        Problem::Field { field, found, expected }
     };
-    let process = words.next().unwrap_or_default();
-    let process: u64 =
-        process.parse().map_err(|_| field(Some(process), "process", "a whole number from 0"))?;
-    let (kind, f) = (words.next(), words.next());
-    let f = f
-        .and_then(|f| f.strip_prefix(':'))
-        .ok_or_else(|| field(f, "f", "the name of an operation, such as :read"))?;
-    let kind = kind
-        .and_then(|kind| Kind::of(kind.strip_prefix(':')?))
-        .ok_or_else(|| field(kind, "type", ":invoke, :ok, :fail or :info"))?;
-    let mut columns = event.split('\t').skip(3).map(str::trim);
-    let (value, error) = match (columns.next(), columns.next()) {
-        (Some(value), error) => (value.to_owned(), error),
-        (None, _) => (words.collect::<Vec<_>>().join(" "), None),
-    };
-    if value.is_empty() {
-        return Err(field(None, "value", "nil, a number, [from to] or a reason"));
+    let (process, rest) = word(event);
+    let (kind, rest) = word(rest);
+    let (f, rest) = word(rest);
+    if !is_process(process) {
+        return Err(wrong("process", process, "a whole number from 0, or :nemesis"));
     }
-    let value = edn::parse(&value).map_err(|error| Problem::Syntax(error.message))?;
-    let answered = matches!(value, Datum::Vector(_)) && error.is_none();
-    let refused = kind == Kind::Fail && f == "cas" && answered;
-    let (kind, more) = if refused {
-        (Kind::Ok, vec![("failed".to_owned(), Datum::Bool(true))])
-    } else {
-        (kind, Vec::new())
+    let mut fields = Fields::default();
+    let name = kind.strip_prefix(':').filter(|name| Kind::of(name).is_some());
+    fields.set_kind(name.ok_or_else(|| wrong("type", kind, ":invoke, :ok, :fail or :info"))?);
+    fields.time = i64::try_from(line).ok().map(Datum::Number);
+    fields.f = f.strip_prefix(':').map(|f| Datum::Keyword(f.to_owned()));
+    let Ok(process) = process.parse() else {
+        fields.process = Some(Datum::Keyword("nemesis".to_owned()));
+        return Ok((fields, true));
     };
-    let (f, value) = (Some(f.to_owned()), Some(value));
-    Ok(Record { process, kind, time: line, f, key: None, value, more })
+    fields.process = Some(Datum::Number(process));
+    if fields.f.is_none() && f != "nil" {
+        return Err(wrong("f", f, "the name of an operation, such as :read"));
+    }
+    if rest.trim().is_empty() {
+        return Err(wrong("value", "", "a value such as nil; the file may be truncated"));
+    }
+    let mut parser = Parser::new(rest);
+    let value = parser.value().map_err(|error| Problem::Syntax(error.message))?;
+    if matches!(kind, ":invoke" | ":ok") && is_abbreviated(&value) {
+        let cause = "the value is abbreviated with `...`; use history.edn, which has all of it";
+        return Err(Problem::Syntax(cause.to_owned()));
+    }
+    fields.value = Some(value);
+    let error = parser.rest().trim();
+    if !error.is_empty() {
+        fields.set("error", Datum::Text(error.to_owned()));
+    }
+    Ok((fields, !error.is_empty()))
+}
+
+fn is_abbreviated(value: &Datum) -> bool {
+    matches!(value, Datum::Other(symbol) if symbol == "...")
+        || value.members().is_some_and(|members| members.iter().any(is_abbreviated))
 }

@@ -13,8 +13,8 @@ use serde_json::Value as Json;
 
 use super::cells::Vocabulary;
 use super::dialect::read_with;
-use super::record::{Entry, Fields, Record};
-use super::{Document, Fault, FormatError, Problem};
+use super::record::{Entry, Record};
+use super::{Document, Fault, FormatError, Problem, json};
 use crate::models::cell::CellAction;
 
 /// Calls `each` for every line.
@@ -25,11 +25,25 @@ pub fn read(
     text: &str,
     each: &mut dyn FnMut(usize, Entry) -> Result<(), Problem>,
 ) -> Result<(), FormatError> {
-    for (line, content) in text.lines().enumerate().map(|(at, line)| (at + 1, line.trim())) {
-        if !content.is_empty() {
-            let entry = entry(content);
-            entry.and_then(|entry| each(line, entry)).map_err(|problem| problem.at(line))?;
-        }
+    let (mut rest, mut line) = (text, 0);
+    while !rest.is_empty() {
+        line += 1;
+        // A common object has no line break in it, so the line need not be looked for first.
+        let entry = match json::common_object(rest) {
+            Some((fields, length)) if rest.as_bytes().get(length) == Some(&b'\n') => {
+                rest = &rest[length + 1..];
+                fields.entry()
+            }
+            _ => {
+                let content;
+                (content, rest) = rest.split_once('\n').unwrap_or((rest, ""));
+                match content.trim() {
+                    "" => continue,
+                    content => entry(content),
+                }
+            }
+        };
+        entry.and_then(|entry| each(line, entry)).map_err(|problem| problem.at(line))?;
     }
     Ok(())
 }
@@ -39,6 +53,11 @@ pub fn read(
 /// # Errors
 /// What is wrong with it.
 pub fn entry(content: &str) -> Result<Entry, Problem> {
+    if let Some((fields, length)) = json::common_object(content)
+        && length == content.len()
+    {
+        return fields.entry();
+    }
     let object = match serde_json::from_str(content) {
         Ok(Json::Object(object)) => object,
         Ok(_) => return Err(Problem::Syntax("not a JSON object".to_owned())),
@@ -55,11 +74,7 @@ pub fn entry(content: &str) -> Result<Entry, Problem> {
             )));
         }
     };
-    let mut fields = Fields::default();
-    for (name, value) in object {
-        fields.set(name, value.into());
-    }
-    fields.entry(None)
+    json::fields_of(object).entry()
 }
 
 /// The line of an event.

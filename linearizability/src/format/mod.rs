@@ -1,18 +1,24 @@
 //! Reads histories from files, and writes them.
 //!
-//! A reader ([`json_lines`], [`jepsen_edn`], [`jepsen_log`], [`binary`]) knows how a file is
-//! written, and tells [`Entry`](record::Entry) after entry; a [`Dialect`] knows
-//! what the names and values mean to a model ([`cells`], [`texts`], [`objects`]). Any reader goes
-//! with any dialect. [`transactions`] are read apart, since theirs are several operations in one.
+//! A reader ([`json_lines`], [`jepsen_edn`], [`jepsen_json`], [`jepsen_log`], [`binary`]) parses a
+//! file into [`Entry`](record::Entry) after entry. A [`Dialect`] knows what the names and values
+//! mean to a model ([`cells`], [`texts`], [`objects`]). Any reader goes with any dialect. [`jepsen`]
+//! and [`knossos`] hold the conventions of those tools. [`transactions`] are read separately, since
+//! each has several operations.
 //!
 //! Whatever stands in a file, reading it never panics; errors name the line and what was expected.
 
 pub mod datum;
+mod detect;
 pub mod edn;
+mod encoding;
+mod json;
 pub mod record;
 
 pub mod binary;
+pub mod jepsen;
 pub mod jepsen_edn;
+pub mod jepsen_json;
 pub mod jepsen_log;
 pub mod json_lines;
 pub mod porcupine;
@@ -20,6 +26,7 @@ pub mod porcupine;
 pub mod dialect;
 
 pub mod cells;
+pub mod knossos;
 pub mod objects;
 pub mod siblings;
 pub mod texts;
@@ -47,7 +54,7 @@ pub struct Document<A> {
 /// An annotation: a fault began or ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Fault {
-    /// What kind: `kill`, `cut` ...
+    /// What kind: `kill`, `partition` ...
     pub kind: String,
     /// The node it hit, if one.
     pub node: Option<u64>,
@@ -60,9 +67,9 @@ pub struct Fault {
 /// A way to write histories down.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Format {
-    /// One JSON object per event and line.
+    /// One JSON object per event and line; an array of them is read by [`jepsen_json`].
     JsonLines,
-    /// `INFO  jepsen.util - 0 :invoke :read nil`.
+    /// `jepsen.log` or `history.txt`; see [`jepsen_log`].
     JepsenLog,
     /// EDN maps, in a vector or one after the other; see [`jepsen_edn`].
     JepsenEdn,
@@ -80,27 +87,13 @@ impl Format {
     /// Guesses from the content; nothing if it is none of these.
     #[must_use]
     pub fn detect(bytes: &[u8]) -> Option<Self> {
-        if bytes.starts_with(&binary::MAGIC) {
-            return Some(Self::Binary);
-        }
-        let bytes = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(bytes);
-        bytes.split(|byte| *byte == b'\n').map(<[u8]>::trim_ascii).find_map(Self::of_line)
+        detect::format(bytes)
     }
 
-    /// The format that has such a line; nothing if the line does not tell.
-    fn of_line(line: &[u8]) -> Option<Self> {
-        let has = |what: &str| line.windows(what.len()).any(|it| it == what.as_bytes());
-        let opens = |byte: &u8| b"[({ ,\t".contains(byte);
-        let inner = line.iter().position(|byte| !opens(byte)).map(|at| line[at]);
-        match (line.first()?, inner) {
-            (b'#', _) | (b'[' | b'(', None) => Some(Self::JepsenEdn),
-            (b'[' | b'(' | b'{', Some(b':')) => {
-                let texts = [":f :get", ":f :put", ":f :append"].into_iter().any(has);
-                Some(if has(":key ") && texts { Self::Porcupine } else { Self::JepsenEdn })
-            }
-            (b'{', _) => Some(Self::JsonLines),
-            _ => jepsen_log::MARKS.into_iter().any(has).then_some(Self::JepsenLog),
-        }
+    /// Why a file for which [`detect`](Self::detect) finds no format cannot be read.
+    #[must_use]
+    pub fn why_undetected(bytes: &[u8]) -> String {
+        detect::cause(bytes)
     }
 
     /// Its name on the command line.
@@ -120,26 +113,16 @@ impl Format {
     /// # Errors
     /// Names the first line that is wrong, or that `each` refuses.
     pub fn read(self, bytes: &[u8], each: Each<'_>) -> Result<(), FormatError> {
-        if self == Self::Binary {
-            return binary::read(bytes, each);
-        }
-        let text = text(bytes)?;
         match self {
-            Self::JsonLines => json_lines::read(text, each),
-            Self::JepsenLog => jepsen_log::read(text, each),
-            Self::JepsenEdn | Self::Porcupine | Self::Binary => jepsen_edn::read(text, each),
+            Self::Binary => binary::read(bytes, each),
+            Self::JsonLines => match encoding::strict(bytes)? {
+                text if text.trim_start().starts_with('[') => jepsen_json::read_text(&text, each),
+                text => json_lines::read(&text, each),
+            },
+            Self::JepsenLog => jepsen_log::read(&encoding::of_log(bytes), each),
+            Self::JepsenEdn | Self::Porcupine => jepsen_edn::read(&encoding::lossy(bytes), each),
         }
     }
-}
-
-/// The bytes as text, without the mark that some editors put before it.
-fn text(bytes: &[u8]) -> Result<&str, FormatError> {
-    let text = std::str::from_utf8(bytes).map_err(|error| {
-        let good = &bytes[..error.valid_up_to()];
-        let line = good.split(|byte| *byte == b'\n').count();
-        Problem::Syntax("not UTF-8 text".to_owned()).at(line)
-    })?;
-    Ok(text.strip_prefix('\u{feff}').unwrap_or(text))
 }
 
 /// Why a file is no history.
@@ -201,7 +184,7 @@ pub enum Problem {
 }
 
 impl Problem {
-    fn at(self, line: usize) -> FormatError {
+    pub(crate) fn at(self, line: usize) -> FormatError {
         FormatError { line, problem: self }
     }
 }

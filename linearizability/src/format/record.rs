@@ -31,7 +31,13 @@ impl Kind {
     /// The kind of that name.
     #[must_use]
     pub fn of(name: &str) -> Option<Self> {
-        [Self::Invoke, Self::Ok, Self::Fail, Self::Info].into_iter().find(|it| it.name() == name)
+        match name {
+            "invoke" => Some(Self::Invoke),
+            "ok" => Some(Self::Ok),
+            "fail" => Some(Self::Fail),
+            "info" => Some(Self::Info),
+            _ => None,
+        }
     }
 }
 
@@ -88,12 +94,15 @@ pub enum Entry {
 /// The fields of a line that is a set of named values, on the way to an [`Entry`].
 #[derive(Debug, Default)]
 pub(super) struct Fields {
-    process: Option<Datum>,
-    kind: Option<Datum>,
-    time: Option<Datum>,
-    f: Option<Datum>,
-    key: Option<Datum>,
-    value: Option<Datum>,
+    pub(super) process: Option<Datum>,
+    /// The type, if it is that of an event.
+    kind: Option<Kind>,
+    /// The type, if it is anything else.
+    other_kind: Option<Datum>,
+    pub(super) time: Option<Datum>,
+    pub(super) f: Option<Datum>,
+    pub(super) key: Option<Datum>,
+    pub(super) value: Option<Datum>,
     more: Vec<(String, Datum)>,
 }
 
@@ -101,59 +110,72 @@ const WHOLE: &str = "a whole number from 0";
 const KINDS: &str = "invoke, ok, fail, info or fault";
 
 impl Fields {
-    pub(super) fn set(&mut self, name: String, value: Datum) {
-        let slot = match name.as_str() {
+    pub(super) fn set(&mut self, name: &str, value: Datum) {
+        let slot = match name {
             "process" => &mut self.process,
-            "type" => &mut self.kind,
+            "type" => {
+                self.kind = value.word().and_then(Kind::of);
+                &mut self.other_kind
+            }
             "time" => &mut self.time,
             "f" => &mut self.f,
             "key" => &mut self.key,
             "value" => &mut self.value,
             _ => {
-                self.more.push((name, value));
+                self.more.retain(|(earlier, _)| earlier != name);
+                self.more.push((name.to_owned(), value));
                 return;
             }
         };
         *slot = Some(value);
     }
 
-    /// Whether a field that is no client's number names who acts: Jepsen's nemesis.
-    pub(super) fn named_process(&self) -> Option<&str> {
-        self.process.as_ref().and_then(Datum::word)
-    }
-
-    pub(super) fn f(&self) -> Option<&str> {
-        self.f.as_ref().and_then(Datum::word)
-    }
-
-    /// The time, or `other` if there is none.
-    pub(super) fn time_or(&self, other: Option<u64>) -> Result<u64, Problem> {
-        match (&self.time, other) {
-            (None, Some(other)) => Ok(other),
-            (time, _) => whole("time", time.as_ref()),
+    /// Sets the type without allocating for it.
+    pub(super) fn set_kind(&mut self, name: &str) {
+        self.kind = Kind::of(name);
+        if self.kind.is_none() {
+            self.set("type", Datum::Text(name.to_owned()));
         }
     }
 
-    /// The entry; `time` stands for a missing time.
-    pub(super) fn entry(self, time: Option<u64>) -> Result<Entry, Problem> {
-        let kind = self.kind.as_ref().and_then(Datum::word);
-        let kind = kind.ok_or_else(|| wrong("type", self.kind.as_ref(), KINDS))?;
-        let time = self.time_or(time)?;
-        if kind == "fault" {
-            return Ok(Entry::Fault(self.fault(time)?));
+    pub(super) fn has(&self, name: &str) -> bool {
+        self.more.iter().any(|(field, _)| field == name)
+    }
+
+    pub(super) fn has_no_type(&self) -> bool {
+        self.kind.is_none() && self.other_kind.is_none()
+    }
+
+    pub(super) fn is_fault(&self) -> bool {
+        self.kind.is_none() && self.other_kind.as_ref().and_then(Datum::word) == Some("fault")
+    }
+
+    pub(super) fn kind(&self) -> Result<Kind, Problem> {
+        self.kind.ok_or_else(|| wrong("type", self.other_kind.as_ref(), KINDS))
+    }
+
+    /// The entry, by the rules of lincheck's own formats.
+    pub(super) fn entry(self) -> Result<Entry, Problem> {
+        if self.is_fault() {
+            return Ok(Entry::Fault(self.fault(whole("time", self.time.as_ref())?)?));
         }
+        let kind = self.kind()?;
+        let time = whole("time", self.time.as_ref())?;
         let process = whole("process", self.process.as_ref())?;
-        let kind = Kind::of(kind).ok_or_else(|| wrong("type", self.kind.as_ref(), KINDS))?;
+        self.record(process, kind, time).map(Entry::Event)
+    }
+
+    pub(super) fn record(self, process: u64, kind: Kind, time: u64) -> Result<Record, Problem> {
         let f = match self.f {
             None => None,
             Some(Datum::Text(f) | Datum::Keyword(f)) => Some(f),
             Some(other) => return Err(wrong("f", Some(&other), "the name of an operation")),
         };
         let Self { key, value, more, .. } = self;
-        Ok(Entry::Event(Record { process, kind, time, f, key, value, more }))
+        Ok(Record { process, kind, time, f, key, value, more })
     }
 
-    fn fault(&self, time: u64) -> Result<Fault, Problem> {
+    pub(super) fn fault(&self, time: u64) -> Result<Fault, Problem> {
         let field = |name| self.more.iter().find(|(field, _)| field == name).map(|(_, it)| it);
         let word = |name, expected| {
             field(name).and_then(Datum::word).ok_or_else(|| wrong(name, field(name), expected))

@@ -7,8 +7,10 @@
 //! | session guarantees | what one process may expect | [`session`] | cells, distinct values, key by key |
 //! | convergence | what holds once all is quiet | [`convergence`] | cells, sets, siblings |
 //! | serializable, strict serializable | transactions in a row | [`transactions`] | versions known |
+//! | read uncommitted to strict serializable | no forbidden anomaly | [`isolation`] | may be undecided if versions are not known |
 
 pub mod convergence;
+pub mod isolation;
 pub mod sequential;
 pub mod session;
 pub mod transactions;

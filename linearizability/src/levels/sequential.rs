@@ -27,7 +27,7 @@ use crate::format::Document;
 use crate::history::Operation;
 use crate::judge::{Finding, Judgement};
 use crate::model::{Model, Nature};
-use crate::replay::{Perform, replay_by_process};
+use crate::replay::{Perform, opening, replay_by_process_on};
 use crate::shrink::Counterexample;
 
 /// What became known.
@@ -89,14 +89,14 @@ where
     let start = Instant::now();
     let part = Budget { time: budget.time.map(|time| time / 4), steps: 1 << 22, ..*budget };
     if let checker::Verdict::Legal(legal) = checker::check(history, model, &part)
-        && replay_by_process(history, &legal.order).is_ok()
+        && replay_by_process_on(opening(model, history), history, &legal.order).is_ok()
     {
         return Verdict::Legal(legal.order);
     }
     let search = Search::new(history, model);
     let verdict = search.run(&since(budget, start));
     if let Verdict::Legal(order) = &verdict {
-        let replayed = replay_by_process(history, order);
+        let replayed = replay_by_process_on(opening(model, history), history, order);
         assert!(replayed.is_ok(), "the sequential order does not replay: {replayed:?}");
     }
     verdict
@@ -385,7 +385,7 @@ where
                 part.len()
             );
             let prose = format!(
-                "{summary} and explains all answers.\nNo order that does so for the others gets \
+                "{summary} and explains all answers.\nWithin this excerpt, no such order gets \
                  beyond {} by process {} (line {}).\n",
                 labels[stuck], part[stuck].process, part[stuck].index
             );

@@ -235,16 +235,31 @@ impl Model for Cell {
         }
     }
 
-    /// By the rules of the module `register`.
     fn narrow(&self, partition: &mut Vec<Operation<CellAction>>) {
+        Self::narrow_from(None, partition);
+    }
+
+    fn depends(&self, dependent: &CellAction, writer: &CellAction) -> bool {
+        let Some(written) = writer.effect() else { return false };
+        match dependent.guard() {
+            Guard::Any | Guard::Never => false,
+            Guard::Is(value) => value == written,
+            Guard::IsNot(value) => value != written,
+        }
+    }
+}
+
+impl Cell {
+    /// Narrows by the rules of the module `register`, for a cell that starts with `initial`.
+    pub(super) fn narrow_from(initial: CellValue, partition: &mut Vec<Operation<CellAction>>) {
         if partition.iter().all(Operation::is_known) {
             return;
         }
         let mut values = Numbering::with_room(16);
-        values.number(None);
+        values.number(initial);
         let outline = |operation: &Operation<CellAction>| {
             let interval = (operation.invoked, operation.returned);
-            Outline::new(self.access(&operation.action), interval, |value| values.number(value))
+            Outline::new(Self.access(&operation.action), interval, |value| values.number(value))
         };
         let Some(mut outlines) = partition.iter().map(outline).collect::<Option<Vec<_>>>() else {
             return;
@@ -270,14 +285,5 @@ impl Model for Cell {
             }
             outline.stays
         });
-    }
-
-    fn depends(&self, dependent: &CellAction, writer: &CellAction) -> bool {
-        let Some(written) = writer.effect() else { return false };
-        match dependent.guard() {
-            Guard::Any | Guard::Never => false,
-            Guard::Is(value) => value == written,
-            Guard::IsNot(value) => value != written,
-        }
     }
 }

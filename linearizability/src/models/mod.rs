@@ -1,9 +1,13 @@
 //! Ready models.
 
+pub mod bank;
 pub mod cell;
 pub mod counter;
 pub mod key_value;
+pub mod multi_register;
 pub mod mutex;
 pub mod nondeterministic;
+pub mod preset;
 pub mod queue;
 pub mod set;
+pub mod unordered_queue;

@@ -27,35 +27,45 @@ const PLACES_MAX: usize = 20_000;
 /// Orders of a counterexample that are shown.
 const ORDERS_MAX: usize = 8;
 
-/// All orders that belong to a judgement.
-pub(super) fn of<M: Model>(
-    judgement: &Judgement,
-    history: &[Operation<M::Action>],
-    model: &M,
-    speech: &impl Speech<M>,
-) -> Vec<Order> {
-    let named = |name: String, order: &[usize]| Order {
-        name,
-        steps: states(order, history, model, speech),
-    };
-    match &judgement.finding {
-        Finding::Undecided { .. } => Vec::new(),
-        Finding::Legal(order) if order.is_empty() => Vec::new(),
-        Finding::Legal(order) => vec![named("linearization".to_owned(), order)],
-        Finding::Illegal { first_line, counterexample, .. } => {
-            let mut orders = Vec::new();
-            if let Some(order) = before(*first_line, history, model) {
-                orders.push(named(format!("the history up to line {first_line}"), &order));
+impl Order {
+    /// The linearization of a legal history. Of an illegal one, the longest partial linearization of
+    /// the failing key: all that returned before the failing operation did.
+    pub fn longest<M: Model>(
+        judgement: &Judgement,
+        history: &[Operation<M::Action>],
+        model: &M,
+        speech: &impl Speech<M>,
+    ) -> Option<Self> {
+        let named =
+            |name, order: &[usize]| Self { name, steps: states(order, history, model, speech) };
+        match &judgement.finding {
+            Finding::Undecided { .. } => None,
+            Finding::Legal(order) => Some(named("linearization".to_owned(), order)),
+            Finding::Illegal { first_line, .. } => {
+                let order = before(*first_line, history, model)?;
+                Some(named(format!("the history up to line {first_line}"), &order))
             }
+        }
+    }
+
+    /// The [`longest`](Self::longest) order, and those of the counterexample that cannot be continued.
+    pub fn all<M: Model>(
+        judgement: &Judgement,
+        history: &[Operation<M::Action>],
+        model: &M,
+        speech: &impl Speech<M>,
+    ) -> Vec<Self> {
+        let mut orders = Vec::from_iter(Self::longest(judgement, history, model, speech));
+        if let Finding::Illegal { counterexample, .. } = &judgement.finding {
             let part = counterexample.operations(history);
-            for (number, order) in partial(&part, model).into_iter().enumerate() {
+            for (number, order) in (1..).zip(partial(&part, model)) {
                 let order: Vec<usize> =
                     order.into_iter().map(|at| counterexample.positions[at]).collect();
-                let name = format!("{} of the marked operations, {}", order.len(), number + 1);
-                orders.push(named(name, &order));
+                let name = format!("the counterexample alone, attempt {number}");
+                orders.push(Self { name, steps: states(&order, history, model, speech) });
             }
-            orders
         }
+        orders
     }
 }
 
@@ -79,13 +89,13 @@ fn states<M: Model>(
     steps
 }
 
-/// An order of the failing operation's key up to just before its return, which nothing survives.
+/// An order of the failing operation's key up to just before its return.
 fn before<M: Model>(
     first_line: usize,
     history: &[Operation<M::Action>],
     model: &M,
 ) -> Option<Vec<usize>> {
-    let failing = history.iter().find(|operation| operation.index == first_line)?;
+    let failing = history.iter().find(|it| it.index == first_line && it.is_known())?;
     let (key, end) = (model.key(&failing.action), failing.returned?);
     let positions: Vec<usize> = (0..history.len())
         .filter(|at| model.key(&history[*at].action) == key && history[*at].invoked <= end)

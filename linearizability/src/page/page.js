@@ -1,226 +1,254 @@
 "use strict";
-// One canvas over the visible part; lanes scroll, time pans and zooms. Only what is in view is
-// looked at: each lane is sorted by time and entered by binary search.
+// The timeline: one canvas over the visible part. The horizontal axis counts the distinct times of the
+// chosen key, so that short operations stay legible. Each lane is sorted and entered by binary search,
+// and only the lanes that have something in view are shown.
 (function () {
-  const data = JSON.parse(document.getElementById("data").textContent);
-  const view = document.getElementById("view"), canvas = document.getElementById("lanes");
-  const tip = document.getElementById("tip"), where = document.getElementById("where");
-  const orderChoice = document.getElementById("order"), keyChoice = document.getElementById("key");
-  const LANE = 22, HEAD = 84, TOP = 18;
-  const [BAR_LANE, INVOKED, RETURNED, LABEL, KEY, LINE] = [0, 1, 2, 3, 4, 5];
-  const bars = data.bars, marked = new Set(data.marked);
-  let first = Infinity, last = 0;
-  for (const bar of bars) {
-    first = Math.min(first, bar[INVOKED]);
-    last = Math.max(last, bar[INVOKED], bar[RETURNED] === null ? 0 : bar[RETURNED]);
-  }
-  if (!(first <= last)) { first = 0; last = 1; }
-  // Where a bar ends: one of unknown outcome at the next one of its lane, or beyond the end.
-  const ends = bars.map((bar) => bar[RETURNED]);
-  for (const lane of data.lanes) {
-    lane.forEach((at, place) => {
-      if (ends[at] === null) {
-        ends[at] = place + 1 < lane.length ? bars[lane[place + 1]][INVOKED] : last + (last - first) * 0.02;
-      }
-    });
-  }
-  let from = first, to = Math.max(last, first + 1), order = null, points = null, place = null;
+  const byId = (id) => document.getElementById(id);
+  const data = JSON.parse(byId("data").textContent);
+  const view = byId("view"), canvas = byId("lanes"), overlay = byId("overlay"), tip = byId("tip");
+  const orderChoice = byId("order"), keyChoice = byId("key");
+  const LANE = 24, HEAD = 110, TOP = 20, AROUND_FAILING = 22, CROSSES_MAX = 12;
+  const [PROCESS, INVOKED, RETURNED, LABEL, KEY, LINE] = [0, 1, 2, 3, 4, 5];
+  const bars = data.bars, marked = new Set(data.marked), failing = data.failing;
 
-  const spacer = document.createElement("div");
-  spacer.style.height = "0px";
-  view.appendChild(spacer);
+  // For the chosen key: its times, its lanes, and where each bar starts and ends on the axis.
+  let times = [], lanes = [];
+  const starts = new Float64Array(bars.length), ends = new Float64Array(bars.length);
+  // The chosen order, as far as it is on the chosen key: bar, state after it, number, place on the axis.
+  let steps = [];
+  // What is in view: a range of the axis, and for each lane there its top.
+  let from = 0, to = 1, rows = new Map();
 
-  function x(time) { return HEAD + (time - from) / (to - from) * (canvas.width / ratio() - HEAD); }
-  function timeAt(px) { return from + (px - HEAD) / (canvas.width / ratio() - HEAD) * (to - from); }
-  function ratio() { return window.devicePixelRatio || 1; }
-
-  function resize() {
-    const wide = view.clientWidth, high = view.clientHeight;
-    canvas.width = wide * ratio();
-    canvas.height = high * ratio();
-    canvas.style.width = wide + "px";
-    canvas.style.height = high + "px";
-    spacer.style.height = Math.max(0, TOP + LANE * data.lanes.length + 40 - high) + "px";
-    draw();
-  }
-
-  // The place in a lane of the last bar that begins at or before a time.
-  function enter(lane, time) {
-    let low = 0, high = lane.length;
+  // The first index below count at which a test, false at first and then true, holds.
+  function search(count, test) {
+    let low = 0, high = count;
     while (low < high) {
       const middle = (low + high) >> 1;
-      if (bars[lane[middle]][INVOKED] <= time) { low = middle + 1; } else { high = middle; }
+      if (test(middle)) { high = middle; } else { low = middle + 1; }
     }
-    return low - 1;
+    return low;
+  }
+  const rank = (time) => search(times.length, (at) => times[at] >= time);
+  const x = (place) => HEAD + (place - from) / (to - from) * (view.clientWidth - HEAD);
+  const placeAt = (px) => from + (px - HEAD) / (view.clientWidth - HEAD) * (to - from);
+  const isShown = (at) => keyChoice.value === "-1" || bars[at][KEY] === Number(keyChoice.value);
+  const firstInView = (lane) => search(lane.length, (at) => ends[lane[at]] >= from);
+
+  function chooseKey() {
+    lanes = data.lanes.map((lane) => lane.filter(isShown));
+    const all = lanes.flat().flatMap((at) => [bars[at][INVOKED], bars[at][RETURNED] ?? bars[at][INVOKED]]);
+    times = Float64Array.from(new Set(all)).sort();
+    for (const lane of lanes) {
+      lane.forEach((at) => { starts[at] = rank(bars[at][INVOKED]) - 0.3; });
+      // A bar of unknown outcome runs to the next one of its lane, or past the end.
+      lane.forEach((at, index) => {
+        const next = index + 1 < lane.length ? starts[lane[index + 1]] - 0.1 : times.length;
+        ends[at] = bars[at][RETURNED] === null ? Math.max(next, starts[at]) : rank(bars[at][RETURNED]) + 0.3;
+      });
+    }
+    chooseOrder();
   }
 
-  function shown(at) {
-    const key = Number(keyChoice.value);
-    return key < 0 || bars[at][KEY] === key;
+  // Each operation takes effect after it was invoked, and after those before it in the order.
+  function chooseOrder() {
+    const order = data.orders[Number(orderChoice.value)];
+    let place = -Infinity;
+    steps = [];
+    (order ? order.steps : []).forEach((at, number) => {
+      if (!isShown(at)) { return; }
+      place = Math.max(place + 0.01, starts[at] + 0.2);
+      steps.push({ at, state: order.states[number], number, place });
+    });
+  }
+
+  function layOut() {
+    let y = TOP;
+    rows = new Map();
+    lanes.forEach((lane, number) => {
+      const first = lane[firstInView(lane)];
+      if (first === undefined || starts[first] > to) { return; }
+      const room = failing !== null && bars[failing][PROCESS] === number ? AROUND_FAILING : 0;
+      rows.set(number, y + room);
+      y += LANE + 2 * room;
+    });
+    const height = Math.min(y + 10, Math.floor(window.innerHeight * 0.6)), ratio = window.devicePixelRatio || 1;
+    byId("spacer").style.height = y + 10 - height + "px";
+    canvas.style.height = height + "px";
+    canvas.style.width = "100%";
+    canvas.width = view.clientWidth * ratio;
+    canvas.height = height * ratio;
+    const pen = canvas.getContext("2d");
+    pen.scale(ratio, ratio);
+    pen.font = "12px sans-serif";
+    pen.textBaseline = "middle";
+    return pen;
   }
 
   function draw() {
-    const pen = canvas.getContext("2d"), wide = canvas.width / ratio(), high = canvas.height / ratio();
-    pen.setTransform(ratio(), 0, 0, ratio(), 0, 0);
-    pen.clearRect(0, 0, wide, high);
-    pen.font = "12px sans-serif";
-    pen.textBaseline = "middle";
+    const pen = layOut(), width = view.clientWidth, height = view.clientHeight;
     for (const [start, end, label] of data.faults) {
-      const left = Math.max(HEAD, x(start)), right = Math.min(wide, end === null ? wide : x(end));
-      if (right < HEAD || left > wide) { continue; }
+      const left = Math.max(HEAD, x(rank(start) - 0.5)), right = end === null ? width : x(rank(end) - 0.5);
+      if (right < HEAD || left > width) { continue; }
       pen.fillStyle = "rgba(255, 170, 0, 0.18)";
-      pen.fillRect(left, 0, Math.max(1, right - left), high);
-      pen.fillStyle = "#a60";
+      pen.fillRect(left, 0, Math.max(1, right - left), height);
+      pen.fillStyle = "#850";
       pen.fillText(label, left + 3, 9);
     }
-    const top = view.scrollTop, lanes = data.lanes;
-    const begin = Math.max(0, Math.floor((top - TOP) / LANE));
-    const stop = Math.min(lanes.length, Math.ceil((top + high - TOP) / LANE));
-    for (let lane = begin; lane < stop; lane++) { drawLane(pen, lane, TOP + lane * LANE - top, wide); }
-    drawOrder(pen, top, wide);
-    where.textContent = "time " + Math.round(from) + " .. " + Math.round(to);
+    for (const [number, top] of rows) {
+      const y = top - view.scrollTop;
+      if (y > -LANE && y < height) { drawLane(pen, number, y, width); }
+    }
+    drawOrder(pen, width, height);
+    markFailing(width);
+    const time = (place) => times[Math.max(0, Math.min(times.length - 1, Math.round(place)))] ?? 0;
+    byId("where").textContent = "time " + time(from) + " to " + time(to);
   }
 
-  function drawLane(pen, lane, y, wide) {
+  function drawLane(pen, number, y, width) {
     pen.fillStyle = "#555";
-    pen.fillText("process " + data.processes[lane], 4, y + LANE / 2);
-    const members = data.lanes[lane];
+    pen.fillText("process " + data.processes[number], 4, y + LANE / 2, HEAD - 8);
+    const lane = lanes[number];
     let painted = -1; // bars that share a pixel are drawn once, unless one is marked
-    for (let at = Math.max(0, enter(members, from)); at < members.length; at++) {
-      const bar = members[at], left = Math.max(HEAD, x(bars[bar][INVOKED]));
-      if (left > wide) { break; }
-      const right = Math.min(wide, x(ends[bar]));
-      if (right < HEAD || !shown(bar)) { continue; }
-      const mark = marked.has(bar);
-      if (!mark && right - left < 1 && Math.floor(left) === painted) { continue; }
+    for (let index = firstInView(lane); index < lane.length && starts[lane[index]] <= to; index++) {
+      const at = lane[index], left = Math.max(HEAD, x(starts[at])), right = Math.min(width, x(ends[at]));
+      if (!marked.has(at) && right - left < 1 && Math.floor(left) === painted) { continue; }
       painted = Math.floor(left);
-      const unknown = bars[bar][RETURNED] === null;
-      pen.fillStyle = mark ? "#d33" : unknown ? "#e6e6e6" : "#bcd4ee";
-      pen.fillRect(left, y + 2, Math.max(1, right - left), LANE - 4);
+      const isUnknown = bars[at][RETURNED] === null;
+      pen.fillStyle = at === failing ? "#b00" : marked.has(at) ? "#f6b9b0" : isUnknown ? "#e6e6e6" : "#bcd4ee";
+      pen.fillRect(left, y + 2, Math.max(marked.has(at) ? 3 : 1, right - left), LANE - 4);
       if (right - left > 24) {
         pen.save();
         pen.beginPath();
         pen.rect(left, y, right - left - 2, LANE);
         pen.clip();
-        pen.fillStyle = mark ? "#fff" : "#123";
-        pen.fillText(bars[bar][LABEL] + (unknown ? " ..?" : ""), left + 3, y + LANE / 2);
+        pen.fillStyle = at === failing ? "#fff" : "#123";
+        pen.fillText(bars[at][LABEL] + (isUnknown ? " ..?" : ""), left + 3, y + LANE / 2);
         pen.restore();
       }
     }
   }
 
-  // A line through the lanes along the chosen order, as long as its points are in view.
-  function drawOrder(pen, top, wide) {
-    if (!order) { return; }
+  function drawOrder(pen, width, height) {
+    const first = search(steps.length, (at) => steps[at].place >= from);
+    const points = steps.slice(first, first + 5000)
+      .filter((step) => step.place <= to && rows.has(bars[step.at][PROCESS]))
+      .map((step) => [x(step.place), rows.get(bars[step.at][PROCESS]) + LANE - 3 - view.scrollTop]);
+    pen.save();
+    pen.beginPath();
+    pen.rect(HEAD, 0, width, height);
+    pen.clip();
     pen.strokeStyle = pen.fillStyle = "#284";
     pen.beginPath();
-    let drawn = 0, low = 0, high = order.steps.length;
-    while (low < high) {
-      const middle = (low + high) >> 1;
-      if (points[middle] < from) { low = middle + 1; } else { high = middle; }
-    }
-    for (let step = Math.max(0, low - 1); step < order.steps.length; step++) {
-      const px = x(points[step]), py = TOP + bars[order.steps[step]][BAR_LANE] * LANE + LANE / 2 - top;
-      if (drawn++ === 0) { pen.moveTo(px, py); } else { pen.lineTo(px, py); }
-      if (px > wide || drawn > 5000) { break; }
-    }
+    points.forEach(([px, py]) => pen.lineTo(px, py));
     pen.stroke();
-    for (let step = Math.max(0, low - 1), dots = 0; step < order.steps.length && dots < 2000; step++, dots++) {
-      const px = x(points[step]), py = TOP + bars[order.steps[step]][BAR_LANE] * LANE + LANE / 2 - top;
-      if (px > wide) { break; }
-      if (px >= HEAD) { pen.fillRect(px - 2, py - 2, 4, 4); }
-    }
+    points.forEach(([px, py]) => pen.fillRect(px - 2.5, py - 2.5, 5, 5));
+    pen.restore();
   }
 
-  function choose() {
-    order = data.orders[Number(orderChoice.value)] || null;
-    place = new Map();
-    points = [];
-    let now = -Infinity;
-    // Each takes effect not before it was invoked, nor before those that stand before it.
-    (order ? order.steps : []).forEach((at, step) => {
-      now = Math.max(now, bars[at][INVOKED]);
-      points.push(now);
-      place.set(at, step);
+  function put(text, left, top) {
+    const element = overlay.appendChild(document.createElement("div"));
+    element.textContent = text;
+    element.style.left = left + "px";
+    element.style.top = top + "px";
+    return element;
+  }
+
+  // Labels the failing operation, and under it crosses out each state that the order passes meanwhile.
+  function markFailing(width) {
+    overlay.replaceChildren();
+    if (failing === null || !isShown(failing) || ends[failing] < from || starts[failing] > to) { return; }
+    const y = rows.get(bars[failing][PROCESS]) - view.scrollTop;
+    const label = put("line " + bars[failing][LINE] + " fails: " + bars[failing][LABEL], 0, y - AROUND_FAILING + 2);
+    label.id = "failing";
+    label.style.left = Math.max(0, Math.min(Math.max(HEAD, x(starts[failing])), width - label.offsetWidth - 4)) + "px";
+    if (orderChoice.value === "-1") { return; }
+    const stretches = [{ place: starts[failing], state: "initial state" }];
+    for (const step of steps) {
+      if (step.place >= ends[failing]) { break; }
+      if (bars[step.at][KEY] !== bars[failing][KEY]) { continue; }
+      if (step.place <= starts[failing]) { stretches[0].state = step.state; }
+      else if (step.state !== stretches[stretches.length - 1].state) { stretches.push({ ...step }); }
+    }
+    stretches.slice(0, CROSSES_MAX).forEach((stretch, index) => {
+      const next = stretches[index + 1], left = Math.max(HEAD, x(stretch.place));
+      const right = Math.min(width, x(next ? next.place : ends[failing]));
+      if (right <= left) { return; }
+      const cross = put("\u2717 " + stretch.state, left, y + LANE + 1);
+      cross.className = "cross";
+      cross.style.width = Math.max(next ? 1 : 40, right - left - 3) + "px";
     });
-    draw();
   }
 
   function under(event) {
     const box = canvas.getBoundingClientRect();
-    const lane = Math.floor((event.clientY - box.top + view.scrollTop - TOP) / LANE);
-    const members = data.lanes[lane];
-    if (!members) { return -1; }
-    const px = event.clientX - box.left;
-    for (let at = enter(members, timeAt(px + 2)); at >= 0 && at < members.length; at--) {
-      const bar = members[at];
-      if (shown(bar)) { return x(ends[bar]) + 2 >= px && px >= HEAD ? bar : -1; }
-    }
-    return -1;
+    const px = event.clientX - box.left, y = event.clientY - box.top + view.scrollTop;
+    const row = [...rows].find(([, top]) => top <= y && y < top + LANE);
+    if (!row || px < HEAD) { return undefined; }
+    const lane = lanes[row[0]], at = lane[search(lane.length, (index) => x(ends[lane[index]]) + 2 >= px)];
+    return at !== undefined && x(starts[at]) - 2 <= px ? at : undefined;
   }
 
   function hover(event) {
     const at = under(event);
-    tip.style.display = at < 0 ? "none" : "block";
-    if (at < 0) { return; }
-    const bar = bars[at], lines = [bar[LABEL]];
-    lines.push("process " + data.processes[bar[BAR_LANE]] + ", line " + bar[LINE] +
-      (data.keys[bar[KEY]] ? ", key " + data.keys[bar[KEY]] : ""));
-    lines.push(bar[INVOKED] + " .. " + (bar[RETURNED] === null ? "unknown outcome" : bar[RETURNED]));
-    data.orders.forEach((one, number) => {
-      const step = order === one ? place.get(at) : one.steps.length < 1000 ? one.steps.indexOf(at) : undefined;
-      if (step !== undefined && step >= 0) {
-        lines.push("in order " + (number + 1) + ": number " + (step + 1) + ", then " + one.states[step]);
-      }
-    });
-    tip.textContent = lines.join("\n");
-    const box = view.getBoundingClientRect();
-    tip.style.left = Math.min(event.clientX - box.left + 12, Math.max(0, view.clientWidth - 320)) + "px";
-    tip.style.top = event.clientY - box.top + view.scrollTop + 14 + "px";
+    tip.style.display = at === undefined ? "none" : "block";
+    if (at === undefined) { return; }
+    const bar = bars[at], key = data.keys[bar[KEY]], step = steps.find((step) => step.at === at);
+    tip.textContent = [
+      bar[LABEL],
+      "process " + data.processes[bar[PROCESS]] + ", line " + bar[LINE] + (key ? ", key " + key : ""),
+      bar[INVOKED] + " .. " + (bar[RETURNED] ?? "no known outcome"),
+      ...(step ? ["number " + (step.number + 1) + " in the order; state after it: " + step.state] : []),
+    ].join("\n");
+    tip.style.left = Math.max(0, Math.min(event.pageX + 12, document.documentElement.clientWidth - 340)) + "px";
+    tip.style.top = event.pageY + 14 + "px";
   }
 
   function show(start, end) {
-    const margin = Math.max(1, (end - start) * 0.05);
-    from = start - margin;
-    to = end + margin;
+    const margin = Math.max(0.5, (end - start) * 0.04);
+    [from, to] = [start - margin, end + margin];
     draw();
   }
 
-  data.orders.forEach((one, number) => orderChoice.add(new Option(number + 1 + ": " + one.name, number)));
-  data.keys.forEach((key, number) => keyChoice.add(new Option(key || "(only one)", number)));
-  orderChoice.onchange = choose;
-  keyChoice.onchange = draw;
-  document.getElementById("whole").onclick = () => show(first, last);
-  document.getElementById("marks").onclick = () => {
-    if (data.marked.length === 0) { return; }
-    const starts = data.marked.map((at) => bars[at][INVOKED]);
-    const stops = data.marked.map((at) => ends[at]);
-    view.scrollTop = Math.max(0, TOP + LANE * (Math.min(...data.marked.map((at) => bars[at][BAR_LANE])) - 2));
-    show(Math.min(...starts), Math.max(...stops.map((end, at) => Math.min(end, starts[at] + 2 * (last - first + 1)))));
-  };
+  function showCounterexample() {
+    const keys = new Set(data.marked.map((at) => bars[at][KEY]));
+    const [key] = keys;
+    keyChoice.value = keys.size === 1 && data.keys[key] ? String(key) : "-1";
+    chooseKey();
+    const end = (at) => bars[at][RETURNED] === null ? starts[at] + 1 : ends[at];
+    show(data.marked.reduce((least, at) => Math.min(least, starts[at]), Infinity),
+      data.marked.reduce((most, at) => Math.max(most, end(at)), 0));
+    view.scrollTop = Math.max(0, rows.get(bars[failing][PROCESS]) - view.clientHeight / 2);
+    draw();
+  }
+
+  data.orders.forEach((order, number) => orderChoice.add(new Option(order.name, number)));
+  data.keys.forEach((key, number) => key && keyChoice.add(new Option(key, number)));
+  const showWhole = () => show(0, times.length - 1);
+  orderChoice.onchange = () => { chooseOrder(); draw(); };
+  keyChoice.onchange = () => { chooseKey(); showWhole(); };
+  byId("whole").onclick = showWhole;
+  byId("marks").onclick = showCounterexample;
+  byId("marks").hidden = failing === null;
   let held = null;
   canvas.onmousedown = (event) => { held = { x: event.clientX, from, to }; };
   window.addEventListener("mouseup", () => { held = null; });
   canvas.onmouseleave = () => { tip.style.display = "none"; };
   canvas.onmousemove = (event) => {
     if (!held) { hover(event); return; }
-    const moved = (held.x - event.clientX) / (canvas.width / ratio() - HEAD) * (held.to - held.from);
-    from = held.from + moved;
-    to = held.to + moved;
+    const moved = (held.x - event.clientX) / (view.clientWidth - HEAD) * (held.to - held.from);
+    [from, to] = [held.from + moved, held.to + moved];
     draw();
   };
   canvas.addEventListener("wheel", (event) => {
-    if (event.shiftKey) { return; } // scrolls the lanes
     event.preventDefault();
-    const box = canvas.getBoundingClientRect();
-    const at = timeAt(Math.max(HEAD, event.clientX - box.left)), by = Math.exp(event.deltaY * 0.0015);
-    from = at - (at - from) * by;
-    to = at + (to - at) * by;
+    if (event.shiftKey) { view.scrollTop += event.deltaY || event.deltaX; return; }
+    const at = placeAt(Math.max(HEAD, event.clientX - canvas.getBoundingClientRect().left));
+    const by = Math.exp(event.deltaY * 0.0015);
+    [from, to] = [at - (at - from) * by, at + (to - at) * by];
     draw();
   }, { passive: false });
   view.addEventListener("scroll", draw);
-  window.addEventListener("resize", resize);
-  resize();
-  if (data.marked.length > 0) { document.getElementById("marks").onclick(); } else { show(first, last); }
-  if (data.orders.length > 0 && data.marked.length > 0) { orderChoice.value = "0"; choose(); }
+  window.addEventListener("resize", draw);
+  if (data.orders.length > 0 && (failing !== null || bars.length <= 200)) { orderChoice.value = "0"; }
+  if (failing !== null) { showCounterexample(); } else { chooseKey(); showWhole(); }
 })();

@@ -315,6 +315,7 @@ impl<S: Stepper, const W: usize> Portfolio<'_, S, W> {
     /// Keeps the front, and fewer of the older ones.
     fn checkpoint(&mut self) -> Result<(), Exhausted> {
         let now = self.front.event;
+        crate::progress::report(now, self.schedule.events.len());
         if now < self.scale.short {
             return self.search.look();
         }

@@ -1,65 +1,69 @@
 //! `check` and `explain`: many inputs, one line for each, and the evidence.
 
 use std::collections::BTreeMap;
-use std::fmt::Write as _;
 use std::io::{self, IsTerminal as _};
 use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
 use std::sync::mpsc::RecvTimeoutError;
 use std::sync::{Arc, Mutex, PoisonError, mpsc};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use clap::Args;
-use lincheck::judge::Finding;
-use lincheck::{Budget, MemoryLimit, Patience};
+use lincheck::{Budget, MemoryLimit, ResourceLimits};
 
+use crate::assumptions::Assumptions;
 use crate::names::{FormatName, LevelName, ModelName};
 use crate::output::{complain, progress, read, read_start, say, size};
 use crate::process::{Whose, cpu_seconds, peak_bytes, resident_bytes};
 use crate::report::{as_json, as_junit};
-use crate::subject::{Answer, Known, Question, decide, model_of, too_large};
+use crate::subject::{Answer, Known, Question, decide, model_of};
+use crate::{store, text, ticker};
 
 #[derive(Args)]
 pub(crate) struct Common {
-    /// What the operations claim to have used; found out from their names if not given
+    /// The data type that the operations use [default: detected from the operations]
     #[arg(long, value_enum)]
     model: Option<ModelName>,
-    /// What the history is asked for; linearizable for objects, strict-serializable for transactions
+    /// The consistency or isolation level to check [default: linearizable for objects,
+    /// strict-serializable for transactions, Jepsen's own check for its other workloads]
     #[arg(long, value_enum)]
     level: Option<LevelName>,
-    /// How the files are written; found out from their content if not given
+    /// The format of the files [default: detected from their content]
     #[arg(long, value_enum)]
     format: Option<FormatName>,
     /// Give up on a file after this time: it is undecided
     #[arg(long, value_name = "SECONDS", value_parser = seconds)]
     timeout: Option<Duration>,
-    /// Give up on a file when the process holds this much: it is undecided (K, M, G: 1024s)
+    /// Give up on a file when the process holds this much: it is undecided (suffixes K, M, G)
     #[arg(long, value_name = "BYTES", value_parser = bytes)]
     max_memory: Option<u64>,
-    /// How many keys are searched at once; as many as there are processors if not given
+    /// How many keys are searched at once [default: the number of processors]
     #[arg(long, value_name = "NUMBER")]
     threads: Option<NonZeroUsize>,
-    /// Write a page to look at, PATH.html, or a directory of pages, one for each file
+    /// Write an HTML page: PATH.html, or a directory with a page for each file
     #[arg(long, value_name = "PATH")]
     html: Option<PathBuf>,
-    /// Histories; - is standard input
+    /// Print one JSON document instead of text
+    #[arg(long)]
+    json: bool,
+    /// Report progress on standard error even if that is not a terminal
+    #[arg(long)]
+    progress: bool,
+    /// Histories, or store directories of Jepsen or Maelstrom; - is standard input
     #[arg(required = true, value_name = "FILE")]
     files: Vec<String>,
+    #[command(flatten)]
+    assumptions: Assumptions,
 }
 
 #[derive(Args)]
 pub(crate) struct Check {
+    /// Also write the verdicts as a JUnit XML report
+    #[arg(long, value_name = "FILE")]
+    #[allow(clippy::doc_markdown, reason = "this is help text")]
+    junit: Option<PathBuf>,
     #[command(flatten)]
     common: Common,
-    /// Print one JSON document instead
-    #[arg(long)]
-    json: bool,
-    /// Write the verdicts as XML in the form of the tool `JUnit`, too
-    #[arg(long, value_name = "FILE")]
-    junit: Option<PathBuf>,
-    /// Say on standard error which file is being decided; that is so on a terminal anyway
-    #[arg(long)]
-    progress: bool,
 }
 
 #[derive(Args)]
@@ -77,24 +81,23 @@ pub(crate) struct Checked {
 /// One file, decided.
 pub(crate) struct Decided {
     pub(crate) answer: Answer,
-    /// Processor time of the verdict with its evidence.
+    /// Wall time from opening the file to the verdict with its evidence.
+    pub(crate) total: Duration,
+    /// Processor time of the same.
     pub(crate) cpu_seconds: f64,
     /// The most memory that this process had until then.
     pub(crate) peak_bytes: u64,
 }
 
 impl Decided {
+    fn new(mut answer: Answer, start: Instant, cpu_seconds: f64) -> Self {
+        answer.notes.extend(text::advice(&answer));
+        Self { answer, total: start.elapsed(), cpu_seconds, peak_bytes: peak_bytes() }
+    }
+
     pub(crate) fn verdict(&self) -> &'static str {
         self.answer.judgement.finding.name()
     }
-}
-
-/// How things are said.
-#[derive(Clone, Copy, PartialEq)]
-enum Telling {
-    Nothing,
-    Lines,
-    AllEvidence,
 }
 
 pub(crate) fn seconds(text: &str) -> Result<Duration, String> {
@@ -118,14 +121,7 @@ fn bytes(text: &str) -> Result<u64, String> {
 
 /// Runs `check`; the exit code.
 pub(crate) fn run(arguments: &Check) -> u8 {
-    let telling = if arguments.json { Telling::Nothing } else { Telling::Lines };
-    let loud = arguments.progress || io::stderr().is_terminal() && !io::stdout().is_terminal();
-    let (checked, mut told) = check_all(&arguments.common, telling, loud);
-    if arguments.json {
-        let mut document = as_json(&checked).to_string();
-        document.push('\n');
-        told = told.and(say(&document).map_err(stdout_failed));
-    }
+    let (checked, mut told) = check_all(&arguments.common, false);
     if let Some(path) = &arguments.junit {
         told = told.and(write(path, &as_junit(&checked)));
     }
@@ -134,7 +130,7 @@ pub(crate) fn run(arguments: &Check) -> u8 {
 
 /// Runs `explain`; the exit code.
 pub(crate) fn explain(arguments: &Explain) -> u8 {
-    let (checked, told) = check_all(&arguments.common, Telling::AllEvidence, false);
+    let (checked, told) = check_all(&arguments.common, true);
     finish(&checked, told)
 }
 
@@ -147,42 +143,60 @@ fn write(path: &Path, text: &str) -> Result<(), String> {
     std::fs::write(path, text).map_err(|error| format!("{}: {error}", path.display()))
 }
 
-fn check_all(common: &Common, telling: Telling, loud: bool) -> (Vec<Checked>, Result<(), String>) {
+fn check_all(common: &Common, evidence: bool) -> (Vec<Checked>, Result<(), String>) {
+    let files: Vec<String> = common.files.iter().flat_map(|it| store::expand(it)).collect();
     let threads = common.threads.or(std::thread::available_parallelism().ok());
     let budget = Budget { time: common.timeout, memory: common.max_memory, ..Budget::unlimited() };
     let question = Question {
         model: common.model,
-        level: common.level.map(LevelName::level),
-        format: common.format.map(FormatName::format),
+        level: common.level,
+        format: common.format,
+        assumptions: common.assumptions.clone(),
         budget: budget.with_threads(threads.unwrap_or(NonZeroUsize::MIN)),
         page: common.html.is_some(),
-        evidence: telling == Telling::AllEvidence,
+        evidence,
     };
     let mut checked = Vec::new();
-    let mut told = common.html.as_deref().map_or(Ok(()), |path| pages_go_to(path, common));
+    let mut told = common.html.as_deref().map_or(Ok(()), |path| pages_go_to(path, files.len()));
     if told.is_err() {
         return (checked, told);
     }
+    let is_watched = common.progress || io::stderr().is_terminal();
     let announce = |number: usize, file: &str| {
-        if loud {
-            progress(&format!("{} of {}: {file}", number + 1, common.files.len()));
+        if common.progress || is_watched && !evidence && !io::stdout().is_terminal() {
+            progress(&format!("{} of {}: {file}", number + 1, files.len()));
         }
     };
     let check = |file: &str, question: &Question| {
-        let result = check_in_time(file, question).map_err(|error| format!("{file}: {error}"));
-        Checked { file: file.to_owned(), result }
+        let known = Arc::new(Known::default());
+        let check = || check_in_time(file, question, &known);
+        let result = if is_watched { ticker::during(file, &known, check) } else { check() };
+        Checked {
+            file: file.to_owned(),
+            result: result.map_err(|error| format!("{file}: {error}")),
+        }
     };
     let mut take = |mut one: Checked| {
-        if let Ok(decided) = &mut one.result
-            && let (Some(path), Some(page)) = (&common.html, decided.answer.page.take())
-        {
-            let write_page = write(&page_of(path, &one.file, checked.len()), &page);
-            told = std::mem::replace(&mut told, Ok(())).and(write_page);
+        let mut written = Ok(());
+        match &mut one.result {
+            Err(error) => complain(error),
+            Ok(decided) => {
+                if let (Some(path), Some(page)) = (&common.html, decided.answer.take_html()) {
+                    written = write(&page_of(path, &one.file, checked.len()), &page);
+                }
+                if !common.json {
+                    written =
+                        written.and(say(&text::of(&one.file, decided)).map_err(stdout_failed));
+                }
+            }
         }
-        told = std::mem::replace(&mut told, Ok(())).and(tell(&one, telling));
+        told = std::mem::replace(&mut told, Ok(())).and(written);
         checked.push(one);
     };
-    in_order(&common.files, &question, announce, check, &mut take);
+    in_order(&files, &question, announce, check, &mut take);
+    if common.json {
+        told = told.and(say(&format!("{}\n", as_json(&checked))).map_err(stdout_failed));
+    }
     (checked, told)
 }
 
@@ -206,7 +220,7 @@ fn in_order(
         return;
     }
     let budget = question.budget.with_threads(NonZeroUsize::MIN);
-    let question = Question { budget, ..*question };
+    let question = Question { budget, ..question.clone() };
     // Held while a file is announced: they begin in their order.
     let next = Mutex::new(0);
     let begin = || {
@@ -242,12 +256,12 @@ fn in_order(
 }
 
 /// A path that ends with `.html` is the page of one file, any other a directory of pages.
-fn pages_go_to(path: &Path, common: &Common) -> Result<(), String> {
+fn pages_go_to(path: &Path, files: usize) -> Result<(), String> {
     if !is_page(path) {
         return std::fs::create_dir_all(path)
             .map_err(|error| format!("{}: {error}", path.display()));
     }
-    match common.files.len() {
+    match files {
         1 => Ok(()),
         files => {
             Err(format!("{} is one page for {files} files; expected a directory", path.display()))
@@ -301,22 +315,21 @@ const GRACE_MIN: Duration = Duration::from_millis(2);
 /// What is searched looks at the clock itself and says where it was; what is not, such as splitting
 /// a history by key, replaying an order or giving back memory, may be in the middle of something.
 /// Then nobody waits for it: it ends at its next look, or with the process.
-fn check_in_time(file: &str, question: &Question) -> Result<Decided, String> {
+fn check_in_time(file: &str, question: &Question, known: &Arc<Known>) -> Result<Decided, String> {
     let Some(time) = question.budget.time else {
-        return check_file(file, question, &Known::default());
+        return check_file(file, question, known);
     };
-    let patience = time.saturating_add((time / 100).max(GRACE_MIN));
-    let start = cpu_seconds(Whose::AllThreads);
+    let wait = time.saturating_add((time / 100).max(GRACE_MIN));
+    let (start, cpu_start) = (Instant::now(), cpu_seconds(Whose::AllThreads));
     let (send, receive) = mpsc::channel();
-    let known = Arc::new(Known::default());
     let worker = {
-        let (path, known) = (file.to_owned(), Arc::clone(&known));
+        let (path, known) = (file.to_owned(), Arc::clone(known));
         // A little less, so that it can still say where it was.
         let budget = Budget { time: Some(time.saturating_sub(time / 50)), ..question.budget };
-        let asked = Question { budget, ..*question };
+        let asked = Question { budget, ..question.clone() };
         std::thread::spawn(move || send.send(check_file(&path, &asked, &known)).is_ok())
     };
-    match receive.recv_timeout(patience) {
+    match receive.recv_timeout(wait) {
         Ok(decided) => decided,
         Err(RecvTimeoutError::Timeout) => {
             let asked = match (known.question.get(), question.model) {
@@ -329,11 +342,10 @@ fn check_in_time(file: &str, question: &Question) -> Result<Decided, String> {
                     Some(model_of(&start, question)?)
                 }
             };
-            let reason = "time ran out outside of the search, which names no operation";
+            let reason = "time ran out outside of the search";
             let operations = known.operations.get().copied().unwrap_or_default();
             let answer = Answer::given_up(asked, operations, time, reason);
-            let cpu_seconds = cpu_seconds(Whose::AllThreads) - start;
-            Ok(Decided { answer, cpu_seconds, peak_bytes: peak_bytes() })
+            Ok(Decided::new(answer, start, cpu_seconds(Whose::AllThreads) - cpu_start))
         }
         Err(RecvTimeoutError::Disconnected) => match worker.join() {
             Err(panic) => std::panic::resume_unwind(panic),
@@ -344,86 +356,22 @@ fn check_in_time(file: &str, question: &Question) -> Result<Decided, String> {
 
 fn check_file(file: &str, question: &Question, known: &Known) -> Result<Decided, String> {
     let limit = question.budget.memory.map(|most| MemoryLimit { most, held: resident_bytes });
-    let patience = Patience::new(question.budget.time, limit);
+    let limits = ResourceLimits::new(question.budget.time, limit);
     let alone = question.budget.threads.get() > 1;
     let whose = if alone { Whose::AllThreads } else { Whose::ThisThread };
-    let start = cpu_seconds(whose);
+    let (start, cpu_start) = (Instant::now(), cpu_seconds(whose));
+    if file != "-" && Path::new(file).is_dir() {
+        return Err(store::why_empty(Path::new(file)));
+    }
     let is_too_large =
-        patience.bytes_left().is_some_and(|room| size(file).is_some_and(|size| size > room));
+        limits.bytes_left().is_some_and(|room| size(file).is_some_and(|size| size > room));
     let answer = if is_too_large {
         let start = read_start(file).map_err(|error| error.to_string())?;
-        too_large(&start, question)?
+        let reason = "memory ran out before the file was read";
+        Answer::given_up(Some(model_of(&start, question)?), (0, 0), Duration::ZERO, reason)
     } else {
         let bytes = read(file).map_err(|error| error.to_string())?;
-        decide(file, &bytes, question, &patience, known)?
+        decide(file, &bytes, question, &limits, known)?
     };
-    Ok(Decided { answer, cpu_seconds: cpu_seconds(whose) - start, peak_bytes: peak_bytes() })
-}
-
-/// One line for a file, and the evidence. Errors go to standard error.
-fn tell(checked: &Checked, telling: Telling) -> Result<(), String> {
-    let decided = match &checked.result {
-        Ok(decided) => decided,
-        Err(error) => {
-            complain(error);
-            return Ok(());
-        }
-    };
-    if telling == Telling::Nothing {
-        return Ok(());
-    }
-    let Answer { asked, judgement, warning, order, .. } = &decided.answer;
-    let model = asked.map_or("unknown model", |(model, _)| model.name());
-    let level = match asked {
-        Some((model, level)) if *level != model.level() => format!("  {}", level.name()),
-        _ => String::new(),
-    };
-    let mut text = format!(
-        "{}  {}{level}  {} operations  {} unknown  {}  {:.3} s\n",
-        checked.file,
-        model,
-        judgement.operations,
-        judgement.unknown,
-        judgement.finding.name(),
-        judgement.elapsed.as_secs_f64()
-    );
-    if let Some(warning) = warning {
-        let _ = writeln!(text, "  warning: {warning}");
-    }
-    match &judgement.finding {
-        Finding::Legal(_) => {
-            if let Some(order) = order {
-                let order = indent(order);
-                let _ = writeln!(text, "  took effect in this order, for example:\n\n{order}");
-            }
-        }
-        Finding::Undecided { reason } => {
-            let _ = writeln!(text, "  {reason}");
-        }
-        Finding::Illegal { first_line, listing, explanation, .. } => {
-            let [listing, prose, picture] =
-                [listing, &explanation.prose, &explanation.picture].map(|text| indent(text));
-            let first = if explanation.summary.starts_with("key ") && level.is_empty() {
-                format!(
-                    "  (nothing survives the return of line {first_line} in the whole history)\n"
-                )
-            } else {
-                String::new()
-            };
-            let summary = &explanation.summary;
-            let _ = writeln!(text, "  {summary}\n{first}\n{listing}\n{prose}\n{picture}");
-        }
-    }
-    say(&text).map_err(stdout_failed)
-}
-
-/// Every line four columns to the right.
-fn indent(text: &str) -> String {
-    let mut indented = String::new();
-    for line in text.lines() {
-        indented.push_str("    ");
-        indented.push_str(line);
-        indented.push('\n');
-    }
-    indented
+    Ok(Decided::new(answer, start, cpu_seconds(whose) - cpu_start))
 }

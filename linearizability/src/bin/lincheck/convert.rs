@@ -2,7 +2,7 @@
 
 use clap::{Args, ValueEnum};
 use lincheck::format::record::Entry;
-use lincheck::format::{Format, binary, json_lines};
+use lincheck::format::{binary, json_lines};
 
 use crate::names::FormatName;
 use crate::output::{complain, read, write};
@@ -12,7 +12,7 @@ pub(crate) struct Convert {
     /// The format to write
     #[arg(long, value_enum)]
     to: Target,
-    /// How the input is written; found out from its content if not given
+    /// The format of the input [default: detected from its content]
     #[arg(long, value_enum)]
     format: Option<FormatName>,
     /// The history; - is standard input
@@ -45,14 +45,15 @@ pub(crate) fn run(arguments: &Convert) -> u8 {
 fn convert(arguments: &Convert) -> Result<(), String> {
     let Convert { to, format, from, into } = arguments;
     let bytes = read(from).map_err(|error| format!("{from}: {error}"))?;
-    let format = format.map(FormatName::format).or_else(|| Format::detect(&bytes));
-    let format = format.ok_or_else(|| format!("{from}: no history in a known format"))?;
-    let mut sink = Sink::new(*to);
-    let read = format.read(&bytes, &mut |_, entry| {
-        sink.add(&entry);
-        Ok(())
+    let sink = FormatName::attempt(*format, &bytes, |format| {
+        let mut sink = Sink::new(*to);
+        let read = format.read(&bytes, &mut |_, entry| {
+            sink.add(&entry);
+            Ok(())
+        });
+        read.map(|()| sink).map_err(|error| error.to_string())
     });
-    read.map_err(|error| format!("{from}: {error}"))?;
+    let sink = sink.map_err(|error| format!("{from}: {error}"))?;
     write(into, &sink.finish()).map_err(|error| format!("{into}: {error}"))
 }
 

@@ -8,12 +8,12 @@ use lincheck::generate::{Generated, Shape, Violation, generate, is_certain, plan
 use lincheck::{Budget, Cell, CellAction, Operation, Verdict, check};
 
 use crate::convert::{Sink, Target};
-use crate::names::ModelName;
+use crate::names::{ModelName, name};
 use crate::output::{complain, progress, write};
 
 #[derive(Args)]
 pub(crate) struct Generate {
-    /// What it uses: register, cas-register or item
+    /// The model: register, cas-register or item
     #[arg(long, value_enum, default_value = "item")]
     model: ModelName,
     /// How many operations
@@ -31,10 +31,10 @@ pub(crate) struct Generate {
     /// How many values there are; all distinct if not given
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..))]
     values: Option<u32>,
-    /// Where the random numbers begin: the same seed gives the same history
+    /// The random seed: the same seed gives the same history
     #[arg(long, default_value_t = 0)]
     seed: u64,
-    /// What one read is changed to
+    /// Make the history illegal by changing one read to this
     #[arg(long, value_enum)]
     violation: Option<ViolationName>,
     /// The format to write
@@ -78,7 +78,7 @@ pub(crate) fn run(arguments: &Generate) -> u8 {
 
 fn written(arguments: &Generate) -> Result<(), String> {
     let Generate { operations, clients, keys, unknown, values, seed, file, .. } = arguments;
-    let model = arguments.model.name();
+    let model = name(arguments.model);
     let vocabulary = arguments.model.vocabulary();
     let vocabulary = vocabulary
         .ok_or_else(|| format!("model {model}; expected register, cas-register or item"))?;

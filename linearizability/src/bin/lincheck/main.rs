@@ -1,20 +1,25 @@
 //! The command line of the history checker: arguments here, one module for each command.
 
+mod assumptions;
 mod check;
 mod convert;
 mod generate;
+mod guess;
 mod names;
 mod output;
 mod process;
 mod report;
+mod store;
 mod subject;
+mod text;
+mod ticker;
 mod watch;
 
 use std::process::ExitCode;
 
-use clap::{Parser, Subcommand};
+use clap::{CommandFactory as _, Parser, Subcommand};
 
-/// Decides whether recorded histories are legal.
+/// Checks recorded histories for linearizability, transaction isolation and other consistency levels.
 #[derive(Parser)]
 #[command(name = "lincheck", version, after_help = AFTER_HELP)]
 struct CommandLine {
@@ -28,8 +33,9 @@ Exit codes: 0 all legal, 1 a history is illegal, 2 unusable input or arguments, 
 const CHECK_EXAMPLES: &str = "\
 Examples:
   lincheck check history.jsonl
-  lincheck check --model cas-register --timeout 10 logs/*.log
-  lincheck check --model list-append --level serializable history.edn
+  lincheck check store/latest
+  lincheck check --model cas-register --initial 0 --timeout 10 logs/*.log
+  lincheck check --level snapshot-isolation history.edn
   lincheck check --json --junit verdicts.xml --html pages runs/*.jsonl > verdicts.json
   zcat history.jsonl.gz | lincheck check --model item -
 
@@ -38,6 +44,7 @@ Exit codes: 0 all legal, 1 a history is illegal, 2 unusable input or arguments, 
 const EXPLAIN_EXAMPLES: &str = "\
 Examples:
   lincheck explain history.jsonl
+  lincheck explain --json history.edn
   lincheck explain --html page.html history.jsonl
 
 Exit codes: as for check.";
@@ -66,13 +73,13 @@ Stops at the first operation that no order allows. Exit codes: as for check.";
 
 #[derive(Subcommand)]
 enum Command {
-    /// Decide histories and print one line for each, with a counterexample for the illegal ones
+    /// Check histories and print one line for each, with a counterexample for the illegal ones
     #[command(after_help = CHECK_EXAMPLES)]
     Check(check::Check),
-    /// Decide histories and print the evidence for either verdict
+    /// Check histories and print all evidence: the order, or the longest partial one
     #[command(after_help = EXPLAIN_EXAMPLES)]
     Explain(check::Explain),
-    /// Decide a history while it is being recorded, in memory that does not grow with it
+    /// Check a history while it is being recorded, in memory that does not grow with it
     #[command(after_help = WATCH_EXAMPLES)]
     Watch(watch::Watch),
     /// Write a history in another format
@@ -81,6 +88,20 @@ enum Command {
     /// Write a random history that is legal, or illegal by one planted violation
     #[command(after_help = GENERATE_EXAMPLES)]
     Generate(generate::Generate),
+    /// Print a completion script for a shell
+    #[command(after_help = "Example:\n  source <(lincheck completions bash)")]
+    Completions {
+        /// The shell
+        shell: clap_complete::Shell,
+    },
+}
+
+fn completions(shell: clap_complete::Shell) -> u8 {
+    let mut script = Vec::new();
+    clap_complete::generate(shell, &mut CommandLine::command(), "lincheck", &mut script);
+    let Err(error) = output::write("-", &script) else { return 0 };
+    output::complain(&format!("cannot write to standard output: {error}"));
+    2
 }
 
 fn main() -> ExitCode {
@@ -90,5 +111,6 @@ fn main() -> ExitCode {
         Command::Watch(arguments) => watch::run(&arguments),
         Command::Convert(arguments) => convert::run(&arguments),
         Command::Generate(arguments) => generate::run(&arguments),
+        Command::Completions { shell } => completions(shell),
     })
 }

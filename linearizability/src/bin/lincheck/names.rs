@@ -1,10 +1,15 @@
 //! What models, levels and formats are called on the command line.
 
 use clap::ValueEnum;
-use lincheck::format::{Format, Vocabulary};
-use lincheck::levels::Level;
+use lincheck::format::dialect::Each;
+use lincheck::format::{Format, FormatError, Vocabulary, jepsen_json};
+use lincheck::levels::isolation::Isolation;
 use lincheck::levels::session::Guarantee;
-use lincheck::levels::transactions::RealTime;
+
+/// The name under which a value is typed.
+pub(crate) fn name(value: impl ValueEnum + Copy) -> String {
+    value.to_possible_value().map(|it| it.get_name().to_owned()).unwrap_or_default()
+}
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum ModelName {
@@ -12,74 +17,103 @@ pub(crate) enum ModelName {
     Register,
     /// Registers: read, write, cas
     CasRegister,
+    /// Groups of registers, read and written several at a time
+    MultiRegister,
     /// Items: get, put, delete, conditional puts
     Item,
-    /// Texts: get, put, append, delete, cas
+    /// Strings: get, put, append, delete, cas
     Kv,
     /// Sets: add, remove, contains, read
     Set,
-    /// Queues, first in, first out: enqueue, dequeue
+    /// Growing sets that are read throughout: add, read
+    SetFull,
+    /// FIFO queues: enqueue, dequeue
+    #[value(alias = "fifo-queue")]
     Queue,
+    /// Queues without an order: enqueue, dequeue, drain
+    UnorderedQueue,
+    /// Queues that are drained at the end: enqueue, dequeue, drain
+    TotalQueue,
     /// Mutexes: acquire, release
     Mutex,
     /// Counters: add, read
     Counter,
-    /// Values with siblings: get, put (only level convergence)
+    /// Values with siblings: get, put
     Siblings,
     /// Transactions on lists: append, r
     ListAppend,
-    /// Transactions on values with versions: w, r
+    /// Transactions on registers: w, r
+    RwRegister,
+    /// Transactions on registers with version numbers: w, r
     Versioned,
+    /// Accounts: transfer, read
+    Bank,
+    /// Keys that are written once and read in groups
+    LongFork,
+    /// Inserts that must become visible in their real-time order: write, read
+    Comments,
+    /// Identifiers: generate
+    UniqueIds,
 }
 
 impl ModelName {
-    pub(crate) const fn name(self) -> &'static str {
-        match self {
-            Self::Register => "register",
-            Self::CasRegister => "cas-register",
-            Self::Item => "item",
-            Self::Kv => "kv",
-            Self::Set => "set",
-            Self::Queue => "queue",
-            Self::Mutex => "mutex",
-            Self::Counter => "counter",
-            Self::Siblings => "siblings",
-            Self::ListAppend => "list-append",
-            Self::Versioned => "versioned",
-        }
+    /// How the operations of a register are called; nothing for other models.
+    pub(crate) fn vocabulary(self) -> Option<Vocabulary> {
+        let all = [
+            (Self::Register, Vocabulary::Register),
+            (Self::CasRegister, Vocabulary::CasRegister),
+            (Self::Item, Vocabulary::Item),
+        ];
+        all.into_iter().find(|(model, _)| *model == self).map(|(_, vocabulary)| vocabulary)
     }
 
-    /// How the operations of a cell are called; nothing for other models.
-    pub(crate) const fn vocabulary(self) -> Option<Vocabulary> {
+    /// The level that is meant if none is given, in lincheck's own formats.
+    pub(crate) const fn level(self) -> LevelName {
         match self {
-            Self::Register => Some(Vocabulary::Register),
-            Self::CasRegister => Some(Vocabulary::CasRegister),
-            Self::Item => Some(Vocabulary::Item),
-            Self::Kv
-            | Self::Set
-            | Self::Queue
-            | Self::Mutex
-            | Self::Counter
-            | Self::Siblings
-            | Self::ListAppend
-            | Self::Versioned => None,
-        }
-    }
-
-    /// The level that is meant if none is given.
-    pub(crate) const fn level(self) -> Level {
-        match self {
-            Self::ListAppend | Self::Versioned => Level::Transactions(RealTime::Respected),
-            Self::Siblings => Level::Convergence,
+            Self::ListAppend | Self::RwRegister | Self::Versioned => LevelName::StrictSerializable,
+            Self::Siblings => LevelName::Convergence,
+            Self::SetFull
+            | Self::TotalQueue
+            | Self::Bank
+            | Self::LongFork
+            | Self::Comments
+            | Self::UniqueIds => LevelName::Invariant,
             Self::Register
             | Self::CasRegister
+            | Self::MultiRegister
             | Self::Item
             | Self::Kv
             | Self::Set
             | Self::Queue
+            | Self::UnorderedQueue
             | Self::Mutex
-            | Self::Counter => Level::Linearizable,
+            | Self::Counter => LevelName::Linearizable,
         }
+    }
+
+    /// Whether histories of this model can be checked at a level.
+    pub(crate) fn has(self, level: LevelName) -> bool {
+        use LevelName::{Bounds, Convergence, FinalRead, Linearizable, Sequential};
+        let is_object = matches!(level, Linearizable | Sequential);
+        let is_isolation = level.isolation().is_some();
+        level == self.level()
+            || match self {
+                Self::Register | Self::CasRegister | Self::Item => {
+                    is_object || level == Convergence || !level.guarantees().is_empty()
+                }
+                Self::Set => is_object || matches!(level, Convergence | FinalRead),
+                Self::Counter => is_object || matches!(level, Bounds | FinalRead),
+                Self::Kv | Self::Queue | Self::Mutex => is_object,
+                Self::MultiRegister => is_object || is_isolation,
+                Self::ListAppend | Self::RwRegister | Self::Versioned => is_isolation,
+                Self::LongFork => is_isolation || level == Linearizable,
+                Self::SetFull | Self::Bank => level == Linearizable,
+                Self::UnorderedQueue
+                | Self::TotalQueue
+                | Self::Siblings
+                | Self::Comments
+                | Self::UniqueIds => false,
+            }
     }
 }
 
@@ -101,25 +135,60 @@ pub(crate) enum LevelName {
     WritesFollowReads,
     /// In the end all reads agree and nothing is lost or invented
     Convergence,
+    /// The invariant of the workload, as Jepsen checks it
+    Invariant,
+    /// The final read of a set or counter reflects every acknowledged add
+    FinalRead,
+    /// Each read of a counter lies between the acknowledged and the attempted adds
+    Bounds,
+    /// No write cycles (G0)
+    ReadUncommitted,
+    /// No aborted or intermediate reads, no circular information flow (G1)
+    ReadCommitted,
+    /// Transactions read from a snapshot, and concurrent ones write different keys
+    SnapshotIsolation,
+    /// No dependency cycles on items (G2-item)
+    RepeatableRead,
     /// Transactions have a serial order
     Serializable,
-    /// Transactions have a serial order, in real time
+    /// Read uncommitted, in the order of each process
+    StrongSessionReadUncommitted,
+    /// Read committed, in the order of each process
+    StrongSessionReadCommitted,
+    /// Snapshot isolation, in the order of each process
+    StrongSessionSnapshotIsolation,
+    /// Serializable, in the order of each process
+    StrongSessionSerializable,
+    /// Read uncommitted, in real time
+    StrongReadUncommitted,
+    /// Read committed, in real time
+    StrongReadCommitted,
+    /// Snapshot isolation, in real time
+    StrongSnapshotIsolation,
+    /// Serializable, in real time
+    #[value(alias = "strong-serializable")]
     StrictSerializable,
 }
 
 impl LevelName {
-    pub(crate) fn level(self) -> Level {
-        match self {
-            Self::Linearizable => Level::Linearizable,
-            Self::Sequential => Level::Sequential,
-            Self::Session => Level::Session(None),
-            Self::ReadYourWrites => Level::Session(Some(Guarantee::ReadYourWrites)),
-            Self::MonotonicReads => Level::Session(Some(Guarantee::MonotonicReads)),
-            Self::MonotonicWrites => Level::Session(Some(Guarantee::MonotonicWrites)),
-            Self::WritesFollowReads => Level::Session(Some(Guarantee::WritesFollowReads)),
-            Self::Convergence => Level::Convergence,
-            Self::Serializable => Level::Transactions(RealTime::Ignored),
-            Self::StrictSerializable => Level::Transactions(RealTime::Respected),
+    pub(crate) fn isolation(self) -> Option<Isolation> {
+        Isolation::named(&name(self))
+    }
+
+    /// The session guarantees that it consists of, if any.
+    pub(crate) fn guarantees(self) -> Vec<Guarantee> {
+        let is_part = |it: &Guarantee| self == Self::Session || it.name() == name(self);
+        Guarantee::ALL.into_iter().filter(is_part).collect()
+    }
+
+    /// That a history meets it, or does not: `not linearizable`, `satisfies snapshot-isolation`.
+    pub(crate) fn verdict(self, holds: bool) -> String {
+        let name = if self == Self::Invariant { "the invariant".to_owned() } else { name(self) };
+        match (name.ends_with("able"), holds) {
+            (true, true) => name,
+            (true, false) => format!("not {name}"),
+            (false, true) => format!("satisfies {name}"),
+            (false, false) => format!("violates {name}"),
         }
     }
 }
@@ -128,10 +197,12 @@ impl LevelName {
 pub(crate) enum FormatName {
     /// One JSON object per event and line
     JsonLines,
-    /// The log text of a Jepsen run on one register
+    /// Jepsen's jepsen.log or history.txt
     JepsenLog,
-    /// The history of a Jepsen run: EDN maps
+    /// Jepsen's history.edn
     JepsenEdn,
+    /// A Jepsen history in JSON, as elle-cli reads it
+    JepsenJson,
     /// Porcupine's key-value text
     Porcupine,
     /// A compact binary form of any of these
@@ -139,13 +210,52 @@ pub(crate) enum FormatName {
 }
 
 impl FormatName {
-    pub(crate) const fn format(self) -> Format {
-        match self {
-            Self::JsonLines => Format::JsonLines,
-            Self::JepsenLog => Format::JepsenLog,
-            Self::JepsenEdn => Format::JepsenEdn,
-            Self::Porcupine => Format::Porcupine,
-            Self::Binary => Format::Binary,
+    pub(crate) const fn of(format: Format) -> Self {
+        match format {
+            Format::JsonLines => Self::JsonLines,
+            Format::JepsenLog => Self::JepsenLog,
+            Format::JepsenEdn => Self::JepsenEdn,
+            Format::Porcupine => Self::Porcupine,
+            Format::Binary => Self::Binary,
         }
     }
+
+    pub(crate) fn read(self, bytes: &[u8], each: Each<'_>) -> Result<(), FormatError> {
+        match self {
+            Self::JsonLines => Format::JsonLines.read(bytes, each),
+            Self::JepsenLog => Format::JepsenLog.read(bytes, each),
+            Self::JepsenEdn => Format::JepsenEdn.read(bytes, each),
+            Self::JepsenJson => jepsen_json::read(bytes, each),
+            Self::Porcupine => Format::Porcupine.read(bytes, each),
+            Self::Binary => Format::Binary.read(bytes, each),
+        }
+    }
+
+    /// Tries `attempt` with the format that was given, or with the one that the content shows.
+    ///
+    /// JSON lines are lincheck's own format if they can be read so. If not, and if they look like a
+    /// Jepsen history, they are read as one.
+    pub(crate) fn attempt<T>(
+        given: Option<Self>,
+        bytes: &[u8],
+        mut attempt: impl FnMut(Self) -> Result<T, String>,
+    ) -> Result<T, String> {
+        let detected = || Format::detect(bytes).map(Self::of);
+        let format = given.or_else(detected).ok_or_else(|| Format::why_undetected(bytes))?;
+        match attempt(format) {
+            Err(_) if given.is_none() && format == Self::JsonLines && looks_like_jepsen(bytes) => {
+                attempt(Self::JepsenJson)
+            }
+            result => result,
+        }
+    }
+}
+
+/// Whether the first JSON object has an `index`, has no `time`, or spans several lines.
+fn looks_like_jepsen(bytes: &[u8]) -> bool {
+    let Some(start) = bytes.iter().position(|byte| *byte == b'{') else { return false };
+    let mut objects = serde_json::Deserializer::from_slice(&bytes[start..]).into_iter();
+    let Some(Ok(serde_json::Value::Object(first))) = objects.next() else { return false };
+    let is_indented = bytes[start..][..objects.byte_offset()].contains(&b'\n');
+    first.contains_key("index") || !first.contains_key("time") || is_indented
 }

@@ -3,10 +3,12 @@
 use std::fmt::Write as _;
 
 use lincheck::judge::Finding;
+use lincheck::levels::isolation::{Anomaly, Dependency, Isolation};
 use serde_json::{Value, json};
 
 use crate::check::{Checked, Decided};
-use crate::subject::Answer;
+use crate::names::name;
+use crate::subject::{Answer, Placed};
 
 pub(crate) fn as_json(checked: &[Checked]) -> Value {
     let mut histories = Vec::new();
@@ -21,7 +23,7 @@ pub(crate) fn as_json(checked: &[Checked]) -> Value {
 }
 
 fn history(file: &str, decided: &Decided) -> Value {
-    let Answer { asked, judgement, warning, .. } = &decided.answer;
+    let answer @ Answer { asked, judgement, warning, notes, .. } = &decided.answer;
     let (reason, counterexample) = match &judgement.finding {
         Finding::Legal(_) => (Value::Null, Value::Null),
         Finding::Undecided { reason } => (json!(reason), Value::Null),
@@ -38,8 +40,8 @@ fn history(file: &str, decided: &Decided) -> Value {
     };
     json!({
         "file": file,
-        "model": asked.map(|(model, _)| model.name()),
-        "level": asked.map(|(_, level)| level.name()),
+        "model": asked.map(|(model, _)| name(model)),
+        "level": asked.map(|(_, level)| name(level)),
         "operations": judgement.operations,
         "unknown": judgement.unknown,
         "verdict": judgement.finding.name(),
@@ -49,7 +51,40 @@ fn history(file: &str, decided: &Decided) -> Value {
         "reason": reason,
         "warning": warning,
         "counterexample": counterexample,
+        "total_seconds": decided.total.as_secs_f64(),
+        "notes": notes,
+        "anomalies": answer.anomalies.iter().map(anomaly).collect::<Vec<_>>(),
+        "rules_out": levels(&answer.ruled_out),
+        "violations": answer.violations,
+        "order": answer.order.as_ref().map(|order| json!({
+            "complete": answer.is_legal(),
+            "operations": order.iter().map(placed).collect::<Vec<_>>(),
+        })),
     })
+}
+
+fn levels(levels: &[Isolation]) -> Value {
+    levels.iter().map(|level| level.name()).collect()
+}
+
+fn anomaly(anomaly: &Anomaly) -> Value {
+    let edge = |Dependency { kind, key, reason, .. }: &Dependency, (from, to): (usize, usize)| json!({ "from": from, "to": to, "kind": kind, "key": key, "reason": reason });
+    let line = |at: usize| {
+        let index = anomaly.transactions.iter().position(|it| *it == at);
+        index.map_or(0, |index| anomaly.lines[index])
+    };
+    json!({
+        "name": anomaly.name,
+        "lines": anomaly.lines,
+        "summary": anomaly.summary,
+        "prose": anomaly.prose,
+        "cycle": anomaly.cycle.iter().map(|it| edge(it, (line(it.from), line(it.to)))).collect::<Vec<_>>(),
+        "rules_out": levels(&anomaly.rules_out),
+    })
+}
+
+fn placed(Placed { line, process, key, operation, state }: &Placed) -> Value {
+    json!({ "line": line, "process": process, "key": key, "operation": operation, "state": state })
 }
 
 /// One test case for each file: an illegal one is a failure, one that was refused or is undecided
@@ -67,13 +102,13 @@ pub(crate) fn as_junit(checked: &[Checked]) -> String {
     );
     for one in checked {
         let file = escape(&one.file);
-        let (name, time) = one.result.as_ref().map_or(("", 0.0), |decided| {
+        let (level, time) = one.result.as_ref().map_or((String::new(), 0.0), |decided| {
             let seconds = decided.answer.judgement.elapsed.as_secs_f64();
-            (decided.answer.asked.map_or("", |(_, level)| level.name()), seconds)
+            (decided.answer.asked.map(|(_, level)| name(level)).unwrap_or_default(), seconds)
         });
         let _ = write!(
             xml,
-            "  <testcase classname=\"lincheck {name}\" name=\"{file}\" time=\"{time:.6}\">"
+            "  <testcase classname=\"lincheck {level}\" name=\"{file}\" time=\"{time:.6}\">"
         );
         let body = match &one.result {
             Err(error) => element("error", "unusable", error, ""),

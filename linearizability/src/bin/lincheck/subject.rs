@@ -1,79 +1,129 @@
 //! One input with its model and level: from bytes to a judgement, and a page if one is wanted.
 
+mod objects;
+mod registers;
+mod transactions;
+mod workloads;
+
+use std::collections::BTreeMap;
 use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
-use lincheck::ambiguity::Ambiguity;
-use lincheck::explain::{CellSpeech, KeyValueSpeech, ObjectSpeech, Speech};
-use lincheck::format::datum::Datum;
-use lincheck::format::record::{Entry, Kind};
-use lincheck::format::transactions as files;
-use lincheck::format::{
-    Dialect, Document, Format, FormatError, Problem, objects, read_with, siblings, texts,
-};
-use lincheck::judge::{Finding, Judgement, judge};
-use lincheck::levels::session::{self, Guarantee};
-use lincheck::levels::transactions::judgement as transactions;
-use lincheck::levels::transactions::judgement::Judged;
-use lincheck::levels::transactions::{ListOperation, VersionedOperation};
-use lincheck::levels::{Level, convergence, sequential};
-use lincheck::models::{counter::Counter, mutex::Mutex, queue::Queue, set::Set};
-use lincheck::page::Page;
-use lincheck::replay::Perform;
-use lincheck::{Budget, Cell, CellAction, KeyValue, Model, Operation, Patience, Shortage};
+use clap::ValueEnum as _;
+use lincheck::format::dialect::Each;
+use lincheck::format::record::{Entry, Record};
+use lincheck::format::{Document, Fault, FormatError, Problem};
+use lincheck::judge::{Finding, Judgement};
+use lincheck::levels::isolation::{Anomaly, Isolation, Objects};
+use lincheck::page::{Details, Page};
+use lincheck::progress::Progress;
+use lincheck::workloads::Workload;
+use lincheck::{Budget, Operation, ResourceLimits, Shortage};
 
-use crate::names::ModelName;
+use crate::assumptions::Assumptions;
+use crate::guess::Sample;
+use crate::names::{FormatName, LevelName, ModelName, name};
+use crate::store::TestMap;
 
 /// How an input is to be judged.
-#[derive(Clone, Copy)]
+#[derive(Clone)]
 pub(crate) struct Question {
-    /// Nothing: found out from the names of the operations.
+    /// Nothing: found out from the operations.
     pub(crate) model: Option<ModelName>,
     /// Nothing: the model's own.
-    pub(crate) level: Option<Level>,
+    pub(crate) level: Option<LevelName>,
     /// Nothing: found out from the content.
-    pub(crate) format: Option<Format>,
+    pub(crate) format: Option<FormatName>,
+    pub(crate) assumptions: Assumptions,
     pub(crate) budget: Budget,
     /// Whether a page is wanted.
     pub(crate) page: bool,
-    /// Whether all evidence for legal verdicts is wanted, in words.
+    /// Whether all evidence is wanted: the order, and the anomalies that the level allows.
     pub(crate) evidence: bool,
 }
 
 /// A judgement, and what goes with it.
 pub(crate) struct Answer {
     /// Nothing if time ran out before any of the input came that would have told.
-    pub(crate) asked: Option<(ModelName, Level)>,
+    pub(crate) asked: Option<(ModelName, LevelName)>,
     pub(crate) judgement: Judgement,
+    /// What a legal verdict could hide.
     pub(crate) warning: Option<String>,
-    pub(crate) page: Option<String>,
-    /// The linearization of a legal history, an operation on each line.
-    pub(crate) order: Option<String>,
+    /// The assumptions that the verdict depends on, and what would help an undecided one.
+    pub(crate) notes: Vec<String>,
+    pub(crate) anomalies: Vec<Anomaly>,
+    pub(crate) ruled_out: Vec<Isolation>,
+    /// How often each invariant of a workload is violated.
+    pub(crate) violations: BTreeMap<&'static str, usize>,
+    pub(crate) page: Option<Page>,
+    /// The order of a legal history, or the longest partial one of an illegal history.
+    pub(crate) order: Option<Vec<Placed>>,
+}
+
+/// An operation in an order.
+pub(crate) struct Placed {
+    pub(crate) line: usize,
+    pub(crate) process: u64,
+    pub(crate) key: Option<String>,
+    pub(crate) operation: String,
+    /// The state of its key afterwards.
+    pub(crate) state: Option<String>,
 }
 
 impl Answer {
+    fn new(asked: Option<(ModelName, LevelName)>, judgement: Judgement) -> Self {
+        Self {
+            asked,
+            judgement,
+            warning: None,
+            notes: Vec::new(),
+            anomalies: Vec::new(),
+            ruled_out: Vec::new(),
+            violations: BTreeMap::new(),
+            page: None,
+            order: None,
+        }
+    }
+
     /// Undecided after that time; so many operations, so many unknown ones were read.
     pub(crate) fn given_up(
-        asked: Option<(ModelName, Level)>,
-        operations: (usize, usize),
+        asked: Option<(ModelName, LevelName)>,
+        (operations, unknown): (usize, usize),
         elapsed: Duration,
         reason: &str,
     ) -> Self {
         let given_up = Judgement::given_up::<()>(&[], elapsed, Shortage::Time);
-        let (operations, unknown) = operations;
         let finding = Finding::Undecided { reason: reason.to_owned() };
-        let judgement = Judgement { finding, operations, unknown, ..given_up };
-        Self { asked, judgement, warning: None, page: None, order: None }
+        Self::new(asked, Judgement { finding, operations, unknown, ..given_up })
+    }
+
+    pub(crate) const fn is_legal(&self) -> bool {
+        matches!(self.judgement.finding, Finding::Legal(_))
+    }
+
+    pub(crate) const fn is_illegal(&self) -> bool {
+        matches!(self.judgement.finding, Finding::Illegal { .. })
+    }
+
+    /// The page, if one was wanted and there is something to draw.
+    pub(crate) fn take_html(&mut self) -> Option<String> {
+        let page = self.page.take()?;
+        let mut details = Details::of(&self.judgement);
+        details.notes = self.warning.iter().chain(&self.notes).cloned().collect();
+        details.anomalies.clone_from(&self.anomalies);
+        details.ruled_out.clone_from(&self.ruled_out);
+        Some(page.render_with(&details))
     }
 }
 
-/// Where a check says what is known so far, for the case that nobody waits for its end.
+/// What a running check has found out so far, for other threads.
 #[derive(Default)]
 pub(crate) struct Known {
     /// What it is asked.
-    pub(crate) question: OnceLock<(ModelName, Level)>,
+    pub(crate) question: OnceLock<(ModelName, LevelName)>,
     /// How many operations there are, and how many of them are unknown.
     pub(crate) operations: OnceLock<(usize, usize)>,
+    pub(crate) progress: Progress,
 }
 
 /// Why there is no verdict.
@@ -101,13 +151,18 @@ impl From<FormatError> for Refusal {
 }
 
 /// Everything a model needs to answer.
+#[derive(Clone, Copy)]
 struct Asked<'a> {
     question: &'a Question,
-    patience: &'a Patience,
+    limits: &'a ResourceLimits,
     known: &'a Known,
     file: &'a str,
+    bytes: &'a [u8],
+    format: FormatName,
+    is_jepsen: bool,
+    test_map: &'a TestMap,
     model: ModelName,
-    level: Level,
+    level: LevelName,
 }
 
 /// Judges one input.
@@ -118,374 +173,204 @@ pub(crate) fn decide(
     file: &str,
     bytes: &[u8],
     question: &Question,
-    patience: &Patience,
+    limits: &ResourceLimits,
     known: &Known,
 ) -> Result<Answer, String> {
-    let start = Instant::now();
-    let format = match question.format {
-        Some(format) => format,
-        None => Format::detect(bytes).ok_or_else(|| {
-            if bytes.trim_ascii().is_empty() {
-                return "the file is empty".to_owned();
-            }
-            let names: Vec<&str> = Format::ALL.iter().map(|format| format.name()).collect();
-            format!("no history in a known format; expected one of {}", names.join(", "))
-        })?,
-    };
-    let model = match question.model {
-        Some(model) => model,
-        None => guess(format, bytes)?,
-    };
-    let level = question.level.unwrap_or(model.level());
-    known.question.get_or_init(|| (model, level));
-    let asked = Asked { question, patience, known, file, model, level };
-    match asked.by_model(format, bytes) {
-        Ok(answer) => {
-            let doubtful = question.model.is_none()
-                && matches!(answer.judgement.finding, Finding::Illegal { .. });
-            let other = if doubtful { asked.legal_otherwise(format, bytes) } else { None };
-            let Some(other) = other else { return Ok(answer) };
-            let (model, other) = (model.name(), other.name());
-            Err(format!(
-                "the names of the operations fit {model} and {other}, and only as {other} the history \
-                 is legal; say by --model which it is"
-            ))
+    let test_map = &TestMap::of(file);
+    FormatName::attempt(question.format, bytes, |format| {
+        let sample = Sample::of(format, bytes, (question.model, question.level))?;
+        let model = question.model.map_or_else(|| sample.model(), Ok)?;
+        let of_test = test_map.level.filter(|it| {
+            question.level.is_none() && model.level().isolation().is_some() && model.has(*it)
+        });
+        let level = question.level.or(of_test).unwrap_or_else(|| sample.level(model));
+        known.question.get_or_init(|| (model, level));
+        let is_jepsen = sample.is_jepsen();
+        let asked = Asked {
+            question,
+            limits,
+            known,
+            file,
+            bytes,
+            format,
+            is_jepsen,
+            test_map,
+            model,
+            level,
+        };
+        let mut answer = known.progress.observe(|| asked.answer())?;
+        if of_test.is_some() {
+            answer.notes.push(
+                "the level is that of the test map in jepsen.log; --level sets another".to_owned(),
+            );
         }
-        Err(Refusal::Unfit(error)) => Err(error),
-        Err(Refusal::GivenUp(shortage, line)) => {
-            let mut judgement = Judgement::given_up::<()>(&[], start.elapsed(), shortage);
-            let reason = format!("{shortage} ran out while line {line} was read");
-            judgement.finding = Finding::Undecided { reason };
-            Ok(asked.done(judgement))
-        }
-    }
-}
-
-/// The answer for a file of which no more than `start` is read, since it alone is more than there is room
-/// for.
-///
-/// # Errors
-/// When the start does not tell the model.
-pub(crate) fn too_large(start: &[u8], question: &Question) -> Result<Answer, String> {
-    let asked = model_of(start, question)?;
-    let reason = "memory ran out before the file was read";
-    Ok(Answer::given_up(Some(asked), (0, 0), Duration::ZERO, reason))
+        Ok(answer)
+    })
 }
 
 /// The model and the level of a file that starts so.
 ///
 /// # Errors
 /// When the start does not tell the model.
-pub(crate) fn model_of(start: &[u8], question: &Question) -> Result<(ModelName, Level), String> {
-    let model = match (question.model, question.format.or_else(|| Format::detect(start))) {
-        (Some(model), _) => model,
-        (None, Some(format)) => guess(format, start)?,
-        (None, None) => return Err("no history in a known format".to_owned()),
-    };
-    Ok((model, question.level.unwrap_or(model.level())))
-}
-
-/// Events that are looked at to find out the model.
-const GUESS_FROM: usize = 1_000;
-
-/// The model whose operations these are.
-fn guess(format: Format, bytes: &[u8]) -> Result<ModelName, String> {
-    let mut names: Vec<String> = Vec::new();
-    let (mut appends, mut vectors, mut events) = (false, false, 0);
-    let read = format.read(bytes, &mut |_, entry| {
-        if let Entry::Event(record) = entry {
-            events += 1;
-            appends |= record.value.as_ref().is_some_and(has_append);
-            vectors |= record.kind == Kind::Ok && matches!(record.value, Some(Datum::Vector(_)));
-            names.extend(record.f.filter(|f| !names.contains(f)));
-        }
-        // Enough; the error is ours.
-        if events < GUESS_FROM { Ok(()) } else { Err(Problem::Empty) }
+pub(crate) fn model_of(
+    start: &[u8],
+    question: &Question,
+) -> Result<(ModelName, LevelName), String> {
+    let sample = FormatName::attempt(question.format, start, |format| {
+        Sample::of(format, start, (question.model, question.level))
     });
-    match read {
-        Err(error) if error.problem != Problem::Empty => return Err(error.to_string()),
-        _ => {}
-    }
-    if names.is_empty() {
-        return Err(Problem::Empty.to_string());
-    }
-    let has = |name: &str| names.iter().any(|it| it == name);
-    let among = |all: &[&str]| names.iter().all(|it| all.contains(&it.as_str()));
-    Ok(if has("txn") {
-        if appends { ModelName::ListAppend } else { ModelName::Versioned }
-    } else if format == Format::Porcupine || has("append") || has("cas") && has("get") {
-        ModelName::Kv
-    } else if vectors && among(&["read", "add"]) {
-        ModelName::Set
-    } else if among(&["read", "write", "cas"]) {
-        ModelName::CasRegister
-    } else if among(&["get", "put", "delete", "put_if"]) {
-        ModelName::Item
-    } else if among(&["enqueue", "dequeue"]) {
-        ModelName::Queue
-    } else if among(&["acquire", "release"]) {
-        ModelName::Mutex
-    } else if has("remove") || has("contains") || vectors {
-        ModelName::Set
-    } else if among(&["add", "read"]) {
-        ModelName::Counter
-    } else {
-        return Err(format!(
-            "operations {} are of no one model; name it by --model",
-            names.join(", ")
-        ));
-    })
-}
-
-/// Whether an operation of a transaction is an append.
-fn has_append(value: &Datum) -> bool {
-    let operations = value.members().unwrap_or_default();
-    let name = |operation: &Datum| operation.members()?.first()?.word().map(str::to_owned);
-    operations.iter().any(|operation| name(operation).as_deref() == Some("append"))
+    let sample = match question.model {
+        Some(_) => sample.unwrap_or_default(),
+        None => sample?,
+    };
+    let model = question.model.map_or_else(|| sample.model(), Ok)?;
+    Ok((model, question.level.unwrap_or_else(|| sample.level(model))))
 }
 
 impl Asked<'_> {
-    /// Another model as which a history of a model that was found out is legal, if it can be one of that.
-    fn legal_otherwise(&self, format: Format, bytes: &[u8]) -> Option<ModelName> {
-        let model = match self.model {
-            ModelName::Item => ModelName::Kv,
-            ModelName::CasRegister => ModelName::Counter,
-            ModelName::Register
-            | ModelName::Kv
-            | ModelName::Set
-            | ModelName::Queue
-            | ModelName::Mutex
-            | ModelName::Counter
-            | ModelName::Siblings
-            | ModelName::ListAppend
-            | ModelName::Versioned => return None,
-        };
-        let question = &Question { page: false, evidence: false, ..*self.question };
+    fn answer(&self) -> Result<Answer, String> {
+        let start = Instant::now();
+        let (model, level) = (name(self.model), name(self.level));
+        if !self.model.has(self.level) {
+            let levels = LevelName::value_variants().iter().filter(|it| self.model.has(**it));
+            let levels = levels.map(|it| name(*it)).collect::<Vec<_>>().join(", ");
+            return Err(format!("model {model} has no level {level}; it has {levels}"));
+        }
+        if self.question.assumptions.initial().is_some() && !self.has_initial_value() {
+            return Err(format!("--initial does not apply to model {model} at level {level}"));
+        }
+        match self.by_model() {
+            Ok(answer) => {
+                let doubtful = self.question.model.is_none() && answer.is_illegal();
+                let other = if doubtful { self.legal_otherwise() } else { None };
+                let Some(other) = other.map(name) else { return Ok(answer) };
+                Err(format!(
+                    "the names of the operations fit {model} and {other}, and only as {other} the \
+                     history is legal; say by --model which it is"
+                ))
+            }
+            Err(Refusal::Unfit(error)) => Err(error),
+            Err(Refusal::GivenUp(shortage, line)) => {
+                let reason = format!("{shortage} ran out while line {line} was read");
+                Ok(Answer::given_up(
+                    Some((self.model, self.level)),
+                    (0, 0),
+                    start.elapsed(),
+                    &reason,
+                ))
+            }
+        }
+    }
+
+    fn has_initial_value(&self) -> bool {
+        use ModelName::{Counter, Kv, LongFork, MultiRegister, RwRegister};
+        if self.level.isolation().is_some() {
+            return matches!(self.model, RwRegister | MultiRegister | LongFork);
+        }
+        matches!(self.level, LevelName::Linearizable | LevelName::Sequential)
+            && (self.model.vocabulary().is_some()
+                || matches!(self.model, Kv | Counter | MultiRegister))
+    }
+
+    /// Another model that the operations fit, if the history is legal as that.
+    fn legal_otherwise(&self) -> Option<ModelName> {
+        let others =
+            [(ModelName::Item, ModelName::Kv), (ModelName::CasRegister, ModelName::Counter)];
+        let (_, model) =
+            others.into_iter().find(|(it, other)| *it == self.model && other.has(self.level))?;
+        let question = &Question { page: false, evidence: false, ..self.question.clone() };
         let asked = Asked { question, model, known: &Known::default(), ..*self };
-        let answer = asked.by_model(format, bytes).ok()?;
-        matches!(answer.judgement.finding, Finding::Legal(_)).then_some(model)
+        asked.by_model().ok()?.is_legal().then_some(model)
     }
 
-    fn by_model(&self, format: Format, bytes: &[u8]) -> Result<Answer, Refusal> {
+    fn by_model(&self) -> Result<Answer, Refusal> {
+        let is_linearizable = self.level == LevelName::Linearizable;
+        let is_final = self.level == LevelName::FinalRead;
+        let is_isolation = self.level.isolation().is_some();
         match self.model {
-            ModelName::Register | ModelName::CasRegister | ModelName::Item => {
-                self.cell(format, bytes)
+            ModelName::Register | ModelName::CasRegister | ModelName::Item => self.registers(),
+            ModelName::ListAppend => self.transactions(Objects::Lists),
+            ModelName::MultiRegister if !is_isolation => self.multi_register(self.nil_is_unknown()),
+            ModelName::LongFork if self.level == LevelName::Invariant => {
+                self.workload(Workload::LongFork)
             }
-            ModelName::Kv => {
-                let document = self.read(&texts::Texts, format, bytes)?;
-                let warning = Ambiguity::of_texts(&document.operations).warning();
-                let speech = KeyValueSpeech { names: &document.names };
-                self.object(&document, &KeyValue, &speech, warning)
+            ModelName::RwRegister | ModelName::MultiRegister | ModelName::LongFork => {
+                self.transactions(Objects::Registers)
             }
-            ModelName::Set if self.level == Level::Convergence => {
-                let document = self.read(&objects::Sets, format, bytes)?;
-                let speech = ObjectSpeech { names: &document.names };
-                Ok(self.converge(&document, |it| Speech::<Set>::action(&speech, it)))
+            ModelName::Versioned => self.versioned(),
+            ModelName::Kv => self.strings(),
+            ModelName::Set if is_final => self.workload(Workload::Set),
+            ModelName::Set => self.set(),
+            ModelName::SetFull if is_linearizable => self.workload(Workload::LinearizableSet),
+            ModelName::SetFull => self.workload(Workload::SetFull),
+            ModelName::Queue => self.queue(),
+            ModelName::UnorderedQueue => self.unordered_queue(),
+            ModelName::TotalQueue => self.workload(Workload::TotalQueue),
+            ModelName::Mutex => self.mutex(),
+            ModelName::Counter if is_final => self.workload(Workload::FinalCounter),
+            ModelName::Counter if self.level == LevelName::Bounds => {
+                self.workload(Workload::CounterBounds)
             }
-            ModelName::Set => {
-                let document = self.read(&objects::Sets, format, bytes)?;
-                self.object(&document, &Set, &ObjectSpeech { names: &document.names }, None)
-            }
-            ModelName::Queue => {
-                let document = self.read(&objects::Queues, format, bytes)?;
-                self.object(&document, &Queue, &ObjectSpeech { names: &document.names }, None)
-            }
-            ModelName::Mutex => {
-                let document = self.read(&objects::Mutexes, format, bytes)?;
-                self.object(&document, &Mutex, &ObjectSpeech { names: &document.names }, None)
-            }
-            ModelName::Counter => {
-                let document = self.read(&objects::Counters, format, bytes)?;
-                self.object(&document, &Counter, &ObjectSpeech { names: &document.names }, None)
-            }
-            ModelName::Siblings => self.siblings(format, bytes),
-            ModelName::ListAppend => self.transactions::<ListOperation>(format, bytes),
-            ModelName::Versioned => self.transactions::<VersionedOperation>(format, bytes),
+            ModelName::Counter => self.counter(),
+            ModelName::Siblings => self.siblings(),
+            ModelName::Bank => self.bank(),
+            ModelName::Comments => self.workload(Workload::Comments),
+            ModelName::UniqueIds => self.workload(Workload::UniqueIds),
         }
-    }
-
-    fn cell(&self, format: Format, bytes: &[u8]) -> Result<Answer, Refusal> {
-        let vocabulary = self.model.vocabulary().ok_or_else(|| "not a cell".to_owned())?;
-        let document: Document<CellAction> = self.read(&vocabulary, format, bytes)?;
-        let speech = CellSpeech { vocabulary, names: &document.names };
-        match self.level {
-            Level::Session(guarantee) => {
-                let asked = guarantee.map_or(Guarantee::ALL.to_vec(), |guarantee| vec![guarantee]);
-                let judgement = session::judge(&document, &asked, &speech, self.patience);
-                Ok(self.with_page(judgement, &document, |it| {
-                    (speech.key(&it.action.key), speech.action(it))
-                }))
-            }
-            Level::Convergence => Ok(self.converge(&document, |it| speech.action(it))),
-            Level::Linearizable | Level::Sequential | Level::Transactions(_) => {
-                let warning = Ambiguity::of_cells(&document.operations).warning();
-                self.object(&document, &Cell, &speech, warning)
-            }
-        }
-    }
-
-    fn siblings(&self, format: Format, bytes: &[u8]) -> Result<Answer, Refusal> {
-        if self.level != Level::Convergence {
-            return Err(self.unfit().into());
-        }
-        let document = self.read(&siblings::Siblings, format, bytes)?;
-        let names = &document.names;
-        let list = |values: &std::collections::BTreeSet<lincheck::Token>| {
-            let shown: Vec<String> =
-                values.iter().map(|value| names.show(*value).to_string()).collect();
-            format!("[{}]", shown.join(" "))
-        };
-        let say = |it: &Operation<convergence::SiblingAction>| match &it.action.call {
-            convergence::SiblingCall::Get { .. } if !it.is_known() => "get -> ?".to_owned(),
-            convergence::SiblingCall::Get { seen } => format!("get -> {}", list(seen)),
-            convergence::SiblingCall::Put { value, context } => {
-                format!("put {} for {}", names.show(*value), list(context))
-            }
-        };
-        Ok(self.converge(&document, say))
-    }
-
-    /// The error of a level that the model does not have.
-    fn unfit(&self) -> String {
-        format!("model {} has no level {}", self.model.name(), self.level.name())
     }
 
     fn done(&self, judgement: Judgement) -> Answer {
-        let asked = Some((self.model, self.level));
-        Answer { asked, judgement, warning: None, page: None, order: None }
+        Answer::new(Some((self.model, self.level)), judgement)
     }
 
-    /// The title of the page, and the line below it.
-    fn heading(&self, judgement: &Judgement) -> (String, String) {
-        let verdict = format!(
-            "{}: {} ({}), {} operations, {} unknown",
-            self.model.name(),
-            judgement.finding.name(),
-            self.level.name(),
-            judgement.operations,
-            judgement.unknown
-        );
-        (self.file.to_owned(), verdict)
+    /// A page that has no operations yet.
+    fn empty_page(&self, judgement: &Judgement, faults: &[Fault]) -> Page {
+        let verdict = match judgement.finding {
+            Finding::Legal(_) => self.level.verdict(true),
+            Finding::Illegal { .. } => self.level.verdict(false),
+            Finding::Undecided { .. } => format!("undecided at {}", name(self.level)),
+        };
+        let Judgement { operations, unknown, .. } = judgement;
+        let verdict =
+            format!("{verdict} ({}, {operations} operations, {unknown} unknown)", name(self.model));
+        Page::new(self.file.to_owned(), verdict, judgement, faults)
     }
 
+    /// The answer, with a page without orders if one is wanted. `say` gives key and description.
     fn with_page<A>(
         &self,
         judgement: Judgement,
         document: &Document<A>,
         say: impl Fn(&Operation<A>) -> (String, String),
     ) -> Answer {
-        let mut done = self.done(judgement);
-        if self.question.page {
-            let (title, verdict) = self.heading(&done.judgement);
-            let page = Page::new(title, verdict, &done.judgement, &document.faults);
-            done.page = Some(page.with_bars(&document.operations, say).render());
-        }
-        done
+        let page =
+            || self.empty_page(&judgement, &document.faults).with_bars(&document.operations, say);
+        Answer { page: self.question.page.then(page), ..self.done(judgement) }
     }
 
-    fn converge<A: convergence::Converge>(
-        &self,
-        document: &Document<A>,
-        say: impl Fn(&Operation<A>) -> String,
-    ) -> Answer {
-        let judgement = convergence::judge(document, &say, self.patience);
-        self.with_page(judgement, document, |it| {
-            (document.names.show(it.action.key()).to_string(), say(it))
+    /// Calls `each` for every entry of the input, within the limits.
+    fn entries(&self, each: Each<'_>) -> Result<(), FormatError> {
+        self.format.read(self.bytes, &mut |line, entry| {
+            self.limits.look_at(line).map_err(Problem::GivenUp)?;
+            each(line, entry)
         })
     }
 
-    /// Linearizable or sequential.
-    fn object<M: Model>(
-        &self,
-        document: &Document<M::Action>,
-        model: &M,
-        speech: &impl Speech<M>,
-        warning: Option<String>,
-    ) -> Result<Answer, Refusal>
-    where
-        M::Action: Perform,
-    {
-        // What the history itself takes is gone already, and so is the time for reading it.
-        let (time, memory) = (self.patience.left(), self.patience.bytes_left());
-        let budget = Budget { time, memory, ..self.question.budget };
-        let judgement = match self.level {
-            Level::Linearizable => judge(document, model, speech, &budget),
-            Level::Sequential => sequential::judge(document, model, speech, &budget),
-            Level::Session(_) | Level::Convergence | Level::Transactions(_) => {
-                return Err(self.unfit().into());
+    /// The same, with `adapt` applied to every event of a Jepsen history.
+    fn adapted(&self, each: Each<'_>, adapt: impl Fn(&mut Record)) -> Result<(), FormatError> {
+        self.entries(&mut |line, mut entry| {
+            if let (Entry::Event(record), true) = (&mut entry, self.is_jepsen) {
+                adapt(record);
             }
-        };
-        let mut done = self.done(judgement);
-        if let Finding::Legal(order) = &done.judgement.finding {
-            done.warning = warning;
-            let line = |at: &usize| {
-                let it = &document.operations[*at];
-                let (line, process, key) = (it.index, it.process, model.key(&it.action));
-                let (key, action) = (speech.key(&key), speech.action(it));
-                format!("line {line:<6} process {process:<4} key {key}  {action}\n")
-            };
-            done.order = self.question.evidence.then(|| order.iter().map(line).collect());
-        }
-        if self.question.page {
-            let (title, verdict) = self.heading(&done.judgement);
-            let page = Page::of(title, verdict, &done.judgement, document, model, speech);
-            done.page = Some(page.render());
-        }
-        Ok(done)
+            each(line, entry)
+        })
     }
 
-    fn transactions<O: Judged>(&self, format: Format, bytes: &[u8]) -> Result<Answer, Refusal> {
-        let Level::Transactions(real_time) = self.level else {
-            return Err(self.unfit().into());
-        };
-        let document = files::read_with::<O>(|each| format.read(bytes, &mut self.looking(each)))?;
-        let judgement = transactions::judge(&document, real_time, self.patience)
-            .map_err(|error| error.to_string())?;
-        let mut done = self.done(judgement);
-        if let Finding::Legal(order) = &done.judgement.finding
-            && self.question.evidence
-        {
-            let line = |at: &usize| {
-                let it = &document.transactions[*at];
-                let (line, process) = (it.line, it.process);
-                format!(
-                    "line {line:<6} process {process:<4} {}\n",
-                    transactions::words(&document, it)
-                )
-            };
-            done.order = Some(order.iter().map(line).collect());
-        }
-        if self.question.page {
-            let (title, verdict) = self.heading(&done.judgement);
-            let page = Page::new(title, verdict, &done.judgement, &document.faults);
-            let operations = transactions::as_operations(&document);
-            let page = page.with_bars(&operations, |it| (String::new(), it.action.clone()));
-            done.page = Some(page.render());
-        }
-        Ok(done)
-    }
-
-    fn read<D: Dialect>(
-        &self,
-        dialect: &D,
-        format: Format,
-        bytes: &[u8],
-    ) -> Result<Document<D::Action>, Refusal> {
-        let document = read_with(dialect, |each| format.read(bytes, &mut self.looking(each)))?;
+    /// Says that the input has been read.
+    fn have_read<A>(&self, document: Document<A>) -> Document<A> {
         let operations = &document.operations;
         let unknown = operations.iter().filter(|operation| !operation.is_known()).count();
         self.known.operations.get_or_init(|| (operations.len(), unknown));
-        Ok(document)
-    }
-
-    /// The same callback, that looks at the limits now and then.
-    fn looking<'e>(
-        &'e self,
-        each: &'e mut dyn FnMut(usize, Entry) -> Result<(), Problem>,
-    ) -> impl FnMut(usize, Entry) -> Result<(), Problem> + 'e {
-        move |line, entry| {
-            self.patience.look_at(line).map_err(Problem::GivenUp)?;
-            each(line, entry)
-        }
+        document
     }
 }

@@ -17,12 +17,12 @@ use lincheck::stream::{Stream, StreamVerdict};
 use lincheck::{Cell, KeyValue, Model, Names};
 
 use crate::check::seconds;
-use crate::names::ModelName;
+use crate::names::{ModelName, name};
 use crate::output::{complain, say};
 
 #[derive(Args)]
 pub(crate) struct Watch {
-    /// What the operations claim to have used
+    /// The data type that the operations use
     #[arg(long, value_enum)]
     model: ModelName,
     /// Operations of unknown outcome take effect within so long of their invocation, or never
@@ -103,7 +103,7 @@ fn by_model(arguments: &Watch, lines: &mut dyn BufRead) -> Result<Told, String> 
                 Speech::<Counter>::state(&ObjectSpeech { names }, state)
             })
         }
-        (None, model) => Err(format!("model {} cannot be watched", model.name())),
+        (None, model) => Err(format!("model {} cannot be watched", name(model))),
     }
 }
 
@@ -179,7 +179,7 @@ impl Watching<'_> {
         say_state: impl Fn(&Names, &M::State) -> String,
     ) -> Told {
         let Watch { model, unknown_expires, .. } = self.arguments;
-        let model = model.name();
+        let model = name(*model);
         let events = self.events;
         // A verdict under an assumption names it.
         let expiry = unknown_expires.map_or(String::new(), |expiry| {
@@ -197,8 +197,8 @@ impl Watching<'_> {
                     .collect();
                 let states = states.join(" or ") + more;
                 let reason = format!(
-                    "nothing survives the return of line {index} (key {key}, which held {states}, \
-                     writes under way aside)"
+                    "the operation of line {index} cannot be linearized (key {key}, which held \
+                     {states}, not counting pending writes)"
                 );
                 (format!("illegal{expiry}\n  {reason}"), 1)
             }

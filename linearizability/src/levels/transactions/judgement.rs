@@ -8,13 +8,12 @@ use super::list_append::{self, Ambiguous, Ending, Inferred, ListOperation, Obser
 use super::read_write::{self, VersionedOperation};
 use super::{RealTime, Verdict, check_inferred_within};
 use crate::checker::Cost;
-use crate::explain::{Explanation, draw};
+use crate::explain::excerpt;
 use crate::format::Fault;
 use crate::format::transactions::{TransactionDialect, TransactionDocument};
 use crate::history::Operation;
 use crate::judge::{Finding, Judgement};
 use crate::patience::Patience;
-use crate::shrink::Counterexample;
 use crate::token::{Names, Token};
 
 /// A kind of transactions that can be judged.
@@ -229,31 +228,17 @@ fn illegal<O: Judged>(
     let summary = worst.summary(transactions);
     let mut prose = worst.prose(transactions, speech);
     for other in &anomalies[1..] {
-        let _ = writeln!(prose, "Also: {}.", other.summary(transactions));
+        let sentence = format!("Also: {}.", other.summary(transactions));
+        if !prose.contains(&sentence) {
+            let _ = writeln!(prose, "{sentence}");
+        }
     }
     let mut positions: Vec<usize> =
         worst.transactions().into_iter().map(|at| at as usize).collect();
     positions.sort_unstable();
     let operations = as_operations(speech.document);
     let part: Vec<Operation<String>> = positions.iter().map(|at| operations[*at].clone()).collect();
-    let labels: Vec<String> = part.iter().map(|it| it.action.clone()).collect();
-    let mut listing = String::new();
-    for it in &part {
-        let returned = it.returned.map_or("?".to_owned(), |returned| returned.to_string());
-        let (line, process, invoked, action) = (it.index, it.process, it.invoked, &it.action);
-        let _ = writeln!(
-            listing,
-            "line {line:<6} process {process:<4} {invoked} .. {returned}  {action}"
-        );
-    }
     let failing = worst.evidence[0].to as usize;
     let failing = positions.iter().position(|at| *at == failing).unwrap_or(0);
-    let picture = draw(&part, &labels, failing, faults);
-    Finding::Illegal {
-        key: String::new(),
-        first_line: part[failing].index,
-        counterexample: Counterexample { positions, cut: u64::MAX },
-        listing,
-        explanation: Explanation { summary, prose, picture },
-    }
+    excerpt(String::new(), (positions, &part), failing, (summary, prose), faults)
 }

@@ -1,0 +1,38 @@
+//! Question: what does a verdict at snapshot isolation cost?
+//!
+//! Workload: transactions of four operations by ten clients of a store with snapshot isolation, on lists
+//! and on registers without version numbers. CPU time of one thread, one run; the search includes the
+//! replay of the order. `cargo bench -p lincheck --bench isolation -- 1000000`
+
+use lincheck::Patience;
+use lincheck::format::Format;
+use lincheck::levels::isolation::{History, Isolation, Listing, Objects, judge};
+use stopwatch::cpu;
+
+#[path = "../tests/generator/random.rs"]
+mod generator;
+#[path = "../tests/snapshot_store/mod.rs"]
+mod snapshot_store;
+mod stopwatch;
+
+fn main() {
+    let count = std::env::args().find_map(|it| it.parse().ok()).unwrap_or(100_000);
+    for objects in [Objects::Lists, Objects::Registers] {
+        let text = snapshot_store::history(count, objects == Objects::Lists, 1);
+        let start = cpu();
+        let source =
+            |each: &mut dyn FnMut(_, _) -> _| Format::JepsenEdn.read(text.as_bytes(), each);
+        let history = History::read(objects, None, source).expect("a history");
+        println!(
+            "{objects:?}: {} MB read in {:.2?}",
+            text.len() / 1_000_000,
+            cpu().saturating_sub(start)
+        );
+        for name in ["snapshot-isolation", "strong-snapshot-isolation", "serializable"] {
+            let (level, start) = (Isolation::named(name).expect("a level"), cpu());
+            let report = judge(&history, level, Listing::IfViolated, &Patience::ENDLESS);
+            let verdict = report.expect("distinct values").judgement.finding.name();
+            println!("  {name}: {verdict} in {:.2?}", cpu().saturating_sub(start));
+        }
+    }
+}

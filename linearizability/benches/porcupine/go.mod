@@ -1,5 +1,0 @@
-module lincheck-porcupine
-
-go 1.24
-
-require github.com/anishathalye/porcupine v1.3.0

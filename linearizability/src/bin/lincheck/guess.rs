@@ -1,0 +1,249 @@
+//! Finds out from its operations which model a history is of, and which level its tool would check.
+
+use std::collections::BTreeSet;
+
+use lincheck::format::Problem;
+use lincheck::format::datum::Datum;
+use lincheck::format::jepsen;
+use lincheck::format::record::{Entry, Kind, Record};
+
+use crate::names::{FormatName, LevelName, ModelName};
+
+/// At least so many events are looked at; more while they fit several models.
+const EVENTS_MIN: usize = 1_000;
+
+/// Something that tells models apart.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Trait {
+    Jepsen,
+    /// Values are lists of micro-operations; these say which ones occur.
+    Steps,
+    Appends,
+    ShortWrites,
+    LongNames,
+    Versions,
+    Unversioned,
+    /// A transaction writes several keys, or one that was written before.
+    Overwrites,
+    /// What reads return.
+    ReadsList,
+    ReadsMap,
+    ReadsScalar,
+    /// A read is invoked with an argument.
+    ReadsByArgument,
+    WritesCollection,
+    /// An add completed after a read of the same key was invoked.
+    AddAfterRead,
+    FinalReads,
+}
+
+/// What the start of a history shows.
+#[derive(Default)]
+pub(crate) struct Sample {
+    names: Vec<String>,
+    traits: BTreeSet<Trait>,
+    /// The registers that were written, and the independent keys that were read.
+    written: BTreeSet<String>,
+    read: BTreeSet<Option<String>>,
+    events: usize,
+    is_porcupine: bool,
+}
+
+impl Sample {
+    /// Reads as much of a history as it takes to tell what was not `given`.
+    pub(crate) fn of(
+        format: FormatName,
+        bytes: &[u8],
+        given: (Option<ModelName>, Option<LevelName>),
+    ) -> Result<Self, String> {
+        let mut sample = Self { is_porcupine: format == FormatName::Porcupine, ..Self::default() };
+        let read = format.read(bytes, &mut |_, entry| {
+            let Entry::Event(record) = entry else { return Ok(()) };
+            sample.add(&record);
+            let is_enough = match given {
+                (Some(ModelName::Set | ModelName::Counter), None) => !sample.is_jepsen(),
+                (Some(_), _) => true,
+                (None, _) => sample.events >= EVENTS_MIN && !sample.is_open(),
+            };
+            // The error only stops the reader.
+            if is_enough { Err(Problem::Empty) } else { Ok(()) }
+        });
+        match read {
+            Err(error) if error.problem != Problem::Empty => Err(error.to_string()),
+            _ => Ok(sample),
+        }
+    }
+
+    /// Whether the history follows Jepsen's conventions.
+    pub(crate) fn is_jepsen(&self) -> bool {
+        self.is(Trait::Jepsen)
+    }
+
+    fn is(&self, it: Trait) -> bool {
+        self.traits.contains(&it)
+    }
+
+    fn note(&mut self, it: Trait, holds: bool) {
+        self.traits.extend(holds.then_some(it));
+    }
+
+    fn has(&self, name: &str) -> bool {
+        self.names.iter().any(|it| it == name)
+    }
+
+    fn among(&self, names: &[&str]) -> bool {
+        self.names.iter().all(|it| names.contains(&it.as_str()))
+    }
+
+    fn add(&mut self, record: &Record) {
+        self.note(Trait::Jepsen, self.events == 0 && jepsen::is_marked(record));
+        self.events += 1;
+        let f = record.f.as_deref();
+        if let Some(f) = f.filter(|f| !self.has(f) && self.names.len() < 32) {
+            self.names.push(f.to_owned());
+        }
+        self.note(Trait::FinalReads, record.field("final?") == Some(&Datum::Bool(true)));
+        if self.is_jepsen() && self.among(&["add", "read"]) && !self.is(Trait::AddAfterRead) {
+            let key = record.key.as_ref().map(Datum::to_string);
+            let is_add = f == Some("add") && record.kind == Kind::Ok;
+            self.note(Trait::AddAfterRead, is_add && self.read.contains(&key));
+            self.read.extend((f == Some("read")).then_some(key));
+        }
+        let Some(value) = record.value.as_ref().filter(|it| **it != Datum::Nil) else { return };
+        if jepsen::is_transaction(value) && self.add_steps(record, value) {
+            return;
+        }
+        let (is_list, is_map) = (matches!(value, Datum::Vector(_)), matches!(value, Datum::Map(_)));
+        match (record.kind, f) {
+            (Kind::Ok, Some("read") | None) => {
+                self.note(Trait::ReadsList, is_list);
+                self.note(Trait::ReadsMap, is_map);
+                self.note(Trait::ReadsScalar, f.is_some() && !is_list && !is_map);
+            }
+            (Kind::Invoke, Some("read")) => self.note(Trait::ReadsByArgument, true),
+            (Kind::Invoke, Some("write")) => self.note(Trait::WritesCollection, is_list || is_map),
+            _ => {}
+        }
+    }
+
+    /// False if the members of the value are no micro-operations after all.
+    fn add_steps(&mut self, record: &Record, value: &Datum) -> bool {
+        let steps = value.members().unwrap_or_default();
+        for step in steps.iter().filter_map(Datum::members) {
+            let name = step[0].word().unwrap_or_default();
+            if !["append", "r", "w", "read", "write"].contains(&name) {
+                return false;
+            }
+            self.note(Trait::Steps, true);
+            self.note(Trait::Appends, name == "append");
+            self.note(Trait::ShortWrites, name == "w");
+            self.note(Trait::LongNames, matches!(name, "read" | "write"));
+            self.note(
+                Trait::ReadsList,
+                name == "r" && matches!(step.get(2), Some(Datum::Vector(_))),
+            );
+            self.note(Trait::Versions, step.len() == 4);
+            self.note(Trait::Unversioned, step.len() == 3 && record.kind == Kind::Ok);
+            if name == "w" && record.kind == Kind::Ok && !self.is(Trait::Overwrites) {
+                let is_new = self.written.insert(format!("{:?} {}", record.key, step[1]));
+                self.note(Trait::Overwrites, !is_new || steps.len() > 1);
+            }
+        }
+        true
+    }
+
+    /// Whether later events can still change the model or its level.
+    fn is_open(&self) -> bool {
+        if self.is(Trait::Steps) {
+            return ![Trait::Appends, Trait::ShortWrites, Trait::LongNames]
+                .iter()
+                .any(|it| self.is(*it));
+        }
+        let has_result =
+            [Trait::ReadsList, Trait::ReadsMap, Trait::ReadsScalar].iter().any(|it| self.is(*it));
+        if !self.is_jepsen() {
+            return self.among(&["add"]);
+        }
+        let is_set_full = self.is(Trait::ReadsList) && self.is(Trait::AddAfterRead);
+        self.among(&["add", "read"]) && !is_set_full
+            || self.among(&["enqueue", "dequeue"])
+            || self.among(&["write", "read"]) && !has_result
+    }
+
+    /// The model whose operations these are.
+    pub(crate) fn model(&self) -> Result<ModelName, String> {
+        if self.events == 0 {
+            return Err(Problem::Empty.to_string());
+        }
+        if self.is(Trait::Steps) || self.has("txn") {
+            return Ok(self.transactions());
+        }
+        let (lists, is_jepsen) = (self.is(Trait::ReadsList), self.is_jepsen());
+        let inserts =
+            is_jepsen && lists && !self.is(Trait::WritesCollection) && !self.is(Trait::ReadsScalar);
+        if self.names.is_empty() {
+            return Err("no operation has a name (f)".to_owned());
+        }
+        if inserts && self.is(Trait::ReadsByArgument) && self.among(&["read", "write", "add"]) {
+            return Err("reads take an argument and return a list, as in Jepsen's `sequential` \
+                        workload, for which there is no model"
+                .to_owned());
+        }
+        let adds = self.among(&["read", "add"]);
+        let candidates = [
+            (
+                ModelName::Kv,
+                self.is_porcupine || self.has("append") || self.has("cas") && self.has("get"),
+            ),
+            (
+                ModelName::Bank,
+                self.has("transfer") || self.is(Trait::ReadsMap) && self.among(&["read"]),
+            ),
+            (ModelName::SetFull, self.has("broadcast")),
+            (ModelName::SetFull, adds && lists && is_jepsen && self.is(Trait::AddAfterRead)),
+            (ModelName::Set, adds && lists),
+            (ModelName::Comments, inserts && self.among(&["read", "write"])),
+            (ModelName::CasRegister, self.among(&["read", "write", "cas"])),
+            (ModelName::Item, self.among(&["get", "put", "delete", "put_if"])),
+            (ModelName::TotalQueue, self.has("drain")),
+            (ModelName::Queue, self.among(&["enqueue", "dequeue"])),
+            (ModelName::Mutex, self.among(&["acquire", "release"])),
+            (ModelName::UniqueIds, self.among(&["generate"])),
+            (ModelName::Set, self.has("remove") || self.has("contains")),
+            (ModelName::Set, adds && is_jepsen && !self.is(Trait::ReadsScalar)),
+            (ModelName::Counter, adds),
+        ];
+        let found = candidates.into_iter().find(|(_, fits)| *fits);
+        found.map(|(model, _)| model).ok_or_else(|| {
+            let names = self.names.join(", ");
+            format!("no model has the operations {names}; `lincheck check --help` lists the models")
+        })
+    }
+
+    fn transactions(&self) -> ModelName {
+        let is_txn = self.has("txn");
+        if self.is(Trait::Appends) || self.is(Trait::ReadsList) && !self.is(Trait::ShortWrites) {
+            ModelName::ListAppend
+        } else if self.is(Trait::LongNames) || !is_txn && self.is(Trait::Overwrites) {
+            ModelName::MultiRegister
+        } else if !is_txn {
+            ModelName::LongFork
+        } else if self.is(Trait::Versions) || !self.is(Trait::Unversioned) && !self.is_jepsen() {
+            ModelName::Versioned
+        } else {
+            ModelName::RwRegister
+        }
+    }
+
+    /// The level that is meant if none is given: in a Jepsen history, what Jepsen checks.
+    pub(crate) fn level(&self, model: ModelName) -> LevelName {
+        let is_jepsen = self.is_jepsen() && self.among(&["add", "read", "broadcast"]);
+        if is_jepsen && model == ModelName::Counter && !self.is(Trait::FinalReads) {
+            LevelName::Bounds
+        } else if is_jepsen && matches!(model, ModelName::Set | ModelName::Counter) {
+            LevelName::FinalRead
+        } else {
+            model.level()
+        }
+    }
+}

@@ -1,0 +1,287 @@
+//! Models that are judged by a search for an order, other than registers.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use lincheck::ambiguity::Ambiguity;
+use lincheck::explain::{KeyValueSpeech, ObjectSpeech, Speech};
+use lincheck::format::datum::Datum;
+use lincheck::format::knossos::flatten;
+use lincheck::format::record::{Kind, Record};
+use lincheck::format::{Dialect, Document, objects, read_with, siblings, texts};
+use lincheck::judge::judge;
+use lincheck::levels::{convergence, sequential};
+use lincheck::models::counter::{Counter, CounterAction, CounterCall};
+use lincheck::models::mutex::{Mutex, MutexAction};
+use lincheck::models::preset::{Preset, PresetSpeech};
+use lincheck::models::unordered_queue::{UnorderedAction, UnorderedQueue, UnorderedSpeech};
+use lincheck::models::{queue::Queue, set::Set};
+use lincheck::page::Order;
+use lincheck::replay::Perform;
+use lincheck::workloads::{Workload, queue_history};
+use lincheck::{Budget, KeyValue, KeyValueAction, KeyValueCall, Model, Operation, Ruling, Token};
+
+use super::{Answer, Asked, Placed, Refusal};
+use crate::assumptions::Release;
+use crate::names::LevelName;
+
+/// What a check under another assumption may cost.
+const ALTERNATIVE_STEPS: u64 = 1 << 22;
+const ALTERNATIVE_TIME: Duration = Duration::from_secs(2);
+
+/// The same operations with other actions.
+pub(super) fn map<A, B>(history: &[Operation<A>], action: impl Fn(&A) -> B) -> Vec<Operation<B>> {
+    let convert = |it: &Operation<A>| {
+        let &Operation { process, invoked, returned, index, .. } = it;
+        Operation { process, action: action(&it.action), invoked, returned, index }
+    };
+    history.iter().map(convert).collect()
+}
+
+impl Asked<'_> {
+    /// Linearizable or sequential.
+    pub(super) fn object<M: Model>(
+        &self,
+        document: &Document<M::Action>,
+        model: &M,
+        speech: &impl Speech<M>,
+    ) -> Answer
+    where
+        M::Action: Perform,
+    {
+        // What the history itself takes is gone already, and so is the time for reading it.
+        let (time, memory) = (self.limits.left(), self.limits.bytes_left());
+        let budget = Budget { time, memory, ..self.question.budget };
+        let judgement = if self.level == LevelName::Sequential {
+            sequential::judge(document, model, speech, &budget)
+        } else {
+            judge(document, model, speech, &budget)
+        };
+        let history = &document.operations;
+        let say =
+            |it: &Operation<M::Action>| (speech.key(&model.key(&it.action)), speech.action(it));
+        let mut answer = self.with_page(judgement, document, say);
+        if let Some(page) = &mut answer.page {
+            page.orders = Order::all(&answer.judgement, history, model, speech);
+        }
+        if self.question.evidence {
+            let place = |(at, state): (usize, String)| {
+                let (it, (key, operation)) = (&history[at], say(&history[at]));
+                let (line, process) = (it.index, it.process);
+                Placed { line, process, key: Some(key), operation, state: Some(state) }
+            };
+            let order = Order::longest(&answer.judgement, history, model, speech);
+            answer.order = order.map(|order| order.steps.into_iter().map(place).collect());
+        }
+        answer
+    }
+
+    /// Whether a history is linearizable under another assumption, if that is quickly known.
+    pub(super) fn alternative<M: Model>(
+        &self,
+        history: &[Operation<M::Action>],
+        model: &M,
+    ) -> Option<bool> {
+        let time =
+            self.limits.left().map_or(ALTERNATIVE_TIME, |left| ALTERNATIVE_TIME.min(left / 4));
+        let (time, memory) = (Some(time), self.limits.bytes_left());
+        let budget = Budget { time, memory, steps: ALTERNATIVE_STEPS, ..self.question.budget };
+        if self.level == LevelName::Sequential {
+            return None;
+        }
+        match lincheck::decide(history, model, &budget).0 {
+            Ruling::Legal => Some(true),
+            Ruling::Illegal => Some(false),
+            Ruling::Undecided(_) => None,
+        }
+    }
+
+    pub(super) fn converge<A: convergence::Converge>(
+        &self,
+        document: &Document<A>,
+        say: impl Fn(&Operation<A>) -> String,
+    ) -> Answer {
+        let judgement = convergence::judge(document, &say, self.limits);
+        self.with_page(judgement, document, |it| {
+            (document.names.show(it.action.key()).to_string(), say(it))
+        })
+    }
+
+    fn read<D: Dialect>(
+        &self,
+        dialect: &D,
+        adapt: impl Fn(&mut Record),
+    ) -> Result<Document<D::Action>, Refusal> {
+        Ok(self.have_read(read_with(dialect, |each| self.adapted(each, adapt))?))
+    }
+
+    pub(super) fn strings(&self) -> Result<Answer, Refusal> {
+        let document = self.read(&texts::Texts, |_| {})?;
+        let speech = KeyValueSpeech { names: &document.names };
+        let mut answer = match self.question.assumptions.initial() {
+            None => self.object(&document, &KeyValue, &speech),
+            Some(initial) => {
+                let value = if let Datum::Text(text) = initial {
+                    text.clone()
+                } else {
+                    initial.to_string()
+                };
+                let put = move |key| KeyValueAction {
+                    key,
+                    call: KeyValueCall::Put { value: value.as_str().into() },
+                };
+                self.object(&document, &Preset::new(KeyValue, put), &PresetSpeech(speech))
+            }
+        };
+        if answer.is_legal() {
+            answer.warning = Ambiguity::of_texts(&document.operations).warning();
+        }
+        Ok(answer)
+    }
+
+    pub(super) fn set(&self) -> Result<Answer, Refusal> {
+        let document = self.read(&objects::Sets, |record| {
+            let is_read = record.f.as_deref() == Some("read");
+            if is_read && record.kind == Kind::Ok && record.value == Some(Datum::Nil) {
+                record.value = Some(Datum::Vector(Vec::new()));
+            }
+            flatten(record, is_read);
+        })?;
+        let speech = ObjectSpeech { names: &document.names };
+        Ok(if self.level == LevelName::Convergence {
+            self.converge(&document, |it| Speech::<Set>::action(&speech, it))
+        } else {
+            self.object(&document, &Set, &speech)
+        })
+    }
+
+    pub(super) fn queue(&self) -> Result<Answer, Refusal> {
+        let document = self.read(&objects::Queues, |record| flatten(record, false))?;
+        let mut answer = self.object(&document, &Queue, &ObjectSpeech { names: &document.names });
+        if answer.is_illegal() {
+            let unordered = map(&document.operations, |it| UnorderedAction(*it));
+            if self.alternative(&unordered, &UnorderedQueue::of(&unordered)) == Some(true) {
+                answer.notes.push(
+                    "the verdict assumes first in, first out; with --model unordered-queue the \
+                     history is linearizable"
+                        .to_owned(),
+                );
+            }
+        }
+        Ok(answer)
+    }
+
+    pub(super) fn unordered_queue(&self) -> Result<Answer, Refusal> {
+        let document = Workload::TotalQueue.read(|each| self.entries(each))?;
+        let document = self.have_read(queue_history(&document));
+        let model = UnorderedQueue::of(&document.operations);
+        Ok(self.object(&document, &model, &UnorderedSpeech(&document.names)))
+    }
+
+    pub(super) fn mutex(&self) -> Result<Answer, Refusal> {
+        let mut document = self.read(&objects::Mutexes, |record| flatten(record, false))?;
+        let usual = if self.is_jepsen { Release::Anyone } else { Release::Holder };
+        let anyone = self.question.assumptions.release.unwrap_or(usual) == Release::Anyone;
+        // If all processes count as one, any of them is the holder.
+        let mut other = map(&document.operations, |it| MutexAction { process: 0, ..*it });
+        if anyone {
+            std::mem::swap(&mut document.operations, &mut other);
+        }
+        let speech = MutexSpeech { words: ObjectSpeech { names: &document.names }, anyone };
+        let mut answer = self.object(&document, &Mutex, &speech);
+        let may_differ = if anyone { answer.is_legal() } else { answer.is_illegal() };
+        if may_differ && self.alternative(&other, &Mutex) == Some(!anyone) {
+            answer.notes.push(if anyone {
+                "the verdict assumes that any process may release the mutex, as in Knossos; with \
+                 --release holder the history is not linearizable"
+            } else {
+                "the verdict assumes that only its holder may release the mutex; with --release \
+                 anyone the history is linearizable"
+            }.to_owned());
+        }
+        Ok(answer)
+    }
+
+    pub(super) fn counter(&self) -> Result<Answer, Refusal> {
+        let document = self.read(&objects::Counters, |record| flatten(record, false))?;
+        let speech = ObjectSpeech { names: &document.names };
+        let starting_at = |amount| {
+            Preset::new(Counter, move |key| CounterAction {
+                key,
+                call: CounterCall::Add { amount, sum: None },
+            })
+        };
+        let initial = match self.question.assumptions.initial() {
+            None => 0,
+            Some(Datum::Number(initial)) => *initial,
+            Some(other) => {
+                return Err(format!("--initial is {other}; expected a whole number").into());
+            }
+        };
+        let mut answer = self.object(&document, &starting_at(initial), &PresetSpeech(speech));
+        if answer.is_illegal()
+            && let Some(other) = counter_offset(&document.operations).filter(|it| *it != initial)
+            && self.alternative(&document.operations, &starting_at(other)) == Some(true)
+        {
+            answer.notes.push(format!(
+                "the verdict assumes that counters start at {initial}; with --initial {other} the \
+                 history is linearizable"
+            ));
+        }
+        Ok(answer)
+    }
+
+    pub(super) fn siblings(&self) -> Result<Answer, Refusal> {
+        let document = self.read(&siblings::Siblings, |_| {})?;
+        let names = &document.names;
+        let list = |values: &BTreeSet<Token>| {
+            let shown: Vec<String> =
+                values.iter().map(|value| names.show(*value).to_string()).collect();
+            format!("[{}]", shown.join(" "))
+        };
+        let say = |it: &Operation<convergence::SiblingAction>| match &it.action.call {
+            convergence::SiblingCall::Get { .. } if !it.is_known() => "get -> ?".to_owned(),
+            convergence::SiblingCall::Get { seen } => format!("get -> {}", list(seen)),
+            convergence::SiblingCall::Put { value, context } => {
+                format!("put {} for {}", names.show(*value), list(context))
+            }
+        };
+        Ok(self.converge(&document, say))
+    }
+}
+
+/// What the first read of a counter has beyond the adds that returned before it.
+fn counter_offset(history: &[Operation<CounterAction>]) -> Option<i64> {
+    let (read, seen) =
+        history.iter().filter(|it| it.is_known()).find_map(|it| match it.action.call {
+            CounterCall::Read { seen } => Some((it, seen)),
+            CounterCall::Add { .. } => None,
+        })?;
+    let mut before =
+        history.iter().filter(|it| it.action.key == read.action.key && it.precedes(read));
+    before.try_fold(seen, |offset, it| match it.action.call {
+        CounterCall::Add { amount, .. } => offset.checked_sub(amount),
+        CounterCall::Read { .. } => Some(offset),
+    })
+}
+
+/// Words for a mutex, which has no particular holder if anyone may release it.
+struct MutexSpeech<'a> {
+    words: ObjectSpeech<'a>,
+    anyone: bool,
+}
+
+impl Speech<Mutex> for MutexSpeech<'_> {
+    fn action(&self, operation: &Operation<MutexAction>) -> String {
+        Speech::<Mutex>::action(&self.words, operation)
+    }
+
+    fn state(&self, holder: &Option<u64>) -> String {
+        let state = Speech::<Mutex>::state(&self.words, holder);
+        if self.anyone && holder.is_some() { "held".to_owned() } else { state }
+    }
+
+    fn key(&self, key: &Token) -> String {
+        Speech::<Mutex>::key(&self.words, key)
+    }
+}

@@ -1,0 +1,199 @@
+//! Registers, items and groups of registers, with the assumptions that their verdicts depend on.
+
+use std::collections::BTreeSet;
+
+use lincheck::ambiguity::Ambiguity;
+use lincheck::explain::{CellSpeech, Speech};
+use lincheck::format::datum::Datum;
+use lincheck::format::knossos::{self, Conventions};
+use lincheck::format::{Document, Vocabulary, read_with};
+use lincheck::judge::Finding;
+use lincheck::levels::session;
+use lincheck::models::multi_register::{self, MultiAction, MultiRegister, MultiSpeech, Step};
+use lincheck::models::preset::{Preset, PresetSpeech};
+use lincheck::{Cell, CellAction, CellCall, Model, Names, Operation, Token};
+
+use super::{Answer, Asked, Refusal};
+use crate::assumptions::{FailedCas, NilReads, initial_flag};
+use crate::names::{LevelName, ModelName};
+
+const NIL_NOTE: &str = "the verdict assumes that a read of nil is legal in every state, as in \
+                        Knossos; with --nil-reads absent the history is not linearizable";
+
+/// How many values are tried as the initial one.
+const CANDIDATES_MAX: usize = 3;
+
+/// The operations of an illegal history that make up its counterexample.
+fn counterexample<'a, A>(answer: &Answer, history: &'a [Operation<A>]) -> Vec<&'a Operation<A>> {
+    let Finding::Illegal { counterexample, .. } = &answer.judgement.finding else {
+        return Vec::new();
+    };
+    counterexample.positions.iter().map(|at| &history[*at]).collect()
+}
+
+impl Asked<'_> {
+    pub(super) fn nil_is_unknown(&self) -> bool {
+        let is_knossos = self.is_jepsen
+            && self.level == LevelName::Linearizable
+            && self.model != ModelName::Item;
+        self.question.assumptions.nil_reads.map_or(is_knossos, |it| it == NilReads::Unknown)
+    }
+
+    pub(super) fn registers(&self) -> Result<Answer, Refusal> {
+        let vocabulary = self.model.vocabulary().unwrap_or(Vocabulary::CasRegister);
+        let mut conventions = Conventions::NATIVE;
+        conventions.failed_cas_is_mismatch =
+            self.question.assumptions.failed_cas == FailedCas::Mismatch;
+        let mut document =
+            self.have_read(if self.is_jepsen || conventions != Conventions::NATIVE {
+                knossos::read_registers(vocabulary, conventions, |each| self.entries(each))?
+            } else {
+                read_with(&vocabulary, |each| self.entries(each))?
+            });
+        let initial = self.question.assumptions.initial();
+        let initial = initial.and_then(|it| it.clone().scalar().token(&mut document.names));
+        let unknown = self.known.operations.get().map(|(_, unknown)| *unknown);
+        let depends_on_nil = self.nil_is_unknown() && self.forget_nil_reads(&mut document, initial);
+
+        let speech = CellSpeech { vocabulary, names: &document.names };
+        let guarantees = self.level.guarantees();
+        if !guarantees.is_empty() {
+            let judgement = session::judge(&document, &guarantees, &speech, self.limits);
+            let say = |it: &Operation<CellAction>| (speech.key(&it.action.key), speech.action(it));
+            return Ok(self.with_page(judgement, &document, say));
+        }
+        if self.level == LevelName::Convergence {
+            return Ok(self.converge(&document, |it| speech.action(it)));
+        }
+        let mut answer = match initial {
+            None => self.object(&document, &Cell, &speech),
+            Some(value) => self.object(&document, &Preset::register(value), &PresetSpeech(speech)),
+        };
+        answer.judgement.unknown = unknown.unwrap_or(answer.judgement.unknown);
+        if answer.is_legal() {
+            answer.warning = Ambiguity::of_cells(&document.operations).warning();
+            answer.notes.extend(depends_on_nil.then(|| NIL_NOTE.to_owned()));
+        } else {
+            let part = counterexample(&answer, &document.operations);
+            let seen = part.iter().filter(|it| it.is_known()).filter_map(|it| it.action.saw()?);
+            let key = part.first().map(|it| it.action.key);
+            let note = self.initial_note(&document, key, seen, Preset::register);
+            answer.notes.extend(note);
+        }
+        Ok(answer)
+    }
+
+    /// Makes reads of nil say nothing, unless the history is linearizable as it is. Returns whether it
+    /// is known not to be.
+    fn forget_nil_reads(
+        &self,
+        document: &mut Document<CellAction>,
+        initial: Option<Token>,
+    ) -> bool {
+        let history = &mut document.operations;
+        let reads_nil = |it: &Operation<CellAction>| {
+            it.is_known() && it.action.call == CellCall::Get { seen: None }
+        };
+        if !history.iter().any(reads_nil) {
+            return false;
+        }
+        let is_legal = match initial {
+            None => self.alternative(history, &Cell),
+            Some(value) => self.alternative(history, &Preset::register(value)),
+        };
+        if is_legal != Some(true) {
+            history.iter_mut().filter(|it| reads_nil(it)).for_each(|it| it.returned = None);
+        }
+        is_legal == Some(false)
+    }
+
+    /// Says so if the failing key is linearizable with one of the values `seen` as the initial one.
+    fn initial_note<M: Model<Key = Token>>(
+        &self,
+        document: &Document<M::Action>,
+        key: Option<Token>,
+        seen: impl Iterator<Item = Token>,
+        starting_at: impl Fn(Token) -> M,
+    ) -> Option<String> {
+        let (history, names, key) = (&document.operations, &document.names, key?);
+        seen.collect::<BTreeSet<_>>().into_iter().take(CANDIDATES_MAX).find_map(|value| {
+            let model = starting_at(value);
+            let of_key: Vec<_> = history.iter().filter(|it| model.key(&it.action) == key).cloned().collect();
+            self.alternative(&of_key, &model).filter(|is_legal| *is_legal)?;
+            let is_all = of_key.len() == history.len() || self.alternative(history, &model) == Some(true);
+            let subject = if is_all { "the history".to_owned() } else { format!("key {}", names.show(key)) };
+            let assumed = self.question.assumptions.initial().map_or("empty".to_owned(), |it| format!("as {it}"));
+            let flag = initial_flag(&names.show(value).to_string());
+            Some(format!("the verdict assumes that registers start {assumed}; with {flag} {subject} is linearizable"))
+        })
+    }
+
+    pub(super) fn multi_register(&self, nil_is_unknown: bool) -> Result<Answer, Refusal> {
+        let read = |conventions| multi_register::read(conventions, |each| self.entries(each));
+        let conventions = if nil_is_unknown { Conventions::KNOSSOS } else { Conventions::NATIVE };
+        let mut document = self.have_read(read(conventions)?);
+        let model = multi_register_from(&mut document, self.question.assumptions.initial());
+        let mut answer =
+            self.object(&document, &model, &PresetSpeech(MultiSpeech(&document.names)));
+        if answer.is_legal() && nil_is_unknown {
+            let mut strict = read(Conventions::NATIVE)?;
+            let model = multi_register_from(&mut strict, self.question.assumptions.initial());
+            if self.alternative(&strict.operations, &model) == Some(false) {
+                answer.notes.push(NIL_NOTE.to_owned());
+            }
+        }
+        let part = counterexample(&answer, &document.operations);
+        let steps = part.iter().flat_map(|it| it.action.steps.iter());
+        let seen =
+            steps.filter_map(|(_, step)| if let Step::Read(value) = step { *value } else { None });
+        let starting_at =
+            |value| all_written(registers_of(&document).map(|it| (it, Some(value))).collect());
+        let note =
+            self.initial_note(&document, part.first().map(|it| it.action.key), seen, starting_at);
+        answer.notes.extend(note);
+        Ok(answer)
+    }
+}
+
+fn registers_of(document: &Document<MultiAction>) -> impl Iterator<Item = Token> + use<> {
+    let steps = document.operations.iter().flat_map(|it| it.action.steps.iter());
+    steps.map(|(register, _)| *register).collect::<BTreeSet<_>>().into_iter()
+}
+
+fn all_written(values: Vec<(Token, Option<Token>)>) -> Preset<MultiRegister> {
+    Preset::new(MultiRegister, move |key| {
+        MultiAction::new(
+            key,
+            values.iter().map(|(register, value)| (*register, Step::Write(*value))),
+        )
+    })
+}
+
+/// Groups of registers that start with one value, or as a map says.
+fn multi_register_from(
+    document: &mut Document<MultiAction>,
+    initial: Option<&Datum>,
+) -> Preset<MultiRegister> {
+    let registers = registers_of(document);
+    let names = &mut document.names;
+    let token = |datum: &Datum, names: &mut Names| datum.clone().scalar().token(names);
+    all_written(match initial {
+        None => Vec::new(),
+        Some(Datum::Map(entries)) => {
+            let of = |register: Token| {
+                // In JSON, the key of a map is a string whatever the register is.
+                let name = names.show(register).to_string();
+                let is_it = |key: &Datum| {
+                    key.word().map_or_else(|| key.to_string(), str::to_owned)
+                        == name.trim_matches([':', '"'])
+                };
+                (
+                    register,
+                    entries.iter().find(|(key, _)| is_it(key)).and_then(|(_, it)| token(it, names)),
+                )
+            };
+            registers.map(of).collect()
+        }
+        Some(value) => registers.map(|register| (register, token(value, names))).collect(),
+    })
+}

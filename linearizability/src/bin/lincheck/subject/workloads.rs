@@ -1,0 +1,45 @@
+//! Workloads that are judged by an invariant.
+
+use lincheck::format::Document;
+use lincheck::models::bank::{Bank, BankSpeech};
+use lincheck::workloads::{self, Call, Workload, bank_history};
+
+use super::{Answer, Asked, Refusal};
+use crate::names::LevelName;
+
+impl Asked<'_> {
+    pub(super) fn workload(&self, workload: Workload) -> Result<Answer, Refusal> {
+        let document = self.have_read(workload.read(|each| self.entries(each))?);
+        Ok(self.invariant(&document, workload))
+    }
+
+    fn invariant(&self, document: &Document<Call>, workload: Workload) -> Answer {
+        let report = workloads::judge(document, workload);
+        let names = &document.names;
+        let answer = self.with_page(report.judgement, document, |it| {
+            (names.show(it.action.key()).to_string(), Call::words(it, names))
+        });
+        Answer { notes: report.notes, violations: report.violations, ..answer }
+    }
+
+    pub(super) fn bank(&self) -> Result<Answer, Refusal> {
+        let (given, test_map) = (&self.question.assumptions, self.test_map);
+        let negative_balances = given.negative_balances || test_map.negative_balances;
+        let workload = Workload::Bank { total: given.total.or(test_map.total), negative_balances };
+        let document = self.have_read(workload.read(|each| self.entries(each))?);
+        let mut answer = self.invariant(&document, workload);
+        if let (None, Some(total)) = (given.total, test_map.total) {
+            answer.notes.push(format!(
+                "the total is {total}, as the test map in jepsen.log says; --total sets another"
+            ));
+        }
+        if self.level == LevelName::Linearizable && answer.is_legal() {
+            let document = bank_history(&document);
+            answer = Answer {
+                notes: answer.notes,
+                ..self.object(&document, &Bank, &BankSpeech(&document.names))
+            };
+        }
+        Ok(answer)
+    }
+}

@@ -1,0 +1,98 @@
+//! A verdict as a person reads it in a terminal.
+
+use std::fmt::Write as _;
+
+use lincheck::judge::Finding;
+
+use crate::check::Decided;
+use crate::names::{LevelName, name};
+use crate::subject::{Answer, Placed};
+
+/// One line for a file, and the evidence.
+pub(crate) fn of(file: &str, decided: &Decided) -> String {
+    let answer @ Answer { asked, judgement, warning, notes, .. } = &decided.answer;
+    let model = asked.map_or("unknown model".to_owned(), |(model, _)| name(model));
+    let level = match asked {
+        Some((model, level)) if *level != model.level() => format!("  {}", name(*level)),
+        _ => String::new(),
+    };
+    let mut text = format!(
+        "{file}  {model}{level}  {} operations  {} unknown  {}  {:.3} s  ({:.3} s in all)\n",
+        judgement.operations,
+        judgement.unknown,
+        judgement.finding.name(),
+        judgement.elapsed.as_secs_f64(),
+        decided.total.as_secs_f64()
+    );
+    if let Finding::Undecided { reason } = &judgement.finding {
+        let _ = writeln!(text, "  {reason}");
+    }
+    if let Some(warning) = warning {
+        let _ = writeln!(text, "  warning: {warning}");
+    }
+    for note in notes {
+        let _ = writeln!(text, "  note: {note}");
+    }
+    if let Finding::Illegal { listing, explanation, .. } = &judgement.finding {
+        let [listing, prose, picture] =
+            [listing, &explanation.prose, &explanation.picture].map(|text| indent(text));
+        let _ = writeln!(text, "  {}\n\n{listing}\n{prose}\n{picture}", explanation.summary);
+    }
+    anomalies(answer, &mut text);
+    if let Some(order) = answer.order.as_ref().filter(|_| answer.is_legal()) {
+        text.push_str("  took effect in this order, for example:\n\n");
+        for Placed { line, process, key, operation, .. } in order {
+            let key = key.as_ref().map(|key| format!("key {key}  ")).unwrap_or_default();
+            let _ = writeln!(text, "    line {line:<6} process {process:<4} {key}{operation}");
+        }
+        text.push('\n');
+    }
+    text
+}
+
+fn anomalies(answer: &Answer, text: &mut String) {
+    let level = answer.asked.and_then(|(_, level)| level.isolation());
+    // The first one of an illegal history is its counterexample.
+    for anomaly in answer.anomalies.iter().skip(usize::from(answer.is_illegal())) {
+        let is_allowed = level.is_some_and(|level| !anomaly.rules_out.contains(&level));
+        let lead = if is_allowed { "allowed at this level," } else { "also" };
+        let _ = writeln!(text, "  {lead} {}", anomaly.summary);
+    }
+    if !answer.ruled_out.is_empty() {
+        let levels: Vec<&str> = answer.ruled_out.iter().map(|level| level.name()).collect();
+        let _ = writeln!(text, "  rules out: {}", levels.join(", "));
+    }
+}
+
+/// What would help a history to a verdict, if it has none.
+pub(crate) fn advice(answer: &Answer) -> Vec<String> {
+    let Finding::Undecided { reason } = &answer.judgement.finding else { return Vec::new() };
+    let level = answer.asked.map(|(_, level)| level);
+    let is_search = matches!(level, Some(LevelName::Linearizable | LevelName::Sequential))
+        && !reason.contains("was read");
+    let advice = [
+        (reason.contains("time ran out"), "a longer --timeout may help"),
+        (reason.contains("memory ran out"), "a larger --max-memory may help"),
+        (reason.contains("limit of steps"), "with --timeout the search goes on for that long"),
+        (
+            is_search,
+            "the search is exponential in the concurrent operations on one key: it helps to write \
+             distinct values, to spread the clients over more keys, and to have fewer unknown outcomes",
+        ),
+        (
+            reason.contains("order of versions"),
+            "the order of versions is known if values are distinct and each transaction reads a key \
+             before it writes it, or if the workload is list-append",
+        ),
+        (
+            reason.contains("no read") || reason.contains("no final read"),
+            "end the workload with reads, after all faults are healed",
+        ),
+    ];
+    advice.into_iter().filter(|(applies, _)| *applies).map(|(_, text)| text.to_owned()).collect()
+}
+
+/// Every line four columns to the right.
+fn indent(text: &str) -> String {
+    text.lines().flat_map(|line| ["    ", line, "\n"]).collect()
+}

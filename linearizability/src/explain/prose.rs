@@ -1,0 +1,216 @@
+//! The sentences of an explanation. Each is true of the whole history, or names the excerpt.
+
+use std::time::Duration;
+
+use super::states::{self, Possible};
+use super::{Speech, abbreviate, because, enumerate};
+use crate::checker::{Budget, Verdict, check};
+use crate::history::Operation;
+use crate::model::Model;
+
+/// What finding the possible states may cost: steps for each search, time for all, and operations.
+const STEPS_FOR_STATES: u64 = 1 << 20;
+const TIME_FOR_STATES: Duration = Duration::from_millis(500);
+const OPERATIONS_FOR_STATES: usize = 50_000;
+
+/// The most characters of a state that a sentence shows.
+const STATE_WIDTH: usize = 200;
+
+/// All operations of the failing key, and the failing one among them.
+pub(crate) struct Whole<'a, A> {
+    pub(crate) operations: Vec<&'a Operation<A>>,
+    pub(crate) failing: &'a Operation<A>,
+}
+
+pub(super) struct Prose<'a, M: Model, S> {
+    pub(super) part: &'a [Operation<M::Action>],
+    pub(super) failing: &'a Operation<M::Action>,
+    pub(super) whole: Option<Whole<'a, M::Action>>,
+    pub(super) model: &'a M,
+    pub(super) speech: &'a S,
+}
+
+impl<'a, M: Model, S: Speech<M>> Prose<'a, M, S> {
+    pub(super) fn name(&self, it: &Operation<M::Action>) -> String {
+        format!("{} by process {} (line {})", self.speech.action(it), it.process, it.index)
+    }
+
+    fn others(&self) -> impl Iterator<Item = &'a Operation<M::Action>> + Clone + use<'a, M, S> {
+        let failing = self.failing;
+        self.part.iter().filter(move |it| !std::ptr::eq(*it, failing))
+    }
+
+    /// All sentences, one on each line.
+    pub(super) fn tell(&self, budget: &Budget) -> String {
+        let (name, invoked) = (self.name(self.failing), self.failing.invoked);
+        let returned = self.failing.returned.unwrap_or(invoked);
+        let mut sentences = vec![format!("{name} ran from {invoked} to {returned}.")];
+        if self.speech.lists_states() {
+            self.states(budget, &mut sentences);
+        }
+        let told = self.sources(&mut sentences);
+        self.order(&told, &mut sentences);
+        let mut seen = std::collections::BTreeSet::new();
+        sentences.retain(|sentence| seen.insert(sentence.clone()));
+        sentences.join("\n") + "\n"
+    }
+
+    fn states(&self, budget: &Budget, sentences: &mut Vec<String>) {
+        let time = budget.time.map_or(TIME_FOR_STATES, |time| (time / 4).min(TIME_FOR_STATES));
+        let budget = Budget { time: Some(time), ..Budget::steps(STEPS_FOR_STATES) };
+        let in_whole = (self.whole.as_ref())
+            .filter(|whole| whole.operations.len() <= OPERATIONS_FOR_STATES)
+            .and_then(|whole| states::during(&whole.operations, whole.failing, self.model, &budget))
+            .map(|possible| ("By the whole history up to its return", possible));
+        let in_part = || {
+            let part: Vec<_> = self.part.iter().collect();
+            let possible = states::during(&part, self.failing, self.model, &budget)?;
+            Some(("By this excerpt alone", possible))
+        };
+        let Some((scope, Possible { states, is_complete })) = in_whole.or_else(in_part) else {
+            return;
+        };
+        let words = |states: &mut dyn Iterator<Item = &M::State>| {
+            let mut words: Vec<_> =
+                states.map(|it| abbreviate(&self.speech.state(it), STATE_WIDTH)).collect();
+            words.sort_by(|one, other| (one.len(), one).cmp(&(other.len(), other)));
+            words
+        };
+        let key = self.speech.key(&self.model.key(&self.failing.action));
+        let all = words(&mut states.iter());
+        let held = if is_complete {
+            format!("only {}", enumerate(all, "or"))
+        } else {
+            format!("{} and others", all.join(", "))
+        };
+        sentences.push(format!("{scope}, key {key} can have held {held} during that time."));
+        let is_accepted =
+            |state: &&M::State| self.model.step(state, &self.failing.action).is_some();
+        let accepted = words(&mut states.iter().filter(is_accepted));
+        if !accepted.is_empty() {
+            let accepted = enumerate(accepted, "or");
+            sentences.push(format!(
+                "It could take effect on {accepted}, but then no order explains the other operations."
+            ));
+        }
+    }
+
+    /// Where what the failing operation saw can come from, and what overwrote it. Returns the latter.
+    fn sources(&self, sentences: &mut Vec<String>) -> Vec<&'a Operation<M::Action>> {
+        let Self { failing, speech, model, .. } = *self;
+        let is_source = |it: &Operation<M::Action>| speech.is_source(&failing.action, &it.action);
+        let sources: Vec<_> =
+            self.others().filter(|it| is_source(it) && !failing.precedes(it)).collect();
+        let Some(value) = speech.needed(&failing.action) else {
+            if !sources.is_empty() {
+                let names = enumerate(sources.iter().map(|it| self.name(it)), "or");
+                sentences.push(format!("What it saw can come from {names}."));
+            }
+            return Vec::new();
+        };
+        let overwrites = self.others().filter(|it| {
+            speech.written(&it.action).is_some() && !is_source(it) && it.precedes(failing)
+        });
+        let is_initial = model.step(&model.initial(), &failing.action).is_some();
+        let mut origins: Vec<String> = sources.iter().map(|it| self.name(it)).collect();
+        origins.extend(is_initial.then(|| "the initial state".to_owned()));
+        if origins.is_empty() {
+            sentences.push(self.unwritten(&value));
+            return Vec::new();
+        }
+        let scope = if self.whole.is_some() { "" } else { " in this excerpt" };
+        sentences.push(format!("{value} can only come from {}{scope}.", enumerate(origins, "or")));
+
+        // Each origin goes with the first operation that is known to come after it.
+        let rest: Vec<_> = self.others().cloned().collect();
+        let has_order =
+            matches!(check(&rest, model, &Budget::steps(STEPS_FOR_STATES)), Verdict::Legal(_));
+        let (mut left, mut initial_left, mut told) = (sources, is_initial, Vec::new());
+        for other in overwrites.clone() {
+            let lines = |sources: Vec<&Operation<M::Action>>| {
+                let plural = if sources.len() > 1 { "s" } else { "" };
+                let lines = enumerate(sources.iter().map(|it| it.index.to_string()), "and");
+                (!sources.is_empty()).then(|| format!("the write{plural} of line{plural} {lines}"))
+            };
+            let in_time = lines(left.extract_if(.., |it| it.precedes(other)).collect());
+            let is_before = |it: &mut &Operation<M::Action>| {
+                // Trying orders is the last resort.
+                has_order
+                    && !other.precedes(it)
+                    && !overwrites.clone().any(|later| it.precedes(later))
+                    && because::always_before(self.part, it, other, failing, model)
+            };
+            let in_order = lines(left.extract_if(.., is_before).collect());
+            let overwritten: Vec<String> = [
+                std::mem::take(&mut initial_left).then(|| "the initial state".to_owned()),
+                in_time.map(|it| {
+                    format!("{it}, which had returned when it was invoked at {}", other.invoked)
+                }),
+                in_order.map(|it| {
+                    format!("{it} in every order that explains the rest of this excerpt")
+                }),
+            ]
+            .into_iter()
+            .flatten()
+            .collect();
+            if !overwritten.is_empty() {
+                sentences.push(format!(
+                    "{} comes after {}.",
+                    self.name(other),
+                    overwritten.join(", and after ")
+                ));
+                sentences.push(format!(
+                    "Line {} returned at {}, so it had overwritten that before line {} was invoked.",
+                    other.index,
+                    other.returned.unwrap_or(other.invoked),
+                    failing.index
+                ));
+                told.push(other);
+            }
+        }
+        told
+    }
+
+    /// That no write can be the source of a value.
+    fn unwritten(&self, value: &str) -> String {
+        let Some(Whole { operations, failing }) = &self.whole else {
+            return format!("Nothing in this excerpt had begun to write {value} by then.");
+        };
+        let others = || operations.iter().filter(|it| !std::ptr::eq(**it, *failing));
+        if let Some(later) = others().find(|it| self.speech.is_source(&failing.action, &it.action))
+        {
+            return format!(
+                "{value} is first written by {}, which was invoked only at {}.",
+                self.name(later),
+                later.invoked
+            );
+        }
+        let bare = |text: &str| text.trim_matches(['"', ':', '#']).to_owned();
+        let mut written = others().filter_map(|it| self.speech.written(&it.action));
+        let alike = written.find(|it| bare(it) == bare(value));
+        let alike = alike.map(|it| format!(" ({it} was)")).unwrap_or_default();
+        format!("{value} was never written{alike}; operations that failed do not count.")
+    }
+
+    /// How the other operations stand to the failing one in time.
+    fn order(&self, told: &[&Operation<M::Action>], sentences: &mut Vec<String>) {
+        let failing = self.failing;
+        for other in self.others().filter(|it| !told.iter().any(|told| std::ptr::eq(*told, *it))) {
+            // The last ones say it for those that had to come before them.
+            if self.others().any(|between| other.precedes(between) && between.precedes(failing)) {
+                continue;
+            }
+            let relation = match other.returned {
+                Some(returned) if other.precedes(failing) => {
+                    format!("returned at {returned}, so it comes before line {}", failing.index)
+                }
+                _ if failing.precedes(other) => {
+                    format!("was invoked after line {} returned", failing.index)
+                }
+                Some(_) => format!("was concurrent with line {}", failing.index),
+                None => format!("had no known outcome when line {} returned", failing.index),
+            };
+            sentences.push(format!("{} {relation}.", self.name(other)));
+        }
+    }
+}

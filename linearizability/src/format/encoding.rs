@@ -1,0 +1,59 @@
+//! From the bytes of a file to its text.
+
+use std::borrow::Cow;
+
+use super::{FormatError, Problem};
+
+/// The text of a file in UTF-8, or in UTF-16 with a byte order mark (as PowerShell redirects).
+pub(super) fn strict(bytes: &[u8]) -> Result<Cow<'_, str>, FormatError> {
+    let text = match utf_16(bytes) {
+        Some(text) => text.into(),
+        None => std::str::from_utf8(without_mark(bytes)).map(Cow::from).map_err(|error| {
+            let valid = &without_mark(bytes)[..error.valid_up_to()];
+            let line = valid.split(|byte| *byte == b'\n').count();
+            Problem::Syntax("not UTF-8 text".to_owned()).at(line)
+        })?,
+    };
+    Ok(with_line_feeds(text))
+}
+
+/// Lines that end with a carriage return alone would otherwise be one line.
+fn with_line_feeds(text: Cow<'_, str>) -> Cow<'_, str> {
+    let has_only_returns = !text.trim_end().contains('\n') && text.contains('\r');
+    if has_only_returns { text.replace('\r', "\n").into() } else { text }
+}
+
+/// As [`strict`], but invalid bytes become replacement characters, as they do in Jepsen's readers.
+pub(super) fn lossy(bytes: &[u8]) -> Cow<'_, str> {
+    strict(bytes).unwrap_or_else(|_| with_line_feeds(String::from_utf8_lossy(without_mark(bytes))))
+}
+
+/// As [`lossy`], without what crashes and terminals leave in logs: NUL bytes and colour codes.
+pub(super) fn of_log(bytes: &[u8]) -> Cow<'_, str> {
+    let text = lossy(bytes);
+    if !text.contains('\0') && !text.contains('\x1b') {
+        return text;
+    }
+    let mut pieces = text.split("\x1b[");
+    let mut clean = pieces.next().unwrap_or_default().to_owned();
+    for piece in pieces {
+        let rest = piece.trim_start_matches(|it: char| it.is_ascii_digit() || it == ';');
+        clean.push_str(rest.strip_prefix(['m', 'K']).unwrap_or(piece));
+    }
+    clean.retain(|it| it != '\0');
+    clean.into()
+}
+
+fn without_mark(bytes: &[u8]) -> &[u8] {
+    bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(bytes)
+}
+
+pub(super) fn utf_16(bytes: &[u8]) -> Option<String> {
+    let unit = match bytes {
+        [0xFF, 0xFE, ..] => u16::from_le_bytes,
+        [0xFE, 0xFF, ..] => u16::from_be_bytes,
+        _ => return None,
+    };
+    let units: Vec<u16> = bytes[2..].chunks_exact(2).map(|pair| unit([pair[0], pair[1]])).collect();
+    Some(String::from_utf16_lossy(&units))
+}

@@ -1,0 +1,209 @@
+//! What the events of a Jepsen history mean, whichever way they are written down.
+//!
+//! - The order of the file decides what happened before what, as in Knossos and Elle. `:time` is
+//!   kept for display, and moved forward where it does not increase.
+//! - `:fail` means that the operation had no effect. It is never an observation.
+//! - With `jepsen.independent`, every value is a pair `[key value]`. Whether a history is of that
+//!   kind is decided once, by the first invocation that tells.
+//! - Transactions may leave out `:f`, `:process` and `:type`, as Elle's examples do.
+//! - The nemesis is not a client. Its operations become faults.
+//!
+//! The first event gets the field `"conventions":"jepsen"`, so that a history keeps its meaning
+//! when it is converted to another format. [`knossos`](super::knossos) has the conventions that
+//! depend on the model.
+
+use rustc_hash::{FxHashMap, FxHashSet};
+
+use super::datum::Datum;
+use super::dialect::Each;
+use super::record::{Entry, Fields, Kind, Record};
+use super::{Fault, FormatError, Problem};
+
+const MARK: (&str, &str) = ("conventions", "jepsen");
+
+/// Clients that have a name instead of a number are numbered from here.
+const FIRST_NAMED_PROCESS: u64 = 1_000_000;
+
+/// Whether a history that starts with this event follows Jepsen's conventions.
+#[must_use]
+pub fn is_marked(first: &Record) -> bool {
+    first.field(MARK.0).and_then(Datum::word) == Some(MARK.1)
+}
+
+/// Whether a value is a non-empty list of micro-operations such as `[:r key value]`.
+#[must_use]
+pub fn is_transaction(value: &Datum) -> bool {
+    let is_step = |step: &Datum| matches!(step.members(), Some([f, _, ..]) if f.word().is_some());
+    value.members().is_some_and(|steps| !steps.is_empty() && steps.iter().all(is_step))
+}
+
+/// Turns the fields of Jepsen's events into entries.
+pub(super) struct Events<'a> {
+    each: Each<'a>,
+    /// Whether values are `[key value]`; `None` until an invocation tells.
+    independent: Option<bool>,
+    /// The entries up to that invocation.
+    held: Vec<(usize, Entry)>,
+    /// The line and the time of the previous event.
+    line: usize,
+    time: Option<u64>,
+    marked: bool,
+    open: FxHashSet<u64>,
+    named: FxHashMap<String, u64>,
+    /// The kinds of faults that are in effect.
+    faults: Vec<String>,
+    has_killed: bool,
+}
+
+impl<'a> Events<'a> {
+    pub(super) fn new(each: Each<'a>) -> Self {
+        Self {
+            each,
+            independent: None,
+            held: Vec::new(),
+            line: 0,
+            time: None,
+            marked: false,
+            open: FxHashSet::default(),
+            named: FxHashMap::default(),
+            faults: Vec::new(),
+            has_killed: false,
+        }
+    }
+
+    /// Takes the next event. Events that share a line are numbered as if each had its own.
+    pub(super) fn push(&mut self, line: usize, fields: Fields) -> Result<(), FormatError> {
+        let line = line.max(self.line + 1);
+        self.line = line;
+        let Some(entry) = self.entry(fields).map_err(|problem| problem.at(line))? else {
+            return Ok(());
+        };
+        if self.independent.is_some() {
+            return self.emit(line, entry);
+        }
+        if let Entry::Event(record) = &entry {
+            self.independent = match record.kind {
+                Kind::Invoke => has_independent_key(record),
+                Kind::Ok | Kind::Fail | Kind::Info => self.held.is_empty().then_some(false),
+            };
+        } else if self.held.is_empty() {
+            return self.emit(line, entry);
+        }
+        self.held.push((line, entry));
+        if self.independent.is_some() { self.release() } else { Ok(()) }
+    }
+
+    /// Ends the history.
+    pub(super) fn finish(mut self) -> Result<(), FormatError> {
+        self.independent.get_or_insert(true);
+        self.release()
+    }
+
+    fn release(&mut self) -> Result<(), FormatError> {
+        let held = std::mem::take(&mut self.held);
+        held.into_iter().try_for_each(|(line, entry)| self.emit(line, entry))
+    }
+
+    fn emit(&mut self, line: usize, mut entry: Entry) -> Result<(), FormatError> {
+        if let Entry::Event(record) = &mut entry {
+            if self.independent == Some(true)
+                && let Some(Datum::Vector(pair)) = &mut record.value
+                && pair.len() == 2
+            {
+                (record.value, record.key) = (pair.pop(), pair.pop());
+            }
+            if record.f.is_none() && record.value.as_ref().is_some_and(is_transaction) {
+                record.f = Some("txn".to_owned());
+            }
+            if !std::mem::replace(&mut self.marked, true) && !is_marked(record) {
+                record.more.push((MARK.0.to_owned(), Datum::Text(MARK.1.to_owned())));
+            }
+        }
+        (self.each)(line, entry).map_err(|problem| problem.at(line))
+    }
+
+    fn entry(&mut self, mut fields: Fields) -> Result<Option<Entry>, Problem> {
+        let written = fields.time.as_ref().and_then(Datum::whole);
+        let next = self.time.map_or(0, |time| time.saturating_add(1));
+        let time = written.map_or(next.max(1), |time| time.max(next));
+        self.time = Some(time);
+        if fields.is_fault() {
+            return Ok(Some(Entry::Fault(fields.fault(time)?)));
+        }
+        if fields.has_no_type() && fields.has("valid?") {
+            let cause = "this is Jepsen's results.edn; use history.edn from the same directory";
+            return Err(Problem::Syntax(cause.to_owned()));
+        }
+        let is_short = fields.value.as_ref().is_some_and(is_transaction);
+        let kind = if is_short && fields.has_no_type() { Kind::Ok } else { fields.kind()? };
+        let process = match &fields.process {
+            None | Some(Datum::Nil) => Some(0),
+            Some(process) => process.whole().or_else(|| self.named_client(process, kind)),
+        };
+        let Some(process) = process else {
+            let f = fields.f.as_ref().and_then(Datum::word);
+            return Ok(f.and_then(|f| self.fault(f, time)).map(Entry::Fault));
+        };
+        if kind == Kind::Invoke {
+            self.open.insert(process);
+        } else if !self.open.remove(&process) && kind == Kind::Info && !is_short {
+            return Ok(None); // a remark, not the completion of anything
+        }
+        // A missing field and nil are the same.
+        fields.key.take_if(|key| *key == Datum::Nil);
+        fields.f.take_if(|f| *f == Datum::Nil);
+        fields.value.get_or_insert(Datum::Nil);
+        let mut record = fields.record(process, kind, time)?;
+        if let Some(f) = record.f.as_mut().filter(|f| f.starts_with(':')) {
+            f.remove(0);
+        }
+        Ok(Some(Entry::Event(record)))
+    }
+
+    /// The number of a client that has a name; `None` for the nemesis, which only reports `:info`.
+    fn named_client(&mut self, process: &Datum, kind: Kind) -> Option<u64> {
+        let name = process.word().map_or_else(|| process.to_string(), str::to_owned);
+        if name == "nemesis" || kind == Kind::Info {
+            return self.named.get(&name).copied();
+        }
+        let next = FIRST_NAMED_PROCESS + self.named.len() as u64;
+        Some(*self.named.entry(name).or_insert(next))
+    }
+
+    /// The fault that an operation of the nemesis starts or ends. Jepsen records each twice.
+    fn fault(&mut self, f: &str, time: u64) -> Option<Fault> {
+        let is_on = |kind: &str| self.faults.iter().any(|it| it == kind);
+        let (kind, ended) = match (f, f.strip_prefix("start"), f.strip_prefix("stop")) {
+            ("kill" | "pause", ..) => (f, false),
+            ("resume", ..) => ("pause", true),
+            // After a kill, `:start` starts the database again.
+            ("start", ..) if self.has_killed => ("kill", true),
+            (_, Some(rest), _) => (rest.trim_start_matches('-'), false),
+            (_, _, Some(rest)) => (rest.trim_start_matches('-'), true),
+            (_, None, None) => return None,
+        };
+        let kind = if kind.is_empty() { "fault" } else { kind }.to_owned();
+        if is_on(&kind) != ended {
+            return None;
+        }
+        self.has_killed |= f == "kill";
+        if ended {
+            self.faults.retain(|other| *other != kind);
+        } else {
+            self.faults.push(kind.clone());
+        }
+        Some(Fault { kind, node: None, ended, time })
+    }
+}
+
+/// Whether the value of an invocation is `[key value]`; `None` if it could also be a plain value.
+fn has_independent_key(record: &Record) -> Option<bool> {
+    let Some(pair @ Datum::Vector(members)) = &record.value else { return Some(false) };
+    let ([_, value], None) = (members.as_slice(), &record.key) else { return Some(false) };
+    match record.f.as_deref() {
+        _ if is_transaction(pair) => Some(false),
+        Some("cas") => Some(value.members().is_some_and(|pair| pair.len() == 2)),
+        _ if *value == Datum::Nil || is_transaction(value) => Some(true),
+        _ => None,
+    }
+}

@@ -1,0 +1,160 @@
+//! JSON objects as the fields of an event.
+//!
+//! Nearly all events consist of integers, strings without escapes, arrays and objects. Those are
+//! scanned directly into [`Datum`]s, which is several times faster than building a
+//! `serde_json::Value`. Everything else, including every error, is left to `serde_json`.
+
+use serde_json::{Map, Value};
+
+use super::datum::Datum;
+use super::record::Fields;
+
+/// Deeper values are left to `serde_json`, which has its own limit.
+const DEPTH_MAX: usize = 16;
+
+/// The object at the start of `text` and its length in bytes, if it is of the common kind.
+pub(super) fn common_object(text: &str) -> Option<(Fields, usize)> {
+    let mut scanner = Scanner { text, at: 0 };
+    let mut fields = Fields::default();
+    scanner.take(b'{')?;
+    loop {
+        let name = scanner.name()?;
+        if name == "type" {
+            fields.set_kind(scanner.string()?);
+        } else {
+            fields.set(name, scanner.value(0)?);
+        }
+        if !scanner.continues(b'}')? {
+            return Some((fields, scanner.at));
+        }
+    }
+}
+
+/// The fields of any object.
+pub(super) fn fields_of(object: Map<String, Value>) -> Fields {
+    let mut fields = Fields::default();
+    for (name, value) in object {
+        fields.set(&name, value.into());
+    }
+    fields
+}
+
+struct Scanner<'a> {
+    text: &'a str,
+    at: usize,
+}
+
+impl<'a> Scanner<'a> {
+    /// The next byte that is not a space.
+    fn peek(&mut self) -> Option<u8> {
+        loop {
+            match *self.text.as_bytes().get(self.at)? {
+                b' ' => self.at += 1,
+                byte => return Some(byte),
+            }
+        }
+    }
+
+    fn take(&mut self, byte: u8) -> Option<()> {
+        (self.peek()? == byte).then(|| self.at += 1)
+    }
+
+    /// Consumes a comma (true) or the closing bracket (false).
+    fn continues(&mut self, close: u8) -> Option<bool> {
+        let byte = self.peek()?;
+        self.at += 1;
+        (byte == b',' || byte == close).then_some(byte == b',')
+    }
+
+    fn string(&mut self) -> Option<&'a str> {
+        self.take(b'"')?;
+        let rest = &self.text.as_bytes()[self.at..];
+        let length = rest.iter().position(|byte| matches!(byte, b'"' | b'\\' | ..b' '))?;
+        let start = self.at;
+        self.at += length + 1;
+        (rest[length] == b'"').then(|| &self.text[start..start + length])
+    }
+
+    fn name(&mut self) -> Option<&'a str> {
+        let name = self.string()?;
+        self.take(b':')?;
+        Some(name)
+    }
+
+    fn literal(&mut self, word: &str, datum: Datum) -> Option<Datum> {
+        self.text[self.at..].starts_with(word).then(|| {
+            self.at += word.len();
+            datum
+        })
+    }
+
+    /// A fraction or an exponent after it is rejected by whoever expects a comma there.
+    fn integer(&mut self) -> Option<i64> {
+        let bytes = self.text.as_bytes();
+        let negative = self.take(b'-').is_some();
+        let (start, mut number) = (self.at, 0_u64);
+        while let Some(digit @ b'0'..=b'9') = bytes.get(self.at) {
+            number = number.wrapping_mul(10).wrapping_add(u64::from(digit - b'0'));
+            self.at += 1;
+        }
+        let digits = self.at - start;
+        if !(1..=19).contains(&digits) || bytes[start] == b'0' && (digits > 1 || negative) {
+            return None;
+        }
+        i64::try_from(number).ok().map(|number| if negative { -number } else { number })
+    }
+
+    fn value(&mut self, depth: usize) -> Option<Datum> {
+        match self.peek()? {
+            b'"' => self.string().map(|text| Datum::Text(text.to_owned())),
+            b'n' => self.literal("null", Datum::Nil),
+            b't' => self.literal("true", Datum::Bool(true)),
+            b'f' => self.literal("false", Datum::Bool(false)),
+            b'[' if depth < DEPTH_MAX => self.array(depth),
+            b'{' if depth < DEPTH_MAX => self.object(depth),
+            _ => self.integer().map(Datum::Number),
+        }
+    }
+
+    fn array(&mut self, depth: usize) -> Option<Datum> {
+        self.at += 1;
+        let mut members = Vec::new();
+        let mut more = self.take(b']').is_none();
+        while more {
+            members.push(self.value(depth + 1)?);
+            more = self.continues(b']')?;
+        }
+        Some(Datum::Vector(members))
+    }
+
+    fn object(&mut self, depth: usize) -> Option<Datum> {
+        self.at += 1;
+        let mut entries = Vec::new();
+        let mut more = self.take(b'}').is_none();
+        while more {
+            entries.push((Datum::Text(self.name()?.to_owned()), self.value(depth + 1)?));
+            more = self.continues(b'}')?;
+        }
+        Some(Datum::Map(entries))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_scanner_agrees_with_serde_json_or_declines() {
+        let common = r#"0 -7 9223372036854775807 "é" "" null true [] [[1,"a"],{}] {"a":[null]}"#;
+        let other = r#"01 -0 - 1.5 1e3 9223372036854775808 "a\"b" nul [1,] [1 {"a"} {"a":1,}"#;
+        let line = |value| format!(r#"{{"process":1, "type":"ok","time":2,"value": {value}}}"#);
+        for line in common.split(' ').map(line) {
+            let (fields, length) = common_object(&line).expect(&line);
+            let expected = fields_of(serde_json::from_str(&line).unwrap());
+            assert_eq!((fields.entry(), length), (expected.entry(), line.len()));
+        }
+        for line in other.split(' ').map(line) {
+            assert!(common_object(&line).is_none(), "{line}");
+        }
+    }
+}

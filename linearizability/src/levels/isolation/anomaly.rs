@@ -1,0 +1,109 @@
+//! The classes of anomalies, by Elle's names, and the levels that each rules out.
+
+use super::History;
+use super::graph::{Edge, Kind};
+use super::level::{Base, Isolation, Order};
+
+/// The kinds of anomalies, the worst first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(super) enum Class {
+    /// A read of a value that nobody wrote.
+    Garbage,
+    /// A list that has one element twice.
+    DuplicateElements,
+    /// Two writes with one version number.
+    DuplicateWrite,
+    /// A cycle of write-write dependencies.
+    G0,
+    /// Reads of one list that no order of appends explains.
+    IncompatibleOrder,
+    /// A read of an aborted write.
+    G1a,
+    /// A committed append after an aborted one.
+    DirtyUpdate,
+    /// A read of a write that its transaction replaced.
+    G1b,
+    /// A read of what the same transaction writes later.
+    FutureRead,
+    /// A cycle of write-write and write-read dependencies.
+    G1c,
+    /// A read that contradicts its transaction's earlier reads or writes.
+    Internal,
+    /// Two transactions read one version of a key, and both wrote the key.
+    LostUpdate,
+    /// A cycle with one anti-dependency.
+    GSingle,
+    /// A cycle with several anti-dependencies, no two of them adjacent.
+    GNonadjacent,
+    /// A cycle with adjacent anti-dependencies.
+    G2Item,
+}
+
+impl Class {
+    /// Its name, and the weakest level that forbids it.
+    const fn definition(self) -> (&'static str, Base) {
+        match self {
+            Self::Garbage => ("garbage-read", Base::ReadUncommitted),
+            Self::DuplicateElements => ("duplicate-elements", Base::ReadUncommitted),
+            Self::DuplicateWrite => ("duplicate-write", Base::ReadUncommitted),
+            Self::G0 => ("G0", Base::ReadUncommitted),
+            Self::IncompatibleOrder => ("incompatible-order", Base::ReadCommitted),
+            Self::G1a => ("G1a", Base::ReadCommitted),
+            Self::DirtyUpdate => ("dirty-update", Base::ReadCommitted),
+            Self::G1b => ("G1b", Base::ReadCommitted),
+            Self::FutureRead => ("future-read", Base::ReadCommitted),
+            Self::G1c => ("G1c", Base::ReadCommitted),
+            Self::Internal => ("internal", Base::Snapshot),
+            Self::LostUpdate => ("lost-update", Base::Snapshot),
+            Self::GSingle => ("G-single", Base::Snapshot),
+            Self::GNonadjacent => ("G-nonadjacent", Base::Snapshot),
+            Self::G2Item => ("G2-item", Base::RepeatableRead),
+        }
+    }
+}
+
+/// So many examples of each class are listed.
+pub(super) const EXAMPLES_MAX: usize = 10;
+
+/// One anomaly.
+#[derive(Clone, Debug)]
+pub(super) struct Found {
+    pub(super) class: Class,
+    /// The transactions involved; the one that shows it is last.
+    pub(super) transactions: Vec<u32>,
+    /// The edges of a cycle, between transactions only.
+    pub(super) cycle: Vec<Edge>,
+    /// What is wrong, unless it is a cycle.
+    pub(super) sentence: String,
+    /// The level that was assumed to infer the order of versions that the cycle depends on.
+    pub(super) inferred_at: Option<Isolation>,
+}
+
+impl Found {
+    fn has(&self, kind: Kind) -> bool {
+        self.cycle.iter().any(|edge| edge.kind == kind)
+    }
+
+    /// The order that it takes to see it.
+    pub(super) fn order(&self) -> Order {
+        match (self.has(Kind::RealTime), self.has(Kind::Session)) {
+            (true, _) => Order::RealTime,
+            (false, true) => Order::Session,
+            (false, false) => Order::None,
+        }
+    }
+
+    pub(super) fn name(&self) -> String {
+        let suffix = match self.order() {
+            Order::None => "",
+            Order::Session => "-process",
+            Order::RealTime => "-realtime",
+        };
+        format!("{}{suffix}", self.class.definition().0)
+    }
+
+    pub(super) fn rules_out(&self, level: Isolation, history: &History) -> bool {
+        let weakest = Isolation { base: self.class.definition().1, order: self.order() };
+        level.implies(self.inferred_at.unwrap_or(weakest), history)
+    }
+}

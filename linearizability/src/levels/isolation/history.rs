@@ -1,0 +1,240 @@
+//! A history of transactions in flat tables, with each list that was read stored once.
+
+use std::ops::Range;
+
+use super::level::Order;
+use super::{NONE, number};
+use crate::format::Fault;
+use crate::format::transactions::TransactionDocument;
+use crate::history::Operation;
+use crate::levels::transactions::list_append::Ambiguous;
+use crate::levels::transactions::{
+    Action, Ending, Inferred, UNPLACED, VersionedOperation, judgement, read_write,
+};
+use crate::token::{Names, Token};
+
+/// What the keys of a history hold.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Objects {
+    /// Lists: `append` and `r`.
+    Lists,
+    /// Registers: `w` and `r`.
+    Registers,
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Transaction {
+    pub(super) process: u64,
+    pub(super) line: usize,
+    pub(super) invoked: u64,
+    pub(super) ending: Ending,
+    /// The last transaction that committed in the same session before it, or [`NONE`].
+    pub(super) previous: u32,
+    pub(super) steps: Range<u32>,
+}
+
+impl Transaction {
+    pub(super) const fn returned(&self) -> Option<u64> {
+        if let Ending::Committed(time) = self.ending { Some(time) } else { None }
+    }
+}
+
+/// One read or write of a transaction.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Step {
+    pub(super) key: u32,
+    pub(super) call: Call,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Call {
+    /// A write to a register, or an append to a list.
+    Write(Option<Token>),
+    /// A read of a register.
+    Read(Option<Token>),
+    /// A read of that many elements of the key's entry in [`History::longest`].
+    ReadPrefix(u32),
+    /// A read of that entry of [`History::divergent`].
+    ReadDivergent(u32),
+    /// A read whose result is not known.
+    Unanswered,
+}
+
+/// Transactions, ready to be judged.
+#[derive(Clone, Debug)]
+pub struct History {
+    pub(super) objects: Objects,
+    /// In the order of invocation, the aborted ones too.
+    pub(super) transactions: Vec<Transaction>,
+    pub(super) steps: Vec<Step>,
+    pub(super) keys: Vec<Token>,
+    /// For each key, the longest list that was read.
+    pub(super) longest: Vec<Vec<Token>>,
+    /// Lists that were read and are not a prefix of the longest.
+    pub(super) divergent: Vec<Vec<Token>>,
+    /// The value of every register before the first write.
+    pub(super) initial: Option<Token>,
+    /// Whether the order of real time includes that of each session. In lincheck's own formats it
+    /// does not if a process is invoked at the very time of its last return.
+    pub(super) sessions_in_real_time: bool,
+    pub(super) names: Names,
+    pub(super) faults: Vec<Fault>,
+    /// The source of a history whose "values" are version numbers.
+    pub(super) numbered: Option<(TransactionDocument<VersionedOperation>, Inferred)>,
+}
+
+/// The most elements of a list that a sentence shows.
+const LISTED_MAX: usize = 12;
+
+impl History {
+    pub(super) fn new(objects: Objects) -> Self {
+        Self {
+            objects,
+            transactions: Vec::new(),
+            steps: Vec::new(),
+            keys: Vec::new(),
+            longest: Vec::new(),
+            divergent: Vec::new(),
+            initial: None,
+            sessions_in_real_time: true,
+            names: Names::default(),
+            faults: Vec::new(),
+            numbered: None,
+        }
+    }
+
+    /// A history of registers whose answers carry version numbers.
+    ///
+    /// # Errors
+    /// If a version that nobody reported could be that of two writes.
+    pub fn of_versioned(
+        document: TransactionDocument<VersionedOperation>,
+    ) -> Result<Self, Ambiguous> {
+        let inferred = read_write::infer(&document.transactions)?;
+        let mut history = Self::new(Objects::Registers);
+        let mut last = rustc_hash::FxHashMap::default();
+        for (at, observed) in document.transactions.iter().enumerate() {
+            let start = number(history.steps.len());
+            history.steps.extend(inferred.transactions.accesses(at).iter().map(|access| {
+                let value = match access.version {
+                    0 => None,
+                    UNPLACED => Some(Token::Unobserved),
+                    version => Some(Token::Number(version.cast_signed())),
+                };
+                let is_read = access.action == Action::Read;
+                let call = if is_read { Call::Read(value) } else { Call::Write(value) };
+                Step { key: access.key, call }
+            }));
+            let previous = last.get(&observed.process).copied().unwrap_or(NONE);
+            if matches!(observed.ending, Ending::Committed(_)) {
+                last.insert(observed.process, number(at));
+            }
+            history.transactions.push(Transaction {
+                process: observed.process.into(),
+                line: observed.line as usize,
+                invoked: observed.invoked,
+                ending: observed.ending,
+                previous,
+                steps: start..number(history.steps.len()),
+            });
+        }
+        history.sessions_in_real_time = history.has_no_ties();
+        history.keys.clone_from(&inferred.keys);
+        history.names = document.names.clone();
+        history.faults.clone_from(&document.faults);
+        history.numbered = Some((document, inferred));
+        Ok(history)
+    }
+
+    /// Whether each transaction was invoked strictly after the previous one of its session returned.
+    pub(super) fn has_no_ties(&self) -> bool {
+        self.transactions.iter().all(|it| {
+            let previous = self.transactions.get(it.previous as usize);
+            previous.is_none_or(|previous| previous.returned() < Some(it.invoked))
+        })
+    }
+
+    /// Whether keeping the order `wide` means keeping `narrow`.
+    pub(super) fn includes(&self, wide: Order, narrow: Order) -> bool {
+        let is_session = (wide, narrow) == (Order::RealTime, Order::Session);
+        wide >= narrow && (self.sessions_in_real_time || !is_session)
+    }
+
+    pub(super) fn steps_of(&self, transaction: u32) -> &[Step] {
+        let steps = &self.transactions[transaction as usize].steps;
+        &self.steps[steps.start as usize..steps.end as usize]
+    }
+
+    /// The list that a step read; empty for other steps.
+    pub(super) fn list_of(&self, step: Step) -> &[Token] {
+        match step.call {
+            Call::ReadPrefix(length) => &self.longest[step.key as usize][..length as usize],
+            Call::ReadDivergent(index) => &self.divergent[index as usize],
+            Call::Write(_) | Call::Read(_) | Call::Unanswered => &[],
+        }
+    }
+
+    /// What was done to the system meanwhile.
+    #[must_use]
+    pub fn faults(&self) -> &[Fault] {
+        &self.faults
+    }
+
+    /// How many transactions there are, and how many of them have an unknown outcome.
+    #[must_use]
+    pub fn counts(&self) -> (usize, usize) {
+        let unknown = self.transactions.iter().filter(|it| it.ending == Ending::Unknown);
+        (self.transactions.len(), unknown.count())
+    }
+
+    /// The transaction at that position, as an operation whose action is its description.
+    #[must_use]
+    pub fn operation(&self, at: usize) -> Operation<String> {
+        let it = &self.transactions[at];
+        let mut action = if let Some((document, _)) = &self.numbered {
+            judgement::words(document, &document.transactions[at])
+        } else {
+            let steps = self.steps_of(number(at)).iter().map(|step| self.step_words(*step));
+            steps.collect::<Vec<_>>().join(", ")
+        };
+        if it.ending == Ending::Aborted {
+            action.push_str(" (aborted)");
+        }
+        let (process, invoked, returned) = (it.process, it.invoked, it.returned());
+        Operation { process, action, invoked, returned, index: it.line }
+    }
+
+    pub(super) fn key_words(&self, key: u32) -> String {
+        self.names.show(self.keys[key as usize]).to_string()
+    }
+
+    pub(super) fn value_words(&self, value: Option<Token>) -> String {
+        match (value, self.numbered.is_some()) {
+            (None, false) => "nil".to_owned(),
+            (None, true) => "version 0".to_owned(),
+            (Some(Token::Unobserved), _) => "an unknown version".to_owned(),
+            (Some(value), true) => format!("version {}", self.names.show(value)),
+            (Some(value), false) => self.names.show(value).to_string(),
+        }
+    }
+
+    pub(super) fn step_words(&self, step: Step) -> String {
+        let key = self.key_words(step.key);
+        match step.call {
+            Call::Write(value) if self.objects == Objects::Lists => {
+                format!("append {} to {key}", self.value_words(value))
+            }
+            Call::Write(value) => format!("write {} to {key}", self.value_words(value)),
+            Call::Read(value) => format!("read {key} -> {}", self.value_words(value)),
+            Call::Unanswered => format!("read {key} -> ?"),
+            Call::ReadPrefix(_) | Call::ReadDivergent(_) => {
+                let list = self.list_of(step);
+                let skipped = list.len().saturating_sub(LISTED_MAX);
+                let shown = list[skipped..].iter().map(|it| self.names.show(*it).to_string());
+                let dots = if skipped > 0 { ".. " } else { "" };
+                format!("read {key} -> [{dots}{}]", shown.collect::<Vec<_>>().join(" "))
+            }
+        }
+    }
+}

@@ -1,0 +1,92 @@
+//! The isolation levels, and which implies which.
+
+use super::History;
+
+/// What transactions may observe of each other.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Base {
+    ReadUncommitted,
+    ReadCommitted,
+    Snapshot,
+    /// Differs from serializability only in predicate reads, which these histories do not have.
+    RepeatableRead,
+    Serializable,
+}
+
+/// Which order, besides the dependencies, transactions must keep.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Order {
+    None,
+    Session,
+    RealTime,
+}
+
+impl Order {
+    pub(super) const ALL: [Self; 3] = [Self::None, Self::Session, Self::RealTime];
+}
+
+/// An isolation level.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Isolation {
+    pub(super) base: Base,
+    pub(super) order: Order,
+}
+
+impl Isolation {
+    /// All levels; none implies a later one.
+    pub const ALL: [Self; 13] = [
+        Self::new(Base::ReadUncommitted, Order::None),
+        Self::new(Base::ReadCommitted, Order::None),
+        Self::new(Base::Snapshot, Order::None),
+        Self::new(Base::RepeatableRead, Order::None),
+        Self::new(Base::Serializable, Order::None),
+        Self::new(Base::ReadUncommitted, Order::Session),
+        Self::new(Base::ReadCommitted, Order::Session),
+        Self::new(Base::Snapshot, Order::Session),
+        Self::new(Base::Serializable, Order::Session),
+        Self::new(Base::ReadUncommitted, Order::RealTime),
+        Self::new(Base::ReadCommitted, Order::RealTime),
+        Self::new(Base::Snapshot, Order::RealTime),
+        Self::new(Base::Serializable, Order::RealTime),
+    ];
+
+    const fn new(base: Base, order: Order) -> Self {
+        Self { base, order }
+    }
+
+    /// The level of that [`name`](Self::name).
+    #[must_use]
+    pub fn named(name: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|level| level.name() == name)
+    }
+
+    /// Its name on the command line, which is also Elle's.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match (self.order, self.base) {
+            (Order::None, Base::ReadUncommitted) => "read-uncommitted",
+            (Order::None, Base::ReadCommitted) => "read-committed",
+            (Order::None, Base::Snapshot) => "snapshot-isolation",
+            (Order::None, Base::RepeatableRead) => "repeatable-read",
+            (Order::None, Base::Serializable) => "serializable",
+            (Order::Session, Base::ReadUncommitted) => "strong-session-read-uncommitted",
+            (Order::Session, Base::ReadCommitted) => "strong-session-read-committed",
+            (Order::Session, Base::Snapshot) => "strong-session-snapshot-isolation",
+            (Order::Session, _) => "strong-session-serializable",
+            (Order::RealTime, Base::ReadUncommitted) => "strong-read-uncommitted",
+            (Order::RealTime, Base::ReadCommitted) => "strong-read-committed",
+            (Order::RealTime, Base::Snapshot) => "strong-snapshot-isolation",
+            (Order::RealTime, _) => "strict-serializable",
+        }
+    }
+
+    /// Whether cycles with anti-dependencies can violate it.
+    pub(super) fn has_anti_dependencies(self) -> bool {
+        self.base >= Base::Snapshot
+    }
+
+    /// Whether `history` satisfies `other` if it satisfies this level.
+    pub(super) fn implies(self, other: Self, history: &History) -> bool {
+        self.base >= other.base && history.includes(self.order, other.order)
+    }
+}

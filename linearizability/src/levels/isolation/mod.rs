@@ -1,0 +1,209 @@
+//! Isolation levels of transactions over lists and registers, as Elle checks them.
+//!
+//! Sources: Adya, "Weak consistency" (1999), chapters 3 and 4; Kingsbury and Alvaro, "Elle" (VLDB
+//! 2020); Cerone and Gotsman, "Analysing snapshot isolation" (PODC 2016).
+//!
+//! A history satisfies a level if the versions of each key have an order in which none of the
+//! level's forbidden anomalies occurs. The check has four steps:
+//!
+//! 1. `versions` finds who wrote what each transaction read, what the history reveals about the
+//!    order of versions, and the anomalies that need no cycle.
+//! 2. `graph` turns that into dependencies between transactions.
+//! 3. `solver` looks for an order of the remaining versions that keeps the graph acyclic. That is
+//!    NP-complete in general, so it may give up: the verdict is then *undecided*. At repeatable read
+//!    and above, `replay` executes the order that it finds.
+//! 4. `cycles` names the cycles, if there are any, and `report` puts them into words.
+//!
+//! A transaction of unknown outcome counts as committed exactly if one of its writes was read: any
+//! other can be removed from a valid execution. What it read is not known.
+
+mod anomaly;
+mod cycles;
+mod graph;
+mod history;
+mod level;
+mod reader;
+mod replay;
+mod report;
+mod solver;
+mod versions;
+
+use std::time::Instant;
+
+pub use history::{History, Objects};
+pub use level::Isolation;
+pub use report::{Anomaly, Dependency, Report};
+
+use anomaly::Found;
+use level::{Base, Order};
+use solver::Outcome;
+use versions::Versions;
+
+use super::transactions::list_append::Ambiguous;
+use crate::patience::Patience;
+use crate::search::Shortage;
+
+/// Solver steps for the level that was asked for, when there is no time limit: some seconds.
+const STEPS: u64 = 1 << 28;
+
+/// Solver steps for each other level, and in both cases this many more for each transaction.
+const STEPS_OF_OTHERS: u64 = 1 << 20;
+const STEPS_PER_TRANSACTION: u64 = 256;
+
+/// What the check holds at most for each transaction, and for each of its reads and writes.
+const BYTES_PER_TRANSACTION: usize = 96;
+const BYTES_PER_STEP: usize = 128;
+
+/// When the anomalies of a history are listed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Listing {
+    /// If it violates the level.
+    IfViolated,
+    /// Always, so that a history that satisfies the level shows which stronger ones it violates.
+    Always,
+}
+
+/// Decides whether a history satisfies an isolation level.
+///
+/// # Errors
+/// If one value is appended to a list twice, so that reads do not identify their writers.
+///
+/// # Panics
+/// If the evidence does not hold. That is a bug of this crate, never of the history.
+pub fn judge(
+    history: &History,
+    level: Isolation,
+    listing: Listing,
+    patience: &Patience,
+) -> Result<Report, Ambiguous> {
+    let start = Instant::now();
+    let bytes =
+        history.transactions.len() * BYTES_PER_TRANSACTION + history.steps.len() * BYTES_PER_STEP;
+    if let Err(shortage) = patience.look_ahead(bytes as u64) {
+        return Ok(Report::undecided(history, format!("{shortage} ran out"), start.elapsed()));
+    }
+    let versions = Versions::infer(history)?;
+    let check = Check { history, versions: &versions, patience };
+    let is_refuted = versions.anomalies.iter().any(|it| it.rules_out(level, history));
+    let steps = if patience.left().is_some() { u64::MAX } else { check.steps(STEPS) };
+    let outcome = (!is_refuted).then(|| check.solve(level, steps));
+    let elapsed = start.elapsed();
+    let holds = matches!(outcome, Some(Outcome::Ordered(_))) && versions.ambiguous.is_none();
+    let found = if holds && listing == Listing::IfViolated {
+        Vec::new()
+    } else {
+        check.anomalies(level, outcome.as_ref())
+    };
+    Ok(Report::new(history, &versions, level, (outcome, &found), elapsed))
+}
+
+struct Check<'a> {
+    history: &'a History,
+    versions: &'a Versions,
+    patience: &'a Patience,
+}
+
+impl Check<'_> {
+    fn steps(&self, base: u64) -> u64 {
+        base + STEPS_PER_TRANSACTION * self.history.transactions.len() as u64
+    }
+
+    fn solve(&self, level: Isolation, steps: u64) -> Outcome {
+        let Self { history, versions, patience } = *self;
+        let solve = |level, steps| solver::solve(history, versions, level, steps, patience);
+        // Real time settles most choices, and what holds with it holds without.
+        let strict = Isolation { order: Order::RealTime, ..level };
+        let is_open = history.objects == Objects::Registers && level.has_anti_dependencies();
+        let guess = (is_open && strict != level && strict.implies(level, history))
+            .then(|| solve(strict, self.steps(STEPS_OF_OTHERS)))
+            .filter(|outcome| matches!(outcome, Outcome::Ordered(_)));
+        // A serial order leaves fewer choices than snapshots do, and is often found sooner.
+        let serially = || {
+            let outcome = solve(level, STEPS / 16);
+            if !matches!(outcome, Outcome::Undecided(Shortage::Steps)) {
+                return Some(outcome);
+            }
+            let serial = solve(Isolation { base: Base::Serializable, ..level }, STEPS / 2);
+            matches!(serial, Outcome::Ordered(_)).then_some(serial)
+        };
+        let may_take_long = level.base == Base::Snapshot && steps >= STEPS;
+        let guess = guess.or_else(|| may_take_long.then(serially).flatten());
+        let outcome = guess.unwrap_or_else(|| solve(level, steps));
+        if let Outcome::Ordered(events) = &outcome
+            && level.has_anti_dependencies()
+            && versions.ambiguous.is_none()
+        {
+            let valid = replay::valid_prefix(history, events, level);
+            assert_eq!(valid, events.len(), "the order does not replay at {}", level.name());
+        }
+        outcome
+    }
+
+    /// All anomalies: those that the history shows by itself, and for each weakest level that only
+    /// the solver refutes, one cycle. `outcome` is the solver's at the level `asked`.
+    fn anomalies(&self, asked: Isolation, outcome: Option<&Outcome>) -> Vec<Found> {
+        let Self { history, versions, patience } = *self;
+        let mut found = versions.anomalies.clone();
+        found.extend(cycles::find(history, versions, &[], &Order::ALL));
+        let holds = matches!(outcome, Some(Outcome::Ordered(_)));
+        for level in Isolation::ALL.into_iter().filter(|it| it.has_anti_dependencies()) {
+            let is_settled = found.iter().any(|it| it.rules_out(level, history))
+                || holds && asked.implies(level, history);
+            if is_settled || versions.open_keys.is_empty() {
+                continue;
+            }
+            let other = (level != asked).then(|| match patience.look() {
+                Ok(()) => self.solve(level, self.steps(STEPS_OF_OTHERS)),
+                Err(_) => Outcome::Undecided(Shortage::Time),
+            });
+            if let Some(Outcome::Refuted { inferred, .. }) = other.as_ref().or(outcome) {
+                let cycles = cycles::find(history, versions, inferred, &[level.order]);
+                let cycle = (cycles.into_iter().filter(|it| it.rules_out(level, history)))
+                    .min_by_key(|it| it.transactions.len());
+                let cycle = cycle.expect("the solver refutes a level by a cycle");
+                found.push(Found { inferred_at: Some(level), ..cycle });
+            }
+        }
+        found
+    }
+}
+
+/// A position as the tables store it.
+fn number(at: usize) -> u32 {
+    u32::try_from(at).expect("2^32 entries do not fit in memory")
+}
+
+/// No transaction, version or node.
+const NONE: u32 = u32::MAX;
+
+/// Lists of items by a dense index, in two arrays.
+#[derive(Debug, Default)]
+struct Lists<T> {
+    starts: Vec<u32>,
+    items: Vec<T>,
+}
+
+impl<T: Copy> Lists<T> {
+    /// Groups `pairs` by their index, which is less than `count`, keeping their order.
+    fn new(count: usize, pairs: &(impl Iterator<Item = (u32, T)> + Clone)) -> Self {
+        let mut starts = vec![0_u32; count + 2];
+        pairs.clone().for_each(|(index, _)| starts[index as usize + 2] += 1);
+        for at in 2..starts.len() {
+            starts[at] += starts[at - 1];
+        }
+        let total = starts[count + 1] as usize;
+        let mut items = pairs.clone().next().map_or(Vec::new(), |(_, any)| vec![any; total]);
+        pairs.clone().for_each(|(index, item)| {
+            let next = &mut starts[index as usize + 1];
+            items[*next as usize] = item;
+            *next += 1;
+        });
+        Self { starts, items }
+    }
+
+    fn of(&self, index: u32) -> &[T] {
+        let index = index as usize;
+        &self.items[self.starts[index] as usize..self.starts[index + 1] as usize]
+    }
+}

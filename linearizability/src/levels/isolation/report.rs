@@ -1,0 +1,240 @@
+//! The verdict on a history of transactions, with its anomalies in words.
+
+use std::fmt::Write as _;
+use std::time::Duration;
+
+use super::anomaly::Found;
+use super::graph::{Edge, Kind};
+use super::history::{History, Objects};
+use super::solver::{Event, Outcome};
+use super::versions::{Basis, Versions};
+use super::{Isolation, NONE, replay};
+use crate::checker::Cost;
+use crate::explain::{enumerate, excerpt};
+use crate::judge::{Finding, Judgement};
+use crate::search::Shortage;
+
+/// A verdict, and what else is known.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Report {
+    /// The verdict at the level that was asked for. A legal one has the order of the commits.
+    pub judgement: Judgement,
+    /// The anomalies, up to ten of each class; those that violate the level come first.
+    pub anomalies: Vec<Anomaly>,
+    /// The levels that they rule out.
+    pub ruled_out: Vec<Isolation>,
+    /// For an illegal history, the start of an order of commits, as far as it can be executed.
+    pub partial_order: Vec<usize>,
+    /// The value that was read from registers without having been written, if there is just one.
+    pub unwritten: Option<String>,
+    /// Whether some read does not identify its writer, because a value was written twice.
+    pub is_ambiguous: bool,
+}
+
+/// Something that some isolation levels forbid.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Anomaly {
+    /// Its class, such as `G1a` or `G-single-realtime`.
+    pub name: String,
+    /// The positions of the transactions involved.
+    pub transactions: Vec<usize>,
+    /// Their lines, in the same order.
+    pub lines: Vec<usize>,
+    /// If it is a cycle, its edges, each from where the one before led to.
+    pub cycle: Vec<Dependency>,
+    /// One line.
+    pub summary: String,
+    /// The explanation, a sentence on each line. `T17` is the transaction invoked at line 17.
+    pub prose: String,
+    /// The levels that forbid it.
+    pub rules_out: Vec<Isolation>,
+}
+
+/// An edge of a cycle.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Dependency {
+    /// The position of the transaction that must come first.
+    pub from: usize,
+    /// The position of the other.
+    pub to: usize,
+    /// `ww`, `wr`, `rw`, `process` or `realtime`.
+    pub kind: &'static str,
+    /// The key, for the first three.
+    pub key: Option<String>,
+    /// Why, in one sentence.
+    pub reason: String,
+}
+
+impl Report {
+    pub(super) fn undecided(history: &History, reason: String, elapsed: Duration) -> Self {
+        let (operations, unknown) = history.counts();
+        let finding = Finding::Undecided { reason };
+        Self {
+            judgement: Judgement { finding, operations, unknown, elapsed, cost: Cost::default() },
+            anomalies: Vec::new(),
+            ruled_out: Vec::new(),
+            partial_order: Vec::new(),
+            unwritten: None,
+            is_ambiguous: false,
+        }
+    }
+
+    pub(super) fn new(
+        history: &History,
+        versions: &Versions,
+        level: Isolation,
+        (outcome, found): (Option<Outcome>, &[Found]),
+        elapsed: Duration,
+    ) -> Self {
+        let mut report = Self::undecided(history, String::new(), elapsed);
+        let mut found: Vec<&Found> = found.iter().collect();
+        found.sort_by_key(|it| (!it.rules_out(level, history), it.order(), it.class));
+        let words = Words { history, versions };
+        report.anomalies = found.iter().map(|it| words.anomaly(it)).collect();
+        let is_ruled_out = |level: &Isolation| found.iter().any(|it| it.rules_out(*level, history));
+        report.ruled_out = Isolation::ALL.into_iter().filter(is_ruled_out).collect();
+        report.is_ambiguous = versions.ambiguous.is_some();
+        if let ([value @ Some(_)], None) = (versions.unwritten.as_slice(), &history.numbered) {
+            report.unwritten = Some(history.value_words(*value));
+        }
+        report.judgement.finding = match (outcome, &versions.ambiguous) {
+            (outcome, _) if is_ruled_out(&level) => {
+                if let Some(Outcome::Refuted { mut events, .. }) = outcome {
+                    if level.has_anti_dependencies() {
+                        events.truncate(replay::valid_prefix(history, &events, level));
+                    }
+                    report.partial_order = commits(&events);
+                }
+                report.illegal(history)
+            }
+            (_, Some(cause)) => Finding::Undecided {
+                reason: format!("the order of versions cannot be inferred: {cause}"),
+            },
+            (Some(Outcome::Ordered(events)), None) => Finding::Legal(commits(&events)),
+            (Some(Outcome::Undecided(Shortage::Steps)), None) => Finding::Undecided {
+                reason: "the order of versions cannot be inferred: the search for one was stopped \
+                         at its limit of steps"
+                    .to_owned(),
+            },
+            (Some(Outcome::Undecided(shortage)), None) => Finding::Undecided {
+                reason: format!("{shortage} ran out while the order of versions was inferred"),
+            },
+            (Some(Outcome::Refuted { .. }) | None, None) => {
+                unreachable!("a refuted level has an anomaly")
+            }
+        };
+        report
+    }
+
+    fn illegal(&self, history: &History) -> Finding {
+        let worst = &self.anomalies[0];
+        let mut positions = worst.transactions.clone();
+        positions.sort_unstable();
+        let part: Vec<_> = positions.iter().map(|at| history.operation(*at)).collect();
+        let failing = positions.iter().position(|at| Some(at) == worst.transactions.last());
+        let words = (worst.summary.clone(), worst.prose.clone());
+        excerpt(String::new(), (positions, &part), failing.unwrap_or(0), words, history.faults())
+    }
+}
+
+fn commits(events: &[Event]) -> Vec<usize> {
+    let commit =
+        |event: &Event| if let Event::Commit(at) = event { Some(*at as usize) } else { None };
+    events.iter().filter_map(commit).collect()
+}
+
+struct Words<'a> {
+    history: &'a History,
+    versions: &'a Versions,
+}
+
+impl Words<'_> {
+    fn name(&self, transaction: u32) -> String {
+        format!("T{}", self.history.transactions[transaction as usize].line)
+    }
+
+    fn anomaly(&self, found: &Found) -> Anomaly {
+        let cycle: Vec<Dependency> =
+            found.cycle.iter().map(|edge| self.dependency(edge, found.inferred_at)).collect();
+        let mut sorted = found.transactions.clone();
+        sorted.sort_unstable();
+        let lines =
+            sorted.iter().map(|at| self.history.transactions[*at as usize].line.to_string());
+        let plural = if sorted.len() > 1 { "s" } else { "" };
+        let involved =
+            format!("the transaction{plural} of line{plural} {}", enumerate(lines, "and"));
+        let name = found.name();
+        let (summary, mut prose) = if cycle.is_empty() {
+            (format!("{name}: seen at {involved}"), found.sentence.clone())
+        } else {
+            (format!("{name}: a cycle of {involved}"), String::new())
+        };
+        for edge in &cycle {
+            let _ = writeln!(prose, "{}", edge.reason);
+        }
+        prose.push_str(if cycle.is_empty() {
+            "\n"
+        } else {
+            "So each of them must come before itself.\n"
+        });
+        let transactions = found.transactions.iter().map(|at| *at as usize).collect();
+        let rules_out = Isolation::ALL.into_iter().filter(|it| found.rules_out(*it, self.history));
+        let lines =
+            found.transactions.iter().map(|at| self.history.transactions[*at as usize].line);
+        Anomaly {
+            name,
+            transactions,
+            lines: lines.collect(),
+            cycle,
+            summary,
+            prose,
+            rules_out: rules_out.collect(),
+        }
+    }
+
+    fn dependency(&self, edge: &Edge, inferred_at: Option<Isolation>) -> Dependency {
+        let history = self.history;
+        let (from, to) = (self.name(edge.from), self.name(edge.to));
+        let [first, second] =
+            [edge.versions.0, edge.versions.1].map(|it| self.versions.list.get(it as usize));
+        let key = first.map(|it| history.key_words(it.key));
+        let of = key.as_deref().unwrap_or_default();
+        let [old, new] = [first, second]
+            .map(|it| it.map(|it| history.value_words(it.value(history))).unwrap_or_default());
+        let is_list = history.objects == Objects::Lists;
+        let wrote = if is_list { "appended" } else { "wrote" };
+        let read = match (is_list, first.is_some_and(|it| it.writer == NONE)) {
+            (true, true) => format!("read {of} as empty"),
+            (true, false) => format!("read {of} up to {old}"),
+            (false, true) => format!("read the initial {old} from {of}"),
+            (false, false) => format!("read {old} from {of}"),
+        };
+        let later = match (edge.basis, inferred_at) {
+            (Basis::Update, _) => format!("{to} wrote {new} after it had read {old} too"),
+            (Basis::Inferred, Some(level)) => format!(
+                "{to} {wrote} {new} after that version ({} rules out the opposite order of {old} and {new})",
+                level.name()
+            ),
+            _ => format!("{to} {wrote} {new} after that version"),
+        };
+        let [one, other] = [edge.from, edge.to].map(|at| &history.transactions[at as usize]);
+        let (kind, because) = match edge.kind {
+            Kind::WriteWrite => ("ww", format!("{from} {wrote} {old} to {of}, and {later}")),
+            Kind::WriteRead => ("wr", format!("{from} {wrote} {old} to {of}, and {to} read it")),
+            Kind::ReadWrite => ("rw", format!("{from} {read}, and {later}")),
+            Kind::Session => ("process", format!("process {} ran them in that order", one.process)),
+            Kind::RealTime => {
+                let (returned, invoked) = (one.returned().unwrap_or(one.invoked), other.invoked);
+                (
+                    "realtime",
+                    format!("{from} returned at {returned}, and {to} was invoked at {invoked}"),
+                )
+            }
+        };
+        let reason = format!("{from} must come before {to} ({kind}): {because}.");
+        Dependency { from: edge.from as usize, to: edge.to as usize, kind, key, reason }
+    }
+}

@@ -1,0 +1,330 @@
+//! Who wrote each version, who read it, and what the history reveals about their order.
+//!
+//! | history | known order |
+//! |---|---|
+//! | lists | that of the longest list read; appends that nobody read come after it |
+//! | registers | the initial value comes first; a transaction writes after what it read |
+//! | version numbers | that of the numbers |
+//!
+//! What remains unknown is listed as [`OpenKey`]s for the solver.
+
+mod reads;
+
+use rustc_hash::FxHashMap;
+
+use super::anomaly::{Class, EXAMPLES_MAX, Found};
+use super::history::{Call, History, Objects};
+use super::{Lists, NONE, number};
+use crate::levels::transactions::list_append::Ambiguous;
+use crate::levels::transactions::{AnomalyClass, Ending, Reason};
+use crate::token::Token;
+
+/// In the table of values: several transactions write it.
+const SEVERAL: u32 = NONE - 1;
+
+/// One write, or the initial state of a key.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Version {
+    pub(super) key: u32,
+    /// [`NONE`] for the initial state.
+    pub(super) writer: u32,
+    /// The position of the write in [`History::steps`].
+    step: u32,
+    /// The writer's previous write to this key, or [`NONE`].
+    earlier: u32,
+    /// Whether it is the writer's last write to this key.
+    is_final: bool,
+    /// The final write of a transaction that read this version and then wrote the key, or [`NONE`].
+    /// At snapshot isolation and above, that is the next version.
+    pub(super) update: u32,
+}
+
+impl Version {
+    pub(super) fn value(&self, history: &History) -> Option<Token> {
+        match history.steps.get(self.step as usize).map(|step| step.call) {
+            Some(Call::Write(value)) => value,
+            _ => history.initial,
+        }
+    }
+}
+
+/// How it is known that one version precedes another.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Basis {
+    /// A list, the version numbers, or the earlier one is the initial state.
+    Observed,
+    /// The writer of the later one read the earlier one.
+    Update,
+    /// The solver found that the opposite order violates the level.
+    Inferred,
+}
+
+/// One version precedes another, not necessarily directly.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Precedence {
+    pub(super) before: u32,
+    pub(super) after: u32,
+    pub(super) basis: Basis,
+}
+
+/// Versions of one key whose order is not completely known.
+#[derive(Clone, Debug)]
+pub(super) struct OpenKey {
+    /// The version that precedes all the others.
+    pub(super) first: u32,
+    pub(super) others: Vec<u32>,
+}
+
+/// What is known about the versions of a history.
+#[derive(Debug, Default)]
+pub(super) struct Versions {
+    /// The initial state of each key at the key's number, then all writes.
+    pub(super) list: Vec<Version>,
+    /// For each version, the other transactions that read it.
+    pub(super) readers: Lists<u32>,
+    /// Write-read dependencies that give no anti-dependency: version and reader.
+    pub(super) irregular_reads: Vec<(u32, u32)>,
+    pub(super) order: Vec<Precedence>,
+    pub(super) open_keys: Vec<OpenKey>,
+    /// For each transaction, whether it counts as committed.
+    pub(super) committed: Vec<bool>,
+    /// The anomalies that need no cycle.
+    pub(super) anomalies: Vec<Found>,
+    /// Why some reads do not identify their writers, if so. Nothing is inferred from those.
+    pub(super) ambiguous: Option<String>,
+    /// The values that were read from registers without having been written, up to two.
+    pub(super) unwritten: Vec<Option<Token>>,
+}
+
+struct Inference<'a> {
+    history: &'a History,
+    versions: Versions,
+    by_value: FxHashMap<(u32, Option<Token>), u32>,
+    /// For each key, the version of each element of its longest list; [`NONE`] if nobody wrote it.
+    elements: Vec<Vec<u32>>,
+    /// The keys whose reads contradict each other.
+    diverges: Vec<bool>,
+    counts: FxHashMap<Class, usize>,
+}
+
+impl Versions {
+    pub(super) fn infer(history: &History) -> Result<Self, Ambiguous> {
+        let mut inference = Inference {
+            history,
+            versions: Self::default(),
+            by_value: FxHashMap::default(),
+            elements: Vec::new(),
+            diverges: vec![false; history.keys.len()],
+            counts: FxHashMap::default(),
+        };
+        inference.collect_writes()?;
+        inference.adopt_anomalies();
+        inference.resolve_lists();
+        inference.resolve_reads();
+        inference.order_versions();
+        Ok(inference.versions)
+    }
+}
+
+impl Inference<'_> {
+    fn version(&self, version: u32) -> &Version {
+        &self.versions.list[version as usize]
+    }
+
+    fn is_aborted(&self, transaction: u32) -> bool {
+        let transaction = self.history.transactions.get(transaction as usize);
+        transaction.is_some_and(|it| it.ending == Ending::Aborted)
+    }
+
+    /// `T17`, by the line of its invocation.
+    fn name(&self, transaction: u32) -> String {
+        format!("T{}", self.history.transactions[transaction as usize].line)
+    }
+
+    fn report(&mut self, class: Class, involved: &[u32], sentence: impl FnOnce(&Self) -> String) {
+        if self.counts.get(&class).is_some_and(|count| *count >= EXAMPLES_MAX) {
+            return;
+        }
+        let mut transactions = involved.to_vec();
+        transactions.dedup();
+        let is_same = |it: &Found| it.class == class && it.transactions == transactions;
+        if !self.versions.anomalies.iter().any(is_same) {
+            *self.counts.entry(class).or_default() += 1;
+            let (sentence, cycle) = (sentence(self), Vec::new());
+            let found = Found { class, transactions, cycle, sentence, inferred_at: None };
+            self.versions.anomalies.push(found);
+        }
+    }
+
+    fn collect_writes(&mut self) -> Result<(), Ambiguous> {
+        let history = self.history;
+        let writes = history.steps.iter().filter(|it| matches!(it.call, Call::Write(_))).count();
+        self.by_value.reserve(writes + history.keys.len());
+        self.versions.list.reserve(writes + history.keys.len());
+        let initial = Version {
+            key: 0,
+            writer: NONE,
+            step: NONE,
+            earlier: NONE,
+            is_final: true,
+            update: NONE,
+        };
+        let mut latest: Vec<u32> = (0..number(history.keys.len())).collect();
+        for key in latest.iter().copied() {
+            self.versions.list.push(Version { key, ..initial });
+            self.by_value.insert((key, history.initial), key);
+        }
+        for (writer, transaction) in (0..).zip(&history.transactions) {
+            self.versions.committed.push(transaction.returned().is_some());
+            for (step, it) in transaction.steps.clone().zip(history.steps_of(writer)) {
+                let (key, Call::Write(value)) = (it.key, it.call) else { continue };
+                let list = &mut self.versions.list;
+                let version = number(list.len());
+                let mut earlier = std::mem::replace(&mut latest[key as usize], version);
+                if list[earlier as usize].writer == writer {
+                    list[earlier as usize].is_final = false;
+                } else {
+                    earlier = NONE;
+                }
+                list.push(Version { key, writer, step, earlier, ..initial });
+                if let Some(other) = self.by_value.insert((key, value), version) {
+                    let meant = self.written_twice(other, version)?;
+                    self.by_value.insert((key, value), meant);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// The version that a read of a value means, when two have that value.
+    fn written_twice(&self, first: u32, second: u32) -> Result<u32, Ambiguous> {
+        if first == SEVERAL {
+            return Ok(SEVERAL);
+        }
+        let (one, other) = (self.version(first), self.version(second));
+        if self.is_aborted(other.writer) {
+            return Ok(first);
+        }
+        if self.is_aborted(one.writer) {
+            return Ok(second);
+        }
+        if self.history.objects == Objects::Registers {
+            return Ok(SEVERAL);
+        }
+        let line = |it: &Version| number(self.history.transactions[it.writer as usize].line);
+        let (key, value) = (self.history.keys[one.key as usize], one.value(self.history));
+        Err(Ambiguous { line: line(other), first: line(one), key, value })
+    }
+
+    /// Takes over what was found while values were matched with version numbers.
+    fn adopt_anomalies(&mut self) {
+        let history = self.history;
+        let Some((_, inferred)) = &history.numbered else { return };
+        for anomaly in &inferred.anomalies {
+            let edge = anomaly.evidence[0];
+            let Reason::Version { key, version } = edge.reason else { continue };
+            let (writer, reader) = (self.name(edge.from), self.name(edge.to));
+            let read = format!("{reader} read version {version} of {}", history.key_words(key));
+            let (class, sentence) = if anomaly.class == AnomalyClass::G1a {
+                (Class::G1a, format!("{read}, whose value only the aborted {writer} wrote."))
+            } else if anomaly.class == AnomalyClass::DuplicateWrite {
+                let again = format!("but what {writer} wrote was also read as another version");
+                (Class::DuplicateWrite, format!("{read}, {again}."))
+            } else {
+                (Class::Garbage, format!("{read} with a value that this version does not have."))
+            };
+            self.report(class, &[edge.from, edge.to], |_| sentence);
+        }
+    }
+
+    fn precede(&mut self, before: u32, after: u32, basis: Basis) {
+        self.versions.order.push(Precedence { before, after, basis });
+    }
+
+    fn order_versions(&mut self) {
+        let Versions { list, committed, .. } = &self.versions;
+        let writes = (0..).zip(list).filter(|(_, it)| it.writer != NONE);
+        let writes = writes.filter(|(_, it)| committed[it.writer as usize]);
+        let by_key = Lists::new(self.history.keys.len(), &writes.map(|(at, it)| (it.key, at)));
+        let mut is_listed = vec![false; list.len()];
+        for key in 0..number(self.history.keys.len()) {
+            let writes = by_key.of(key);
+            let mut others = writes.to_vec();
+            others.retain(|it| self.version(*it).is_final);
+            let mut first = key;
+            if self.history.numbered.is_some() {
+                if self.order_by_number(key, writes) {
+                    continue;
+                }
+            } else if self.history.objects == Objects::Lists {
+                first = self.order_by_list(key, &mut is_listed);
+                let last_writer = self.version(first).writer;
+                others.retain(|it| {
+                    !is_listed[*it as usize] && self.version(*it).writer != last_writer
+                });
+                if self.diverges[key as usize] {
+                    continue;
+                }
+            }
+            for other in &others {
+                self.precede(first, *other, Basis::Observed);
+            }
+            if others.len() > 1 {
+                self.versions.open_keys.push(OpenKey { first, others });
+            }
+        }
+    }
+
+    /// Orders the committed elements of the longest list, and returns the last.
+    fn order_by_list(&mut self, key: u32, is_listed: &mut [bool]) -> u32 {
+        let mut last = key;
+        for version in std::mem::take(&mut self.elements[key as usize]) {
+            let is_new =
+                version != NONE && !std::mem::replace(&mut is_listed[version as usize], true);
+            if is_new && !self.is_aborted(self.version(version).writer) {
+                self.precede(last, version, Basis::Observed);
+                last = version;
+            }
+        }
+        last
+    }
+
+    /// Orders the writes whose number is known; true if those are all that matter.
+    fn order_by_number(&mut self, key: u32, writes: &[u32]) -> bool {
+        let history = self.history;
+        let mut numbered: Vec<_> =
+            writes.iter().map(|it| (self.version(*it).value(history), *it)).collect();
+        let is_unplaced = |value| value == Some(Token::Unobserved);
+        let is_total =
+            !numbered.iter().any(|(value, it)| is_unplaced(*value) && self.version(*it).is_final);
+        numbered.retain(|(value, _)| !is_unplaced(*value));
+        numbered.sort_unstable();
+        let mut last = (None, key);
+        for (value, version) in numbered {
+            let (one, other) = (*self.version(last.1), *self.version(version));
+            let words = || format!("{} of {}", history.value_words(value), history.key_words(key));
+            if one.writer == other.writer && (value == last.0 || one.step > other.step) {
+                self.report(Class::Internal, &[one.writer], |it| {
+                    format!("{} did not write {} in ascending order.", it.name(one.writer), words())
+                });
+            }
+            if value != last.0 {
+                self.precede(last.1, version, Basis::Observed);
+                last = (value, version);
+            } else if one.writer != other.writer {
+                let both = [one.writer, other.writer];
+                let [first, second] = both.map(|writer| {
+                    let step = history.steps_of(writer).iter().find(|it| it.key == key);
+                    step.map(|it| it.call).filter(|call| matches!(call, Call::Read(_)))
+                });
+                let is_lost = first.is_some() && first == second;
+                let class = if is_lost { Class::LostUpdate } else { Class::DuplicateWrite };
+                let [one, other] = both.map(|writer| self.name(writer));
+                let sentence = format!("{one} and {other} both wrote {}", words());
+                self.versions.ambiguous.get_or_insert_with(|| sentence.clone());
+                self.report(class, &both, |_| sentence + ".");
+            }
+        }
+        is_total
+    }
+}

@@ -1,0 +1,282 @@
+//! Matches each read with the write that it saw, and reports the reads that are wrong by themselves.
+
+use rustc_hash::FxHashMap;
+
+use super::super::anomaly::Class;
+use super::super::history::{Call, Objects, Step};
+use super::super::{Lists, NONE, number};
+use super::{Basis, Inference, SEVERAL};
+use crate::token::Token;
+
+/// What the current transaction has done to a key so far.
+#[derive(Clone, Copy)]
+struct Own {
+    transaction: u32,
+    /// Its latest write, or [`NONE`].
+    written: u32,
+    /// The version of another transaction that it read first, or [`NONE`].
+    read: u32,
+    /// Whether that read came before its first write.
+    read_first: bool,
+}
+
+impl Inference<'_> {
+    /// Finds the writer of every element of every list.
+    pub(super) fn resolve_lists(&mut self) {
+        let history = self.history;
+        if history.objects != Objects::Lists {
+            return;
+        }
+        // For each key, a transaction that read its longest list.
+        let mut longest_reader = vec![NONE; history.keys.len()];
+        let mut divergent = Vec::new();
+        for reader in 0..number(history.transactions.len()) {
+            for step in history.steps_of(reader) {
+                if matches!(step.call, Call::ReadDivergent(_)) {
+                    divergent.push((reader, *step));
+                } else if history.list_of(*step).len() == history.longest[step.key as usize].len() {
+                    longest_reader[step.key as usize] = reader;
+                }
+            }
+        }
+        // For each version, the number of the last list in which it was seen.
+        let mut seen_in = vec![NONE; self.versions.list.len()];
+        for (key, list) in (0..).zip(&history.longest) {
+            let elements =
+                self.resolve_list(key, list, longest_reader[key as usize], (key, &mut seen_in));
+            self.elements.push(elements);
+        }
+        for (index, (reader, step)) in (number(history.keys.len())..).zip(divergent) {
+            let (key, list) = (step.key, history.list_of(step));
+            self.resolve_list(key, list, reader, (index, &mut seen_in));
+            self.diverges[key as usize] = true;
+            let other = longest_reader[key as usize];
+            self.report(Class::IncompatibleOrder, &[other, reader], |it| {
+                let mut pairs = (1..).zip(history.longest[key as usize].iter().zip(list));
+                let (place, (theirs, ours)) = pairs.find(|(_, (a, b))| a != b).expect("they differ");
+                let [theirs, ours] = [theirs, ours].map(|value| history.names.show(*value));
+                let (other, reader, key) = (it.name(other), it.name(reader), history.key_words(key));
+                format!("Element {place} of {key} is {theirs} as {other} read it, but {ours} as {reader} read it.")
+            });
+        }
+    }
+
+    fn resolve_list(
+        &mut self,
+        key: u32,
+        list: &[Token],
+        reader: u32,
+        (index, seen_in): (u32, &mut [u32]),
+    ) -> Vec<u32> {
+        let history = self.history;
+        let mut aborted = None;
+        let resolve = |value: &Token| {
+            let read = |it: &Self| {
+                let (value, key) = (history.names.show(*value), history.key_words(key));
+                format!("{} read {value} in {key}", it.name(reader))
+            };
+            let Some(version) = self.by_value.get(&(key, Some(*value))).copied() else {
+                self.report(Class::Garbage, &[reader], |it| {
+                    format!("{}, which no transaction appended.", read(it))
+                });
+                return NONE;
+            };
+            let (writer, earlier) = (self.version(version).writer, self.version(version).earlier);
+            if std::mem::replace(&mut seen_in[version as usize], index) == index {
+                self.report(Class::DuplicateElements, &[reader], |it| {
+                    format!("{} twice.", read(it))
+                });
+            }
+            if self.is_aborted(writer) {
+                aborted = Some(writer);
+                self.report(Class::G1a, &[writer, reader], |it| {
+                    format!("{}, which only the aborted {} appended.", read(it), it.name(writer))
+                });
+                return version;
+            }
+            self.versions.committed[writer as usize] = true;
+            if earlier != NONE && seen_in[earlier as usize] != index {
+                self.diverges[key as usize] = true;
+                self.report(Class::IncompatibleOrder, &[writer, reader], |it| {
+                    let earlier = history.value_words(it.version(earlier).value(history));
+                    let (read, writer) = (read(it), it.name(writer));
+                    format!(
+                        "{read} without {earlier} before it, which {writer} had appended first."
+                    )
+                });
+            }
+            if let Some(aborted) = aborted.take().filter(|_| self.is_acknowledged(writer)) {
+                self.report(Class::DirtyUpdate, &[aborted, writer], |it| {
+                    let (writer, aborted) = (it.name(writer), it.name(aborted));
+                    let key = history.key_words(key);
+                    format!("{writer} committed an append to {key} on top of one by the aborted {aborted}.")
+                });
+            }
+            version
+        };
+        list.iter().map(resolve).collect()
+    }
+
+    fn is_acknowledged(&self, transaction: u32) -> bool {
+        self.history.transactions[transaction as usize].returned().is_some()
+    }
+
+    /// Goes through each transaction's reads and writes in their order.
+    pub(super) fn resolve_reads(&mut self) {
+        let history = self.history;
+        let untouched = Own { transaction: NONE, written: NONE, read: NONE, read_first: false };
+        let mut own = vec![untouched; history.keys.len()];
+        let mut reads: Vec<(u32, u32)> = Vec::new();
+        // Writes are numbered in the order in which they are met here.
+        let mut next_write = number(history.keys.len());
+        for transaction in 0..number(history.transactions.len()) {
+            for step in history.steps_of(transaction) {
+                let own = &mut own[step.key as usize];
+                if own.transaction != transaction {
+                    *own = Own { transaction, ..untouched };
+                }
+                match step.call {
+                    Call::Write(_) => {
+                        own.written = next_write;
+                        if own.read_first && self.version(next_write).is_final {
+                            self.updated(own.read, next_write);
+                        }
+                        next_write += 1;
+                    }
+                    Call::Unanswered | Call::ReadDivergent(_) => {}
+                    Call::Read(_) | Call::ReadPrefix(_) => {
+                        reads.extend(self.resolve_read(*step, own).map(|it| (it, transaction)));
+                    }
+                }
+            }
+        }
+        self.versions.readers = Lists::new(self.versions.list.len(), &reads.iter().copied());
+        self.by_value = FxHashMap::default();
+    }
+
+    /// The version of another transaction that a step read, if that is a regular read.
+    fn resolve_read(&mut self, step: Step, own: &mut Own) -> Option<u32> {
+        let (history, reader) = (self.history, own.transaction);
+        let read = |it: &Self| format!("{} did \"{}\"", it.name(reader), history.step_words(step));
+        let (version, saw_own) = if let Call::Read(value) = step.call {
+            if own.written != NONE && self.version(own.written).value(history) == value {
+                return None;
+            }
+            (self.written(step.key, value, reader)?, own.written == NONE)
+        } else {
+            self.without_own_appends(step, own.written)?
+        };
+        let it = *self.version(version);
+        if !saw_own {
+            self.report(Class::Internal, &[reader], |it| {
+                format!("{}, which does not reflect its own earlier writes.", read(it))
+            });
+        }
+        if it.writer == reader {
+            if own.written == NONE || version > own.written {
+                self.report(Class::FutureRead, &[reader], |it| {
+                    format!("{}, and so saw a write that it made only later.", read(it))
+                });
+            }
+            return None;
+        }
+        if self.is_aborted(it.writer) {
+            if history.objects == Objects::Registers {
+                self.report(Class::G1a, &[it.writer, reader], |all| {
+                    format!("{}, which only the aborted {} wrote.", read(all), all.name(it.writer))
+                });
+            }
+            return None;
+        }
+        if let Some(committed) = self.versions.committed.get_mut(it.writer as usize) {
+            *committed = true;
+        }
+        if !it.is_final {
+            self.report(Class::G1b, &[it.writer, reader], |all| {
+                let (read, writer) = (read(all), all.name(it.writer));
+                format!("{read}, an intermediate state: {writer} wrote that key again before it committed.")
+            });
+        }
+        if !it.is_final || !saw_own {
+            self.versions.irregular_reads.push((version, reader));
+            return None;
+        }
+        if own.read == NONE {
+            (own.read, own.read_first) = (version, own.written == NONE);
+        } else if own.read == version {
+            return None;
+        } else {
+            self.report(Class::Internal, &[reader], |it| {
+                format!("{}, which contradicts its own earlier read of that key.", read(it))
+            });
+        }
+        Some(version)
+    }
+
+    /// The version of a register that has this value.
+    fn written(&mut self, key: u32, value: Option<Token>, reader: u32) -> Option<u32> {
+        let history = self.history;
+        let read = |it: &Self| {
+            let (value, key) = (history.value_words(value), history.key_words(key));
+            format!("{} read {value} from {key}", it.name(reader))
+        };
+        match self.by_value.get(&(key, value)).copied() {
+            Some(SEVERAL) if self.versions.ambiguous.is_some() => {}
+            Some(SEVERAL) => {
+                self.versions.ambiguous =
+                    Some(format!("{}, which has several writers", read(self)));
+            }
+            Some(version) => return Some(version),
+            None => {
+                let is_aborted_read = history.numbered.is_some()
+                    && (self.versions.anomalies.iter())
+                        .any(|it| it.class == Class::G1a && it.transactions.ends_with(&[reader]));
+                if !is_aborted_read {
+                    self.report(Class::Garbage, &[reader], |it| {
+                        format!("{}, which no transaction wrote.", read(it))
+                    });
+                }
+                let unwritten = &mut self.versions.unwritten;
+                if unwritten.len() < 2 && !unwritten.contains(&value) {
+                    unwritten.push(value);
+                }
+            }
+        }
+        None
+    }
+
+    /// The version of a list before the reader's own appends, of which `written` is the latest, and
+    /// whether the list ends with all of those.
+    fn without_own_appends(&self, step: Step, mut written: u32) -> Option<(u32, bool)> {
+        let mut elements = &self.elements[step.key as usize][..self.history.list_of(step).len()];
+        while let Some((last, before)) = elements.split_last()
+            && written != NONE
+            && *last == written
+        {
+            (elements, written) = (before, self.version(written).earlier);
+        }
+        let version = elements.last().copied().unwrap_or(step.key);
+        (version != NONE).then_some((version, written == NONE))
+    }
+
+    /// Notes that the writer of `update` had read `version` before.
+    fn updated(&mut self, version: u32, update: u32) {
+        let history = self.history;
+        if history.objects == Objects::Registers {
+            self.precede(version, update, Basis::Update);
+        }
+        let read = *self.version(version);
+        if read.update == NONE {
+            self.versions.list[version as usize].update = update;
+            return;
+        }
+        let writers = [read.update, update].map(|it| self.version(it).writer);
+        self.report(Class::LostUpdate, &writers, |it| {
+            let [one, other] = writers.map(|writer| it.name(writer));
+            let key = history.key_words(read.key);
+            format!(
+                "{one} and {other} both read the same version of {key}, and both then wrote {key}."
+            )
+        });
+    }
+}

@@ -1,0 +1,143 @@
+//! A shortcut for a register with distinct values, deletes and conditions on presence, under many
+//! clients.
+//!
+//! A *cluster* is a write, the reads of its value, the swap that replaces that value, the reads of the
+//! swap's value, and so on. Nothing else can take effect in the midst of a cluster. If the intervals of
+//! its operations have a moment in common, all of them can take effect at any such moment: they are one
+//! write, of a value that nobody reads. If not, the cluster lasts from its first return to its last
+//! invocation: it is one write and one read. What remains has few kinds of operations, and is quickly
+//! searched.
+//!
+//! The shortcut only ever says *legal*, with an order that it has checked against the model.
+
+use rustc_hash::FxHashMap;
+
+use crate::history::Operation;
+use crate::meter::Share;
+use crate::model::{Access, Model};
+use crate::models::cell::{Cell, CellAction, Condition, PutIfOutcome};
+use crate::search::{Limits, Outcome, Placed, Rules, search};
+use crate::token::Token;
+
+/// With fewer operations pending at once, the search needs no help.
+const CONCURRENCY_MIN: usize = 24;
+
+/// Model steps that the shortcut may take for each operation.
+const STEPS_PER_OPERATION: u64 = 1 << 12;
+
+/// A linearization of the operations of one key, and the model steps that it took.
+pub(crate) fn linearize<M: Model>(
+    operations: &[Operation<M::Action>],
+    model: &M,
+    limits: &Limits<'_>,
+    memory: Share<'_>,
+) -> Option<(Vec<Placed>, u64)> {
+    let deletes = |it: &Operation<M::Action>| model.access(&it.action) == Access::Write(None);
+    if !operations.iter().any(deletes) || concurrency(operations) < CONCURRENCY_MIN {
+        return None;
+    }
+    let (merged, members) = merge(operations, model)?;
+    let steps = limits.steps.min(STEPS_PER_OPERATION * operations.len() as u64);
+    let limits = Limits { steps, ..*limits };
+    let (Outcome::Legal(order), steps) = search(&merged, &Cell, Rules::ALL, &limits, memory) else {
+        return None;
+    };
+    let (mut placed, mut state, mut point) = (Vec::new(), model.initial(), 0);
+    for head in order {
+        for position in members[head.position].iter().copied() {
+            let operation = &operations[position];
+            point = point.max(head.point).max(operation.invoked);
+            state = model.step(&state, &operation.action)?;
+            if operation.returned.is_some_and(|returned| returned < point) {
+                return None;
+            }
+            placed.push(Placed { position, point });
+        }
+    }
+    let known = operations.iter().filter(|it| it.is_known()).count();
+    let is_whole = placed.iter().filter(|it| operations[it.position].is_known()).count() == known;
+    is_whole.then_some((placed, steps))
+}
+
+/// The most operations of known outcome that are pending at once.
+fn concurrency<A>(operations: &[Operation<A>]) -> usize {
+    let intervals = operations.iter().filter_map(|it| Some((it.invoked, it.returned?)));
+    let (mut invoked, mut returned): (Vec<u64>, Vec<u64>) = intervals.unzip();
+    invoked.sort_unstable();
+    returned.sort_unstable();
+    let pending = |(count, now): (usize, &u64)| count - returned.partition_point(|at| at < now);
+    (1..).zip(&invoked).map(pending).max().unwrap_or(0)
+}
+
+/// The operations that stand for the clusters, and for each the positions of those that take effect
+/// with it.
+type Merged = (Vec<Operation<CellAction>>, Vec<Vec<usize>>);
+
+/// The reads of a value, and the swap that replaces it with what that writes.
+type Users = (Vec<usize>, Option<(usize, Token)>);
+
+/// `None` if an operation fits no cluster.
+fn merge<M: Model>(operations: &[Operation<M::Action>], model: &M) -> Option<Merged> {
+    let mut users: FxHashMap<Token, Users> = FxHashMap::default();
+    let mut heads = Vec::new();
+    for (at, operation) in operations.iter().enumerate() {
+        match model.access(&operation.action) {
+            Access::Read(Some(_)) | Access::Swap { from: Some(_), .. } if !operation.is_known() => {
+            }
+            Access::Read(Some(value)) => users.entry(value).or_default().0.push(at),
+            Access::Swap { from: Some(value), to } => {
+                users.entry(value).or_default().1 = Some((at, to));
+            }
+            Access::Other
+            | Access::Never
+            | Access::Check { unless: Some(_) }
+            | Access::Overwrite { unless: Some(_), .. } => return None,
+            access @ (Access::Read(None)
+            | Access::Write(_)
+            | Access::Swap { .. }
+            | Access::Check { .. }
+            | Access::Overwrite { .. }) => heads.push((at, access)),
+        }
+    }
+    let key = Token::from(0);
+    let (mut merged, mut members) = (Vec::new(), Vec::new());
+    for (head, access) in heads {
+        let (mut value, condition) = match access {
+            Access::Write(value) => (value, None),
+            Access::Swap { to, .. } => (Some(to), Some(Condition::Absent)),
+            Access::Overwrite { to, .. } => (Some(to), Some(Condition::Exists)),
+            Access::Read(_) | Access::Check { .. } | Access::Other | Access::Never => (None, None),
+        };
+        let writes = value.is_some();
+        let mut cluster = vec![head];
+        while let Some((mut reads, swap)) = value.and_then(|value| users.remove(&value)) {
+            reads.sort_by_key(|at| operations[*at].invoked);
+            cluster.extend(reads.into_iter().chain(swap.map(|(at, _)| at)));
+            value = swap.map(|(_, to)| to);
+        }
+        let invoked = cluster.iter().map(|at| operations[*at].invoked).max()?;
+        let returned = cluster.iter().filter_map(|at| operations[*at].returned).min();
+        let lasts_from = returned.filter(|returned| *returned < invoked);
+        let own = Token::from(i64::try_from(head).ok()?);
+        let value = if lasts_from.is_some() { own } else { Token::Unobserved };
+        let action = match condition {
+            Some(condition) => CellAction::put_if(key, condition, value, PutIfOutcome::Applied),
+            None if writes => CellAction::put(key, value),
+            None if access == Access::Write(None) => CellAction::delete(key),
+            None if access == Access::Read(None) => CellAction::get(key, None),
+            None => CellAction::put_if(
+                key,
+                Condition::Absent,
+                value,
+                PutIfOutcome::Refused { old: None },
+            ),
+        };
+        merged.push(Operation::new(0, action, lasts_from.unwrap_or(invoked), returned));
+        members.push(cluster);
+        if lasts_from.is_some() {
+            merged.push(Operation::new(0, CellAction::get(key, Some(own)), invoked, Some(invoked)));
+            members.push(Vec::new());
+        }
+    }
+    users.is_empty().then_some((merged, members))
+}

@@ -1,0 +1,79 @@
+//! Jepsen's bank: transfers conserve money, so every read has the same total.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::{Call, Findings, Key, Role, Value};
+use crate::token::Token;
+
+fn balances(read: &Call) -> impl Iterator<Item = (Token, i128)> {
+    read.pairs().iter().filter_map(|(account, balance)| match balance {
+        Some(Token::Number(balance)) => Some((*account, i128::from(*balance))),
+        _ => None,
+    })
+}
+
+pub(super) fn check(
+    key: &Key<'_>,
+    total: Option<i64>,
+    may_be_negative: bool,
+    findings: &mut Findings<'_>,
+) {
+    let reads = key.acknowledged(Role::Read);
+    let sum = |read: &Call| balances(read).map(|(_, balance)| balance).sum::<i128>();
+    // For each total: how many reads have it, and the first that does.
+    let mut totals = BTreeMap::new();
+    for read in reads.clone() {
+        totals.entry(sum(&read.1.action)).or_insert((0, read)).0 += 1;
+    }
+    let usual = totals.iter().max_by_key(|(_, (count, (at, _)))| (*count, Reverse(*at)));
+    let Some((usual, (_, example))) = usual else {
+        return findings.note("no read succeeded, so there was nothing to check");
+    };
+    let expected = total.map_or(*usual, i128::from);
+    if total.is_none() {
+        findings.note(&format!(
+            "the total is taken to be {expected}, as most reads have it; --total sets it"
+        ));
+    }
+    let mut accounts: BTreeSet<Token> = example.1.action.pairs().iter().map(|it| it.0).collect();
+    for (_, transfer) in key.attempted(Role::Write) {
+        if let Value::Transfer(from, to, _) = transfer.action.value {
+            accounts.extend([from, to]);
+        }
+    }
+    for read in reads {
+        let (call, line) = (&read.1.action, read.1.index);
+        if let Some((account, _)) = call.pairs().iter().find(|(it, _)| !accounts.contains(it)) {
+            findings.violation("unexpected-account", &[*example, read], |names| {
+                let (account, other) = (names.show(*account), example.1.index);
+                format!("The read of line {line} has account {account}, which neither the read of line {other} nor any transfer has")
+            });
+        } else if let Some((account, _)) = call.pairs().iter().find(|(_, it)| it.is_none()) {
+            findings.violation("nil-balance", &[read], |names| {
+                format!(
+                    "The read of line {line} has no balance for account {}",
+                    names.show(*account)
+                )
+            });
+        } else if sum(call) != expected {
+            let involved = [*example, read];
+            findings.violation("wrong-total", &involved[usize::from(total.is_some())..], |_| {
+                format!(
+                    "The balances that line {line} read add up to {}, not to {expected}",
+                    sum(call)
+                )
+            });
+        } else if let Some((account, balance)) =
+            balances(call).find(|it| it.1 < 0 && !may_be_negative)
+        {
+            findings.violation("negative-balance", &[read], |names| {
+                format!(
+                    "The read of line {line} has a balance of {balance} in account {}",
+                    names.show(account)
+                )
+            });
+            findings.note("balances are assumed not to be negative; --negative-balances allows it");
+        }
+    }
+}

@@ -1,0 +1,318 @@
+//! Reads the operations of a workload. Those that failed are kept: some checks count attempts.
+
+use rustc_hash::FxHashMap;
+
+use super::Workload;
+use crate::explain::abbreviate;
+use crate::format::datum::Datum;
+use crate::format::dialect::{Each, unknown_f};
+use crate::format::record::{Entry, Kind, Record};
+use crate::format::{Document, FormatError, Problem, jepsen};
+use crate::history::{EventError, Operation};
+use crate::token::{Names, Token};
+
+/// The most elements, and the most characters, of a value that a description shows.
+const LISTED_MAX: usize = 40;
+const WIDTH_MAX: usize = 160;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Role {
+    /// Its argument is its value: an add, an enqueue, a transfer.
+    Write,
+    /// Its result is its value: a read, a dequeue, a drain.
+    Read,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Value {
+    Unknown,
+    Elements(Vec<Token>),
+    /// Accounts with their balances, or keys with their values.
+    Pairs(Vec<(Token, Option<Token>)>),
+    Transfer(Token, Token, i64),
+}
+
+/// The form of an operation's value.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Shape {
+    Element,
+    ElementOrNil,
+    Elements,
+    Integer,
+    Balances,
+    Transfer,
+    Steps,
+}
+
+/// One operation of a workload.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Call {
+    pub(super) key: Token,
+    pub(super) f: &'static str,
+    pub(super) role: Role,
+    pub(super) value: Value,
+    pub(super) failed: bool,
+    /// Whether it has Maelstrom's `:final? true`.
+    pub(super) is_final: bool,
+    shape: Shape,
+}
+
+impl Call {
+    /// Its independent key; 0 if there are none.
+    #[must_use]
+    pub const fn key(&self) -> Token {
+        self.key
+    }
+
+    pub(super) fn elements(&self) -> &[Token] {
+        if let Value::Elements(elements) = &self.value { elements } else { &[] }
+    }
+
+    pub(super) fn pairs(&self) -> &[(Token, Option<Token>)] {
+        if let Value::Pairs(pairs) = &self.value { pairs } else { &[] }
+    }
+
+    pub(super) fn integer(&self) -> i128 {
+        if let [Token::Number(number)] = self.elements() { i128::from(*number) } else { 0 }
+    }
+
+    /// An operation in words: `add 3`, `read -> [1 2]`.
+    #[must_use]
+    pub fn words(operation: &Operation<Self>, names: &Names) -> String {
+        let Self { f, role, value, failed, shape, .. } = &operation.action;
+        let show =
+            |token: Option<Token>| token.map_or("nil".to_owned(), |it| names.show(it).to_string());
+        let value = match value {
+            Value::Unknown => "?".to_owned(),
+            Value::Transfer(from, to, amount) => {
+                format!("{amount} from {} to {}", names.show(*from), names.show(*to))
+            }
+            Value::Elements(elements) if *shape == Shape::Elements => {
+                let shown: Vec<_> =
+                    elements.iter().take(LISTED_MAX).map(|it| show(Some(*it))).collect();
+                format!(
+                    "[{}{}]",
+                    shown.join(" "),
+                    if elements.len() > LISTED_MAX { " .." } else { "" }
+                )
+            }
+            Value::Elements(element) => show(element.first().copied()),
+            Value::Pairs(pairs) => {
+                let pairs =
+                    pairs.iter().map(|(key, it)| format!("{} {}", names.show(*key), show(*it)));
+                format!("{{{}}}", pairs.collect::<Vec<_>>().join(", "))
+            }
+        };
+        let arrow = if *role == Role::Read { " ->" } else { "" };
+        let failed = if *failed { " (failed)" } else { "" };
+        format!("{f}{arrow} {}{failed}", abbreviate(&value, WIDTH_MAX))
+    }
+}
+
+impl Workload {
+    /// The names of its operations, as an error message lists them, and what each is.
+    const fn operations(self) -> (&'static str, &'static [(&'static str, Role, Shape)]) {
+        use Role::{Read, Write};
+        match self {
+            Self::Bank { .. } => (
+                "transfer or read",
+                &[("transfer", Write, Shape::Transfer), ("read", Read, Shape::Balances)],
+            ),
+            Self::Set | Self::SetFull | Self::LinearizableSet => (
+                "add or read",
+                &[
+                    ("add", Write, Shape::Element),
+                    ("broadcast", Write, Shape::Element),
+                    ("read", Read, Shape::Elements),
+                ],
+            ),
+            Self::CounterBounds | Self::FinalCounter => {
+                ("add or read", &[("add", Write, Shape::Integer), ("read", Read, Shape::Integer)])
+            }
+            Self::LongFork => (
+                "read, write or txn",
+                &[("write", Write, Shape::Steps), ("read", Read, Shape::Steps)],
+            ),
+            Self::TotalQueue => (
+                "enqueue, dequeue or drain",
+                &[
+                    ("enqueue", Write, Shape::Element),
+                    ("dequeue", Read, Shape::ElementOrNil),
+                    ("drain", Read, Shape::Elements),
+                ],
+            ),
+            Self::UniqueIds => ("generate", &[("generate", Read, Shape::Element)]),
+            Self::Comments => (
+                "write or read",
+                &[("write", Write, Shape::Element), ("read", Read, Shape::Elements)],
+            ),
+        }
+    }
+
+    /// Reads a history of this workload. In a Jepsen history, a completion needs no invocation if its
+    /// process never has one.
+    ///
+    /// # Errors
+    /// Names the first line that is wrong.
+    pub fn read(
+        self,
+        source: impl FnOnce(Each<'_>) -> Result<(), FormatError>,
+    ) -> Result<Document<Call>, FormatError> {
+        let mut document =
+            Document { operations: Vec::new(), names: Names::default(), faults: Vec::new() };
+        let mut open: FxHashMap<u64, Option<usize>> = FxHashMap::default();
+        let (mut is_jepsen, mut now) = (None, 0);
+        source(&mut |line, entry| {
+            let Document { operations, names, faults } = &mut document;
+            let record = match entry {
+                Entry::Event(record) => record,
+                Entry::Fault(fault) => {
+                    faults.push(fault);
+                    return Ok(());
+                }
+            };
+            let is_jepsen = *is_jepsen.get_or_insert_with(|| jepsen::is_marked(&record));
+            let Record { process, kind, time, .. } = record;
+            let before = std::mem::replace(&mut now, time);
+            if time < before {
+                return Err(EventError::ClockGoesBack { time, before }.into());
+            }
+            let mut begin = |invoked| {
+                let action = self.call(&record, names)?;
+                operations.push(Operation {
+                    process,
+                    action,
+                    invoked,
+                    returned: None,
+                    index: line,
+                });
+                Ok::<_, Problem>(operations.len() - 1)
+            };
+            let at = match (kind, open.get_mut(&process).map(Option::take)) {
+                (Kind::Invoke, Some(Some(at))) => {
+                    return Err(EventError::TwoOpen { process, open: operations[at].index }.into());
+                }
+                (Kind::Invoke, _) => {
+                    open.insert(process, Some(begin(time)?));
+                    return Ok(());
+                }
+                (_, Some(Some(at))) => at,
+                (_, None) if is_jepsen => begin(0)?,
+                (_, _) => return Err(EventError::ReturnWithoutInvoke { process }.into()),
+            };
+            let Operation { action, returned, .. } = &mut operations[at];
+            action.failed = kind == Kind::Fail;
+            if kind == Kind::Ok {
+                *returned = Some(time);
+                action.is_final |= is_final(&record);
+                if action.role == Role::Read {
+                    action.value = action.shape.read(&record, names)?;
+                }
+            }
+            Ok(())
+        })?;
+        if document.operations.is_empty() { Err(Problem::Empty.at(1)) } else { Ok(document) }
+    }
+
+    fn call(self, record: &Record, names: &mut Names) -> Result<Call, Problem> {
+        let (expected, operations) = self.operations();
+        let mut f = record.f.as_deref();
+        if self == Self::LongFork && f == Some("txn") {
+            let steps = record.value.as_ref().and_then(Datum::members).unwrap_or_default();
+            f = Some(if steps.iter().any(is_write) { "write" } else { "read" });
+        }
+        let found = operations.iter().find(|(name, ..)| Some(*name) == f);
+        let (f, role, shape) = *found.ok_or_else(|| unknown_f(record, expected))?;
+        let value = if role == Role::Write { shape.read(record, names)? } else { Value::Unknown };
+        let key =
+            record.key.as_ref().and_then(|key| key.any_token(names)).unwrap_or(Token::from(0));
+        Ok(Call { key, f, role, value, failed: false, is_final: is_final(record), shape })
+    }
+}
+
+fn is_final(record: &Record) -> bool {
+    record.field("final?") == Some(&Datum::Bool(true))
+}
+
+fn is_write(step: &Datum) -> bool {
+    matches!(step.members(), Some([f, ..]) if matches!(f.word(), Some("w" | "write")))
+}
+
+impl Shape {
+    fn read(self, record: &Record, names: &mut Names) -> Result<Value, Problem> {
+        let expected = match self {
+            Self::Element | Self::ElementOrNil => "an element",
+            Self::Elements => "the elements, [..]",
+            Self::Integer => "a whole number",
+            Self::Balances => "a map from accounts to whole numbers",
+            Self::Transfer => "{:from account, :to account, :amount number}",
+            Self::Steps => "a list of [:r key value], or of [:w key value]",
+        };
+        let value = record.value.as_ref().and_then(|value| self.value(value, names));
+        value.ok_or_else(|| record.wrong("value", expected))
+    }
+
+    fn value(self, value: &Datum, names: &mut Names) -> Option<Value> {
+        Some(match (self, value) {
+            (Self::ElementOrNil | Self::Elements, Datum::Nil) => Value::Elements(Vec::new()),
+            (Self::Balances, Datum::Nil) => Value::Pairs(Vec::new()),
+            (Self::Element | Self::ElementOrNil, _) => {
+                Value::Elements(vec![value.any_token(names)?])
+            }
+            (Self::Integer, _) => Value::Elements(vec![integer(value)?.into()]),
+            (Self::Elements, Datum::Vector(members)) => {
+                let token = |it: &Datum| it.any_token(names).unwrap_or_else(|| names.token("#nil"));
+                Value::Elements(members.iter().map(token).collect())
+            }
+            (Self::Balances, Datum::Map(entries)) => {
+                let pair =
+                    |(key, value): &(Datum, Datum)| Some((account(key, names)?, balance(value)?));
+                Value::Pairs(entries.iter().map(pair).collect::<Option<_>>()?)
+            }
+            // Early versions of the workload read a vector of balances.
+            (Self::Balances, Datum::Vector(balances)) => {
+                let pair = |(account, value)| Some((Token::Number(account), balance(value)?));
+                Value::Pairs((0..).zip(balances).map(pair).collect::<Option<_>>()?)
+            }
+            (Self::Transfer, Datum::Map(entries)) => {
+                let field =
+                    |name| Some(&entries.iter().find(|(key, _)| key.word() == Some(name))?.1);
+                let (from, to) = (account(field("from")?, names)?, account(field("to")?, names)?);
+                Value::Transfer(from, to, integer(field("amount")?)?)
+            }
+            (Self::Steps, Datum::Vector(steps)) => {
+                let writes = steps.iter().any(is_write);
+                let pair = |step: &Datum| {
+                    let [_, key, value] = step.members()? else { return None };
+                    Some((key.any_token(names)?, value.any_token(names)))
+                };
+                let steps = steps.iter().filter(|step| is_write(step) == writes);
+                Value::Pairs(steps.map(pair).collect::<Option<_>>()?)
+            }
+            _ => return None,
+        })
+    }
+}
+
+/// Databases also return whole numbers as `5.0` and `5M`.
+fn integer(value: &Datum) -> Option<i64> {
+    if let Datum::Other(text) = value {
+        let text = text.trim_end_matches('M');
+        let (whole, fraction) = text.split_once('.').unwrap_or((text, ""));
+        return whole.parse().ok().filter(|_| fraction.bytes().all(|digit| digit == b'0'));
+    }
+    if let Datum::Number(number) = value { Some(*number) } else { None }
+}
+
+#[expect(clippy::option_option, reason = "unreadable, nil, or a number")]
+fn balance(value: &Datum) -> Option<Option<Token>> {
+    if *value == Datum::Nil { Some(None) } else { integer(value).map(|it| Some(it.into())) }
+}
+
+/// The keys of a JSON object are strings, so `"3"` and `3` are one account.
+fn account(name: &Datum, names: &mut Names) -> Option<Token> {
+    match name.word() {
+        Some(word) => Some(word.parse().map_or_else(|_| names.token(word), Token::Number)),
+        None => name.any_token(names),
+    }
+}

@@ -1,0 +1,90 @@
+//! Counters: Jepsen's bounds on every read, and Maelstrom's check of the final reads.
+
+use rustc_hash::FxHashMap;
+
+use super::{Findings, Key, Placed, Role};
+
+/// With more separate ranges of possible sums, the check gives up.
+const RANGES_MAX: usize = 1 << 16;
+
+/// Running sums of the increments and of the decrements, by time.
+struct Sums(Vec<(u64, i128, i128)>);
+
+impl Sums {
+    fn of(adds: impl Iterator<Item = (u64, i128)>) -> Self {
+        let mut sums: Vec<_> = adds.map(|(time, it)| (time, it.max(0), it.min(0))).collect();
+        sums.sort_unstable();
+        for at in 1..sums.len() {
+            sums[at].1 += sums[at - 1].1;
+            sums[at].2 += sums[at - 1].2;
+        }
+        Self(sums)
+    }
+
+    fn until(&self, includes: impl Fn(u64) -> bool) -> (i128, i128) {
+        let count = self.0.partition_point(|(time, ..)| includes(*time));
+        self.0[..count].last().map_or((0, 0), |(_, up, down)| (*up, *down))
+    }
+}
+
+pub(super) fn bounds(key: &Key<'_>, findings: &mut Findings<'_>) {
+    let adds = key.attempted(Role::Write).map(|(_, it)| it).filter(|it| !it.action.failed);
+    let invoked = Sums::of(adds.clone().map(|it| (it.invoked, it.action.integer())));
+    let returned = Sums::of(adds.filter_map(|it| Some((it.returned?, it.action.integer()))));
+    for read in key.acknowledged(Role::Read) {
+        let surely = returned.until(|time| time < read.1.invoked);
+        let perhaps = invoked.until(|time| Some(time) <= read.1.returned);
+        let (least, most, seen) =
+            (surely.0 + perhaps.1, perhaps.0 + surely.1, read.1.action.integer());
+        if !(least..=most).contains(&seen) {
+            findings.violation("out-of-bounds", &[read], |_| {
+                format!("Line {} read {seen}, but the adds that had returned or begun by then allow only {least} to {most}", read.1.index)
+            });
+            findings.note(
+                "the counter is assumed to start at 0 and to be read without delay; see --initial \
+                 with --level linearizable, and --level final-read",
+            );
+        }
+    }
+}
+
+pub(super) fn final_reads(key: &Key<'_>, findings: &mut Findings<'_>) {
+    let adds = key.attempted(Role::Write).map(|(_, it)| it).filter(|it| !it.action.failed);
+    let mut reads: Vec<Placed<'_>> =
+        key.acknowledged(Role::Read).filter(|(_, it)| it.action.is_final).collect();
+    if !key.0.iter().any(|(_, it)| it.action.is_final) {
+        // Logs do not have the mark: take each process's last read, if it follows all adds.
+        let end = adds.clone().map(|it| it.returned.unwrap_or(it.invoked)).max();
+        let late = key.acknowledged(Role::Read).filter(|(_, it)| Some(it.invoked) > end);
+        let last: FxHashMap<u64, Placed<'_>> = late.map(|read| (read.1.process, read)).collect();
+        reads.extend(last.into_values());
+        reads.sort_unstable_by_key(|(at, _)| *at);
+    }
+    if reads.is_empty() {
+        return findings.undecided("no final read of the counter succeeded");
+    }
+    let sure: i128 = adds.clone().filter(|it| it.is_known()).map(|it| it.action.integer()).sum();
+    let mut ranges = vec![(sure, sure)];
+    for amount in adds.filter(|it| !it.is_known()).map(|it| it.action.integer()) {
+        let shifted: Vec<_> =
+            ranges.iter().map(|(low, high)| (low + amount, high + amount)).collect();
+        ranges.extend(shifted);
+        ranges.sort_unstable();
+        ranges.dedup_by(|next, range| {
+            let touches = next.0 <= range.1 + 1;
+            range.1 = if touches { range.1.max(next.1) } else { range.1 };
+            touches
+        });
+        if ranges.len() > RANGES_MAX {
+            return findings.undecided("the adds of unknown outcome have too many possible sums");
+        }
+    }
+    for read in reads {
+        let seen = read.1.action.integer();
+        if !ranges.iter().any(|(low, high)| (low..=high).contains(&&seen)) {
+            findings.violation("wrong-final-value", &[read], |_| {
+                format!("The final read of line {} has {seen}, but the acknowledged adds sum to {sure}, and no choice among those of unknown outcome makes up the difference", read.1.index)
+            });
+        }
+    }
+}

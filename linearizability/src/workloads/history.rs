@@ -1,0 +1,66 @@
+//! The operations of a workload as those of a model, for a check of linearizability.
+
+use std::sync::Arc;
+
+use super::{Call, Role, Value};
+use crate::format::Document;
+use crate::history::Operation;
+use crate::models::bank::BankAction;
+use crate::models::queue::{QueueAction, QueueCall, Taken};
+use crate::models::unordered_queue::UnorderedAction;
+use crate::token::Token;
+
+/// The history of a bank, without the reads that have no result.
+#[must_use]
+pub fn bank_history(document: &Document<Call>) -> Document<BankAction> {
+    convert(document, |call| match &call.value {
+        Value::Transfer(from, to, amount) => {
+            vec![BankAction::Transfer(call.key, (*from, *to, *amount))]
+        }
+        Value::Pairs(pairs) => {
+            let balances = pairs.iter().filter_map(|(account, balance)| match balance {
+                Some(Token::Number(balance)) if *balance != 0 => {
+                    Some((*account, i128::from(*balance)))
+                }
+                _ => None,
+            });
+            vec![BankAction::Read(call.key, Arc::new(balances.collect()))]
+        }
+        Value::Unknown | Value::Elements(_) => Vec::new(),
+    })
+}
+
+/// The history of a queue. A drain is a dequeue of each of its elements; one of unknown outcome may
+/// have taken every element.
+#[must_use]
+pub fn queue_history(document: &Document<Call>) -> Document<UnorderedAction> {
+    let calls = || document.operations.iter().map(|it| &it.action);
+    let finds_empty =
+        calls().any(|it| it.f == "dequeue" && it.value == Value::Elements(Vec::new()));
+    let enqueues = calls().filter(|it| it.role == Role::Write).count();
+    convert(document, |call| {
+        let action = |it| UnorderedAction(QueueAction { key: call.key, call: it });
+        let dequeue = |taken| action(QueueCall::Dequeue { taken });
+        let unknown = if call.f == "drain" { enqueues } else { 1 };
+        match (call.role, call.elements()) {
+            (Role::Write, elements) => vec![action(QueueCall::Enqueue { value: elements[0] })],
+            _ if call.value == Value::Unknown && (finds_empty || call.f == "dequeue") => {
+                vec![dequeue(Taken::Unknown); unknown]
+            }
+            (Role::Read, []) if call.f == "dequeue" => vec![dequeue(Taken::Nothing)],
+            (Role::Read, elements) => {
+                elements.iter().map(|it| dequeue(Taken::Value(*it))).collect()
+            }
+        }
+    })
+}
+
+fn convert<A>(document: &Document<Call>, actions: impl Fn(&Call) -> Vec<A>) -> Document<A> {
+    let mut operations = Vec::new();
+    for it in document.operations.iter().filter(|it| !it.action.failed) {
+        let &Operation { process, invoked, returned, index, .. } = it;
+        let operation = |action| Operation { process, action, invoked, returned, index };
+        operations.extend(actions(&it.action).into_iter().map(operation));
+    }
+    Document { operations, names: document.names.clone(), faults: document.faults.clone() }
+}

@@ -1,0 +1,197 @@
+//! Jepsen's and Maelstrom's workloads that are judged by an invariant instead of a search.
+//!
+//! Each check has the rules of the checker of that name in `jepsen.checker`, `jepsen.tests` or
+//! Maelstrom. Independent keys are judged separately.
+
+mod bank;
+mod calls;
+mod counter;
+mod history;
+mod set;
+mod small;
+
+use std::collections::BTreeMap;
+use std::fmt::Write as _;
+use std::time::Instant;
+
+pub use calls::Call;
+pub use history::{bank_history, queue_history};
+
+use calls::{Role, Value};
+
+use crate::checker::Cost;
+use crate::explain::excerpt;
+use crate::format::Document;
+use crate::history::Operation;
+use crate::judge::{Finding, Judgement};
+use crate::token::{Names, Token};
+
+/// What is checked.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Workload {
+    /// Every read of a bank has the same total and only known accounts.
+    Bank {
+        /// The total; if `None`, the one that most reads have.
+        total: Option<i64>,
+        /// Whether a balance may be negative.
+        negative_balances: bool,
+    },
+    /// The last read of a set has every acknowledged element, and only attempted ones.
+    Set,
+    /// No element of a set that is read all along disappears for good or is read twice at once.
+    SetFull,
+    /// A set that only grows is linearizable.
+    LinearizableSet,
+    /// Each read of a counter lies between what was acknowledged and what was attempted.
+    CounterBounds,
+    /// The final reads of a counter are the acknowledged sum, plus some adds of unknown outcome.
+    FinalCounter,
+    /// No two reads see two writes in opposite orders.
+    LongFork,
+    /// Every acknowledged enqueue is dequeued, and only attempted ones are.
+    TotalQueue,
+    /// No identifier is generated twice.
+    UniqueIds,
+    /// A read that sees a write sees every write that returned before that one was invoked.
+    Comments,
+}
+
+/// A verdict, and remarks on it.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Report {
+    /// The verdict. A legal one has no order.
+    pub judgement: Judgement,
+    /// The kinds of violations, and how often each occurs.
+    pub violations: BTreeMap<&'static str, usize>,
+    /// What the verdict assumes or tolerates.
+    pub notes: Vec<String>,
+}
+
+/// An operation, and its position in the history.
+type Placed<'a> = (usize, &'a Operation<Call>);
+
+/// What the checks of all keys have found.
+struct Findings<'a> {
+    names: &'a Names,
+    /// The first violation of each kind: the operations, the failing one last, and a sentence.
+    first: Vec<(&'static str, Vec<usize>, String)>,
+    counts: BTreeMap<&'static str, usize>,
+    undecided: Option<String>,
+    notes: Vec<String>,
+}
+
+impl Findings<'_> {
+    fn violation(
+        &mut self,
+        kind: &'static str,
+        at: &[Placed<'_>],
+        words: impl FnOnce(&Names) -> String,
+    ) {
+        let count = self.counts.entry(kind).or_default();
+        *count += 1;
+        if *count == 1 {
+            self.first.push((kind, at.iter().map(|(at, _)| *at).collect(), words(self.names)));
+        }
+    }
+
+    fn undecided(&mut self, reason: &str) {
+        self.undecided.get_or_insert_with(|| reason.to_owned());
+    }
+
+    fn note(&mut self, note: &str) {
+        if self.notes.len() < 8 && !self.notes.iter().any(|it| it == note) {
+            self.notes.push(note.to_owned());
+        }
+    }
+}
+
+/// The operations of one key, in the order of invocation.
+struct Key<'a>(Vec<Placed<'a>>);
+
+impl<'a> Key<'a> {
+    /// Those of a role, whatever their outcome.
+    fn attempted(&self, role: Role) -> impl Iterator<Item = Placed<'a>> + Clone {
+        self.0.iter().copied().filter(move |(_, it)| it.action.role == role)
+    }
+
+    fn acknowledged(&self, role: Role) -> impl Iterator<Item = Placed<'a>> + Clone {
+        self.attempted(role).filter(|(_, it)| it.is_known())
+    }
+}
+
+/// Judges a history that [`Workload::read`] has read for the same workload.
+#[must_use]
+pub fn judge(document: &Document<Call>, workload: Workload) -> Report {
+    let start = Instant::now();
+    let history = &document.operations;
+    let mut keys: BTreeMap<Token, Key<'_>> = BTreeMap::new();
+    for (at, operation) in history.iter().enumerate() {
+        keys.entry(operation.action.key).or_insert(Key(Vec::new())).0.push((at, operation));
+    }
+    let mut findings = Findings {
+        names: &document.names,
+        first: Vec::new(),
+        counts: BTreeMap::new(),
+        undecided: None,
+        notes: Vec::new(),
+    };
+    for key in keys.values() {
+        let findings = &mut findings;
+        match workload {
+            Workload::Bank { total, negative_balances } => {
+                bank::check(key, total, negative_balances, findings);
+            }
+            Workload::Set => set::final_read(key, findings),
+            Workload::SetFull => set::full(key, findings),
+            Workload::LinearizableSet => set::linearizable(key, findings),
+            Workload::CounterBounds => counter::bounds(key, findings),
+            Workload::FinalCounter => counter::final_reads(key, findings),
+            Workload::LongFork => small::long_fork(key, findings),
+            Workload::TotalQueue => small::total_queue(key, findings),
+            Workload::UniqueIds => small::unique_ids(key, findings),
+            Workload::Comments => small::comments(key, findings),
+        }
+    }
+    let elapsed = start.elapsed();
+    let finding = match (findings.first.is_empty(), findings.undecided.take()) {
+        (false, _) => illegal(document, &findings),
+        (true, Some(reason)) => Finding::Undecided { reason },
+        (true, None) => Finding::Legal(Vec::new()),
+    };
+    let operations = history.iter().filter(|it| !it.action.failed);
+    let unknown = operations.clone().filter(|it| !it.is_known()).count();
+    let judgement = Judgement {
+        finding,
+        operations: operations.count(),
+        unknown,
+        elapsed,
+        cost: Cost::default(),
+    };
+    Report { judgement, violations: findings.counts, notes: findings.notes }
+}
+
+fn illegal(document: &Document<Call>, findings: &Findings<'_>) -> Finding {
+    let (kind, involved, sentence) = &findings.first[0];
+    let failing = involved[involved.len() - 1];
+    let key = document.names.show(document.operations[failing].action.key).to_string();
+    let mut positions = involved.clone();
+    positions.sort_unstable();
+    positions.dedup();
+    let describe = |at: &usize| {
+        let it @ &Operation { process, invoked, returned, index, .. } = &document.operations[*at];
+        Operation { process, action: Call::words(it, &document.names), invoked, returned, index }
+    };
+    let part: Vec<_> = positions.iter().map(describe).collect();
+    let mut prose = format!("{sentence}.\n");
+    for (kind, _, sentence) in &findings.first[1..] {
+        let _ = writeln!(prose, "Also {kind}: {sentence}.");
+    }
+    let counts: Vec<_> =
+        findings.counts.iter().map(|(kind, count)| format!("{count} {kind}")).collect();
+    let _ = writeln!(prose, "In the whole history: {}.", counts.join(", "));
+    let summary = format!("{kind} at line {} (key {key})", document.operations[failing].index);
+    let failing = positions.binary_search(&failing).unwrap_or(0);
+    excerpt(key, (positions, &part), failing, (summary, prose), &document.faults)
+}

@@ -1,0 +1,192 @@
+//! Sets that only grow: Jepsen's `set` and `set-full` checkers, and linearizability.
+
+use rustc_hash::{FxHashMap, FxHashSet};
+
+use super::{Findings, Key, Placed, Role};
+use crate::token::Token;
+
+const NEVER_READ: &str = "no read of the set succeeded";
+
+fn element(add: Placed<'_>) -> Token {
+    add.1.action.elements()[0]
+}
+
+fn contents(read: Placed<'_>) -> FxHashSet<Token> {
+    read.1.action.elements().iter().copied().collect()
+}
+
+fn unexpected(read: Placed<'_>, value: Token, findings: &mut Findings<'_>) {
+    findings.violation("unexpected", &[read], |names| {
+        format!(
+            "The read of line {} has {}, which was never added",
+            read.1.index,
+            names.show(value)
+        )
+    });
+}
+
+fn duplicates(read: Placed<'_>, findings: &mut Findings<'_>) {
+    let mut seen = FxHashSet::default();
+    if let Some(value) = read.1.action.elements().iter().find(|it| !seen.insert(**it)) {
+        findings.violation("duplicate", &[read], |names| {
+            format!("The read of line {} has {} twice", read.1.index, names.show(*value))
+        });
+    }
+}
+
+pub(super) fn final_read(key: &Key<'_>, findings: &mut Findings<'_>) {
+    let Some(read) = key.acknowledged(Role::Read).max_by_key(|(_, it)| it.returned) else {
+        return findings.undecided(NEVER_READ);
+    };
+    let found = contents(read);
+    for add in key.acknowledged(Role::Write).filter(|add| !found.contains(&element(*add))) {
+        findings.violation("lost", &[add, read], |names| {
+            let (value, line) = (names.show(element(add)), read.1.index);
+            format!("The add of {value} (line {}) was acknowledged, but the final read (line {line}) lacks it", add.1.index)
+        });
+        if !add.1.precedes(read.1) {
+            findings.note(
+                "the last read is assumed to follow all adds; if it does not, use --model set-full",
+            );
+        }
+    }
+    let attempted: FxHashSet<Token> = key.attempted(Role::Write).map(element).collect();
+    for value in read.1.action.elements().iter().filter(|it| !attempted.contains(it)) {
+        unexpected(read, *value, findings);
+    }
+    note_unfounded(key, found.iter().filter(|it| attempted.contains(it)), findings);
+}
+
+/// Jepsen accepts elements that cannot be there in these cases; the user should know.
+fn note_unfounded<'a>(
+    key: &Key<'_>,
+    mut read: impl Iterator<Item = &'a Token>,
+    findings: &mut Findings<'_>,
+) {
+    let possible = key.attempted(Role::Write).filter(|(_, it)| !it.action.failed);
+    let possible: FxHashSet<Token> = possible.map(element).collect();
+    if read.any(|it| !possible.contains(it)) {
+        findings.note(
+            "an element was read whose add failed or is missing; Jepsen's checker allows that, \
+             --level linearizable does not",
+        );
+    }
+}
+
+/// An element is *known* once its add, or a read that has it, has returned. It is *lost* if the read
+/// that was invoked last lacks it and was invoked after that.
+pub(super) fn full(key: &Key<'_>, findings: &mut Findings<'_>) {
+    let reads: Vec<Placed<'_>> = key.acknowledged(Role::Read).collect();
+    let Some(last) = reads.last().copied() else { return findings.undecided(NEVER_READ) };
+    // For each element: when its first add was invoked, and what first made it known.
+    let mut elements: FxHashMap<Token, (u64, Option<Placed<'_>>)> = FxHashMap::default();
+    for add in key.attempted(Role::Write) {
+        elements.entry(element(add)).or_insert((add.1.invoked, None));
+    }
+    for operation in key.0.iter().filter(|(_, it)| it.is_known()) {
+        for value in operation.1.action.elements() {
+            if let Some((added, known)) = elements.get_mut(value)
+                && operation.1.returned >= Some(*added)
+                && known.is_none_or(|known| operation.1.returned < known.1.returned)
+            {
+                *known = Some(*operation);
+            }
+        }
+    }
+    let found = contents(last);
+    for value in key.attempted(Role::Write).map(element).filter(|it| !found.contains(it)) {
+        let known = elements.get_mut(&value).and_then(|(_, known)| known.take());
+        if let Some(known) = known.filter(|known| known.1.precedes(last.1)) {
+            findings.violation("lost", &[known, last], |names| {
+                let (value, line) = (names.show(value), last.1.index);
+                format!("Line {} shows that {value} was in the set, but the last read (line {line}) began later and lacks it", known.1.index)
+            });
+        }
+    }
+    let mut known: Vec<u64> =
+        elements.values().filter_map(|(_, it)| it.as_ref()?.1.returned).collect();
+    known.sort_unstable();
+    for read in &reads {
+        duplicates(*read, findings);
+        let is_due = |value: &&Token| {
+            elements.get(value).and_then(|it| it.1).is_some_and(|known| known.1.precedes(read.1))
+        };
+        let has = read.1.action.elements().iter().filter(is_due).count();
+        if has < known.partition_point(|at| *at < read.1.invoked) {
+            findings
+                .note("some reads are stale; set-full allows that, --level linearizable does not");
+        }
+    }
+    note_unfounded(key, found.iter(), findings);
+    let is_stable = |(value, (added, _)): (&Token, &(u64, Option<Placed<'_>>))| {
+        let last = reads.iter().rfind(|(_, read)| read.returned >= Some(*added));
+        last.is_some_and(|(at, read)| {
+            if *at == reads[reads.len() - 1].0 {
+                found.contains(value)
+            } else {
+                read.action.elements().contains(value)
+            }
+        })
+    };
+    if !elements.iter().any(is_stable) {
+        findings.undecided("no element that was added was in the last read");
+    }
+}
+
+/// The reads of a linearizable set are nested. That fixes *layers*: the adds of what the smallest read
+/// has, the smallest reads, the adds of what the next has besides, and so on. Within a layer any order
+/// does, so it remains to check that no operation returned before one of an earlier layer was invoked.
+pub(super) fn linearizable(key: &Key<'_>, findings: &mut Findings<'_>) {
+    let mut reads: Vec<Placed<'_>> = key.acknowledged(Role::Read).collect();
+    reads.sort_by_key(|(_, read)| read.action.elements().len());
+    let mut adds: FxHashMap<Token, Vec<Placed<'_>>> = FxHashMap::default();
+    for add in key.attempted(Role::Write).filter(|(_, it)| !it.action.failed) {
+        adds.entry(element(add)).or_default().push(add);
+    }
+    let mut layers: Vec<Vec<Placed<'_>>> = Vec::new();
+    let mut previous: Option<(Placed<'_>, FxHashSet<Token>)> = None;
+    // Further adds of an element may take effect at any time from the layer of its first one on.
+    let mut repeated: Vec<(usize, Placed<'_>)> = Vec::new();
+    for read in reads {
+        duplicates(read, findings);
+        let found = contents(read);
+        if let Some((smaller, _)) = &previous
+            && let Some(value) = smaller.1.action.elements().iter().find(|it| !found.contains(it))
+        {
+            return findings.violation("incomparable-reads", &[*smaller, read], |names| {
+                let (value, one, other) = (names.show(*value), smaller.1.index, read.1.index);
+                format!("The read of line {other} lacks {value}, which the read of line {one} has, although it has at least as many elements")
+            });
+        }
+        let is_new = |value: &&Token| previous.as_ref().is_none_or(|(_, had)| !had.contains(value));
+        let mut layer = Vec::new();
+        for value in read.1.action.elements().iter().filter(is_new) {
+            let Some(adds) = adds.remove(value) else { return unexpected(read, *value, findings) };
+            layer.push(adds[0]);
+            repeated.extend(adds[1..].iter().map(|add| (layers.len(), *add)));
+        }
+        match layers.last_mut() {
+            Some(reads) if layer.is_empty() => reads.push(read),
+            _ => layers.extend([layer, vec![read]]),
+        }
+        previous = Some((read, found));
+    }
+    let mut unread: Vec<Placed<'_>> = adds.into_values().flatten().collect();
+    unread.sort_unstable_by_key(|(at, _)| *at);
+    layers.push(unread);
+    let mut repeated = repeated.into_iter().peekable();
+    // Of all earlier layers, the operation that was invoked last.
+    let mut latest: Option<Placed<'_>> = None;
+    for (number, layer) in layers.iter().enumerate() {
+        let more = std::iter::from_fn(|| repeated.next_if(|(of, _)| *of == number).map(|it| it.1));
+        for operation in layer.iter().copied().chain(more) {
+            if let Some(later) = latest.filter(|later| operation.1.precedes(later.1)) {
+                findings.violation("real-time-order", &[operation, later], |_| {
+                    let (first, second) = (operation.1.index, later.1.index);
+                    format!("Line {first} returned before line {second} was invoked, but the reads of the set require the opposite order")
+                });
+            }
+        }
+        latest = layer.iter().copied().chain(latest).max_by_key(|(_, it)| it.invoked);
+    }
+}

@@ -1,0 +1,111 @@
+//! The workloads whose checks take a few lines: long fork, total queue, unique identifiers, comments.
+
+use rustc_hash::{FxHashMap, FxHashSet};
+
+use super::{Findings, Key, Placed, Role};
+use crate::token::Token;
+
+/// Each key is written once, so a read that has `x` and lacks `y` shows that `x` was written first.
+pub(super) fn long_fork(key: &Key<'_>, findings: &mut Findings<'_>) {
+    let mut written = FxHashSet::default();
+    let writes = key.attempted(Role::Write).filter(|(_, it)| !it.action.failed);
+    if !writes.flat_map(|(_, it)| it.action.pairs()).all(|(key, _)| written.insert(*key)) {
+        return findings
+            .undecided("a key is written twice; such a history needs --model rw-register");
+    }
+    let mut orders: FxHashMap<(Token, Token), Placed<'_>> = FxHashMap::default();
+    for read in key.acknowledged(Role::Read) {
+        let keys = |present: bool| {
+            read.1.action.pairs().iter().filter(move |it| it.1.is_some() == present).map(|it| it.0)
+        };
+        let pairs = keys(true).flat_map(|first| keys(false).map(move |second| (first, second)));
+        let fork = pairs.clone().find_map(|(x, y)| Some((x, y, *orders.get(&(y, x))?)));
+        if let Some((x, y, other)) = fork {
+            findings.violation("long-fork", &[other, read], |names| {
+                let (x, y, one, other) = (names.show(x), names.show(y), read.1.index, other.1.index);
+                format!("Line {one} saw the write of {x} but not that of {y}, and line {other} saw the write of {y} but not that of {x}")
+            });
+        }
+        for pair in pairs {
+            orders.entry(pair).or_insert(read);
+        }
+    }
+}
+
+pub(super) fn total_queue(key: &Key<'_>, findings: &mut Findings<'_>) {
+    let attempted: FxHashSet<Token> =
+        key.attempted(Role::Write).map(|(_, it)| it.action.elements()[0]).collect();
+    let mut dequeued: FxHashMap<Token, usize> = FxHashMap::default();
+    for read in key.acknowledged(Role::Read) {
+        for value in read.1.action.elements() {
+            *dequeued.entry(*value).or_default() += 1;
+            if !attempted.contains(value) {
+                findings.violation("unexpected", &[read], |names| {
+                    format!(
+                        "Line {} dequeued {}, which was never enqueued",
+                        read.1.index,
+                        names.show(*value)
+                    )
+                });
+            }
+        }
+    }
+    let mut unknown =
+        key.attempted(Role::Read).filter(|(_, it)| !it.is_known() && !it.action.failed);
+    let has_unknown_drain = unknown.any(|(_, it)| it.action.f == "drain");
+    for enqueue in key.acknowledged(Role::Write) {
+        let value = enqueue.1.action.elements()[0];
+        match dequeued.get_mut(&value) {
+            Some(count @ 1..) => *count -= 1,
+            _ if has_unknown_drain => findings.undecided("a drain has an unknown outcome"),
+            _ => {
+                findings.violation("lost", &[enqueue], |names| {
+                    format!(
+                        "{} was enqueued (line {}) more often than a dequeue returned it",
+                        names.show(value),
+                        enqueue.1.index
+                    )
+                });
+                findings.note("the queue is assumed to be drained at the end; if it is not, use --model unordered-queue");
+            }
+        }
+    }
+}
+
+pub(super) fn unique_ids(key: &Key<'_>, findings: &mut Findings<'_>) {
+    let mut generated = FxHashMap::default();
+    for read in key.acknowledged(Role::Read) {
+        let value = read.1.action.elements()[0];
+        if let Some(other) = generated.insert(value, read) {
+            findings.violation("duplicate", &[other, read], |names| {
+                format!(
+                    "Lines {} and {} both got {}",
+                    other.1.index,
+                    read.1.index,
+                    names.show(value)
+                )
+            });
+        }
+    }
+}
+
+pub(super) fn comments(key: &Key<'_>, findings: &mut Findings<'_>) {
+    let mut writes: FxHashMap<Token, Placed<'_>> = FxHashMap::default();
+    for write in key.attempted(Role::Write) {
+        writes.entry(write.1.action.elements()[0]).or_insert(write);
+    }
+    let mut acknowledged: Vec<Placed<'_>> = key.acknowledged(Role::Write).collect();
+    acknowledged.sort_by_key(|(_, it)| it.returned);
+    for read in key.acknowledged(Role::Read) {
+        let seen: FxHashSet<&Token> = read.1.action.elements().iter().collect();
+        let latest = seen.iter().filter_map(|it| writes.get(it)).max_by_key(|(at, _)| *at);
+        let Some(latest) = latest else { continue };
+        let mut earlier = acknowledged.iter().take_while(|(_, it)| it.precedes(latest.1));
+        if let Some(missing) = earlier.find(|(_, it)| !seen.contains(&it.action.elements()[0])) {
+            findings.violation("missing-write", &[*missing, *latest, read], |_| {
+                let (read, latest, missing) = (read.1.index, latest.1.index, missing.1.index);
+                format!("Line {read} saw the write of line {latest}, but not that of line {missing}, which had returned before that one was invoked")
+            });
+        }
+    }
+}
