@@ -50,7 +50,8 @@ fn longest_answer(call: &Call) -> (usize, bool) {
         Call::Request(Request::TransactGetItems(all)) => (all.gets.len().min(TRANSACTION), false),
         _ => match call.operation() {
             "BatchExecuteStatement" | "ExecuteTransaction" => (TRANSACTION, false),
-            "ExecuteStatement" | "TransactWriteItems" => (1, false),
+            // A cancelled transaction may return more, but few are cancelled with large items.
+            "ExecuteStatement" | "TransactWriteItems" => (PAGE, false),
             _ => (0, false),
         },
     }

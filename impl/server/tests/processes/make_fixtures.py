@@ -116,12 +116,18 @@ class Cluster:
         assert answered[0] == 200, (operation, answered)
         return answered[1]
 
-    def statuses(self, node: int) -> list[Json]:
+    def status(self, node: int) -> Json:
         with OPENER.open(
             f"http://127.0.0.1:{self.ports[node]}/ringleader/status"
         ) as answer:
-            status = json.load(answer)
-        return list(status.get("groups") or [status])
+            return dict(json.load(answer))
+
+    def level(self) -> int:
+        return int(self.status(0).get("feature_level", 1))
+
+    def statuses(self, node: int) -> list[Json]:
+        status = self.status(node)
+        return [status, *status.get("groups", [])]
 
     def change_members(self, change: str, member: int) -> None:
         command = [str(self.binary), "members", change, str(member)]
@@ -365,6 +371,40 @@ def record(cluster: Cluster, tables: list[str]) -> list[Json]:
     return recorded
 
 
+def use_level_2(cluster: Cluster, table: str) -> list[Json]:
+    """Creates a table with what feature level 2 adds, and records reads of it."""
+    keys = [("genre", "HASH"), ("pk", "HASH"), ("rank", "RANGE"), ("sk", "RANGE")]
+    composite = index("composite", [], "ALL")
+    composite["KeySchema"] = [{"AttributeName": a, "KeyType": b} for a, b in keys]
+    cluster.call(
+        "CreateTable",
+        TableName=table,
+        BillingMode="PAY_PER_REQUEST",
+        AttributeDefinitions=attributes(pk="S", sk="N", rank="N", genre="S"),
+        KeySchema=schema("pk", "sk"),
+        GlobalSecondaryIndexes=[composite],
+    )
+    for number in [1, 41, 61]:
+        cluster.call("PutItem", TableName=table, Item=item(number) | {"expires": {"N": "0"}})
+    cluster.call(
+        "ExecuteStatement",
+        Statement=f'UPDATE "{table}" SET plays = plays + 1 WHERE pk = ? AND sk = ?',
+        Parameters=list(key(1).values()),
+    )
+    query = {
+        "TableName": table,
+        "IndexName": "composite",
+        "KeyConditionExpression": "genre = :genre AND pk = :pk",
+        "ExpressionAttributeValues": {":genre": item(1)["genre"], ":pk": key(1)["pk"]},
+    }
+    wait_until("the index is full", lambda: cluster.call("Query", **query)["Count"] == 3)
+    reads: list[tuple[str, Json]] = [("Query", query), ("DescribeTable", {"TableName": table})]
+    return [
+        {"operation": name, "request": request, "answer": cluster.call(name, **request)}
+        for name, request in reads
+    ]
+
+
 def one_table_per_group(prefix: str, groups: int) -> list[str]:
     """Table names that cover all groups. The server places a table by the hash of its name."""
     found: dict[int, str] = {}
@@ -381,6 +421,8 @@ def fill(cluster: Cluster, groups: int) -> Json:
         cluster.start(node, "--bootstrap", *small_checkpoints)
     old, new = one_table_per_group("old", groups), one_table_per_group("new", groups)
     transactions = workload(cluster, old)
+    has_level_2 = cluster.level() >= 2
+    reads = use_level_2(cluster, "composite-old") if has_level_2 else []
     # These writes cause checkpoints; in the one-group cluster they also fill the first segment.
     padding = key(99) | {"padding": {"S": "x" * (300_000 if is_trimmed else 70_000)}}
     for table in old:
@@ -398,6 +440,7 @@ def fill(cluster: Cluster, groups: int) -> Json:
     transactions += [write_items(cluster, table, 20) for table in old] + workload(
         cluster, new
     )
+    reads += use_level_2(cluster, "composite-new") if has_level_2 else []
     if is_trimmed:
         cluster.change_members("--remove", 3)
     cluster.settle()
@@ -406,7 +449,7 @@ def fill(cluster: Cluster, groups: int) -> Json:
         "unix_s": EPOCH_S,
         "applied": [it["applied"] for it in cluster.statuses(0)],
         "transactions": transactions,
-        "reads": record(cluster, old + new),
+        "reads": reads + record(cluster, old + new),
     }
 
 
