@@ -385,7 +385,9 @@ def use_level_2(cluster: Cluster, table: str) -> list[Json]:
         GlobalSecondaryIndexes=[composite],
     )
     for number in [1, 41, 61]:
-        cluster.call("PutItem", TableName=table, Item=item(number) | {"expires": {"N": "0"}})
+        cluster.call(
+            "PutItem", TableName=table, Item=item(number) | {"expires": {"N": "0"}}
+        )
     cluster.call(
         "ExecuteStatement",
         Statement=f'UPDATE "{table}" SET plays = plays + 1 WHERE pk = ? AND sk = ?',
@@ -397,8 +399,13 @@ def use_level_2(cluster: Cluster, table: str) -> list[Json]:
         "KeyConditionExpression": "genre = :genre AND pk = :pk",
         "ExpressionAttributeValues": {":genre": item(1)["genre"], ":pk": key(1)["pk"]},
     }
-    wait_until("the index is full", lambda: cluster.call("Query", **query)["Count"] == 3)
-    reads: list[tuple[str, Json]] = [("Query", query), ("DescribeTable", {"TableName": table})]
+    wait_until(
+        "the index is full", lambda: cluster.call("Query", **query)["Count"] == 3
+    )
+    reads: list[tuple[str, Json]] = [
+        ("Query", query),
+        ("DescribeTable", {"TableName": table}),
+    ]
     return [
         {"operation": name, "request": request, "answer": cluster.call(name, **request)}
         for name, request in reads

@@ -1,6 +1,7 @@
 //! Today's server opens the data directories of earlier releases and returns everything that they held.
 //!
-//! `make_fixtures.py` describes the archives in `fixtures/`. `v1` was written by commit 099a685.
+//! `make_fixtures.py` describes the archives in `fixtures/`. `v1` was written by commit 099a685, `v2` at
+//! feature level 2.
 
 use crate::cluster::{Cluster, Node, eventually};
 use ringleader_storage::disk::{DirectoryDisk, Disk};
@@ -22,7 +23,7 @@ struct Recorded {
     settings: String,
     /// The time on the nodes' clocks.
     unix_s: i64,
-    /// The last applied entry of each group.
+    /// The last applied entry of each group. `v1-groups-4` lacks that of group 0.
     applied: Vec<u64>,
     /// Committed transactions that have request tokens.
     transactions: Vec<Value>,
@@ -175,6 +176,16 @@ fn version_1_with_four_groups_opens_with_everything() {
 }
 
 #[test]
+fn version_2_with_one_group_opens_with_everything() {
+    opens_with_everything("v2-groups-1");
+}
+
+#[test]
+fn version_2_with_four_groups_opens_with_everything() {
+    opens_with_everything("v2-groups-4");
+}
+
+#[test]
 fn version_1_gets_its_cluster_id_once_every_member_runs_this_release() {
     let (directory, recorded) = unpack("v1-groups-4");
     let cluster = Cluster::configure(directory, 4, &recorded.settings);
@@ -196,12 +207,13 @@ fn version_1_gets_its_cluster_id_once_every_member_runs_this_release() {
 /// Otherwise the tests above would read only trees, or only logs.
 #[test]
 fn each_fixture_has_a_checkpoint_and_a_log_tail_in_each_group() {
-    for fixture in ["v1-groups-1", "v1-groups-4"] {
+    for fixture in ["v1-groups-1", "v1-groups-4", "v2-groups-1", "v2-groups-4"] {
         let (directory, recorded) = unpack(fixture);
         for id in NODES {
             let disk = DirectoryDisk::open(directory.path().join(format!("data-{id}"))).unwrap();
             let disk: Arc<dyn Disk> = Arc::new(disk);
-            for (group, &applied) in recorded.applied.iter().enumerate() {
+            let first = usize::from(fixture == "v1-groups-4");
+            for (group, &applied) in (first..).zip(&recorded.applied) {
                 let name = if group == 0 { "tree".to_owned() } else { format!("tree-{group}") };
                 let tree = TreeEngine::open_on(&disk, &(name + ".redb"), TreeOptions::default());
                 let checkpoint = tree.unwrap().applied();
