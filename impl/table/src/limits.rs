@@ -8,11 +8,12 @@
 /// is for what surrounds the items.
 pub(crate) const ANSWER_ITEM_BYTES_MAX: usize = (6 << 20) - (128 << 10);
 
-/// Work after which a transaction is refused. Only millions of tiny values come near it.
-pub(crate) const TRANSACTION_WORK_MAX: usize = 8_000_000;
+/// Work after which a transaction is refused rather than begin another part. Only hundreds of
+/// thousands of tiny values come near it.
+pub(crate) const TRANSACTION_WORK_MAX: usize = 2_000_000;
 
 /// Work of its filter after which a page ends early.
-pub(crate) const PAGE_WORK_MAX: usize = 2_000_000;
+pub(crate) const PAGE_WORK_MAX: usize = 1_000_000;
 
 /// Bytes of global index entries after which a command leaves the rest to the outbox.
 pub(crate) const INLINE_INDEX_BYTES_MAX: usize = 8 << 20;

@@ -139,7 +139,7 @@ impl<E: Engine> Tables<E> {
             (None, self.stored_size(&engine_key)?)
         };
         if write.price == Price::Transaction {
-            charge(draft, before.as_ref(), write.condition, is_update)?;
+            charge(draft, before.as_ref(), write.condition, is_update);
         }
         let semantics = draft.context.semantics;
         if write.condition.is_some_and(|it| !it.holds_packed_under(semantics, before.as_ref())) {
@@ -150,7 +150,7 @@ impl<E: Engine> Tables<E> {
         if let (Intent::Update { program, .. }, Some(after)) = (&write.intent, &after) {
             check_updated_keys(draft, table, program, after)?;
             if write.price == Price::Transaction {
-                charge(draft, Some(after), None, true)?;
+                charge(draft, Some(after), None, false);
             }
         }
         match &after {
@@ -284,24 +284,16 @@ fn has_derived_records(table: &Table) -> bool {
 }
 
 /// Adds to the work of a version 2 transaction what a part is about to do with an item.
-pub(crate) fn charge<E>(
+pub(crate) fn charge(
     draft: &mut Draft,
     item: Option<&PackedItem>,
     condition: Option<&Condition>,
     is_update: bool,
-) -> Result<(), Stop<E>> {
-    if draft.is_v1() {
-        return Ok(());
+) {
+    if !draft.is_v1() {
+        let passes = 1 + usize::from(is_update) + condition.map_or(0, Condition::scans);
+        draft.work += passes * item.map_or(0, PackedItem::weight);
     }
-    let passes = 1 + usize::from(is_update) + condition.map_or(0, Condition::scans);
-    draft.work += passes * item.map_or(0, PackedItem::weight);
-    if draft.work > crate::limits::TRANSACTION_WORK_MAX {
-        return Err(Stop::invalid(
-            "The transaction has to process too many attribute values. Split it into smaller \
-             transactions.",
-        ));
-    }
-    Ok(())
 }
 
 /// Checks the index keys of an updated item. An item may be older than an index and violate its key

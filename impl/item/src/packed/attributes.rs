@@ -19,8 +19,8 @@ struct Attribute<'p> {
 }
 
 impl PackedItem {
-    /// How much work it is to unpack, copy or compare the item: one for each value in it, and one for
-    /// each 64 bytes.
+    /// How much work it is to unpack, copy or compare the item: one for each value in it and for each
+    /// 256 bytes, one more for a list, and eight more for a map or a set, which allocates a tree.
     #[must_use]
     pub fn weight(&self) -> usize {
         struct Values(usize);
@@ -35,10 +35,12 @@ impl PackedItem {
                 self.0 += 1;
             }
             fn scalar(&mut self, _: Scalar<'_>) {}
-            fn begin(&mut self, _: Container) {}
+            fn begin(&mut self, container: Container) {
+                self.0 += if container == Container::L { 1 } else { 8 };
+            }
             fn end(&mut self, _: Container) {}
         }
-        let mut values = Values(self.bytes.len() / 64);
+        let mut values = Values(self.bytes.len() / 256);
         self.tell(&mut values);
         values.0
     }
@@ -93,6 +95,6 @@ mod tests {
         let packed = PackedItem::pack(&item);
         let selected = packed.attributes().select(["c", "none", "b", "c"].into_iter());
         assert_eq!(selected, PackedItem::pack(&Item::from([("b", list), ("c", true.into())])));
-        assert_eq!(packed.weight(), 5);
+        assert_eq!(packed.weight(), 6);
     }
 }
