@@ -11,8 +11,8 @@ use proptest::prelude::*;
 use ringleader_api::{Request, parse};
 use ringleader_item::{
     AttributeValue, BillingMode, Condition, GlobalIndex, IndexName, IndexProjection, Item,
-    KeyAttribute, KeyKind, KeySchema, PackedItem, Query, Scan, TableDefinition, TableName,
-    TransactPart, TransactWrite, Update,
+    KeyAttribute, KeyKind, KeySchema, PackedItem, Query, Scan, Semantics, TableDefinition,
+    TableName, TransactPart, TransactWrite, Update,
 };
 
 /// Requests that are accepted, and their operations.
@@ -161,7 +161,10 @@ fn stored() -> Item {
     names
         .iter()
         .map(|&name| (name.to_owned(), list.clone()))
-        .chain([("p".to_owned(), "x".into())])
+        .chain([
+            ("p".to_owned(), "x".into()),
+            ("large".to_owned(), AttributeValue::B(vec![0; 2_000])),
+        ])
         .collect()
 }
 
@@ -174,7 +177,13 @@ fn judge(condition: Option<&Condition>) {
 fn change(update: &Update) {
     judge(update.condition.as_ref());
     for before in [None, Some(&stored())] {
-        if let Ok(after) = update.update.apply(before, &update.key) {
+        let applied = update.update.apply(before, &update.key);
+        let packed = before.map(PackedItem::pack);
+        assert_eq!(
+            update.update.apply_packed(Semantics::V2, packed.as_ref(), &update.key),
+            applied.as_ref().map(PackedItem::pack).map_err(Clone::clone)
+        );
+        if let Ok(after) = applied {
             assert_eq!(
                 PackedItem::from_bytes(PackedItem::pack(&after).into_bytes()).unwrap().unpack(),
                 after

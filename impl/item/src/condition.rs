@@ -15,6 +15,9 @@ use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
+/// Bytes above which it pays to find out which attributes a condition does not have to unpack.
+const LARGE_ITEM_SIZE: usize = 1_024;
+
 /// A condition on an item.
 ///
 /// Invariant: running the steps over an empty stack never pops an empty one and leaves one value.
@@ -204,6 +207,21 @@ impl Condition {
     pub fn holds_packed_under(&self, semantics: Semantics, stored: Option<&PackedItem>) -> bool {
         let item = match (stored, self.steps.as_slice()) {
             (None, _) => Item::new(),
+            // Whether a large attribute exists is known without unpacking it.
+            (Some(stored), _) if stored.size() > LARGE_ITEM_SIZE => {
+                let is_existence = |test: &&Predicate| matches!(test, Predicate::Exists(path) | Predicate::NotExists(path) if path.elements.is_empty());
+                let read =
+                    self.tests().filter(|test| !is_existence(test)).flat_map(Predicate::paths);
+                let read: BTreeSet<&str> = read.map(|path| path.root.as_str()).collect();
+                let unread: BTreeSet<&str> = self.roots().filter(|it| !read.contains(it)).collect();
+                let mut item = stored.unpack_only(&|name| read.contains(name));
+                if !unread.is_empty() {
+                    for name in stored.attributes().names().filter(|name| unread.contains(name)) {
+                        item.insert(name.to_owned(), AttributeValue::Null);
+                    }
+                }
+                item
+            }
             // Most conditions are one test, for which a set is not worth building.
             (Some(stored), [Step::Test(only)]) if !matches!(only, Predicate::In { .. }) => {
                 stored.unpack_only(&|name| self.roots().any(|root| root == name))

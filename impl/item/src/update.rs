@@ -13,7 +13,7 @@ use crate::condition::{Path, PathElement};
 use crate::limits::{ITEM_SIZE_MAX, NESTING_MAX, OPERATORS_MAX, PATH_LENGTH_MAX, PATHS_MAX};
 use crate::number::NumberError;
 use crate::projection::{ProjectionError, relation};
-use crate::{AttributeValue, Item, KeySchema, Projection, Semantics};
+use crate::{AttributeValue, Item, KeySchema, PackedItem, Projection, Semantics};
 use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -328,6 +328,42 @@ impl UpdateProgram {
         Self::run(actions, old, old, Some(COPIED_SIZE_MAX)).map_err(|error| {
             if error == UpdateError::TooPrecise { UpdateError::Overflow } else { error }
         })
+    }
+
+    /// [`UpdateProgram::apply_under`] for a stored item. It unpacks only the attributes that it names.
+    ///
+    /// # Errors
+    /// The same.
+    pub fn apply_packed(
+        &self,
+        semantics: Semantics,
+        before: Option<&PackedItem>,
+        key: &Item,
+    ) -> Result<PackedItem, UpdateError> {
+        let Some(before) = before else {
+            return self.apply_under(semantics, None, key).map(|after| PackedItem::pack(&after));
+        };
+        let roots = self.roots();
+        let is_named = |name: &str| roots.contains(name);
+        let named = self.apply_under(semantics, Some(&before.unpack_only(&is_named)), key)?;
+        let after = before.attributes().replace(is_named, &PackedItem::pack(&named));
+        if after.size() > ITEM_SIZE_MAX { Err(UpdateError::TooLarge) } else { Ok(after) }
+    }
+
+    /// The top-level attributes that it reads or changes.
+    #[must_use]
+    pub fn roots(&self) -> BTreeSet<&str> {
+        let mut roots = BTreeSet::new();
+        for action in &self.actions {
+            roots.insert(action.path().root.as_str());
+            let Action::Set { value, .. } = action else { continue };
+            for step in value {
+                if let ValueStep::Path(path) | ValueStep::IfNotExists(path) = step {
+                    roots.insert(&path.root);
+                }
+            }
+        }
+        roots
     }
 
     /// Applies actions to `start`, with operands from `old`, copying at most `room` bytes of values.

@@ -519,3 +519,18 @@ proptest! {
         prop_assert_eq!(program.apply(Some(&item), &Item::new()).ok(), twin(&item, &actions));
     }
 }
+
+#[test]
+fn a_stored_item_keeps_what_an_update_does_not_name_and_counts_it() {
+    use ringleader_item::{PackedItem, Semantics};
+    let text = |length| AttributeValue::S("x".repeat(length));
+    let before = Item::from([("a", text(1)), ("c", text(300_000)), ("d", text(2)), ("e", text(3))]);
+    let update = |value| {
+        let set = Action::Set { path: Path::attribute("b"), value: vec![value] };
+        let program = UpdateProgram::new(vec![set, Action::Remove { path: Path::attribute("d") }]);
+        program.unwrap().apply_packed(Semantics::V1, Some(&PackedItem::pack(&before)), &Item::new())
+    };
+    let after = Item::from([("a", text(1)), ("b", text(3)), ("c", text(300_000)), ("e", text(3))]);
+    assert!(update(ValueStep::Path(Path::attribute("e"))) == Ok(PackedItem::pack(&after)));
+    assert!(update(ValueStep::Value(text(200_000))) == Err(UpdateError::TooLarge));
+}

@@ -326,11 +326,10 @@ fn after<'c>(
         Intent::Put(item) => Some(Cow::Borrowed(*item)),
         Intent::Delete => None,
         Intent::Update { program, key } => {
-            let before = before.map(PackedItem::unpack);
-            let after = program.apply_under(draft.context.semantics, before.as_ref(), key);
+            let after = program.apply_packed(draft.context.semantics, before, key);
             let after = after.map_err(Refusal::Update)?;
             let nothing = before.is_none() && program.only_removes();
-            (!nothing).then(|| Cow::Owned(PackedItem::pack(&after)))
+            (!nothing).then_some(Cow::Owned(after))
         }
     })
 }
@@ -343,7 +342,8 @@ fn attributes(
 ) -> Option<PackedItem> {
     let parts = |item: Option<&PackedItem>| {
         let Intent::Update { program, .. } = &write.intent else { return None };
-        let parts = program.updated_parts(&item?.unpack());
+        let roots = program.roots();
+        let parts = program.updated_parts(&item?.unpack_only(&|name| roots.contains(name)));
         (!parts.is_empty()).then(|| PackedItem::pack(&parts))
     };
     match write.returns {

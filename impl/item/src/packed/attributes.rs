@@ -73,15 +73,43 @@ impl PackedAttributes<'_> {
     pub fn select<'n>(&self, names: impl Iterator<Item = &'n str>) -> PackedItem {
         let find = |name| self.attributes.binary_search_by_key(&name, |it| it.name).ok();
         let selected: BTreeSet<usize> = names.filter_map(find).collect();
-        let (mut bytes, mut size) = (vec![VERSION], 0);
-        push_varint(&mut bytes, selected.len() as u128);
-        for attribute in selected.into_iter().map(|at| &self.attributes[at]) {
-            push_bytes(&mut bytes, attribute.name.as_bytes());
-            bytes.extend_from_slice(attribute.value);
-            size += attribute.size;
-        }
-        PackedItem { bytes, size }
+        joined(selected.into_iter().map(|at| &self.attributes[at]))
     }
+
+    /// The item without the attributes that `is_replaced` names, and with those of `new`, all of which
+    /// it must name.
+    pub(crate) fn replace(
+        &self,
+        is_replaced: impl Fn(&str) -> bool,
+        new: &PackedItem,
+    ) -> PackedItem {
+        let new = new.attributes();
+        debug_assert!(
+            new.attributes.iter().all(|it| is_replaced(it.name)),
+            "a name would come twice"
+        );
+        let kept = self.attributes.iter().filter(|it| !is_replaced(it.name));
+        let mut all: Vec<_> = kept.chain(&new.attributes).collect();
+        all.sort_by_key(|attribute| attribute.name);
+        joined(all.into_iter())
+    }
+
+    /// The names of the attributes, in order.
+    pub(crate) fn names(&self) -> impl Iterator<Item = &str> {
+        self.attributes.iter().map(|attribute| attribute.name)
+    }
+}
+
+/// The item of these attributes, which are in the order of their names.
+fn joined<'a>(attributes: impl ExactSizeIterator<Item = &'a Attribute<'a>>) -> PackedItem {
+    let (mut bytes, mut size) = (vec![VERSION], 0);
+    push_varint(&mut bytes, attributes.len() as u128);
+    for attribute in attributes {
+        push_bytes(&mut bytes, attribute.name.as_bytes());
+        bytes.extend_from_slice(attribute.value);
+        size += attribute.size;
+    }
+    PackedItem { bytes, size }
 }
 
 #[cfg(test)]
