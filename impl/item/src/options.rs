@@ -1,4 +1,4 @@
-//! Table settings that a [`TableDescription`](crate::TableDescription) has no field for: index keys of
+//! Table settings that a [`TableDescription`] has no field for: index keys of
 //! several attributes, warm and on-demand throughput, and when billing last changed.
 //!
 //! Throughput is recorded and reported. No request is throttled because of it.
