@@ -46,6 +46,10 @@ pub const BASE_ENTRIES_MAX: u64 = 1 << 18;
 /// leader keeps the log and the checkpoint that the peer needs.
 pub const HELD_BACK_BYTES: usize = 256 << 20;
 
+/// Snapshot parts that one step reads while it skips to where a receiver resumes. Four parts of 256 KiB
+/// take about 2 ms.
+pub(crate) const SNAPSHOT_PARTS_PER_STEP: u32 = 4;
+
 /// The growth of the log is judged against at least this limit, because even the smallest write takes
 /// a whole block.
 pub(crate) const STALLED_LOG_BYTES_MIN: u64 = 1 << 20;

@@ -286,7 +286,8 @@ impl<S: ReplicatedState> Replica<S> {
 
     /// Applies committed entries and answers ready reads, one at a time, until `more` returns false.
     /// Each call applies at least one entry and answers at least one read, if there is one, so that
-    /// neither kind starves the other. Returns whether entries or ready reads are left.
+    /// neither kind starves the other. Returns whether work is left: entries, ready reads, or parts
+    /// to skip in a snapshot transfer that is being resumed.
     ///
     /// # Errors
     /// When the state machine's storage fails. The replica must not be used any more.
@@ -315,7 +316,8 @@ impl<S: ReplicatedState> Replica<S> {
         }
         self.poll_checkpoint(now)?;
         self.answer_reads(&mut more)?;
-        Ok(self.applied < self.apply_upto || !self.ready_reads.is_empty())
+        let has_entries = self.applied < self.apply_upto;
+        Ok(has_entries || !self.ready_reads.is_empty() || self.snapshots.is_seeking())
     }
 
     fn is_of_another_kind(&self) -> bool {
@@ -538,7 +540,7 @@ impl<S: ReplicatedState> Replica<S> {
     }
 
     /// Gives the machine the pending host responses and carries out their effects.
-    fn tell(&mut self, now: Tick) -> Result<(), StateError> {
+    pub(crate) fn tell(&mut self, now: Tick) -> Result<(), StateError> {
         while let Some(told) = self.told.pop_front() {
             self.step_group(now, Input::Told(told));
             self.carry_out_all()?;

@@ -18,7 +18,7 @@
 //! Source: Ongaro & Ousterhout 2014, section 7. The rules are in the core's `group/snapshot.rs` and
 //! `group/snapshot_sender.rs`.
 
-use crate::limits::{LOG_PER_CHECKPOINT, STALLED_LOG_BYTES_MIN};
+use crate::limits::{LOG_PER_CHECKPOINT, SNAPSHOT_PARTS_PER_STEP, STALLED_LOG_BYTES_MIN};
 use crate::replica::Replica;
 use crate::state::{ReplicatedState, Staging, StateError, StateSnapshot};
 use ringleader_core::group::{Flow, Message, Progress, SnapshotMark, Told};
@@ -38,21 +38,33 @@ struct Sending<N> {
     parts: u32,
     /// The last one of them, and whether nothing follows it.
     part: (Command, bool),
+    /// The requested part and the leader's term, while the parts before it are being skipped.
+    seeking: Option<(u32, Term)>,
 }
 
 impl<N: StateSnapshot> Sending<N> {
     fn begin(mark: SnapshotMark, mut snapshot: N) -> Result<Self, StateError> {
         let part = snapshot.next_part()?;
-        Ok(Self { mark, snapshot, parts: 1, part })
+        Ok(Self { mark, snapshot, parts: 1, part, seeking: None })
     }
 
-    /// Reads forward to a part. `None` if there is no such part or it was passed already.
-    fn part(&mut self, number: u32) -> Result<Option<(Command, bool)>, StateError> {
-        while self.parts <= number && !self.part.1 {
+    /// Reads a bounded number of parts towards part `number`, and returns whether more must be read.
+    /// A receiver that resumes a transfer may be gigabytes ahead.
+    fn seek(&mut self, number: u32) -> Result<bool, StateError> {
+        let is_short = |it: &Self| it.parts <= number && !it.part.1;
+        for _ in 0..SNAPSHOT_PARTS_PER_STEP {
+            if !is_short(self) {
+                break;
+            }
             self.part = self.snapshot.next_part()?;
             self.parts += 1;
         }
-        Ok((self.parts == number + 1).then(|| self.part.clone()))
+        Ok(is_short(self))
+    }
+
+    /// Part `number`, if that is the last one read.
+    fn part(&self, number: u32) -> Option<(Command, bool)> {
+        (self.parts - 1 == number).then(|| self.part.clone())
     }
 }
 
@@ -138,6 +150,11 @@ impl<N> Snapshots<N> {
         self.unbegun_bytes >= bytes || (log_is_long && applied > self.told)
     }
 
+    /// Whether some snapshot has yet to be read up to its requested part.
+    pub(crate) fn is_seeking(&self) -> bool {
+        self.sending.values().any(|it| it.seeking.is_some())
+    }
+
     /// A checkpoint is begun.
     pub(crate) fn begin(&mut self) {
         self.unbegun_bytes = 0;
@@ -184,7 +201,24 @@ impl<S: ReplicatedState> Replica<S> {
                 .progress(peer)
                 .is_some_and(|it| matches!(it.flow, Flow::Snapshot { end: of, .. } if of == end))
         });
+        self.continue_seeking(now)?;
         self.give_up_on_stalled_peers(now)
+    }
+
+    /// Reads on in each snapshot whose requested part has not been reached yet.
+    fn continue_seeking(&mut self, now: Tick) -> Result<(), StateError> {
+        if !self.snapshots.is_seeking() {
+            return Ok(());
+        }
+        let sending = self.snapshots.sending.iter();
+        let seeks: Vec<_> =
+            sending.filter_map(|(&to, it)| Some((to, it.mark, it.seeking?))).collect();
+        for (to, mark, (number, term)) in seeks {
+            // The peer is waiting for this replica, so it is not stalled.
+            self.snapshots.last_progress.remove(&to);
+            self.send_snapshot((to, term), (mark, number))?;
+        }
+        self.tell(now)
     }
 
     /// Releases the checkpoint and the log that are kept for peers that make no progress.
@@ -225,8 +259,14 @@ impl<S: ReplicatedState> Replica<S> {
                 self.told.push_back(Told::Checkpointed(newest));
             }
         }
-        let sending = self.snapshots.sending.get_mut(&to);
-        if let Some((content, last)) = sending.map(|it| it.part(number)).transpose()?.flatten() {
+        if let Some(sending) = self.snapshots.sending.get_mut(&to) {
+            sending.seeking = sending.seek(number)?.then_some((number, term));
+            if sending.seeking.is_some() {
+                return Ok(());
+            }
+        }
+        let sending = self.snapshots.sending.get(&to);
+        if let Some((content, last)) = sending.and_then(|it| it.part(number)) {
             let (part, content) = (number, vec![content]);
             let message = Message::SnapshotPart { term, mark, part, last, content };
             self.outbox.push(to, message);

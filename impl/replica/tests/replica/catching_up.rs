@@ -63,6 +63,26 @@ fn an_interrupted_transfer_resumes_with_the_part_that_was_lost() {
     assert_eq!(cluster.parts_sent, [0, 1, 2, 3, 4, 4, 5, 6, 7, 8, 9]);
 }
 
+/// The learner keeps what it has staged, and answers part 0 with how far it is. Reading up to there
+/// in one step would keep the leader from sending heartbeats.
+#[test]
+fn a_resumed_add_skips_the_staged_parts_a_few_at_a_time() {
+    let mut cluster = filled(Link::FAST);
+    cluster.write_for(480);
+    cluster.idle(4 * HEARTBEAT);
+    cluster.change(Change::Add(LEARNER));
+    while cluster.parts_sent.len() < 20 {
+        cluster.idle(1);
+    }
+    cluster.change(Change::Remove(LEARNER));
+    cluster.idle(4 * HEARTBEAT);
+    cluster.parts_sent.clear();
+    cluster.change(Change::Add(LEARNER));
+    assert_learner_has_the_state(&mut cluster);
+    assert_eq!(cluster.parts_sent, [0].into_iter().chain(20..30).collect::<Vec<_>>());
+    assert!(cluster.most_parts_read <= 4, "{} parts in one call", cluster.most_parts_read);
+}
+
 /// The copy takes 400 writes, four times as many as a stalled learner may hold back.
 #[test]
 fn a_slow_copy_finishes_under_steady_writes() {

@@ -3,7 +3,7 @@
 //! Unlike the random schedules of `world`, it can keep writes in flight all the time, which is what
 //! snapshot transfers and membership changes must cope with.
 
-use crate::list::{self, Kept, List};
+use crate::list::{self, Kept, List, PARTS_READ};
 use ringleader_core::group::{
     AnnounceCommit, AtElection, Change, Config, Group, Message, Timer, Timing, Trim,
 };
@@ -62,6 +62,8 @@ pub(crate) struct Cluster {
     pub(crate) now: u64,
     /// The number of each snapshot part that was sent.
     pub(crate) parts_sent: Vec<u32>,
+    /// The most snapshot parts that one call of a replica has read.
+    pub(crate) most_parts_read: u32,
     /// The longest time that a write waited for its answer.
     pub(crate) slowest_write: u64,
     pub(crate) outcomes: BTreeMap<RequestId, Outcome>,
@@ -78,6 +80,7 @@ impl Cluster {
             leader: 0,
             now: 0,
             parts_sent: Vec::new(),
+            most_parts_read: 0,
             slowest_write: 0,
             outcomes: BTreeMap::new(),
             writes: BTreeMap::new(),
@@ -96,6 +99,11 @@ impl Cluster {
 
     pub(crate) fn step(&mut self, at: usize, event: Event) {
         self.nodes[at].replica.step(Tick(self.now), event).unwrap();
+        self.count_parts_read();
+    }
+
+    fn count_parts_read(&mut self) {
+        self.most_parts_read = self.most_parts_read.max(PARTS_READ.take());
     }
 
     pub(crate) fn change(&mut self, change: Change) -> RequestId {
@@ -153,7 +161,10 @@ impl Cluster {
     /// Carries out a node's actions; its disk takes no time. Returns whether it wrote anything.
     fn carry_out(&mut self, at: usize) -> bool {
         let (now, mut actions, mut records) = (Tick(self.now), Vec::new(), Vec::new());
-        while self.nodes[at].replica.apply(now).unwrap() {}
+        while self.nodes[at].replica.apply(now).unwrap() {
+            self.count_parts_read();
+        }
+        self.count_parts_read();
         self.nodes[at].replica.take_actions(now, &mut actions).unwrap();
         for action in actions {
             match action {

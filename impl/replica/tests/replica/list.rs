@@ -6,7 +6,7 @@ use ringleader_core::ids::LogIndex;
 use ringleader_core::machine::StateMachine;
 use ringleader_replica::{ReplicatedState, Staging, StateError, StateSnapshot};
 use ringleader_wire::Command;
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
 /// Numbers in one part of a snapshot.
@@ -14,6 +14,11 @@ const PART: usize = 24;
 
 /// How often one has to look until a checkpoint is done.
 const LOOKS: u32 = 3;
+
+thread_local! {
+    /// The number of snapshot parts that this test has read.
+    pub(crate) static PARTS_READ: Cell<u32> = const { Cell::new(0) };
+}
 
 /// A list up to an entry.
 type Upto = (LogIndex, Vec<u64>);
@@ -77,6 +82,7 @@ pub(crate) struct Copied {
 
 impl StateSnapshot for Copied {
     fn next_part(&mut self) -> Result<(Command, bool), StateError> {
+        PARTS_READ.set(PARTS_READ.get() + 1);
         let part: Vec<u64> = self.values.iter().skip(self.sent).take(PART).copied().collect();
         self.sent += part.len();
         let bytes: Vec<u8> = part.into_iter().flat_map(u64::to_le_bytes).collect();
