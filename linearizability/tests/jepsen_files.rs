@@ -278,6 +278,7 @@ fn short_forms_and_maelstroms_final_reads() {
     let cases = [
         ("{:type :invoke, :value [[:append :x 1]]} {:type :ok, :value [[:append :x 1]]}", 0),
         ("[{:value [[:append :x 1] [:r :y [1]]], :process 0} {:value [[:append :y 1] [:r :x [1]]], :process 1}]", 1),
+        ("{:type :ok :value [[:w :x 1]]} {:type :ok :value [[:r :x nil]]}", 0),
         // Without invocations, the order of the file is not that of real time.
         ("{:type :ok :process 0 :value [[:w :x 1]]} {:type :ok :process 1 :value [[:r :x nil]]}", 0),
         ("{:process :a :type :invoke :f :write :value 1} {:process :a :type :ok :f :write :value 1}

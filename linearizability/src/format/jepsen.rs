@@ -137,6 +137,12 @@ impl<'a> Events<'a> {
         let is_short = fields.value.as_ref().is_some_and(is_transaction);
         let kind = if is_short && fields.has_no_type() { Kind::Ok } else { fields.kind()? };
         let process = match &fields.process {
+            // Nothing says that completions without process and invocation share a session.
+            None | Some(Datum::Nil)
+                if is_short && kind != Kind::Invoke && !self.open.contains(&0) =>
+            {
+                self.named_client(&Datum::Text(format!("line {}", self.line)), Kind::Ok)
+            }
             None | Some(Datum::Nil) => Some(0),
             Some(process) => process.whole().or_else(|| self.named_client(process, kind)),
         };

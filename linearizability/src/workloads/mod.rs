@@ -190,7 +190,7 @@ fn illegal(document: &Document<Call>, findings: &Findings<'_>) -> Finding {
     }
     let counts: Vec<_> =
         findings.counts.iter().map(|(kind, count)| format!("{count} {kind}")).collect();
-    let _ = writeln!(prose, "In the whole history: {}.", counts.join(", "));
+    let _ = writeln!(prose, "Found in the whole history: {}.", counts.join(", "));
     let summary = format!("{kind} at line {} (key {key})", document.operations[failing].index);
     let failing = positions.binary_search(&failing).unwrap_or(0);
     excerpt(key, (positions, &part), failing, (summary, prose), &document.faults)

@@ -56,7 +56,10 @@ fn anomalies(answer: &Answer, text: &mut String) {
     for anomaly in answer.anomalies.iter().skip(usize::from(answer.is_illegal())) {
         let is_allowed = level.is_some_and(|level| !anomaly.rules_out.contains(&level));
         let lead = if is_allowed { "allowed at this level," } else { "also" };
-        let _ = writeln!(text, "  {lead} {}", anomaly.summary);
+        // One cycle may have been inferred at two levels.
+        if !text.contains(&format!(" {}\n", anomaly.summary)) {
+            let _ = writeln!(text, "  {lead} {}", anomaly.summary);
+        }
     }
     if !answer.ruled_out.is_empty() {
         let levels: Vec<&str> = answer.ruled_out.iter().map(|level| level.name()).collect();
