@@ -209,7 +209,7 @@ fn random(count: u16, tokens: u64) -> TokenRing<u16> {
     ring
 }
 
-/// Mission, DEC-2: within 5 % at 100 nodes, which random tokens cannot reach.
+/// Ownership is balanced within 5 % at 100 nodes, which random tokens cannot reach.
 #[test]
 fn allocated_tokens_balance_and_random_ones_do_not() {
     let even = |_: u16| 1;
