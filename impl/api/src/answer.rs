@@ -1,4 +1,4 @@
-//! What is said in return when a request succeeded.
+//! The responses to successful requests.
 
 mod account;
 mod table;

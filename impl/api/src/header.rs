@@ -1,4 +1,4 @@
-//! What every answer carries in its headers.
+//! The headers of every response.
 
 /// The media type of requests and answers.
 pub const CONTENT_TYPE: &str = "application/x-amz-json-1.0";

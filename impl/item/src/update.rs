@@ -1,4 +1,4 @@
-//! Updates: what to change in an item, and the changing.
+//! Update expressions and their evaluation on an item.
 //!
 //! Every value is computed from the item as it was before the update, then all places change at
 //! once. The value of a SET is a *program in postfix order*, as conditions are: no expression and no

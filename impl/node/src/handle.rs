@@ -1,4 +1,4 @@
-//! What a server holds of its node.
+//! The handle through which a server sends requests to a replica.
 
 use crate::driver::Input;
 use crate::limits::HAND_OVER_MAX;

@@ -1,4 +1,4 @@
-//! Putting a node together.
+//! Starts a node's replicas and their tasks.
 
 use crate::clock::{Clock, Skew};
 use crate::cluster::Cluster;

@@ -1,4 +1,4 @@
-//! Connections between nodes, in the clear or encrypted: whoever speaks or listens sees no difference.
+//! Connections between nodes, plain or over TLS.
 
 use crate::limits::{READ_BUFFER_BYTES, UNACKNOWLEDGED_MAX};
 use bytes::BytesMut;

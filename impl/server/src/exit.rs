@@ -1,4 +1,4 @@
-//! How the program ends.
+//! Fatal errors and their exit codes.
 
 use std::process::ExitCode;
 

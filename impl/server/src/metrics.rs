@@ -1,4 +1,4 @@
-//! What a node counts, in the form that Prometheus reads: `GET /metrics`.
+//! The Prometheus metrics of a node: `GET /metrics`.
 //!
 //! Requests are counted by operation and by how they ended; where the replica stands is looked up when
 //! somebody asks.

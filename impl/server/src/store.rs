@@ -1,4 +1,4 @@
-//! The directory of a node: who it is, its log, its tree.
+//! The data directory of a node: its identity, its log and its trees.
 //!
 //! ```text
 //! DATA_DIR/node.toml      which replica of which cluster this is

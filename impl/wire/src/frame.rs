@@ -1,4 +1,4 @@
-//! What travels between nodes, and how a stream of bytes is cut into it.
+//! The frames between nodes, and how a byte stream is split into them.
 //!
 //! ```text
 //! offset  0        2         3      4             8              12 ..

@@ -1,4 +1,4 @@
-//! The bytes of the system: what nodes say to each other, and what a replica's log records hold.
+//! The wire format between nodes, and the format of log records.
 //!
 //! This is the only crate that serializes messages and writes of the core, and the only one that
 //! knows `bincode`. Whatever it decodes is treated as hostile: every length is checked against a

@@ -1,4 +1,4 @@
-//! What a request cost, and the item collections that it wrote to.
+//! Consumed capacity and item collection metrics in a response.
 
 use super::{Collections, Members, push_object};
 use crate::value::{push_attributes, push_list};

@@ -1,4 +1,4 @@
-//! A place in an expression, and what conditions and projections have in common: paths, and errors.
+//! The parser state that all expressions share: the position, document paths and errors.
 //!
 //! Errors of syntax come before errors of meaning anywhere in the text, so the foremost of the latter
 //! is remembered until the end of the text is reached.

@@ -1,4 +1,4 @@
-//! The words of expressions.
+//! The lexer of expressions.
 
 use winnow::ascii::multispace0;
 use winnow::combinator::{alt, opt, preceded, repeat, terminated};

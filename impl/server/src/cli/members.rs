@@ -157,8 +157,11 @@ impl Change<'_> {
             let leader = status["leader"].as_u64().filter(|_| status["role"] == "follower")?;
             let is_member = status["members"].as_array()?.contains(&self.id.into());
             // Only a leader knows its learner.
-            let advice = if self.is_add { "" } else { "; to cancel an add, ask the leader" };
-            let reason = format!("it is so already, as node {leader}'s follower sees it{advice}");
+            let reason = if self.is_add {
+                "already a member".to_owned()
+            } else {
+                format!("not a member; to cancel an add, ask the leader, node {leader}")
+            };
             (is_member == self.is_add && status["commit"] == status["last"]).then(
                 || json!({"version": 1, "outcome": "done", "reason": reason, "leader": leader}),
             )
@@ -173,7 +176,7 @@ impl Change<'_> {
             && is_member == Some(self.is_add);
         if is_so_already {
             answer["outcome"] = "done".into();
-            answer["reason"] = "it is so already".into();
+            answer["reason"] = if self.is_add { "already a member" } else { "not a member" }.into();
         }
         let reason = answer["reason"].as_str().unwrap_or("unknown");
         if self.arguments.json {

@@ -52,7 +52,7 @@ fn a_change_that_reached_only_some_groups_is_resumed() {
     let add = |id| cluster.route(id, "POST /ringleader/members?add=2&group=0");
     eventually(|| add(0).or_else(|_| add(1)));
     let said = until_done(&cluster, &members(&cluster, "--add 2"));
-    assert!(said.starts_with("done: it is so already\n"), "{said}");
+    assert!(said.starts_with("done: already a member\n"), "{said}");
     // Node 2 leads no group, as if the leaders were on other machines.
     until_done(&cluster, &format!("members --add 2 --endpoint {}", cluster.endpoint(2)));
     eventually(|| {

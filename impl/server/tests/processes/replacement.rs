@@ -134,7 +134,7 @@ impl Cluster {
         let deadline = Instant::now() + Duration::from_mins(3);
         while Instant::now() < deadline {
             let said = self.members(change, id);
-            if said == "done\n" || said.contains("it is so already") {
+            if said.starts_with("done") {
                 return;
             }
             assert!(said.starts_with("ringleader: "), "{said}");

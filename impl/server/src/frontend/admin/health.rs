@@ -1,4 +1,4 @@
-//! What those who supervise a node ask it.
+//! The liveness and readiness probes.
 //!
 //! | path | 200 says | otherwise |
 //! |---|---|---|

@@ -135,7 +135,7 @@ pub fn standard() -> Vec<Entry<KeyspaceProtocol>> {
     vec![
         entry(
             "split-move-crash",
-            "the same with slow disks and a crash",
+            "a split and a move with slow disks and a crash",
             keyspace(2, 2, two(&[Put(3)], &[Get(3)]), &[split(1, 2), to(3, 1)]),
             bounds(1, OWN_STEP),
             &SENT,

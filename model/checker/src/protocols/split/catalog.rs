@@ -58,7 +58,7 @@ pub fn quick() -> Vec<Entry<StoreProtocol>> {
         ),
         entry(
             "split-members",
-            "whether somebody who leaves never hears of the children that count on it",
+            "a membership change during a split",
             StoreProtocol {
                 options: Options { change: Some(Change::Remove(ReplicaId(2))), ..Options::PLAIN },
                 ..split(APART, [1, 1], &[Put(1)])
@@ -92,7 +92,7 @@ pub fn standard() -> Vec<Entry<StoreProtocol>> {
         ),
         entry(
             "split-writes-any",
-            "the same, and anybody campaigns for parent and child",
+            "two writes, a split and a crash, without a fixed order of leaders",
             split([0b111, 0b111], [1, 1], &[Put(1), Put(2)]),
             (1, Fsync::Immediate),
             &["hear", "persist", LOST_WRITE],

@@ -17,8 +17,8 @@ use ringleader_core::group::AtElection;
 const UNTIL_LAST_CRASH: Fsync = Fsync::OwnStepUntilLastCrash { pending_max: 2 };
 
 const THE_WHOLE: &str = "elections, conflicts, slow disks and crashes together";
-const NO_OP: &str = "the same with a new leader's empty entry";
-const CUT: &str = "the same with appends cut anywhere, down to none of their entries";
+const NO_OP: &str = "replication with a new leader's no-op entry";
+const CUT: &str = "replication with appends of every length, down to no entries";
 
 /// One row: replicas, terms, commands and crashes.
 fn row(name: &'static str, limits: (u8, u64, u8, u8), pinned: usize) -> Entry {

@@ -59,7 +59,7 @@ pub(super) fn membership() -> Vec<Entry> {
     };
     let undecided = Members { in_order: false, requests: 3, ..members(1, JOINS_OR_NOT) };
     let cancel = GroupProtocol { members: undecided, ..group(1, 1) };
-    let trap = "whether the other of two can go on; the last term and command in reserve";
+    let trap = "liveness: one of two replicas goes on after the other is removed";
     let reader = GroupProtocol {
         replicas: 2,
         heartbeats: true,
@@ -68,7 +68,7 @@ pub(super) fn membership() -> Vec<Entry> {
         members: Members { requests: 1, ..members(0, OTHER_LEAVES) },
         ..group(1, 0)
     };
-    let read_trap = "whether a read is answered although whom it waited for has left";
+    let read_trap = "liveness: a read completes after a voter is removed";
     vec![
         entry("join", "a replica joins, then another leaves", join, 0, &ONE_TERM, 37_474),
         entry("cancel", "an add is cancelled and repeated", cancel, 1, &ONE_TERM_OF_TWO, 2_664),
@@ -102,8 +102,8 @@ pub(super) fn standard() -> Vec<Entry> {
         at_election: AtElection::AppendNoOp,
         ..group(4, 1)
     };
-    let trap_question = "whether a state holder left alone with a log replica can lead; \
-                         an entry at a time, the last two terms in reserve";
+    let trap_question = "liveness: a storage replica left with a log replica can lead, \
+                         fetching one entry at a time";
     vec![
         entry("join-crash", join_question, join, 1, &NO_CONFLICT, 5_328_373),
         entry("pull-conflict", conflict_question, conflict, 1, calm_crash, 2_310_971),
@@ -120,10 +120,10 @@ pub(super) fn standard() -> Vec<Entry> {
 
 /// More terms, and crashes before a search for traps.
 pub(super) fn longer() -> Vec<Entry> {
-    let joined = "whether a learner gets the state and takes part, if its leader does not crash";
+    let joined = "liveness: a learner catches up and joins, if its leader does not crash";
     let repeating = GroupProtocol { heartbeats: true, ..with_learner(1, 1) };
-    let deposed = "a learner gets the state while leaders change";
-    let leads = "who has pulled from a log that begins later goes on to lead";
+    let deposed = "a learner receives a snapshot while leaders change";
+    let leads = "a candidate fetches from a trimmed log, then leads";
     let trimmed =
         GroupProtocol { log_replicas: 0b100, trim: Trim::BelowEveryCheckpoint, ..group(3, 1) };
     vec![
@@ -139,7 +139,7 @@ pub(super) fn longer() -> Vec<Entry> {
 
 /// A search for traps within so many terms and commands.
 fn after_a_crash(name: &'static str, (terms, commands): (u64, u8), pinned: usize) -> Entry {
-    let question = "whether a leader that commits stays possible after a crash; with a reserve";
+    let question = "liveness: a leader can be elected and commit after a crash";
     let protocol = super::with_reserve(terms, commands);
     Entry { goal: Some(super::LED), ..entry(name, question, protocol, 1, &[], pinned) }
 }
@@ -177,7 +177,7 @@ pub(super) fn snapshots() -> Vec<Entry> {
     vec![
         entry(
             "snapshot",
-            "a learner gets the state, for logs begin later; a crash at each point",
+            "a learner receives a snapshot; a crash at each point",
             with_learner(1, 1),
             1,
             Fsync::Immediate,
@@ -206,7 +206,7 @@ pub(super) fn log_replicas() -> Vec<Entry> {
     vec![
         entry(
             "pull",
-            "two hold a state, one a log only",
+            "two storage replicas and one log replica",
             third_is_a_log(3, 1),
             1,
             &NO_CONFLICT,
@@ -224,11 +224,11 @@ pub(super) fn log_replicas() -> Vec<Entry> {
                 868_326,
             )
         },
-        entry("pull-trimmed", "pulling from a log that begins later", trimmed, 0, &CALM, 675_571),
+        entry("pull-trimmed", "fetching from a trimmed log", trimmed, 0, &CALM, 675_571),
         entry("wiped", "a replica whose disk was wiped", wiped, 0, &NO_CRASH, 28_342),
         entry(
             "repair",
-            "it comes back as itself, from a copy",
+            "a wiped replica is repaired under its old id",
             repaired(2, 2),
             0,
             &CALM,
@@ -292,10 +292,9 @@ pub(super) fn wider() -> Vec<Entry> {
     // Where anybody may campaign these two have many times as many states.
     let time = Timed { in_turn: true, ..Timed::OFF };
     let joins = GroupProtocol { replicas: 4, log_replicas: 0b1000, members, time, ..group(2, 2) };
-    let joins_question =
-        "a log replica joins three that hold a state; two crashes; leaders in turn";
+    let joins_question = "a log replica joins three storage replicas; two crashes";
     let five = GroupProtocol { replicas: 5, log_replicas: 0b1_1000, time, ..group(2, 1) };
-    let five_question = "three hold a state, two a log only; leaders in turn";
+    let five_question = "three storage replicas and two log replicas";
     let in_turn = |it: Entry| Entry { bounds: Bounds { symmetry: false, ..it.bounds }, ..it };
     vec![
         entry("two-sessions", two_question, two, 0, &CALM, 183_837),

@@ -123,7 +123,7 @@ fn by_anybody(
     let mut entry = entry.expect("it is a model of the standard tier");
     entry.protocol.time.in_turn = false;
     entry.bounds.symmetry = true;
-    let question = "as the model without \"-any\", but anybody campaigns and is asked in any term";
+    let question = "as the model without \"-any\", but without a fixed order of leaders";
     Entry { name, question, unreachable, pinned, ..entry }
 }
 
@@ -163,7 +163,7 @@ fn with_slow_disks() -> Vec<Entry> {
         },
         Entry {
             name: "replication",
-            question: "the whole: elections, conflicts, slow disks, a crash",
+            question: "elections, conflicts, slow disks, a crash",
             protocol: group(2, 2),
             bounds: bounds(1, OWN_STEP),
             unreachable: &[],
@@ -225,7 +225,7 @@ fn with_calm_disks() -> Vec<Entry> {
         plain("commands", "longer logs", group(2, 3), 40_181),
         plain("pipelining", "appends that overtake each other", unbounded, 36_480),
         plain("together", "commands that share I/O and appends", together, 35_642),
-        plain("no-op", "a new leader's empty entry, as in production", as_in_production, 234_139),
+        plain("no-op", "a new leader's no-op entry, as in production", as_in_production, 234_139),
         plain("cut", "appends of one entry each: late ones end before the log does", cut, 141_260),
         Entry {
             unreachable: &CALM_ONE_ENTRY,
@@ -244,7 +244,7 @@ fn with_calm_disks() -> Vec<Entry> {
             goal: Some(LED),
             ..plain(
                 "traps",
-                "whether a leader that commits stays possible; the last term and command in reserve",
+                "liveness: a leader can always be elected and commit",
                 with_reserve(2, 1),
                 1_724,
             )

@@ -132,7 +132,7 @@ pub(super) fn standard() -> Vec<Entry> {
             pinned: 37_094,
             ..plain(
                 "lease-trap",
-                "whether promises end, so that somebody can lead; the last term and command in reserve",
+                "liveness: leases expire, so that a new leader can be elected",
                 group_at(3, 2, LEASES),
             )
         },
@@ -192,7 +192,7 @@ fn leases() -> Vec<Entry> {
             pinned: 200_744,
             ..plain(
                 "lease-crash",
-                "what a replica that restarts may have promised",
+                "a replica restarts while a lease that it granted still holds",
                 timed(2, 1, 0, in_turn),
             )
         },
@@ -207,7 +207,11 @@ fn unlike() -> Entry {
         bounds: NAMED,
         unreachable: &IN_TURN_ONE_ENTRY,
         pinned: 34_631,
-        ..plain("lease-of-one", "a lease that rests on replicas which have none", protocol)
+        ..plain(
+            "lease-of-one",
+            "a lease granted by replicas that have leases switched off",
+            protocol,
+        )
     }
 }
 
@@ -219,7 +223,7 @@ fn hand_overs() -> Vec<Entry> {
             // With its own disk late, a leader could give way before it has answered.
             bounds: Bounds { fsync: Fsync::OwnStep { pending_max: 1 }, ..NAMED },
             pinned: 603_844,
-            ..plain("transfer", "a leader that gives way, and its lease", timed(2, 1, 0, transfers))
+            ..plain("transfer", "leadership transfer under a lease", timed(2, 1, 0, transfers))
         },
         Entry {
             pinned: 2_485,
@@ -270,7 +274,7 @@ pub(super) fn of_five() -> Vec<Entry> {
             pinned: 1_239_359,
             ..plain(
                 "evidence-of-five",
-                "whether who agrees to a campaign misses the leader; leaders in turn",
+                "five replicas grant pre-votes only after the leader has been silent",
                 GroupProtocol { replicas: 5, ..timed(2, 1, 0, in_turn) },
             )
         },
@@ -280,7 +284,7 @@ pub(super) fn of_five() -> Vec<Entry> {
             pinned: 40_744,
             ..plain(
                 "churn-of-five",
-                "every set of one-way cuts among the leader and two followers: it is left alone",
+                "one-way partitions among three of five replicas depose no reachable leader",
                 GroupProtocol { replicas: 5, ..on_time(2) },
             )
         },
@@ -293,7 +297,7 @@ fn evidence() -> Vec<Entry> {
             pinned: 17_676,
             ..plain(
                 "evidence",
-                "whether who agrees to a campaign misses the leader",
+                "pre-votes are granted only after the leader has been silent",
                 group_at(2, 1, POLLED),
             )
         },
@@ -301,11 +305,7 @@ fn evidence() -> Vec<Entry> {
             bounds: ON_TIME,
             unreachable: &ON_TIME_ONLY,
             pinned: 102_957,
-            ..plain(
-                "churn",
-                "every set of one-way cuts: whether a leader that is heard is left alone",
-                on_time(2),
-            )
+            ..plain("churn", "one-way network partitions depose no reachable leader", on_time(2))
         },
         Entry {
             bounds: ON_TIME,
@@ -317,7 +317,7 @@ fn evidence() -> Vec<Entry> {
             pinned: 2_865,
             ..plain(
                 "cuts",
-                "every set of one-way cuts: whether a majority that can talk is led again",
+                "liveness: under one-way partitions a connected majority elects a leader",
                 GroupProtocol { announce_commit: AnnounceCommit::AtOnce, ..on_time(3) },
             )
         },
