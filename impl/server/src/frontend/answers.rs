@@ -40,20 +40,19 @@ impl AnswerMemory {
 /// How many items of the largest size the answer may hold, and whether the call is an eventual read. An
 /// operation on one item does not count: the number of connections bounds those.
 fn longest_answer(call: &Call) -> (usize, bool) {
-    match call {
-        Call::Request(Request::Query(query)) => (PAGE, !query.consistent_read),
-        Call::Request(Request::Scan(scan)) => (PAGE, !scan.consistent_read),
-        Call::Request(Request::BatchGetItem(batch)) => {
+    let request = if let Call::Request(request) = call { Some(request) } else { None };
+    match (request, call.operation()) {
+        (Some(Request::Query(query)), _) => (PAGE, !query.consistent_read),
+        (Some(Request::Scan(scan)), _) => (PAGE, !scan.consistent_read),
+        (Some(Request::BatchGetItem(batch)), _) => {
             let keys: usize = batch.tables.values().map(|it| it.keys.len()).sum();
             (keys.min(BATCH), batch.tables.values().all(|it| !it.consistent_read))
         }
-        Call::Request(Request::TransactGetItems(all)) => (all.gets.len().min(TRANSACTION), false),
-        _ => match call.operation() {
-            "BatchExecuteStatement" | "ExecuteTransaction" => (TRANSACTION, false),
-            // A cancelled transaction may return more, but few are cancelled with large items.
-            "ExecuteStatement" | "TransactWriteItems" => (PAGE, false),
-            _ => (0, false),
-        },
+        (Some(Request::TransactGetItems(all)), _) => (all.gets.len().min(TRANSACTION), false),
+        (_, "BatchExecuteStatement" | "ExecuteTransaction") => (TRANSACTION, false),
+        // A cancelled transaction may return more, but few are cancelled with large items.
+        (_, "ExecuteStatement" | "TransactWriteItems") => (PAGE, false),
+        _ => (0, false),
     }
 }
 

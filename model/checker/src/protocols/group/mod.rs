@@ -632,7 +632,7 @@ impl Protocol for GroupProtocol {
             Request::Write(value) => format!("client: write {value}"),
             Request::WriteAll(values) => format!("client: write {values:?}"),
             Request::Read => "client: read".to_owned(),
-            Request::ReadEventual => "client: read whatever is there".to_owned(),
+            Request::ReadEventual => "client: eventual read".to_owned(),
             Request::ReadAfter(token) => format!("client: read, having seen entry {}", token.0),
             Request::Transfer { to } => format!("host: let {} lead", to.0),
             Request::Change(change) => membership::describe_change(*change),
