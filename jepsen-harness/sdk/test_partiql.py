@@ -107,6 +107,8 @@ def test_rows_limits_and_capacity(orders):
     assert orders.rows(f"SELECT * FROM @.by_price {ann} AND state = 'new'") == [
         item(customer="ann", n=1, price=9)
     ]
+    orders.execute(f"UPDATE @ SET note.n = 7 {ann}")
+    assert orders.rows(f"SELECT n, note.n FROM @ {ann}") == [item(n=1, _2=7)]
     # A limit counts the items that are looked at.
     page = orders.execute("SELECT * FROM @ WHERE customer = 'ann' AND price = 6", Limit=3)
     assert (page["Items"], page["LastEvaluatedKey"]) == ([], item(customer="ann", n=3))
@@ -118,6 +120,17 @@ def test_rows_limits_and_capacity(orders):
         "SELECT * FROM @ WHERE customer IN ['ann', 'bob']", ReturnConsumedCapacity="TOTAL"
     )
     assert both["ConsumedCapacity"] == {"TableName": orders.table, "CapacityUnits": 2}
+
+
+def test_a_page_over_several_partitions_is_a_megabyte(orders):
+    for customer in "ab":
+        for n in range(2):
+            orders.execute(
+                "INSERT INTO @ VALUE ?", {"customer": customer, "n": n, "v": "x" * 400_000}
+            )
+    both = "@ WHERE customer IN ['a', 'b']"
+    assert len(orders.execute(f"SELECT n FROM {both}")["Items"]) == 2
+    assert orders.keys(both) == ["a0", "a1", "b0", "b1"]
 
 
 def test_writes(orders):
@@ -166,6 +179,11 @@ def test_wrong_statements(orders):
         (
             "SELECT * FROM @ WHERE n = ?",
             "Number of parameters in request and statement don't match.",
+        ),
+        ("SELECT * FROM @ WHERE customer = 'ann' AND n > '1'", "data type should match"),
+        (
+            "SELECT * FROM @ WHERE customer = 'ann' AND begins_with(n, '1')",
+            "data type should match",
         ),
         ("SELECT * FROM @ WHERE customer = 1", "data type should match"),
         ("SELECT * FROM @ WHERE upper(state) = 'NEW'", "Unrecognized function: upper"),

@@ -63,6 +63,11 @@ def test_warm_and_on_demand_throughput(wire, make):
         assert message in wire.refusal("UpdateTable", {"TableName": table, **change}).message
 
 
+def test_warm_throughput_cannot_start_below_the_default(wire):
+    refusal = wire.refusal("CreateTable", {**plain_table("cold"), **warm(12_000, 1)})
+    assert "WriteUnitsPerSecond for WarmThroughput is lower" in refusal.message
+
+
 def test_billing_class_and_history(wire, make):
     table = make("id", BillingMode="PROVISIONED", **units(5, 5))
     described = wire.settle(table)

@@ -43,8 +43,14 @@ impl Rows {
             let message = format!("A select list has at most {COMPUTED_COLUMNS_MAX} expressions");
             return Err(ApiError::validation(message));
         }
+        let mut taken = BTreeSet::new();
         let named = |(at, expression): (usize, &Expression)| {
-            let name = path(expression).map_or_else(|| format!("_{}", at + 1), |it| name_of(&it));
+            let own = path(expression).map(|it| name_of(&it)).filter(|name| !taken.contains(name));
+            let mut name = own.unwrap_or_else(|| format!("_{}", at + 1));
+            // An attribute may be called `_2`, too.
+            while !taken.insert(name.clone()) {
+                name.insert(0, '_');
+            }
             Ok((name, Column::new(expression)?))
         };
         let columns = columns.iter().enumerate().map(named).collect::<Result<_, ApiError>>()?;

@@ -215,6 +215,24 @@ pub(super) fn equality<'e>(expression: &'e Expression, name: &str) -> Option<&'e
     comparison(expression, name).filter(|(it, _)| *it == Comparator::Equal).map(|(_, value)| value)
 }
 
+/// The values by which an expression bounds an attribute, whatever their types.
+pub(super) fn bounds<'e>(expression: &'e Expression, name: &str) -> Vec<&'e AttributeValue> {
+    let operands: &[Expression] = match expression {
+        Expression::Between(operands) => &operands[..],
+        Expression::Call(function, operands) if function == "begins_with" => operands,
+        _ => {
+            let bound = comparison(expression, name).filter(|it| it.0 != Comparator::NotEqual);
+            return bound.map(|(_, value)| value).into_iter().collect();
+        }
+    };
+    match operands {
+        [first, rest @ ..] if is_attribute(first, name) => {
+            rest.iter().filter_map(value_of).collect()
+        }
+        _ => Vec::new(),
+    }
+}
+
 /// The range of an attribute that an expression selects, if it selects one.
 pub(super) fn range(expression: &Expression, attribute: &KeyAttribute) -> Option<KeyTest> {
     let name = &attribute.name;

@@ -125,10 +125,15 @@ async fn page(
         let (Answer::Query { page, consumed } | Answer::Scan { page, consumed }) = answer else {
             return Err(ApiError::outcome_unknown());
         };
+        let page_bytes = bytes_of(page.items.iter().flatten());
+        if bytes > 0 && bytes + page_bytes > PAGE_SIZE_MAX {
+            // This read began at its start, and the next page begins with it.
+            break;
+        }
         add_up(&mut sums, consumed);
         limit =
             limit.map(|limit| limit.saturating_sub(page.scanned.try_into().unwrap_or(u32::MAX)));
-        bytes += bytes_of(page.items.iter().flatten());
+        bytes += page_bytes;
         items.extend(page.items.into_iter().flatten());
         position.start = page.last;
         if position.start.is_some() {

@@ -5,7 +5,7 @@
 
 use super::Bound;
 use super::columns::{Column, Rows};
-use super::condition::{candidates, conjuncts, equality, key_value, range, split_key};
+use super::condition::{bounds, candidates, conjuncts, equality, key_value, range, split_key};
 use super::syntax::{Expression, Selection};
 use crate::{ApiError, Request};
 use ringleader_item::{
@@ -183,6 +183,9 @@ fn key_condition(
         if let Some(value) = parts.iter().find_map(|part| equality(part, &name)) {
             tests.insert(name, KeyTest::Equal(key_value(attribute, value)?.clone()));
             continue;
+        }
+        for bound in parts.iter().flat_map(|part| bounds(part, &name)) {
+            key_value(attribute, bound)?;
         }
         let ranges = parts.iter().filter_map(|part| range(part, attribute));
         tests.extend(ranges.reduce(narrower).map(|test| (name, test)));

@@ -216,7 +216,20 @@ pub(super) fn initial_capacity(
     let limited = |rate: Option<i64>| rate.filter(|rate| *rate != Rates::UNLIMITED);
     let Rates { read, write, .. } = capacity.on_demand;
     capacity.on_demand = Rates::new(limited(read), limited(write));
-    let Some(provisioned) = provisioned.map(Rates::from) else { return Ok(capacity) };
+    let Some(provisioned) = provisioned.map(Rates::from) else {
+        let (least, warm) = (Capacity::default().warm_throughput(None), capacity.warm);
+        for (kind, warm, least) in
+            [("Read", warm.read, least.read), ("Write", warm.write, least.write)]
+        {
+            if let Some(least) = least.filter(|least| warm.is_some_and(|warm| warm < *least)) {
+                return Err(ApiError::invalid(format!(
+                    "Requested {kind}UnitsPerSecond for WarmThroughput is lower than the initial \
+                     throughput for OnDemand, which is {least}"
+                )));
+            }
+        }
+        return Ok(capacity);
+    };
     for (kind, maximum, warm, units) in [
         ("Read", capacity.on_demand.read, capacity.warm.read, provisioned.read),
         ("Write", capacity.on_demand.write, capacity.warm.write, provisioned.write),
