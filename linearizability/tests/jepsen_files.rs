@@ -7,7 +7,7 @@ use std::process::Command;
 
 use serde_json::{Value, json};
 
-fn run(arguments: &[&str], path: &Path) -> (i32, String) {
+pub(crate) fn run(arguments: &[&str], path: &Path) -> (i32, String) {
     let output =
         Command::new(env!("CARGO_BIN_EXE_lincheck")).args(arguments).arg(path).output().unwrap();
     (
@@ -16,7 +16,7 @@ fn run(arguments: &[&str], path: &Path) -> (i32, String) {
     )
 }
 
-fn run_on(arguments: &[&str], content: impl AsRef<[u8]>) -> (i32, String) {
+pub(crate) fn run_on(arguments: &[&str], content: impl AsRef<[u8]>) -> (i32, String) {
     let file = tempfile::NamedTempFile::new().unwrap();
     fs::write(file.path(), content).unwrap();
     run(arguments, file.path())
@@ -151,6 +151,7 @@ fn every_workload_is_recognised_in_every_notation_with_and_without_independent_k
         ("counter  bounds", "add 1 =|add 2 =|read null ?", "3", "2"),
         ("set  final-read", "add 1 =|add 2 =|read null ?", "[2,1]", "[2]"),
         ("set-full", "add 1 =|read null []|add 2 =|read null ?", "[1,2]", "[1]"),
+        ("set-full", "add 1 =|add 2 =|read null [1,2]|read null ?", "[1,2]", "[1]"),
         ("set-full", "broadcast 1 =|broadcast 2 =|read null ?", "[1,2]", "[1]"),
         ("queue", "enqueue 1 =|enqueue 2 =|dequeue null ?", "1", "3"),
         ("total-queue", "enqueue 1 =|enqueue 2 =|dequeue null 2|drain null ?", "[1]", "[]"),
@@ -193,7 +194,11 @@ fn every_workload_is_recognised_in_every_notation_with_and_without_independent_k
             let (good, last) = (operations.replace('?', right), operations.replace('?', answer));
             let directory = tempfile::tempdir().unwrap();
             let independent = [events(&good, Some(7)), events(&last, Some(8))].concat();
-            let files = [notations(&events(&last, None)), notations(&independent)].concat();
+            let mut files = notations(&events(&last, None));
+            // With independent keys, the same operations are those of a multi-register.
+            if model != "long-fork" {
+                files.extend(notations(&independent));
+            }
             for (number, content) in files.iter().enumerate() {
                 let run = directory.path().join(format!("{number:02}"));
                 fs::create_dir(&run).unwrap();

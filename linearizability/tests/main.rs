@@ -17,6 +17,7 @@ mod explanations;
 mod formats;
 mod generated_histories;
 mod isolation_oracle;
+mod jepsen_detection;
 mod jepsen_files;
 mod key_value_oracle;
 mod levels;

@@ -23,8 +23,9 @@ enum Trait {
     LongNames,
     Versions,
     Unversioned,
-    /// A transaction writes several keys, or one that was written before.
-    Overwrites,
+    /// What long-fork never does: a transaction has an independent key, writes several keys, or writes
+    /// one that was written before.
+    Groups,
     /// What reads return.
     ReadsList,
     ReadsMap,
@@ -32,8 +33,8 @@ enum Trait {
     /// A read is invoked with an argument.
     ReadsByArgument,
     WritesCollection,
-    /// An add completed after a read of the same key was invoked.
-    AddAfterRead,
+    /// One key has several successful reads, or an add that completed after a read was invoked.
+    ReadThroughout,
     FinalReads,
 }
 
@@ -42,9 +43,11 @@ enum Trait {
 pub(crate) struct Sample {
     names: Vec<String>,
     traits: BTreeSet<Trait>,
-    /// The registers that were written, and the independent keys that were read.
+    /// The registers that were written.
     written: BTreeSet<String>,
+    /// The independent keys with a read, and those with a successful one.
     read: BTreeSet<Option<String>>,
+    answered: BTreeSet<Option<String>>,
     events: usize,
     is_porcupine: bool,
 }
@@ -103,10 +106,13 @@ impl Sample {
             self.names.push(f.to_owned());
         }
         self.note(Trait::FinalReads, record.field("final?") == Some(&Datum::Bool(true)));
-        if self.is_jepsen() && self.among(&["add", "read"]) && !self.is(Trait::AddAfterRead) {
+        if self.is_jepsen() && self.among(&["add", "read"]) && !self.is(Trait::ReadThroughout) {
             let key = record.key.as_ref().map(Datum::to_string);
             let is_add = f == Some("add") && record.kind == Kind::Ok;
-            self.note(Trait::AddAfterRead, is_add && self.read.contains(&key));
+            self.note(Trait::ReadThroughout, is_add && self.read.contains(&key));
+            let is_answer = f == Some("read") && record.kind == Kind::Ok;
+            let is_repeated = is_answer && !self.answered.insert(key.clone());
+            self.note(Trait::ReadThroughout, is_repeated);
             self.read.extend((f == Some("read")).then_some(key));
         }
         let Some(value) = record.value.as_ref().filter(|it| **it != Datum::Nil) else { return };
@@ -144,12 +150,20 @@ impl Sample {
             );
             self.note(Trait::Versions, step.len() == 4);
             self.note(Trait::Unversioned, step.len() == 3 && record.kind == Kind::Ok);
-            if name == "w" && record.kind == Kind::Ok && !self.is(Trait::Overwrites) {
-                let is_new = self.written.insert(format!("{:?} {}", record.key, step[1]));
-                self.note(Trait::Overwrites, !is_new || steps.len() > 1);
+            self.note(Trait::Groups, record.key.is_some());
+            let may_take_effect = matches!(record.kind, Kind::Ok | Kind::Info);
+            if name == "w" && may_take_effect && !self.is(Trait::Groups) {
+                let is_new = self.written.insert(step[1].to_string());
+                self.note(Trait::Groups, !is_new || steps.len() > 1);
             }
         }
         true
+    }
+
+    /// Whether a set has reads that a check of only the last one would ignore. Maelstrom marks the
+    /// final read of each node, and checks them as set-full.
+    fn is_set_full(&self) -> bool {
+        self.is(Trait::ReadsList) && (self.is(Trait::ReadThroughout) || self.is(Trait::FinalReads))
     }
 
     /// Whether later events can still change the model or its level.
@@ -164,8 +178,7 @@ impl Sample {
         if !self.is_jepsen() {
             return self.among(&["add"]);
         }
-        let is_set_full = self.is(Trait::ReadsList) && self.is(Trait::AddAfterRead);
-        self.among(&["add", "read"]) && !is_set_full
+        self.among(&["add", "read"]) && !self.is_set_full()
             || self.among(&["enqueue", "dequeue"])
             || self.among(&["write", "read"]) && !has_result
     }
@@ -200,7 +213,7 @@ impl Sample {
                 self.has("transfer") || self.is(Trait::ReadsMap) && self.among(&["read"]),
             ),
             (ModelName::SetFull, self.has("broadcast")),
-            (ModelName::SetFull, adds && lists && is_jepsen && self.is(Trait::AddAfterRead)),
+            (ModelName::SetFull, adds && is_jepsen && self.is_set_full()),
             (ModelName::Set, adds && lists),
             (ModelName::Comments, inserts && self.among(&["read", "write"])),
             (ModelName::CasRegister, self.among(&["read", "write", "cas"])),
@@ -224,7 +237,7 @@ impl Sample {
         let is_txn = self.has("txn");
         if self.is(Trait::Appends) || self.is(Trait::ReadsList) && !self.is(Trait::ShortWrites) {
             ModelName::ListAppend
-        } else if self.is(Trait::LongNames) || !is_txn && self.is(Trait::Overwrites) {
+        } else if self.is(Trait::LongNames) || !is_txn && self.is(Trait::Groups) {
             ModelName::MultiRegister
         } else if !is_txn {
             ModelName::LongFork

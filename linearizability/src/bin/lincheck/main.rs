@@ -5,6 +5,7 @@ mod check;
 mod convert;
 mod generate;
 mod guess;
+mod json_origin;
 mod names;
 mod output;
 mod process;

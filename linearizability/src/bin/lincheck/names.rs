@@ -6,6 +6,8 @@ use lincheck::format::{Format, FormatError, Vocabulary, jepsen_json};
 use lincheck::levels::isolation::Isolation;
 use lincheck::levels::session::Guarantee;
 
+use crate::json_origin;
+
 /// The name under which a value is typed.
 pub(crate) fn name(value: impl ValueEnum + Copy) -> String {
     value.to_possible_value().map(|it| it.get_name().to_owned()).unwrap_or_default()
@@ -233,8 +235,8 @@ impl FormatName {
 
     /// Tries `attempt` with the format that was given, or with the one that the content shows.
     ///
-    /// JSON lines are lincheck's own format if they can be read so. If not, and if they look like a
-    /// Jepsen history, they are read as one.
+    /// JSON lines are read as a Jepsen history if they clearly are one, or if they look like one and
+    /// cannot be read as lincheck's own format.
     pub(crate) fn attempt<T>(
         given: Option<Self>,
         bytes: &[u8],
@@ -242,20 +244,18 @@ impl FormatName {
     ) -> Result<T, String> {
         let detected = || Format::detect(bytes).map(Self::of);
         let format = given.or_else(detected).ok_or_else(|| Format::why_undetected(bytes))?;
-        match attempt(format) {
-            Err(_) if given.is_none() && format == Self::JsonLines && looks_like_jepsen(bytes) => {
-                attempt(Self::JepsenJson)
-            }
-            result => result,
+        if given.is_some() || format != Self::JsonLines {
+            return attempt(format);
         }
+        if json_origin::is_jepsens(bytes) {
+            return attempt(Self::JepsenJson);
+        }
+        attempt(format).or_else(|error| {
+            if json_origin::starts_like_jepsens(bytes) || json_origin::needs_jepsens_rules(bytes) {
+                attempt(Self::JepsenJson)
+            } else {
+                Err(error)
+            }
+        })
     }
-}
-
-/// Whether the first JSON object has an `index`, has no `time`, or spans several lines.
-fn looks_like_jepsen(bytes: &[u8]) -> bool {
-    let Some(start) = bytes.iter().position(|byte| *byte == b'{') else { return false };
-    let mut objects = serde_json::Deserializer::from_slice(&bytes[start..]).into_iter();
-    let Some(Ok(serde_json::Value::Object(first))) = objects.next() else { return false };
-    let is_indented = bytes[start..][..objects.byte_offset()].contains(&b'\n');
-    first.contains_key("index") || !first.contains_key("time") || is_indented
 }

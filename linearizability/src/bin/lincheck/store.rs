@@ -61,7 +61,10 @@ pub(crate) fn why_empty(directory: &Path) -> String {
 /// What the test map in a run's `jepsen.log` asks of the history.
 #[derive(Default)]
 pub(crate) struct TestMap {
+    /// Of its consistency models that lincheck has, the one that implies the others.
     pub(crate) level: Option<LevelName>,
+    /// The consistency models that `level` does not cover.
+    unchecked: Vec<String>,
     pub(crate) total: Option<i64>,
     pub(crate) negative_balances: bool,
 }
@@ -79,14 +82,47 @@ impl TestMap {
                 log.split(name).skip(1).filter(|it| it.starts_with(char::is_whitespace));
             Parser::new(values.next()?).value().ok()
         };
-        let level = field(":consistency-models").and_then(|models| match models.members()? {
-            [only] => LevelName::from_str(only.word()?, false).ok(),
-            _ => None,
-        });
+        let models = field(":consistency-models");
+        let (level, unchecked) =
+            strongest(models.as_ref().and_then(Datum::members).unwrap_or_default());
         Self {
-            level: level.filter(|level| level.isolation().is_some()),
+            level,
+            unchecked,
             total: field(":total-amount").and_then(|it| i64::try_from(it.whole()?).ok()),
             negative_balances: field(":negative-balances?") == Some(Datum::Bool(true)),
         }
     }
+
+    /// How the isolation level follows from the test map, if that names any.
+    pub(crate) fn level_note(&self) -> Option<String> {
+        let unchecked = self.unchecked.join(", ");
+        match (self.level, self.unchecked.is_empty()) {
+            (None, true) => None,
+            (Some(_), true) => Some(
+                "the level is that of the test map in jepsen.log; --level sets another".to_owned(),
+            ),
+            (Some(_), false) => Some(format!(
+                "the level is that of the test map in jepsen.log, which also asks for {unchecked}; \
+                 lincheck has no such level, and --level sets another"
+            )),
+            (None, false) => Some(format!(
+                "the test map in jepsen.log asks for {unchecked}, which no single level of lincheck \
+                 matches; the verdict is for the stronger strict-serializable, and --level sets another"
+            )),
+        }
+    }
+}
+
+/// The level among `models` that implies all others that lincheck has, and the models that remain.
+fn strongest(models: &[Datum]) -> (Option<LevelName>, Vec<String>) {
+    let name = |model: &Datum| model.word().map_or_else(|| model.to_string(), str::to_owned);
+    let known = |name: &str| {
+        let level = LevelName::from_str(name, false).ok()?;
+        Some((level, level.isolation()?))
+    };
+    let mut names: Vec<String> = models.iter().map(name).collect();
+    let levels: Vec<_> = names.iter().filter_map(|name| known(name)).collect();
+    let best = levels.iter().find(|(_, it)| levels.iter().all(|(_, other)| it.is_at_least(*other)));
+    names.retain(|name| best.is_none() || known(name).is_none());
+    (best.map(|(level, _)| *level), names)
 }

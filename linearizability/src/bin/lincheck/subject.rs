@@ -18,12 +18,17 @@ use lincheck::levels::isolation::{Anomaly, Isolation, Objects};
 use lincheck::page::{Details, Page};
 use lincheck::progress::Progress;
 use lincheck::workloads::Workload;
-use lincheck::{Budget, Operation, ResourceLimits, Shortage};
+use lincheck::{Budget, MemoryLimit, Operation, ResourceLimits, Shortage};
 
 use crate::assumptions::Assumptions;
 use crate::guess::Sample;
+use crate::json_origin;
 use crate::names::{FormatName, LevelName, ModelName, name};
+use crate::process::resident_bytes;
 use crate::store::TestMap;
+
+/// How long a check under another assumption may take.
+const ALTERNATIVE_TIME: Duration = Duration::from_secs(2);
 
 /// How an input is to be judged.
 #[derive(Clone)]
@@ -40,6 +45,13 @@ pub(crate) struct Question {
     pub(crate) page: bool,
     /// Whether all evidence is wanted: the order, and the anomalies that the level allows.
     pub(crate) evidence: bool,
+}
+
+impl Question {
+    /// The same question, when only the verdict is wanted.
+    fn bare(&self) -> Self {
+        Self { page: false, evidence: false, ..self.clone() }
+    }
 }
 
 /// A judgement, and what goes with it.
@@ -177,12 +189,11 @@ pub(crate) fn decide(
     known: &Known,
 ) -> Result<Answer, String> {
     let test_map = &TestMap::of(file);
-    FormatName::attempt(question.format, bytes, |format| {
+    let read_as = |format, question: &Question, limits: &ResourceLimits, known: &Known| {
         let sample = Sample::of(format, bytes, (question.model, question.level))?;
         let model = question.model.map_or_else(|| sample.model(), Ok)?;
-        let of_test = test_map.level.filter(|it| {
-            question.level.is_none() && model.level().isolation().is_some() && model.has(*it)
-        });
+        let follows_test = question.level.is_none() && model.level().isolation().is_some();
+        let of_test = test_map.level.filter(|it| follows_test && model.has(*it));
         let level = question.level.or(of_test).unwrap_or_else(|| sample.level(model));
         known.question.get_or_init(|| (model, level));
         let is_jepsen = sample.is_jepsen();
@@ -199,13 +210,43 @@ pub(crate) fn decide(
             level,
         };
         let mut answer = known.progress.observe(|| asked.answer())?;
-        if of_test.is_some() {
-            answer.notes.push(
-                "the level is that of the test map in jepsen.log; --level sets another".to_owned(),
-            );
+        answer.notes.extend(test_map.level_note().filter(|_| follows_test));
+        Ok::<_, String>(answer)
+    };
+    let start = Instant::now();
+    let (format, mut answer) = FormatName::attempt(question.format, bytes, |format| {
+        Ok((format, read_as(format, question, limits, known)?))
+    })?;
+    if question.format.is_some() {
+        return Ok(answer);
+    }
+    if format == FormatName::JepsenJson && !json_origin::starts_like_jepsens(bytes) {
+        answer.notes.push(
+            "the file is read as a Jepsen history, in which the order of the lines decides, because \
+             it is not valid json-lines; --format json-lines says why"
+                .to_owned(),
+        );
+    }
+    let is_array = bytes.trim_ascii_start().starts_with(b"[");
+    if format == FormatName::JsonLines && !is_array && json_origin::may_be_jepsens(bytes) {
+        let limits = spare(question, limits, Some(ALTERNATIVE_TIME.max(4 * start.elapsed())));
+        let other = read_as(FormatName::JepsenJson, &question.bare(), &limits, &Known::default());
+        let verdict = other.map(|it| it.judgement.finding.name()).ok();
+        if let Some(verdict) = verdict.filter(|it| *it != answer.judgement.finding.name()) {
+            answer.notes.push(format!(
+                "the verdict assumes lincheck's own JSON lines, but the events have Jepsen's index; \
+                 with --format jepsen-json the history is {verdict}"
+            ));
         }
-        Ok(answer)
-    })
+    }
+    Ok(answer)
+}
+
+/// Limits for a second check: at most `time`, and short enough to report the first verdict in time.
+fn spare(question: &Question, limits: &ResourceLimits, time: Option<Duration>) -> ResourceLimits {
+    let time = time.into_iter().chain(limits.left().map(|left| left / 2)).min();
+    let memory = question.budget.memory.map(|most| MemoryLimit { most, held: resident_bytes });
+    ResourceLimits::new(time, memory)
 }
 
 /// The model and the level of a file that starts so.
@@ -278,7 +319,7 @@ impl Asked<'_> {
             [(ModelName::Item, ModelName::Kv), (ModelName::CasRegister, ModelName::Counter)];
         let (_, model) =
             others.into_iter().find(|(it, other)| *it == self.model && other.has(self.level))?;
-        let question = &Question { page: false, evidence: false, ..self.question.clone() };
+        let question = &self.question.bare();
         let asked = Asked { question, model, known: &Known::default(), ..*self };
         asked.by_model().ok()?.is_legal().then_some(model)
     }

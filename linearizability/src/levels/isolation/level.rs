@@ -80,6 +80,12 @@ impl Isolation {
         }
     }
 
+    /// Whether it forbids all that `other` does, given that each process runs one transaction at a time.
+    #[must_use]
+    pub fn is_at_least(self, other: Self) -> bool {
+        self.base >= other.base && self.order >= other.order
+    }
+
     /// Whether cycles with anti-dependencies can violate it.
     pub(super) fn has_anti_dependencies(self) -> bool {
         self.base >= Base::Snapshot

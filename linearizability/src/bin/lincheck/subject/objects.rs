@@ -1,7 +1,6 @@
 //! Models that are judged by a search for an order, other than registers.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
 use lincheck::ambiguity::Ambiguity;
 use lincheck::explain::{KeyValueSpeech, ObjectSpeech, Speech};
@@ -21,13 +20,12 @@ use lincheck::replay::Perform;
 use lincheck::workloads::{Workload, queue_history};
 use lincheck::{Budget, KeyValue, KeyValueAction, KeyValueCall, Model, Operation, Ruling, Token};
 
-use super::{Answer, Asked, Placed, Refusal};
+use super::{ALTERNATIVE_TIME, Answer, Asked, Placed, Refusal};
 use crate::assumptions::Release;
 use crate::names::LevelName;
 
 /// What a check under another assumption may cost.
 const ALTERNATIVE_STEPS: u64 = 1 << 22;
-const ALTERNATIVE_TIME: Duration = Duration::from_secs(2);
 
 /// The same operations with other actions.
 pub(super) fn map<A, B>(history: &[Operation<A>], action: impl Fn(&A) -> B) -> Vec<Operation<B>> {
