@@ -3,6 +3,8 @@
 use std::fmt::Write as _;
 use std::fs;
 
+use serde_json::Value;
+
 use crate::jepsen_files::{run, run_on};
 
 /// EDN events from `process type f value`, separated by `|`.
@@ -127,5 +129,88 @@ fn a_test_map_gives_its_strongest_level_or_a_note() {
         (":serializable :strong-read-committed", 1, "strict-serializable, and --level sets"),
     ] {
         assert_told(check_run(skew, &format!(":consistency-models [{models}]")), code, says);
+    }
+}
+
+#[test]
+fn independent_keys_survive_bare_reads_and_errors_in_the_place_of_values() {
+    let writes = "0 invoke write [1 2]|0 ok write [1 2]|0 invoke write [2 3]|0 ok write [2 3]";
+    for events in [
+        "0 invoke read nil|0 ok read [1 nil]|W|0 invoke read nil|0 ok read [1 ?]",
+        "0 invoke read nil|0 fail read nil|W|0 invoke read [1 nil]|0 ok read [1 ?]",
+        "5 invoke read nil|6 invoke read nil|W|6 info read [:a :b]|0 invoke read [1 nil]|0 ok read [1 ?]",
+        r#"W|1 invoke write [1 4]|1 info write [:timeout "x"]|0 invoke read [1 nil]|0 ok read [1 ?]"#,
+        "W|1 invoke cas [1 [2 3]]|1 fail cas [:conflict 7]|0 invoke read nil|0 ok read [1 ?]",
+    ] {
+        for (value, code, says) in [("2", 0, "  legal  "), ("3", 1, "key 1: ")] {
+            let history = edn(&events.replace('W', writes).replace('?', value));
+            assert_told(run_on(&["check"], history), code, says);
+        }
+    }
+    // Nothing shows a key here, so the register holds pairs.
+    let history = edn(&format!("{writes}|0 invoke read nil|0 ok read [1 2]"));
+    assert_told(run_on(&["check"], history), 1, "read -> [1,2]");
+}
+
+#[test]
+fn the_accounts_of_a_bank_are_those_of_the_test_map() {
+    let history =
+        edn("0 invoke read nil|0 ok read {0 9}|0 invoke read nil|0 ok read {0 9 1 0 2 0}");
+    assert_eq!(run_on(&["check"], &history).0, 0);
+    assert_eq!(check_run(&history, ":accounts [0 1 2]").0, 0);
+    assert_eq!(check_run(&history, ":accounts (0 1 ...)").0, 0);
+    assert_told(check_run(&history, ":accounts [0 1]"), 1, "line 3 has account 2");
+}
+
+#[test]
+fn a_note_names_the_initial_value_that_makes_a_history_legal() {
+    let cases = [
+        ("0 invoke read nil|0 ok read 0|0 invoke write 1|0 ok write 1", "sequential", "0"),
+        ("0 invoke add 1|0 ok add 1|0 invoke read nil|0 ok read 6", "sequential", "5"),
+        (
+            "0 invoke txn [[:r :x nil]]|0 ok txn [[:r :x 0]]|0 invoke txn [[:w :x 0]]|0 ok txn [[:w :x 0]]",
+            "strict-serializable",
+            "0",
+        ),
+        (
+            r#"0 invoke txn [[:read :x nil] [:read "y" nil]]|0 ok txn [[:read :x 0] [:read "y" "a"]]"#,
+            "linearizable",
+            r#"'{:x 0, "y" "a"}'"#,
+        ),
+    ];
+    for (events, level, initial) in cases {
+        let note = format!("with --initial {initial} the history is");
+        assert_told(run_on(&["check", "--level", level], edn(events)), 1, &note);
+        let arguments = ["check", "--level", level, "--initial", initial.trim_matches('\'')];
+        assert_told(run_on(&arguments, edn(events)), 0, "  legal  ");
+    }
+}
+
+#[test]
+fn a_log_that_ends_within_an_event_may_be_truncated() {
+    for start in ["INFO  jepsen.util - ", ""] {
+        for end in ["0\t:o", "0\t:ok", "0\t:ok\t:wri"] {
+            let log = format!("{start}0\t:invoke\t:write\t1\n{start}{end}");
+            assert_told(run_on(&["check"], log), 2, "the file may be truncated");
+        }
+        let log = format!("{start}0\t:invoke\t:write\t1\n{start}0\t:o\n");
+        assert!(!run_on(&["check"], log).1.contains("truncated"));
+    }
+}
+
+#[test]
+fn reports_keep_the_released_reason_for_write_skew() {
+    let history = r#"{"process":0,"type":"invoke","f":"txn","value":[["r","a",null],["append","b",1]],"time":1}
+{"process":1,"type":"invoke","f":"txn","value":[["r","b",null],["append","a",2]],"time":2}
+{"process":0,"type":"ok","value":[["r","a",[]],["append","b",1]],"time":3}
+{"process":1,"type":"ok","value":[["r","b",[]],["append","a",2]],"time":4}
+{"process":2,"type":"invoke","f":"txn","value":[["r","a",null],["r","b",null]],"time":5}
+{"process":2,"type":"ok","value":[["r","a",[2]],["r","b",[1]]],"time":6}"#;
+    for level in ["serializable", "strict-serializable"] {
+        let (_, told) = run_on(&["check", "--json", "--level", level], history);
+        let report = &serde_json::from_str::<Value>(&told).unwrap()["histories"][0];
+        let reason = report["reason"].as_str().unwrap();
+        assert!(reason.starts_with("G2: a cycle of the transaction by process "), "{reason}");
+        assert_eq!(report["anomalies"][0]["name"], "G2-item");
     }
 }

@@ -4,7 +4,7 @@
 //!   kept for display, and moved forward where it does not increase.
 //! - `:fail` means that the operation had no effect. It is never an observation.
 //! - With `jepsen.independent`, every value is a pair `[key value]`. Whether a history is of that
-//!   kind is decided once, by the first invocation that tells.
+//!   kind is decided once, by the first invocation or result of a read that tells.
 //! - Transactions may leave out `:f`, `:process` and `:type`, as Elle's examples do.
 //! - The nemesis is not a client. Its operations become faults.
 //!
@@ -16,6 +16,7 @@ use rustc_hash::{FxHashMap, FxHashSet};
 
 use super::datum::Datum;
 use super::dialect::Each;
+use super::independent::{self, Keys};
 use super::record::{Entry, Fields, Kind, Record};
 use super::{Fault, FormatError, Problem};
 
@@ -40,10 +41,11 @@ pub fn is_transaction(value: &Datum) -> bool {
 /// Turns the fields of Jepsen's events into entries.
 pub(super) struct Events<'a> {
     each: Each<'a>,
-    /// Whether values are `[key value]`; `None` until an invocation tells.
+    /// Whether values are `[key value]`; `None` until an event tells.
     independent: Option<bool>,
-    /// The entries up to that invocation.
+    /// The entries up to that event.
     held: Vec<(usize, Entry)>,
+    keys: Keys,
     /// The line and the time of the previous event.
     line: usize,
     time: Option<u64>,
@@ -61,6 +63,7 @@ impl<'a> Events<'a> {
             each,
             independent: None,
             held: Vec::new(),
+            keys: Keys::default(),
             line: 0,
             time: None,
             marked: false,
@@ -79,15 +82,13 @@ impl<'a> Events<'a> {
             return Ok(());
         };
         if self.independent.is_some() {
-            return self.emit(line, entry);
+            return self.split(line, entry);
         }
         if let Entry::Event(record) = &entry {
-            self.independent = match record.kind {
-                Kind::Invoke => has_independent_key(record),
-                Kind::Ok | Kind::Fail | Kind::Info => self.held.is_empty().then_some(false),
-            };
+            let is_short = record.kind != Kind::Invoke && self.held.is_empty();
+            self.independent = if is_short { Some(false) } else { independent::has_key(record) };
         } else if self.held.is_empty() {
-            return self.emit(line, entry);
+            return self.split(line, entry);
         }
         self.held.push((line, entry));
         if self.independent.is_some() { self.release() } else { Ok(()) }
@@ -95,23 +96,39 @@ impl<'a> Events<'a> {
 
     /// Ends the history.
     pub(super) fn finish(mut self) -> Result<(), FormatError> {
-        self.independent.get_or_insert(true);
-        self.release()
+        // If nothing told, a read without a key makes it more likely that the pairs are plain values.
+        let has_bare_read = self.held.iter().any(|(_, entry)| match entry {
+            Entry::Event(record) => independent::is_bare_read(record),
+            Entry::Fault(_) => false,
+        });
+        self.independent.get_or_insert(!has_bare_read);
+        self.release()?;
+        self.keys.finish();
+        self.emit_ready()
     }
 
     fn release(&mut self) -> Result<(), FormatError> {
         let held = std::mem::take(&mut self.held);
-        held.into_iter().try_for_each(|(line, entry)| self.emit(line, entry))
+        held.into_iter().try_for_each(|(line, entry)| self.split(line, entry))
+    }
+
+    fn split(&mut self, line: usize, entry: Entry) -> Result<(), FormatError> {
+        if self.independent != Some(true) {
+            return self.emit(line, entry);
+        }
+        self.keys.push(line, entry);
+        self.emit_ready()
+    }
+
+    fn emit_ready(&mut self) -> Result<(), FormatError> {
+        while let Some((line, entry)) = self.keys.pop() {
+            self.emit(line, entry)?;
+        }
+        Ok(())
     }
 
     fn emit(&mut self, line: usize, mut entry: Entry) -> Result<(), FormatError> {
         if let Entry::Event(record) = &mut entry {
-            if self.independent == Some(true)
-                && let Some(Datum::Vector(pair)) = &mut record.value
-                && pair.len() == 2
-            {
-                (record.value, record.key) = (pair.pop(), pair.pop());
-            }
             if record.f.is_none() && record.value.as_ref().is_some_and(is_transaction) {
                 record.f = Some("txn".to_owned());
             }
@@ -199,17 +216,5 @@ impl<'a> Events<'a> {
             self.faults.push(kind.clone());
         }
         Some(Fault { kind, node: None, ended, time })
-    }
-}
-
-/// Whether the value of an invocation is `[key value]`; `None` if it could also be a plain value.
-fn has_independent_key(record: &Record) -> Option<bool> {
-    let Some(pair @ Datum::Vector(members)) = &record.value else { return Some(false) };
-    let ([_, value], None) = (members.as_slice(), &record.key) else { return Some(false) };
-    match record.f.as_deref() {
-        _ if is_transaction(pair) => Some(false),
-        Some("cas") => Some(value.members().is_some_and(|pair| pair.len() == 2)),
-        _ if *value == Datum::Nil || is_transaction(value) => Some(true),
-        _ => None,
     }
 }

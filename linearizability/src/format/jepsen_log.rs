@@ -51,7 +51,15 @@ pub fn read(
             (!is_text).then_some(content)
         };
         let Some(event) = event else { continue };
-        let (fields, has_error) = fields(event, line).map_err(|problem| problem.at(line))?;
+        let (fields, has_error) = fields(event, line).map_err(|problem| {
+            let is_cut = !text.ends_with('\n') && line == text.lines().count();
+            match problem.to_string() {
+                cause if is_cut && !cause.contains("truncated") => {
+                    Problem::Syntax(format!("{cause}; the file may be truncated")).at(line)
+                }
+                _ => problem.at(line),
+            }
+        })?;
         may_be_text = has_error;
         events.push(line, fields)?;
     }

@@ -12,6 +12,7 @@ pub mod datum;
 mod detect;
 pub mod edn;
 mod encoding;
+mod independent;
 mod json;
 pub mod record;
 

@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Call, Findings, Key, Role, Value};
+use super::{Call, Findings, Key, Role};
 use crate::token::Token;
 
 fn balances(read: &Call) -> impl Iterator<Item = (Token, i128)> {
@@ -17,6 +17,7 @@ pub(super) fn check(
     key: &Key<'_>,
     total: Option<i64>,
     may_be_negative: bool,
+    accounts: Option<&BTreeSet<Token>>,
     findings: &mut Findings<'_>,
 ) {
     let reads = key.acknowledged(Role::Read);
@@ -36,18 +37,15 @@ pub(super) fn check(
             "the total is taken to be {expected}, as most reads have it; --total sets it"
         ));
     }
-    let mut accounts: BTreeSet<Token> = example.1.action.pairs().iter().map(|it| it.0).collect();
-    for (_, transfer) in key.attempted(Role::Write) {
-        if let Value::Transfer(from, to, _) = transfer.action.value {
-            accounts.extend([from, to]);
-        }
-    }
+    let is_unexpected = |account| accounts.is_some_and(|all| !all.contains(account));
     for read in reads {
         let (call, line) = (&read.1.action, read.1.index);
-        if let Some((account, _)) = call.pairs().iter().find(|(it, _)| !accounts.contains(it)) {
-            findings.violation("unexpected-account", &[*example, read], |names| {
-                let (account, other) = (names.show(*account), example.1.index);
-                format!("The read of line {line} has account {account}, which neither the read of line {other} nor any transfer has")
+        if let Some((account, _)) = call.pairs().iter().find(|(it, _)| is_unexpected(it)) {
+            findings.violation("unexpected-account", &[read], |names| {
+                let account = names.show(*account);
+                format!(
+                    "The read of line {line} has account {account}, which the test does not have"
+                )
             });
         } else if let Some((account, _)) = call.pairs().iter().find(|(_, it)| it.is_none()) {
             findings.violation("nil-balance", &[read], |names| {

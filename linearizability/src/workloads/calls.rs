@@ -310,7 +310,7 @@ fn balance(value: &Datum) -> Option<Option<Token>> {
 }
 
 /// The keys of a JSON object are strings, so `"3"` and `3` are one account.
-fn account(name: &Datum, names: &mut Names) -> Option<Token> {
+pub(super) fn account(name: &Datum, names: &mut Names) -> Option<Token> {
     match name.word() {
         Some(word) => Some(word.parse().map_or_else(|_| names.token(word), Token::Number)),
         None => name.any_token(names),

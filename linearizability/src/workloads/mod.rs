@@ -10,7 +10,7 @@ mod history;
 mod set;
 mod small;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::time::Instant;
 
@@ -22,6 +22,7 @@ use calls::{Role, Value};
 use crate::checker::Cost;
 use crate::explain::excerpt;
 use crate::format::Document;
+use crate::format::datum::Datum;
 use crate::history::Operation;
 use crate::judge::{Finding, Judgement};
 use crate::token::{Names, Token};
@@ -30,7 +31,7 @@ use crate::token::{Names, Token};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Workload {
-    /// Every read of a bank has the same total and only known accounts.
+    /// Every read of a bank has the same total. [`judge_with_accounts`] also checks its accounts.
     Bank {
         /// The total; if `None`, the one that most reads have.
         total: Option<i64>,
@@ -124,6 +125,21 @@ impl<'a> Key<'a> {
 /// Judges a history that [`Workload::read`] has read for the same workload.
 #[must_use]
 pub fn judge(document: &Document<Call>, workload: Workload) -> Report {
+    judge_with_accounts(document, workload, None)
+}
+
+/// The accounts of a bank by the `:accounts` of its test map, in the `names` of its history.
+pub fn accounts(listed: &[Datum], names: &mut Names) -> BTreeSet<Token> {
+    listed.iter().filter_map(|account| calls::account(account, names)).collect()
+}
+
+/// As [`judge`], and the reads of a bank may have only these [`accounts`], if they are known.
+#[must_use]
+pub fn judge_with_accounts(
+    document: &Document<Call>,
+    workload: Workload,
+    accounts: Option<&BTreeSet<Token>>,
+) -> Report {
     let start = Instant::now();
     let history = &document.operations;
     let mut keys: BTreeMap<Token, Key<'_>> = BTreeMap::new();
@@ -141,7 +157,7 @@ pub fn judge(document: &Document<Call>, workload: Workload) -> Report {
         let findings = &mut findings;
         match workload {
             Workload::Bank { total, negative_balances } => {
-                bank::check(key, total, negative_balances, findings);
+                bank::check(key, total, negative_balances, accounts, findings);
             }
             Workload::Set => set::final_read(key, findings),
             Workload::SetFull => set::full(key, findings),

@@ -121,7 +121,7 @@ fn bytes(text: &str) -> Result<u64, String> {
 
 /// Runs `check`; the exit code.
 pub(crate) fn run(arguments: &Check) -> u8 {
-    let (checked, mut told) = check_all(&arguments.common, false);
+    let (checked, mut told) = check_all(&arguments.common, false, arguments.junit.is_some());
     if let Some(path) = &arguments.junit {
         told = told.and(write(path, &as_junit(&checked)));
     }
@@ -130,7 +130,7 @@ pub(crate) fn run(arguments: &Check) -> u8 {
 
 /// Runs `explain`; the exit code.
 pub(crate) fn explain(arguments: &Explain) -> u8 {
-    let (checked, told) = check_all(&arguments.common, true);
+    let (checked, told) = check_all(&arguments.common, true, false);
     finish(&checked, told)
 }
 
@@ -143,7 +143,7 @@ fn write(path: &Path, text: &str) -> Result<(), String> {
     std::fs::write(path, text).map_err(|error| format!("{}: {error}", path.display()))
 }
 
-fn check_all(common: &Common, evidence: bool) -> (Vec<Checked>, Result<(), String>) {
+fn check_all(common: &Common, evidence: bool, junit: bool) -> (Vec<Checked>, Result<(), String>) {
     let files: Vec<String> = common.files.iter().flat_map(|it| store::expand(it)).collect();
     let threads = common.threads.or(std::thread::available_parallelism().ok());
     let budget = Budget { time: common.timeout, memory: common.max_memory, ..Budget::unlimited() };
@@ -155,6 +155,7 @@ fn check_all(common: &Common, evidence: bool) -> (Vec<Checked>, Result<(), Strin
         budget: budget.with_threads(threads.unwrap_or(NonZeroUsize::MIN)),
         page: common.html.is_some(),
         evidence,
+        reports: common.json || junit,
     };
     let mut checked = Vec::new();
     let mut told = common.html.as_deref().map_or(Ok(()), |path| pages_go_to(path, files.len()));

@@ -24,7 +24,7 @@ pub(crate) fn as_json(checked: &[Checked]) -> Value {
 
 fn history(file: &str, decided: &Decided) -> Value {
     let answer @ Answer { asked, judgement, warning, notes, .. } = &decided.answer;
-    let (reason, counterexample) = match &judgement.finding {
+    let (reason, counterexample) = match answer.reported() {
         Finding::Legal(_) => (Value::Null, Value::Null),
         Finding::Undecided { reason } => (json!(reason), Value::Null),
         Finding::Illegal { key, first_line, listing, explanation, .. } => (
@@ -112,7 +112,7 @@ pub(crate) fn as_junit(checked: &[Checked]) -> String {
         );
         let body = match &one.result {
             Err(error) => element("error", "unusable", error, ""),
-            Ok(decided) => match &decided.answer.judgement.finding {
+            Ok(decided) => match decided.answer.reported() {
                 Finding::Legal(_) => String::new(),
                 Finding::Undecided { reason } => element("error", "undecided", reason, ""),
                 Finding::Illegal { listing, explanation, .. } => {

@@ -65,6 +65,7 @@ pub(crate) struct TestMap {
     pub(crate) level: Option<LevelName>,
     /// The consistency models that `level` does not cover.
     unchecked: Vec<String>,
+    pub(crate) accounts: Option<Vec<Datum>>,
     pub(crate) total: Option<i64>,
     pub(crate) negative_balances: bool,
 }
@@ -85,7 +86,12 @@ impl TestMap {
         let models = field(":consistency-models");
         let (level, unchecked) =
             strongest(models.as_ref().and_then(Datum::members).unwrap_or_default());
+        // A long list is abbreviated with `...`.
+        let is_whole = |all: &Vec<Datum>| !all.iter().any(|it| matches!(it, Datum::Other(_)));
         Self {
+            accounts: field(":accounts")
+                .and_then(|it| Some(it.members()?.to_vec()))
+                .filter(is_whole),
             level,
             unchecked,
             total: field(":total-amount").and_then(|it| i64::try_from(it.whole()?).ok()),

@@ -45,12 +45,14 @@ pub(crate) struct Question {
     pub(crate) page: bool,
     /// Whether all evidence is wanted: the order, and the anomalies that the level allows.
     pub(crate) evidence: bool,
+    /// Whether a report in JSON or XML is wanted.
+    pub(crate) reports: bool,
 }
 
 impl Question {
     /// The same question, when only the verdict is wanted.
     fn bare(&self) -> Self {
-        Self { page: false, evidence: false, ..self.clone() }
+        Self { page: false, evidence: false, reports: false, ..self.clone() }
     }
 }
 
@@ -59,6 +61,8 @@ pub(crate) struct Answer {
     /// Nothing if time ran out before any of the input came that would have told.
     pub(crate) asked: Option<(ModelName, LevelName)>,
     pub(crate) judgement: Judgement,
+    /// The finding for the reports in JSON and XML, where they keep the words of an earlier release.
+    reported: Option<Finding>,
     /// What a legal verdict could hide.
     pub(crate) warning: Option<String>,
     /// The assumptions that the verdict depends on, and what would help an undecided one.
@@ -87,6 +91,7 @@ impl Answer {
         Self {
             asked,
             judgement,
+            reported: None,
             warning: None,
             notes: Vec::new(),
             anomalies: Vec::new(),
@@ -107,6 +112,11 @@ impl Answer {
         let given_up = Judgement::given_up::<()>(&[], elapsed, Shortage::Time);
         let finding = Finding::Undecided { reason: reason.to_owned() };
         Self::new(asked, Judgement { finding, operations, unknown, ..given_up })
+    }
+
+    /// The finding as the reports in JSON and XML have it.
+    pub(crate) fn reported(&self) -> &Finding {
+        self.reported.as_ref().unwrap_or(&self.judgement.finding)
     }
 
     pub(crate) const fn is_legal(&self) -> bool {

@@ -74,20 +74,45 @@ impl Asked<'_> {
         answer
     }
 
+    /// Whether a history has the level, linearizable or sequential, under another assumption, if that is
+    /// quickly known.
+    pub(super) fn holds_otherwise<M: Model>(
+        &self,
+        history: &[Operation<M::Action>],
+        model: &M,
+    ) -> bool
+    where
+        M::Action: Perform,
+    {
+        if self.level != LevelName::Sequential {
+            return self.alternative(history, model) == Some(true);
+        }
+        let verdict = sequential::check(history, model, &self.alternative_budget());
+        matches!(verdict, sequential::Verdict::Legal(_))
+    }
+
+    /// What [`holds_otherwise`](Self::holds_otherwise) shows a history to be.
+    pub(super) fn property(&self) -> &'static str {
+        if self.level == LevelName::Sequential { "sequentially consistent" } else { "linearizable" }
+    }
+
+    fn alternative_budget(&self) -> Budget {
+        let time =
+            self.limits.left().map_or(ALTERNATIVE_TIME, |left| ALTERNATIVE_TIME.min(left / 4));
+        let (time, memory) = (Some(time), self.limits.bytes_left());
+        Budget { time, memory, steps: ALTERNATIVE_STEPS, ..self.question.budget }
+    }
+
     /// Whether a history is linearizable under another assumption, if that is quickly known.
     pub(super) fn alternative<M: Model>(
         &self,
         history: &[Operation<M::Action>],
         model: &M,
     ) -> Option<bool> {
-        let time =
-            self.limits.left().map_or(ALTERNATIVE_TIME, |left| ALTERNATIVE_TIME.min(left / 4));
-        let (time, memory) = (Some(time), self.limits.bytes_left());
-        let budget = Budget { time, memory, steps: ALTERNATIVE_STEPS, ..self.question.budget };
         if self.level == LevelName::Sequential {
             return None;
         }
-        match lincheck::decide(history, model, &budget).0 {
+        match lincheck::decide(history, model, &self.alternative_budget()).0 {
             Ruling::Legal => Some(true),
             Ruling::Illegal => Some(false),
             Ruling::Undecided(_) => None,
@@ -219,11 +244,12 @@ impl Asked<'_> {
         let mut answer = self.object(&document, &starting_at(initial), &PresetSpeech(speech));
         if answer.is_illegal()
             && let Some(other) = counter_offset(&document.operations).filter(|it| *it != initial)
-            && self.alternative(&document.operations, &starting_at(other)) == Some(true)
+            && self.holds_otherwise(&document.operations, &starting_at(other))
         {
             answer.notes.push(format!(
                 "the verdict assumes that counters start at {initial}; with --initial {other} the \
-                 history is linearizable"
+                 history is {}",
+                self.property()
             ));
         }
         Ok(answer)

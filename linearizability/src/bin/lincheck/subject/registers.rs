@@ -1,16 +1,18 @@
 //! Registers, items and groups of registers, with the assumptions that their verdicts depend on.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use lincheck::ambiguity::Ambiguity;
 use lincheck::explain::{CellSpeech, Speech};
 use lincheck::format::datum::Datum;
+use lincheck::format::edn;
 use lincheck::format::knossos::{self, Conventions};
 use lincheck::format::{Document, Vocabulary, read_with};
 use lincheck::judge::Finding;
 use lincheck::levels::session;
 use lincheck::models::multi_register::{self, MultiAction, MultiRegister, MultiSpeech, Step};
 use lincheck::models::preset::{Preset, PresetSpeech};
+use lincheck::replay::Perform;
 use lincheck::{Cell, CellAction, CellCall, Model, Names, Operation, Token};
 
 use super::{Answer, Asked, Refusal};
@@ -107,25 +109,64 @@ impl Asked<'_> {
         is_legal == Some(false)
     }
 
-    /// Says so if the failing key is linearizable with one of the values `seen` as the initial one.
+    /// Says so if the history, or its failing key, is legal with one of the values `seen` as the initial one.
     fn initial_note<M: Model<Key = Token>>(
         &self,
         document: &Document<M::Action>,
         key: Option<Token>,
         seen: impl Iterator<Item = Token>,
         starting_at: impl Fn(Token) -> M,
-    ) -> Option<String> {
+    ) -> Option<String>
+    where
+        M::Action: Perform,
+    {
         let (history, names, key) = (&document.operations, &document.names, key?);
         seen.collect::<BTreeSet<_>>().into_iter().take(CANDIDATES_MAX).find_map(|value| {
             let model = starting_at(value);
-            let of_key: Vec<_> = history.iter().filter(|it| model.key(&it.action) == key).cloned().collect();
-            self.alternative(&of_key, &model).filter(|is_legal| *is_legal)?;
-            let is_all = of_key.len() == history.len() || self.alternative(history, &model) == Some(true);
-            let subject = if is_all { "the history".to_owned() } else { format!("key {}", names.show(key)) };
-            let assumed = self.question.assumptions.initial().map_or("empty".to_owned(), |it| format!("as {it}"));
-            let flag = initial_flag(&names.show(value).to_string());
-            Some(format!("the verdict assumes that registers start {assumed}; with {flag} {subject} is linearizable"))
+            let is_of_key = |it: &&Operation<M::Action>| model.key(&it.action) == key;
+            let of_key: Vec<_> = history.iter().filter(is_of_key).cloned().collect();
+            if !self.holds_otherwise(&of_key, &model) {
+                return None;
+            }
+            let subject = if of_key.len() == history.len() || self.holds_otherwise(history, &model)
+            {
+                "the history".to_owned()
+            } else if self.level == LevelName::Sequential {
+                // Sequential consistency is no property of single keys.
+                return None;
+            } else {
+                format!("key {}", names.show(key))
+            };
+            let outcome = format!("{subject} is {}", self.property());
+            Some(self.starting_with(&names.show(value).to_string(), &outcome))
         })
+    }
+
+    /// The note that another initial value has this outcome.
+    pub(super) fn starting_with(&self, value: &str, outcome: &str) -> String {
+        let assumed = self.question.assumptions.initial();
+        let assumed = assumed.map_or("empty".to_owned(), |it| format!("as {it}"));
+        let flag = initial_flag(value);
+        format!("the verdict assumes that registers start {assumed}; with {flag} {outcome}")
+    }
+
+    /// Says so if the history is legal with an initial value for each register.
+    fn initial_map_note(&self, document: &mut Document<MultiAction>) -> Option<String> {
+        let notation = |token| match document.names.show(token).to_string() {
+            text if matches!(token, Token::Number(_)) || text.starts_with([':', '"']) => text,
+            text => text.strip_prefix('#').map_or_else(|| format!("{text:?}"), str::to_owned),
+        };
+        let entries: Vec<String> = unwritten_reads(&document.operations)
+            .into_iter()
+            .map(|(register, value)| format!("{} {}", notation(register), notation(value)))
+            .collect();
+        let map = format!("{{{}}}", entries.join(", "));
+        // What is tried is what the option would mean.
+        let initial = edn::parse(&map).ok().filter(|_| !entries.is_empty())?;
+        let model = multi_register_from(document, Some(&initial));
+        let outcome = format!("the history is {}", self.property());
+        self.holds_otherwise(&document.operations, &model)
+            .then(|| self.starting_with(&map, &outcome))
     }
 
     pub(super) fn multi_register(&self, nil_is_unknown: bool) -> Result<Answer, Refusal> {
@@ -150,9 +191,31 @@ impl Asked<'_> {
             |value| all_written(registers_of(&document).map(|it| (it, Some(value))).collect());
         let note =
             self.initial_note(&document, part.first().map(|it| it.action.key), seen, starting_at);
-        answer.notes.extend(note);
+        if answer.is_illegal() {
+            answer.notes.extend(note.or_else(|| self.initial_map_note(&mut document)));
+        }
         Ok(answer)
     }
+}
+
+/// For each register, the first value that was read before any write of it had been invoked.
+fn unwritten_reads(history: &[Operation<MultiAction>]) -> BTreeMap<Token, Token> {
+    let (mut written, mut found) = (BTreeMap::new(), BTreeMap::new());
+    let steps =
+        || history.iter().flat_map(|it| it.action.steps.iter().map(move |step| (it, *step)));
+    for (it, (register, step)) in steps() {
+        if let Step::Write(Some(value)) = step {
+            written.entry((it.action.key, register, value)).or_insert(it.invoked);
+        }
+    }
+    for (it, (register, step)) in steps() {
+        if let (Step::Read(Some(value)), Some(returned)) = (step, it.returned)
+            && written.get(&(it.action.key, register, value)).is_none_or(|at| *at > returned)
+        {
+            found.entry(register).or_insert(value);
+        }
+    }
+    found
 }
 
 fn registers_of(document: &Document<MultiAction>) -> impl Iterator<Item = Token> + use<> {

@@ -1,23 +1,37 @@
 //! Transactions at an isolation level.
 
+use std::collections::HashSet;
+
+use lincheck::Names;
+use lincheck::format::Problem;
+use lincheck::format::datum::Datum;
+use lincheck::format::record::{Entry, Kind};
 use lincheck::format::transactions::read_with;
 use lincheck::judge::Finding;
 use lincheck::levels::isolation::{self, History, Isolation, Listing, Objects};
+use lincheck::levels::transactions::judgement::{self, Judged};
+use lincheck::levels::transactions::{ListOperation, RealTime, VersionedOperation};
 
-use super::{Answer, Asked, Placed, Refusal};
+use super::{ALTERNATIVE_TIME, Answer, Asked, Known, Placed, Refusal, spare};
 use crate::assumptions::initial_flag;
-use crate::names::LevelName;
+use crate::names::{LevelName, name};
 
 impl Asked<'_> {
     pub(super) fn transactions(&self, objects: Objects) -> Result<Answer, Refusal> {
         let initial = self.question.assumptions.initial();
         let history = History::read(objects, initial, |each| self.entries(each))?;
-        let (answer, is_ambiguous) = self.isolation(&history)?;
+        let (mut answer, is_ambiguous) = self.isolation(&history)?;
         // Values that repeat need a search, and strict serializability is what that decides.
         let is_open = is_ambiguous && !answer.is_illegal();
         if is_open && self.level == LevelName::StrictSerializable {
             // It cannot read transactions without invocations.
             return self.multi_register(false).or(Ok(answer));
+        }
+        drop(history);
+        if objects == Objects::Lists {
+            answer.reported = self.as_first_released::<ListOperation>(&answer);
+        } else if answer.is_illegal() && answer.notes.is_empty() && initial.is_none() {
+            answer.notes.extend(self.early_read_note());
         }
         Ok(answer)
     }
@@ -25,7 +39,70 @@ impl Asked<'_> {
     pub(super) fn versioned(&self) -> Result<Answer, Refusal> {
         let document = read_with(|each| self.entries(each))?;
         let history = History::of_versioned(document).map_err(|error| error.to_string())?;
-        Ok(self.isolation(&history)?.0)
+        let (answer, _) = self.isolation(&history)?;
+        drop(history);
+        Ok(Answer { reported: self.as_first_released::<VersionedOperation>(&answer), ..answer })
+    }
+
+    /// The violation as the first release reported it, if that could check the history. Programs read
+    /// its names of anomalies, such as `G2`, from the reports.
+    fn as_first_released<O: Judged>(&self, answer: &Answer) -> Option<Finding> {
+        let is_strict = self.level == LevelName::StrictSerializable;
+        let was_released = is_strict || self.level == LevelName::Serializable;
+        if !(was_released && self.question.reports && answer.is_illegal()) {
+            return None;
+        }
+        let real_time = if is_strict { RealTime::Respected } else { RealTime::Ignored };
+        let limits = &spare(self.question, self.limits, None);
+        let document = read_with::<O>(|each| {
+            Asked { limits, ..*self }.entries(&mut |line, entry| match &entry {
+                // It had no independent keys. The error only stops the reader.
+                Entry::Event(it) if self.is_jepsen && it.key.is_some() => Err(Problem::Empty),
+                Entry::Event(_) | Entry::Fault(_) => each(line, entry),
+            })
+        });
+        let finding = judgement::judge(&document.ok()?, real_time, limits).ok()?.finding;
+        matches!(finding, Finding::Illegal { .. }).then_some(finding)
+    }
+
+    /// Says so if the violation disappears when the registers start with a value that is read before
+    /// it is written.
+    fn early_read_note(&self) -> Option<String> {
+        let limits = &spare(self.question, self.limits, Some(ALTERNATIVE_TIME));
+        let value = Asked { limits, ..*self }.first_early_read()?;
+        let mut names = Names::default();
+        let token = value.clone().scalar().token(&mut names)?;
+        let mut question = self.question.bare();
+        question.assumptions.initial = Some(value);
+        let other = Asked { question: &question, limits, known: &Known::default(), ..*self };
+        let other = other.transactions(Objects::Registers).ok()?;
+        let outcome = match other.judgement.finding {
+            Finding::Legal(_) => format!("the history is legal at {}", name(self.level)),
+            Finding::Undecided { .. } => "the history is undecided".to_owned(),
+            Finding::Illegal { .. } => return None,
+        };
+        Some(self.starting_with(&names.show(token).to_string(), &outcome))
+    }
+
+    /// The first value that a transaction read before any write of it began, unless that is nil.
+    fn first_early_read(&self) -> Option<Datum> {
+        let (mut written, mut found) = (HashSet::new(), None);
+        // An error only stops the reader.
+        let _ = self.entries(&mut |_, entry| {
+            let Entry::Event(record) = entry else { return Ok(()) };
+            for step in record.value.as_ref().and_then(Datum::members).unwrap_or_default() {
+                let Some([f, key, value]) = step.members() else { continue };
+                let version = format!("{:?} {key} {value}", record.key);
+                if matches!(f.word(), Some("w" | "write")) {
+                    written.insert(version);
+                } else if record.kind == Kind::Ok && !written.contains(&version) {
+                    found = Some(value.clone());
+                    return Err(Problem::Empty);
+                }
+            }
+            Ok(())
+        });
+        found.filter(|value| *value != Datum::Nil)
     }
 
     /// The answer, and whether a value that was written twice kept it from being inferred.

@@ -2,7 +2,7 @@
 
 use lincheck::format::Document;
 use lincheck::models::bank::{Bank, BankSpeech};
-use lincheck::workloads::{self, Call, Workload, bank_history};
+use lincheck::workloads::{self, Call, Report, Workload, bank_history};
 
 use super::{Answer, Asked, Refusal};
 use crate::names::LevelName;
@@ -10,11 +10,10 @@ use crate::names::LevelName;
 impl Asked<'_> {
     pub(super) fn workload(&self, workload: Workload) -> Result<Answer, Refusal> {
         let document = self.have_read(workload.read(|each| self.entries(each))?);
-        Ok(self.invariant(&document, workload))
+        Ok(self.invariant(&document, workloads::judge(&document, workload)))
     }
 
-    fn invariant(&self, document: &Document<Call>, workload: Workload) -> Answer {
-        let report = workloads::judge(document, workload);
+    fn invariant(&self, document: &Document<Call>, report: Report) -> Answer {
         let names = &document.names;
         let answer = self.with_page(report.judgement, document, |it| {
             (names.show(it.action.key()).to_string(), Call::words(it, names))
@@ -26,8 +25,11 @@ impl Asked<'_> {
         let (given, test_map) = (&self.question.assumptions, self.test_map);
         let negative_balances = given.negative_balances || test_map.negative_balances;
         let workload = Workload::Bank { total: given.total.or(test_map.total), negative_balances };
-        let document = self.have_read(workload.read(|each| self.entries(each))?);
-        let mut answer = self.invariant(&document, workload);
+        let mut document = self.have_read(workload.read(|each| self.entries(each))?);
+        let accounts = test_map.accounts.as_ref();
+        let accounts = accounts.map(|it| workloads::accounts(it, &mut document.names));
+        let report = workloads::judge_with_accounts(&document, workload, accounts.as_ref());
+        let mut answer = self.invariant(&document, report);
         if let (None, Some(total)) = (given.total, test_map.total) {
             answer.notes.push(format!(
                 "the total is {total}, as the test map in jepsen.log says; --total sets another"

@@ -1,0 +1,103 @@
+//! The keys of `jepsen.independent`, with which every value is a pair `[key value]`.
+
+use std::collections::VecDeque;
+
+use rustc_hash::FxHashMap;
+
+use super::datum::Datum;
+use super::jepsen::is_transaction;
+use super::record::{Entry, Kind, Record};
+
+fn is_read(record: &Record) -> bool {
+    matches!(record.f.as_deref(), Some("read" | "get")) && record.key.is_none()
+}
+
+/// Whether this invokes a read with a plain `nil`, so that only its completion can name a key.
+pub(super) fn is_bare_read(record: &Record) -> bool {
+    record.kind == Kind::Invoke && is_read(record) && record.value == Some(Datum::Nil)
+}
+
+/// Whether an event shows that values are `[key value]`; `None` if it fits both kinds of history.
+pub(super) fn has_key(record: &Record) -> Option<bool> {
+    let is_answer = record.kind == Kind::Ok && is_read(record);
+    if is_bare_read(record) || record.kind != Kind::Invoke && !is_answer {
+        return None;
+    }
+    let Some(pair @ Datum::Vector(members)) = &record.value else { return Some(false) };
+    let ([_, value], None) = (members.as_slice(), &record.key) else { return Some(false) };
+    match record.f.as_deref() {
+        _ if is_transaction(pair) => Some(false),
+        Some("cas") => Some(value.members().is_some_and(|pair| pair.len() == 2)),
+        _ if *value == Datum::Nil || is_transaction(value) => Some(true),
+        _ => None,
+    }
+}
+
+/// Splits the values of a history with independent keys.
+#[derive(Default)]
+pub(super) struct Keys {
+    /// The key of each process's open operation.
+    invoked: FxHashMap<u64, Datum>,
+    /// For each process whose open read has no key yet, its position in `waiting`.
+    bare: FxHashMap<u64, usize>,
+    /// The entries since the first of those reads. A read that never got a key leaves a hole.
+    waiting: VecDeque<Option<(usize, Entry)>>,
+}
+
+impl Keys {
+    /// Takes the next entry.
+    pub(super) fn push(&mut self, line: usize, mut entry: Entry) {
+        let is_kept = match &mut entry {
+            Entry::Event(record) => self.split(record),
+            Entry::Fault(_) => true,
+        };
+        self.waiting.push_back(is_kept.then_some((line, entry)));
+    }
+
+    /// The next entry, unless a read still waits for its key.
+    pub(super) fn pop(&mut self) -> Option<(usize, Entry)> {
+        if !self.bare.is_empty() {
+            return None;
+        }
+        std::iter::from_fn(|| self.waiting.pop_front()).flatten().next()
+    }
+
+    /// Drops the reads that still wait for their keys.
+    pub(super) fn finish(&mut self) {
+        for (_, at) in self.bare.drain() {
+            self.waiting[at] = None;
+        }
+    }
+
+    /// False if the event ends a read that has neither a key nor a result.
+    fn split(&mut self, record: &mut Record) -> bool {
+        let (process, has_no_result) =
+            (record.process, matches!(record.kind, Kind::Fail | Kind::Info));
+        if is_bare_read(record) {
+            self.bare.insert(process, self.waiting.len());
+            return true;
+        }
+        let invoked = self.invoked.remove(&process);
+        if let Some(Datum::Vector(pair)) = &mut record.value
+            && pair.len() == 2
+        {
+            if has_no_result && invoked.is_some_and(|key| key != pair[0]) {
+                // Some clients put the error in the place of the value.
+                let error = record.value.replace(Datum::Nil);
+                record.more.extend(error.map(|error| ("error".to_owned(), error)));
+            } else {
+                (record.value, record.key) = (pair.pop(), pair.pop());
+            }
+        }
+        if record.kind == Kind::Invoke {
+            self.invoked.extend(record.key.clone().map(|key| (process, key)));
+        }
+        let Some(at) = self.bare.remove(&process) else { return true };
+        if has_no_result {
+            self.waiting[at] = None;
+        } else if let Some((_, Entry::Event(invocation))) = &mut self.waiting[at] {
+            invocation.key.clone_from(&record.key);
+        }
+        !has_no_result
+    }
+}
