@@ -12,7 +12,7 @@ pub(crate) const ANSWER_ITEM_BYTES_MAX: usize = (6 << 20) - (128 << 10);
 /// thousands of tiny values come near it.
 pub(crate) const TRANSACTION_WORK_MAX: usize = 2_000_000;
 
-/// Work of its filter after which a page ends early.
+/// Work of filters and projections after which a page, or a part of a batch, ends early.
 pub(crate) const PAGE_WORK_MAX: usize = 1_000_000;
 
 /// Bytes of global index entries after which a command leaves the rest to the outbox.

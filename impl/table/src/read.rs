@@ -3,7 +3,7 @@
 
 use crate::catalogue::Table;
 use crate::layout::{self, Range};
-use crate::limits::{ANSWER_ITEM_BYTES_MAX, PAGE_WORK_MAX};
+use crate::limits::{ANSWER_ITEM_BYTES_MAX, PAGE_WORK_MAX, TRANSACTION_WORK_MAX};
 use crate::stop::{Stop, refusal_of};
 use crate::transaction::refusal_of_key;
 use crate::{Found, Read, TableError, Tables, v2};
@@ -51,7 +51,7 @@ struct Growing {
     bytes: usize,
     /// What counts towards the megabyte of a page.
     filled: usize,
-    /// The work that the filter has taken.
+    /// The work that the filter and the projection have taken.
     work: usize,
     /// What reading items from the table, for an index that lacks something, costs.
     fetched: Units,
@@ -232,6 +232,9 @@ impl<E: Engine> Tables<E> {
             growing.work += 8 * filter.paths().count() + filter.steps().len();
             growing.work += if scans == 0 { 0 } else { scans * packed.weight() };
         }
+        if matches!(read.select, Select::Parts(_)) {
+            growing.work += projection_work(&packed);
+        }
         let is_full = growing.filled > PAGE_SIZE_MAX || growing.work > PAGE_WORK_MAX;
         let ends = growing.page.scanned >= read.limit || is_full;
         if ends && !read.finds_one_item {
@@ -252,7 +255,7 @@ impl<E: Engine> Tables<E> {
     fn items(&self, batch: &BatchGet, size_max: usize) -> Result<Found, Stop<E::Error>> {
         let (mut found, mut unprocessed) = (BTreeMap::new(), BTreeMap::new());
         let mut accounts = Vec::new();
-        let mut bytes = 0;
+        let (mut bytes, mut work) = (0, 0);
         for (name, wanted) in &batch.tables {
             let table = self.find(name)?;
             let schema = &table.definition.key_schema;
@@ -266,7 +269,7 @@ impl<E: Engine> Tables<E> {
             let price = if wanted.consistent_read { Price::Plain } else { Price::Eventual };
             let (mut items, mut left, mut units) = (Vec::new(), Vec::new(), Units::ZERO);
             for key in &wanted.keys {
-                if bytes >= size_max {
+                if bytes >= size_max || work > PAGE_WORK_MAX {
                     left.push(key.clone());
                     continue;
                 }
@@ -280,7 +283,10 @@ impl<E: Engine> Tables<E> {
                 bytes += item_bytes;
                 units += Units::read(size(stored.as_ref()), price);
                 items.extend(stored.map(|item| match &wanted.projection {
-                    Some(parts) => parts.apply_packed(&item),
+                    Some(parts) => {
+                        work += projection_work(&item);
+                        parts.apply_packed(&item)
+                    }
                     None => item,
                 }));
             }
@@ -297,7 +303,7 @@ impl<E: Engine> Tables<E> {
     fn moment(&self, gets: &TransactGet) -> Result<Found, Stop<E::Error>> {
         let mut accounts: BTreeMap<TableName, Consumed> = BTreeMap::new();
         let (mut items, mut keys, mut bytes) = (Vec::new(), BTreeSet::new(), 0);
-        let mut answer_bytes = 0;
+        let (mut answer_bytes, mut work) = (0, 0);
         for (at, get) in gets.gets.iter().enumerate() {
             let table = self.find(&get.table)?;
             let key = table.definition.key_schema.key_of_attributes(&get.key);
@@ -309,7 +315,7 @@ impl<E: Engine> Tables<E> {
             }
             let size = size(stored.as_ref());
             bytes += size;
-            if bytes > TRANSACTION_SIZE_MAX {
+            if bytes > TRANSACTION_SIZE_MAX || work > TRANSACTION_WORK_MAX {
                 return Err(Refusal::TransactionTooLarge.into());
             }
             let units = Units::read(size, Price::Transaction);
@@ -322,6 +328,7 @@ impl<E: Engine> Tables<E> {
             }
             // A projection that selects nothing returns no item.
             let item = get.project(stored).filter(|item| item.size() > 0);
+            work += item.as_ref().filter(|_| get.projection.is_some()).map_or(0, projection_work);
             answer_bytes += item.as_ref().map_or(0, |item| item.as_bytes().len());
             if answer_bytes > ANSWER_ITEM_BYTES_MAX {
                 return Err(Refusal::TransactionTooLarge.into());
@@ -390,4 +397,9 @@ fn packed<E>(key: &[u8], value: &[u8]) -> Result<PackedItem, TableError<E>> {
 
 fn size(item: Option<&PackedItem>) -> usize {
     item.map_or(0, PackedItem::size)
+}
+
+/// A projection unpacks an item and packs it again.
+fn projection_work(item: &PackedItem) -> usize {
+    2 * item.weight()
 }

@@ -3,9 +3,10 @@
 use super::{expire, put_part, report, transaction, update};
 use crate::shop::*;
 use ringleader_item::{
-    Action, AttributeValue, CancellationReason, Condition, ConditionCheck, Get, IndexProjection,
-    IndexUpdate, Item, Operand, Path, Predicate, Refusal, Rejection, ReturnOld, Select, Step,
-    TableStatus, TransactGet, TransactPart, UpdateError, UpdateProgram, ValueStep,
+    Action, AttributeValue, BatchGet, Called, CancellationReason, Condition, ConditionCheck, Get,
+    IndexProjection, IndexUpdate, Item, KeysAndAttributes, Operand, Path, Predicate, Projection,
+    Refusal, Rejection, ReturnCapacity, ReturnOld, Scan, Select, Step, TableStatus, TransactGet,
+    TransactPart, UpdateError, UpdateProgram, ValueStep, WrittenProjection,
 };
 use ringleader_storage::engine::{Change, Engine, MemoryEngine, StageError};
 use ringleader_table::{Answer, Command, Found, Read, Tables, v2};
@@ -90,6 +91,45 @@ fn millions_of_small_values_end_a_page_or_refuse_a_transaction() {
     (filtered.filter, filtered.select) = (Some(costly), Select::Count);
     let first = page(&tables, &Read::Query(filtered)).unwrap();
     assert_eq!((first.count, first.last), (1, Some(key("ann", 0))));
+}
+
+#[test]
+fn projecting_many_small_values_ends_a_read_early() {
+    let mut tables = replica();
+    let maps =
+        AttributeValue::L(vec![AttributeValue::M([("a".to_owned(), "".into())].into()); 55_000]);
+    let heavy = |number| order("ann", number, [("maps", maps.clone())]);
+    put_all(&mut tables, &(0..4).map(heavy).collect::<Vec<_>>());
+    let parts = Projection::new(&[Path::attribute("maps")]).unwrap();
+
+    let all = Scan { select: Select::Parts(parts.clone()), ..scan(None, None) };
+    assert_eq!(page(&tables, &Read::Scan(all)).unwrap().count, 1);
+
+    let keys: Vec<_> = (0..4).map(|number| key("ann", number)).collect();
+    let wanted = KeysAndAttributes {
+        keys: keys.clone(),
+        consistent_read: true,
+        projection: Some(parts.clone()),
+        written: WrittenProjection::default(),
+    };
+    let capacity = ReturnCapacity::None;
+    let batch =
+        BatchGet { tables: [(name("orders"), wanted)].into(), capacity, called: Called::new() };
+    let read = tables.read(&Read::Items { batch, size_max: 2 << 20 }).unwrap();
+    let Found::Items { unprocessed, .. } = read else { panic!("{read:?}") };
+    assert_eq!(unprocessed[&name("orders")].keys, keys[1..]);
+
+    let projection = Some(parts);
+    let get = |key| Get {
+        table: name("orders"),
+        key,
+        consistent_read: true,
+        projection: projection.clone(),
+        capacity,
+    };
+    let gets = TransactGet { gets: keys.into_iter().map(get).collect(), capacity };
+    let refused = Found::Refused(Refusal::TransactionTooLarge);
+    assert_eq!(tables.read(&Read::Moment(gets)).unwrap(), refused);
 }
 
 #[test]
