@@ -8,7 +8,7 @@
 /// is for what surrounds the items.
 pub(crate) const ANSWER_ITEM_BYTES_MAX: usize = (6 << 20) - (128 << 10);
 
-/// Work after which a transaction is refused rather than begin another part. Only hundreds of
+/// A transaction is refused before a further part would take its work beyond this. Only hundreds of
 /// thousands of tiny values come near it.
 pub(crate) const TRANSACTION_WORK_MAX: usize = 2_000_000;
 

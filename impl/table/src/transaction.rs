@@ -7,7 +7,7 @@
 use crate::batch::Sums;
 use crate::catalogue::Table;
 use crate::draft::Draft;
-use crate::limits::{ANSWER_ITEM_BYTES_MAX, TRANSACTION_WORK_MAX};
+use crate::limits::ANSWER_ITEM_BYTES_MAX;
 use crate::stop::Stop;
 use crate::write::{Intent, ItemWrite, charge};
 use crate::{Answer, Tables, Written, layout};
@@ -44,12 +44,6 @@ impl<E: Engine> Tables<E> {
         let mut sums = Sums::default();
         let (mut reasons, mut cancelled, mut room) = (Vec::new(), false, ANSWER_ITEM_BYTES_MAX);
         for part in &transaction.parts {
-            if draft.work > TRANSACTION_WORK_MAX {
-                return Err(Stop::invalid(
-                    "The transaction has to process too many attribute values. Split it into \
-                     smaller transactions.",
-                ));
-            }
             let reason = match self.do_part(draft, transaction, part) {
                 Ok(written) => {
                     sums.add(part.table(), written);
@@ -138,7 +132,7 @@ impl<E: Engine> Tables<E> {
         let table = self.find(&check.table)?;
         let key = table.definition.key_schema.key_of_attributes(&check.key);
         let stored = self.stored(&layout::item(table.id, &key.map_err(Refusal::Key)?))?;
-        charge(draft, stored.as_ref(), Some(&check.condition), false);
+        charge(draft, stored.as_ref(), Some(&check.condition), false)?;
         if !check.condition.holds_packed_under(draft.context.semantics, stored.as_ref()) {
             let wanted = check.return_values_on_failure == ringleader_item::ReturnOld::AllOld;
             return Err(Refusal::ConditionFailed { old: stored.filter(|_| wanted) }.into());

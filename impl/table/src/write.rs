@@ -5,6 +5,7 @@ use crate::catalogue::Table;
 use crate::counts::{Change as CountChange, Counted};
 use crate::draft::Draft;
 use crate::index_entry::{EntryChange, Version};
+use crate::limits::TRANSACTION_WORK_MAX;
 use crate::stop::Stop;
 use crate::{Tables, Written, expiry, layout};
 use ringleader_item::capacity::{IndexChange, Price};
@@ -139,7 +140,7 @@ impl<E: Engine> Tables<E> {
             (None, self.stored_size(&engine_key)?)
         };
         if write.price == Price::Transaction {
-            charge(draft, before.as_ref(), write.condition, is_update);
+            charge(draft, before.as_ref(), write.condition, is_update)?;
         }
         let semantics = draft.context.semantics;
         if write.condition.is_some_and(|it| !it.holds_packed_under(semantics, before.as_ref())) {
@@ -150,7 +151,7 @@ impl<E: Engine> Tables<E> {
         if let (Intent::Update { program, .. }, Some(after)) = (&write.intent, &after) {
             check_updated_keys(draft, table, program, after)?;
             if write.price == Price::Transaction {
-                charge(draft, Some(after), None, false);
+                draft.work += after.weight();
             }
         }
         match &after {
@@ -283,17 +284,26 @@ fn has_derived_records(table: &Table) -> bool {
         || table.expiry_attribute.is_some()
 }
 
-/// Adds to the work of a version 2 transaction what a part is about to do with an item.
-pub(crate) fn charge(
+/// Adds to the work of a version 2 transaction what a part is about to do with an item. Refuses the
+/// transaction if that exceeds its bound, unless this is its first work.
+pub(crate) fn charge<E>(
     draft: &mut Draft,
     item: Option<&PackedItem>,
     condition: Option<&Condition>,
     is_update: bool,
-) {
-    if !draft.is_v1() {
-        let passes = 1 + usize::from(is_update) + condition.map_or(0, Condition::scans);
-        draft.work += passes * item.map_or(0, PackedItem::weight);
+) -> Result<(), Stop<E>> {
+    if draft.is_v1() {
+        return Ok(());
     }
+    let is_first = draft.work == 0;
+    let passes = 1 + usize::from(is_update) + condition.map_or(0, Condition::scans);
+    draft.work += passes * item.map_or(0, PackedItem::weight);
+    if is_first || draft.work <= TRANSACTION_WORK_MAX {
+        return Ok(());
+    }
+    Err(Stop::invalid(
+        "The transaction has to process too many attribute values. Split it into smaller transactions.",
+    ))
 }
 
 /// Checks the index keys of an updated item. An item may be older than an index and violate its key

@@ -87,6 +87,12 @@ fn millions_of_small_values_end_a_page_or_refuse_a_transaction() {
     let answer = run_v2(&mut tables, checks(9, &costly));
     assert!(matches!(answer, v2::Answer::Rejected(Rejection::Invalid(_))), "{answer:?}");
 
+    // Each of these is within the bound, and the second one would exceed it.
+    let steps =
+        [contains.clone()].into_iter().chain((0..5).flat_map(|_| [contains.clone(), Step::And]));
+    let answer = run_v2(&mut tables, checks(2, &Condition::new(steps.collect()).unwrap()));
+    assert!(matches!(answer, v2::Answer::Rejected(Rejection::Invalid(_))), "{answer:?}");
+
     let mut filtered = query(None, "customer", "ann");
     (filtered.filter, filtered.select) = (Some(costly), Select::Count);
     let first = page(&tables, &Read::Query(filtered)).unwrap();
