@@ -37,7 +37,7 @@ impl<S: ReplicatedState> Reader<S> {
     /// The replica that is catching up to become a member, if this one leads.
     #[must_use]
     pub fn learner(&self) -> Option<ReplicaId> {
-        self.replica.upgrade()?.borrow().group().newcomer()
+        self.replica.upgrade()?.borrow().group().learner()
     }
 
     /// What the replica's machine was told last. Nothing if the node has stopped.
