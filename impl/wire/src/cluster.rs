@@ -59,6 +59,8 @@ impl FeatureLevel {
     pub const FIRST: Self = Self(1);
     /// Adds the cluster id, this handshake, and version 2 of the table commands.
     pub const SECOND: Self = Self(2);
+    /// Adds groups and nodes that come and go at run time, and version 3 of the table commands.
+    pub const THIRD: Self = Self(3);
     /// The highest level that this release supports.
     pub const SUPPORTED: Self = Self::SECOND;
 
