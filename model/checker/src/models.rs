@@ -1,12 +1,14 @@
 //! The catalog of all models of all protocols, by tier, behind one object-safe trait.
 
 use crate::check::safety::{self, Options, Progress, Report};
+use crate::check::specs;
 use crate::engine::{RandomWalk, WalkReport};
 use crate::protocols::group::catalog::ladder;
 use crate::protocols::{Entry, group, keyspace, quorum, split};
 use crate::report::counterexample::{ReplayError, Replayed, replay};
 use crate::report::explorer::Explorer;
 use crate::world::protocol::Bounded;
+use ringleader_specs::{Spec, Tier};
 use ringleader_trace::Trace;
 use stateright::Model;
 use std::net::SocketAddr;
@@ -124,6 +126,69 @@ impl<P: Bounded> Listed for Entry<P> {
     }
 }
 
+impl Listed for Spec {
+    fn name(&self) -> &'static str {
+        self.name
+    }
+
+    fn question(&self) -> &'static str {
+        self.question
+    }
+
+    fn subject(&self) -> &'static str {
+        self.subject
+    }
+
+    fn describe_bounds(&self) -> String {
+        self.bounds.clone()
+    }
+
+    fn properties(&self) -> Vec<&'static str> {
+        Self::properties(self)
+    }
+
+    fn expected(&self) -> Option<&'static str> {
+        self.expected
+    }
+
+    fn pinned(&self) -> usize {
+        self.states
+    }
+
+    fn nodes(&self) -> u8 {
+        self.nodes
+    }
+
+    fn judges_states(&self, property: &str) -> bool {
+        self.goal != Some(property)
+    }
+
+    fn check(
+        &self,
+        property: Option<&str>,
+        options: Options,
+        progress: &mut dyn FnMut(Progress),
+    ) -> Report {
+        specs::check(self, property, &options, progress)
+    }
+
+    fn roam(
+        &self,
+        how: RandomWalk,
+        progress: &mut dyn FnMut(u64),
+    ) -> (WalkReport, Option<(&'static str, Trace)>) {
+        specs::random_walk(self, how, progress)
+    }
+
+    fn replay(&self, trace: &Trace) -> Result<Replayed, ReplayError> {
+        specs::replay(self, trace)
+    }
+
+    fn explore(&self, address: SocketAddr) {
+        let _ = self.model.clone().checker().serve(address);
+    }
+}
+
 /// Every model that has a name: those that hold, and those that must not.
 #[must_use]
 pub fn all() -> Vec<Box<dyn Listed>> {
@@ -136,7 +201,7 @@ pub fn quick() -> Vec<Box<dyn Listed>> {
     let holding = listed(group::catalog::quick()).chain(listed(quorum::catalog::quick()));
     let holding = holding.chain(listed(keyspace::catalog::quick()));
     let holding = holding.chain(listed(split::catalog::quick()));
-    let holding = holding.chain(listed(ladder::quick()));
+    let holding = holding.chain(listed(ladder::quick())).chain(hand_written(Tier::Quick));
     holding.chain(listed(quorum::catalog::refuted())).collect()
 }
 
@@ -146,13 +211,14 @@ pub fn standard() -> Vec<Box<dyn Listed>> {
     let others = listed(quorum::catalog::standard()).chain(listed(keyspace::catalog::standard()));
     let others = others.chain(listed(split::catalog::standard()));
     let others = others.chain(listed(group::catalog::standard()));
-    others.chain(listed(ladder::standard())).collect()
+    others.chain(listed(ladder::standard())).chain(hand_written(Tier::Standard)).collect()
 }
 
 /// The models of the `deep` tier: hours. Those that nobody has exhausted come last: they may use up the memory.
 #[must_use]
 pub fn deep() -> Vec<Box<dyn Listed>> {
     let mut models: Vec<_> = listed(group::catalog::deep()).chain(listed(ladder::deep())).collect();
+    models.extend(hand_written(Tier::Deep));
     models.sort_by_key(|it| it.pinned() == 0);
     models
 }
@@ -171,4 +237,9 @@ pub fn smaller(than: &str, property: &str) -> Vec<&'static str> {
 
 fn listed<P: Bounded>(entries: Vec<Entry<P>>) -> impl Iterator<Item = Box<dyn Listed>> {
     entries.into_iter().map(|entry| Box::new(entry) as Box<dyn Listed>)
+}
+
+fn hand_written(tier: Tier) -> impl Iterator<Item = Box<dyn Listed>> {
+    let specs = ringleader_specs::all().into_iter().filter(move |spec| spec.tier == tier);
+    specs.map(|spec| Box::new(spec) as Box<dyn Listed>)
 }

@@ -16,6 +16,7 @@ struct Rule {
 
 const CORE: &str = "ringleader-core";
 const TRACE: &str = "ringleader-trace";
+const SPECS: &str = "ringleader-specs";
 const CHECKER: &str = "ringleader-checker";
 const WIRE: &str = "ringleader-wire";
 const STORAGE: &str = "ringleader-storage";
@@ -33,12 +34,13 @@ const SERVER: &str = "ringleader";
 const LINCHECK: &str = "lincheck";
 const HARNESS: &str = "jepsen-harness";
 
-const RULES: [Rule; 18] = [
+const RULES: [Rule; 19] = [
     Rule { package: CORE, imports: &[], never: &["tokio", "rand", "getrandom"] },
     // An oracle that shares code with the accused proves little.
     Rule { package: LINCHECK, imports: &[], never: &["tokio"] },
     Rule { package: TRACE, imports: &[CORE], never: &["tokio"] },
-    Rule { package: CHECKER, imports: &[CORE, TRACE, LINCHECK], never: &["tokio"] },
+    Rule { package: SPECS, imports: &[CORE, TRACE, LINCHECK], never: &["tokio"] },
+    Rule { package: CHECKER, imports: &[CORE, TRACE, SPECS, LINCHECK], never: &["tokio"] },
     Rule { package: WIRE, imports: &[CORE], never: &["tokio"] },
     Rule { package: STORAGE, imports: &[CORE], never: &["tokio", "bincode"] },
     Rule { package: ITEM, imports: &[CORE], never: &IO },

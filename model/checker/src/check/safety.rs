@@ -271,7 +271,7 @@ fn whole(count: u64) -> usize {
     usize::try_from(count).unwrap_or(usize::MAX)
 }
 
-fn unusable(why: &str) -> Report {
+pub(crate) fn unusable(why: &str) -> Report {
     Report {
         states: 0,
         transitions: 0,

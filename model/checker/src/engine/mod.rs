@@ -38,6 +38,7 @@ pub use plain::{Plain, RefusedEventually};
 pub use random_walk::{RandomWalk, WalkReport, random_walk};
 // The names of version 0.1.0.
 pub use random_walk::{RandomWalk as Roam, WalkReport as Roamed, random_walk as roam};
+pub(crate) use search::resident_bytes;
 pub use search::{Checkpoint, Ending, Limits, Outcome, Progress, Settings, Step, explore};
 
 use fingerprint::Width;

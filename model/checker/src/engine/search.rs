@@ -440,7 +440,7 @@ fn ones(words: &[u64]) -> impl Iterator<Item = usize> {
 }
 
 /// Resident bytes of this process, where the system tells.
-fn resident_bytes() -> Option<usize> {
+pub(crate) fn resident_bytes() -> Option<usize> {
     let status = std::fs::read_to_string("/proc/self/status").ok()?;
     let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"))?;
     let kilobytes: usize = line.trim().strip_suffix("kB")?.trim().parse().ok()?;

@@ -166,7 +166,7 @@ pub(crate) fn in_words<P: Protocol>(world: &World<P>, state: &State, action: &Ac
     show(&name(world, state, action))
 }
 
-fn show(step: &Step) -> String {
+pub(crate) fn show(step: &Step) -> String {
     match step.from {
         Some(from) => format!("{from} to {}: {}", step.node, step.what),
         None => format!("node {}: {}", step.node, step.what),

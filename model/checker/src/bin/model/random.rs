@@ -31,7 +31,7 @@ impl Random {
     pub(crate) fn run(self) -> Result<ExitCode> {
         let model = find(&self.name)?;
         ensure!(
-            model.properties().iter().all(|property| model.judges_states(property)),
+            model.properties().iter().any(|property| model.judges_states(property)),
             "model {0} checks liveness, which a random walk cannot decide; `model check {0}` decides it",
             model.name()
         );

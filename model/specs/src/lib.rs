@@ -1,0 +1,19 @@
+//! Hand-written stateright models over the state machines of [`ringleader_core`].
+//!
+//! Each module holds the models of one protocol and lists them as [`Spec`]s. The checker adds
+//! [`all`] to its catalog, so `cargo model` lists, checks, replays and mutates them like its own.
+//! This crate does not depend on the checker and therefore compiles in seconds.
+#![forbid(unsafe_code)]
+
+pub mod spec;
+
+pub use spec::{Spec, Tier};
+
+/// Every model of this crate, of all tiers.
+#[must_use]
+pub fn all() -> Vec<Spec> {
+    let modules: &[fn() -> Vec<Spec>] = &[
+        // One line per module.
+    ];
+    modules.iter().flat_map(|specs| specs()).collect()
+}
