@@ -1,5 +1,7 @@
 //! The state machine that a replica applies committed commands to, and its snapshots.
 
+use ringleader_core::group::Membership;
+use ringleader_core::host::Birth;
 use ringleader_core::ids::LogIndex;
 use ringleader_core::machine::StateMachine;
 use ringleader_storage::engine::Snapshot;
@@ -17,6 +19,50 @@ impl StateError {
     pub fn new(error: impl Into<Box<dyn Error + Send + Sync>>) -> Self {
         Self(error.into())
     }
+
+    /// Not a failure: the call needs the disk, and has had no effect. The replica repeats it after
+    /// [`crate::Replica::resume`].
+    #[must_use]
+    pub fn pending() -> Self {
+        Self::new(Pending)
+    }
+
+    /// Whether this is [`StateError::pending`].
+    #[must_use]
+    pub fn is_pending(&self) -> bool {
+        self.0.is::<Pending>()
+    }
+}
+
+#[derive(Debug, thiserror::Error)]
+#[error("the storage has to wait for its disk")]
+struct Pending;
+
+/// `None` in place of [`StateError::pending`].
+#[expect(dead_code, reason = "not called yet")]
+pub(crate) fn unless_pending<T>(result: Result<T, StateError>) -> Result<Option<T>, StateError> {
+    match result {
+        Err(error) if error.is_pending() => Ok(None),
+        other => other.map(Some),
+    }
+}
+
+/// A group that an applied entry has forked from this one.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Fork {
+    /// The new group and its members.
+    pub birth: Birth,
+    /// The view of the node's store that holds its state.
+    pub view: u64,
+}
+
+impl Fork {
+    /// The fork with these fields.
+    #[must_use]
+    pub const fn new(birth: Birth, view: u64) -> Self {
+        Self { birth, view }
+    }
 }
 
 /// A state machine whose commands, queries and answers are encoded bytes. It checkpoints its state
@@ -33,6 +79,18 @@ pub trait ReplicatedState:
     /// When the storage below fails.
     fn apply_unasked(&mut self, index: LogIndex, command: &Command) -> Result<(), StateError> {
         self.apply(index, command).map(drop)
+    }
+
+    /// Starts to fetch what applying this command will read. The replica calls it for entries that are
+    /// still being replicated, if an apply was pending recently.
+    fn prefetch(&self, _command: &Command) {}
+
+    /// Sets the configuration that is in effect for the commands which are applied next.
+    fn set_members(&mut self, _members: Membership) {}
+
+    /// Takes the group that the last applied command has forked, if any.
+    fn take_fork(&mut self) -> Option<Fork> {
+        None
     }
 
     /// A command that changes nothing but [`ReplicatedState::applied`]. Without one a [`crate::repair`]

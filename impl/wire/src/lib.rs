@@ -13,6 +13,7 @@
 //! | [`codec`] | values to bytes and back |
 //! | [`record`] | the log record of one write of a replication group |
 //! | [`frame`] | what travels between nodes, and how a stream of bytes is cut into it |
+//! | [`packet`] | what the hosts on two nodes say about their replication groups |
 //! | [`cluster`] | a cluster's identity, and the handshake between two nodes |
 //! | [`machine`] | messages and writes of any other machine |
 //! | [`recording`] | what a replica's machine was told last, as a file |
@@ -27,6 +28,7 @@ pub mod exchange;
 pub mod frame;
 pub mod limits;
 pub mod machine;
+pub mod packet;
 pub mod record;
 pub mod recording;
 

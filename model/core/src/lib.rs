@@ -18,6 +18,8 @@ pub mod machine;
 
 pub mod group;
 
+pub mod host;
+
 pub mod keyspace;
 
 pub mod leaderless;

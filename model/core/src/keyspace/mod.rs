@@ -10,9 +10,12 @@
 //! [`routing`] is the router. [`split`] is the owner, with each group reduced to one log, and
 //! [`store`] is the same with full Raft groups. [`ring`] places tokens on nodes.
 
+mod descriptor;
 pub mod partition_map;
 pub mod range;
 pub mod ring;
 pub mod routing;
 pub mod split;
 pub mod store;
+
+pub use descriptor::{Descriptor, SplitRefusal};

@@ -1,0 +1,72 @@
+//! What the hosts on two nodes say to each other about their replication groups.
+
+use crate::Command;
+use ringleader_core::group::Message;
+use ringleader_core::host::{GroupId, Roster, Seat};
+use ringleader_core::ids::ReplicaId;
+use serde::{Deserialize, Serialize};
+
+/// One message between hosts. It may be lost, delayed, reordered and duplicated. The order of the variants
+/// is the wire form.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum Packet {
+    /// A Raft message.
+    Raft(Envelope, Message<Command>),
+    /// The sender's roster of a group, for a receiver whose roster differs.
+    Roster(GroupId, Roster),
+}
+
+/// The addresses of a message within a group.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Envelope {
+    /// The group.
+    pub group: GroupId,
+    /// The sending replica.
+    pub from: Seat,
+    /// The receiving replica.
+    pub to: Seat,
+    /// The version of the sender's roster.
+    pub roster: u64,
+}
+
+impl Envelope {
+    /// The envelope with these fields.
+    #[must_use]
+    pub const fn new(group: GroupId, from: Seat, to: Seat, roster: u64) -> Self {
+        Self { group, from, to, roster }
+    }
+}
+
+impl Packet {
+    /// A message of a home group without a roster, as a [`crate::frame::Frame::Message`] carries it.
+    #[must_use]
+    pub const fn legacy(
+        group: GroupId,
+        from: ReplicaId,
+        to: ReplicaId,
+        message: Message<Command>,
+    ) -> Self {
+        Self::Raft(Envelope::new(group, Seat::new(from, 0), Seat::new(to, 0), 0), message)
+    }
+
+    /// The group and the message, if a [`crate::frame::Frame::Message`] can carry this packet. Nodes below
+    /// feature level 3 know no other frame.
+    ///
+    /// # Errors
+    /// Returns any other packet unchanged.
+    #[allow(clippy::result_large_err, reason = "the error is the packet itself")]
+    pub fn into_legacy(self) -> Result<(GroupId, Message<Command>), Self> {
+        match self {
+            Self::Raft(Envelope { group, roster: 0, .. }, message) => Ok((group, message)),
+            other @ (Self::Raft(..) | Self::Roster(..)) => Err(other),
+        }
+    }
+
+    /// The Raft message in it, if there is one.
+    #[must_use]
+    pub const fn message(&self) -> Option<&Message<Command>> {
+        if let Self::Raft(_, message) = self { Some(message) } else { None }
+    }
+}

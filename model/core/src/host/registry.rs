@@ -1,0 +1,350 @@
+//! The registry of a node: which replicas it holds, and which it has held.
+//!
+//! The driver stores each change, and acts on a new or changed [`Record`] only once that is durable. It may
+//! stop a removed replica at once.
+//!
+//! Invariants:
+//! * `REGISTRY-1` a replica starts at most once: nothing resets it, and a tombstone keeps it from coming
+//!   back. A second start would forget its votes.
+//! * `REGISTRY-2` a replica starts only in the store that its roster names. Another store of the same node
+//!   knows nothing of the replica's votes.
+//! * `REGISTRY-3` a replica that is created empty is outside its initial configuration, so it does not
+//!   campaign before it has the group's state.
+//! * `REGISTRY-4` a message reaches a replica only if its roster lists both seats. So the holders of a
+//!   reused slot are never taken for each other.
+//!
+//! Source: the replica tombstones of `CockroachDB` (`docs/RFCS/20150729_replica_tombstone.md`).
+
+use super::roster::{Birth, GroupId, Member, NodeId, Roster, Seat};
+use crate::group::{Config, Durable, Membership, SnapshotMark};
+use crate::ids::{LogEnd, LogIndex, Term};
+use crate::quorum::ReplicaSet;
+use alloc::collections::BTreeMap;
+use core::fmt;
+
+/// How a replica came to be.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[non_exhaustive]
+pub enum Origin {
+    /// It belongs to a home group, and the node's configuration describes it.
+    Configured,
+    /// Its parent's replica on this node gave it its state. This is the initial configuration.
+    Forked(Membership),
+    /// It was created without a state. This initial configuration does not include it.
+    Empty(Membership),
+}
+
+/// A replica of this node.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[non_exhaustive]
+pub struct Record {
+    /// Its address within its group.
+    pub seat: Seat,
+    /// How it came to be.
+    pub origin: Origin,
+    /// The latest roster that it knows.
+    pub roster: Roster,
+}
+
+/// What a replica does with a message.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Admission {
+    /// Raft gets the message.
+    pub delivers: bool,
+    /// The two rosters differ, so the receiver answers with its own. Whoever gets an older roster answers
+    /// with the newer one.
+    pub sends_roster: bool,
+}
+
+impl Record {
+    /// Judges a message from the seat `from` on `node`, whose sender has the roster `version`.
+    #[must_use]
+    pub fn admit(&self, node: NodeId, from: Seat, to: Seat, version: u64) -> Admission {
+        let holder = self.roster.in_slot(from.slot);
+        let is_listed = holder.is_some_and(|it| it.node == node && it.serial == from.serial);
+        let is_for_us = to == self.seat;
+        Admission { delivers: is_listed && is_for_us, sends_roster: version != self.roster.version }
+    }
+
+    /// The replica's Raft configuration, given that of the node's home groups.
+    #[must_use]
+    pub fn config(&self, home: &Config) -> Config {
+        let id = self.seat.slot;
+        match self.origin {
+            Origin::Configured => Config { id, ..home.clone() },
+            Origin::Forked(first) | Origin::Empty(first) => {
+                let logs = first.log_replicas;
+                let log_replicas = if id >= Member::FIRST_LOG_SLOT { logs.with(id) } else { logs };
+                Config { id, voters: first.voters, log_replicas, ..home.clone() }
+            }
+        }
+    }
+
+    /// What the replica's log holds at its first start. A forked log begins after entry 1, as if with a
+    /// snapshot: otherwise an empty member would replay the log and lack the inherited state.
+    #[must_use]
+    pub fn first_log<C: Clone>(&self) -> Durable<C> {
+        let mut durable = Durable::default();
+        if let Origin::Forked(members) = self.origin {
+            let end = LogEnd { term: Term(1), index: LogIndex(1) };
+            durable.term = end.term;
+            durable.log.install(SnapshotMark { end, members_index: LogIndex::ZERO, members });
+        }
+        durable
+    }
+}
+
+/// What a node knows about its part in one group.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[non_exhaustive]
+pub enum Registered {
+    /// It holds a replica.
+    Replica(Record),
+    /// It has held the replica with this serial number.
+    Tombstone(u64),
+}
+
+/// The effect of a roster on a node.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Assigned {
+    /// The replica that the node held is removed, with its data.
+    pub removes: bool,
+    /// The node holds a new, empty replica.
+    pub creates: bool,
+    /// The group's entry in the registry has changed.
+    pub changes: bool,
+}
+
+/// Why a node refuses a roster, or to create a replica. Nothing has changed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[non_exhaustive]
+pub enum AssignRefusal {
+    /// See [`Roster::is_well_formed`].
+    Malformed,
+    /// The roster does not list this node.
+    NotListed,
+    /// The roster names another store of this node.
+    OtherStore,
+    /// This node has held that replica, or holds a later one.
+    Superseded,
+    /// The replica would be inside its initial configuration, or have none.
+    NoInitialConfiguration,
+    /// This node has a fixed set of groups.
+    FixedGroups,
+}
+
+impl fmt::Display for AssignRefusal {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Malformed => "the roster has no version, or lists a slot or a node twice",
+            Self::NotListed => "the roster does not list this node",
+            Self::OtherStore => "the roster names a store that this node no longer has",
+            Self::Superseded => "this node has held that replica already, or holds a later one",
+            Self::NoInitialConfiguration => {
+                "the roster lacks the founders or other members, or reuses a founder's slot"
+            }
+            Self::FixedGroups => "this node has a fixed set of groups",
+        })
+    }
+}
+
+impl core::error::Error for AssignRefusal {}
+
+/// The replicas and tombstones of one node. See the module's documentation.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Registry {
+    node: NodeId,
+    store: u64,
+    groups: BTreeMap<GroupId, Registered>,
+}
+
+impl Registry {
+    /// The registry with the stored entries. A configured node also holds each of the first `home_groups`
+    /// groups for which nothing is stored.
+    #[must_use]
+    pub fn recover(
+        node: NodeId,
+        store: u64,
+        home_groups: u32,
+        stored: impl IntoIterator<Item = (GroupId, Registered)>,
+    ) -> Self {
+        let mut groups: BTreeMap<_, _> = stored.into_iter().collect();
+        if let Some(slot) = node.configured() {
+            let (seat, origin) = (Seat::new(slot, 0), Origin::Configured);
+            for group in (0..u64::from(home_groups)).map(GroupId) {
+                let record = Record { seat, origin, roster: Roster::default() };
+                groups.entry(group).or_insert(Registered::Replica(record));
+            }
+        }
+        Self { node, store, groups }
+    }
+
+    /// The entry of a group.
+    #[must_use]
+    pub fn entry(&self, group: GroupId) -> Option<&Registered> {
+        self.groups.get(&group)
+    }
+
+    /// This node's replica of a group.
+    #[must_use]
+    pub fn record(&self, group: GroupId) -> Option<&Record> {
+        match self.groups.get(&group)? {
+            Registered::Replica(record) => Some(record),
+            Registered::Tombstone(_) => None,
+        }
+    }
+
+    /// All replicas of this node.
+    pub fn records(&self) -> impl Iterator<Item = (GroupId, &Record)> {
+        self.groups.keys().filter_map(|&group| Some((group, self.record(group)?)))
+    }
+
+    /// A replica of this node has applied a fork. Returns whether the child starts here with the state that
+    /// the fork gave it. If not, the driver deletes that state.
+    pub fn fork(&mut self, birth: &Birth) -> bool {
+        let Ok(member) = self.own_member(&birth.roster) else { return false };
+        if self.groups.contains_key(&birth.group) || member.is_log_replica() {
+            return false;
+        }
+        let origin = Origin::Forked(birth.roster.membership());
+        let record = Record { seat: member.seat(), origin, roster: birth.roster.clone() };
+        self.groups.insert(birth.group, Registered::Replica(record));
+        true
+    }
+
+    /// Takes a roster from the control plane or from a peer. Only the control plane sets `create`, which
+    /// makes an empty replica if the node lacks the one that the roster lists. Repeating a call changes
+    /// nothing.
+    ///
+    /// # Errors
+    /// If the roster is malformed, or the replica must not be created.
+    pub fn assign(
+        &mut self,
+        group: GroupId,
+        roster: &Roster,
+        create: bool,
+    ) -> Result<Assigned, AssignRefusal> {
+        if !roster.is_well_formed() {
+            return Err(AssignRefusal::Malformed);
+        }
+        let listed = roster.on_node(self.node).map(Member::seat);
+        let held = self.record(group);
+        let is_held = held.is_some_and(|record| Some(record.seat) == listed);
+        let is_newer = held.is_some_and(|record| record.roster.version < roster.version);
+        let entry = match held {
+            _ if create && !is_held => Registered::Replica(self.empty_replica(group, roster)?),
+            Some(record) if is_newer && is_held => {
+                Registered::Replica(Record { roster: roster.clone(), ..record.clone() })
+            }
+            Some(record) if is_newer => Registered::Tombstone(record.seat.serial),
+            Some(_) | None => return Ok(Assigned::default()),
+        };
+        let removes = held.is_some() && !is_held;
+        self.groups.insert(group, entry);
+        Ok(Assigned { removes, creates: create && !is_held, changes: true })
+    }
+
+    /// The member that the roster places in this node's store (`REGISTRY-2`).
+    fn own_member(&self, roster: &Roster) -> Result<Member, AssignRefusal> {
+        let member = roster.on_node(self.node).ok_or(AssignRefusal::NotListed)?;
+        if member.store == self.store { Ok(member) } else { Err(AssignRefusal::OtherStore) }
+    }
+
+    fn empty_replica(&self, group: GroupId, roster: &Roster) -> Result<Record, AssignRefusal> {
+        let member = self.own_member(roster)?;
+        let last_serial = self.groups.get(&group).map(|entry| match entry {
+            Registered::Replica(record) => record.seat.serial,
+            Registered::Tombstone(serial) => *serial,
+        });
+        if last_serial.is_some_and(|last| member.serial <= last) {
+            return Err(AssignRefusal::Superseded);
+        }
+        let others = roster.membership().voters.without(member.slot);
+        let first = if group.is_home() {
+            roster.founders
+        } else {
+            Membership { voters: others, log_replicas: ReplicaSet::default() }
+        };
+        if first.voters.size() == 0 || first.voters.contains(member.slot) {
+            return Err(AssignRefusal::NoInitialConfiguration);
+        }
+        Ok(Record { seat: member.seat(), origin: Origin::Empty(first), roster: roster.clone() })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::ids::ReplicaId;
+    use alloc::vec;
+
+    const GROUP: GroupId = GroupId::FIRST_PARTITION;
+    const STORE: u64 = 7;
+
+    fn member(slot: u8, node: u64, serial: u64) -> Member {
+        Member::new(ReplicaId(slot), NodeId(node), STORE, serial)
+    }
+
+    fn registry() -> Registry {
+        Registry::recover(NodeId(1), STORE, 1, [])
+    }
+
+    fn birth() -> Birth {
+        let roster = Roster::new(1, vec![member(0, 0, 1), member(1, 1, 2)]);
+        Birth::new(GROUP, roster, Membership::default())
+    }
+
+    #[test]
+    fn a_replica_starts_once() {
+        let mut node = registry();
+        assert!(node.fork(&birth()) && !node.fork(&birth()));
+        assert_eq!(node.assign(GROUP, &birth().roster, true), Ok(Assigned::default()));
+        let without = Roster::new(2, vec![member(0, 0, 1)]);
+        assert!(node.assign(GROUP, &without, false).unwrap().removes);
+        assert!(!node.fork(&birth()));
+        assert_eq!(node.assign(GROUP, &birth().roster, true), Err(AssignRefusal::Superseded));
+        let again = Roster::new(3, vec![member(0, 0, 1), member(2, 1, 3)]);
+        assert!(!node.assign(GROUP, &again, false).unwrap().changes, "a peer creates nothing");
+        assert!(node.assign(GROUP, &again, true).unwrap().creates);
+        assert!(!node.assign(GROUP, &without, false).unwrap().changes, "an old roster is ignored");
+    }
+
+    #[test]
+    fn another_store_starts_nothing() {
+        let mut wiped = Registry::recover(NodeId(1), STORE + 1, 1, []);
+        assert!(!wiped.fork(&birth()));
+        assert_eq!(wiped.assign(GROUP, &birth().roster, true), Err(AssignRefusal::OtherStore));
+    }
+
+    #[test]
+    fn an_empty_replica_of_a_home_group_needs_the_founders() {
+        let (mut node, home) = (registry(), GroupId(0));
+        let roster = Roster::new(1, vec![member(0, 0, 0), member(5, 1, 1)]);
+        assert_eq!(node.assign(home, &roster, true), Err(AssignRefusal::NoInitialConfiguration));
+        let founders = Membership { voters: ReplicaSet::first(1), ..Membership::default() };
+        let assigned = node.assign(home, &roster.with_founders(founders), true).unwrap();
+        assert!(assigned.removes && assigned.creates);
+        assert_eq!(node.record(home).unwrap().origin, Origin::Empty(founders));
+    }
+
+    #[test]
+    fn only_the_listed_holder_of_a_slot_is_heard() {
+        let mut node = registry();
+        node.fork(&birth());
+        let record = node.record(GROUP).unwrap();
+        let admit = |from: Member, to: Member, version| {
+            let admission = record.admit(from.node, from.seat(), to.seat(), version);
+            (admission.delivers, admission.sends_roster)
+        };
+        assert_eq!(admit(member(0, 0, 1), member(1, 1, 2), 1), (true, false));
+        assert_eq!(admit(member(0, 0, 9), member(1, 1, 2), 5), (false, true));
+        assert_eq!(admit(member(0, 3, 1), member(1, 1, 2), 1), (false, false));
+        assert_eq!(admit(member(0, 0, 1), member(1, 1, 9), 1), (false, false));
+    }
+}

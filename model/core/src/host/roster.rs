@@ -1,0 +1,221 @@
+//! Nodes, groups, and the roster that says which node holds which slot of a group.
+
+use crate::group::Membership;
+use crate::ids::ReplicaId;
+use crate::quorum::ReplicaSet;
+use alloc::vec::Vec;
+use core::fmt;
+
+/// A node of a cluster. A node that the configuration lists has its replica id, which is below 64.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+pub struct NodeId(pub u64);
+
+impl NodeId {
+    /// The first id that is given to a node which joins.
+    pub const FIRST_JOINED: Self = Self(ReplicaSet::IDS as u64);
+
+    /// The replica id of a node that the configuration lists.
+    #[must_use]
+    pub fn configured(self) -> Option<ReplicaId> {
+        u8::try_from(self.0).ok().filter(|&id| id < ReplicaSet::IDS).map(ReplicaId)
+    }
+}
+
+impl From<ReplicaId> for NodeId {
+    fn from(id: ReplicaId) -> Self {
+        Self(u64::from(id.0))
+    }
+}
+
+impl fmt::Display for NodeId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
+    }
+}
+
+/// A replication group of a cluster. An id is never reused.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+pub struct GroupId(pub u64);
+
+impl GroupId {
+    /// The group of the control plane.
+    pub const CONTROL: Self = Self(64);
+    /// The first id that is given to a partition.
+    pub const FIRST_PARTITION: Self = Self(128);
+
+    /// Whether this is a home group: one that exists from the cluster's first start.
+    #[must_use]
+    pub fn is_home(self) -> bool {
+        self < Self::CONTROL
+    }
+}
+
+impl fmt::Display for GroupId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
+    }
+}
+
+/// The address of a replica within its group. A slot may be reused, a serial number never.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[non_exhaustive]
+pub struct Seat {
+    /// The replica's id in Raft.
+    pub slot: ReplicaId,
+    /// 0 for a configured node's replica of a home group.
+    pub serial: u64,
+}
+
+impl Seat {
+    /// The seat with this slot and serial number.
+    #[must_use]
+    pub const fn new(slot: ReplicaId, serial: u64) -> Self {
+        Self { slot, serial }
+    }
+}
+
+/// The holder of one slot.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[non_exhaustive]
+pub struct Member {
+    /// The replica's id in Raft.
+    pub slot: ReplicaId,
+    /// Its node.
+    pub node: NodeId,
+    /// The id of that node's store. A node that has lost its data has another one.
+    pub store: u64,
+    /// Grows with each member that the group gets.
+    pub serial: u64,
+}
+
+impl Member {
+    /// The slots from here on are for log replicas, and those below for storage replicas.
+    pub const FIRST_LOG_SLOT: ReplicaId = ReplicaId(32);
+
+    /// The member with these fields.
+    #[must_use]
+    pub const fn new(slot: ReplicaId, node: NodeId, store: u64, serial: u64) -> Self {
+        Self { slot, node, store, serial }
+    }
+
+    /// Its address within the group.
+    #[must_use]
+    pub const fn seat(self) -> Seat {
+        Seat::new(self.slot, self.serial)
+    }
+
+    /// Whether its slot is for a log replica. The kind of a member with serial number 0 is in the
+    /// configuration instead.
+    #[must_use]
+    pub fn is_log_replica(self) -> bool {
+        self.slot >= Self::FIRST_LOG_SLOT
+    }
+}
+
+/// Which node holds which slot of a group. Who votes is decided by the group's log, not by its roster.
+///
+/// Whoever issues rosters keeps three rules:
+/// * `ROSTER-1` a member is listed before it is added, and until its removal is committed.
+/// * `ROSTER-2` a slot is reused only after every member holds a roster without it, and has committed its
+///   removal.
+/// * `ROSTER-3` a node holds at most one slot.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[non_exhaustive]
+pub struct Roster {
+    /// Grows with each change, from 1. Version 0 stands for a home group without a roster, in which slot
+    /// `n` is node `n`.
+    pub version: u64,
+    /// The holders of slots.
+    pub members: Vec<Member>,
+    /// The initial configuration of a home group, whose log a new member may replay from its first entry.
+    /// Empty for any other group.
+    pub founders: Membership,
+}
+
+impl Roster {
+    /// The roster of a group that is no home group.
+    #[must_use]
+    pub fn new(version: u64, members: Vec<Member>) -> Self {
+        Self { version, members, founders: Membership::default() }
+    }
+
+    /// The same roster for a home group with this initial configuration.
+    #[must_use]
+    pub fn with_founders(self, founders: Membership) -> Self {
+        Self { founders, ..self }
+    }
+
+    /// The holder of a slot.
+    #[must_use]
+    pub fn in_slot(&self, slot: ReplicaId) -> Option<Member> {
+        if self.version == 0 {
+            return Some(Member::new(slot, slot.into(), 0, 0));
+        }
+        self.members.iter().copied().find(|member| member.slot == slot)
+    }
+
+    /// The member on a node.
+    #[must_use]
+    pub fn on_node(&self, node: NodeId) -> Option<Member> {
+        if self.version == 0 {
+            return self.in_slot(node.configured()?);
+        }
+        self.members.iter().copied().find(|member| member.node == node)
+    }
+
+    /// The configuration in which every member votes.
+    #[must_use]
+    pub fn membership(&self) -> Membership {
+        let logs = self.members.iter().filter(|member| member.is_log_replica());
+        Membership {
+            voters: self.members.iter().map(|member| member.slot).collect(),
+            log_replicas: logs.map(|member| member.slot).collect(),
+        }
+    }
+
+    /// Whether it has a version, and no slot is out of range, and no slot or node is listed twice.
+    #[must_use]
+    pub fn is_well_formed(&self) -> bool {
+        let is_valid = |(at, member): (usize, &Member)| {
+            let clashes = |other: &Member| other.slot == member.slot || other.node == member.node;
+            member.slot.0 < ReplicaSet::IDS && !self.members[..at].iter().any(clashes)
+        };
+        self.version > 0 && self.members.iter().enumerate().all(is_valid)
+    }
+}
+
+/// What a log entry says about the group that it forks from its own.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[non_exhaustive]
+pub struct Birth {
+    /// The new group.
+    pub group: GroupId,
+    /// Its first roster. Every member votes.
+    pub roster: Roster,
+    /// The parent's configuration for which the roster was chosen.
+    pub expected: Membership,
+}
+
+impl Birth {
+    /// The birth with these fields.
+    #[must_use]
+    pub const fn new(group: GroupId, roster: Roster, expected: Membership) -> Self {
+        Self { group, roster, expected }
+    }
+
+    /// Whether the entry takes effect under the configuration `members`. Under another one than expected,
+    /// the child's members might never apply the entry, and its data would be lost.
+    #[must_use]
+    pub fn is_allowed_under(&self, members: Membership) -> bool {
+        members == self.expected
+            && !self.group.is_home()
+            && self.roster.is_well_formed()
+            && self.roster.membership().storage_voters().size() > 0
+    }
+}

@@ -1,0 +1,69 @@
+//! The descriptor of a partition: the tokens that it owns, and how a split divides them.
+//!
+//! Each replica applies a split at the same log index. The partition continues as the left half, and the
+//! right half becomes a new group. Both get the next epoch.
+
+use super::partition_map::Epoch;
+use super::range::{KeyRange, Token};
+use core::fmt;
+
+/// What a partition owns.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[non_exhaustive]
+pub struct Descriptor {
+    /// Its tokens.
+    pub range: KeyRange,
+    /// Grows with each split, so the later of two descriptors that share a token has the higher epoch.
+    pub epoch: Epoch,
+}
+
+/// Why a split has no effect.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[non_exhaustive]
+pub enum SplitRefusal {
+    /// The split was meant for another epoch: it is repeated or late.
+    Epoch,
+    /// One half would be empty.
+    EmptyHalf,
+}
+
+impl fmt::Display for SplitRefusal {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Epoch => "the partition has been split since",
+            Self::EmptyHalf => "one half of the partition would own no token",
+        })
+    }
+}
+
+impl Descriptor {
+    /// The first partition of a table.
+    pub const WHOLE: Self = Self::new(KeyRange::EVERYTHING, Epoch(1));
+
+    /// The descriptor with this range and epoch.
+    #[must_use]
+    pub const fn new(range: KeyRange, epoch: Epoch) -> Self {
+        Self { range, epoch }
+    }
+
+    /// Whether the partition may read and write the items of a token.
+    #[must_use]
+    pub fn owns(self, token: Token) -> bool {
+        self.range.contains(token)
+    }
+
+    /// The left half, which ends with the token `last`, and the right half.
+    ///
+    /// # Errors
+    /// If the epoch is not the expected one, or a half would be empty.
+    pub fn split(self, expected: Epoch, last: Token) -> Result<(Self, Self), SplitRefusal> {
+        if self.epoch != expected {
+            return Err(SplitRefusal::Epoch);
+        }
+        let (left, right) = self.range.split_after(last).ok_or(SplitRefusal::EmptyHalf)?;
+        let epoch = self.epoch.next();
+        Ok((Self::new(left, epoch), Self::new(right, epoch)))
+    }
+}
