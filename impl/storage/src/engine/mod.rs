@@ -33,8 +33,8 @@
 
 mod caught;
 mod memory;
-mod on_disk;
-mod snapshot;
+pub(crate) mod on_disk;
+pub(crate) mod snapshot;
 mod tree;
 
 use std::ops::Bound;
@@ -43,6 +43,7 @@ pub use caught::caught;
 pub use memory::{MemoryEngine, MemoryError, MemorySnapshot};
 pub use snapshot::{Part, PartError};
 pub use tree::{Flushing, TreeEngine, TreeError, TreeOptions, TreeSnapshot};
+pub(crate) use tree::{checksum, delta};
 
 /// The former name of [`Flushing`]. Unlike a type alias, a re-export lets programs import the variants.
 #[deprecated(note = "renamed to `Flushing`")]
@@ -78,7 +79,7 @@ impl Change {
 /// An ordered map of bytes that applies log entries.
 ///
 /// An implementation may flush or compact inside `apply` and `checkpoint`, or in the background. After an
-/// error the engine is unusable: the host must stop and not retry.
+/// error the engine is unusable, and the host must stop, unless [`Engine::is_pending`] holds for it.
 pub trait Engine {
     /// What the engine reports when it fails.
     type Error: std::error::Error + Send + Sync + 'static;
@@ -175,6 +176,35 @@ pub trait Engine {
     /// # Errors
     /// When no complete snapshot of `index` is staged, or the storage below fails.
     fn install(&mut self, index: u64) -> Result<(), Self::Error>;
+
+    /// Whether an error only says that the call needs disk work, which has been queued. The call had no
+    /// effect and may be repeated, and the engine remains usable.
+    fn is_pending(_error: &Self::Error) -> bool {
+        false
+    }
+
+    /// Hints that a key will be read soon.
+    fn prefetch(&self, _key: &[u8]) {}
+
+    /// Applies the entry `index`, and in the same atomic step hands the half-open key ranges `moved` to a
+    /// new engine. The new engine also gets the changes `initial`, and its applied index is 1.
+    ///
+    /// An engine that cannot fork returns `None` and applies nothing.
+    ///
+    /// # Errors
+    /// As for [`Engine::apply`].
+    fn fork(
+        &mut self,
+        _index: u64,
+        _changes: &[Change],
+        _moved: &[(Vec<u8>, Vec<u8>)],
+        _initial: &[Change],
+    ) -> Result<Option<Self>, Self::Error>
+    where
+        Self: Sized,
+    {
+        Ok(None)
+    }
 }
 
 /// The state of an engine at one index, to be sent elsewhere part by part.

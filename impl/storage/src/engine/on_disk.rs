@@ -18,10 +18,10 @@ thread_local! {
 
 /// While this guard exists, its thread syncs every [`UNSYNCED_MAX`] bytes. Readers are not paced: they also
 /// write, when they evict a dirty page from the cache, and must not wait.
-pub(super) struct Paced(());
+pub(crate) struct Paced(());
 
 impl Paced {
-    pub(super) fn begin() -> Self {
+    pub(crate) fn begin() -> Self {
         IS_PACED.set(true);
         Self(())
     }
@@ -35,7 +35,7 @@ impl Drop for Paced {
 
 /// A file under a tree.
 #[derive(Debug)]
-pub(super) struct OnDisk {
+pub(crate) struct OnDisk {
     file: Arc<dyn DiskFile>,
     /// Bytes written since the last sync.
     unsynced: AtomicU64,
@@ -45,7 +45,7 @@ pub(super) struct OnDisk {
 }
 
 impl OnDisk {
-    pub(super) fn new(file: Arc<dyn DiskFile>) -> Self {
+    pub(crate) fn new(file: Arc<dyn DiskFile>) -> Self {
         Self { file, unsynced: AtomicU64::new(0), failed: AtomicBool::new(false) }
     }
 }

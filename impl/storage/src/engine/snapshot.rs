@@ -55,18 +55,18 @@ pub enum PartError {
 
 /// Collects entries until they are enough for a part.
 #[derive(Debug)]
-pub(super) struct PartWriter {
+pub(crate) struct PartWriter {
     part: Part,
     bytes_max: usize,
 }
 
 impl PartWriter {
-    pub(super) fn new(bytes_max: usize) -> Self {
+    pub(crate) fn new(bytes_max: usize) -> Self {
         Self { part: Part { bytes: vec![VERSION], last_key: None, is_last: true }, bytes_max }
     }
 
     /// Adds an entry. False if the part is long enough without it; the first one always fits.
-    pub(super) fn push(&mut self, key: &[u8], value: &[u8]) -> bool {
+    pub(crate) fn push(&mut self, key: &[u8], value: &[u8]) -> bool {
         let bytes = &mut self.part.bytes;
         let length = bytes.len() + LENGTHS + key.len() + value.len();
         if length > self.bytes_max && self.part.last_key.is_some() {
@@ -83,16 +83,16 @@ impl PartWriter {
         true
     }
 
-    pub(super) fn finish(self) -> Part {
+    pub(crate) fn finish(self) -> Part {
         self.part
     }
 }
 
 /// A key and its value.
-pub(super) type Entry<'b> = (&'b [u8], &'b [u8]);
+pub(crate) type Entry<'b> = (&'b [u8], &'b [u8]);
 
 /// The entries of a part, all of whose keys must be above `after`.
-pub(super) fn entries<'b>(
+pub(crate) fn entries<'b>(
     bytes: &'b [u8],
     after: Option<&[u8]>,
 ) -> Result<Vec<Entry<'b>>, PartError> {

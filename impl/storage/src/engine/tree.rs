@@ -34,8 +34,8 @@ use super::{Change, Engine, StageError, snapshot};
 use crate::disk::Disk;
 
 mod checkpoint;
-mod checksum;
-mod delta;
+pub(crate) mod checksum;
+pub(crate) mod delta;
 mod error;
 mod file;
 mod flush;

@@ -7,6 +7,8 @@ mod directory;
 mod engines;
 mod log_damage;
 mod snapshots;
+mod store_model;
+mod stores;
 mod tree_damage;
 mod tree_formats;
 mod trimming;

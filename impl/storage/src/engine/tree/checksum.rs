@@ -4,16 +4,16 @@
 //! also detects a value under the wrong key, and a boundary between the two that has moved.
 
 /// The length of a checksum in bytes.
-pub(super) const LENGTH: usize = 4;
+pub(crate) const LENGTH: usize = 4;
 
 /// The checksum of an entry, little endian.
-pub(super) fn of(key: &[u8], value: &[u8]) -> [u8; LENGTH] {
+pub(crate) fn of(key: &[u8], value: &[u8]) -> [u8; LENGTH] {
     let start = u32::try_from(key.len()).unwrap_or(u32::MAX);
     crc32c::crc32c_append(crc32c::crc32c_append(start, key), value).to_le_bytes()
 }
 
 /// Writes the value and its checksum into `buffer`, and returns them.
-pub(super) fn append<'b>(key: &[u8], value: &[u8], buffer: &'b mut Vec<u8>) -> &'b [u8] {
+pub(crate) fn append<'b>(key: &[u8], value: &[u8], buffer: &'b mut Vec<u8>) -> &'b [u8] {
     buffer.clear();
     buffer.extend_from_slice(value);
     buffer.extend_from_slice(&of(key, value));
@@ -21,7 +21,7 @@ pub(super) fn append<'b>(key: &[u8], value: &[u8], buffer: &'b mut Vec<u8>) -> &
 }
 
 /// The value without its checksum, or `None` if the checksum is wrong.
-pub(super) fn verify<'v>(key: &[u8], stored: &'v [u8]) -> Option<&'v [u8]> {
+pub(crate) fn verify<'v>(key: &[u8], stored: &'v [u8]) -> Option<&'v [u8]> {
     let (value, checksum) = stored.split_last_chunk()?;
     (*checksum == of(key, value)).then_some(value)
 }

@@ -88,7 +88,7 @@ impl Arena {
 /// Most writes read what they replace, and replace what was written lately: both find it without
 /// comparing it with other keys, which begin alike.
 #[derive(Debug, Default)]
-pub(super) struct Delta {
+pub(crate) struct Delta {
     arena: Arena,
     /// Each entry with the hash of its key: growing does not fetch the keys.
     table: HashTable<(u64, usize)>,
@@ -99,7 +99,7 @@ pub(super) struct Delta {
 }
 
 /// A key and its newest value in a delta.
-pub(super) type Entry<'d> = (&'d [u8], Option<&'d [u8]>);
+pub(crate) type Entry<'d> = (&'d [u8], Option<&'d [u8]>);
 
 impl Delta {
     /// One with room for as much as this one has: growing takes a while when it is large.
@@ -109,17 +109,32 @@ impl Delta {
     }
 
     /// The memory in use: keys, values, the room that values have left, and overhead.
-    pub(super) fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         self.arena.0.len() + self.table.len() * (ENTRY_OVERHEAD - HEADER_LENGTH)
     }
 
     /// What a key was set to, if it was.
     pub(super) fn get(&self, key: &[u8]) -> Option<Entry<'_>> {
-        self.find(self.hasher.hash_one(key), key).map(|at| self.entry(at))
+        self.get_hashed(self.hasher.hash_one(key), key)
+    }
+
+    /// Like `get`, for a caller that searches several deltas with one hash. All calls on one delta must
+    /// use the same hash function.
+    pub(crate) fn get_hashed(&self, hash: u64, key: &[u8]) -> Option<Entry<'_>> {
+        self.find(hash, key).map(|at| self.entry(at))
+    }
+
+    /// The number of keys.
+    pub(crate) fn len(&self) -> usize {
+        self.table.len()
     }
 
     pub(super) fn set(&mut self, key: &[u8], value: Option<&[u8]>) {
-        let hash = self.hasher.hash_one(key);
+        self.set_hashed(self.hasher.hash_one(key), key, value);
+    }
+
+    /// Like `set`, with the caller's hash function.
+    pub(crate) fn set_hashed(&mut self, hash: u64, key: &[u8], value: Option<&[u8]>) {
         let at = self.find(hash, key).unwrap_or_else(|| {
             let at = self.arena.add(key);
             self.table.insert_unique(hash, (hash, at), |it| it.0);
@@ -130,11 +145,11 @@ impl Delta {
     }
 
     /// All keys in ascending order.
-    pub(super) fn entries(&self) -> impl Iterator<Item = Entry<'_>> {
+    pub(crate) fn entries(&self) -> impl Iterator<Item = Entry<'_>> {
         self.range((Bound::Unbounded, Bound::Unbounded))
     }
 
-    pub(super) fn range(
+    pub(crate) fn range(
         &self,
         range: (Bound<&[u8]>, Bound<&[u8]>),
     ) -> impl DoubleEndedIterator<Item = Entry<'_>> {

@@ -1,0 +1,191 @@
+//! The B-tree backend: one redb file on any [`Disk`]. It uses no clock and no thread.
+
+use std::fmt;
+use std::io;
+use std::sync::{Arc, OnceLock};
+
+use redb::{Database, ReadOnlyTable, ReadableDatabase, TableDefinition};
+
+use super::checksummed::Checksummed;
+use super::{Backend, Checkpoint, SPACE_LENGTH, Shape, Write, stored_key, stored_range};
+use crate::disk::{Disk, DiskFile};
+use crate::engine::on_disk::{OnDisk, Paced};
+use crate::engine::{caught, checksum};
+use crate::store::error::{Result, StoreError};
+use crate::store::layout::Space;
+use crate::store::span::{Direction, Span};
+
+/// The name of the file.
+pub(in crate::store) const FILE: &str = "store.btree";
+const UNFINISHED: &str = "store.btree.unfinished";
+
+/// Keys, and values that end in a checksum.
+const ROWS: TableDefinition<&[u8], &[u8]> = TableDefinition::new("rows");
+
+/// From this file size on, a commit records the free pages. Without that record a commit is cheaper,
+/// but opening after a crash walks the whole tree.
+const LARGE_BYTES: u64 = 16 << 20;
+
+/// Converts redb's errors, and remembers the first damage.
+#[derive(Clone, Debug, Default)]
+struct Errors(Arc<OnceLock<String>>);
+
+impl Errors {
+    fn convert(&self, error: impl Into<redb::Error>) -> StoreError {
+        let error = error.into();
+        if let Some(found) = self.0.get() {
+            return StoreError::damaged(found);
+        }
+        let is_of_disk = if let redb::Error::Io(error) = &error {
+            !matches!(error.kind(), io::ErrorKind::UnexpectedEof | io::ErrorKind::InvalidData)
+        } else {
+            matches!(error, redb::Error::PreviousIo | redb::Error::DatabaseAlreadyOpen)
+        };
+        if is_of_disk { StoreError::disk(error) } else { StoreError::damaged(error) }
+    }
+}
+
+/// Closes the database when it is dropped. Closing writes to the file, and may run into damage.
+#[derive(Debug)]
+struct Open(Option<Database>);
+
+impl Open {
+    fn database(&self) -> &Database {
+        self.0.as_ref().expect("only `drop` takes it")
+    }
+}
+
+impl Drop for Open {
+    fn drop(&mut self) {
+        let _ = caught(|| drop(self.0.take()));
+    }
+}
+
+#[derive(Debug)]
+pub(in crate::store) struct BTree {
+    open: Arc<Open>,
+    file: Arc<dyn DiskFile>,
+    errors: Errors,
+}
+
+impl BTree {
+    /// Opens the file, or creates it with the rows `initial`. A new file gets its name only when it is
+    /// complete, because an incomplete one could not be told from a damaged one.
+    pub(in crate::store) fn open(
+        disk: &Arc<dyn Disk>,
+        cache_bytes: usize,
+        initial: &mut dyn Iterator<Item = Write<'_>>,
+    ) -> Result<Self> {
+        let names = disk.list().map_err(StoreError::disk)?;
+        if names.iter().any(|name| name == FILE) {
+            return Self::in_file(disk.open(FILE).map_err(StoreError::disk)?, cache_bytes);
+        }
+        if names.iter().any(|name| name == UNFINISHED) {
+            disk.remove(UNFINISHED).map_err(StoreError::disk)?;
+        }
+        let tree = Self::in_file(disk.create(UNFINISHED).map_err(StoreError::disk)?, cache_bytes)?;
+        tree.write(initial)?;
+        let renamed = disk.rename(UNFINISHED, FILE).and_then(|()| disk.sync_directory());
+        renamed.map_err(StoreError::disk)?;
+        Ok(tree)
+    }
+
+    fn in_file(file: Arc<dyn DiskFile>, cache_bytes: usize) -> Result<Self> {
+        let errors = Errors::default();
+        let backend = Checksummed::new(OnDisk::new(Arc::clone(&file)), Arc::clone(&errors.0));
+        let database = Database::builder().set_cache_size(cache_bytes).create_with_backend(backend);
+        let database = database.map_err(|error| errors.convert(error))?;
+        Ok(Self { open: Arc::new(Open(Some(database))), file, errors })
+    }
+
+    fn commit(
+        &self,
+        changes: &mut dyn Iterator<Item = Write<'_>>,
+    ) -> std::result::Result<(), redb::Error> {
+        let _paced = Paced::begin();
+        let mut transaction = self.open.database().begin_write()?;
+        {
+            let mut rows = transaction.open_table(ROWS)?;
+            let mut buffer = Vec::new();
+            for (space, key, value) in changes {
+                let key = &stored_key(space, key)[..];
+                match value {
+                    Some(value) => rows.insert(key, checksum::append(key, value, &mut buffer)),
+                    None => rows.remove(key),
+                }?;
+            }
+        }
+        // With one phase, a commit that is damaged later looks like an interrupted one, and redb silently
+        // returns to the commit before it.
+        transaction.set_two_phase_commit(true);
+        transaction.set_quick_repair(self.file.length()? >= LARGE_BYTES);
+        Ok(transaction.commit()?)
+    }
+}
+
+impl Backend for BTree {
+    fn write(&self, changes: &mut dyn Iterator<Item = Write<'_>>) -> Result<()> {
+        self.commit(changes).map_err(|error| self.errors.convert(error))
+    }
+
+    fn checkpoint(&self) -> Result<Arc<dyn Checkpoint>> {
+        let transaction =
+            self.open.database().begin_read().map_err(|it| self.errors.convert(it))?;
+        Ok(Arc::new(Commit {
+            rows: transaction.open_table(ROWS).map_err(|it| self.errors.convert(it))?,
+            disk_bytes: self.file.length().map_err(StoreError::disk)?,
+            errors: self.errors.clone(),
+            _open: Arc::clone(&self.open),
+        }))
+    }
+}
+
+/// One commit. Its pages are not reused while it exists, so holding one for long makes the file grow.
+struct Commit {
+    rows: ReadOnlyTable<&'static [u8], &'static [u8]>,
+    disk_bytes: u64,
+    errors: Errors,
+    _open: Arc<Open>,
+}
+
+impl fmt::Debug for Commit {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Commit").finish_non_exhaustive()
+    }
+}
+
+fn verify<'v>(key: &[u8], stored: &'v [u8]) -> Result<&'v [u8]> {
+    checksum::verify(key, stored).ok_or_else(|| StoreError::damaged("a value fails its checksum"))
+}
+
+impl Checkpoint for Commit {
+    fn get(&self, space: Space, key: &[u8]) -> Result<Option<Vec<u8>>> {
+        let key = &stored_key(space, key)[..];
+        let stored = self.rows.get(key).map_err(|error| self.errors.convert(error))?;
+        stored.map(|stored| verify(key, stored.value()).map(<[u8]>::to_vec)).transpose()
+    }
+
+    fn scan(
+        &self,
+        space: Space,
+        span: &Span,
+        direction: Direction,
+        visit: &mut dyn FnMut(&[u8], &[u8]) -> bool,
+    ) -> Result<()> {
+        let range = stored_range(space, span);
+        let entries = self.rows.range::<&[u8]>(&range.start[..]..&range.end[..]);
+        let mut entries = entries.map_err(|error| self.errors.convert(error))?;
+        while let Some(entry) = direction.next(&mut entries) {
+            let (key, stored) = entry.map_err(|error| self.errors.convert(error))?;
+            let value = verify(key.value(), stored.value())?;
+            if !visit(&key.value()[SPACE_LENGTH..], value) {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    fn shape(&self) -> Shape {
+        Shape { disk_bytes: self.disk_bytes, ..Shape::default() }
+    }
+}

@@ -1,0 +1,119 @@
+//! What a store needs from the ordered map on disk. Only jobs and blocking calls use it.
+
+pub(super) mod btree;
+mod checksummed;
+
+use std::fmt::Debug;
+use std::sync::Arc;
+
+use super::error::Result;
+use super::layer::Row;
+use super::layout::Space;
+use super::span::{Direction, End, Span, successor};
+
+/// A key's new value, or `None` to delete it.
+pub(super) type Write<'w> = (Space, &'w [u8], Option<&'w [u8]>);
+
+/// An ordered map on disk. One `write` and one `compact` may run at the same time.
+pub(super) trait Backend: Debug + Send + Sync {
+    /// Applies changes, which are in strictly ascending order, atomically and durably.
+    fn write(&self, changes: &mut dyn Iterator<Item = Write<'_>>) -> Result<()>;
+
+    /// The current state.
+    fn checkpoint(&self) -> Result<Arc<dyn Checkpoint>>;
+
+    /// Whether [`Backend::compact`] ever has work.
+    fn compacts(&self) -> bool {
+        false
+    }
+
+    /// Drops files that lie entirely within abandoned ranges, and does one step of compaction. Returns
+    /// whether there may be more to do.
+    fn compact(&self, _abandoned: &[(Space, Span)], _is_paced: bool) -> Result<bool> {
+        Ok(false)
+    }
+
+    /// Makes a running compaction end soon, because the store is closing.
+    fn interrupt(&self) {}
+}
+
+/// The files of a backend.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Shape {
+    pub(super) disk_bytes: u64,
+    /// Sorted runs that await their first compaction. A lookup may have to search each.
+    pub(super) level_0_runs: usize,
+    /// Totals since the backend was opened.
+    pub(super) compactions: u64,
+    pub(super) compacted_bytes: u64,
+    pub(super) compaction_micros: u64,
+    pub(super) compaction_pause_micros: u64,
+}
+
+/// A state of a backend. Everything that it returns has been verified against a checksum.
+pub(super) trait Checkpoint: Debug + Send + Sync {
+    /// The value of a key, in this state or a later one.
+    fn get(&self, space: Space, key: &[u8]) -> Result<Option<Vec<u8>>>;
+
+    /// Visits a non-empty span of exactly this state, until `visit` returns false.
+    fn scan(
+        &self,
+        space: Space,
+        span: &Span,
+        direction: Direction,
+        visit: &mut dyn FnMut(&[u8], &[u8]) -> bool,
+    ) -> Result<()>;
+
+    /// The files as they were when this checkpoint was taken.
+    fn shape(&self) -> Shape;
+}
+
+/// What a row costs in memory beside its bytes.
+const ROW_OVERHEAD_BYTES: usize = 128;
+
+/// The leading rows of a scan.
+#[derive(Debug)]
+pub(super) struct Chunk {
+    pub(super) rows: Vec<Row>,
+    /// The range that has no other rows.
+    pub(super) span: Span,
+    pub(super) bytes: usize,
+}
+
+impl dyn Checkpoint {
+    /// Reads about `bytes_max` bytes of a scan.
+    pub(super) fn chunk(
+        &self,
+        (space, span, direction): (Space, &Span, Direction),
+        bytes_max: usize,
+    ) -> Result<Chunk> {
+        let mut chunk = Chunk { rows: Vec::new(), span: span.clone(), bytes: 0 };
+        self.scan(space, span, direction, &mut |key, value| {
+            chunk.rows.push((key.to_vec(), Some(value.to_vec())));
+            chunk.bytes += ROW_OVERHEAD_BYTES + key.len() + value.len();
+            match direction {
+                _ if chunk.bytes < bytes_max => return true,
+                Direction::Ascending => chunk.span.end = End::Before(successor(key)),
+                Direction::Descending => chunk.span.start = key.to_vec(),
+            }
+            false
+        })?;
+        Ok(chunk)
+    }
+}
+
+const SPACE_LENGTH: usize = size_of::<Space>();
+
+/// A key as it is on disk.
+fn stored_key(space: Space, key: &[u8]) -> Vec<u8> {
+    [&space.to_be_bytes(), key].concat()
+}
+
+/// A span as it is on disk.
+fn stored_range(space: Space, span: &Span) -> std::ops::Range<Vec<u8>> {
+    let end = match &span.end {
+        End::Before(end) => stored_key(space, end),
+        End::Open => stored_key(space + 1, &[]),
+    };
+    stored_key(space, &span.start)..end
+}

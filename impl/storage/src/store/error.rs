@@ -1,0 +1,68 @@
+//! The errors of a store.
+
+use std::fmt::Display;
+
+/// Why a call to a [`Store`](super::Store) or a [`View`](super::View) did not succeed.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum StoreError {
+    /// Not a failure: the call needs disk work, which has been queued. Repeat it after the next job.
+    #[error("the store is waiting for the disk")]
+    Pending,
+    /// Entries must be applied in order.
+    #[error("entry {index} is not above the last applied entry {applied}")]
+    Order {
+        /// The entry that was to be applied.
+        index: u64,
+        /// The last applied entry.
+        applied: u64,
+    },
+    /// The snapshot to finish or install is missing.
+    #[error("no snapshot up to entry {index} is staged")]
+    NotStaged {
+        /// The last entry that the snapshot should cover.
+        index: u64,
+    },
+    /// The view was removed.
+    #[error("view {view} was removed from the store")]
+    Removed {
+        /// Its id.
+        view: u64,
+    },
+    /// The store was written by a later release.
+    #[error("the store has format version {found}, this program reads {}", super::FORMAT_VERSION)]
+    Version {
+        /// The store's version.
+        found: u64,
+    },
+    /// A file does not hold the bytes that were written to it.
+    #[error("the store is damaged: {found}; run `ringleader repair` on this node")]
+    Damaged {
+        /// A description of the damage.
+        found: String,
+    },
+    /// The disk or the file system failed. The store must be opened again.
+    #[error("store: {cause}")]
+    Disk {
+        /// What the operating system reported.
+        cause: String,
+    },
+}
+
+impl StoreError {
+    pub(super) fn damaged(found: impl Display) -> Self {
+        Self::Damaged { found: found.to_string() }
+    }
+
+    pub(super) fn disk(cause: impl Display) -> Self {
+        Self::Disk { cause: cause.to_string() }
+    }
+}
+
+pub(super) type Result<T> = std::result::Result<T, StoreError>;
+
+/// Runs a backend operation. The libraries beneath report some damage only by panicking.
+pub(super) fn guarded<T>(work: impl FnOnce() -> Result<T>) -> Result<T> {
+    crate::engine::caught(work)
+        .unwrap_or_else(|panic| Err(StoreError::damaged(format!("it cannot be read: {panic}"))))
+}

@@ -1,0 +1,113 @@
+//! The disk work of a store, which any thread can run.
+
+use std::fmt::Debug;
+use std::sync::Arc;
+
+use super::backend::{Backend, Checkpoint};
+use super::error::{Result, guarded};
+use super::fetch::Batch;
+use super::flush::SharedFlush;
+use super::layout::Space;
+use super::snapshot::PartRead;
+use super::span::Span;
+use crate::engine::Part;
+
+/// What a [`Job`] does. A store has at most one flush and one compaction in progress. Each kind needs
+/// threads of its own, so that a long job does not delay a short one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum JobKind {
+    /// Reads data that a caller waits for, or frees memory. It is short.
+    Fetch,
+    /// Writes the changes in memory to the disk.
+    Flush,
+    /// Merges files. It pauses, to leave most of the disk to others.
+    Compact,
+}
+
+/// Memory or files whose release takes too long for the store's own thread.
+pub(super) type Retired = Box<dyn Debug + Send>;
+
+#[derive(Debug)]
+pub(super) struct Compaction {
+    pub(super) backend: Arc<dyn Backend>,
+    /// The abandoned ranges to prune, and their ids.
+    pub(super) abandoned: Vec<(Space, Span)>,
+    pub(super) ids: Vec<u64>,
+    /// The number of finished flushes when it began.
+    pub(super) flushes: u64,
+    pub(super) is_paced: bool,
+}
+
+#[derive(Debug)]
+pub(super) struct Compacted {
+    pub(super) checkpoint: Arc<dyn Checkpoint>,
+    pub(super) has_more: bool,
+    pub(super) ids: Vec<u64>,
+    pub(super) flushes: u64,
+}
+
+impl Compaction {
+    fn run(self) -> Result<Compacted> {
+        let Self { backend, abandoned, ids, flushes, is_paced } = self;
+        let has_more = backend.compact(&abandoned, is_paced)?;
+        Ok(Compacted { checkpoint: backend.checkpoint()?, has_more, ids, flushes })
+    }
+}
+
+#[derive(Debug)]
+pub(super) enum Work {
+    Fetch(Batch),
+    Part(u64, PartRead),
+    Release(Vec<Retired>),
+    Flush(Arc<SharedFlush>),
+    Compact(Compaction),
+}
+
+#[derive(Debug)]
+pub(super) enum Outcome {
+    Fetched(Batch),
+    Part(u64, Part),
+    Released,
+    Flushed(Arc<SharedFlush>),
+    Compacted(Compacted),
+}
+
+/// Disk work from [`Store::take_job`](super::Store::take_job).
+#[derive(Debug)]
+#[must_use = "the store waits for this job"]
+pub struct Job(pub(super) Work);
+
+/// The result of a [`Job`], for [`Store::complete`](super::Store::complete).
+#[derive(Debug)]
+#[must_use = "the store waits for this result"]
+pub struct JobDone(pub(super) Result<Outcome>);
+
+impl Job {
+    /// What the job does.
+    #[must_use]
+    pub fn kind(&self) -> JobKind {
+        match self.0 {
+            Work::Fetch(_) | Work::Part(..) | Work::Release(_) => JobKind::Fetch,
+            Work::Flush(_) => JobKind::Flush,
+            Work::Compact(_) => JobKind::Compact,
+        }
+    }
+
+    /// Does the work, and waits for the disk.
+    pub fn run(self) -> JobDone {
+        JobDone(guarded(|| match self.0 {
+            Work::Fetch(batch) => batch.read().map(Outcome::Fetched),
+            Work::Part(id, read) => read.run().map(|part| Outcome::Part(id, part)),
+            Work::Release(retired) => {
+                drop(retired);
+                Ok(Outcome::Released)
+            }
+            Work::Flush(flush) => {
+                flush.run();
+                Ok(Outcome::Flushed(flush))
+            }
+            Work::Compact(compaction) => compaction.run().map(Outcome::Compacted),
+        }))
+    }
+}

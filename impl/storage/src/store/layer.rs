@@ -1,0 +1,233 @@
+//! The in-memory part of a store: a stack of layers, of which the newest that knows a key is right.
+//!
+//! ```text
+//! delta     changes since the last flush began
+//! frozen    changes that are being flushed
+//! cache     flushed changes and fetched rows, newest layer first
+//! ```
+//!
+//! A finished flush turns the frozen layer into the newest cache layer, so no entry is ever invalidated.
+//! Eviction drops whole layers, oldest first, so an outdated entry never outlives the one that hides it.
+//! A cache layer also lists the ranges that it holds completely, which is what lets a scan run in memory.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::hash::{BuildHasher, RandomState};
+use std::sync::Arc;
+
+use super::layout::Space;
+use super::span::{Direction, End, Span, SpanSet};
+use crate::engine::delta::{Delta, Entry};
+
+/// The memory that a space or a complete range takes in a layer, beside its keys.
+const OVERHEAD_BYTES: usize = 256;
+
+/// Each cache layer adds a hash lookup to a miss.
+const CACHE_LAYERS_MAX: usize = 16;
+
+/// A flushed delta below both limits is copied into the newest cache layer, which takes a few
+/// milliseconds at most. A larger one becomes a layer of its own.
+const COPIED_KEYS_MAX: usize = 16_384;
+const COPIED_BYTES_MAX: usize = 4 << 20;
+
+/// A key with its value, or with `None` if it is absent.
+pub(super) type Row = (Vec<u8>, Option<Vec<u8>>);
+
+/// What a layer knows of one space.
+#[derive(Debug, Default)]
+struct Shard {
+    rows: Delta,
+    /// Where a key that neither this layer nor a newer one has is absent.
+    complete: SpanSet,
+}
+
+/// Keys of any spaces with their values.
+#[derive(Debug, Default)]
+pub(super) struct Layer {
+    shards: BTreeMap<Space, Shard>,
+    bytes: usize,
+}
+
+impl Layer {
+    pub(super) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    fn shard(&mut self, space: Space) -> &mut Shard {
+        self.shards.entry(space).or_insert_with(|| {
+            self.bytes += OVERHEAD_BYTES;
+            Shard::default()
+        })
+    }
+
+    fn set(&mut self, space: Space, hash: u64, key: &[u8], value: Option<&[u8]>) {
+        let rows = &mut self.shard(space).rows;
+        let before = rows.bytes();
+        rows.set_hashed(hash, key, value);
+        self.bytes += rows.bytes() - before;
+    }
+
+    /// Everything, in the order of spaces and keys.
+    pub(super) fn entries(&self) -> impl Iterator<Item = (Space, &[u8], Option<&[u8]>)> {
+        self.shards.iter().flat_map(|(&space, shard)| {
+            shard.rows.entries().map(move |(key, value)| (space, key, value))
+        })
+    }
+}
+
+/// What memory knows of a key.
+pub(super) enum Lookup<'l> {
+    Known(Option<&'l [u8]>),
+    Unknown,
+}
+
+/// All layers.
+#[derive(Debug)]
+pub(super) struct Layers {
+    /// Randomly keyed, because clients choose the keys. No order depends on it.
+    hasher: RandomState,
+    delta: Layer,
+    frozen: Option<Arc<Layer>>,
+    cache: VecDeque<Layer>,
+    /// The size at which a cache layer takes no more rows.
+    layer_bytes: usize,
+}
+
+impl Layers {
+    pub(super) fn new(layer_bytes: usize) -> Self {
+        let (hasher, delta) = (RandomState::new(), Layer::default());
+        Self { hasher, delta, frozen: None, cache: VecDeque::new(), layer_bytes }
+    }
+
+    pub(super) fn delta_bytes(&self) -> usize {
+        self.delta.bytes
+    }
+
+    pub(super) fn frozen_bytes(&self) -> usize {
+        self.frozen.as_ref().map_or(0, |layer| layer.bytes)
+    }
+
+    pub(super) fn cache_bytes(&self) -> usize {
+        self.cache.iter().map(Layer::bytes).sum()
+    }
+
+    /// The layers that are not on disk yet, newest first.
+    fn dirty(&self) -> impl Iterator<Item = &Layer> {
+        [&self.delta].into_iter().chain(self.frozen.as_deref())
+    }
+
+    pub(super) fn hash(&self, key: &[u8]) -> u64 {
+        self.hasher.hash_one(key)
+    }
+
+    pub(super) fn get(&self, space: Space, hash: u64, key: &[u8]) -> Lookup<'_> {
+        for shard in self.dirty().chain(&self.cache).filter_map(|it| it.shards.get(&space)) {
+            if let Some((_, value)) = shard.rows.get_hashed(hash, key) {
+                return Lookup::Known(value);
+            }
+            if shard.complete.contains(key) {
+                return Lookup::Known(None);
+            }
+        }
+        Lookup::Unknown
+    }
+
+    /// Records a change.
+    pub(super) fn set(&mut self, space: Space, key: &[u8], value: Option<&[u8]>) {
+        self.delta.set(space, self.hash(key), key, value);
+    }
+
+    /// The leading part of a scan that memory can serve, and how many cache layers it takes.
+    pub(super) fn leading(
+        &self,
+        space: Space,
+        span: &Span,
+        direction: Direction,
+    ) -> Option<(Span, usize)> {
+        self.cache.iter().zip(1..).find_map(|(layer, depth)| {
+            Some((layer.shards.get(&space)?.complete.leading(span, direction)?, depth))
+        })
+    }
+
+    /// Visits a span of the dirty layers, over `depth` cache layers, over rows from the disk that are in
+    /// scan order. Returns false if `visit` did.
+    pub(super) fn scan(
+        &self,
+        (space, span, direction): (Space, &Span, Direction),
+        (depth, stored): (usize, &[Row]),
+        visit: &mut dyn FnMut(&[u8], &[u8]) -> bool,
+    ) -> bool {
+        let layers = self.dirty().chain(self.cache.iter().take(depth));
+        let mut sources: Vec<Box<dyn Iterator<Item = Entry<'_>>>> = Vec::new();
+        for shard in layers.filter_map(|layer| layer.shards.get(&space)) {
+            let entries = shard.rows.range(span.bounds());
+            sources.push(match direction {
+                Direction::Ascending => Box::new(entries),
+                Direction::Descending => Box::new(entries.rev()),
+            });
+        }
+        sources.push(Box::new(stored.iter().map(|(key, value)| (&key[..], value.as_deref()))));
+        let mut heads: Vec<_> = sources.iter_mut().map(Iterator::next).collect();
+        loop {
+            // Of equal keys `min_by` returns the first, which is the newest.
+            let next = heads.iter().flatten().min_by(|a, b| match direction {
+                Direction::Ascending => a.0.cmp(b.0),
+                Direction::Descending => b.0.cmp(a.0),
+            });
+            let Some(&(key, value)) = next else { return true };
+            if value.is_some_and(|value| !visit(key, value)) {
+                return false;
+            }
+            for (head, source) in heads.iter_mut().zip(&mut sources) {
+                if head.is_some_and(|head| head.0 == key) {
+                    *head = source.next();
+                }
+            }
+        }
+    }
+
+    fn newest_cache_layer(&mut self) -> (&mut Layer, &RandomState) {
+        if self.cache.front().is_none_or(|layer| layer.bytes >= self.layer_bytes) {
+            self.cache.push_front(Layer::default());
+        }
+        (&mut self.cache[0], &self.hasher)
+    }
+
+    /// Caches rows of the latest checkpoint, which are all that it has in `complete`.
+    pub(super) fn fill(&mut self, space: Space, rows: &[Row], complete: Option<Span>) {
+        let (layer, hasher) = self.newest_cache_layer();
+        for (key, value) in rows {
+            layer.set(space, hasher.hash_one(&key[..]), key, value.as_deref());
+        }
+        if let Some(span) = complete {
+            let end = if let End::Before(end) = &span.end { end.len() } else { 0 };
+            layer.bytes += OVERHEAD_BYTES + span.start.len() + end;
+            layer.shard(space).complete.insert(span);
+        }
+    }
+
+    pub(super) fn freeze(&mut self) -> Arc<Layer> {
+        assert!(self.frozen.is_none(), "one flush at a time");
+        Arc::clone(self.frozen.insert(Arc::new(std::mem::take(&mut self.delta))))
+    }
+
+    /// Moves the frozen layer, which is now on disk, into the cache.
+    pub(super) fn flushed(&mut self) {
+        let frozen = self.frozen.take().and_then(Arc::into_inner);
+        let frozen = frozen.expect("a finished flush has released its layer");
+        let keys: usize = frozen.shards.values().map(|shard| shard.rows.len()).sum();
+        if keys > COPIED_KEYS_MAX || frozen.bytes > COPIED_BYTES_MAX {
+            self.cache.push_front(frozen);
+            return;
+        }
+        let (layer, hasher) = self.newest_cache_layer();
+        for (space, key, value) in frozen.entries() {
+            layer.set(space, hasher.hash_one(key), key, value);
+        }
+    }
+
+    /// Removes the oldest cache layer if the cache is over its limits.
+    pub(super) fn evict(&mut self, bytes_max: usize) -> Option<Layer> {
+        let is_over = self.cache.len() > CACHE_LAYERS_MAX || self.cache_bytes() > bytes_max;
+        is_over.then(|| self.cache.pop_back())?
+    }
+}

@@ -1,0 +1,303 @@
+//! One store for all replicas of a node: one delta, one cache, one memory budget and one flush.
+//!
+//! Each replica has a [`View`], which is an [`Engine`](crate::engine::Engine). The store lives on one
+//! thread and never makes that thread wait for a disk. A call that needs the disk returns
+//! [`StoreError::Pending`] and queues a [`Job`]. The owner runs the job on any thread, passes its result to
+//! [`Store::complete`], and repeats the call.
+//!
+//! Invariants, beside those of an engine:
+//!
+//! * `STORE-1` after a crash, all views and records are as they were at one call of [`Store::take_job`] or
+//!   [`Store::flush`];
+//! * `STORE-2` a view reads and sends only its own keys, also after a fork;
+//! * `STORE-3` no read depends on when jobs run or in which order they complete.
+//!
+//! ```
+//! use std::sync::Arc;
+//! use ringleader_storage::disk::{Disk, SimulatedDisk};
+//! use ringleader_storage::engine::{Change, Engine};
+//! use ringleader_storage::store::{Store, StoreError, StoreOptions};
+//!
+//! let disk: Arc<dyn Disk> = Arc::new(SimulatedDisk::new());
+//! let store = Store::open_on(&disk, StoreOptions::default())?;
+//! store.view(0).apply(1, &[Change::Put { key: b"a".to_vec(), value: b"1".to_vec() }])?;
+//! store.flush()?;
+//! drop(store);
+//!
+//! let store = Store::open_on(&disk, StoreOptions::default())?;
+//! assert_eq!(store.view(0).get(b"a"), Err(StoreError::Pending));
+//! while let Some(job) = store.take_job() {
+//!     store.complete(job.run())?;
+//! }
+//! assert_eq!(store.view(0).get(b"a")?, Some(b"1".to_vec()));
+//! # Ok::<(), StoreError>(())
+//! ```
+
+mod backend;
+mod catalog;
+mod error;
+mod fetch;
+mod flush;
+mod job;
+mod layer;
+mod layout;
+mod options;
+mod schedule;
+mod snapshot;
+mod span;
+mod view;
+
+use std::cell::{Cell, OnceCell, RefCell};
+use std::fmt;
+use std::rc::Rc;
+use std::sync::Arc;
+
+pub use error::StoreError;
+pub use job::{Job, JobDone, JobKind};
+pub use options::{StoreOptions, StoreStats};
+pub use snapshot::ViewSnapshot;
+pub use view::View;
+
+use self::backend::btree::{self, BTree};
+use self::backend::{Backend, Checkpoint, Shape, Write};
+use self::catalog::{CATALOG_SPACE, Catalog};
+use self::error::{Result, guarded};
+use self::layer::Layers;
+use self::layout::Space;
+use self::options::WORKING_SET_BYTES;
+use self::schedule::{Queues, Schedule};
+use self::span::{Direction, Span};
+use crate::disk::Disk;
+
+/// The format version that this release writes. Versions 1 and 2 are those of
+/// [`TreeEngine`](crate::engine::TreeEngine).
+pub const FORMAT_VERSION: u64 = 3;
+
+/// The name of the file of a store on a [`Disk`].
+pub const BTREE_FILE: &str = btree::FILE;
+
+/// The data of all replicas of a node. Clones share it.
+#[derive(Clone)]
+pub struct Store(Rc<Shared>);
+
+struct Shared {
+    state: RefCell<State>,
+    queues: RefCell<Queues>,
+    is_blocking: Cell<bool>,
+    /// The first failure. Every later call reports it.
+    failure: OnceCell<StoreError>,
+}
+
+struct State {
+    options: StoreOptions,
+    catalog: Catalog,
+    layers: Layers,
+    schedule: Schedule,
+    shape: Shape,
+    /// The state that the last finished flush left.
+    checkpoint: Arc<dyn Checkpoint>,
+    backend: Arc<dyn Backend>,
+}
+
+impl State {
+    /// A space that is known to be empty, so that reading it needs no fetch.
+    fn new_space(&mut self) -> Space {
+        let space = self.catalog.new_space();
+        self.layers.fill(space, &[], Some(Span::ALL));
+        space
+    }
+
+    fn request_flush(&mut self) {
+        self.schedule.wanted_version = self.catalog.version;
+    }
+}
+
+impl Drop for State {
+    fn drop(&mut self) {
+        self.backend.interrupt();
+    }
+}
+
+impl fmt::Debug for Store {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Store").finish_non_exhaustive()
+    }
+}
+
+impl Store {
+    /// Opens the B-tree store in the file [`BTREE_FILE`], or creates it. On a simulated disk it is
+    /// deterministic.
+    ///
+    /// # Errors
+    /// When the file is damaged, has a later version, or cannot be read or written.
+    pub fn open_on(disk: &Arc<dyn Disk>, options: StoreOptions) -> Result<Self> {
+        Self::open(options, |initial| BTree::open(disk, options.backend_bytes(), initial))
+    }
+
+    /// Opens a store on a backend, which is given the rows to create a missing store with.
+    fn open<B: Backend + 'static>(
+        options: StoreOptions,
+        backend: impl FnOnce(&mut dyn Iterator<Item = Write<'_>>) -> Result<B>,
+    ) -> Result<Self> {
+        let (initial, _) = Catalog::new(options.id).take_changes();
+        let state = guarded(|| {
+            let backend = Arc::new(backend(&mut flush::metadata_writes(&initial))?);
+            let checkpoint = backend.checkpoint()?;
+            let scan = (CATALOG_SPACE, &Span::ALL, Direction::Ascending);
+            let catalog = Catalog::decode(&checkpoint.chunk(scan, usize::MAX)?.rows)?;
+            let layers = Layers::new(options.memory_bytes.max(WORKING_SET_BYTES) / 8);
+            let (schedule, shape) = (Schedule::default(), checkpoint.shape());
+            Ok(State { options, catalog, layers, schedule, shape, checkpoint, backend })
+        })?;
+        Ok(Self(Rc::new(Shared {
+            state: RefCell::new(state),
+            queues: RefCell::default(),
+            is_blocking: Cell::new(false),
+            failure: OnceCell::new(),
+        })))
+    }
+
+    /// The id that the store got when it was created. A node whose data was lost has a new one.
+    #[must_use]
+    pub fn id(&self) -> u64 {
+        self.0.state.borrow().catalog.id
+    }
+
+    /// Opens a view, or creates it empty.
+    #[must_use]
+    pub fn view(&self, id: u64) -> View {
+        let state = self.0.state.borrow().catalog.views.get(&id).cloned();
+        match state {
+            Some(state) => View { store: self.clone(), id, state },
+            None => self.create_view(Some(id)),
+        }
+    }
+
+    /// Creates an empty view, with an id from 128 on that was never used.
+    #[must_use]
+    pub fn new_view(&self) -> View {
+        self.create_view(None)
+    }
+
+    fn create_view(&self, id: Option<u64>) -> View {
+        let mut state = self.0.state.borrow_mut();
+        let space = state.new_space();
+        let (id, state) = state.catalog.create_view(id, space);
+        View { store: self.clone(), id, state }
+    }
+
+    /// The ids of all views, in ascending order.
+    #[must_use]
+    pub fn views(&self) -> Vec<u64> {
+        self.0.state.borrow().catalog.views.keys().copied().collect()
+    }
+
+    /// Makes the ids of new views at least `below`.
+    pub fn reserve_views(&self, below: u64) {
+        self.0.state.borrow_mut().catalog.reserve_views(below);
+    }
+
+    /// Removes a view, if it exists. Its data is deleted in the background.
+    pub fn remove_view(&self, id: u64) {
+        let mut state = self.0.state.borrow_mut();
+        state.catalog.remove_view(id);
+        state.request_flush();
+    }
+
+    /// All records, in ascending order of keys.
+    #[must_use]
+    pub fn records(&self) -> Vec<(Vec<u8>, Vec<u8>)> {
+        self.0.state.borrow().catalog.records.clone().into_iter().collect()
+    }
+
+    /// The value of a record. Records are small, local to the node, and always in memory.
+    #[must_use]
+    pub fn record(&self, key: &[u8]) -> Option<Vec<u8>> {
+        self.0.state.borrow().catalog.records.get(key).cloned()
+    }
+
+    /// Sets or removes a record. Like any change, it is durable after the next flush.
+    pub fn set_record(&self, key: &[u8], value: Option<&[u8]>) {
+        self.0.state.borrow_mut().catalog.set_record(key, value);
+    }
+
+    /// A number that grows with every change. It starts again when the store is opened.
+    #[must_use]
+    pub fn version(&self) -> u64 {
+        self.0.state.borrow().catalog.version
+    }
+
+    /// The latest [`Store::version`] that a crash would not undo.
+    #[must_use]
+    pub fn durable_version(&self) -> u64 {
+        self.0.state.borrow().schedule.durable_version
+    }
+
+    /// Asks for a job that makes all changes so far durable.
+    pub fn request_flush(&self) {
+        self.0.state.borrow_mut().request_flush();
+    }
+
+    /// Whether unflushed changes have used up their share of the memory. No call fails for that reason;
+    /// the owner should stop applying entries and staging snapshots until a flush has begun.
+    #[must_use]
+    pub fn is_full(&self) -> bool {
+        let state = self.0.state.borrow();
+        state.layers.delta_bytes() / 2 >= state.options.delta_bytes()
+    }
+
+    /// Runs `work` with calls that wait for the disk instead of being pending. It is meant for start-up,
+    /// shutdown and tests.
+    pub fn blocking<T>(&self, work: impl FnOnce() -> T) -> T {
+        let outer = self.0.is_blocking.replace(true);
+        let result = work();
+        self.0.is_blocking.set(outer);
+        result
+    }
+
+    /// How many reads have been pending so far.
+    #[must_use]
+    pub fn misses(&self) -> u64 {
+        self.0.queues.borrow().pending_reads
+    }
+
+    /// The current figures.
+    #[must_use]
+    pub fn stats(&self) -> StoreStats {
+        let (state, queues) = (self.0.state.borrow(), self.0.queues.borrow());
+        StoreStats {
+            memory_bytes: state.options.memory_bytes,
+            delta_bytes: state.layers.delta_bytes() + state.layers.frozen_bytes(),
+            cache_bytes: state.layers.cache_bytes(),
+            disk_bytes: state.shape.disk_bytes,
+            views: state.catalog.views.len(),
+            garbage_ranges: state.catalog.garbage.len(),
+            misses: queues.pending_reads,
+            prefetches: queues.prefetches,
+            fetches: state.schedule.fetches,
+            flushes: state.schedule.flushes,
+            level_0_runs: state.shape.level_0_runs,
+            compactions: state.shape.compactions,
+            compacted_bytes: state.shape.compacted_bytes,
+            compaction_micros: state.shape.compaction_micros,
+            compaction_pause_micros: state.shape.compaction_pause_micros,
+        }
+    }
+
+    fn is_blocking(&self) -> bool {
+        self.0.is_blocking.get()
+    }
+
+    fn check(&self) -> Result<()> {
+        self.0.failure.get().map_or(Ok(()), |failure| Err(failure.clone()))
+    }
+
+    fn noting_failure<T>(&self, result: Result<T>) -> Result<T> {
+        result.map_err(|error| self.0.failure.get_or_init(|| error).clone())
+    }
+
+    /// Leaves it to a job to release a checkpoint.
+    fn retire(&self, checkpoint: Arc<dyn Checkpoint>) {
+        self.0.queues.borrow_mut().retired.push(Box::new(checkpoint));
+    }
+}

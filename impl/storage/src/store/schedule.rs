@@ -1,0 +1,283 @@
+//! Which job a store needs next, and what changes when one completes.
+
+use std::sync::Arc;
+
+use super::catalog::{Garbage, Position, SharedView};
+use super::error::{Result, StoreError};
+use super::fetch::Misses;
+use super::flush::{DELETED_RANGES_MAX, Flush, SharedFlush};
+use super::job::{Compacted, Compaction, Job, JobDone, Outcome, Retired, Work};
+use super::options::WORKING_SET_BYTES;
+use super::snapshot::PartReads;
+use super::{State, Store};
+
+/// The most fetches in progress. Misses that arrive meanwhile form larger batches.
+const FETCHES_MAX: usize = 4;
+
+/// Flushes wait for compaction at this many runs in level 0. The delta then fills, which slows writers.
+const LEVEL_0_RUNS_MAX: usize = 20;
+
+/// What reads ask for. It is separate from [`State`] because reads only borrow that.
+#[derive(Debug, Default)]
+pub(super) struct Queues {
+    pub(super) misses: Misses,
+    pub(super) parts: PartReads,
+    pub(super) retired: Vec<Retired>,
+    pub(super) pending_reads: u64,
+    pub(super) prefetches: u64,
+}
+
+impl Queues {
+    pub(super) fn pending(&mut self) -> StoreError {
+        self.pending_reads += 1;
+        StoreError::Pending
+    }
+}
+
+/// The flush in progress, and what it makes durable.
+#[derive(Debug)]
+struct Flushing {
+    flush: Arc<SharedFlush>,
+    version: u64,
+    positions: Vec<(SharedView, Position)>,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Compacting {
+    Idle,
+    #[default]
+    Due,
+    Running,
+}
+
+/// The jobs in progress, and what is due.
+#[derive(Debug, Default)]
+pub(super) struct Schedule {
+    pub(super) durable_version: u64,
+    /// The version that callers want to be durable.
+    pub(super) wanted_version: u64,
+    pub(super) flushes: u64,
+    pub(super) fetches: u64,
+    flushing: Option<Flushing>,
+    compacting: Compacting,
+    fetching: usize,
+    /// Set when a flush has outdated a fetch. The next flush waits for a fetch to succeed, so that
+    /// frequent flushes cannot starve reads.
+    is_refetching: bool,
+    /// The number of pending reads when the last flush finished.
+    pending_reads: u64,
+}
+
+impl State {
+    /// Abandoned ranges whose keys may be deleted one by one.
+    fn deletable(&self) -> impl Iterator<Item = (&u64, &Garbage)> {
+        let compacts = self.backend.compacts();
+        self.durable_garbage().take_while(move |(_, garbage)| garbage.is_pruned || !compacts)
+    }
+
+    fn durable_garbage(&self) -> impl Iterator<Item = (&u64, &Garbage)> {
+        let garbage = self.catalog.garbage.iter().take(DELETED_RANGES_MAX);
+        garbage.take_while(|(_, garbage)| garbage.version <= self.schedule.durable_version)
+    }
+
+    fn is_flush_due(&self) -> bool {
+        let schedule = &self.schedule;
+        let is_needed = || {
+            schedule.wanted_version > schedule.durable_version
+                || self.layers.delta_bytes() >= self.options.delta_bytes()
+                || self.deletable().next().is_some()
+        };
+        let is_held_back = schedule.is_refetching
+            || (self.shape.level_0_runs >= LEVEL_0_RUNS_MAX
+                && schedule.compacting != Compacting::Idle);
+        schedule.flushing.is_none() && !is_held_back && is_needed()
+    }
+
+    fn begin_flush(&mut self) -> Arc<SharedFlush> {
+        let garbage = self.deletable().map(|(&id, garbage)| (id, garbage.clone())).collect();
+        let (metadata, positions) = self.catalog.take_changes();
+        let (backend, checkpoint) = (Arc::clone(&self.backend), Arc::clone(&self.checkpoint));
+        let frozen = self.layers.freeze();
+        let flush = SharedFlush::new(Flush { backend, checkpoint, metadata, frozen, garbage });
+        let version = self.catalog.version;
+        self.schedule.flushing = Some(Flushing { flush: Arc::clone(&flush), version, positions });
+        flush
+    }
+
+    fn end_flush(&mut self, flush: &Arc<SharedFlush>, queues: &mut Queues) -> Result<()> {
+        // A blocking call may have ended this flush already.
+        let flushing = self.schedule.flushing.take_if(|it| Arc::ptr_eq(&it.flush, flush));
+        let Some(Flushing { version, positions, .. }) = flushing else { return Ok(()) };
+        let flushed = flush.take_result()?;
+        self.shape = flushed.checkpoint.shape();
+        queues.retired.push(Box::new(std::mem::replace(&mut self.checkpoint, flushed.checkpoint)));
+        self.layers.flushed();
+        for (view, position) in positions {
+            view.borrow_mut().durable = position;
+        }
+        for (id, rest) in flushed.garbage {
+            self.catalog.garbage_remains(id, rest);
+        }
+        let schedule = &mut self.schedule;
+        assert!(version >= schedule.durable_version, "flushes finish in order");
+        schedule.durable_version = version;
+        schedule.flushes += 1;
+        if schedule.compacting == Compacting::Idle {
+            schedule.compacting = Compacting::Due;
+        }
+        let earlier = std::mem::replace(&mut schedule.pending_reads, queues.pending_reads);
+        let is_quiet = earlier == queues.pending_reads;
+        self.evict(if is_quiet { 0 } else { WORKING_SET_BYTES }, queues);
+        Ok(())
+    }
+
+    fn begin_compaction(&mut self, is_paced: bool) -> Option<Compaction> {
+        if self.schedule.compacting != Compacting::Due || !self.backend.compacts() {
+            return None;
+        }
+        self.schedule.compacting = Compacting::Running;
+        let unpruned = self.durable_garbage().filter(|(_, garbage)| !garbage.is_pruned);
+        let (ids, abandoned) = unpruned.map(|(&id, it)| (id, (it.space, it.span.clone()))).unzip();
+        let (backend, flushes) = (Arc::clone(&self.backend), self.schedule.flushes);
+        Some(Compaction { backend, abandoned, ids, flushes, is_paced })
+    }
+
+    fn end_compaction(&mut self, mut compacted: Compacted, queues: &mut Queues) {
+        for id in &compacted.ids {
+            self.catalog.garbage.get_mut(id).expect("it is deleted after pruning").is_pruned = true;
+        }
+        let has_flushed = compacted.flushes != self.schedule.flushes;
+        let is_due = compacted.has_more || has_flushed;
+        self.schedule.compacting = if is_due { Compacting::Due } else { Compacting::Idle };
+        self.shape = compacted.checkpoint.shape();
+        // The same rows in other files. Switching to them releases the old files.
+        if !has_flushed && self.schedule.flushing.is_none() {
+            std::mem::swap(&mut self.checkpoint, &mut compacted.checkpoint);
+        }
+        queues.retired.push(Box::new(compacted.checkpoint));
+    }
+
+    /// Shrinks the cache to what the budget leaves for it, but not below `bytes_min`.
+    fn evict(&mut self, bytes_min: usize, queues: &mut Queues) {
+        let dirty = self.layers.delta_bytes() + self.layers.frozen_bytes();
+        let left = self.options.memory_bytes.saturating_sub(self.options.backend_bytes() + dirty);
+        while let Some(layer) = self.layers.evict(left.max(bytes_min)) {
+            queues.retired.push(Box::new(layer));
+        }
+    }
+
+    fn take_work(&mut self, queues: &mut Queues) -> Option<Work> {
+        self.evict(WORKING_SET_BYTES, queues);
+        if self.schedule.fetching < FETCHES_MAX
+            && let Some(batch) = queues.misses.take(&self.checkpoint, self.schedule.flushes)
+        {
+            self.schedule.fetching += 1;
+            return Some(Work::Fetch(batch));
+        }
+        if self.is_flush_due() {
+            return Some(Work::Flush(self.begin_flush()));
+        }
+        if let Some((id, read)) = queues.parts.take() {
+            return Some(Work::Part(id, read));
+        }
+        if !queues.retired.is_empty() {
+            return Some(Work::Release(std::mem::take(&mut queues.retired)));
+        }
+        self.begin_compaction(true).map(Work::Compact)
+    }
+
+    fn complete(&mut self, outcome: Outcome, queues: &mut Queues) -> Result<()> {
+        match outcome {
+            Outcome::Fetched(batch) => {
+                let schedule = &mut self.schedule;
+                schedule.fetching -= 1;
+                schedule.fetches += 1;
+                schedule.is_refetching =
+                    !queues.misses.complete(batch, schedule.flushes, &mut self.layers);
+            }
+            Outcome::Part(id, part) => queues.parts.complete(id, part),
+            Outcome::Released => {}
+            Outcome::Flushed(flush) => self.end_flush(&flush, queues)?,
+            Outcome::Compacted(compacted) => self.end_compaction(compacted, queues),
+        }
+        Ok(())
+    }
+}
+
+impl Store {
+    /// The next piece of disk work, if there is any. Call it until it returns `None`, after any other
+    /// call to the store or its views.
+    ///
+    /// A flush freezes the delta here, so all changes between two calls become durable together.
+    #[must_use]
+    pub fn take_job(&self) -> Option<Job> {
+        self.check().ok()?;
+        self.0.state.borrow_mut().take_work(&mut self.0.queues.borrow_mut()).map(Job)
+    }
+
+    /// Takes the result of a job. Pending calls should be repeated afterwards.
+    ///
+    /// # Errors
+    /// When the job or an earlier one failed. The store is then unusable.
+    pub fn complete(&self, done: JobDone) -> Result<()> {
+        self.check()?;
+        self.noting_failure(done.0.and_then(|outcome| {
+            self.0.state.borrow_mut().complete(outcome, &mut self.0.queues.borrow_mut())
+        }))
+    }
+
+    /// Runs jobs on this thread until none is due.
+    ///
+    /// # Errors
+    /// As for [`Store::complete`].
+    pub fn run_jobs(&self) -> Result<()> {
+        while let Some(job) = self.take_job() {
+            self.complete(job.run())?;
+        }
+        self.check()
+    }
+
+    /// Makes all changes durable, on this thread. A flush job that is in progress is finished first.
+    ///
+    /// # Errors
+    /// As for [`Store::complete`].
+    pub fn flush(&self) -> Result<()> {
+        self.check()?;
+        while self.durable_version() < self.version() {
+            let mut state = self.0.state.borrow_mut();
+            let running = state.schedule.flushing.as_ref().map(|it| Arc::clone(&it.flush));
+            let flush = running.unwrap_or_else(|| state.begin_flush());
+            drop(state);
+            self.complete(Job(Work::Flush(flush)).run())?;
+        }
+        self.0.queues.borrow_mut().retired.clear();
+        Ok(())
+    }
+
+    /// Succeeds once a version is durable.
+    pub(super) fn await_durable(&self, version: u64) -> Result<()> {
+        if self.durable_version() >= version {
+            return Ok(());
+        }
+        if self.is_blocking() {
+            return self.flush();
+        }
+        let schedule = &mut self.0.state.borrow_mut().schedule;
+        schedule.wanted_version = schedule.wanted_version.max(version);
+        Err(StoreError::Pending)
+    }
+
+    /// Keeps a blocking bulk load within the memory budget, since nobody runs jobs for it.
+    pub(super) fn make_room(&self) -> Result<()> {
+        if !(self.is_blocking() && self.is_full()) {
+            return Ok(());
+        }
+        self.flush()?;
+        loop {
+            let Some(compaction) = self.0.state.borrow_mut().begin_compaction(false) else {
+                return Ok(());
+            };
+            self.complete(Job(Work::Compact(compaction)).run())?;
+        }
+    }
+}

@@ -1,0 +1,146 @@
+//! Snapshots of a view. Jobs read their parts, one part ahead of the caller, and bypass the cache.
+
+use std::cell::RefCell;
+use std::collections::{BTreeMap, VecDeque};
+use std::ops::Bound;
+use std::rc::{Rc, Weak};
+use std::sync::Arc;
+
+use super::Store;
+use super::backend::Checkpoint;
+use super::catalog::Position;
+use super::error::{Result, StoreError, guarded};
+use super::layout::Layout;
+use super::span::{Direction, Span};
+use crate::engine::snapshot::PartWriter;
+use crate::engine::{Part, Snapshot};
+
+/// A snapshot keeps the part that was asked for last, the one before it and the one after it.
+const PARTS_KEPT: usize = 3;
+
+/// The arguments of [`Snapshot::part`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Request {
+    after: Option<Vec<u8>>,
+    bytes_max: usize,
+}
+
+/// The reading of one part.
+#[derive(Debug)]
+pub(super) struct PartRead {
+    checkpoint: Arc<dyn Checkpoint>,
+    layout: Arc<Layout>,
+    request: Request,
+}
+
+impl PartRead {
+    pub(super) fn run(self) -> Result<Part> {
+        let start = self.request.after.as_deref().map_or(Bound::Unbounded, Bound::Excluded);
+        let mut part = PartWriter::new(self.request.bytes_max);
+        let mut has_room = true;
+        for (space, span) in self.layout.pieces(&Span::of((start, Bound::Unbounded))) {
+            self.checkpoint.scan(space, &span, Direction::Ascending, &mut |key, value| {
+                has_room = part.push(key, value);
+                has_room
+            })?;
+            if !has_room {
+                break;
+            }
+        }
+        Ok(part.finish())
+    }
+}
+
+#[derive(Debug, Default)]
+struct Buffer {
+    parts: VecDeque<(Request, Part)>,
+    /// The part that is being read. There is one at a time.
+    reading: Option<Request>,
+}
+
+/// The parts that all snapshots of a store wait for.
+#[derive(Debug, Default)]
+pub(super) struct PartReads {
+    queue: VecDeque<(u64, PartRead)>,
+    buffers: BTreeMap<u64, Weak<RefCell<Buffer>>>,
+    next_id: u64,
+}
+
+impl PartReads {
+    pub(super) fn take(&mut self) -> Option<(u64, PartRead)> {
+        self.queue.pop_front()
+    }
+
+    pub(super) fn complete(&mut self, id: u64, part: Part) {
+        let Some(buffer) = self.buffers.remove(&id).and_then(|it| it.upgrade()) else { return };
+        let mut buffer = buffer.borrow_mut();
+        let request = buffer.reading.take().expect("the part was requested");
+        if buffer.parts.len() == PARTS_KEPT {
+            buffer.parts.pop_front();
+        }
+        buffer.parts.push_back((request, part));
+    }
+}
+
+/// The state of a [`View`](super::View) at its last checkpoint.
+#[derive(Debug)]
+pub struct ViewSnapshot {
+    store: Store,
+    checkpoint: Arc<dyn Checkpoint>,
+    position: Position,
+    buffer: Rc<RefCell<Buffer>>,
+}
+
+impl ViewSnapshot {
+    pub(super) fn new(store: Store, checkpoint: Arc<dyn Checkpoint>, position: Position) -> Self {
+        Self { store, checkpoint, position, buffer: Rc::default() }
+    }
+
+    fn read_of(&self, request: Request) -> PartRead {
+        let layout = Arc::clone(&self.position.layout);
+        PartRead { checkpoint: Arc::clone(&self.checkpoint), layout, request }
+    }
+
+    /// Returns a part if it has been read, and otherwise queues it.
+    fn buffered_or_queued(&self, request: Request) -> Option<Part> {
+        let mut buffer = self.buffer.borrow_mut();
+        if let Some((_, part)) = buffer.parts.iter().find(|it| it.0 == request) {
+            return Some(part.clone());
+        }
+        if buffer.reading.is_none() {
+            buffer.reading = Some(request.clone());
+            let reads = &mut self.store.0.queues.borrow_mut().parts;
+            reads.next_id += 1;
+            reads.buffers.insert(reads.next_id, Rc::downgrade(&self.buffer));
+            reads.queue.push_back((reads.next_id, self.read_of(request)));
+        }
+        None
+    }
+}
+
+impl Snapshot for ViewSnapshot {
+    type Error = StoreError;
+
+    fn index(&self) -> u64 {
+        self.position.applied
+    }
+
+    fn part(&self, after: Option<&[u8]>, bytes_max: usize) -> Result<Part> {
+        self.store.check()?;
+        let request = Request { after: after.map(<[u8]>::to_vec), bytes_max };
+        if self.store.is_blocking() {
+            return self.store.noting_failure(guarded(|| self.read_of(request).run()));
+        }
+        let part = self.buffered_or_queued(request).ok_or(StoreError::Pending)?;
+        if !part.is_last {
+            self.buffered_or_queued(Request { after: part.last_key.clone(), bytes_max });
+        }
+        Ok(part)
+    }
+}
+
+impl Drop for ViewSnapshot {
+    fn drop(&mut self) {
+        self.store.retire(Arc::clone(&self.checkpoint));
+    }
+}

@@ -1,0 +1,323 @@
+//! A view: the ordered map of one replica, inside the node's store.
+
+use std::fmt;
+use std::ops::Bound;
+use std::sync::Arc;
+
+use super::catalog::{Installing, Position, SharedView, Staged, ViewState};
+use super::error::{Result, StoreError, guarded};
+use super::fetch::{CHUNK_BYTES_MAX, CHUNK_BYTES_MIN, WantedRange};
+use super::layer::{Layers, Lookup};
+use super::layout::{Layout, Space};
+use super::snapshot::ViewSnapshot;
+use super::span::{Direction, End, Span, SpanSet};
+use super::{State, Store};
+use crate::engine::{Change, Engine, StageError, snapshot};
+
+/// One replica's part of a [`Store`]. Clones share their state.
+///
+/// Outside [`Store::blocking`] no call waits for a disk. One that would returns [`StoreError::Pending`].
+/// A scan may have visited some keys by then.
+#[derive(Clone)]
+pub struct View {
+    pub(super) store: Store,
+    pub(super) id: u64,
+    pub(super) state: SharedView,
+}
+
+impl fmt::Debug for View {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("View").field("id", &self.id).finish_non_exhaustive()
+    }
+}
+
+fn write(layers: &mut Layers, layout: &Layout, changes: &[Change]) {
+    for change in changes {
+        let (key, value) = match change {
+            Change::Put { key, value } => (key, Some(&value[..])),
+            Change::Delete { key } => (key, None),
+        };
+        layers.set(layout.space_of(key), key, value);
+    }
+}
+
+impl View {
+    /// The id under which [`Store::view`] finds this view.
+    #[must_use]
+    pub fn id(&self) -> u64 {
+        self.id
+    }
+
+    /// The store that this view is part of.
+    #[must_use]
+    pub fn store(&self) -> &Store {
+        &self.store
+    }
+
+    fn check_exists(&self) -> Result<()> {
+        self.store.check()?;
+        if self.state.borrow().is_removed {
+            return Err(StoreError::Removed { view: self.id });
+        }
+        Ok(())
+    }
+
+    /// Until `install` has returned, its caller expects the old state, which is gone.
+    fn check_usable(&self) -> Result<()> {
+        self.check_exists()?;
+        if self.state.borrow().installing.is_some() { Err(StoreError::Pending) } else { Ok(()) }
+    }
+
+    fn change<T>(&self, change: impl FnOnce(&mut State, &mut ViewState) -> T) -> T {
+        change(&mut self.store.0.state.borrow_mut(), &mut self.state.borrow_mut())
+    }
+
+    fn scan_in(
+        &self,
+        span: &Span,
+        direction: Direction,
+        visit: &mut dyn FnMut(&[u8], &[u8]) -> bool,
+    ) -> Result<()> {
+        self.check_usable()?;
+        let layout = Arc::clone(&self.state.borrow().live.layout);
+        let mut pieces = layout.pieces(span);
+        let mut bytes = 0;
+        while let Some((space, span)) = direction.next(&mut pieces) {
+            if !self.scan_space((space, span, direction), &mut bytes, visit)? {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns false if `visit` did. Adds what it visits to `bytes`.
+    fn scan_space(
+        &self,
+        (space, mut span, direction): (Space, Span, Direction),
+        bytes: &mut usize,
+        visit: &mut dyn FnMut(&[u8], &[u8]) -> bool,
+    ) -> Result<bool> {
+        let state = self.store.0.state.borrow();
+        loop {
+            let wanted = (2 * *bytes).clamp(CHUNK_BYTES_MIN, CHUNK_BYTES_MAX);
+            let (done, depth, stored) = match state.layers.leading(space, &span, direction) {
+                Some((done, depth)) => (done, depth, Vec::new()),
+                None if self.store.is_blocking() => {
+                    let read =
+                        guarded(|| state.checkpoint.chunk((space, &span, direction), wanted));
+                    let chunk = self.store.noting_failure(read)?;
+                    (chunk.span, 0, chunk.rows)
+                }
+                None => {
+                    let mut queues = self.store.0.queues.borrow_mut();
+                    queues.misses.want_range(WantedRange { space, span, direction, bytes: wanted });
+                    return Err(queues.pending());
+                }
+            };
+            let mut counting = |key: &[u8], value: &[u8]| {
+                *bytes += key.len() + value.len();
+                visit(key, value)
+            };
+            if !state.layers.scan((space, &done, direction), (depth, &stored), &mut counting) {
+                return Ok(false);
+            }
+            match span.after(done, direction) {
+                Some(rest) => span = rest,
+                None => return Ok(true),
+            }
+        }
+    }
+}
+
+impl Engine for View {
+    type Error = StoreError;
+    type Snapshot = ViewSnapshot;
+
+    fn look<T>(&self, key: &[u8], see: impl FnOnce(Option<&[u8]>) -> T) -> Result<T> {
+        self.check_usable()?;
+        let state = self.store.0.state.borrow();
+        let (space, hash) = (self.state.borrow().live.layout.space_of(key), state.layers.hash(key));
+        match state.layers.get(space, hash, key) {
+            Lookup::Known(value) => Ok(see(value)),
+            Lookup::Unknown if self.store.is_blocking() => {
+                let value =
+                    self.store.noting_failure(guarded(|| state.checkpoint.get(space, key)))?;
+                Ok(see(value.as_deref()))
+            }
+            Lookup::Unknown => {
+                let mut queues = self.store.0.queues.borrow_mut();
+                queues.misses.want_key(space, hash, key);
+                Err(queues.pending())
+            }
+        }
+    }
+
+    fn scan(
+        &self,
+        range: (Bound<&[u8]>, Bound<&[u8]>),
+        visit: &mut dyn FnMut(&[u8], &[u8]) -> bool,
+    ) -> Result<()> {
+        self.scan_in(&Span::of(range), Direction::Ascending, visit)
+    }
+
+    fn scan_back(
+        &self,
+        range: (Bound<&[u8]>, Bound<&[u8]>),
+        visit: &mut dyn FnMut(&[u8], &[u8]) -> bool,
+    ) -> Result<()> {
+        self.scan_in(&Span::of(range), Direction::Descending, visit)
+    }
+
+    fn apply(&mut self, index: u64, changes: &[Change]) -> Result<()> {
+        self.check_usable()?;
+        self.change(|state, view| {
+            if index <= view.live.applied {
+                return Err(StoreError::Order { index, applied: view.live.applied });
+            }
+            write(&mut state.layers, &view.live.layout, changes);
+            view.live.applied = index;
+            state.catalog.view_changed(self.id, view);
+            Ok(())
+        })
+    }
+
+    fn applied(&self) -> u64 {
+        let view = self.state.borrow();
+        view.installing.map_or(view.live.applied, |it| it.applied)
+    }
+
+    fn begin_checkpoint(&mut self) -> Result<()> {
+        self.check_exists()?;
+        self.change(|state, view| {
+            if view.live.applied > view.durable.applied {
+                state.request_flush();
+            }
+        });
+        Ok(())
+    }
+
+    fn checkpointed(&mut self) -> Result<u64> {
+        self.check_exists()?;
+        let view = self.state.borrow();
+        Ok(view.installing.map_or(view.durable.applied, |it| it.checkpointed))
+    }
+
+    fn checkpoint(&mut self) -> Result<u64> {
+        if self.checkpointed()? < self.applied() {
+            self.store.await_durable(self.store.version())?;
+        }
+        self.checkpointed()
+    }
+
+    fn snapshot(&self) -> Result<ViewSnapshot> {
+        self.check_usable()?;
+        let checkpoint = Arc::clone(&self.store.0.state.borrow().checkpoint);
+        Ok(ViewSnapshot::new(self.store.clone(), checkpoint, self.state.borrow().durable.clone()))
+    }
+
+    fn stage(
+        &mut self,
+        part: u32,
+        bytes: &[u8],
+    ) -> std::result::Result<(), StageError<StoreError>> {
+        self.check_exists().map_err(StageError::Engine)?;
+        self.change(|state, view| {
+            if part == 0 {
+                let staged = Staged { space: state.new_space(), last_key: None, finished: None };
+                if let Some(old) = view.staged.replace(staged) {
+                    state.catalog.abandon(old.space, Span::ALL);
+                }
+            }
+            state.catalog.view_changed(self.id, view);
+            let staged = view.staged.as_mut().filter(|staged| staged.finished.is_none());
+            let staged = staged.ok_or(StageError::Engine(StoreError::NotStaged { index: 0 }))?;
+            let entries = snapshot::entries(bytes, staged.last_key.as_deref())?;
+            for &(key, value) in &entries {
+                state.layers.set(staged.space, key, Some(value));
+            }
+            if let Some((last, _)) = entries.last() {
+                staged.last_key = Some(last.to_vec());
+            }
+            Ok::<_, StageError<StoreError>>(())
+        })?;
+        self.store.make_room().map_err(StageError::Engine)
+    }
+
+    fn finish_staging(&mut self, index: u64) -> Result<()> {
+        self.check_exists()?;
+        let version = self.change(|state, view| match view.staged.as_ref()?.finished {
+            Some((finished, version)) if finished == index => Some(version),
+            _ => {
+                state.catalog.view_changed(self.id, view);
+                view.staged.as_mut()?.finished = Some((index, state.catalog.version));
+                Some(state.catalog.version)
+            }
+        });
+        self.store.await_durable(version.ok_or(StoreError::NotStaged { index })?)
+    }
+
+    fn install(&mut self, index: u64) -> Result<()> {
+        self.check_exists()?;
+        let version = self.change(|state, view| {
+            let is_it = |staged: &mut Staged| staged.finished.is_some_and(|it| it.0 == index);
+            let Some(Staged { space, .. }) = view.staged.take_if(is_it) else {
+                return view.installing.filter(|_| view.live.applied == index).map(|it| it.version);
+            };
+            let new = Position { layout: Arc::new(Layout::whole(space)), applied: index };
+            let old = std::mem::replace(&mut view.live, new);
+            state.catalog.abandon_layout(&old.layout);
+            state.catalog.layout_changed(self.id, view);
+            let (version, checkpointed) = (state.catalog.version, view.durable.applied);
+            let before = Installing { version, applied: old.applied, checkpointed };
+            view.installing = Some(Installing { version, ..view.installing.unwrap_or(before) });
+            Some(version)
+        });
+        self.store.await_durable(version.ok_or(StoreError::NotStaged { index })?)?;
+        self.state.borrow_mut().installing = None;
+        Ok(())
+    }
+
+    fn is_pending(error: &StoreError) -> bool {
+        matches!(error, StoreError::Pending)
+    }
+
+    fn prefetch(&self, key: &[u8]) {
+        let state = self.store.0.state.borrow();
+        let (space, hash) = (self.state.borrow().live.layout.space_of(key), state.layers.hash(key));
+        if matches!(state.layers.get(space, hash, key), Lookup::Unknown) {
+            let mut queues = self.store.0.queues.borrow_mut();
+            queues.prefetches += u64::from(queues.misses.want_key(space, hash, key));
+        }
+    }
+
+    fn fork(
+        &mut self,
+        index: u64,
+        changes: &[Change],
+        moved: &[(Vec<u8>, Vec<u8>)],
+        initial: &[Change],
+    ) -> Result<Option<Self>> {
+        self.apply(index, changes)?;
+        let mut spans = SpanSet::default();
+        for (start, end) in moved {
+            spans.insert(Span { start: start.clone(), end: End::Before(end.clone()) });
+        }
+        let child = self.store.new_view();
+        self.change(|state, parent| {
+            let mut new = child.state.borrow_mut();
+            let vacated = state.new_space();
+            for span in spans.into_spans() {
+                for (space, piece) in parent.live.layout.pieces(&span) {
+                    Arc::make_mut(&mut new.live.layout).assign(&piece, space);
+                }
+                Arc::make_mut(&mut parent.live.layout).assign(&span, vacated);
+            }
+            write(&mut state.layers, &new.live.layout, initial);
+            new.live.applied = 1;
+            state.catalog.layout_changed(self.id, parent);
+            state.catalog.layout_changed(child.id, &mut new);
+            state.request_flush();
+        });
+        Ok(Some(child))
+    }
+}
