@@ -54,6 +54,16 @@ impl Bases {
         self.positions.push_back(position);
     }
 
+    /// A copy of the log begins at `position`, so no earlier base is of use.
+    pub(crate) fn restart(&mut self, position: Lsn) {
+        self.positions = VecDeque::from([position]);
+    }
+
+    /// The position of the oldest base that is known.
+    pub(crate) fn first(&self) -> Option<Lsn> {
+        self.positions.front().copied()
+    }
+
     /// Given that the records from `needed` on are needed, returns where the log may begin, if that
     /// has advanced.
     pub(crate) fn begin(&mut self, needed: Lsn) -> Option<Lsn> {

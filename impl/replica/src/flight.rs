@@ -63,22 +63,22 @@ pub struct Deviation {
 }
 
 impl Half {
-    fn new(start: Replicated) -> Self {
-        // Allocate once, because growing would copy the inputs repeatedly.
-        let inputs = Vec::with_capacity(INPUTS_MAX);
+    /// A half with room for as many inputs as the one before it held.
+    fn new(start: Replicated, room: usize) -> Self {
+        let inputs = Vec::with_capacity(room);
         Self { told: Stretch { start, inputs }, bytes: 0, effects: 0 }
     }
 }
 
 impl Flight {
     pub(crate) fn new(start: Replicated, replay: Replay) -> Self {
-        Self { replay, older: None, newer: Half::new(start) }
+        Self { replay, older: None, newer: Half::new(start, 0) }
     }
 
     /// Records an input before the machine gets it.
     pub(crate) fn before(&mut self, machine: &Replicated, now: Tick, input: &Input<Replicated>) {
         if self.newer.told.inputs.len() >= INPUTS_MAX || self.newer.bytes >= BYTES_MAX {
-            let next = Half::new(machine.clone());
+            let next = Half::new(machine.clone(), self.newer.told.inputs.len());
             self.older = Some(std::mem::replace(&mut self.newer, next));
         }
         self.newer.bytes += bytes_of(input);

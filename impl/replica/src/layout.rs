@@ -48,6 +48,13 @@ impl Layout {
                 self.start = start;
             }
             Extent::Base => self.bases.found(position),
+            Extent::CopyBegins(start) => {
+                self.positions.begin_after(start);
+                self.start = start;
+                self.bases.restart(position);
+                return None;
+            }
+            Extent::CopyEnds => return self.bases.begin(position),
         }
         if self.start == LogIndex::ZERO {
             return None;

@@ -17,6 +17,9 @@
 //! | Module | Contents |
 //! |---|---|
 //! | [`action`], [`state`] | events and actions; the state machine trait |
+//! | [`host`] | all replicas of a node, over one log, one store and one timer queue |
+//! | `apply` | applies entries and answers reads, without waiting for a disk |
+//! | `relocation` | copies an idle log to the end of the shared one |
 //! | `snapshots` | checkpoints, snapshot transfers and stalled receivers |
 //! | `write_pause` | lets a membership change begin under steady writes |
 //! | `layout`, `base`, [`stored`] | where entries are in the log, which records may be deleted, reading entries back |
@@ -29,17 +32,20 @@
 #![forbid(unsafe_code)]
 
 pub mod action;
+mod apply;
 mod barrier;
 mod base;
 pub mod conformance;
 pub mod flight;
 pub mod group_commit;
+pub mod host;
 pub mod interpreter;
 mod layout;
 pub mod limits;
 mod log_batch;
 mod outbox;
 pub mod recovery;
+mod relocation;
 pub mod repair;
 mod replica;
 mod snapshots;

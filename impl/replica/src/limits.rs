@@ -17,6 +17,9 @@ pub const WINDOW_ENTRIES_MAX: usize = 1 << 16;
 /// becomes leader. A small window also stays in the processor's cache.
 pub const WINDOW_ENTRIES_MIN: usize = 1 << 10;
 
+/// The part of that window that a sleeping replica keeps.
+pub(crate) const WINDOW_ENTRIES_IDLE: usize = 4;
+
 /// Bytes of commands kept for the same purpose.
 pub const WINDOW_BYTES_MAX: usize = 32 << 20;
 
@@ -70,3 +73,46 @@ pub const LATE_GRACE: Tick = Tick(50_000);
 /// A checkpoint or a base is also due when the node's log has grown by this multiple of its
 /// interval. Small writes take a block each, and other groups write to the same log.
 pub const LOG_PER_CHECKPOINT: u64 = 4;
+
+/// After an apply was pending, so many further entries are prefetched. Prefetching decodes a command a second
+/// time, which a table that fits in memory need not pay for.
+pub(crate) const PREFETCH_ENTRIES: u64 = 1 << 14;
+
+/// How far prefetching runs ahead of the last applied entry.
+pub(crate) const PREFETCH_AHEAD: u64 = 2048;
+
+/// With more bytes of unapplied entries than this, a leader refuses writes and a follower takes no further
+/// entries.
+pub(crate) const UNAPPLIED_BYTES_MAX: usize = 32 << 20;
+
+/// The same bound while the node's store is full.
+pub(crate) const UNAPPLIED_BYTES_WHILE_FULL: usize = 1 << 20;
+
+/// The memory that an unapplied entry takes beside its command.
+pub(crate) const UNAPPLIED_ENTRY_OVERHEAD: usize = 64;
+
+/// A replica's records are relocated when the log has grown beyond them by this multiple of the checkpoint
+/// interval. A busy replica releases its records well before that.
+pub(crate) const LOG_PER_RELOCATION: u64 = 12;
+
+/// A longer log is not relocated at first if its group has a leader, who will soon trim it.
+pub(crate) const RELOCATION_BYTES_CHEAP: u64 = 16 << 20;
+
+/// Peers for which a host reads old entries at once. Each reader holds a segment in memory.
+pub(crate) const LOG_READERS_MAX: usize = 4;
+
+/// Appends that wait to be read for one such peer: as many as may be in flight to it. The leader asks again
+/// for those that do not fit.
+pub(crate) const LOG_READS_MAX: usize = 32;
+
+/// An unused reader of old entries is dropped after this.
+pub(crate) const LOG_READER_IDLE: Tick = Tick(1_000_000);
+
+/// A replica sends its roster at most this often.
+pub(crate) const ROSTER_INTERVAL: Tick = Tick(20_000);
+
+/// The parent's leader campaigns for a new group this often, until its peers have started their replicas.
+pub(crate) const FIRST_CAMPAIGN_INTERVAL: Tick = Tick(10_000);
+
+/// It does so at most this many times, and then waits for election timeouts like any other replica.
+pub(crate) const FIRST_CAMPAIGNS_MAX: u8 = 50;

@@ -18,6 +18,10 @@ pub(crate) enum Extent {
     Install(LogIndex),
     /// It is a base, which summarizes all earlier records.
     Base,
+    /// It begins a copy of the log, which starts after this entry.
+    CopyBegins(LogIndex),
+    /// It ends that copy, which replaces all earlier records.
+    CopyEnds,
     /// It truncates the log after an entry and appends `count` others.
     Entries {
         /// The last entry that stays.

@@ -2,6 +2,7 @@
 
 use crate::base::Bases;
 use crate::layout::Positions;
+use crate::relocation::Copied;
 use crate::state::StateError;
 use ringleader_core::group::{Durable, Entry, Group, Payload, Write};
 use ringleader_core::ids::{LogIndex, Term};
@@ -32,26 +33,17 @@ impl<R: IntoIterator<Item = Result<Record, ReadError>>> FoundLog<R> {
         if self.trimmed {
             return Ok(false);
         }
-        for found in self.logged() {
-            let (_, logged) = found?;
+        for found in self.records {
+            let Record { lsn, stream, payload } = found?;
+            if stream != self.stream || Copied::of(&payload).is_some() {
+                continue;
+            }
+            let logged = decode(&payload, lsn)?;
             if matches!(logged, Logged::Write(Write::Trim { .. } | Write::Install { .. })) {
                 return Ok(false);
             }
         }
         Ok(true)
-    }
-
-    /// The replica's own records, decoded, with their positions.
-    fn logged(self) -> impl Iterator<Item = Result<(Lsn, Logged), RecoverError>> {
-        let own = self.stream;
-        self.records.into_iter().filter_map(move |found| match found {
-            Ok(Record { stream, .. }) if stream != own => None,
-            Ok(Record { lsn: position, payload, .. }) => {
-                let logged = record::decode_any(&payload).map(|logged| (position, logged));
-                Some(logged.map_err(|source| RecoverError::Record { position, source }))
-            }
-            Err(error) => Some(Err(error.into())),
-        })
     }
 }
 
@@ -148,49 +140,132 @@ pub(crate) fn fold<R: IntoIterator<Item = Result<Record, ReadError>>>(
     log: FoundLog<R>,
     checkpointed: Option<LogIndex>,
 ) -> Result<OnDisk, RecoverError> {
-    let mut disk = OnDisk {
-        durable: Durable::default(),
-        positions: Positions::default(),
-        bases: Bases::default(),
-    };
-    let mut begun = !log.trimmed;
-    for found in log.logged() {
-        let (position, logged) = found?;
-        match logged {
-            Logged::Base(base) => {
-                if !base.log.is_sound() || (begun && !is_led_to(&disk.durable, &base)) {
+    let mut fold = Fold::new(!log.trimmed, checkpointed);
+    for found in log.records {
+        let found = found?;
+        if found.stream == log.stream {
+            fold.add(&found)?;
+        }
+    }
+    fold.finish()
+}
+
+/// The fold of one stream, record by record.
+#[derive(Debug)]
+pub(crate) struct Fold {
+    /// `None` until the first base, if earlier records are missing.
+    disk: Option<OnDisk>,
+    /// A copy of the log whose last record has not come yet.
+    copy: Option<OnDisk>,
+    checkpointed: Option<LogIndex>,
+    /// The first record that the fold rests on.
+    first: Option<Lsn>,
+    is_empty: bool,
+}
+
+impl Fold {
+    /// `is_whole` says that no record of the stream is missing.
+    pub(crate) fn new(is_whole: bool, checkpointed: Option<LogIndex>) -> Self {
+        let disk = is_whole.then(|| OnDisk::of(Durable::default()));
+        Self { disk, copy: None, checkpointed, first: None, is_empty: true }
+    }
+
+    /// Whether the stream holds nothing but incomplete copies.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.is_empty
+    }
+
+    /// The position of the first record that the fold rests on.
+    pub(crate) fn first(&self) -> Option<Lsn> {
+        self.first
+    }
+
+    pub(crate) fn add(&mut self, found: &Record) -> Result<(), RecoverError> {
+        let position = found.lsn;
+        if let Some(copied) = Copied::of(&found.payload) {
+            return self.add_copied(copied, position);
+        }
+        // A crash has interrupted the copy, if there is one.
+        (self.copy, self.is_empty) = (None, false);
+        match (decode(&found.payload, position)?, &mut self.disk) {
+            (Logged::Base(base), Some(disk)) => {
+                if !base.log.is_sound() || !is_led_to(&disk.durable, &base) {
                     return Err(RecoverError::WrongBase { position });
                 }
-                if !begun {
-                    disk.positions.begin_after(base.log.last());
-                    disk.durable = base;
-                    begun = true;
-                } else if checkpointed.is_none() {
+                if self.checkpointed.is_none() {
                     disk.durable.log.release(base.log.released());
                 }
                 disk.bases.found(position);
             }
-            Logged::Write(write) if begun => disk.fold(write, position, checkpointed)?,
-            Logged::Write(_) => {}
+            (Logged::Base(base), None) => self.disk = Some(OnDisk::from_base(base, position)?),
+            (Logged::Write(write), Some(disk)) => disk.fold(write, position, self.checkpointed)?,
+            (Logged::Write(_), None) => return Ok(()),
         }
+        self.first.get_or_insert(position);
+        Ok(())
     }
-    let last = disk.durable.log.last();
-    if !begun {
-        return Err(RecoverError::NoBase);
+
+    fn add_copied(&mut self, copied: Copied<'_>, position: Lsn) -> Result<(), RecoverError> {
+        match (decode(copied.record, position)?, &mut self.copy) {
+            (Logged::Base(base), _) if copied.is_first => {
+                self.copy = Some(OnDisk::from_base(base, position)?);
+            }
+            (Logged::Write(write), Some(copy)) => copy.fold(write, position, self.checkpointed)?,
+            (Logged::Base(base), Some(copy)) if copied.is_last => {
+                if !is_led_to(&copy.durable, &base) {
+                    return Err(RecoverError::WrongBase { position });
+                }
+                if self.checkpointed.is_none() {
+                    copy.durable.log.release(base.log.released());
+                }
+                self.first = copy.bases.first();
+                (self.disk, self.is_empty) = (self.copy.take(), false);
+            }
+            // The beginning of this copy was trimmed, so a later base stands for it.
+            (Logged::Base(_) | Logged::Write(_), _) => {}
+        }
+        Ok(())
     }
-    if let Some(checkpointed) = checkpointed.filter(|it| *it > last) {
-        return Err(RecoverError::LogBehindState { applied: checkpointed.0, last: last.0 });
+
+    pub(crate) fn finish(self) -> Result<OnDisk, RecoverError> {
+        let disk = self.disk.ok_or(RecoverError::NoBase)?;
+        let last = disk.durable.log.last();
+        if let Some(checkpointed) = self.checkpointed.filter(|it| *it > last) {
+            return Err(RecoverError::LogBehindState { applied: checkpointed.0, last: last.0 });
+        }
+        Ok(disk)
     }
-    Ok(disk)
+}
+
+fn decode(record: &[u8], position: Lsn) -> Result<Logged, RecoverError> {
+    record::decode_any(record).map_err(|source| RecoverError::Record { position, source })
 }
 
 /// Whether a base matches the records before it.
 fn is_led_to(durable: &Durable<Command>, base: &Durable<Command>) -> bool {
     let shape = |it: &Durable<Command>| (it.term, it.vote, it.log.start(), it.log.end());
-    shape(durable) == shape(base) && durable.log.members() == base.log.members()
+    // A copy spells out the initial configuration, at index 0.
+    let members = |it: &Durable<Command>| it.log.members().filter(|(at, _)| *at > LogIndex::ZERO);
+    shape(durable) == shape(base) && members(durable) == members(base)
 }
 
 impl OnDisk {
+    /// A log whose entries are in no record.
+    pub(crate) fn of(durable: Durable<Command>) -> Self {
+        let mut positions = Positions::default();
+        positions.begin_after(durable.log.last());
+        Self { durable, positions, bases: Bases::default() }
+    }
+
+    fn from_base(base: Durable<Command>, position: Lsn) -> Result<Self, RecoverError> {
+        if !base.log.is_sound() {
+            return Err(RecoverError::WrongBase { position });
+        }
+        let mut disk = Self::of(base);
+        disk.bases.found(position);
+        Ok(disk)
+    }
+
     fn fold(
         &mut self,
         mut write: Write<Command>,

@@ -1,12 +1,13 @@
 //! The interpreter of one replica's effects.
 
 use crate::action::{Action, Event, LogRecord, Outcome, Refusal, Role, Status};
+use crate::apply::Applying;
 use crate::barrier::Barrier;
 use crate::flight::{Deviation, Flight, Replay};
 use crate::layout::Layout;
 use crate::limits::{
-    APPLY_ENTRIES_MAX, BASE_ENTRIES_MAX, BASE_INTERVAL_BYTES, CHECKPOINT_BYTES, HELD_BACK_BYTES,
-    LOG_PER_CHECKPOINT, OPEN_REQUESTS_MAX,
+    BASE_ENTRIES_MAX, BASE_INTERVAL_BYTES, CHECKPOINT_BYTES, HELD_BACK_BYTES, LOG_PER_CHECKPOINT,
+    OPEN_REQUESTS_MAX,
 };
 use crate::log_batch::{Extent, LogBatch};
 use crate::outbox::Outbox;
@@ -16,8 +17,8 @@ use crate::state::{ReplicatedState, StateError};
 use crate::stored::{Stored, StoredRange};
 use crate::write_pause::{Paused, WritePause};
 use ringleader_core::group::{
-    Answer, Ask, Change, Config, Durable, Group, Message, Payload, Request, Timer, Told, Trim,
-    Write, invariant,
+    Answer, Ask, Change, Config, Durable, Group, Message, Request, Timer, Told, Trim, Write,
+    invariant,
 };
 use ringleader_core::ids::{IoNumber, LogEnd, LogIndex, ReplicaId, RequestId, Term, Tick};
 use ringleader_core::machine::{Effect, Effects, Input, Machine, Recovered};
@@ -30,16 +31,16 @@ use std::collections::{BTreeMap, VecDeque};
 
 /// A request that has not ended.
 #[derive(Debug)]
-struct Open {
+pub(crate) struct Open {
     /// The host's id. The machine gets a separate number, so that batched writes are numbered
     /// consecutively.
     id: RequestId,
-    asked: Asked,
+    pub(crate) asked: Asked,
 }
 
 /// What was asked for.
 #[derive(Debug)]
-enum Asked {
+pub(crate) enum Asked {
     Write,
     Read { query: Command },
     Transfer,
@@ -90,7 +91,7 @@ pub struct Replica<S: ReplicatedState> {
     /// Effects that wait for an I/O.
     held: Barrier<Held>,
     /// Requests that have not ended, by their numbers. Invariant: at most `OPEN_REQUESTS_MAX`.
-    open: BTreeMap<RequestId, Open>,
+    pub(crate) open: BTreeMap<RequestId, Open>,
     /// The number of the last request.
     last_request: RequestId,
     /// The latest writes, which the machine gets as one input. Invariant: they fit in one append,
@@ -100,20 +101,23 @@ pub struct Replica<S: ReplicatedState> {
     writes_length: usize,
     pause: WritePause,
     /// Which request is answered by applying which entry. Invariant: indexes above `applied`.
-    answers: BTreeMap<LogIndex, RequestId>,
+    pub(crate) answers: BTreeMap<LogIndex, RequestId>,
     /// Reads that wait for an entry to be applied.
-    reads: BTreeMap<LogIndex, Vec<RequestId>>,
+    pub(crate) reads: BTreeMap<LogIndex, Vec<RequestId>>,
     /// Reads whose entry is applied, oldest first. Any later state answers them correctly too.
-    ready_reads: VecDeque<RequestId>,
+    pub(crate) ready_reads: VecDeque<RequestId>,
+    pub(crate) applying: Applying,
     /// The last entry that the state machine has applied, no-ops included.
     pub(crate) applied: LogIndex,
     /// The last entry that it is to apply. Invariant: at least `applied`.
     pub(crate) apply_upto: LogIndex,
     pub(crate) snapshots: Snapshots<S::Snapshot>,
     pub(crate) stored: Stored,
-    layout: Layout,
+    pub(crate) layout: Layout,
     /// What the records in flight do to the log, oldest first.
-    records: VecDeque<(IoNumber, Extent)>,
+    pub(crate) records: VecDeque<(IoNumber, Extent)>,
+    /// The I/O of the last record that was handed to the driver.
+    pub(crate) last_record: IoNumber,
     pub(crate) outbox: Outbox,
     log_batch: LogBatch,
     actions: Vec<Action>,
@@ -136,8 +140,19 @@ impl<S: ReplicatedState> Replica<S> {
         now: Tick,
     ) -> Result<Self, RecoverError> {
         let held = (!config.log_replicas.contains(config.id)).then(|| state.applied());
-        let checkpointed = held.unwrap_or_default();
-        let OnDisk { durable, positions, bases } = fold(log, held)?;
+        Ok(Self::start(config, tuning, state, fold(log, held)?, now)?)
+    }
+
+    /// Starts a replica from the fold of its records.
+    pub(crate) fn start(
+        config: &Config,
+        tuning: Tuning,
+        state: S,
+        OnDisk { durable, positions, bases }: OnDisk,
+        now: Tick,
+    ) -> Result<Self, StateError> {
+        let has_state = !config.log_replicas.contains(config.id);
+        let checkpointed = if has_state { state.applied() } else { LogIndex::ZERO };
         let start = durable.log.start().index;
         let mut effects = Effects::new();
         let group = Group::recover(
@@ -164,6 +179,7 @@ impl<S: ReplicatedState> Replica<S> {
             answers: BTreeMap::new(),
             reads: BTreeMap::new(),
             ready_reads: VecDeque::new(),
+            applying: Applying::default(),
             applied: checkpointed,
             apply_upto: checkpointed,
             // All replicas apply the same bytes. An offset keeps them from checkpointing at the
@@ -175,12 +191,14 @@ impl<S: ReplicatedState> Replica<S> {
             stored: Stored::recovered(checkpointed),
             layout: Layout { positions, bases, start },
             records: VecDeque::new(),
+            last_record: IoNumber::NONE,
             outbox: Outbox::default(),
             log_batch: LogBatch::default(),
             actions: Vec::new(),
             told: VecDeque::new(),
             halted: None,
         };
+        replica.tell_members();
         replica.carry_out_all()?;
         replica.tell(now)?;
         Ok(replica)
@@ -251,14 +269,16 @@ impl<S: ReplicatedState> Replica<S> {
     #[must_use]
     pub fn readable(&self, now: Tick) -> Option<&S> {
         let alone = self.halted.is_none() && self.group.holds_lease(now);
-        (alone && self.group.commit() <= self.applied).then_some(&self.state)
+        (alone && self.group.commit() <= self.applied && !self.snapshots.is_swapping())
+            .then_some(&self.state)
     }
 
     /// The state machine, if this replica maintains one. This is the fast path for
     /// [`Event::ReadEventual`].
     #[must_use]
     pub fn readable_eventually(&self) -> Option<&S> {
-        (self.halted.is_none() && !self.group.is_log_replica()).then_some(&self.state)
+        let has_state = !self.group.is_log_replica() && !self.snapshots.is_swapping();
+        (self.halted.is_none() && has_state).then_some(&self.state)
     }
 
     /// The machine's most recent inputs, for diagnosing a violated invariant.
@@ -276,64 +296,10 @@ impl<S: ReplicatedState> Replica<S> {
         if self.halted.is_some() { Ok(0) } else { self.flight.replay(&self.group) }
     }
 
-    /// Applies a bounded number of the entries that wait for it. Returns whether some are left.
-    ///
-    /// # Errors
-    /// When the state machine's storage fails. The replica must not be used any more.
-    pub fn apply(&mut self, now: Tick) -> Result<bool, StateError> {
-        self.apply_while(now, || true)
-    }
-
-    /// Applies committed entries and answers ready reads, one at a time, until `more` returns false.
-    /// Each call applies at least one entry and answers at least one read, if there is one, so that
-    /// neither kind starves the other. Returns whether work is left: entries, ready reads, or parts
-    /// to skip in a snapshot transfer that is being resumed.
-    ///
-    /// # Errors
-    /// When the state machine's storage fails. The replica must not be used any more.
-    pub fn apply_while(
-        &mut self,
-        now: Tick,
-        mut more: impl FnMut() -> bool,
-    ) -> Result<bool, StateError> {
-        if self.halted.is_some() {
-            return Ok(false);
-        }
-        if self.group.is_log_replica() {
-            return self.release_committed(now).map(|()| false);
-        }
-        if self.applied < self.apply_upto {
-            let limit = LogIndex(self.apply_upto.0.min(self.applied.0 + APPLY_ENTRIES_MAX));
-            self.apply_next()?;
-            while self.applied < limit && more() {
-                self.apply_next()?;
-            }
-            let upto = self.applied;
-            let peers = self.group.voters().iter().chain(self.group.learner());
-            let matched = peers.filter_map(|peer| Some(self.group.progress(peer)?.matched));
-            self.stored.held_by_all(matched.min().unwrap_or(upto));
-            self.feed(now, Input::Told(Told::Applied(upto)))?;
-        }
-        self.poll_checkpoint(now)?;
-        self.answer_reads(&mut more)?;
-        let has_entries = self.applied < self.apply_upto;
-        Ok(has_entries || !self.ready_reads.is_empty() || self.snapshots.is_seeking())
-    }
-
     fn is_of_another_kind(&self) -> bool {
         let (members, id) = (self.group.members(), self.group.id());
         members.voters.contains(id)
             && members.log_replicas.contains(id) != self.group.is_log_replica()
-    }
-
-    /// A log replica keeps what is committed on its disk only: nothing is trimmed while a storage replica
-    /// is down.
-    fn release_committed(&mut self, now: Tick) -> Result<(), StateError> {
-        let upto = self.group.releasable();
-        if upto <= self.group.log().released() {
-            return Ok(());
-        }
-        self.feed(now, Input::Told(Told::Applied(upto)))
     }
 
     /// Moves everything that is to be done to `actions`.
@@ -356,6 +322,7 @@ impl<S: ReplicatedState> Replica<S> {
                 base_after = Some(record.io);
             }
             self.records.push_back((record.io, extent));
+            self.last_record = record.io;
             actions.push(Action::Log(record));
         }
         // The base follows all records of the batch, because it summarizes the machine's current
@@ -564,6 +531,9 @@ impl<S: ReplicatedState> Replica<S> {
                     // the log.
                     self.apply_upto = self.applied;
                 }
+                if let Write::Append { entries, .. } = &write {
+                    self.applying.appended(entries);
+                }
                 self.log_batch.push(io, write);
             }
             Effect::Send { to, message, after } => {
@@ -672,65 +642,33 @@ impl<S: ReplicatedState> Replica<S> {
         self.feed(now, Input::Persisted(io))
     }
 
-    fn apply_next(&mut self) -> Result<(), StateError> {
-        let index = self.applied.next();
-        let entry = self.group.log().entry(index).expect("entries are held until applied");
-        match &entry.payload {
-            Payload::NoOp => {}
-            // A configuration is in effect since it is in the log.
-            Payload::Members(_) => {
-                if let Some(id) = self.answers.remove(&index) {
-                    self.reply(id, Outcome::Done(Command::default()));
-                }
-            }
-            Payload::Command(command) => {
-                match self.answers.remove(&index) {
-                    Some(id) => {
-                        let answer = self.state.apply(index, command)?;
-                        self.reply(id, Outcome::Done(answer));
-                    }
-                    None => self.state.apply_unasked(index, command)?,
-                }
-                self.snapshots.applied(command.len());
-            }
-        }
-        self.applied = index;
-        self.stored.keep(index, entry);
-        Ok(())
-    }
-
-    /// Answers reads whose entry is applied: one, and further ones while `more` returns true.
-    fn answer_reads(&mut self, more: &mut impl FnMut() -> bool) -> Result<(), StateError> {
-        while let Some(first) = self.reads.first_entry().filter(|it| *it.key() <= self.applied) {
-            self.ready_reads.extend(first.remove());
-        }
-        while let Some(id) = self.ready_reads.pop_front() {
-            let Some(Open { asked: Asked::Read { query }, .. }) = self.open.get(&id) else {
-                panic!("request {} is answered as a read and is none", id.0);
-            };
-            let outcome = Outcome::Done(self.state.read(query)?);
-            self.reply(id, outcome);
-            if self.ready_reads.is_empty() || !more() {
-                break;
-            }
-        }
-        Ok(())
-    }
-
-    fn reply(&mut self, id: RequestId, outcome: Outcome) {
+    pub(crate) fn reply(&mut self, id: RequestId, outcome: Outcome) {
         let Some(Open { id, .. }) = self.open.remove(&id) else {
             panic!("request {} is answered twice", id.0);
         };
         self.actions.push(Action::Reply { id, outcome });
     }
 
-    /// Ends every open request: reads are refused, and writes have an unknown outcome.
-    fn halt(&mut self, invariant: &'static str) {
+    /// Frees the memory that only a busy replica needs. The flight recording starts over.
+    #[expect(dead_code, reason = "no replica sleeps yet")]
+    pub(crate) fn shrink(&mut self) {
+        self.flight = Flight::new(self.group.clone(), self.tuning.replay);
+        self.stored.shrink();
+        (self.effects, self.outbox, self.log_batch) = Default::default();
+        self.actions.shrink_to_fit();
+        self.records.shrink_to_fit();
+        self.ready_reads.shrink_to_fit();
+    }
+
+    /// Stops the replica, and ends every open request: reads are refused, and writes have an unknown
+    /// outcome.
+    pub(crate) fn halt(&mut self, invariant: &'static str) {
         self.halted = Some(invariant);
         self.held.clear();
         self.answers.clear();
         self.reads.clear();
         self.ready_reads.clear();
+        self.applying.waiting_reads.clear();
         self.writes.clear();
         self.writes_length = 0;
         for Open { id, asked } in std::mem::take(&mut self.open).into_values() {

@@ -20,7 +20,7 @@
 
 use crate::limits::{LOG_PER_CHECKPOINT, SNAPSHOT_PARTS_PER_STEP, STALLED_LOG_BYTES_MIN};
 use crate::replica::Replica;
-use crate::state::{ReplicatedState, Staging, StateError, StateSnapshot};
+use crate::state::{ReplicatedState, Staging, StateError, StateSnapshot, unless_pending};
 use ringleader_core::group::{Flow, Message, Progress, SnapshotMark, Told};
 use ringleader_core::ids::{LogIndex, ReplicaId, Term, Tick};
 use ringleader_core::machine::Input;
@@ -40,12 +40,14 @@ struct Sending<N> {
     part: (Command, bool),
     /// The requested part and the leader's term, while the parts before it are being skipped.
     seeking: Option<(u32, Term)>,
+    /// Whether the next part waits for the disk.
+    is_pending: bool,
 }
 
 impl<N: StateSnapshot> Sending<N> {
-    fn begin(mark: SnapshotMark, mut snapshot: N) -> Result<Self, StateError> {
-        let part = snapshot.next_part()?;
-        Ok(Self { mark, snapshot, parts: 1, part, seeking: None })
+    fn begin(mark: SnapshotMark, snapshot: N) -> Self {
+        let part = (Command::default(), false);
+        Self { mark, snapshot, parts: 0, part, seeking: None, is_pending: false }
     }
 
     /// Reads a bounded number of parts towards part `number`, and returns whether more must be read.
@@ -56,7 +58,10 @@ impl<N: StateSnapshot> Sending<N> {
             if !is_short(self) {
                 break;
             }
-            self.part = self.snapshot.next_part()?;
+            let part = unless_pending(self.snapshot.next_part())?;
+            self.is_pending = part.is_none();
+            let Some(part) = part else { break };
+            self.part = part;
             self.parts += 1;
         }
         Ok(is_short(self))
@@ -108,10 +113,20 @@ struct LastProgress {
     log_end: Option<Lsn>,
 }
 
+/// A step of receiving a snapshot that waits for the disk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Receiving {
+    /// The staged parts are being synced.
+    Syncing(SnapshotMark),
+    /// The state is being replaced, and cannot be read meanwhile.
+    Swapping(SnapshotMark),
+}
+
 /// What a replica knows about checkpoints and snapshots.
 #[derive(Debug)]
 pub(crate) struct Snapshots<N> {
     sending: BTreeMap<ReplicaId, Sending<N>>,
+    receiving: Option<Receiving>,
     /// The last checkpoint that the machine knows of.
     told: LogIndex,
     /// Of the learner and of the peers in `sending`.
@@ -128,6 +143,7 @@ impl<N> Snapshots<N> {
     pub(crate) fn new(checkpointed: LogIndex, unbegun_bytes: usize) -> Self {
         Self {
             sending: BTreeMap::new(),
+            receiving: None,
             told: checkpointed,
             last_progress: BTreeMap::new(),
             applied_bytes: 0,
@@ -153,6 +169,26 @@ impl<N> Snapshots<N> {
     /// Whether some snapshot has yet to be read up to its requested part.
     pub(crate) fn is_seeking(&self) -> bool {
         self.sending.values().any(|it| it.seeking.is_some())
+    }
+
+    /// Whether reading on would get some snapshot nearer to its requested part.
+    pub(crate) fn can_seek(&self) -> bool {
+        self.sending.values().any(|it| it.seeking.is_some() && !it.is_pending)
+    }
+
+    /// Whether the state is being replaced by a snapshot.
+    pub(crate) fn is_swapping(&self) -> bool {
+        matches!(self.receiving, Some(Receiving::Swapping(_)))
+    }
+
+    /// Whether a snapshot waits for the disk.
+    pub(crate) fn is_pending(&self) -> bool {
+        self.receiving.is_some() || self.sending.values().any(|it| it.is_pending)
+    }
+
+    /// The last checkpoint that the machine knows of.
+    pub(crate) fn checkpointed(&self) -> LogIndex {
+        self.told
     }
 
     /// A checkpoint is begun.
@@ -185,6 +221,15 @@ impl<N> Snapshots<N> {
 impl<S: ReplicatedState> Replica<S> {
     /// Starts a checkpoint when one is due, and reports a finished one to the machine.
     pub(crate) fn poll_checkpoint(&mut self, now: Tick) -> Result<(), StateError> {
+        match self.snapshots.receiving {
+            Some(Receiving::Syncing(mark)) => self.finish_staging(mark)?,
+            Some(Receiving::Swapping(mark)) => self.install(mark)?,
+            None => {}
+        }
+        self.tell(now)?;
+        if self.snapshots.is_swapping() {
+            return Ok(());
+        }
         if self.snapshots.is_due(self.tuning.checkpoint_bytes, self.state.applied()) {
             self.snapshots.begin();
             self.state.begin_checkpoint()?;
@@ -252,7 +297,7 @@ impl<S: ReplicatedState> Replica<S> {
             self.snapshots.sending.remove(&to);
             let newest = self.state.checkpointed()?;
             if newest == mark.end.index {
-                let sending = Sending::begin(mark, self.state.snapshot()?)?;
+                let sending = Sending::begin(mark, self.state.snapshot()?);
                 self.snapshots.sending.insert(to, sending);
             } else if newest > self.snapshots.told {
                 self.snapshots.told = newest;
@@ -283,27 +328,37 @@ impl<S: ReplicatedState> Replica<S> {
         (mark, part): (SnapshotMark, u32),
         (content, last): (&[Command], bool),
     ) -> Result<(), StateError> {
+        self.snapshots.receiving = None;
         let staged = match content {
             [content] => self.state.stage(part, content)?,
             _ => Staging::Refused, // Not from a correct peer.
         };
         match staged {
             Staging::Refused => self.told.push_back(Told::Failed(mark)),
-            Staging::Done if last => {
-                self.state.finish_staging(mark.end.index)?;
-                self.told.push_back(Told::Staged(mark));
-            }
+            Staging::Done if last => self.finish_staging(mark)?,
             Staging::Done => {}
         }
+        Ok(())
+    }
+
+    fn finish_staging(&mut self, mark: SnapshotMark) -> Result<(), StateError> {
+        let synced = unless_pending(self.state.finish_staging(mark.end.index))?;
+        self.snapshots.receiving = synced.is_none().then_some(Receiving::Syncing(mark));
+        self.told.extend(synced.map(|()| Told::Staged(mark)));
         Ok(())
     }
 
     /// Replaces the state by the staged snapshot.
     pub(crate) fn install(&mut self, mark: SnapshotMark) -> Result<(), StateError> {
         let index = mark.end.index;
-        self.state.install(index)?;
+        let swapped = unless_pending(self.state.install(index))?;
+        self.snapshots.receiving = swapped.is_none().then_some(Receiving::Swapping(mark));
+        if swapped.is_none() {
+            return Ok(());
+        }
         (self.applied, self.apply_upto) = (index, index);
         self.stored.begin_after(index);
+        self.tell_members();
         self.snapshots.told = index;
         self.told.push_back(Told::Installed(index));
         Ok(())

@@ -39,7 +39,6 @@ impl StateError {
 struct Pending;
 
 /// `None` in place of [`StateError::pending`].
-#[expect(dead_code, reason = "not called yet")]
 pub(crate) fn unless_pending<T>(result: Result<T, StateError>) -> Result<Option<T>, StateError> {
     match result {
         Err(error) if error.is_pending() => Ok(None),

@@ -4,8 +4,12 @@
 //! write-ahead log, at the positions that `layout` records.
 
 use crate::layout::{Part, Positions};
-use crate::limits::{SKIPPED_BYTES_MAX, WINDOW_BYTES_MAX, WINDOW_ENTRIES_MAX, WINDOW_ENTRIES_MIN};
+use crate::limits::{
+    SKIPPED_BYTES_MAX, WINDOW_BYTES_MAX, WINDOW_ENTRIES_IDLE, WINDOW_ENTRIES_MAX,
+    WINDOW_ENTRIES_MIN,
+};
 use crate::outbox::Outbox;
+use crate::relocation::Copied;
 use ringleader_core::group::{Entry, Message, Write};
 use ringleader_core::ids::{LogEnd, LogIndex, ReplicaId, Term};
 use ringleader_storage::wal::{Lsn, ReadError, Record, Records, WalReader};
@@ -102,10 +106,10 @@ struct Cursor {
 
 /// A record that appends.
 #[derive(Debug)]
-struct Append {
+pub(crate) struct Append {
     position: Lsn,
-    after: LogIndex,
-    entries: Vec<Entry<Command>>,
+    pub(crate) after: LogIndex,
+    pub(crate) entries: Vec<Entry<Command>>,
 }
 
 impl Cursor {
@@ -186,13 +190,18 @@ impl StoredReader {
     }
 
     fn append_in(&self, found: &Record) -> Result<Option<Append>, StoredError> {
-        if found.stream != self.stream {
-            return Ok(None);
-        }
+        if found.stream == self.stream { Append::of(found) } else { Ok(None) }
+    }
+}
+
+impl Append {
+    /// The entries that a record appends, if it is an append or a copy of one.
+    pub(crate) fn of(found: &Record) -> Result<Option<Self>, StoredError> {
         let position = found.lsn;
-        match record::decode_any(&found.payload) {
+        let payload = Copied::of(&found.payload).map_or(&found.payload[..], |copied| copied.record);
+        match record::decode_any(payload) {
             Ok(Logged::Write(Write::Append { after, entries })) => {
-                Ok(Some(Append { position, after, entries }))
+                Ok(Some(Self { position, after, entries }))
             }
             Ok(
                 Logged::Write(Write::Ballot { .. } | Write::Trim { .. } | Write::Install { .. })
@@ -254,6 +263,12 @@ impl Stored {
     pub(crate) fn held_by_all(&mut self, upto: LogIndex) {
         let lacking = usize::try_from(self.end.0.saturating_sub(upto.0)).unwrap_or(usize::MAX);
         self.shrink_to(lacking.max(WINDOW_ENTRIES_MIN));
+    }
+
+    /// Keeps only the last few entries, which spare an idle replica a read when its log is relocated.
+    pub(crate) fn shrink(&mut self) {
+        self.shrink_to(WINDOW_ENTRIES_IDLE);
+        self.window.shrink_to_fit();
     }
 
     fn shrink_to(&mut self, entries: usize) {

@@ -1,0 +1,217 @@
+//! Applies committed entries and answers reads, without waiting for a disk.
+//!
+//! A state machine that needs its disk reports [`StateError::pending`]. The replica then sets that entry or
+//! read aside until [`Replica::resume`], and goes on replicating. After such a miss it prefetches for the
+//! entries that follow, so their reads overlap each other and their replication.
+
+use crate::action::Outcome;
+use crate::limits::{
+    APPLY_ENTRIES_MAX, PREFETCH_AHEAD, PREFETCH_ENTRIES, UNAPPLIED_ENTRY_OVERHEAD,
+};
+use crate::replica::{Asked, Open, Replica};
+use crate::state::{Fork, ReplicatedState, StateError, unless_pending};
+use ringleader_core::group::{Entry, Payload, Told};
+use ringleader_core::ids::{LogIndex, RequestId, Tick};
+use ringleader_core::machine::Input;
+use ringleader_wire::Command;
+
+/// What a replica knows about the work of its state machine.
+#[derive(Debug, Default)]
+pub(crate) struct Applying {
+    /// The next entry waits for the disk.
+    is_pending: bool,
+    /// The host lets no entry be applied, because its store is full.
+    pub(crate) is_paused: bool,
+    /// Reads that wait for the disk.
+    pub(crate) waiting_reads: Vec<RequestId>,
+    /// The last entry that was prefetched.
+    prefetched: LogIndex,
+    /// Prefetching ends with this entry, unless another apply is pending before.
+    prefetch_upto: LogIndex,
+    /// The memory of unapplied entries. It counts truncated ones too, until every entry is applied.
+    pub(crate) unapplied_bytes: usize,
+    /// A moving average of the size of an entry.
+    pub(crate) entry_bytes: usize,
+    /// The groups that applied entries have forked. The host takes them after each call.
+    pub(crate) forks: Vec<Fork>,
+}
+
+impl Applying {
+    pub(crate) fn appended(&mut self, entries: &[Entry<Command>]) {
+        let bytes: usize = entries.iter().map(bytes_of).sum();
+        self.unapplied_bytes += bytes;
+        self.entry_bytes = (7 * self.entry_bytes + bytes / entries.len().max(1)) / 8;
+    }
+}
+
+fn bytes_of(entry: &Entry<Command>) -> usize {
+    let command = if let Payload::Command(command) = &entry.payload { command.len() } else { 0 };
+    UNAPPLIED_ENTRY_OVERHEAD + command
+}
+
+impl<S: ReplicatedState> Replica<S> {
+    /// Applies a bounded number of the entries that wait for it. Returns whether some are left.
+    ///
+    /// # Errors
+    /// When the state machine's storage fails. The replica must not be used any more.
+    pub fn apply(&mut self, now: Tick) -> Result<bool, StateError> {
+        self.apply_while(now, || true)
+    }
+
+    /// Applies committed entries and answers ready reads, one at a time, until `more` returns false.
+    /// Each call applies at least one entry and answers at least one read, if there is one, so that
+    /// neither kind starves the other. Returns whether work is left that need not wait for the disk:
+    /// entries, ready reads, or parts to skip in a snapshot transfer that is being resumed.
+    ///
+    /// # Errors
+    /// When the state machine's storage fails. The replica must not be used any more.
+    pub fn apply_while(
+        &mut self,
+        now: Tick,
+        mut more: impl FnMut() -> bool,
+    ) -> Result<bool, StateError> {
+        if self.is_halted() {
+            return Ok(false);
+        }
+        if self.group.is_log_replica() {
+            return self.release_committed(now).map(|()| false);
+        }
+        if self.can_apply() {
+            let limit = LogIndex(self.apply_upto.0.min(self.applied.0 + APPLY_ENTRIES_MAX));
+            self.apply_next()?;
+            while self.applied < limit && !self.applying.is_pending && more() {
+                self.apply_next()?;
+            }
+            let upto = self.applied;
+            let peers = self.group.voters().iter().chain(self.group.learner());
+            let matched = peers.filter_map(|peer| Some(self.group.progress(peer)?.matched));
+            self.stored.held_by_all(matched.min().unwrap_or(upto));
+            self.feed(now, Input::Told(Told::Applied(upto)))?;
+        }
+        if self.applied == self.group.log().last() {
+            self.applying.unapplied_bytes = 0;
+        }
+        self.prefetch();
+        self.poll_checkpoint(now)?;
+        self.answer_reads(&mut more)?;
+        Ok(self.can_apply() || !self.ready_reads.is_empty() || self.snapshots.can_seek())
+    }
+
+    /// Has the next [`Replica::apply`] repeat what was [`StateError::pending`]. A driver calls it when the
+    /// state machine's storage has made progress.
+    pub fn resume(&mut self) {
+        self.applying.is_pending = false;
+        for id in self.applying.waiting_reads.drain(..).rev() {
+            self.ready_reads.push_front(id);
+        }
+    }
+
+    /// Whether something waits for the state machine's storage.
+    #[must_use]
+    pub fn is_pending(&self) -> bool {
+        let Applying { is_pending, is_paused, waiting_reads, .. } = &self.applying;
+        let is_held_up = (*is_pending || *is_paused) && self.applied < self.apply_upto;
+        is_held_up || !waiting_reads.is_empty() || self.snapshots.is_pending()
+    }
+
+    fn can_apply(&self) -> bool {
+        self.applied < self.apply_upto && !self.applying.is_pending && !self.applying.is_paused
+    }
+
+    /// A log replica keeps what is committed on its disk only: nothing is trimmed while a storage replica
+    /// is down.
+    fn release_committed(&mut self, now: Tick) -> Result<(), StateError> {
+        self.applying.unapplied_bytes = 0;
+        let upto = self.group.releasable();
+        if upto <= self.group.log().released() {
+            return Ok(());
+        }
+        self.feed(now, Input::Told(Told::Applied(upto)))
+    }
+
+    fn prefetch(&mut self) {
+        let Applying { prefetched, prefetch_upto, .. } = &mut self.applying;
+        let log = self.group.log();
+        let upto = log.last().min(*prefetch_upto).0.min(self.applied.0 + PREFETCH_AHEAD);
+        for index in (self.applied.max(*prefetched).0 + 1..=upto).map(LogIndex) {
+            if let Some(Payload::Command(command)) = log.payload(index) {
+                self.state.prefetch(command);
+            }
+            *prefetched = index;
+        }
+    }
+
+    /// Tells the state machine the configuration that is in effect after the last applied entry.
+    pub(crate) fn tell_members(&mut self) {
+        let logged = self.group.log().members_at(self.applied).map(|(_, members)| members);
+        self.state.set_members(logged.unwrap_or_else(|| self.group.first_members()));
+    }
+
+    fn apply_next(&mut self) -> Result<(), StateError> {
+        let index = self.applied.next();
+        let entry = self.group.log().entry(index).expect("entries are held until applied");
+        match &entry.payload {
+            Payload::NoOp => {}
+            // For Raft, a configuration is in effect since it is in the log.
+            Payload::Members(members) => {
+                self.state.set_members(*members);
+                if let Some(id) = self.answers.remove(&index) {
+                    self.reply(id, Outcome::Done(Command::default()));
+                }
+            }
+            Payload::Command(command) => {
+                let applied = self.apply_command(index, command);
+                if unless_pending(applied)?.is_none() {
+                    self.applying.is_pending = true;
+                    self.applying.prefetch_upto = LogIndex(index.0 + PREFETCH_ENTRIES);
+                    return Ok(());
+                }
+                self.applying.forks.extend(self.state.take_fork());
+                self.snapshots.applied(command.len());
+            }
+        }
+        let unapplied = &mut self.applying.unapplied_bytes;
+        *unapplied = unapplied.saturating_sub(bytes_of(&entry));
+        self.applied = index;
+        self.stored.keep(index, entry);
+        Ok(())
+    }
+
+    fn apply_command(&mut self, index: LogIndex, command: &Command) -> Result<(), StateError> {
+        match self.answers.get(&index).copied() {
+            Some(id) => {
+                let answer = self.state.apply(index, command)?;
+                self.answers.remove(&index);
+                self.reply(id, Outcome::Done(answer));
+                Ok(())
+            }
+            None => self.state.apply_unasked(index, command),
+        }
+    }
+
+    /// Answers reads whose entry is applied: one, and further ones while `more` returns true.
+    pub(crate) fn answer_reads(
+        &mut self,
+        more: &mut impl FnMut() -> bool,
+    ) -> Result<(), StateError> {
+        while let Some(first) = self.reads.first_entry().filter(|it| *it.key() <= self.applied) {
+            self.ready_reads.extend(first.remove());
+        }
+        if self.snapshots.is_swapping() {
+            self.applying.waiting_reads.extend(self.ready_reads.drain(..));
+        }
+        while let Some(id) = self.ready_reads.pop_front() {
+            let Some(Open { asked: Asked::Read { query }, .. }) = self.open.get(&id) else {
+                panic!("request {} is answered as a read and is none", id.0);
+            };
+            match unless_pending(self.state.read(query))? {
+                Some(answer) => self.reply(id, Outcome::Done(answer)),
+                None => self.applying.waiting_reads.push(id),
+            }
+            if self.ready_reads.is_empty() || !more() {
+                break;
+            }
+        }
+        Ok(())
+    }
+}

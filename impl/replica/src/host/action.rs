@@ -1,0 +1,143 @@
+//! What a driver does for a host, and the disk work that it runs on other threads.
+
+use super::log_reads::{LogRead, LogReadDone};
+use crate::action::{LogRecord, Outcome};
+use crate::relocation::{self, Released};
+use crate::stored::StoredError;
+use ringleader_core::host::{AssignRefusal, GroupId, NodeId};
+use ringleader_core::ids::RequestId;
+use ringleader_storage::store::{Job, JobDone, JobKind};
+use ringleader_storage::wal::{Lsn, WalReader};
+use ringleader_wire::packet::Packet;
+use std::collections::BTreeMap;
+use std::fmt;
+
+/// An output of a host. The driver carries them out in order.
+#[derive(Debug)]
+#[non_exhaustive]
+pub enum HostAction {
+    /// Hand this to the network; it may be lost.
+    Send {
+        /// The receiver.
+        to: NodeId,
+        /// For its [`super::Host::receive`].
+        packet: Packet,
+    },
+    /// Make this durable, after all records before it, and report it by [`super::Host::durable`].
+    Log {
+        /// The stream of the shared log.
+        stream: u64,
+        /// The record.
+        record: LogRecord,
+    },
+    /// No replica needs the records before this position any more.
+    TrimLog {
+        /// The first record that is needed.
+        below: Lsn,
+    },
+    /// A [`super::Host::request`] has ended.
+    Reply {
+        /// Its group.
+        group: GroupId,
+        /// The request.
+        id: RequestId,
+        /// How it ended.
+        outcome: Outcome,
+    },
+    /// A [`super::Host::assign`] has ended. After a success, its effect is durable.
+    Assigned {
+        /// The request.
+        id: RequestId,
+        /// How it ended.
+        result: Result<(), AssignRefusal>,
+    },
+    /// Run this on another thread, and pass the result to [`super::Host::complete`].
+    Run(Task),
+    /// This node's replica of a group has started or was removed, or has another term, role, leader,
+    /// configuration or roster.
+    Changed {
+        /// The group.
+        group: GroupId,
+    },
+    /// An invariant is broken: this replica has stopped and refuses requests. The others go on.
+    Halted {
+        /// Its group.
+        group: GroupId,
+        /// The invariant.
+        invariant: &'static str,
+    },
+}
+
+/// What a [`Task`] does. A short kind must not queue behind a long one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
+pub enum TaskKind {
+    /// Reads from the store what a request waits for.
+    Fetch,
+    /// Writes the store's changes to its files.
+    Flush,
+    /// Merges the store's files.
+    Compact,
+    /// Reads old entries from the log.
+    LogRead,
+}
+
+/// Work that waits for a disk.
+pub struct Task(pub(super) Work);
+
+pub(super) enum Work {
+    Job(Job),
+    Read(Box<LogRead>),
+    /// Reads the entries that the relocation of these streams needs.
+    Gather(BTreeMap<u64, Released>),
+}
+
+/// The result of a [`Task`].
+pub struct Done(pub(super) Finished);
+
+pub(super) enum Finished {
+    Job(JobDone),
+    Read(Box<LogReadDone>),
+    Gathered(Result<BTreeMap<u64, Released>, StoredError>),
+}
+
+impl Task {
+    pub(super) fn of_job(job: Job) -> Self {
+        Self(Work::Job(job))
+    }
+
+    /// What it does.
+    #[must_use]
+    pub fn kind(&self) -> TaskKind {
+        match &self.0 {
+            Work::Job(job) if job.kind() == JobKind::Fetch => TaskKind::Fetch,
+            Work::Job(job) if job.kind() == JobKind::Flush => TaskKind::Flush,
+            Work::Job(_) => TaskKind::Compact,
+            Work::Read(_) | Work::Gather(_) => TaskKind::LogRead,
+        }
+    }
+
+    /// Does the work. `log` reads the node's write-ahead log.
+    #[must_use]
+    pub fn run(self, log: &WalReader) -> Done {
+        Done(match self.0 {
+            Work::Job(job) => Finished::Job(job.run()),
+            Work::Read(read) => Finished::Read(Box::new(read.run(log))),
+            Work::Gather(mut streams) => {
+                Finished::Gathered(relocation::gather(log, &mut streams).map(|()| streams))
+            }
+        })
+    }
+}
+
+impl fmt::Debug for Task {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Task").field(&self.kind()).finish()
+    }
+}
+
+impl fmt::Debug for Done {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Done").finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,209 @@
+//! Creates, forks and removes replicas, and changes their rosters, as the core's [`Registry`] decides.
+//!
+//! Each decision is written to the store at once, in the same flush as the data that it concerns. It takes
+//! effect when that flush is durable. So a replica never votes before its state and its record are safe.
+//!
+//! | key of the record | value |
+//! |---|---|
+//! | `g`, group id (8 bytes, big-endian) | the id of the replica's view, and its [`Registered`] entry |
+
+use super::action::HostAction;
+use super::start::Opener;
+use super::{Host, Now};
+use crate::limits::FIRST_CAMPAIGNS_MAX;
+use crate::state::{Fork, ReplicatedState, StateError, unless_pending};
+use ringleader_core::host::{AssignRefusal, GroupId, NodeId, Registered, Registry, Roster};
+use ringleader_core::ids::RequestId;
+use ringleader_storage::store::Store;
+use ringleader_wire::codec;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+const PREFIX: u8 = b'g';
+/// A roster has at most 64 members.
+const RECORD_LENGTH_MAX: usize = 1 << 16;
+
+/// What happens when a version of the store is durable.
+#[derive(Debug)]
+enum Due {
+    /// The replica with this view starts, or gets this roster if it runs.
+    Record(GroupId, u64, ringleader_core::host::Record),
+    /// The records of a removed replica's stream may be trimmed.
+    Release(u64),
+    Answer(RequestId),
+}
+
+pub(super) struct Lifecycle<S> {
+    /// It includes the changes that are not durable yet.
+    pub(super) registry: Registry,
+    open: Option<Opener<S>>,
+    /// The views of the replicas that have not started yet.
+    unstarted: BTreeMap<GroupId, u64>,
+    /// Those of them whose parent this node led.
+    favoured: BTreeSet<GroupId>,
+    /// By the store's version, oldest first.
+    due: VecDeque<(u64, Due)>,
+}
+
+impl<S> Lifecycle<S> {
+    pub(super) fn new(registry: Registry, open: Option<Opener<S>>) -> Self {
+        let (unstarted, favoured, due) = Default::default();
+        Self { registry, open, unstarted, favoured, due }
+    }
+
+    /// How often a replica that starts now may campaign without waiting for a timeout.
+    pub(super) fn first_campaigns(&mut self, group: GroupId) -> u8 {
+        if self.favoured.remove(&group) { FIRST_CAMPAIGNS_MAX } else { 0 }
+    }
+
+    /// Writes a group's entry to the store.
+    fn store(&mut self, store: &Store, group: GroupId, view: u64) -> Result<(), StateError> {
+        let Some(entry) = self.registry.entry(group) else { return Ok(()) };
+        let value = codec::encode(&(view, entry), RECORD_LENGTH_MAX).map_err(StateError::new)?;
+        store.set_record(&[&[PREFIX][..], &group.0.to_be_bytes()].concat(), Some(&value));
+        store.request_flush();
+        if let Some(record) = self.registry.record(group) {
+            self.due.push_back((store.version(), Due::Record(group, view, record.clone())));
+        }
+        Ok(())
+    }
+}
+
+/// The stored registry, and the view of each replica in it.
+pub(super) fn load(
+    store: &Store,
+    node: NodeId,
+    home_groups: u32,
+) -> Result<(Registry, Vec<(GroupId, u64)>), StateError> {
+    let (mut entries, mut views) = (Vec::new(), BTreeMap::new());
+    for (key, value) in store.records() {
+        let [PREFIX, id @ ..] = &key[..] else { continue };
+        let group = GroupId(u64::from_be_bytes(id.try_into().map_err(StateError::new)?));
+        let (view, entry): (u64, Registered) =
+            codec::decode(&value, RECORD_LENGTH_MAX).map_err(StateError::new)?;
+        views.insert(group, view);
+        entries.push((group, entry));
+    }
+    let registry = Registry::recover(node, store.id(), home_groups, entries);
+    let with_view = |(group, _)| (group, views.get(&group).copied().unwrap_or(group.0));
+    let views = registry.records().map(with_view).collect();
+    Ok((registry, views))
+}
+
+impl<S: ReplicatedState> Host<S> {
+    /// Gives this node a group's roster. With `create`, the node also makes an empty replica if it lacks the
+    /// one that the roster lists. A replica that a newer roster does not list is removed. A
+    /// [`HostAction::Assigned`] follows.
+    ///
+    /// # Errors
+    /// When the store has failed.
+    pub fn assign(
+        &mut self,
+        now: Now,
+        id: RequestId,
+        group: GroupId,
+        roster: Roster,
+        create: bool,
+    ) -> Result<(), StateError> {
+        let result = self.take_roster(now, group, &{ roster }, create)?;
+        // An earlier call may have made the same change, and it may not be durable yet.
+        match (result, self.lifecycle.due.back()) {
+            (Ok(()), Some(&(version, _))) => {
+                self.lifecycle.due.push_back((version, Due::Answer(id)));
+            }
+            _ => self.actions.push(HostAction::Assigned { id, result }),
+        }
+        Ok(())
+    }
+
+    pub(super) fn take_roster(
+        &mut self,
+        now: Now,
+        group: GroupId,
+        roster: &Roster,
+        create: bool,
+    ) -> Result<Result<(), AssignRefusal>, StateError> {
+        let Some(store) = self.store.clone() else { return Ok(Err(AssignRefusal::FixedGroups)) };
+        let assigned = match self.lifecycle.registry.assign(group, roster, create) {
+            Ok(assigned) if assigned.changes => assigned,
+            unchanged => return Ok(unchanged.map(drop)),
+        };
+        let running = self.residents.get(&group).map(|resident| resident.stream);
+        let held = running.or(self.lifecycle.unstarted.get(&group).copied());
+        let removed = held.filter(|_| assigned.removes);
+        if let Some(view) = removed {
+            self.stop(now, group)?;
+            store.remove_view(view);
+        }
+        let view = if assigned.creates {
+            let view = store.new_view().id();
+            self.lifecycle.unstarted.insert(group, view);
+            view
+        } else {
+            held.unwrap_or_default()
+        };
+        self.lifecycle.store(&store, group, view)?;
+        self.lifecycle.due.extend(removed.map(|view| (store.version(), Due::Release(view))));
+        Ok(Ok(()))
+    }
+
+    /// Drops a replica, and ends its open requests.
+    fn stop(&mut self, now: Now, group: GroupId) -> Result<(), StateError> {
+        self.lifecycle.unstarted.remove(&group);
+        self.lifecycle.favoured.remove(&group);
+        let Some(resident) = self.residents.get_mut(&group) else { return Ok(()) };
+        resident.replica.halt("it was removed from its group");
+        self.collect_from(now, group)?;
+        self.actions
+            .retain(|it| !matches!(it, HostAction::Halted { group: of, .. } if *of == group));
+        if let Some(resident) = self.residents.remove(&group) {
+            self.streams.remove(&resident.stream);
+            resident.queued_at.inspect(|&at| _ = self.timers.remove(&(at, group)));
+        }
+        self.ready.retain(|&ready| ready != group);
+        self.actions.push(HostAction::Changed { group });
+        Ok(())
+    }
+
+    /// A replica has applied a fork. `leads` says whether it leads the parent.
+    pub(super) fn on_fork(&mut self, fork: &Fork, leads: bool) -> Result<(), StateError> {
+        let Some(store) = &self.store else { return Ok(()) };
+        if !self.lifecycle.registry.fork(&fork.birth) {
+            store.remove_view(fork.view);
+            return Ok(());
+        }
+        let group = fork.birth.group;
+        self.lifecycle.unstarted.insert(group, fork.view);
+        self.lifecycle.favoured.extend(leads.then_some(group));
+        self.lifecycle.store(store, group, fork.view)
+    }
+
+    /// Carries out the changes that are durable by now.
+    pub(super) fn carry_out_durable_changes(&mut self, now: Now) -> Result<(), StateError> {
+        let Some(store) = self.store.clone() else { return Ok(()) };
+        let durable = store.durable_version();
+        while let Some((version, due)) = self.lifecycle.due.pop_front_if(|it| it.0 <= durable) {
+            match due {
+                Due::Answer(id) => self.actions.push(HostAction::Assigned { id, result: Ok(()) }),
+                Due::Release(stream) => self.log_space.forget(stream),
+                Due::Record(group, view, record)
+                    if self.lifecycle.unstarted.get(&group) == Some(&view) =>
+                {
+                    let Some(open) = &self.lifecycle.open else { continue };
+                    let Some(state) = unless_pending(open(group, store.view(view)))? else {
+                        self.lifecycle.due.push_front((version, Due::Record(group, view, record)));
+                        break;
+                    };
+                    self.lifecycle.unstarted.remove(&group);
+                    self.start_new(now, (group, view), record, state)?;
+                }
+                Due::Record(group, view, record) => {
+                    // The replica may have been removed since.
+                    if let Some(resident) = self.touch(group).filter(|it| it.stream == view) {
+                        resident.record = record;
+                    }
+                }
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,97 @@
+//! Reads old entries from the log for peers that lag. The appends for one peer are read in order, by one
+//! reader, which keeps its position between them.
+
+use super::action::{HostAction, Task, Work};
+use super::{Host, Now};
+use crate::limits::{LOG_READER_IDLE, LOG_READERS_MAX, LOG_READS_MAX};
+use crate::state::{ReplicatedState, StateError};
+use crate::stored::{StoredError, StoredRange, StoredReader};
+use ringleader_core::group::Message;
+use ringleader_core::ids::{ReplicaId, Tick};
+use ringleader_storage::wal::WalReader;
+use ringleader_wire::Command;
+use std::collections::{BTreeMap, VecDeque};
+
+/// A stream, and the peer for which it is read.
+type Key = (u64, ReplicaId);
+
+/// The task that reads one append.
+pub(super) struct LogRead {
+    key: Key,
+    range: StoredRange,
+    reader: Option<StoredReader>,
+}
+
+pub(super) struct LogReadDone {
+    key: Key,
+    reader: StoredReader,
+    messages: Result<Vec<Message<Command>>, StoredError>,
+}
+
+impl LogRead {
+    pub(super) fn run(self, log: &WalReader) -> LogReadDone {
+        let Self { key, range, reader } = self;
+        let mut reader = reader.unwrap_or_else(|| StoredReader::new(log.clone(), key.0));
+        LogReadDone { key, messages: reader.read(&range), reader }
+    }
+}
+
+fn task(key: Key, range: StoredRange, reader: Option<StoredReader>) -> HostAction {
+    HostAction::Run(Task(Work::Read(Box::new(LogRead { key, range, reader }))))
+}
+
+/// Invariant: `busy` and `idle` together have at most [`LOG_READERS_MAX`] keys.
+#[derive(Default)]
+pub(super) struct LogReads {
+    /// The appends that wait for a running task.
+    busy: BTreeMap<Key, VecDeque<StoredRange>>,
+    /// The unused readers, and when they are dropped.
+    idle: BTreeMap<Key, (StoredReader, Tick)>,
+}
+
+impl LogReads {
+    /// Starts or queues a read. One that does not fit is lost, like a message.
+    pub(super) fn ask(&mut self, stream: u64, range: StoredRange) -> Option<HostAction> {
+        let key = (stream, range.to);
+        if let Some(queue) = self.busy.get_mut(&key) {
+            if queue.len() < LOG_READS_MAX {
+                queue.push_back(range);
+            }
+            return None;
+        }
+        let reader = self.idle.remove(&key).map(|(reader, _)| reader);
+        if self.busy.len() + self.idle.len() >= LOG_READERS_MAX {
+            self.idle.pop_first()?;
+        }
+        self.busy.insert(key, VecDeque::new());
+        Some(task(key, range, reader))
+    }
+
+    pub(super) fn drop_idle(&mut self, now: Now) {
+        self.idle.retain(|_, (_, until)| *until > now.timers);
+    }
+
+    pub(super) fn next_deadline(&self) -> Option<Tick> {
+        self.idle.values().map(|&(_, until)| until).min()
+    }
+}
+
+impl<S: ReplicatedState> Host<S> {
+    pub(super) fn on_log_read(&mut self, now: Now, done: LogReadDone) -> Result<(), StateError> {
+        let LogReadDone { key: key @ (stream, to), reader, messages } = done;
+        let messages = messages.map_err(StateError::new)?;
+        if let Some(&group) = self.streams.get(&stream)
+            && let Some(resident) = self.residents.get_mut(&group)
+        {
+            self.actions.extend(messages.into_iter().filter_map(|it| resident.send(group, to, it)));
+        }
+        let reads = &mut self.log_reads;
+        if let Some(range) = reads.busy.get_mut(&key).and_then(VecDeque::pop_front) {
+            self.actions.push(task(key, range, Some(reader)));
+        } else {
+            reads.busy.remove(&key);
+            reads.idle.insert(key, (reader, Tick(now.timers.0 + LOG_READER_IDLE.0)));
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,145 @@
+//! Bounds the shared log. It is trimmed up to the first record that some replica needs, and a replica that
+//! needs a very old record has its log relocated.
+
+use super::action::{HostAction, Task, Work};
+use super::{Host, Now};
+use crate::limits::{LOG_PER_RELOCATION, RELOCATION_BYTES_CHEAP};
+use crate::relocation::Released;
+use crate::replica::Tuning;
+use crate::state::{ReplicatedState, StateError};
+use ringleader_storage::wal::{Lsn, Recovered};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Which records of the log are needed.
+#[derive(Debug)]
+pub(super) struct LogSpace {
+    /// The first record that each stream needs.
+    needed: BTreeMap<u64, Lsn>,
+    /// The same, oldest first.
+    oldest: BTreeSet<(Lsn, u64)>,
+    /// The last record that is durable.
+    end: Lsn,
+    /// What the driver was last told to trim.
+    trimmed: Lsn,
+    /// How far the log may grow beyond the first record that a stream needs.
+    lag_max: u64,
+    /// Where the log ended at the last search for lagging streams.
+    searched: Lsn,
+    is_gathering: bool,
+}
+
+impl LogSpace {
+    pub(super) fn new(log: &Recovered, tuning: Tuning) -> Self {
+        let interval = tuning.checkpoint_bytes.max(tuning.base_interval_bytes) as u64;
+        Self {
+            needed: BTreeMap::new(),
+            oldest: BTreeSet::new(),
+            end: log.end,
+            trimmed: log.start,
+            lag_max: LOG_PER_RELOCATION * interval,
+            searched: log.start,
+            is_gathering: false,
+        }
+    }
+
+    pub(super) fn end(&self) -> Lsn {
+        self.end
+    }
+
+    pub(super) fn log_reaches(&mut self, position: Lsn) {
+        self.end = self.end.max(position);
+    }
+
+    /// A stream needs its records from `position` on.
+    pub(super) fn hold(&mut self, stream: u64, position: Lsn) {
+        self.forget(stream);
+        self.needed.insert(stream, position);
+        self.oldest.insert((position, stream));
+    }
+
+    /// A stream no longer needs its records before `below`.
+    pub(super) fn release(&mut self, stream: u64, below: Lsn) {
+        if self.needed.get(&stream).is_some_and(|&needed| needed < below) {
+            self.hold(stream, below);
+        }
+    }
+
+    /// A stream needs nothing any more.
+    pub(super) fn forget(&mut self, stream: u64) {
+        if let Some(position) = self.needed.remove(&stream) {
+            self.oldest.remove(&(position, stream));
+        }
+    }
+
+    /// Where the log may begin, if that has advanced.
+    pub(super) fn take_trim(&mut self) -> Option<Lsn> {
+        let below = self.oldest.first().map_or(self.end, |&(position, _)| position);
+        (below > self.trimmed).then(|| {
+            self.trimmed = below;
+            below
+        })
+    }
+
+    /// The streams that lag, and by how much, if it is time to look for them.
+    fn take_lagging(&mut self) -> Vec<(u64, u64)> {
+        if self.is_gathering || self.end.0 - self.searched.0 < self.lag_max / 4 {
+            return Vec::new();
+        }
+        self.searched = self.end;
+        let lags =
+            self.oldest.iter().map(|&(at, stream)| (stream, self.end.0.saturating_sub(at.0)));
+        lags.take_while(|&(_, lag)| lag > self.lag_max).collect()
+    }
+}
+
+impl<S: ReplicatedState> Host<S> {
+    /// Records that the driver's own streams have made the log grow to `position`.
+    pub fn log_reaches(&mut self, position: Lsn) {
+        self.log_space.log_reaches(position);
+    }
+
+    pub(super) fn relocate_lagging(&mut self, now: Now) -> Result<(), StateError> {
+        let (mut complete, mut on_disk) = (BTreeMap::new(), BTreeMap::new());
+        for (stream, lag) in self.log_space.take_lagging() {
+            let Some(replica) = self.streams.get(&stream).and_then(|&it| self.replica(it)) else {
+                continue;
+            };
+            let (bytes, lag_max) = (replica.log_bytes(), self.log_space.lag_max);
+            let will_be_trimmed = bytes > RELOCATION_BYTES_CHEAP && replica.leader().is_some();
+            // A copy must free more than it writes.
+            if lag < 2 * bytes || (will_be_trimmed && lag < 4 * lag_max) {
+                continue;
+            }
+            let released = replica.released();
+            let list = if released.is_complete() { &mut complete } else { &mut on_disk };
+            list.insert(stream, released);
+        }
+        if !on_disk.is_empty() {
+            self.log_space.is_gathering = true;
+            self.actions.push(HostAction::Run(Task(Work::Gather(on_disk))));
+        }
+        self.relocate(now, complete)
+    }
+
+    pub(super) fn on_gathered(
+        &mut self,
+        now: Now,
+        streams: BTreeMap<u64, Released>,
+    ) -> Result<(), StateError> {
+        self.log_space.is_gathering = false;
+        self.relocate(now, streams)
+    }
+
+    fn relocate(&mut self, now: Now, streams: BTreeMap<u64, Released>) -> Result<(), StateError> {
+        for (stream, released) in streams {
+            if let Some(&group) = self.streams.get(&stream)
+                && let Some(resident) = self.residents.get_mut(&group)
+                && released.is_complete()
+            {
+                resident.relocation = Some(released);
+                self.collect_from(now, group)?;
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,399 @@
+//! The host: all replicas of one node, over one log, one store and one timer queue. Like [`Replica`], it does
+//! no I/O. The server and the simulator both run it.
+//!
+//! A driver repeats four steps:
+//! 1. It passes in what has happened: [`Host::receive`], [`Host::request`], [`Host::assign`],
+//!    [`Host::durable`], [`Host::complete`].
+//! 2. [`Host::work`] fires timers, applies entries and answers reads, one group after another.
+//! 3. [`Host::take_actions`] yields the packets, log records, replies and disk tasks.
+//! 4. It waits for an input or for [`Host::next_deadline`], unless `work` has returned true.
+//!
+//! Only a group that has had an input costs time in a turn.
+//!
+//! | Module | Contents |
+//! |---|---|
+//! | `action` | what a driver does for the host |
+//! | `resident` | one replica with its timers and its roster |
+//! | `start` | recovery, in one pass over the log |
+//! | `lifecycle` | rosters; creating, forking and removing replicas |
+//! | `peers` | addresses and admission of packets |
+//! | `log_space` | trimming the shared log, and relocation |
+//! | `log_reads` | reading old entries for peers that lag |
+
+mod action;
+mod lifecycle;
+mod log_reads;
+mod log_space;
+mod peers;
+mod resident;
+mod start;
+
+pub use action::{Done, HostAction, Task, TaskKind};
+pub use ringleader_core::host::AssignRefusal;
+pub use start::{HostConfig, JOURNALS, Opener, States};
+
+use crate::action::{Action, Event, Outcome, Refusal};
+use crate::group_commit::Written;
+use crate::limits::UNAPPLIED_BYTES_MAX;
+use crate::repair::{Donation, Offer};
+use crate::replica::Replica;
+use crate::state::{ReplicatedState, StateError};
+use action::Finished;
+use lifecycle::Lifecycle;
+use log_reads::LogReads;
+use log_space::LogSpace;
+use resident::Resident;
+use ringleader_core::group::Timer;
+use ringleader_core::host::{GroupId, NodeId, Roster};
+use ringleader_core::ids::{ReplicaId, Tick};
+use ringleader_storage::store::Store;
+use ringleader_wire::cluster::FeatureLevel;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+/// The readings of a driver's two clocks.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Now {
+    /// The clock of leases. It keeps running while the machine is suspended.
+    pub clock: Tick,
+    /// The clock of timers, and of [`Host::next_deadline`].
+    pub timers: Tick,
+}
+
+/// The replicas of one node. See the module's documentation.
+///
+/// After an error of any method the store or the log has failed, and the host must not be used any more.
+pub struct Host<S: ReplicatedState> {
+    config: HostConfig,
+    level: FeatureLevel,
+    peers: BTreeSet<NodeId>,
+    /// `None` with [`States::Fixed`].
+    store: Option<Store>,
+    residents: BTreeMap<GroupId, Box<Resident<S>>>,
+    /// The group of each stream of the log.
+    streams: BTreeMap<u64, GroupId>,
+    lifecycle: Lifecycle<S>,
+    /// For each group with a timer, one moment at or before its earliest.
+    timers: BTreeSet<(Tick, GroupId)>,
+    /// The groups that may have something to apply or to answer, in the order of their turns.
+    ready: VecDeque<GroupId>,
+    /// The groups that may have actions.
+    touched: Vec<GroupId>,
+    /// The groups that wait for a job of the store.
+    pending: BTreeSet<GroupId>,
+    /// The groups that have applied entries since their last checkpoint.
+    unflushed: BTreeSet<GroupId>,
+    log_space: LogSpace,
+    log_reads: LogReads,
+    actions: Vec<HostAction>,
+    /// Empty between calls, and kept for its allocation.
+    scratch: Vec<Action>,
+}
+
+#[expect(clippy::missing_errors_doc, reason = "the type's documentation covers all methods")]
+impl<S: ReplicatedState> Host<S> {
+    /// Sets the cluster's feature level.
+    pub fn set_level(&mut self, level: FeatureLevel) {
+        self.level = level;
+    }
+
+    /// Sets the other nodes of the cluster.
+    pub fn set_peers(&mut self, peers: impl IntoIterator<Item = NodeId>) {
+        self.peers = peers.into_iter().filter(|&peer| peer != self.config.node).collect();
+    }
+
+    /// Passes a request to this node's replica of a group; a [`HostAction::Reply`] ends it. Returns false if
+    /// there is no such replica.
+    pub fn request(&mut self, now: Now, group: GroupId, event: Event) -> Result<bool, StateError> {
+        if let Event::Write { id, .. } = event
+            && self.is_behind(group)
+        {
+            let outcome = Outcome::Refused(Refusal::Overloaded);
+            self.actions.push(HostAction::Reply { group, id, outcome });
+            return Ok(true);
+        }
+        self.feed(now, group, event)
+    }
+
+    /// Records of a stream are durable.
+    pub fn durable(&mut self, now: Now, stream: u64, written: Written) -> Result<(), StateError> {
+        if let Some(&position) = written.positions.last() {
+            self.log_space.log_reaches(position);
+        }
+        // The records of a replica that was removed meanwhile concern nobody.
+        let Some(&group) = self.streams.get(&stream) else { return Ok(()) };
+        self.feed(now, group, written.into_event()).map(drop)
+    }
+
+    /// A [`Task`] has run.
+    pub fn complete(&mut self, now: Now, done: Done) -> Result<(), StateError> {
+        match done.0 {
+            Finished::Job(done) => {
+                let Some(store) = &self.store else { return Ok(()) };
+                let before = store.durable_version();
+                store.complete(done).map_err(StateError::new)?;
+                let mut woken = std::mem::take(&mut self.pending);
+                if store.durable_version() > before {
+                    woken.append(&mut self.unflushed);
+                }
+                for group in woken {
+                    if let Some(resident) = self.touch(group) {
+                        resident.replica.resume();
+                    }
+                }
+                self.carry_out_durable_changes(now)
+            }
+            Finished::Read(read) => self.on_log_read(now, *read),
+            Finished::Gathered(streams) => self.on_gathered(now, streams.map_err(StateError::new)?),
+        }
+    }
+
+    /// Fires the timers that are due. Then applies entries and answers reads, group after group, until `more`
+    /// returns false. Returns whether work is left.
+    pub fn work(&mut self, now: Now, mut more: impl FnMut() -> bool) -> Result<bool, StateError> {
+        // An input may have armed a timer again, which then has not fired.
+        self.collect(now)?;
+        self.fire_timers(now)?;
+        let is_full = self.is_full();
+        for _ in 0..self.ready.len() {
+            let Some(group) = self.ready.pop_front() else { break };
+            self.take_turn(now, group, is_full, &mut more)?;
+            if !more() {
+                break;
+            }
+        }
+        Ok(!self.ready.is_empty())
+    }
+
+    /// Moves everything that the driver is to do to `actions`.
+    pub fn take_actions(
+        &mut self,
+        now: Now,
+        actions: &mut Vec<HostAction>,
+    ) -> Result<(), StateError> {
+        self.collect(now)?;
+        self.relocate_lagging(now)?;
+        self.actions.extend(self.log_space.take_trim().map(|below| HostAction::TrimLog { below }));
+        self.log_reads.drop_idle(now);
+        if let Some(store) = &self.store {
+            let jobs = std::iter::from_fn(|| store.take_job());
+            self.actions.extend(jobs.map(|job| HostAction::Run(Task::of_job(job))));
+        }
+        actions.append(&mut self.actions);
+        Ok(())
+    }
+
+    /// When [`Host::work`] must be called next, by the clock of timers.
+    #[must_use]
+    pub fn next_deadline(&self) -> Option<Tick> {
+        let timer = self.timers.first().map(|&(at, _)| at);
+        let at_once = (!self.ready.is_empty()).then_some(Tick(0));
+        [timer, at_once, self.log_reads.next_deadline()].into_iter().flatten().min()
+    }
+
+    /// Makes everything that is applied durable, and waits for that. No task may be running.
+    pub fn checkpoint(&mut self) -> Result<(), StateError> {
+        let store = self.store.clone();
+        let mut all = || {
+            let replicas = self.residents.values_mut().map(|resident| &mut resident.replica);
+            replicas.filter(|it| !it.snapshots.is_swapping()).try_for_each(Replica::checkpoint)
+        };
+        match store {
+            Some(store) => store.blocking(all),
+            None => all(),
+        }
+    }
+
+    /// Has a leader tell its followers the commit index now, unless entries in flight will soon do so. A
+    /// client that has written through a follower often reads there next.
+    pub fn announce_commit(&mut self, now: Now, group: GroupId) -> Result<(), StateError> {
+        let Some(resident) = self.residents.get(&group) else { return Ok(()) };
+        let raft = resident.replica.group();
+        if raft.is_leader() && resident.announced < raft.commit() && !raft.owes_answers() {
+            self.feed(now, group, Event::Timer(Timer::Heartbeat))?;
+        }
+        Ok(())
+    }
+
+    /// Advances a repair's snapshot transfer: see [`Replica::donate`].
+    pub fn donate(
+        &mut self,
+        group: GroupId,
+        donation: &mut Donation,
+    ) -> Result<Offer<S::Snapshot>, StateError> {
+        self.touch(group).map_or(Ok(Offer::Withdrawn), |it| it.replica.donate(donation))
+    }
+
+    /// This node's replica of a group.
+    #[must_use]
+    pub fn replica(&self, group: GroupId) -> Option<&Replica<S>> {
+        self.residents.get(&group).map(|resident| &resident.replica)
+    }
+
+    /// The groups of which this node holds a replica.
+    pub fn groups(&self) -> impl Iterator<Item = GroupId> {
+        self.residents.keys().copied()
+    }
+
+    /// The durable roster of this node's replica. A home group begins without one.
+    #[must_use]
+    pub fn roster(&self, group: GroupId) -> Option<&Roster> {
+        Some(&self.residents.get(&group)?.record.roster).filter(|roster| roster.version > 0)
+    }
+
+    /// The node that holds a slot of a group.
+    #[must_use]
+    pub fn node_of(&self, group: GroupId, slot: ReplicaId) -> Option<NodeId> {
+        Some(self.residents.get(&group)?.record.roster.in_slot(slot)?.node)
+    }
+
+    /// The node that leads a group, if this node's replica knows it.
+    #[must_use]
+    pub fn leader(&self, group: GroupId) -> Option<NodeId> {
+        let resident = self.residents.get(&group)?;
+        Some(resident.record.roster.in_slot(resident.replica.leader()?)?.node)
+    }
+
+    /// Whether this node's replica of a group sleeps: it has no timer running.
+    #[must_use]
+    pub fn is_asleep(&self, group: GroupId) -> bool {
+        self.residents.get(&group).is_some_and(|resident| resident.timers.next().is_none())
+    }
+
+    /// Whether this node leads a group and refuses its writes for now, because the store or the state machine
+    /// does not keep up. The control group's few writes are always taken.
+    #[must_use]
+    pub fn is_behind(&self, group: GroupId) -> bool {
+        self.replica(group).is_some_and(|replica| {
+            let is_slow = self.is_full() || replica.applying.unapplied_bytes > UNAPPLIED_BYTES_MAX;
+            is_slow && replica.group().is_leader() && group != GroupId::CONTROL
+        })
+    }
+
+    fn is_full(&self) -> bool {
+        self.store.as_ref().is_some_and(Store::is_full)
+    }
+
+    /// The replica of a group, which then gets a turn and has its actions collected.
+    fn touch(&mut self, group: GroupId) -> Option<&mut Resident<S>> {
+        let resident = self.residents.get_mut(&group)?;
+        if !std::mem::replace(&mut resident.is_ready, true) {
+            self.ready.push_back(group);
+        }
+        if !std::mem::replace(&mut resident.is_touched, true) {
+            self.touched.push(group);
+        }
+        Some(resident)
+    }
+
+    fn feed(&mut self, now: Now, group: GroupId, event: Event) -> Result<bool, StateError> {
+        let Some(resident) = self.touch(group) else { return Ok(false) };
+        resident.replica.accept(now.clock, event).map(|()| true)
+    }
+
+    fn fire_timers(&mut self, now: Now) -> Result<(), StateError> {
+        while let Some(&(at, group)) = self.timers.first()
+            && at <= now.timers
+        {
+            self.timers.pop_first();
+            let Some(resident) = self.residents.get_mut(&group) else { continue };
+            resident.queued_at = None;
+            if let Some(timer) = resident.timers.take_due(now.timers) {
+                self.feed(now, group, Event::Timer(timer))?;
+            }
+            self.collect_from(now, group)?;
+        }
+        Ok(())
+    }
+
+    fn take_turn(
+        &mut self,
+        now: Now,
+        group: GroupId,
+        is_full: bool,
+        more: &mut impl FnMut() -> bool,
+    ) -> Result<(), StateError> {
+        let Some(resident) = self.residents.get_mut(&group) else { return Ok(()) };
+        if !std::mem::replace(&mut resident.is_touched, true) {
+            self.touched.push(group);
+        }
+        let replica = &mut resident.replica;
+        // A leader applies what it has accepted, so no client is left without an answer. That is bounded,
+        // because it accepts nothing more.
+        replica.applying.is_paused =
+            is_full && !replica.group().is_leader() && group != GroupId::CONTROL;
+        resident.is_ready = replica.apply_while(now.clock, more)?;
+        if resident.is_ready {
+            self.ready.push_back(group);
+        }
+        if replica.is_pending() {
+            self.pending.insert(group);
+        }
+        if replica.state.applied() > replica.snapshots.checkpointed() {
+            self.unflushed.insert(group);
+        }
+        let leads = replica.group().is_leader();
+        for fork in std::mem::take(&mut replica.applying.forks) {
+            self.on_fork(&fork, leads)?;
+        }
+        Ok(())
+    }
+
+    fn collect(&mut self, now: Now) -> Result<(), StateError> {
+        let mut touched = std::mem::take(&mut self.touched);
+        for group in touched.drain(..) {
+            self.collect_from(now, group)?;
+        }
+        touched.append(&mut self.touched);
+        self.touched = touched;
+        Ok(())
+    }
+
+    /// Turns the actions of one replica into those of the host.
+    fn collect_from(&mut self, now: Now, group: GroupId) -> Result<(), StateError> {
+        let Some(resident) = self.residents.get_mut(&group) else { return Ok(()) };
+        resident.is_touched = false;
+        resident.replica.take_actions(now.clock, &mut self.scratch)?;
+        if let Some(released) = resident.relocation.take() {
+            resident.replica.relocate(released, &mut self.scratch);
+        }
+        let stream = resident.stream;
+        for action in self.scratch.drain(..) {
+            let action = match action {
+                Action::Send { to, message } => resident.send(group, to, message),
+                Action::SendStored(range) => self.log_reads.ask(stream, range),
+                Action::Log(record) => Some(HostAction::Log { stream, record }),
+                Action::Reply { id, outcome } => Some(HostAction::Reply { group, id, outcome }),
+                Action::Halted { invariant } => {
+                    resident.timers.disarm_all();
+                    Some(HostAction::Halted { group, invariant })
+                }
+                Action::TrimLog { below } => {
+                    self.log_space.release(stream, below);
+                    None
+                }
+                Action::Arm { timer, delay, jitter } => {
+                    resident.arm(timer, delay, jitter, now.timers);
+                    None
+                }
+                Action::Disarm { timer } => {
+                    resident.timers.disarm(timer);
+                    None
+                }
+            };
+            self.actions.extend(action);
+        }
+        // A timer that is armed for later keeps its place in the queue, so most inputs cost no update.
+        if let Some(at) = resident.timers.next()
+            && resident.queued_at.is_none_or(|queued| at < queued)
+        {
+            if let Some(queued) = resident.queued_at.replace(at) {
+                self.timers.remove(&(queued, group));
+            }
+            self.timers.insert((at, group));
+        }
+        if resident.take_change() {
+            self.actions.push(HostAction::Changed { group });
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,73 @@
+//! Receives packets from other hosts, and decides which of them reach a replica.
+
+use super::action::HostAction;
+use super::{Host, Now};
+use crate::action::Event;
+use crate::limits::{ROSTER_INTERVAL, UNAPPLIED_BYTES_MAX, UNAPPLIED_BYTES_WHILE_FULL};
+use crate::state::{ReplicatedState, StateError};
+use ringleader_core::group::Message;
+use ringleader_core::host::{GroupId, NodeId};
+use ringleader_core::ids::Tick;
+use ringleader_wire::Command;
+use ringleader_wire::cluster::FeatureLevel;
+use ringleader_wire::packet::{Envelope, Packet};
+
+impl<S: ReplicatedState> Host<S> {
+    /// Handles a packet from another node. One for a group that this node lacks is dropped: no packet
+    /// creates a replica.
+    ///
+    /// # Errors
+    /// When the store has failed.
+    pub fn receive(&mut self, now: Now, from: NodeId, packet: Packet) -> Result<(), StateError> {
+        match packet {
+            Packet::Raft(envelope, message) => self.on_message(now, from, envelope, message),
+            Packet::Roster(group, roster) => {
+                if self.roster(group).is_some_and(|ours| ours.version > roster.version) {
+                    self.send_roster(now, from, group);
+                }
+                // A refused roster changes nothing.
+                self.take_roster(now, group, &roster, false).map(drop)
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn on_message(
+        &mut self,
+        now: Now,
+        node: NodeId,
+        envelope: Envelope,
+        mut message: Message<Command>,
+    ) -> Result<(), StateError> {
+        let Envelope { group, from, to, roster, .. } = envelope;
+        let Some(resident) = self.residents.get(&group) else { return Ok(()) };
+        let admission = resident.record.admit(node, from, to, roster);
+        let is_full = self.is_full() && group != GroupId::CONTROL;
+        let replica = &resident.replica;
+        let limit = if is_full { UNAPPLIED_BYTES_WHILE_FULL } else { UNAPPLIED_BYTES_MAX };
+        // Without committed entries to apply, waiting would free nothing.
+        let lags = replica.applying.unapplied_bytes > limit && replica.applied < replica.apply_upto;
+        if admission.sends_roster {
+            self.send_roster(now, node, group);
+        }
+        if !admission.delivers || (is_full && matches!(message, Message::SnapshotPart { .. })) {
+            return Ok(());
+        }
+        if lags && let Message::Append { entries, .. } = &mut message {
+            // The rest is a heartbeat. The leader sends the entries again.
+            entries.clear();
+        }
+        self.feed(now, group, Event::Receive { from: from.slot, message }).map(drop)
+    }
+
+    fn send_roster(&mut self, now: Now, to: NodeId, group: GroupId) {
+        if let Some(resident) = self.residents.get_mut(&group)
+            && resident.roster_due <= now.timers
+            && self.level >= FeatureLevel::THIRD
+        {
+            resident.roster_due = Tick(now.timers.0 + ROSTER_INTERVAL.0);
+            let packet = Packet::Roster(group, resident.record.roster.clone());
+            self.actions.push(HostAction::Send { to, packet });
+        }
+    }
+}

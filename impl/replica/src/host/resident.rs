@@ -1,0 +1,97 @@
+//! One replica of a host, with its timers, its roster and its places in the host's queues.
+
+use super::action::HostAction;
+use crate::action::Role;
+use crate::limits::FIRST_CAMPAIGN_INTERVAL;
+use crate::relocation::Released;
+use crate::replica::Replica;
+use crate::state::ReplicatedState;
+use crate::timers::Timers;
+use ringleader_core::group::{Message, Timer};
+use ringleader_core::host::{GroupId, Record};
+use ringleader_core::ids::{LogIndex, ReplicaId, Term, Tick};
+use ringleader_core::quorum::ReplicaSet;
+use ringleader_wire::Command;
+use ringleader_wire::packet::{Envelope, Packet};
+
+/// What [`HostAction::Changed`] is about. The last field is the roster's version.
+type Summary = (Term, Role, Option<ReplicaId>, ReplicaSet, u64);
+
+pub(super) struct Resident<S: ReplicatedState> {
+    pub(super) replica: Replica<S>,
+    /// Its durable record in the registry.
+    pub(super) record: Record,
+    /// Its stream of the log, which is also the id of its view of the store.
+    pub(super) stream: u64,
+    pub(super) timers: Timers,
+    /// Its place in the timer queue.
+    pub(super) queued_at: Option<Tick>,
+    /// Whether it is in the queue of turns.
+    pub(super) is_ready: bool,
+    /// Whether it is in the list of replicas that may have actions.
+    pub(super) is_touched: bool,
+    /// The commit index in the last append that it sent.
+    pub(super) announced: LogIndex,
+    /// When it may send its roster again.
+    pub(super) roster_due: Tick,
+    /// How often it may still campaign early for the first leadership of its group.
+    pub(super) first_campaigns: u8,
+    /// A relocation that follows its next actions.
+    pub(super) relocation: Option<Released>,
+    reported: Option<Summary>,
+}
+
+impl<S: ReplicatedState> Resident<S> {
+    pub(super) fn new(replica: Replica<S>, record: Record, stream: u64, seed: u64) -> Self {
+        Self {
+            replica,
+            record,
+            stream,
+            timers: Timers::new(seed.wrapping_add(stream)),
+            queued_at: None,
+            is_ready: false,
+            is_touched: false,
+            announced: LogIndex::ZERO,
+            roster_due: Tick(0),
+            first_campaigns: 0,
+            relocation: None,
+            reported: None,
+        }
+    }
+
+    /// Addresses a message. One for a slot without a holder is lost.
+    pub(super) fn send(
+        &mut self,
+        group: GroupId,
+        to: ReplicaId,
+        message: Message<Command>,
+    ) -> Option<HostAction> {
+        if let Message::Append { commit, .. } = &message {
+            self.announced = *commit;
+        }
+        let Record { seat, roster, .. } = &self.record;
+        let holder = roster.in_slot(to)?;
+        let envelope = Envelope::new(group, *seat, holder.seat(), roster.version);
+        Some(HostAction::Send { to: holder.node, packet: Packet::Raft(envelope, message) })
+    }
+
+    /// Arms a timer. Raft is safe whenever a timer fires, so a new group need not wait for a timeout.
+    pub(super) fn arm(&mut self, timer: Timer, delay: Tick, jitter: Tick, now: Tick) {
+        let raft = self.replica.group();
+        // A forked log begins in term 1, so a higher term means that an election has begun.
+        if timer == Timer::Election && self.first_campaigns > 0 && raft.term() == Term(1) {
+            self.first_campaigns -= 1;
+            let delay = if raft.is_asking() { FIRST_CAMPAIGN_INTERVAL } else { Tick(0) };
+            return self.timers.arm(timer, delay, Tick(0), now);
+        }
+        self.timers.arm(timer, delay, jitter, now);
+    }
+
+    /// Whether a [`HostAction::Changed`] is due.
+    pub(super) fn take_change(&mut self) -> bool {
+        let status = self.replica.status();
+        let version = self.record.roster.version;
+        let summary = (status.term, status.role, status.leader, status.voters, version);
+        self.reported.replace(summary) != Some(summary)
+    }
+}

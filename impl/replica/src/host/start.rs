@@ -1,0 +1,213 @@
+//! Starts a host: opens every replica's state, and folds all their logs in one pass.
+
+use super::lifecycle::{self, Lifecycle};
+use super::log_reads::LogReads;
+use super::log_space::LogSpace;
+use super::resident::Resident;
+use super::{Host, Now};
+use crate::recovery::{Fold, OnDisk, RecoverError};
+use crate::replica::{Replica, Tuning};
+use crate::state::{ReplicatedState, StateError};
+use ringleader_core::group::Config;
+use ringleader_core::host::{GroupId, NodeId, Origin, Record, Registry};
+use ringleader_core::ids::{LogIndex, Tick};
+use ringleader_storage::store::{Store, View};
+use ringleader_storage::wal::{self, Lsn, Recovered};
+use ringleader_wire::cluster::FeatureLevel;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::ops::Range;
+
+/// The streams of the log that belong to no replica. The driver uses them, and keeps their records from being
+/// trimmed.
+pub const JOURNALS: Range<u64> = 64..128;
+
+/// Opens the state machine of a group's replica on its view of the store. For a replica that starts at run
+/// time it may report [`StateError::pending`], and is then called again.
+pub type Opener<S> = Box<dyn Fn(GroupId, View) -> Result<S, StateError>>;
+
+/// Where the state machines of a host come from.
+#[non_exhaustive]
+pub enum States<S> {
+    /// One for each home group, with its own storage. The set of groups is fixed.
+    Fixed(Vec<S>),
+    /// All live in one store, which also holds the registry. Groups come and go at run time.
+    Stored {
+        /// The node's store.
+        store: Store,
+        /// How many home groups the cluster has.
+        home_groups: u32,
+        /// Opens a state machine.
+        open: Opener<S>,
+    },
+}
+
+/// The settings of a host.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct HostConfig {
+    /// This node.
+    pub node: NodeId,
+    /// The members of the home groups, and the limits and timing of every group. Its id is not used.
+    pub group: Config,
+    /// When checkpoints are made, and the like.
+    pub tuning: Tuning,
+    /// Random for each process. It seeds the jitter of timers.
+    pub seed: u64,
+}
+
+impl HostConfig {
+    /// The settings with these fields.
+    #[must_use]
+    pub const fn new(node: NodeId, group: Config, tuning: Tuning, seed: u64) -> Self {
+        Self { node, group, tuning, seed }
+    }
+}
+
+/// A replica whose records are being folded.
+struct Recovering<S> {
+    group: GroupId,
+    record: Record,
+    state: S,
+    fold: Fold,
+}
+
+impl<S: ReplicatedState> Host<S> {
+    /// Starts a host from what its disk holds, and waits for the disk while it does. Also returns the
+    /// records of the [`JOURNALS`].
+    ///
+    /// # Errors
+    /// When the log or the store cannot be read, or they do not belong together.
+    pub fn recover(
+        config: HostConfig,
+        states: States<S>,
+        log: &Recovered,
+        now: Now,
+    ) -> Result<(Self, Vec<wal::Record>), RecoverError> {
+        match states {
+            States::Fixed(states) => {
+                let groups = u32::try_from(states.len()).unwrap_or(u32::MAX);
+                let registry = Registry::recover(config.node, 0, groups, []);
+                let mut host = Self::new(config, None, Lifecycle::new(registry, None), log);
+                let journals = host.replay((0..).map(GroupId).zip(0..).zip(states), log, now)?;
+                Ok((host, journals))
+            }
+            States::Stored { store, home_groups, open } => store.clone().blocking(|| {
+                let (registry, views) = lifecycle::load(&store, config.node, home_groups)?;
+                let opened = |(group, view)| Ok(((group, view), open(group, store.view(view))?));
+                let states =
+                    views.into_iter().map(opened).collect::<Result<Vec<_>, StateError>>()?;
+                let lifecycle = Lifecycle::new(registry, Some(open));
+                let mut host = Self::new(config, Some(store.clone()), lifecycle, log);
+                let journals = host.replay(states, log, now)?;
+                Ok((host, journals))
+            }),
+        }
+    }
+
+    fn new(
+        config: HostConfig,
+        store: Option<Store>,
+        lifecycle: Lifecycle<S>,
+        log: &Recovered,
+    ) -> Self {
+        Self {
+            log_space: LogSpace::new(log, config.tuning),
+            config,
+            level: FeatureLevel::FIRST,
+            peers: BTreeSet::new(),
+            store,
+            residents: BTreeMap::new(),
+            streams: BTreeMap::new(),
+            lifecycle,
+            timers: BTreeSet::new(),
+            ready: VecDeque::new(),
+            touched: Vec::new(),
+            pending: BTreeSet::new(),
+            unflushed: BTreeSet::new(),
+            log_reads: LogReads::default(),
+            actions: Vec::new(),
+            scratch: Vec::new(),
+        }
+    }
+
+    /// Starts the replicas with these streams and states, and returns the records of the journals.
+    fn replay(
+        &mut self,
+        states: impl IntoIterator<Item = ((GroupId, u64), S)>,
+        log: &Recovered,
+        now: Now,
+    ) -> Result<Vec<wal::Record>, RecoverError> {
+        let mut streams = BTreeMap::new();
+        for ((group, stream), state) in states {
+            let Some(record) = self.lifecycle.registry.record(group).cloned() else { continue };
+            let config = record.config(&self.config.group);
+            let applied = (!config.log_replicas.contains(config.id)).then(|| state.applied());
+            // Any other stream begins with a copy of its first log.
+            let is_whole = !log.trimmed && record.origin == Origin::Configured;
+            let fold = Fold::new(is_whole, applied);
+            streams.insert(stream, Recovering { group, record, state, fold });
+        }
+        let (mut journals, mut last_stream) = (Vec::new(), 0);
+        for found in log.records() {
+            let found = found?;
+            last_stream = last_stream.max(found.stream);
+            if let Some(recovering) = streams.get_mut(&found.stream) {
+                recovering.fold.add(&found)?;
+            } else if JOURNALS.contains(&found.stream) {
+                journals.push(found);
+            }
+        }
+        if let Some(store) = &self.store {
+            // A store that was rebuilt must not take up the streams of the one before it.
+            store.reserve_views(last_stream + 1);
+        }
+        for (stream, Recovering { group, record, state, fold }) in streams {
+            let is_new = record.origin != Origin::Configured && state.applied() <= LogIndex(1);
+            if is_new && fold.is_empty() {
+                self.start_new(now, (group, stream), record, state)?;
+            } else {
+                let needed = fold.first().unwrap_or(log.start);
+                let disk = (fold.finish()?, needed);
+                self.start(now.clock, (group, stream), record, state, disk)?;
+            }
+        }
+        Ok(journals)
+    }
+
+    /// Starts a replica that has never run. Its first records are a copy of its first log.
+    pub(super) fn start_new(
+        &mut self,
+        now: Now,
+        ids: (GroupId, u64),
+        record: Record,
+        state: S,
+    ) -> Result<(), StateError> {
+        let disk = (OnDisk::of(record.first_log()), self.log_space.end());
+        // It has confirmed no lease, so it need not wait one out from now.
+        self.start(Tick(0), ids, record, state, disk)?;
+        if let Some(resident) = self.residents.get_mut(&ids.0) {
+            resident.relocation = Some(resident.replica.released());
+            resident.first_campaigns = self.lifecycle.first_campaigns(ids.0);
+        }
+        self.collect_from(now, ids.0)
+    }
+
+    fn start(
+        &mut self,
+        since: Tick,
+        (group, stream): (GroupId, u64),
+        record: Record,
+        state: S,
+        (disk, needed): (OnDisk, Lsn),
+    ) -> Result<(), StateError> {
+        let config = record.config(&self.config.group);
+        let replica = Replica::start(&config, self.config.tuning, state, disk, since)?;
+        let resident = Resident::new(replica, record, stream, self.config.seed);
+        let before = self.residents.insert(group, Box::new(resident));
+        assert!(before.is_none(), "REGISTRY-1: the replica of group {group} starts twice");
+        self.streams.insert(stream, group);
+        self.log_space.hold(stream, needed);
+        self.touch(group);
+        Ok(())
+    }
+}
