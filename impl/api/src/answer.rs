@@ -10,6 +10,7 @@ use ringleader_item::{
     TableDetails, TableName, TableReport, UpdateTimeToLive,
 };
 use std::collections::BTreeMap;
+pub(crate) use table::push_time;
 
 /// Where this cluster pretends to be; part of resource names.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -369,7 +370,7 @@ impl Members<'_> {
         push_text(self.next(name), value);
     }
 
-    fn number(&mut self, name: &str, value: u64) {
+    pub(crate) fn number(&mut self, name: &str, value: u64) {
         self.next(name).push_str(&value.to_string());
     }
 

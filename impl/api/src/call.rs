@@ -8,6 +8,7 @@ use crate::request::{
     batch, create_table, delete_item, get_item, put_item, read, table, transaction, update_item,
     update_table,
 };
+use crate::streams::{self, StreamRequest};
 use crate::{ApiError, ErrorKind, Request, partiql};
 use ringleader_item::limits::HTTP_STRUCTURE_SIZE_MAX;
 use ringleader_item::{
@@ -41,6 +42,8 @@ pub enum Call {
     LegacyUpdate(Update),
     /// Statements in `PartiQL`.
     Statements(Box<partiql::Statements>),
+    /// An operation of `DynamoDB` Streams.
+    Streams(Box<StreamRequest>),
     /// A question about a feature that is switched off.
     Feature(FeatureRequest),
     /// A call on a resource name. Access is denied unless the account is the server's.
@@ -77,6 +80,7 @@ impl Call {
             Self::UpdateTable(_) => "UpdateTable",
             Self::LegacyUpdate(_) => "UpdateItem",
             Self::Statements(statements) => statements.operation(),
+            Self::Streams(request) => request.operation(),
             Self::Feature(request) => request.operation(),
             Self::InAccount { call, .. } => call.operation(),
             Self::Invalid { operation, .. } => operation,
@@ -85,11 +89,14 @@ impl Call {
 
     /// The call as a [`Request`], unless that would lose a part of it.
     pub(crate) fn into_request(self) -> Result<Request, ApiError> {
+        let no_stream = || ApiError::unsupported("StreamSpecification");
         let lost = || {
             ApiError::not_supported("WarmThroughput, OnDemandThroughput or a composite index key")
         };
         match self {
             Self::Request(request) => Ok(request),
+            Self::CreateTable(table) if table.1.stream.is_some() => Err(no_stream()),
+            Self::UpdateTable(change) if change.stream.is_some() => Err(no_stream()),
             Self::CreateTable(table) => {
                 let (definition, options) = *table;
                 let is_plain =
@@ -99,7 +106,9 @@ impl Call {
             Self::UpdateTable(change) if change.has_options() => Err(lost()),
             Self::UpdateTable(change) => Ok(Request::UpdateTable(change.update)),
             Self::LegacyUpdate(update) => Ok(Request::UpdateItem(update)),
-            Self::Statements(_) | Self::Feature(_) => Err(unsupported(self.operation())),
+            Self::Statements(_) | Self::Streams(_) | Self::Feature(_) => {
+                Err(unsupported(self.operation()))
+            }
             Self::InAccount { call, .. } => call.into_request(),
             Self::Invalid { error, .. } => Err(error),
         }
@@ -204,6 +213,10 @@ pub(crate) fn translate(target: &str, body: &[u8], wording: Wording) -> Result<C
 fn translate_other(target: &str, operation: &str, body: &[u8]) -> Result<Call, ApiError> {
     if let Some(operation) = features::OPERATIONS.iter().find(|known| **known == operation) {
         return features::read(operation, &mut Fields::of_input(operation, Json::parse(body)?)?);
+    }
+    let of_streams = target.strip_prefix(streams::TARGET_PREFIX);
+    if let Some(call) = of_streams.and_then(|operation| streams::translate(operation, body)) {
+        return call;
     }
     if !body.is_empty() {
         Json::parse(body)?;

@@ -103,6 +103,10 @@ pub enum ErrorKind {
     ImportNotFound,
     /// There is no such global table.
     GlobalTableNotFound,
+    /// The shard iterator is older than 15 minutes.
+    ExpiredIterator,
+    /// The stream record is past its retention.
+    TrimmedDataAccess,
 }
 
 impl ErrorKind {
@@ -157,6 +161,10 @@ impl ErrorKind {
             Self::GlobalTableNotFound => {
                 "com.amazonaws.dynamodb.v20120810#GlobalTableNotFoundException"
             }
+            Self::ExpiredIterator => "com.amazonaws.dynamodb.v20120810#ExpiredIteratorException",
+            Self::TrimmedDataAccess => {
+                "com.amazonaws.dynamodb.v20120810#TrimmedDataAccessException"
+            }
         }
     }
 
@@ -192,7 +200,9 @@ impl ErrorKind {
             | Self::BackupNotFound
             | Self::ExportNotFound
             | Self::ImportNotFound
-            | Self::GlobalTableNotFound => 400,
+            | Self::GlobalTableNotFound
+            | Self::ExpiredIterator
+            | Self::TrimmedDataAccess => 400,
         }
     }
 }

@@ -21,6 +21,7 @@
 //! | [`request`] | one file per operation |
 //! | `call` | which operation is read how; every supported request as one type |
 //! | [`partiql`] | statements, compiled to the operations above |
+//! | [`streams`] | the operations of `DynamoDB` Streams |
 //! | `features` | true answers about features that this server does not have |
 //! | [`answer`] | what is said in return |
 //! | [`header`] | request id and checksum of an answer |
@@ -42,6 +43,7 @@ pub mod native;
 pub mod partiql;
 pub mod request;
 mod shape;
+pub mod streams;
 mod value;
 
 pub use answer::{Answer, Place, Written};

@@ -517,6 +517,39 @@ const LIST_BACKUPS: &[Member] = &[
 const SHORT_PAGE: Shape = Shape::Number { min: 1, max: 25 };
 const LONG_ARN: Shape = text(37, 1_024);
 
+const SHARD_ID: Shape = text(28, 65);
+const STREAM_ARN: Member = required("StreamArn", &LONG_ARN);
+const LIST_STREAMS: &[Member] = &[
+    optional("TableName", &TABLE),
+    optional("Limit", &POSITIVE),
+    optional("ExclusiveStartStreamArn", &LONG_ARN),
+];
+const DESCRIBE_STREAM: &[Member] = &[
+    STREAM_ARN,
+    optional("Limit", &POSITIVE),
+    optional("ExclusiveStartShardId", &SHARD_ID),
+    optional(
+        "ShardFilter",
+        &Shape::Structure(&[
+            optional("Type", &Shape::Word(&["CHILD_SHARDS"])),
+            optional("ShardId", &SHARD_ID),
+        ]),
+    ),
+];
+const GET_SHARD_ITERATOR: &[Member] = &[
+    STREAM_ARN,
+    required("ShardId", &SHARD_ID),
+    required(
+        "ShardIteratorType",
+        &Shape::Word(&["TRIM_HORIZON", "LATEST", "AT_SEQUENCE_NUMBER", "AFTER_SEQUENCE_NUMBER"]),
+    ),
+    optional("SequenceNumber", &text(21, 40)),
+];
+const GET_RECORDS: &[Member] = &[
+    required("ShardIterator", &text(1, 2_048)),
+    optional("Limit", &Shape::Number { min: 1, max: 1_000 }),
+];
+
 /// The members of an operation's input that are constrained.
 pub(crate) fn input(operation: &str) -> &'static [Member] {
     match operation {
@@ -550,6 +583,10 @@ pub(crate) fn input(operation: &str) -> &'static [Member] {
         "DescribeContributorInsights" => &[TABLE_NAME, READ_INDEX],
         "UpdateContributorInsights" => UPDATE_CONTRIBUTOR_INSIGHTS,
         "ListContributorInsights" => LIST_CONTRIBUTOR_INSIGHTS,
+        "ListStreams" => LIST_STREAMS,
+        "DescribeStream" => DESCRIBE_STREAM,
+        "GetShardIterator" => GET_SHARD_ITERATOR,
+        "GetRecords" => GET_RECORDS,
         "ListBackups" => LIST_BACKUPS,
         "ListExports" => const { &[optional("MaxResults", &SHORT_PAGE)] },
         "ListImports" => const { &[optional("PageSize", &SHORT_PAGE)] },

@@ -165,7 +165,7 @@ fn create_table_refuses_what_is_wrong_or_not_there_yet() {
             "One or more parameter values were invalid: List of GlobalSecondaryIndexes is empty",
         ),
         (
-            format!(r#"{billing},"StreamSpecification":{{"StreamEnabled":true}}"#),
+            format!(r#"{billing},"StreamSpecification":{{"StreamEnabled":true,"StreamViewType":"KEYS_ONLY"}}"#),
             "The parameter StreamSpecification is not supported yet",
         ),
         (

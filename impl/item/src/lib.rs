@@ -16,6 +16,7 @@
 //! | [`update`] | update expressions as programs, and the changing of items |
 //! | [`table`] | tables: names, keys, indexes, tags, expiry |
 //! | [`options`] | further table settings: composite index keys, warm and on-demand throughput |
+//! | [`stream`] | streams and change records |
 //! | [`key_layout`] | where an item lies in a table or an index |
 //! | [`semantics`] | versions of what an operation computes |
 //! | [`capacity`] | what requests cost |
@@ -40,6 +41,7 @@ pub mod packed;
 pub mod projection;
 pub mod read;
 pub mod semantics;
+pub mod stream;
 pub mod table;
 pub mod transaction;
 pub mod update;
@@ -60,6 +62,9 @@ pub use packed::PackedItem;
 pub use projection::Projection;
 pub use read::{KeyCondition, KeyRange, KeyTest, Page, Query, ReadError, Scan, Segment, Select};
 pub use semantics::Semantics;
+pub use stream::{
+    AddedIndex, Cause, ChangeRecord, Stream, StreamChange, StreamDetails, StreamView,
+};
 pub use table::{
     BillingMode, Extent, GlobalIndex, IndexName, IndexProjection, IndexUpdate, ListTables,
     LocalIndex, Source, SourceKind, TableClass, TableDefinition, TableDescription, TableId,

@@ -3,9 +3,11 @@
 //!
 //! Throughput is recorded and reported. No request is throttled because of it.
 
+mod wire;
+
 use crate::{
-    BillingMode, GlobalIndex, IndexName, KeyAttribute, TableDescription, TableReport, Throughput,
-    UpdateTable,
+    AddedIndex, BillingMode, GlobalIndex, IndexName, KeyAttribute, Stream, StreamChange,
+    TableDescription, TableReport, Throughput, UpdateTable,
 };
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -16,7 +18,7 @@ const WARM_ON_DEMAND: Throughput = Throughput { read_units: 12_000, write_units:
 const DAY_MS: u64 = 86_400_000;
 
 /// The settings of a table beside its description. The default is a table that has none.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct TableOptions {
     /// The table's own throughput settings.
@@ -31,6 +33,10 @@ pub struct TableOptions {
     pub class_changed_unix_ms: Option<u64>,
     /// Identifies the SDK call that created the table, so that its retries succeed.
     pub creation_token: Option<u128>,
+    /// The table's latest stream, which may be disabled.
+    pub stream: Option<Stream>,
+    /// The global indexes that were added after the table was partitioned.
+    pub added_indexes: BTreeMap<IndexName, AddedIndex>,
 }
 
 /// The settings of a global index beside its definition.
@@ -151,6 +157,12 @@ impl Capacity {
 }
 
 impl TableOptions {
+    /// Whether it has a setting that nodes below feature level 3 do not know.
+    #[must_use]
+    pub fn needs_level_3(&self) -> bool {
+        self.stream.is_some() || !self.added_indexes.is_empty()
+    }
+
     /// The throughput settings of a global index.
     #[must_use]
     pub fn capacity_of(&self, index: &IndexName) -> Capacity {
@@ -172,7 +184,7 @@ impl BillingMode {
 }
 
 /// An `UpdateTable` request with the settings that [`UpdateTable`] has no field for.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct TableChange {
     /// The changes of the description.
@@ -184,12 +196,14 @@ pub struct TableChange {
     pub indexes: BTreeMap<IndexName, IndexOptions>,
     /// The request's `AttributeDefinitions`, which must agree with the table's.
     pub attributes: Vec<KeyAttribute>,
+    /// What becomes of the stream.
+    pub stream: Option<StreamChange>,
 }
 
 impl From<UpdateTable> for TableChange {
     fn from(update: UpdateTable) -> Self {
         let capacity = Capacity::default();
-        Self { update, capacity, indexes: BTreeMap::new(), attributes: Vec::new() }
+        Self { update, capacity, indexes: BTreeMap::new(), attributes: Vec::new(), stream: None }
     }
 }
 
@@ -197,7 +211,7 @@ impl TableChange {
     /// Whether [`TableChange::update`] alone does not express it.
     #[must_use]
     pub fn has_options(&self) -> bool {
-        self.capacity != Capacity::default() || !self.indexes.is_empty()
+        self.capacity != Capacity::default() || !self.indexes.is_empty() || self.stream.is_some()
     }
 }
 

@@ -22,4 +22,6 @@ pub mod host;
 
 pub mod keyspace;
 
+pub mod changes;
+
 pub mod leaderless;

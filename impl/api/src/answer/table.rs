@@ -1,6 +1,7 @@
 //! Tables: descriptions, names, tags, expiry, limits.
 
 use super::{Members, Place, push_object};
+use crate::streams::label_text;
 use crate::value::{push_list, push_text};
 use ringleader_item::{
     BillingMode, Capacity, Extent, IndexProjection, KeyAttribute, KeyLayout, Rates, SourceKind,
@@ -57,6 +58,17 @@ fn push_table(members: &mut Members<'_>, table: &TableDetails, arn: &str, now_un
         push_indexes(members, SourceKind::Local, table, arn, now_unix_ms);
         push_indexes(members, SourceKind::Global, table, arn, now_unix_ms);
     }
+    if let Some(stream) = options.stream {
+        if stream.is_enabled() {
+            push_object(members.next("StreamSpecification"), |members| {
+                members.next("StreamEnabled").push_str("true");
+                members.text("StreamViewType", stream.view.name());
+            });
+        }
+        let label = label_text(stream.label);
+        members.text("LatestStreamLabel", &label);
+        members.text("LatestStreamArn", &format!("{arn}/stream/{label}"));
+    }
     if definition.class == TableClass::InfrequentAccess || options.class_is_explicit {
         push_object(members.next("TableClassSummary"), |members| {
             let class = match definition.class {
@@ -81,7 +93,7 @@ fn status_name(status: TableStatus) -> &'static str {
 }
 
 /// A time, if there is one: seconds since 1970, with milliseconds.
-fn push_time(members: &mut Members<'_>, name: &str, unix_ms: Option<u64>) {
+pub(crate) fn push_time(members: &mut Members<'_>, name: &str, unix_ms: Option<u64>) {
     if let Some(unix_ms) = unix_ms {
         let seconds = format!("{}.{:03}", unix_ms / 1_000, unix_ms % 1_000);
         members.next(name).push_str(&seconds);

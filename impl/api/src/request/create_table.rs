@@ -9,7 +9,9 @@ use super::table_parts::{
 use crate::ApiError;
 use crate::fields::Fields;
 use ringleader_item::limits::{GLOBAL_INDEXES_MAX, INCLUDED_ATTRIBUTES_MAX, LOCAL_INDEXES_MAX};
-use ringleader_item::{IndexName, IndexOptions, IndexProjection, TableDefinition, TableOptions};
+use ringleader_item::{
+    IndexName, IndexOptions, IndexProjection, Stream, StreamChange, TableDefinition, TableOptions,
+};
 
 pub(crate) fn create(fields: &mut Fields<'_>) -> Result<(TableDefinition, TableOptions), ApiError> {
     let table = TableNameText::take(fields)?;
@@ -46,6 +48,9 @@ pub(crate) fn create(fields: &mut Fields<'_>) -> Result<(TableDefinition, TableO
     let mut settings = TableOptions::default();
     settings.capacity = initial_capacity(options.capacity.check()?, billing.throughput())?;
     settings.class_is_explicit = options.class.is_some();
+    if let Some(StreamChange::Enable(view)) = options.stream {
+        settings.stream = Some(Stream::new(view));
+    }
     let named = global_indexes.iter().map(|index| index.name.clone()).zip(index_options);
     settings.indexes = named.filter(|(_, it)| *it != IndexOptions::default()).collect();
     let empty = |list: &Option<Vec<_>>| list.as_ref().is_some_and(Vec::is_empty);

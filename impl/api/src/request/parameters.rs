@@ -35,7 +35,7 @@ pub(crate) fn table_name(text: &str) -> Result<TableName, ApiError> {
 }
 
 /// The account and the table's name in `arn:PARTITION:dynamodb:REGION:ACCOUNT:table/NAME`.
-pub(super) fn of_resource(arn: &str) -> Option<(&str, &str)> {
+pub(crate) fn of_resource(arn: &str) -> Option<(&str, &str)> {
     let parts: Vec<&str> = arn.strip_prefix("arn:")?.splitn(5, ':').collect();
     match parts[..] {
         [_, "dynamodb", _, account, resource] => Some((account, resource.strip_prefix("table/")?)),

@@ -8,7 +8,7 @@ use crate::json::Json;
 use ringleader_item::limits::KEY_ATTRIBUTES_MAX;
 use ringleader_item::{
     BillingMode, Capacity, GlobalIndex, IndexName, IndexOptions, IndexProjection, KeyAttribute,
-    KeyKind, KeySchema, LocalIndex, Rates, TableClass, Throughput,
+    KeyKind, KeySchema, LocalIndex, Rates, StreamChange, StreamView, TableClass, Throughput,
 };
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -401,8 +401,8 @@ pub(super) struct Options {
     pub(super) class: Option<TableClass>,
     pub(super) deletion_protection: Option<bool>,
     pub(super) capacity: CapacityText,
-    /// Whether the request switches off a stream, or encryption with a key of its own.
-    pub(super) disables_stream: bool,
+    pub(super) stream: Option<StreamChange>,
+    /// Whether the request switches off encryption with a key of its own.
     pub(super) disables_encryption: bool,
     /// Why the options are refused: they contradict each other, or ask for what this server lacks.
     refusal: Option<ApiError>,
@@ -424,14 +424,19 @@ impl Options {
         let mut refusals = Vec::new();
         let (mut stream, mut encryption) =
             (fields.structure(STREAM, STREAM)?, fields.structure(ENCRYPTION, ENCRYPTION)?);
+        let mut stream_change = None;
         if let Some(stream) = &mut stream {
-            if stream.boolean("StreamEnabled")? == Some(true) {
-                refusals.push(ApiError::unsupported(STREAM));
-            }
-            if stream.text("StreamViewType")?.is_some() {
-                refusals.push(ApiError::invalid(
+            let is_enabled = stream.boolean("StreamEnabled")? == Some(true);
+            let view = stream.text("StreamViewType")?.and_then(|name| StreamView::named(&name));
+            match (is_enabled, view) {
+                (true, Some(view)) => stream_change = Some(StreamChange::Enable(view)),
+                (false, None) => stream_change = Some(StreamChange::Disable),
+                (true, None) => refusals.push(ApiError::invalid(
+                    "StreamViewType must be specified when StreamEnabled is true",
+                )),
+                (false, Some(_)) => refusals.push(ApiError::invalid(
                     "StreamViewType cannot be specified when StreamEnabled is false",
-                ));
+                )),
             }
         }
         if let Some(encryption) = &mut encryption {
@@ -446,7 +451,7 @@ impl Options {
             class,
             deletion_protection,
             capacity: CapacityText::take(fields)?,
-            disables_stream: stream.is_some(),
+            stream: stream_change,
             disables_encryption: encryption.is_some(),
             refusal: refusals.into_iter().next(),
         })

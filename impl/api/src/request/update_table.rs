@@ -119,6 +119,7 @@ pub(crate) fn update(fields: &mut Fields<'_>) -> Result<TableChange, ApiError> {
     change.capacity = options.capacity.check()?;
     actions.iter().try_for_each(|action| add_action(&mut change, action, &definitions))?;
     change.attributes = definitions.all;
+    change.stream = options.stream;
     let changes_description = billing.is_some()
         || class.is_some()
         || deletion_protection.is_some()
@@ -126,9 +127,7 @@ pub(crate) fn update(fields: &mut Fields<'_>) -> Result<TableChange, ApiError> {
     if changes_description || change.has_options() {
         return Ok(change);
     }
-    Err(if options.disables_stream {
-        ApiError::validation("Table has no stream to disable").if_exists(&change.update.table)
-    } else if options.disables_encryption {
+    Err(if options.disables_encryption {
         let error = ApiError::invalid("The table has no KMS encryption to disable");
         error.if_exists(&change.update.table)
     } else {

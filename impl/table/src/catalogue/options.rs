@@ -1,8 +1,9 @@
 //! The attribute `options` of a table's record: a map in which whatever is unset is absent.
 
-use super::{Entry, attribute, attribute_value, global_entry, global_index, integer};
+use super::{Entry, attribute, attribute_value, global_entry, global_index, integer, text};
 use ringleader_item::{
-    AttributeValue, Capacity, IndexName, IndexOptions, KeyAttribute, Rates, TableOptions,
+    AddedIndex, AttributeValue, Capacity, IndexName, IndexOptions, KeyAttribute, Rates, Stream,
+    StreamView, TableOptions,
 };
 
 fn map<const N: usize>(entries: [(&str, Option<AttributeValue>); N]) -> AttributeValue {
@@ -12,6 +13,8 @@ fn map<const N: usize>(entries: [(&str, Option<AttributeValue>); N]) -> Attribut
 
 pub(super) fn encode(options: &TableOptions) -> AttributeValue {
     let indexes = options.indexes.iter().map(|(name, it)| (name.to_string(), encode_index(it)));
+    let added = options.added_indexes.iter().map(|(name, it)| (name.to_string(), encode_added(it)));
+    let added: Entry = added.collect();
     let token = options.creation_token.map(|token| token.to_be_bytes().to_vec());
     map([
         ("capacity", Some(encode_capacity(&options.capacity))),
@@ -20,6 +23,23 @@ pub(super) fn encode(options: &TableOptions) -> AttributeValue {
         ("class_is_explicit", options.class_is_explicit.then_some(true.into())),
         ("class_changed", options.class_changed_unix_ms.map(Into::into)),
         ("creation_token", token.map(AttributeValue::B)),
+        ("stream", options.stream.as_ref().map(encode_stream)),
+        ("added_indexes", (!added.is_empty()).then_some(AttributeValue::M(added))),
+    ])
+}
+
+fn encode_stream(stream: &Stream) -> AttributeValue {
+    map([
+        ("view", Some(stream.view.name().into())),
+        ("label", Some(stream.label.into())),
+        ("disabled", stream.disabled_unix_ms.map(Into::into)),
+    ])
+}
+
+fn encode_added(index: &AddedIndex) -> AttributeValue {
+    map([
+        ("serial", Some(index.serial.into())),
+        ("filling", index.is_filling.then_some(true.into())),
     ])
 }
 
@@ -75,7 +95,22 @@ pub(super) fn decode(value: &AttributeValue) -> Option<TableOptions> {
         let AttributeValue::B(token) = token else { return None };
         Some(u128::from_be_bytes(token.as_slice().try_into().ok()?))
     })?;
+    read(&mut options.stream, stored.get("stream"), decode_stream)?;
+    for (name, index) in stored.get("added_indexes").and_then(entry).into_iter().flatten() {
+        let stored = entry(index)?;
+        let mut index = AddedIndex::new(integer(stored.get("serial")?)?);
+        index.is_filling = stored.contains_key("filling");
+        options.added_indexes.insert(IndexName::new(name).ok()?, index);
+    }
     Some(options)
+}
+
+fn decode_stream(value: &AttributeValue) -> Option<Stream> {
+    let stored = entry(value)?;
+    let mut stream = Stream::new(StreamView::named(&text(stored.get("view")?)?)?);
+    stream.label = integer(stored.get("label")?)?;
+    read(&mut stream.disabled_unix_ms, stored.get("disabled"), integer)?;
+    Some(stream)
 }
 
 fn decode_index(value: &AttributeValue) -> Option<IndexOptions> {
@@ -121,6 +156,9 @@ mod tests {
         (options.capacity.decreased_unix_ms, options.capacity.decreases) = (Some(6), 7);
         (options.on_demand_since_unix_ms, options.class_changed_unix_ms) = (Some(8), Some(9));
         (options.class_is_explicit, options.creation_token) = (true, Some(u128::MAX));
+        let stream = options.stream.insert(Stream::new(StreamView::OldImage));
+        (stream.label, stream.disabled_unix_ms) = (11, Some(12));
+        options.added_indexes.insert(name.clone(), AddedIndex::new(13));
         let index = options.indexes.entry(name.clone()).or_default();
         (index.more_partition, index.more_sort) = (vec![key("b"), key("a")], vec![key("c")]);
         index.capacity.warm.write = Some(10);

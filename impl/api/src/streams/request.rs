@@ -1,0 +1,106 @@
+//! The inputs of the Streams operations.
+
+use super::names::parse_shard;
+use super::{SequenceNumber, ShardIterator, ShardPage, Start, StreamName, StreamRequest};
+use crate::fields::Fields;
+use crate::json::Json;
+use crate::request::parameters::table_name;
+use crate::{ApiError, Call};
+use ringleader_core::changes::ShardId;
+
+/// Streams or shards in one answer. A larger `Limit` counts as this.
+const PAGE_MAX: usize = 100;
+
+/// Records in one answer. A larger `Limit` is refused.
+const RECORDS_MAX: u32 = 1_000;
+
+/// Translates a request; none if there is no such operation.
+pub(crate) fn translate(operation: &str, body: &[u8]) -> Option<Result<Call, ApiError>> {
+    let read = match operation {
+        "ListStreams" => list,
+        "DescribeStream" => describe,
+        "GetShardIterator" => iterator,
+        "GetRecords" => records,
+        _ => return None,
+    };
+    Some(Json::parse(body).and_then(|json| read(&mut Fields::of_input(operation, json)?)))
+}
+
+fn call(request: StreamRequest) -> Call {
+    Call::Streams(Box::new(request))
+}
+
+fn in_account(account: &str, request: StreamRequest) -> Call {
+    Call::InAccount { account: account.to_owned(), call: Box::new(call(request)) }
+}
+
+fn page_limit(limit: Option<i64>) -> usize {
+    limit.and_then(|limit| usize::try_from(limit).ok()).map_or(PAGE_MAX, |it| it.min(PAGE_MAX))
+}
+
+fn list(fields: &mut Fields<'_>) -> Result<Call, ApiError> {
+    let table = fields.text("TableName")?;
+    let after = fields.text("ExclusiveStartStreamArn")?;
+    let limit = page_limit(fields.integer("Limit")?);
+    fields.check_constraints()?;
+    let table = table.as_deref().map(table_name).transpose()?;
+    let after = after.as_deref().map(StreamName::parse).transpose()?.map(|(_, name)| name);
+    Ok(call(StreamRequest::List { table, after, limit }))
+}
+
+fn shard(parameter: &str, text: &str) -> Result<ShardId, ApiError> {
+    parse_shard(text).ok_or_else(|| ApiError::validation(format!("Invalid {parameter}: {text}")))
+}
+
+fn describe(fields: &mut Fields<'_>) -> Result<Call, ApiError> {
+    let arn = fields.text("StreamArn")?.unwrap_or_default();
+    let after = fields.text("ExclusiveStartShardId")?;
+    let limit = page_limit(fields.integer("Limit")?);
+    let filter = match fields.structure("ShardFilter", "ShardFilter")? {
+        Some(mut filter) => Some((filter.text("Type")?, filter.text("ShardId")?)),
+        None => None,
+    };
+    fields.check_constraints()?;
+    let (account, stream) = StreamName::parse(&arn)?;
+    let after = after.map(|text| shard("ExclusiveStartShardId", &text)).transpose()?;
+    let children_of = match filter {
+        None => None,
+        Some((Some(_), Some(text))) => Some(shard("ShardId in ShardFilter", &text)?),
+        Some(_) => return Err(ApiError::invalid("ShardFilter must have a Type and a ShardId")),
+    };
+    let shards = ShardPage { after, children_of, limit };
+    Ok(in_account(account, StreamRequest::Describe { stream, shards }))
+}
+
+fn iterator(fields: &mut Fields<'_>) -> Result<Call, ApiError> {
+    let arn = fields.text("StreamArn")?.unwrap_or_default();
+    let shard = fields.text("ShardId")?.unwrap_or_default();
+    let kind = fields.text("ShardIteratorType")?.unwrap_or_default();
+    let number = fields.text("SequenceNumber")?;
+    fields.check_constraints()?;
+    let (account, stream) = StreamName::parse(&arn)?;
+    let start = match (&*kind, number) {
+        ("TRIM_HORIZON", None) => Start::TrimHorizon,
+        ("LATEST", None) => Start::Latest,
+        ("AT_SEQUENCE_NUMBER", Some(number)) => Start::At(SequenceNumber::parse(&number)?),
+        ("AFTER_SEQUENCE_NUMBER", Some(number)) => Start::After(SequenceNumber::parse(&number)?),
+        (kind, number) => {
+            let rule = if number.is_some() { "must not" } else { "must" };
+            return Err(ApiError::validation(format!(
+                "A SequenceNumber {rule} be specified for the ShardIteratorType {kind}"
+            )));
+        }
+    };
+    let shard = parse_shard(&shard).ok_or_else(ApiError::shard_not_found)?;
+    Ok(in_account(account, StreamRequest::Iterator { stream, shard, start }))
+}
+
+fn records(fields: &mut Fields<'_>) -> Result<Call, ApiError> {
+    let iterator = fields.text("ShardIterator")?.unwrap_or_default();
+    let limit = fields.integer("Limit")?;
+    fields.check_constraints()?;
+    let iterator = ShardIterator::parse(&iterator);
+    let iterator = iterator.ok_or_else(|| ApiError::validation("Invalid ShardIterator"))?;
+    let limit = limit.and_then(|limit| u32::try_from(limit).ok()).unwrap_or(RECORDS_MAX);
+    Ok(call(StreamRequest::Records { iterator, limit }))
+}

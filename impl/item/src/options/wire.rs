@@ -1,0 +1,156 @@
+//! The serialized forms of [`TableOptions`] and [`TableChange`].
+//!
+//! Log entries of feature level 2 hold both, so what level 3 added must not change their bytes. It follows
+//! at the end only if it is used, and a bit that level 2 never sets announces it.
+
+use super::{TableChange, TableOptions};
+use serde::de::{Error, SeqAccess, Visitor};
+use serde::ser::SerializeTuple;
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use std::fmt;
+
+/// Bits of the byte that level 2 reads as `class_is_explicit`.
+const CLASS_IS_EXPLICIT: u8 = 1;
+const HAS_LEVEL_3: u8 = 2;
+
+/// The bit of the number that level 2 reads as the length of `attributes`.
+const HAS_STREAM: u64 = 1 << 63;
+
+fn next<'de, T: Deserialize<'de>, A: SeqAccess<'de>>(fields: &mut A) -> Result<T, A::Error> {
+    fields.next_element()?.ok_or_else(|| A::Error::custom("a field is missing"))
+}
+
+impl Serialize for TableOptions {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let has_level_3 = self.needs_level_3();
+        let flags = u8::from(self.class_is_explicit) * CLASS_IS_EXPLICIT
+            + u8::from(has_level_3) * HAS_LEVEL_3;
+        let mut fields = serializer.serialize_tuple(3 + usize::from(has_level_3))?;
+        fields.serialize_element(&(&self.capacity, &self.indexes, self.on_demand_since_unix_ms))?;
+        fields.serialize_element(&flags)?;
+        fields.serialize_element(&(self.class_changed_unix_ms, self.creation_token))?;
+        if has_level_3 {
+            fields.serialize_element(&(&self.stream, &self.added_indexes))?;
+        }
+        fields.end()
+    }
+}
+
+struct OptionsVisitor;
+
+impl<'de> Visitor<'de> for OptionsVisitor {
+    type Value = TableOptions;
+
+    fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str("the options of a table")
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(self, mut fields: A) -> Result<TableOptions, A::Error> {
+        let mut options = TableOptions::default();
+        (options.capacity, options.indexes, options.on_demand_since_unix_ms) = next(&mut fields)?;
+        let flags: u8 = next(&mut fields)?;
+        if flags > CLASS_IS_EXPLICIT | HAS_LEVEL_3 {
+            return Err(A::Error::custom("the options of a table have an unknown flag"));
+        }
+        options.class_is_explicit = flags & CLASS_IS_EXPLICIT != 0;
+        (options.class_changed_unix_ms, options.creation_token) = next(&mut fields)?;
+        if flags & HAS_LEVEL_3 != 0 {
+            (options.stream, options.added_indexes) = next(&mut fields)?;
+        }
+        Ok(options)
+    }
+}
+
+impl<'de> Deserialize<'de> for TableOptions {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_tuple(4, OptionsVisitor)
+    }
+}
+
+impl Serialize for TableChange {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let (count, has_stream) = (self.attributes.len(), self.stream.is_some());
+        let mut fields = serializer.serialize_tuple(2 + count + usize::from(has_stream))?;
+        fields.serialize_element(&(&self.update, &self.capacity, &self.indexes))?;
+        fields.serialize_element(&(count as u64 + u64::from(has_stream) * HAS_STREAM))?;
+        self.attributes.iter().try_for_each(|attribute| fields.serialize_element(attribute))?;
+        self.stream.iter().try_for_each(|stream| fields.serialize_element(stream))?;
+        fields.end()
+    }
+}
+
+struct ChangeVisitor;
+
+impl<'de> Visitor<'de> for ChangeVisitor {
+    type Value = TableChange;
+
+    fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str("a change of a table")
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(self, mut fields: A) -> Result<TableChange, A::Error> {
+        let (update, capacity, indexes) = next(&mut fields)?;
+        let count: u64 = next(&mut fields)?;
+        let attributes = (0..count & !HAS_STREAM).map(|_| next(&mut fields));
+        let attributes = attributes.collect::<Result<_, _>>()?;
+        let stream = (count & HAS_STREAM != 0).then(|| next(&mut fields)).transpose()?;
+        Ok(TableChange { update, capacity, indexes, attributes, stream })
+    }
+}
+
+impl<'de> Deserialize<'de> for TableChange {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_tuple(usize::MAX, ChangeVisitor)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{KeyAttribute, KeyKind, Stream, StreamChange, StreamView, TableName, UpdateTable};
+    use bincode::config::legacy;
+    use serde::de::DeserializeOwned;
+
+    fn bytes(value: &impl Serialize) -> Vec<u8> {
+        bincode::serde::encode_to_vec(value, legacy()).unwrap()
+    }
+
+    fn assert_round_trip<T: Serialize + DeserializeOwned + PartialEq + fmt::Debug>(value: T) {
+        let bytes = bytes(&value);
+        let decoded = bincode::serde::decode_from_slice(&bytes, legacy()).unwrap();
+        assert_eq!(decoded, (value, bytes.len()));
+    }
+
+    #[test]
+    fn options_without_a_stream_have_the_bytes_of_level_2() {
+        let mut options = TableOptions {
+            class_is_explicit: true,
+            creation_token: Some(7),
+            ..TableOptions::default()
+        };
+        let unset = None::<u64>;
+        let fields = (options.capacity, &options.indexes, unset, true, unset, Some(7_u128));
+        assert_eq!(bytes(&options), bytes(&fields));
+        assert_round_trip(options.clone());
+        options.stream = Some(Stream::new(StreamView::OldImage));
+        assert_round_trip(options);
+    }
+
+    #[test]
+    fn a_change_without_a_stream_has_the_bytes_of_level_2() {
+        let mut change = TableChange::from(UpdateTable {
+            table: TableName::new("songs").unwrap(),
+            billing: None,
+            keeps_mode: false,
+            class: None,
+            deletion_protection: Some(true),
+            indexes: Vec::new(),
+        });
+        change.attributes = vec![KeyAttribute { name: "id".into(), kind: KeyKind::N }];
+        let fields = (&change.update, change.capacity, &change.indexes, &change.attributes);
+        assert_eq!(bytes(&change), bytes(&fields));
+        assert_round_trip(change.clone());
+        change.stream = Some(StreamChange::Disable);
+        assert_round_trip(change);
+    }
+}

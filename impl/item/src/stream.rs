@@ -1,0 +1,171 @@
+//! Streams, and the change records that they show.
+
+use crate::{IndexName, KeySchema, PackedItem, TableId, TableName};
+use serde::{Deserialize, Serialize};
+
+/// How long a stream keeps a record, in milliseconds.
+pub const RETENTION_MS: u64 = 24 * 3_600_000;
+
+/// What the records of a stream show of an item, beside its key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum StreamView {
+    /// Nothing.
+    KeysOnly,
+    /// The item after the change.
+    NewImage,
+    /// The item before the change.
+    OldImage,
+    /// Both.
+    NewAndOldImages,
+}
+
+impl StreamView {
+    /// Every view.
+    pub const ALL: [Self; 4] =
+        [Self::KeysOnly, Self::NewImage, Self::OldImage, Self::NewAndOldImages];
+
+    /// Its `StreamViewType`.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::KeysOnly => "KEYS_ONLY",
+            Self::NewImage => "NEW_IMAGE",
+            Self::OldImage => "OLD_IMAGE",
+            Self::NewAndOldImages => "NEW_AND_OLD_IMAGES",
+        }
+    }
+
+    /// The view with a `StreamViewType`.
+    #[must_use]
+    pub fn named(name: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|view| view.name() == name)
+    }
+
+    /// Whether it shows the item before the change.
+    #[must_use]
+    pub fn shows_old(self) -> bool {
+        matches!(self, Self::OldImage | Self::NewAndOldImages)
+    }
+
+    /// Whether it shows the item after the change.
+    #[must_use]
+    pub fn shows_new(self) -> bool {
+        matches!(self, Self::NewImage | Self::NewAndOldImages)
+    }
+}
+
+/// The settings of a stream.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Stream {
+    /// What its records show.
+    pub view: StreamView,
+    /// When it was enabled, in milliseconds since 1970. No two streams of one table name share a label.
+    pub label: u64,
+    /// When it was disabled, or its table deleted.
+    pub disabled_unix_ms: Option<u64>,
+}
+
+impl Stream {
+    /// An enabled stream. The table that gets it chooses its label.
+    #[must_use]
+    pub fn new(view: StreamView) -> Self {
+        Self { view, label: 0, disabled_unix_ms: None }
+    }
+
+    /// Whether it gets new records.
+    #[must_use]
+    pub fn is_enabled(&self) -> bool {
+        self.disabled_unix_ms.is_none()
+    }
+}
+
+/// The `StreamSpecification` of a request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum StreamChange {
+    /// Begin a new stream.
+    Enable(StreamView),
+    /// End the stream.
+    Disable,
+}
+
+/// A stream with what must be known of its table, which it can outlive.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct StreamDetails {
+    /// The table's name.
+    pub table: TableName,
+    /// The table's id.
+    pub table_id: TableId,
+    /// The table's key.
+    pub key_schema: KeySchema,
+    /// The stream.
+    pub stream: Stream,
+}
+
+impl StreamDetails {
+    /// The details of a stream of a table.
+    #[must_use]
+    pub fn new(table: &crate::TableDescription, stream: Stream) -> Self {
+        let definition = &table.definition;
+        let (name, key_schema) = (definition.name.clone(), definition.key_schema.clone());
+        Self { table: name, table_id: table.id, key_schema, stream }
+    }
+}
+
+/// A global index that was added to a partitioned table.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct AddedIndex {
+    /// Tells it from earlier indexes of the same name. It is never 0.
+    pub serial: u64,
+    /// Whether some partition of the table has not yet sent it all items.
+    pub is_filling: bool,
+}
+
+impl AddedIndex {
+    /// An index that is still empty.
+    #[must_use]
+    pub fn new(serial: u64) -> Self {
+        Self { serial, is_filling: true }
+    }
+}
+
+/// Why a change record was written.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum Cause {
+    /// A client wrote the item.
+    Client,
+    /// The item's time to live was over.
+    Expiry,
+    /// The item did not change: this global index is new and needs its entry, which is the new image.
+    Backfill(IndexName),
+}
+
+/// One change of one item. It holds whole items, so applying it needs no expression and no earlier record.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct ChangeRecord {
+    /// Rises with every change of the item.
+    pub sequence: u64,
+    /// Milliseconds since 1970. It never falls for an item, and is the same for the changes that one log
+    /// entry makes in a table.
+    pub unix_ms: u64,
+    /// Why it was written.
+    pub cause: Cause,
+    /// The item before, unless the change created it.
+    pub old: Option<PackedItem>,
+    /// The item after, unless the change removed it.
+    pub new: Option<PackedItem>,
+}
+
+impl ChangeRecord {
+    /// A record without images.
+    #[must_use]
+    pub fn new(sequence: u64, unix_ms: u64, cause: Cause) -> Self {
+        Self { sequence, unix_ms, cause, old: None, new: None }
+    }
+}
