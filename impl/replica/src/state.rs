@@ -171,12 +171,19 @@ pub struct SentState<S> {
     /// The last key that was sent.
     after: Option<Vec<u8>>,
     part_bytes_max: usize,
+    is_pending: fn(&(dyn Error + 'static)) -> bool,
 }
 
 impl<S> SentState<S> {
     /// Starts at the first key. A part holds at most `part_bytes_max` bytes, or a single entry.
     pub fn new(snapshot: S, part_bytes_max: usize) -> Self {
-        Self { snapshot, after: None, part_bytes_max }
+        Self { snapshot, after: None, part_bytes_max, is_pending: |_| false }
+    }
+
+    /// The same snapshot, which reports the engine's errors of this kind as [`StateError::pending`].
+    #[must_use]
+    pub fn pending_if(self, is_pending: fn(&(dyn Error + 'static)) -> bool) -> Self {
+        Self { is_pending, ..self }
     }
 }
 
@@ -186,7 +193,9 @@ where
 {
     fn next_part(&mut self) -> Result<(Command, bool), StateError> {
         let part = self.snapshot.part(self.after.as_deref(), self.part_bytes_max);
-        let part = part.map_err(StateError::new)?;
+        let part = part.map_err(|error| {
+            if (self.is_pending)(&error) { StateError::pending() } else { StateError::new(error) }
+        })?;
         self.after = part.last_key.or(self.after.take());
         Ok((part.bytes.into(), part.is_last))
     }

@@ -1,6 +1,6 @@
 //! The log entry that fixes the cluster id and raises the feature level, and the record that it writes.
 
-use crate::entry::{decoded, unsupported};
+use crate::entry::{decoded, state_error, unsupported};
 use ringleader_core::ids::LogIndex;
 use ringleader_replica::StateError;
 use ringleader_storage::engine::Engine;
@@ -25,7 +25,7 @@ fn encoded(identity: Identity) -> Vec<u8> {
 
 /// What the applied entries have recorded.
 pub(crate) fn recorded<E: Engine>(tables: &Tables<E>) -> Result<Identity, StateError> {
-    match tables.cluster_record().map_err(StateError::new)? {
+    match tables.cluster_record().map_err(state_error::<E>)? {
         None => Ok(Identity::new(None, FeatureLevel::FIRST)),
         Some(record) => codec::decode(&record, COMMAND_LENGTH_MAX).map_err(StateError::new),
     }
@@ -42,5 +42,5 @@ pub(crate) fn apply<E: Engine>(
         return Err(unsupported(index, &format!("it raises the level to {}", proposed.level)));
     }
     let record = encoded(recorded(tables)?.merged(proposed));
-    tables.apply_cluster_record(index, record).map_err(StateError::new)
+    tables.apply_cluster_record(index, record).map_err(state_error::<E>)
 }

@@ -2,7 +2,8 @@
 
 use ringleader_core::ids::LogIndex;
 use ringleader_replica::StateError;
-use ringleader_table::{Answer, Found, v2};
+use ringleader_storage::engine::Engine;
+use ringleader_table::{Answer, Found, TableError, Tables, v2, v3};
 use ringleader_wire::cluster::FeatureLevel;
 use ringleader_wire::limits::{ANSWER_LENGTH_MAX, COMMAND_LENGTH_MAX};
 use ringleader_wire::{Command, codec};
@@ -21,6 +22,8 @@ pub enum ReadAnswer {
     TooLong,
     /// The result of a version 2 query.
     FoundV2(Box<v2::Found>),
+    /// The result of a version 3 query.
+    FoundV3(Box<v3::Found>),
 }
 
 /// The result of a command. The order of the variants is the wire form.
@@ -35,6 +38,8 @@ pub enum CommandAnswer {
     TooLong,
     /// What applying a version 2 command returned.
     AppliedV2(v2::Answer),
+    /// What applying a version 3 command returned.
+    AppliedV3(v3::Answer),
 }
 
 /// A committed entry that this release cannot apply.
@@ -52,6 +57,11 @@ struct Unsupported {
 /// The error that stops a replica at the entry `index`.
 pub(crate) fn unsupported(index: LogIndex, cause: &dyn std::fmt::Display) -> StateError {
     StateError::new(Unsupported { index: index.0, cause: cause.to_string() })
+}
+
+/// An error of the tables as a replica understands it: a pending read, or a failure.
+pub(crate) fn state_error<E: Engine>(error: TableError<E::Error>) -> StateError {
+    if Tables::<E>::is_pending(&error) { StateError::pending() } else { StateError::new(error) }
 }
 
 /// Decodes the content of the committed entry `index`.

@@ -8,22 +8,26 @@
 //! | below `80` | a [`ringleader_table::Command`] | 1 |
 //! | `81` | a [`ringleader_wire::cluster::Identity`]: fixes the cluster id and raises the feature level | 2 |
 //! | `82` | a [`ringleader_table::v2::Command`] | 2 |
+//! | `83` | a [`ringleader_table::v3::Command`] | 3 |
 //!
-//! A query is a [`ringleader_table::Read`], or a [`ringleader_table::v2::Read`] after the byte `82`.
+//! A query is a [`ringleader_table::Read`], a [`ringleader_table::v2::Read`] after the byte `82`, or a
+//! [`ringleader_table::v3::Read`] after the byte `83`.
 //!
 //! * `STATE-1` a replica never skips a committed entry: it stops at one that it cannot decode.
 //! * `STATE-2` the size of an answer never stops a replica.
 
 #![forbid(unsafe_code)]
 
+mod agenda;
 pub mod cluster;
 mod entry;
 mod replicated;
 mod tables;
 
+pub use agenda::Agenda;
 pub use entry::{CommandAnswer, ReadAnswer};
-pub use replicated::TableState;
-pub use tables::{NO_OP, VERSION_2_TAG};
+pub use replicated::{NodeState, TableState};
+pub use tables::{NO_OP, VERSION_2_TAG, VERSION_3_TAG, encode_v3, encode_v3_read};
 
 #[cfg(test)]
 mod tests;

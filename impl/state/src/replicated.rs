@@ -1,11 +1,14 @@
 //! The tables behind the [`ReplicatedState`] trait.
 
-use crate::entry::{CommandAnswer, ReadAnswer, encoded};
-use crate::{cluster, tables};
+use crate::entry::{CommandAnswer, ReadAnswer, encoded, state_error};
+use crate::{Agenda, cluster, tables};
+use ringleader_core::group::Membership;
+use ringleader_core::host::GroupId;
 use ringleader_core::ids::LogIndex;
 use ringleader_core::machine::StateMachine;
-use ringleader_replica::{ReplicatedState, SentState, Staging, StateError};
+use ringleader_replica::{Fork, ReplicatedState, SentState, Staging, StateError};
 use ringleader_storage::engine::{Engine, TreeEngine};
+use ringleader_storage::store::View;
 use ringleader_table::{Answer, Tables};
 use ringleader_wire::cluster::Identity;
 use ringleader_wire::limits::COMMAND_LENGTH_MAX;
@@ -15,12 +18,45 @@ use ringleader_wire::{Command, codec};
 pub struct TableState<E = TreeEngine> {
     tables: Tables<E>,
     snapshot_part_bytes: usize,
+    /// The id under which the node's store knows an engine. Other engines cannot fork.
+    view_id: Option<fn(&E) -> u64>,
+    agenda: Option<(GroupId, Agenda)>,
+}
+
+/// The state of every replica of a node: tables in a view of the node's store.
+pub type NodeState = TableState<View>;
+
+impl NodeState {
+    /// Opens what a view holds.
+    ///
+    /// # Errors
+    /// When a read is pending, the store fails, or a record is damaged.
+    pub fn open(view: View, snapshot_part_bytes: usize) -> Result<Self, StateError> {
+        let tables = Tables::open(view).map_err(state_error::<View>)?;
+        Ok(Self { view_id: Some(View::id), ..Self::new(tables, snapshot_part_bytes) })
+    }
 }
 
 impl<E: Engine> TableState<E> {
     /// The state of these tables. It sends snapshots in parts of about `snapshot_part_bytes`.
     pub fn new(tables: Tables<E>, snapshot_part_bytes: usize) -> Self {
-        Self { tables, snapshot_part_bytes }
+        Self { tables, snapshot_part_bytes, view_id: None, agenda: None }
+    }
+
+    /// The same state, which notes in `agenda` when `group` has background work.
+    #[must_use]
+    pub fn with_agenda(mut self, group: GroupId, agenda: Agenda) -> Self {
+        self.agenda = Some((group, agenda));
+        self.note_due_work();
+        self
+    }
+
+    fn note_due_work(&mut self) {
+        if let Some((group, agenda)) = &self.agenda
+            && let Some(unix_ms) = self.tables.take_due()
+        {
+            agenda.note(*group, unix_ms);
+        }
     }
 
     /// The tables, for reads that need no encoding.
@@ -41,7 +77,9 @@ impl<E: Engine> TableState<E> {
             cluster::apply(&mut self.tables, index, content)?;
             return Ok(CommandAnswer::Applied(Answer::Done));
         }
-        tables::apply(&mut self.tables, index, entry.as_bytes())
+        let answer = tables::apply(&mut self.tables, index, entry.as_bytes())?;
+        self.note_due_work();
+        Ok(answer)
     }
 }
 
@@ -61,6 +99,19 @@ impl<E: Engine> ReplicatedState for TableState<E> {
         self.answer(index, command).map(drop)
     }
 
+    fn prefetch(&self, command: &Command) {
+        tables::prefetch(&self.tables, command.as_bytes());
+    }
+
+    fn set_members(&mut self, members: Membership) {
+        self.tables.set_members(members);
+    }
+
+    fn take_fork(&mut self) -> Option<Fork> {
+        let (birth, child) = self.tables.take_fork()?;
+        Some(Fork::new(birth, self.view_id?(&child)))
+    }
+
     fn no_op() -> Option<Command> {
         codec::encode(&tables::NO_OP, COMMAND_LENGTH_MAX).ok().map(Command::from)
     }
@@ -74,34 +125,38 @@ impl<E: Engine> ReplicatedState for TableState<E> {
     }
 
     fn begin_checkpoint(&mut self) -> Result<(), StateError> {
-        self.tables.begin_checkpoint().map_err(StateError::new)
+        self.tables.begin_checkpoint().map_err(state_error::<E>)
     }
 
     fn checkpointed(&mut self) -> Result<LogIndex, StateError> {
-        self.tables.checkpointed().map_err(StateError::new)
+        self.tables.checkpointed().map_err(state_error::<E>)
     }
 
     fn checkpoint(&mut self) -> Result<(), StateError> {
-        self.tables.checkpoint().map(drop).map_err(StateError::new)
+        self.tables.checkpoint().map(drop).map_err(state_error::<E>)
     }
 
     fn snapshot(&self) -> Result<Self::Snapshot, StateError> {
-        let snapshot = self.tables.snapshot().map_err(StateError::new)?;
-        Ok(SentState::new(snapshot, self.snapshot_part_bytes))
+        let snapshot = self.tables.snapshot().map_err(state_error::<E>)?;
+        let sent = SentState::new(snapshot, self.snapshot_part_bytes);
+        Ok(sent.pending_if(|error| error.downcast_ref().is_some_and(E::is_pending)))
     }
 
     fn stage(&mut self, part: u32, content: &Command) -> Result<Staging, StateError> {
-        let staged = self.tables.stage(part, content.as_bytes()).map_err(StateError::new)?;
+        let staged = self.tables.stage(part, content.as_bytes()).map_err(state_error::<E>)?;
         Ok(if staged { Staging::Done } else { Staging::Refused })
     }
 
     fn finish_staging(&mut self, upto: LogIndex) -> Result<(), StateError> {
+        self.tables.finish_staging(upto).map_err(state_error::<E>)?;
         tracing::info!(upto = upto.0, "a snapshot from the leader is staged");
-        self.tables.finish_staging(upto).map_err(StateError::new)
+        Ok(())
     }
 
     fn install(&mut self, upto: LogIndex) -> Result<(), StateError> {
-        tracing::info!(upto = upto.0, "installing a state");
-        self.tables.install(upto).map_err(StateError::new)
+        self.tables.install(upto).map_err(state_error::<E>)?;
+        tracing::info!(upto = upto.0, "installed a state");
+        self.note_due_work();
+        Ok(())
     }
 }

@@ -50,10 +50,19 @@ impl<E: Engine> Tables<E> {
         draft: &mut Draft,
         name: &TableName,
     ) -> Result<TableDetails, Stop<E::Error>> {
-        let table = self.find(name)?;
+        let table = self.find_to_change(draft, name)?;
         if table.definition.deletion_protection {
             return Err(Refusal::DeletionProtected(name.clone()).into());
         }
+        self.begin_deletion(draft, table);
+        let mut report = self.report(table);
+        report.extent.status = TableStatus::Deleting;
+        Ok(TableDetails::new(report, table.options.clone()))
+    }
+
+    /// Removes a table from the catalogue, and begins to delete what this group holds of it.
+    pub(crate) fn drop_table(&self, draft: &mut Draft, table: &Table) {
+        let name = &table.definition.name;
         draft.delete(catalogue::table_key(name));
         draft.catalogue.insert(name.clone(), None);
         for task in self.tasks_of(table.id) {
@@ -61,15 +70,15 @@ impl<E: Engine> Tables<E> {
         }
         draft.set_task(Task { table: table.id, kind: TaskKind::EmptyTable }, Some(Vec::new()));
         for counted in Counted::all(table) {
+            if self.is_counted(&counted.clone().partial()) {
+                draft.count(counted.clone().partial(), CountChange::End);
+            }
             draft.count(counted, CountChange::End);
         }
-        let mut report = self.report(table);
-        report.extent.status = TableStatus::Deleting;
-        Ok(TableDetails::new(report, table.options.clone()))
     }
 
     pub(crate) fn tag(&self, draft: &mut Draft, tag: &TagTable) -> Result<Answer, Stop<E::Error>> {
-        let mut table = self.find(&tag.table)?.clone();
+        let mut table = self.find_to_change(draft, &tag.table)?.clone();
         let tags = &mut table.description.definition.tags;
         tags.extend(tag.tags.iter().map(|(key, value)| (key.clone(), value.clone())));
         if tags.len() > TAGS_MAX {
@@ -84,7 +93,7 @@ impl<E: Engine> Tables<E> {
         draft: &mut Draft,
         untag: &UntagTable,
     ) -> Result<Answer, Stop<E::Error>> {
-        let mut table = self.find(&untag.table)?.clone();
+        let mut table = self.find_to_change(draft, &untag.table)?.clone();
         table.description.definition.tags.retain(|key, _| !untag.keys.contains(key));
         set_table(draft, table);
         Ok(Answer::Done)
@@ -95,7 +104,7 @@ impl<E: Engine> Tables<E> {
         draft: &mut Draft,
         update: &UpdateTimeToLive,
     ) -> Result<Answer, Stop<E::Error>> {
-        let mut table = self.find(&update.table)?.clone();
+        let mut table = self.find_to_change(draft, &update.table)?.clone();
         let id = table.id;
         let task = |kind| Task { table: id, kind };
         let refused = |error| Err(Refusal::Change(error).into());
@@ -151,6 +160,11 @@ impl<E: Engine> Tables<E> {
                 report.description.definition.global_indexes.push(index);
                 report.indexes.entry(name).or_default().status = TableStatus::Deleting;
             }
+        }
+        match self.partitionings.get(&table.id) {
+            Some(it) if it.is_deleted => report.extent.status = TableStatus::Deleting,
+            Some(it) if it.is_unconfirmed() => report.extent.status = TableStatus::Updating,
+            Some(_) | None => {}
         }
         TableDetails::new(report, table.options.clone())
     }

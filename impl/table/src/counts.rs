@@ -2,13 +2,13 @@
 //! write, in the same log entry.
 //!
 //! * `COUNT-1` the counts of a table are those of a scan of it, at every index of the log; so are those
-//!   of an index, whatever its outbox still holds.
+//!   of an index, whatever its outbox still holds. After a split they are estimates until the recount ends.
 //!
 //! Source: `ItemCount` and `TableSizeBytes` of the API. Differences: Amazon counts every six hours or
 //! so. What an index holds beside the attributes that it projects counts nothing.
 
-use crate::{TableError, Tables, layout};
-use ringleader_item::{Extent, IndexName, PackedItem, TableDescription, TableId, TableReport};
+use crate::{Tables, layout};
+use ringleader_item::{Extent, IndexName, TableDescription, TableId, TableReport};
 use ringleader_storage::engine::Engine;
 
 /// What is counted: a table, or an index of it.
@@ -16,15 +16,21 @@ use ringleader_storage::engine::Engine;
 pub(crate) struct Counted {
     pub(crate) table: TableId,
     pub(crate) index: Option<IndexName>,
+    /// Only the keys that a recount has passed.
+    pub(crate) is_partial: bool,
 }
 
 impl Counted {
     pub(crate) fn table(table: TableId) -> Self {
-        Self { table, index: None }
+        Self { table, index: None, is_partial: false }
     }
 
     pub(crate) fn index(table: TableId, index: &IndexName) -> Self {
-        Self { table, index: Some(index.clone()) }
+        Self { table, index: Some(index.clone()), is_partial: false }
+    }
+
+    pub(crate) fn partial(self) -> Self {
+        Self { is_partial: true, ..self }
     }
 
     /// A table and its indexes.
@@ -37,27 +43,23 @@ impl Counted {
     pub(crate) fn decode(engine_key: &[u8]) -> Option<Self> {
         let (table, name) = engine_key.get(1..)?.split_first_chunk::<16>()?;
         let table = TableId(u128::from_be_bytes(*table));
+        let is_partial = engine_key[0] == layout::PARTIAL_COUNTS;
         if name.is_empty() {
-            return Some(Self::table(table));
+            return Some(Self { table, index: None, is_partial });
         }
         let name = IndexName::new(core::str::from_utf8(name).ok()?).ok()?;
-        Some(Self { table, index: Some(name) })
+        Some(Self { table, index: Some(name), is_partial })
     }
 }
 
 /// Items and their bytes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Count {
-    items: u64,
-    bytes: u64,
+    pub(crate) items: u64,
+    pub(crate) bytes: u64,
 }
 
 impl Count {
-    fn add(&mut self, item: &PackedItem) {
-        self.items += 1;
-        self.bytes += item.size() as u64;
-    }
-
     /// The record in the engine: both numbers, big-endian.
     pub(crate) fn encode(self) -> Vec<u8> {
         [self.items.to_be_bytes(), self.bytes.to_be_bytes()].concat()
@@ -73,13 +75,12 @@ impl Count {
     pub(crate) fn changed(self, change: Change) -> Option<Self> {
         match change {
             Change::Begin => Some(Self::default()),
-            Change::Add { items, bytes } => {
-                let sum = |count: u64, add| count.checked_add_signed(add);
-                let (items, bytes) = (sum(self.items, items), sum(self.bytes, bytes));
-                debug_assert!(items.is_some() && bytes.is_some(), "COUNT-1: fewer than none");
-                // A wrong count is a wrong figure; that a replica stops would be worse.
-                Some(Self { items: items.unwrap_or(0), bytes: bytes.unwrap_or(0) })
-            }
+            Change::Set(count) => Some(count),
+            // An estimate may be too low.
+            Change::Add { items, bytes } => Some(Self {
+                items: self.items.saturating_add_signed(items),
+                bytes: self.bytes.saturating_add_signed(bytes),
+            }),
             Change::End => None,
         }
     }
@@ -94,6 +95,8 @@ impl Count {
 pub(crate) enum Change {
     /// The table or the index is new, and empty.
     Begin,
+    /// A fork or a recount says how much there is.
+    Set(Count),
     /// There are so many more items and bytes.
     Add { items: i64, bytes: i64 },
     /// The table or the index is no more.
@@ -117,8 +120,8 @@ impl Change {
             (Self::Add { items, bytes }, Self::Add { items: more, bytes: longer }) => {
                 Self::Add { items: items + more, bytes: bytes + longer }
             }
-            (_, Self::Begin | Self::End) => next,
-            (Self::Begin | Self::End, Self::Add { .. }) => {
+            (_, Self::Begin | Self::Set(_) | Self::End) => next,
+            (Self::Begin | Self::Set(_) | Self::End, Self::Add { .. }) => {
                 debug_assert!(false, "what begins or ends with an entry is not written by it");
                 self
             }
@@ -136,40 +139,6 @@ impl<E: Engine> Tables<E> {
                 None => &mut report.extent,
             };
             (extent.items, extent.bytes) = (items, bytes);
-        }
-    }
-
-    /// Counts by looking at everything what has no record: a table that a version of this program
-    /// made which did not count.
-    pub(crate) fn count_what_was_not(&mut self) -> Result<(), TableError<E::Error>> {
-        let all: Vec<Counted> = self.descriptions().flat_map(Counted::all).collect();
-        for counted in all {
-            if !self.is_counted(&counted) {
-                let count = self.scanned_count(&counted)?;
-                self.set_count(counted, Some(count));
-            }
-        }
-        Ok(())
-    }
-
-    fn scanned_count(&self, counted: &Counted) -> Result<Count, TableError<E::Error>> {
-        let prefix = match &counted.index {
-            Some(name) => layout::index(counted.table, name),
-            None => layout::items(counted.table),
-        };
-        let (mut count, mut damaged) = (Count::default(), None);
-        let mut look = |key: &[u8], value: &[u8]| {
-            match PackedItem::from_bytes(value.to_vec()) {
-                Ok(item) => count.add(&item),
-                Err(_) => damaged = Some(key.to_vec()),
-            }
-            damaged.is_none()
-        };
-        let range = layout::under(&prefix);
-        self.engine().scan(layout::borrowed(&range), &mut look).map_err(TableError::Engine)?;
-        match damaged {
-            Some(key) => Err(TableError::Damaged { what: "item", key }),
-            None => Ok(count),
         }
     }
 }

@@ -3,10 +3,13 @@
 use crate::catalogue::Table;
 use crate::counts::{Change as CountChange, Count, Counted};
 use crate::floors::Queue;
+use crate::fork::Fork;
 use crate::layout;
 use crate::maintenance::Work;
+use crate::ownership::Partitioning;
+use crate::session::SessionChange;
 use crate::task::Task;
-use ringleader_item::{PackedItem, Semantics, TableName};
+use ringleader_item::{PackedItem, Semantics, TableId, TableName};
 use ringleader_storage::engine::Change;
 use std::collections::BTreeMap;
 
@@ -50,6 +53,13 @@ pub(crate) struct Draft {
     pub(crate) floors: Vec<(Queue, Vec<u8>)>,
     /// The background work that this entry is.
     pub(crate) background: Option<Work>,
+    /// Records of partitioned tables that change, and `None` for those that go. The last one counts.
+    pub(crate) partitionings: Vec<(TableId, Option<Partitioning>)>,
+    /// The group that this entry creates.
+    pub(crate) fork: Option<Box<Fork>>,
+    pub(crate) session: Option<SessionChange>,
+    /// The earliest time, in milliseconds since 1970, for which this entry leaves background work.
+    pub(crate) due_unix_ms: Option<u64>,
 }
 
 impl Draft {
@@ -103,6 +113,23 @@ impl Draft {
             None if change == CountChange::Add { items: 0, bytes: 0 } => {}
             None => self.count_changes.push((counted, change)),
         }
+    }
+
+    /// A count as this entry has left it so far.
+    pub(crate) fn count_after(&self, counted: &Counted, before: Count) -> Count {
+        let change = self.count_changes.iter().find(|(known, _)| known == counted);
+        change.map_or(before, |(_, change)| before.changed(*change).unwrap_or_default())
+    }
+
+    /// Notes that background work falls due at a time.
+    pub(crate) fn falls_due(&mut self, unix_ms: u64) {
+        self.due_unix_ms = Some(self.due_unix_ms.map_or(unix_ms, |due| due.min(unix_ms)));
+    }
+
+    /// Adds the record that says when an item expires.
+    pub(crate) fn put_expiry(&mut self, table: TableId, unix_s: u64, key: &[u8]) {
+        self.put(layout::expiry(table, unix_s, key), Vec::new());
+        self.falls_due(unix_s.saturating_mul(1_000));
     }
 
     pub(crate) fn set_task(&mut self, task: Task, cursor: Option<Vec<u8>>) {

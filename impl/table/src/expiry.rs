@@ -6,6 +6,7 @@ use crate::draft::Draft;
 use crate::floors::Queue;
 use crate::limits::BACKGROUND_BYTES_MAX;
 use crate::maintenance::Work;
+use crate::partition::{Source, token_of};
 use crate::stop::Stop;
 use crate::{Command, Tables, layout};
 use ringleader_item::{AttributeValue, Key, Number, TableId};
@@ -49,6 +50,19 @@ impl<E: Engine> Tables<E> {
         Ok(None)
     }
 
+    /// When the next item expires, in seconds since 1970.
+    pub(crate) fn next_expiry(&self, now_unix_s: u64) -> Result<Option<u64>, Stop<E::Error>> {
+        let mut times = Vec::new();
+        for table in self.descriptions().filter(|table| table.expiry_attribute.is_some()) {
+            let (low, _) = self.expired_by(table.id, now_unix_s);
+            self.visit(&(low, layout::after(&layout::expiries(table.id))), &mut |key, _| {
+                times.extend(layout::expiry_of(key).map(|(seconds, _)| seconds));
+                Ok(false)
+            })?;
+        }
+        Ok(times.into_iter().min())
+    }
+
     /// The range of the records of the items that have expired at a time.
     fn expired_by(&self, table: TableId, unix_s: u64) -> layout::Range {
         let low = layout::expiry(table, unix_s.saturating_sub(TOO_OLD_SECONDS), &[]);
@@ -65,6 +79,10 @@ impl<E: Engine> Tables<E> {
         draft.background = Some(Work::Expire(table));
         let Some(table) = self.by_id(table) else { return Ok(()) };
         let Some(attribute) = &table.expiry_attribute else { return Ok(()) };
+        let source = Source::table(table.id);
+        if self.owned(&source).is_none() {
+            return Ok(());
+        }
         if let Some((first_due, _)) = items.first() {
             self.visit(&self.expired_by(table.id, *first_due), &mut |key, _| {
                 draft.floors.push((Queue::Expiries(table.id), key.to_vec()));
@@ -78,7 +96,13 @@ impl<E: Engine> Tables<E> {
                 break;
             }
             let engine_key = [&layout::items(table.id)[..], key].concat();
-            let Some(item) = self.stored(&engine_key)? else { continue };
+            let is_own = self.owns(&source, token_of(key));
+            let stored = if is_own { self.stored(&engine_key)? } else { None };
+            // A partition may have records of items that it gave away, or of an earlier attribute.
+            if self.is_partitioned(table.id) {
+                draft.delete(layout::expiry(table.id, *due, key));
+            }
+            let Some(item) = stored else { continue };
             bytes += item.as_bytes().len();
             if seconds(item.get(attribute).as_ref()) != Some(*due) {
                 continue;

@@ -12,13 +12,24 @@
 //! | `07`, milliseconds since 1970 (8), token | nothing: the order in which tokens are forgotten |
 //! | `08`, table id, token and partition key | bytes of the item collection (8) |
 //! | `09`, table id, maybe index name | items (8) and bytes (8) of the table or the index |
+//! | `0a`, table id | the tokens that the group owns of a partitioned table, its children, its schema version |
+//! | `0b` | the floor of session sequence numbers (8) |
+//! | `0b`, session id (16) | its last sequence number (8), and the answer if that is short |
+//! | `0c`, session id | its last answer, if that is long |
+//! | `0e`, table id, maybe index name | as `09`, for the keys that a recount has passed |
+//! | `0f` | the group that the latest fork created (8) |
+//! | `0f`, group id (8) | nothing: this group has created that empty group |
+//! | `fd`, any key | a record of the control plane |
 //! | `fe` | the cluster id and the feature level |
 //!
 //! Integers are big-endian, so that the order of keys is that of numbers.
 
-use crate::catalogue::item_key;
+use crate::catalogue::{Table, item_key};
 use crate::counts::Counted;
 use crate::floors::Queue;
+use crate::partition::Source;
+use ringleader_core::host::GroupId;
+use ringleader_core::keyspace::range::KeyRange;
 use ringleader_item::{IndexName, Key, TableId};
 use std::ops::Bound;
 
@@ -34,11 +45,78 @@ const TOKENS: u8 = 6;
 const TOKEN_TIMES: u8 = 7;
 const COLLECTIONS: u8 = 8;
 const COUNTS: u8 = 9;
+const PARTITIONINGS: u8 = 0x0a;
+const SESSIONS: u8 = 0x0b;
+const SESSION_ANSWERS: u8 = 0x0c;
+pub(crate) const PARTIAL_COUNTS: u8 = 0x0e;
+const CREATED_GROUPS: u8 = 0x0f;
 
+const CONTROL: u8 = 0xfd;
 const CLUSTER: u8 = 0xfe;
 
 pub(crate) fn cluster() -> Vec<u8> {
     vec![CLUSTER]
+}
+
+pub(crate) fn control(key: &[u8]) -> Vec<u8> {
+    [&[CONTROL], key].concat()
+}
+
+pub(crate) fn partitionings() -> Vec<u8> {
+    vec![PARTITIONINGS]
+}
+
+pub(crate) fn partitioning(table: TableId) -> Vec<u8> {
+    of_table(PARTITIONINGS, table)
+}
+
+pub(crate) fn sessions() -> Vec<u8> {
+    vec![SESSIONS]
+}
+
+pub(crate) fn session(id: u128) -> Vec<u8> {
+    [&[SESSIONS][..], &id.to_be_bytes()].concat()
+}
+
+pub(crate) fn session_answer(id: u128) -> Vec<u8> {
+    [&[SESSION_ANSWERS][..], &id.to_be_bytes()].concat()
+}
+
+pub(crate) fn last_child() -> Vec<u8> {
+    vec![CREATED_GROUPS]
+}
+
+pub(crate) fn created_group(group: GroupId) -> Vec<u8> {
+    [&[CREATED_GROUPS][..], &group.0.to_be_bytes()].concat()
+}
+
+/// The prefix of a table's items, or of a global index's entries.
+pub(crate) fn entries(source: &Source) -> Vec<u8> {
+    source.index.as_ref().map_or_else(|| items(source.table), |name| index(source.table, name))
+}
+
+/// The prefixes of a source that a token follows. Their keys go with their token at a fork.
+pub(crate) fn by_token(table: &Table, source: &Source) -> Vec<Vec<u8>> {
+    let mut prefixes = vec![entries(source)];
+    if source.index.is_none() {
+        prefixes.extend(table.definition.local_indexes.iter().map(|it| index(table.id, &it.name)));
+        prefixes.push(of_table(COLLECTIONS, table.id));
+    }
+    prefixes
+}
+
+/// The keys under a prefix, as a half-open range.
+pub(crate) fn prefix_range(prefix: &[u8]) -> (Vec<u8>, Vec<u8>) {
+    let Bound::Excluded(end) = after(prefix) else { unreachable!("no kind is `ff`") };
+    (prefix.to_vec(), end)
+}
+
+/// The keys under a prefix whose tokens lie in a range, as a half-open range.
+pub(crate) fn token_range(prefix: &[u8], tokens: KeyRange) -> (Vec<u8>, Vec<u8>) {
+    let at = |token: u128| [prefix, &token.to_be_bytes()].concat();
+    let (start, end) = prefix_range(prefix);
+    let first = tokens.first().0;
+    (if first == 0 { start } else { at(first) }, tokens.last().0.checked_add(1).map_or(end, at))
 }
 
 /// What all keys of one kind and table begin with.
@@ -142,12 +220,13 @@ pub(crate) fn collection(table: TableId, key: &Key) -> Vec<u8> {
     bytes
 }
 
-pub(crate) fn counts() -> Vec<u8> {
-    vec![COUNTS]
+pub(crate) fn counts() -> [Vec<u8>; 2] {
+    [vec![COUNTS], vec![PARTIAL_COUNTS]]
 }
 
 pub(crate) fn count(counted: &Counted) -> Vec<u8> {
-    let mut bytes = of_table(COUNTS, counted.table);
+    let kind = if counted.is_partial { PARTIAL_COUNTS } else { COUNTS };
+    let mut bytes = of_table(kind, counted.table);
     if let Some(name) = &counted.index {
         bytes.extend_from_slice(name.as_str().as_bytes());
     }

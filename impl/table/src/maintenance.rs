@@ -6,10 +6,11 @@
 //! does, so it is kept in memory.
 
 use crate::limits::{PROPAGATED_MAX, TASK_KEYS_MAX};
+use crate::ownership::Partitioning;
 use crate::stop::Stop;
 use crate::task::Task;
 use crate::v2::Operation;
-use crate::{Command, Tables};
+use crate::{Command, TableError, Tables};
 use ringleader_item::TableId;
 use ringleader_storage::engine::Engine;
 use std::ops::Bound;
@@ -49,6 +50,33 @@ impl Turns {
 }
 
 impl<E: Engine> Tables<E> {
+    /// Whether there is background work that waits for no particular time.
+    pub(crate) fn has_backlog(&self) -> bool {
+        !self.tasks.is_empty()
+            || self.outbox_length > 0
+            || self.partitionings.values().any(Partitioning::is_unconfirmed)
+    }
+
+    /// The earliest time, in milliseconds since 1970, for which the entries applied since the last call may
+    /// have left background work. After a start or a snapshot it is 0.
+    pub fn take_due(&mut self) -> Option<u64> {
+        self.due_unix_ms.take()
+    }
+
+    /// When a leader has background work next, in milliseconds since 1970, if nothing else is applied.
+    ///
+    /// # Errors
+    /// When the engine fails, or a read is pending.
+    pub fn next_maintenance(&self, now_unix_ms: u64) -> Result<Option<u64>, TableError<E::Error>> {
+        self.check_loaded()?;
+        if self.has_backlog() {
+            return Ok(Some(now_unix_ms));
+        }
+        let expiry =
+            self.next_expiry(now_unix_ms / 1_000).or_else(|it| it.found().map(|_| None))?;
+        Ok(expiry.map(|seconds| seconds.saturating_mul(1_000)))
+    }
+
     /// The next background operation that is due.
     pub(crate) fn maintenance(
         &self,

@@ -4,9 +4,11 @@
 use crate::catalogue::Table;
 use crate::layout::{self, Range};
 use crate::limits::{ANSWER_ITEM_BYTES_MAX, PAGE_WORK_MAX, TRANSACTION_WORK_MAX};
-use crate::stop::{Stop, refusal_of};
+use crate::partition::{self, PageProgress, token_of};
+use crate::stop::Stop;
 use crate::transaction::refusal_of_key;
-use crate::{Found, Read, TableError, Tables, v2};
+use crate::{Found, Read, TableError, Tables, v2, v3};
+use ringleader_core::keyspace::range::{KeyRange, Token};
 use ringleader_item::capacity::{Price, READ_UNIT_BYTES};
 use ringleader_item::limits::{PAGE_SIZE_MAX, TRANSACTION_SIZE_MAX};
 use ringleader_item::read::PagePlan;
@@ -17,6 +19,7 @@ use ringleader_item::{
 };
 use ringleader_storage::engine::Engine;
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound;
 
 mod validate;
 
@@ -47,14 +50,7 @@ struct PageRead<'r> {
 #[derive(Default)]
 struct Growing {
     page: Page,
-    /// Bytes of the items looked at.
-    bytes: usize,
-    /// What counts towards the megabyte of a page.
-    filled: usize,
-    /// The work that the filter and the projection have taken.
-    work: usize,
-    /// What reading items from the table, for an index that lacks something, costs.
-    fetched: Units,
+    used: PageProgress,
     /// The last item that was looked at, if the page ended with it.
     last: Option<PackedItem>,
 }
@@ -65,10 +61,8 @@ impl<E: Engine> Tables<E> {
     /// # Errors
     /// When the engine fails or holds damaged bytes.
     pub fn read(&self, read: &Read) -> Result<Found, TableError<E::Error>> {
-        match self.evaluate_read(read) {
-            Ok(found) => Ok(found),
-            Err(stop) => stop.rejection().map(|rejection| Found::Refused(refusal_of(rejection))),
-        }
+        self.check_loaded()?;
+        self.evaluate_read(read).or_else(|stop| stop.refusal().map(Found::Refused))
     }
 
     /// Answers a version 2 read from what is applied.
@@ -76,6 +70,7 @@ impl<E: Engine> Tables<E> {
     /// # Errors
     /// When the engine fails or holds damaged bytes.
     pub fn read_v2(&self, read: &v2::Read) -> Result<v2::Found, TableError<E::Error>> {
+        self.check_loaded()?;
         let found = match read {
             v2::Read::Base(read) => {
                 self.validate(read).and_then(|()| self.evaluate_read(read)).map(Into::into)
@@ -89,11 +84,24 @@ impl<E: Engine> Tables<E> {
                 self.maintenance(*now_unix_ms).map(v2::Found::Maintenance)
             }
         };
-        found.or_else(|stop| stop.rejection().map(v2::Found::Rejected))
+        found.or_else(Stop::found)
+    }
+
+    /// Answers a version 3 read from what is applied.
+    ///
+    /// # Errors
+    /// When the engine fails or holds damaged bytes, or a read is pending.
+    pub fn read_v3(&self, read: &v3::Read) -> Result<v3::Found, TableError<E::Error>> {
+        self.check_loaded()?;
+        let found = match read {
+            v3::Read::Base(read) => return self.read_v2(read).map(v3::Found::Base),
+            v3::Read::Partition(read) => self.read_partition(read).map(v3::Found::Partition),
+        };
+        found.or_else(|stop| stop.found().map(v3::Found::Base))
     }
 
     fn evaluate_read(&self, read: &Read) -> Result<Found, Stop<E::Error>> {
-        match read {
+        let found = match read {
             Read::Item(get) => self.item(get),
             Read::Table(name) => Ok(Found::Table(Box::new(self.details(self.find(name)?).report))),
             Read::Tables(list) => Ok(self.list(list)),
@@ -102,7 +110,11 @@ impl<E: Engine> Tables<E> {
             Read::Items { batch, size_max } => self.items(batch, *size_max),
             Read::Moment(gets) => self.moment(gets),
             Read::Upkeep { now_unix_s } => self.maintenance_v1(*now_unix_s).map(Found::Upkeep),
+        };
+        if matches!(found, Err(Stop::Failed(_))) {
+            self.prefetch_read(read);
         }
+        found
     }
 
     /// The stored form of the item that a read names. Nobody has looked at the bytes yet.
@@ -110,9 +122,10 @@ impl<E: Engine> Tables<E> {
     /// # Errors
     /// When the engine fails.
     pub fn stored_item(&self, get: &Get) -> Result<StoredItem, TableError<E::Error>> {
+        self.check_loaded()?;
         match self.engine_key(&get.table, &get.key) {
             Ok(key) => self.engine().get(&key).map(Ok).map_err(TableError::Engine),
-            Err(refusal) => Ok(Err(refusal)),
+            Err(stop) => stop.refusal().map(Err),
         }
     }
 
@@ -142,7 +155,7 @@ impl<E: Engine> Tables<E> {
 
     fn query(&self, query: &Query) -> Result<Found, Stop<E::Error>> {
         let table = self.find(&query.table)?;
-        self.page(&PageRead {
+        let read = PageRead {
             table,
             index: query.index.as_ref(),
             plan: query.plan_page(&table.definition, &table.options)?,
@@ -153,12 +166,56 @@ impl<E: Engine> Tables<E> {
             forward: query.forward,
             price: if query.consistent_read { Price::Plain } else { Price::Eventual },
             capacity: query.capacity,
-        })
+        };
+        let (source, start) = (table.source(read.index), start_of(&read.plan.range));
+        self.check_owner(table, &source, token_of(start))?;
+        self.samplers.record(&source, start);
+        let (page, consumed, _) = self.page(&read, PageProgress::default())?;
+        Ok(Found::Page { page, consumed })
     }
 
+    /// A scan of a group that owns every token.
     fn scan(&self, scan: &Scan) -> Result<Found, Stop<E::Error>> {
+        let read = self.plan_scan(scan)?;
+        let source = read.table.source(read.index);
+        for token in [KeyRange::EVERYTHING.first(), KeyRange::EVERYTHING.last()] {
+            self.check_owner(read.table, &source, token)?;
+        }
+        self.samplers.record(&source, start_of(&read.plan.range));
+        let (page, consumed, _) = self.page(&read, PageProgress::default())?;
+        Ok(Found::Page { page, consumed })
+    }
+
+    /// Continues a page of a scan at the token `from`, or at the scan's start if that is later.
+    pub(crate) fn scan_part(
+        &self,
+        scan: &Scan,
+        from: Token,
+        progress: PageProgress,
+    ) -> Result<partition::Found, Stop<E::Error>> {
+        self.validate_scan(scan)?;
+        let mut read = self.plan_scan(scan)?;
+        let source = read.table.source(read.index);
+        let start = token_of(start_of(&read.plan.range));
+        self.check_owner(read.table, &source, from.max(start))?;
+        if from > start {
+            read.plan.range.0 = Bound::Included(from.0.to_be_bytes().to_vec());
+        }
+        let end = scan.segment.map_or(u128::MAX, |segment| *segment.tokens().end());
+        let last = self.owned(&source).map_or(end, |owned| owned.range.last().0);
+        let next = (last < end).then(|| Token(last + 1));
+        if let Some(next) = next {
+            read.plan.range.1 = Bound::Excluded(next.0.to_be_bytes().to_vec());
+        }
+        self.samplers.record(&source, start_of(&read.plan.range));
+        let (page, consumed, progress) = self.page(&read, progress)?;
+        let next = next.filter(|_| page.last.is_none()).map(|token| (token, progress));
+        Ok(partition::Found::Page { page, consumed, next })
+    }
+
+    fn plan_scan<'r>(&'r self, scan: &'r Scan) -> Result<PageRead<'r>, Refusal> {
         let table = self.find(&scan.table)?;
-        self.page(&PageRead {
+        Ok(PageRead {
             table,
             index: scan.index.as_ref(),
             plan: scan.plan_page(&table.definition, &table.options).map_err(Refusal::Read)?,
@@ -173,7 +230,11 @@ impl<E: Engine> Tables<E> {
     }
 
     /// A page ends with the item that brings it to its limit, beyond 1 MB, or to its bound on work.
-    fn page(&self, read: &PageRead<'_>) -> Result<Found, Stop<E::Error>> {
+    fn page(
+        &self,
+        read: &PageRead<'_>,
+        used: PageProgress,
+    ) -> Result<(Page, Option<Consumed>, PageProgress), Stop<E::Error>> {
         let table = read.table;
         let prefix = match read.index {
             Some(name) if self.is_filling(table.id, name) => {
@@ -183,7 +244,8 @@ impl<E: Engine> Tables<E> {
             None => layout::items(table.id),
         };
         let range = layout::within(&prefix, &read.plan.range);
-        let mut growing = Growing::default();
+        let mut growing = Growing { used, ..Growing::default() };
+        growing.page.scanned = used.scanned;
         if !matches!(read.select, Select::Count) {
             growing.page.items = Some(Vec::new());
         }
@@ -193,11 +255,12 @@ impl<E: Engine> Tables<E> {
         } else {
             self.visit_back(&range, &mut visit)?;
         }
-        let Growing { mut page, bytes, fetched, last, .. } = growing;
+        let Growing { mut page, mut used, last } = growing;
+        used.scanned = page.scanned;
         page.last = last.map(|item| read.plan.layout.position(&item));
-        let units = Units::read(bytes, read.price);
+        let units = Units::read(used.bytes, read.price);
         let name = &table.definition.name;
-        let mut consumed = Consumed::new(name, ConsumedKind::Plain, fetched, read.capacity);
+        let mut consumed = Consumed::new(name, ConsumedKind::Plain, used.fetched, read.capacity);
         if let Some(consumed) = &mut consumed {
             match (read.index, read.plan.layout.kind()) {
                 (Some(name), SourceKind::Local) => consumed.local.extend([(name.clone(), units)]),
@@ -205,7 +268,7 @@ impl<E: Engine> Tables<E> {
                 _ => consumed.units += units,
             }
         }
-        Ok(Found::Page { page, consumed })
+        Ok((page, consumed, used))
     }
 
     /// Looks at one item for a page. False ends the page.
@@ -217,25 +280,25 @@ impl<E: Engine> Tables<E> {
         value: &[u8],
     ) -> Result<bool, Stop<E::Error>> {
         let mut packed = packed(key, value)?;
-        growing.bytes += packed.size();
-        growing.filled += page_share(packed.size());
+        growing.used.bytes += packed.size();
+        growing.used.filled += page_share(packed.size());
         growing.page.scanned += 1;
         if read.plan.fetch {
             let table_key = read.table.definition.key_schema.key_of_item(&packed);
             let engine_key = layout::item(read.table.id, &table_key.map_err(Refusal::Key)?);
             packed = self.stored(&engine_key)?.unwrap_or(packed);
-            growing.fetched += Units::read(packed.size(), read.price);
-            growing.filled += packed.size().next_multiple_of(READ_UNIT_BYTES);
+            growing.used.fetched += Units::read(packed.size(), read.price);
+            growing.used.filled += packed.size().next_multiple_of(READ_UNIT_BYTES);
         }
         if let Some(filter) = read.filter {
             let scans = filter.scans();
-            growing.work += 8 * filter.paths().count() + filter.steps().len();
-            growing.work += if scans == 0 { 0 } else { scans * packed.weight() };
+            growing.used.work += 8 * filter.paths().count() + filter.steps().len();
+            growing.used.work += if scans == 0 { 0 } else { scans * packed.weight() };
         }
         if matches!(read.select, Select::Parts(_)) {
-            growing.work += projection_work(&packed);
+            growing.used.work += projection_work(&packed);
         }
-        let is_full = growing.filled > PAGE_SIZE_MAX || growing.work > PAGE_WORK_MAX;
+        let is_full = growing.used.filled > PAGE_SIZE_MAX || growing.used.work > PAGE_WORK_MAX;
         let ends = growing.page.scanned >= read.limit || is_full;
         if ends && !read.finds_one_item {
             growing.last = Some(packed.clone());
@@ -308,6 +371,7 @@ impl<E: Engine> Tables<E> {
             let table = self.find(&get.table)?;
             let key = table.definition.key_schema.key_of_attributes(&get.key);
             let key = key.map_err(|error| refusal_of_key(error, at, gets.gets.len()))?;
+            self.before_access(table, &key)?;
             let key = layout::item(table.id, &key);
             let stored = self.stored(&key)?;
             if !keys.insert(key) {
@@ -361,10 +425,20 @@ impl<E: Engine> Tables<E> {
         stop.map_or(Ok(()), Err)
     }
 
-    fn engine_key(&self, table: &TableName, key: &Item) -> Result<Vec<u8>, Refusal> {
+    /// The engine key of an item that is about to be read.
+    fn engine_key(&self, table: &TableName, key: &Item) -> Result<Vec<u8>, Stop<E::Error>> {
         let table = self.find(table)?;
-        let key = table.definition.key_schema.key_of_attributes(key)?;
+        let key = table.definition.key_schema.key_of_attributes(key).map_err(Refusal::Key)?;
+        self.before_access(table, &key)?;
         Ok(layout::item(table.id, &key))
+    }
+}
+
+/// The key or place at which a range begins.
+fn start_of(range: &Range) -> &[u8] {
+    match &range.0 {
+        Bound::Included(start) | Bound::Excluded(start) => start,
+        Bound::Unbounded => &[],
     }
 }
 

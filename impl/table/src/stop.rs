@@ -1,12 +1,14 @@
 //! Why evaluating a command or a read ends early.
 
-use crate::TableError;
+use crate::partition::Redirect;
+use crate::{TableError, v2};
 use ringleader_item::{Refusal, Rejection};
 
-/// A rejection, which is an answer, or a failure of the engine, which ends the replica.
+/// A rejection or a redirect, which are answers, or an error of the engine: a pending read or a failure.
 #[derive(Debug)]
 pub(crate) enum Stop<E> {
     Rejected(Rejection),
+    Moved(Box<Redirect>),
     Failed(TableError<E>),
 }
 
@@ -33,10 +35,29 @@ impl<E> Stop<E> {
         Self::Rejected(Rejection::Invalid(message.into()))
     }
 
-    /// The rejection as a value, the failure as an error.
-    pub(crate) fn rejection(self) -> Result<Rejection, TableError<E>> {
+    /// The answer to a command, unless it is an error.
+    pub(crate) fn answer(self) -> Result<v2::Answer, TableError<E>> {
         match self {
-            Self::Rejected(rejection) => Ok(rejection),
+            Self::Rejected(rejection) => Ok(v2::Answer::Rejected(rejection)),
+            Self::Moved(redirect) => Ok(v2::Answer::Moved(redirect)),
+            Self::Failed(error) => Err(error),
+        }
+    }
+
+    /// The result of a read, unless it is an error.
+    pub(crate) fn found(self) -> Result<v2::Found, TableError<E>> {
+        match self {
+            Self::Rejected(rejection) => Ok(v2::Found::Rejected(rejection)),
+            Self::Moved(redirect) => Ok(v2::Found::Moved(redirect)),
+            Self::Failed(error) => Err(error),
+        }
+    }
+
+    /// The same for version 1, which has no redirect.
+    pub(crate) fn refusal(self) -> Result<Refusal, TableError<E>> {
+        match self {
+            Self::Rejected(rejection) => Ok(refusal_of(rejection)),
+            Self::Moved(it) => Ok(Refusal::TableBusy(it.schema.description.definition.name)),
             Self::Failed(error) => Err(error),
         }
     }
@@ -44,7 +65,7 @@ impl<E> Stop<E> {
 
 /// A rejection as version 1 can answer it. Of those that it has no variant for, only a key condition
 /// that does not fit can arise under its semantics.
-pub(crate) fn refusal_of(rejection: Rejection) -> Refusal {
+fn refusal_of(rejection: Rejection) -> Refusal {
     if let Rejection::Refused(refusal) = rejection {
         return refusal;
     }

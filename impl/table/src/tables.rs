@@ -1,25 +1,36 @@
 //! The state machine: all tables of a replication group.
 
-use crate::catalogue::{self, Table, table_key};
+use crate::advice::Samplers;
+use crate::catalogue::Table;
 use crate::counts::{Count, Counted};
 use crate::draft::{Context, Draft};
 use crate::floors::Floors;
 use crate::layout::{self, Range};
+use crate::load::Loading;
 use crate::maintenance::Turns;
-use crate::stop::{Stop, refusal_of};
+use crate::ownership::Partitioning;
+use crate::session::Sessions;
+use crate::stop::Stop;
 use crate::task::{Task, TaskKind};
 use crate::write::ItemWrite;
-use crate::{Answer, Command, v2};
+use crate::{Answer, Command, v2, v3};
+use ringleader_core::group::Membership;
+use ringleader_core::host::{Birth, GroupId};
 use ringleader_core::ids::LogIndex;
 use ringleader_core::machine::StateMachine;
 use ringleader_item::{
-    IndexName, PackedItem, Refusal, Rejection, Semantics, TableDescription, TableId, TableName,
-    TableOptions,
+    IndexName, PackedItem, Refusal, Semantics, TableDescription, TableId, TableName, TableOptions,
 };
 use ringleader_storage::engine::{Change, Engine, StageError};
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
-use std::ops::Bound;
+
+/// What [`TableError::Damaged`] names while a snapshot is installed but not loaded. The enum cannot get
+/// a variant for this.
+const NOT_LOADED: &str = "state that is still being loaded";
+
+/// Keys and values.
+pub type Records = Vec<(Vec<u8>, Vec<u8>)>;
 
 /// The tables in an engine.
 pub struct Tables<E> {
@@ -36,11 +47,24 @@ pub struct Tables<E> {
     pub(crate) turns: Turns,
     /// How much each table and each index holds: as in the engine.
     counts: BTreeMap<Counted, Count>,
-    /// Whether an apply failed. The engine may then hold anything but a later entry.
-    failed: bool,
+    /// The records of tables of which anything was detached: as in the engine.
+    pub(crate) partitionings: BTreeMap<TableId, Partitioning>,
+    pub(crate) sessions: Sessions,
+    pub(crate) samplers: Samplers,
+    /// The group's members at the entry that is applied next.
+    pub(crate) members: Option<Membership>,
+    /// False once the engine has declined a fork.
+    pub(crate) can_fork: bool,
+    /// The group that the last entry created.
+    forked: Option<(Birth, E)>,
+    pub(crate) last_child: Option<GroupId>,
+    /// See [`Tables::take_due`].
+    pub(crate) due_unix_ms: Option<u64>,
+    /// Present while memory does not reflect the engine yet.
+    pub(crate) loading: Option<Loading>,
 }
 
-/// Why the state machine cannot go on. Never a client's fault.
+/// Why a call did not complete. Never a client's fault. Unless [`Tables::is_pending`], the replica must stop.
 #[derive(Debug, thiserror::Error)]
 pub enum TableError<E> {
     /// The engine failed.
@@ -78,79 +102,66 @@ impl<E: Engine> Tables<E> {
             floors: Floors::default(),
             turns: Turns::default(),
             counts: BTreeMap::new(),
-            failed: false,
+            partitionings: BTreeMap::new(),
+            sessions: Sessions::default(),
+            samplers: Samplers::default(),
+            members: None,
+            can_fork: true,
+            forked: None,
+            last_child: None,
+            due_unix_ms: None,
+            loading: Some(Loading::default()),
         };
         tables.load_all()?;
         Ok(tables)
     }
 
-    /// Takes into memory what the engine holds of catalogue, tasks and counts, in place of what was
-    /// there.
-    fn load_all(&mut self) -> Result<(), TableError<E::Error>> {
-        let tables = self;
-        tables.catalogue.clear();
-        tables.names.clear();
-        tables.tasks.clear();
-        tables.floors = Floors::default();
-        tables.counts.clear();
-        let (start, end) = (catalogue::catalogue_start(), catalogue::catalogue_end());
-        let range = (Bound::Included(start.to_vec()), Bound::Excluded(end.to_vec()));
-        tables.load("catalogue record", &range, |key, record, tables| {
-            let table = Table::decode(record)?;
-            let name = table.definition.name.clone();
-            tables.names.insert(table.id, name.clone());
-            let is_own = table_key(&name) == key;
-            tables.catalogue.insert(name, table);
-            is_own.then_some(())
-        })?;
-        tables.load("task", &layout::under(&layout::tasks()), |key, cursor, tables| {
-            tables.tasks.insert(Task::decode(key)?, cursor.to_vec());
-            Some(())
-        })?;
-        let mut outbox_length = 0;
-        let outbox = layout::under(&layout::outbox());
-        let mut count = |_: &[u8], _: &[u8]| {
-            outbox_length += 1;
-            true
-        };
-        tables.engine.scan(layout::borrowed(&outbox), &mut count).map_err(TableError::Engine)?;
-        tables.outbox_length = outbox_length;
-        tables.load("count", &layout::under(&layout::counts()), |key, record, tables| {
-            tables.counts.insert(Counted::decode(key)?, Count::decode(record)?);
-            Some(())
-        })?;
-        tables.count_what_was_not()
+    /// Forgets everything that memory holds of the engine.
+    pub(crate) fn clear(&mut self) {
+        self.catalogue.clear();
+        self.names.clear();
+        self.tasks.clear();
+        self.floors = Floors::default();
+        self.counts.clear();
+        self.partitionings.clear();
+        self.sessions = Sessions::default();
+        self.samplers = Samplers::default();
+        self.due_unix_ms = Some(0);
     }
 
-    /// Takes the records of a range into memory.
-    fn load(
-        &mut self,
-        what: &'static str,
-        range: &Range,
-        mut take: impl FnMut(&[u8], &[u8], &mut Self) -> Option<()>,
-    ) -> Result<(), TableError<E::Error>> {
-        let mut records = Vec::new();
-        let mut keep = |key: &[u8], record: &[u8]| {
-            records.push((key.to_vec(), record.to_vec()));
-            true
-        };
-        self.engine.scan(layout::borrowed(range), &mut keep).map_err(TableError::Engine)?;
-        for (key, record) in records {
-            if take(&key, &record, self).is_none() {
-                return Err(TableError::Damaged { what, key });
-            }
+    /// Whether a call failed only because the engine has yet to fetch or sync something. The call had no
+    /// effect, and succeeds when it is repeated after the engine's jobs.
+    #[must_use]
+    pub fn is_pending(error: &TableError<E::Error>) -> bool {
+        match error {
+            TableError::Engine(error) => E::is_pending(error),
+            TableError::Damaged { what, .. } => *what == NOT_LOADED,
         }
-        Ok(())
+    }
+
+    /// Fails as pending between the calls of an [`Tables::install`] that is pending itself.
+    pub(crate) fn check_loaded(&self) -> Result<(), TableError<E::Error>> {
+        match self.loading {
+            Some(_) => Err(TableError::Damaged { what: NOT_LOADED, key: Vec::new() }),
+            None => Ok(()),
+        }
+    }
+
+    /// Sets the members that the group has at the entries that are applied next.
+    pub fn set_members(&mut self, members: Membership) {
+        self.members = Some(members);
+    }
+
+    /// The group that the last entry created, and the engine that holds its state.
+    pub fn take_fork(&mut self) -> Option<(Birth, E)> {
+        self.forked.take()
     }
 
     /// Applies the version 1 command at `index` of the log.
     ///
     /// # Errors
-    /// When the engine fails or returns damaged bytes. The replica must stop: going on with the
-    /// next entry would leave this one out.
-    ///
-    /// # Panics
-    /// When called again after an error.
+    /// When a read is pending: the call had no effect and must be repeated. When the engine fails or
+    /// returns damaged bytes: the replica must stop. Going on with the next entry would leave this one out.
     pub fn apply(
         &mut self,
         index: LogIndex,
@@ -158,21 +169,17 @@ impl<E: Engine> Tables<E> {
     ) -> Result<Answer, TableError<E::Error>> {
         let context =
             Context { log_index: index.0, semantics: Semantics::V1, ..Context::default() };
-        let outcome = self.apply_with(context, |tables, draft| tables.evaluate(draft, command))?;
-        Ok(match outcome {
-            Some(Ok(answer)) => answer,
-            Some(Err(rejection)) => Answer::Refused(refusal_of(rejection)),
-            None => Answer::Repeated,
-        })
+        let answer = self.apply_with(context, |tables, draft| {
+            let answer = tables.evaluate(draft, command);
+            answer.or_else(|stop| undo(draft, stop).refusal().map(Answer::Refused))
+        });
+        Ok(answer?.unwrap_or(Answer::Repeated))
     }
 
     /// Applies the version 2 command at `index` of the log.
     ///
     /// # Errors
     /// As [`Tables::apply`].
-    ///
-    /// # Panics
-    /// When called again after an error.
     pub fn apply_v2(
         &mut self,
         index: LogIndex,
@@ -181,44 +188,69 @@ impl<E: Engine> Tables<E> {
         let v2::Command { now_unix_ms, index_lag_ms, ref operation } = *command;
         let context =
             Context { log_index: index.0, semantics: Semantics::V2, now_unix_ms, index_lag_ms };
-        let outcome =
-            self.apply_with(context, |tables, draft| tables.evaluate_v2(draft, operation));
-        Ok(match outcome? {
-            Some(answer) => answer.unwrap_or_else(v2::Answer::Rejected),
-            None => v2::Answer::Base(Answer::Repeated),
-        })
+        let answer = self.apply_with(context, |tables, draft| {
+            tables.evaluate_v2(draft, operation).or_else(|stop| undo(draft, stop).answer())
+        });
+        Ok(answer?.unwrap_or(v2::Answer::Base(Answer::Repeated)))
     }
 
-    /// Applies what `evaluate` changes, or nothing if it rejects the command. `None` if the entry was
-    /// applied before.
+    /// Applies the version 3 command at `index` of the log.
+    ///
+    /// # Errors
+    /// As [`Tables::apply`].
+    pub fn apply_v3(
+        &mut self,
+        index: LogIndex,
+        command: &v3::Command,
+    ) -> Result<v3::Answer, TableError<E::Error>> {
+        let v3::Command { now_unix_ms, index_lag_ms, session, ref operation } = *command;
+        let context =
+            Context { log_index: index.0, semantics: Semantics::V2, now_unix_ms, index_lag_ms };
+        let answer = self.apply_with(context, |tables, draft| {
+            if let Some(session) = session
+                && let Some(answer) = tables.repeated_answer(session)?
+            {
+                return Ok(answer);
+            }
+            let answer = tables.evaluate_v3(draft, operation);
+            let answer = answer.or_else(|stop| undo(draft, stop).answer().map(v3::Answer::Base))?;
+            if let Some(session) = session {
+                tables.sessions.remember(draft, session, &answer);
+            }
+            Ok(answer)
+        });
+        Ok(answer?.unwrap_or(v3::Answer::Base(v2::Answer::Base(Answer::Repeated))))
+    }
+
+    /// Applies what `evaluate` adds to a draft. `None` if the entry was applied before.
     fn apply_with<A>(
         &mut self,
         context: Context,
-        evaluate: impl FnOnce(&Self, &mut Draft) -> Result<A, Stop<E::Error>>,
-    ) -> Result<Option<Result<A, Rejection>>, TableError<E::Error>> {
-        assert!(!self.failed, "apply after a failed apply would skip a log entry");
+        evaluate: impl Fn(&Self, &mut Draft) -> Result<A, TableError<E::Error>>,
+    ) -> Result<Option<A>, TableError<E::Error>> {
+        self.check_loaded()?;
         let index = LogIndex(context.log_index);
         if index.0 <= self.engine.applied() {
             return Ok(None);
         }
         let mut draft = Draft::new(context);
-        let answer = match evaluate(self, &mut draft) {
-            Ok(answer) => Ok(Ok(answer)),
-            Err(stop) => stop.rejection().map(|rejection| {
-                draft = Draft::new(context);
-                Err(rejection)
-            }),
-        };
-        let outcome = answer.and_then(|answer| {
-            draft.finish(|counted| self.count(counted));
+        let answer = evaluate(self, &mut draft)?;
+        draft.finish(|counted| self.count(counted));
+        if let Some(mut fork) = draft.fork.take() {
+            fork.initial.finish(|_| Count::default());
+            let child =
+                self.engine.fork(index.0, &draft.changes, &fork.moved, &fork.initial.changes);
+            let Some(child) = child.map_err(TableError::Engine)? else {
+                self.can_fork = false;
+                return self.apply_with(context, evaluate);
+            };
+            self.last_child = Some(fork.birth.group);
+            self.forked = Some((fork.birth, child));
+        } else {
             self.engine.apply(index.0, &draft.changes).map_err(TableError::Engine)?;
-            Ok(Some(answer))
-        });
-        self.failed = outcome.is_err();
-        if outcome.is_ok() {
-            self.take_over(draft);
         }
-        outcome
+        self.take_over(draft);
+        Ok(Some(answer))
     }
 
     /// The record that the host keeps about its cluster, beside the tables.
@@ -233,22 +265,72 @@ impl<E: Engine> Tables<E> {
     ///
     /// # Errors
     /// As for [`Tables::apply`].
-    ///
-    /// # Panics
-    /// As for [`Tables::apply`].
     pub fn apply_cluster_record(
         &mut self,
         index: LogIndex,
         record: Vec<u8>,
     ) -> Result<(), TableError<E::Error>> {
-        assert!(!self.failed, "apply after a failed apply would skip a log entry");
-        if index.0 <= self.engine.applied() {
+        self.apply_changes(index, &[Change::Put { key: layout::cluster(), value: record }])
+    }
+
+    /// One of the records that the control plane keeps in its group.
+    ///
+    /// # Errors
+    /// When the engine fails, or a read is pending.
+    pub fn control_record(&self, key: &[u8]) -> Result<Option<Vec<u8>>, TableError<E::Error>> {
+        self.engine.get(&layout::control(key)).map_err(TableError::Engine)
+    }
+
+    /// All records of the control plane, in the order of their keys.
+    ///
+    /// # Errors
+    /// When the engine fails, or a read is pending.
+    pub fn control_records(&self) -> Result<Records, TableError<E::Error>> {
+        let records = self.records(&layout::under(&layout::control(&[])))?;
+        Ok(records.into_iter().map(|(key, value)| (key[1..].to_vec(), value)).collect())
+    }
+
+    /// Applies an entry at `index` of the log that sets or, with `None`, deletes records of the control
+    /// plane.
+    ///
+    /// # Errors
+    /// As for [`Tables::apply`].
+    pub fn apply_control_records(
+        &mut self,
+        index: LogIndex,
+        records: impl IntoIterator<Item = (Vec<u8>, Option<Vec<u8>>)>,
+    ) -> Result<(), TableError<E::Error>> {
+        let change = |(key, value): (Vec<u8>, _)| match value {
+            Some(value) => Change::Put { key: layout::control(&key), value },
+            None => Change::Delete { key: layout::control(&key) },
+        };
+        self.apply_changes(index, &records.into_iter().map(change).collect::<Vec<_>>())
+    }
+
+    /// Applies changes to records that memory holds nothing of, unless the entry was applied before.
+    fn apply_changes(
+        &mut self,
+        index: LogIndex,
+        changes: &[Change],
+    ) -> Result<(), TableError<E::Error>> {
+        self.check_loaded()?;
+        if index <= self.applied() {
             return Ok(());
         }
-        let change = Change::Put { key: layout::cluster(), value: record };
-        let applied = self.engine.apply(index.0, &[change]).map_err(TableError::Engine);
-        self.failed = applied.is_err();
-        applied
+        self.engine.apply(index.0, changes).map_err(TableError::Engine)
+    }
+
+    fn evaluate_v3(
+        &self,
+        draft: &mut Draft,
+        operation: &v3::Operation,
+    ) -> Result<v3::Answer, Stop<E::Error>> {
+        match operation {
+            v3::Operation::Base(it) => self.evaluate_v2(draft, it).map(v3::Answer::Base),
+            v3::Operation::Partition(it) => {
+                self.evaluate_partition(draft, it).map(v3::Answer::Partition)
+            }
+        }
     }
 
     /// What a command changes, and its answer.
@@ -311,19 +393,26 @@ impl<E: Engine> Tables<E> {
         if let Some(work) = draft.background {
             self.turns.record(work);
         }
+        if let Some(change) = &draft.session {
+            self.sessions.update(change);
+        }
         for (name, table) in draft.catalogue {
-            let old = match table {
-                Some(table) => {
-                    if self.names.insert(table.id, name.clone()).is_none() {
-                        self.floors.forget(table.id);
-                    }
-                    self.catalogue.insert(name, table);
-                    None
-                }
-                None => self.catalogue.remove(&name),
-            };
-            if let Some(old) = old {
+            if let Some(table) = table {
+                self.insert_table(table);
+            } else if let Some(old) = self.catalogue.remove(&name) {
                 self.names.remove(&old.id);
+                self.samplers.forget(old.id);
+            }
+        }
+        let begins_work =
+            !draft.partitionings.is_empty() || !draft.tasks.is_empty() || draft.enqueued > 0;
+        let due = if begins_work { Some(0) } else { draft.due_unix_ms };
+        self.due_unix_ms = self.due_unix_ms.into_iter().chain(due).min();
+        for (table, partitioning) in draft.partitionings {
+            self.samplers.forget(table);
+            match partitioning {
+                Some(partitioning) => drop(self.partitionings.insert(table, partitioning)),
+                None => drop(self.partitionings.remove(&table)),
             }
         }
         for (task, cursor) in draft.tasks {
@@ -340,6 +429,14 @@ impl<E: Engine> Tables<E> {
         for (counted, count) in draft.counts {
             self.set_count(counted, count);
         }
+    }
+
+    pub(crate) fn insert_table(&mut self, table: Table) {
+        let name = table.definition.name.clone();
+        if self.names.insert(table.id, name.clone()).is_none() {
+            self.floors.forget(table.id);
+        }
+        self.catalogue.insert(name, table);
     }
 
     /// Makes everything applied so far durable, and returns its index.
@@ -397,9 +494,13 @@ impl<E: Engine> Tables<E> {
     /// Lets what is set aside be the state.
     ///
     /// # Errors
-    /// When it is not there, the engine fails, or its records are damaged.
+    /// When it is not there, the engine fails, or its records are damaged. If it is pending, it must be
+    /// repeated, and commands and reads may be pending until it has succeeded.
     pub fn install(&mut self, upto: LogIndex) -> Result<(), TableError<E::Error>> {
-        self.engine.install(upto.0).map_err(TableError::Engine)?;
+        if self.loading.is_none() || self.applied() != upto {
+            self.engine.install(upto.0).map_err(TableError::Engine)?;
+            self.loading = Some(Loading::default());
+        }
         self.load_all()
     }
 
@@ -465,6 +566,17 @@ impl<E: Engine> Tables<E> {
         PackedItem::from_bytes(bytes).map(Some).map_err(damaged)
     }
 
+    /// Everything in a range.
+    pub(crate) fn records(&self, range: &Range) -> Result<Records, TableError<E::Error>> {
+        let mut records = Vec::new();
+        let mut keep = |key: &[u8], record: &[u8]| {
+            records.push((key.to_vec(), record.to_vec()));
+            true
+        };
+        self.engine.scan(layout::borrowed(range), &mut keep).map_err(TableError::Engine)?;
+        Ok(records)
+    }
+
     /// The size of a stored item.
     pub(crate) fn stored_size(&self, key: &[u8]) -> Result<Option<usize>, TableError<E::Error>> {
         let size = self.engine.look(key, |bytes| bytes.map(PackedItem::size_of).transpose());
@@ -481,6 +593,12 @@ impl<E: Engine> Tables<E> {
         let damaged = |_| TableError::Damaged { what: "number", key: key.to_vec() };
         bytes.map(u64::from_be_bytes).map_err(damaged)
     }
+}
+
+/// Discards what a command that stopped has changed so far.
+fn undo<E>(draft: &mut Draft, stop: Stop<E>) -> Stop<E> {
+    *draft = Draft::new(draft.context);
+    stop
 }
 
 impl<E: Engine> StateMachine for Tables<E> {

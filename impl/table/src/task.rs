@@ -10,6 +10,7 @@ use crate::floors::Queue;
 use crate::index_entry::Version;
 use crate::limits::BACKGROUND_BYTES_MAX;
 use crate::maintenance::Work;
+use crate::partition::{Source, token_of};
 use crate::stop::Stop;
 use crate::{TableError, Tables, expiry, layout};
 use ringleader_item::{IndexName, PackedItem, Refusal, TableDescription, TableId};
@@ -36,6 +37,10 @@ pub(crate) enum TaskKind {
     FillExpiries,
     /// Items are no longer to expire.
     EmptyExpiries,
+    /// The partition has split: count its items, or the entries of its global index.
+    Recount(Option<IndexName>),
+    /// The partition has split: forget the expiries of the items that it gave away.
+    PruneExpiries,
 }
 
 impl Task {
@@ -46,6 +51,8 @@ impl Task {
             TaskKind::EmptyIndex(name) => (2, name.as_str()),
             TaskKind::FillExpiries => (3, ""),
             TaskKind::EmptyExpiries => (4, ""),
+            TaskKind::Recount(index) => (5, index.as_ref().map_or("", IndexName::as_str)),
+            TaskKind::PruneExpiries => (6, ""),
         };
         let mut bytes = layout::tasks();
         bytes.extend_from_slice(&self.table.0.to_be_bytes());
@@ -64,6 +71,8 @@ impl Task {
             2 => TaskKind::EmptyIndex(name()?),
             3 => TaskKind::FillExpiries,
             4 => TaskKind::EmptyExpiries,
+            5 => TaskKind::Recount(name()),
+            6 => TaskKind::PruneExpiries,
             _ => return None,
         };
         Some(Self { table: TableId(u128::from_be_bytes(*table)), kind })
@@ -71,9 +80,9 @@ impl Task {
 }
 
 /// Items that a task met, and where it goes on; nowhere if it met the last one.
-struct Met {
-    items: Vec<(Vec<u8>, PackedItem)>,
-    next: Option<Vec<u8>>,
+pub(crate) struct Met {
+    pub(crate) items: Vec<(Vec<u8>, PackedItem)>,
+    pub(crate) next: Option<Vec<u8>>,
 }
 
 impl<E: Engine> Tables<E> {
@@ -98,7 +107,7 @@ impl<E: Engine> Tables<E> {
                 self.empty(draft, id, &[layout::expiries(id)], limit)?
             }
             (TaskKind::FillIndex(name), Some(table)) => {
-                let met = self.meet(table.id, cursor, limit)?;
+                let met = self.meet(&layout::items(id), cursor, limit)?;
                 let layout = table.definition.layout(&table.options, Some(name));
                 let layout = layout.expect("a backfill ends when its index is deleted");
                 for (_, packed) in &met.items {
@@ -112,12 +121,16 @@ impl<E: Engine> Tables<E> {
                 met.next
             }
             (TaskKind::FillExpiries, Some(table)) => {
-                let met = self.meet(table.id, cursor, limit)?;
+                let met = self.meet(&layout::items(id), cursor, limit)?;
                 find_expiries(draft, table, &met.items);
                 met.next
             }
+            (TaskKind::Recount(index), Some(table)) => {
+                self.recount(draft, table, &Source::new(id, index.clone()), (cursor, limit))?
+            }
+            (TaskKind::PruneExpiries, _) => self.prune_expiries(draft, id, cursor, limit)?,
             // The table was removed, and its tasks with it.
-            (TaskKind::FillIndex(_) | TaskKind::FillExpiries, None) => None,
+            (TaskKind::FillIndex(_) | TaskKind::FillExpiries | TaskKind::Recount(_), None) => None,
         };
         draft.set_task(task.clone(), next);
         Ok(())
@@ -155,16 +168,36 @@ impl<E: Engine> Tables<E> {
         Ok(None)
     }
 
-    /// The items after a cursor.
-    fn meet(&self, table: TableId, cursor: &[u8], limit: usize) -> Result<Met, Stop<E::Error>> {
-        let prefix = layout::items(table);
-        let low = if cursor.is_empty() {
-            Bound::Included(prefix.clone())
-        } else {
-            Bound::Excluded(cursor.to_vec())
-        };
+    /// Deletes the expiry records of tokens that this group does not own. Returns the next cursor.
+    fn prune_expiries(
+        &self,
+        draft: &mut Draft,
+        table: TableId,
+        cursor: &[u8],
+        limit: usize,
+    ) -> Result<Option<Vec<u8>>, Stop<E::Error>> {
+        let (source, mut left, mut next) = (Source::table(table), limit, None);
+        self.visit(&after_cursor(&layout::expiries(table), cursor), &mut |key, _| {
+            if layout::expiry_of(key).is_some_and(|(_, item)| !self.owns(&source, token_of(&item)))
+            {
+                draft.delete(key.to_vec());
+            }
+            left = left.saturating_sub(1);
+            next = (left == 0).then(|| key.to_vec());
+            Ok(left > 0)
+        })?;
+        Ok(next)
+    }
+
+    /// The items under a prefix, after a cursor.
+    pub(crate) fn meet(
+        &self,
+        prefix: &[u8],
+        cursor: &[u8],
+        limit: usize,
+    ) -> Result<Met, Stop<E::Error>> {
         let (mut items, mut bytes, mut damaged) = (Vec::new(), 0, None);
-        self.visit(&(low, layout::after(&prefix)), &mut |key, value| {
+        self.visit(&after_cursor(prefix, cursor), &mut |key, value| {
             bytes += value.len();
             match PackedItem::from_bytes(value.to_vec()) {
                 Ok(item) => items.push((key.to_vec(), item)),
@@ -181,12 +214,20 @@ impl<E: Engine> Tables<E> {
     }
 }
 
+fn after_cursor(prefix: &[u8], cursor: &[u8]) -> layout::Range {
+    let low = if cursor.is_empty() {
+        Bound::Included(prefix.to_vec())
+    } else {
+        Bound::Excluded(cursor.to_vec())
+    };
+    (low, layout::after(prefix))
+}
+
 fn find_expiries(draft: &mut Draft, table: &TableDescription, items: &[(Vec<u8>, PackedItem)]) {
     let Some(attribute) = &table.expiry_attribute else { return };
     for (engine_key, packed) in items {
         if let Some(seconds) = expiry::seconds(packed.get(attribute).as_ref()) {
-            let key = layout::expiry(table.id, seconds, layout::key_of(engine_key));
-            draft.put(key, Vec::new());
+            draft.put_expiry(table.id, seconds, layout::key_of(engine_key));
         }
     }
 }
@@ -201,6 +242,9 @@ mod tests {
         let kinds = [
             TaskKind::EmptyTable,
             TaskKind::FillIndex(name.clone()),
+            TaskKind::Recount(Some(name.clone())),
+            TaskKind::Recount(None),
+            TaskKind::PruneExpiries,
             TaskKind::EmptyIndex(name),
             TaskKind::FillExpiries,
             TaskKind::EmptyExpiries,

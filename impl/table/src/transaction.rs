@@ -130,8 +130,10 @@ impl<E: Engine> Tables<E> {
         check: &ConditionCheck,
     ) -> Result<Written, Stop<E::Error>> {
         let table = self.find(&check.table)?;
-        let key = table.definition.key_schema.key_of_attributes(&check.key);
-        let stored = self.stored(&layout::item(table.id, &key.map_err(Refusal::Key)?))?;
+        let key =
+            table.definition.key_schema.key_of_attributes(&check.key).map_err(Refusal::Key)?;
+        self.before_access(table, &key)?;
+        let stored = self.stored(&layout::item(table.id, &key))?;
         charge(draft, stored.as_ref(), Some(&check.condition), false)?;
         if !check.condition.holds_packed_under(draft.context.semantics, stored.as_ref()) {
             let wanted = check.return_values_on_failure == ringleader_item::ReturnOld::AllOld;

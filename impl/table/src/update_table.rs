@@ -23,7 +23,7 @@ impl<E: Engine> Tables<E> {
         change: &TableChange,
     ) -> Result<TableDetails, Stop<E::Error>> {
         let update = &change.update;
-        let old = self.find(&update.table)?;
+        let old = self.find_to_change(draft, &update.table)?;
         check_types(old, &change.attributes)?;
         let mut table = old.clone();
         let is_emptied = |name: &IndexName| {
@@ -93,6 +93,7 @@ impl<E: Engine> Tables<E> {
                     return Err(Refusal::TableBusy(table.definition.name.clone()).into());
                 }
                 check_new_index(&table.definition, index)?;
+                self.check_new_global_index(table, &index.name)?;
                 let schema = &index.key_schema;
                 check_types(table, core::iter::once(&schema.partition).chain(&schema.sort))?;
                 table.description.definition.global_indexes.push(index.clone());

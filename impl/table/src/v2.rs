@@ -14,6 +14,7 @@
 //! Only a group whose members all understand version 2 may be sent these. New variants are added at the
 //! end: the order is the wire form.
 
+use crate::partition::Redirect;
 use ringleader_item::{
     Rejection, TableChange, TableDescription, TableDetails, TableName, TableOptions,
 };
@@ -75,6 +76,8 @@ pub enum Answer {
     Table(Box<TableDetails>),
     /// The command had no effect.
     Rejected(Rejection),
+    /// The command had no effect: another group owns one of its keys. Only at feature level 3.
+    Moved(Box<Redirect>),
 }
 
 /// What can be read.
@@ -108,6 +111,8 @@ pub enum Found {
     Maintenance(Option<Operation>),
     /// It cannot be read.
     Rejected(Rejection),
+    /// Another group owns one of its keys. Only at feature level 3.
+    Moved(Box<Redirect>),
 }
 
 /// The answer to a version 1 command, in the form of version 2.

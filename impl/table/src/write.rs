@@ -4,8 +4,10 @@
 use crate::catalogue::Table;
 use crate::counts::{Change as CountChange, Counted};
 use crate::draft::Draft;
+use crate::hooks::{ItemChanged, has_derived_records};
 use crate::index_entry::{EntryChange, Version};
 use crate::limits::TRANSACTION_WORK_MAX;
+use crate::partition::Source;
 use crate::stop::Stop;
 use crate::{Tables, Written, expiry, layout};
 use ringleader_item::capacity::{IndexChange, Price};
@@ -124,6 +126,7 @@ impl<E: Engine> Tables<E> {
         if let Intent::Update { program, .. } = &write.intent {
             program.check_key(schema).map_err(Refusal::Update)?;
         }
+        self.before_access(table, &key)?;
         let engine_key = layout::item(table.id, &key);
         let has_derived_records = has_derived_records(table);
         let is_update = matches!(write.intent, Intent::Update { .. });
@@ -154,12 +157,9 @@ impl<E: Engine> Tables<E> {
                 draft.work += after.weight();
             }
         }
-        match &after {
-            Some(item) => draft.put(engine_key, item.as_bytes().to_vec()),
-            None => draft.delete(engine_key),
-        }
-        let sizes = (size_before, after.as_deref().map(PackedItem::size));
-        draft.count(Counted::table(table.id), CountChange::of_item(sizes.0, sizes.1));
+        let (old, new) = (before.as_ref(), after.as_deref());
+        self.write_item(draft, &ItemChanged { table, key: &key, old, old_size: size_before, new });
+        let sizes = (size_before, new.map(PackedItem::size));
         let mut written = Written::default();
         if write.capacity != ReturnCapacity::None {
             let units = Units::write(sizes.0, sizes.1, write.price);
@@ -195,9 +195,8 @@ impl<E: Engine> Tables<E> {
         key: &Key,
         before: &PackedItem,
     ) -> Result<(), Stop<E::Error>> {
-        draft.delete(layout::item(table.id, key));
-        let change = CountChange::of_item(Some(before.size()), None);
-        draft.count(Counted::table(table.id), change);
+        let (old, old_size) = (Some(before), Some(before.size()));
+        self.write_item(draft, &ItemChanged { table, key, old, old_size, new: None });
         let before = Some(Version::new(table, before));
         self.update_derived(
             draft,
@@ -242,7 +241,13 @@ impl<E: Engine> Tables<E> {
             }
             match (kind, layout.kind()) {
                 (IndexChange::None, _) => {}
-                (_, SourceKind::Local) => update_local_index(draft, table.id, name, change),
+                (_, SourceKind::Local) => {
+                    let (source, counted) =
+                        (Source::table(table.id), Counted::index(table.id, name));
+                    let sizes = CountChange::of_item(before, after);
+                    self.count_write(draft, &source, key.as_bytes(), counted, sizes);
+                    update_local_index(draft, table.id, name, change);
+                }
                 _ => global.push((name, change)),
             }
         }
@@ -274,14 +279,6 @@ impl<E: Engine> Tables<E> {
         draft.set_collection(key, bytes);
         Ok(bytes)
     }
-}
-
-/// Whether anything but the item itself changes with a write.
-fn has_derived_records(table: &Table) -> bool {
-    let definition = &table.definition;
-    !definition.local_indexes.is_empty()
-        || !definition.global_indexes.is_empty()
-        || table.expiry_attribute.is_some()
 }
 
 /// Adds to the work of a version 2 transaction what a part is about to do with an item. Refuses the
@@ -384,8 +381,6 @@ fn update_local_index(
 ) {
     let prefix = layout::index(table, name);
     let at = |place: &[u8]| [&prefix[..], place].concat();
-    let sizes = change.sizes();
-    draft.count(Counted::index(table, name), CountChange::of_item(sizes.0, sizes.1));
     let EntryChange { before, after } = change;
     if let Some(before) = &before
         && after.as_ref().is_none_or(|after| after.place != before.place)
@@ -405,12 +400,12 @@ fn update_expiry(draft: &mut Draft, write: &ItemChange<'_>) {
     if before == after {
         return;
     }
-    let at = |seconds| layout::expiry(write.table.id, seconds, write.key.as_bytes());
+    let (table, key) = (write.table.id, write.key.as_bytes());
     if let Some(before) = before {
-        draft.delete(at(before));
+        draft.delete(layout::expiry(table, before, key));
     }
     if let Some(after) = after {
-        draft.put(at(after), Vec::new());
+        draft.put_expiry(table, after, key);
     }
 }
 

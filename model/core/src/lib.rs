@@ -25,3 +25,5 @@ pub mod keyspace;
 pub mod changes;
 
 pub mod leaderless;
+
+pub mod load;

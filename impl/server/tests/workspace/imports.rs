@@ -44,7 +44,7 @@ const RULES: [Rule; 19] = [
     Rule { package: WIRE, imports: &[CORE], never: &["tokio"] },
     Rule { package: STORAGE, imports: &[CORE], never: &["tokio", "bincode"] },
     Rule { package: ITEM, imports: &[CORE], never: &IO },
-    Rule { package: TABLE, imports: &[CORE, STORAGE, ITEM], never: &["tokio", "bincode", API] },
+    Rule { package: TABLE, imports: &[CORE, STORAGE, ITEM], never: &["tokio", API] },
     Rule { package: REPLICA, imports: &[CORE, TRACE, WIRE, STORAGE], never: &["tokio", TABLE] },
     Rule {
         package: STATE,

@@ -3,7 +3,7 @@
 use super::finds_one_item;
 use crate::stop::Stop;
 use crate::{Read, Tables};
-use ringleader_item::{Condition, Get, Path, Projection, Select, TableName};
+use ringleader_item::{Condition, Get, Path, Projection, Scan, Select, TableName};
 use ringleader_storage::engine::Engine;
 
 impl<E: Engine> Tables<E> {
@@ -15,9 +15,7 @@ impl<E: Engine> Tables<E> {
             Read::Items { batch, .. } => batch.tables.iter().try_for_each(|(table, wanted)| {
                 self.check_paths(table, wanted.projection.as_ref(), None)
             }),
-            Read::Scan(scan) => {
-                self.check_paths(&scan.table, projection(&scan.select), scan.filter.as_ref())
-            }
+            Read::Scan(scan) => self.validate_scan(scan),
             Read::Query(query) => {
                 let table = self.find(&query.table)?;
                 if query.start.is_some() && finds_one_item(table, query) {
@@ -36,6 +34,10 @@ impl<E: Engine> Tables<E> {
             }
             Read::Table(_) | Read::Tables(_) | Read::Upkeep { .. } => Ok(()),
         }
+    }
+
+    pub(super) fn validate_scan(&self, scan: &Scan) -> Result<(), Stop<E::Error>> {
+        self.check_paths(&scan.table, projection(&scan.select), scan.filter.as_ref())
     }
 
     /// No path may lead into a key attribute of the table or of an index.

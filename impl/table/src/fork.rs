@@ -1,0 +1,216 @@
+//! Forks: the log entries that detach a table, split a partition, or create an empty group.
+//!
+//! A fork names the key ranges that the new group takes over and the records that it begins with. The
+//! engine hands both over atomically with the parent's own changes. Sessions and request tokens stay.
+
+use crate::catalogue::{Table, table_key};
+use crate::counts::{Change as CountChange, Count};
+use crate::draft::Draft;
+use crate::ownership::Partitioning;
+use crate::partition::{Answer, Child, ForkRefusal, Operation, Placement, Source};
+use crate::stop::Stop;
+use crate::task::{Task, TaskKind};
+use crate::{TableError, Tables, layout};
+use ringleader_core::host::{Birth, GroupId};
+use ringleader_core::keyspace::Descriptor;
+use ringleader_core::keyspace::partition_map::Epoch;
+use ringleader_core::keyspace::range::{KeyRange, Token};
+use ringleader_storage::engine::Engine;
+use std::collections::BTreeMap;
+
+/// The new group of a log entry.
+#[derive(Debug)]
+pub(crate) struct Fork {
+    pub(crate) birth: Birth,
+    /// Half-open ranges of engine keys that it takes over.
+    pub(crate) moved: Vec<(Vec<u8>, Vec<u8>)>,
+    /// The records that it begins with.
+    pub(crate) initial: Draft,
+}
+
+impl<E: Engine> Tables<E> {
+    pub(crate) fn evaluate_partition(
+        &self,
+        draft: &mut Draft,
+        operation: &Operation,
+    ) -> Result<Answer, Stop<E::Error>> {
+        let forked = match operation {
+            Operation::Detach { source, birth } => self.detach(draft, source, birth),
+            Operation::Split { source, epoch, after, birth } => {
+                self.split(draft, source, (*epoch, *after), birth)
+            }
+            Operation::CreateGroup { birth } => {
+                let key = layout::created_group(birth.group);
+                if self.engine().get(&key).map_err(TableError::Engine)?.is_some() {
+                    return Ok(Answer::Refused(ForkRefusal::GroupExists));
+                }
+                self.check_birth(birth).map(|()| {
+                    draft.put(key, Vec::new());
+                    draft.fork = Some(Box::new(Fork::new(birth, draft)));
+                    Answer::Done
+                })
+            }
+            Operation::SetSchema(change) => return self.set_schema(draft, change),
+            Operation::ConfirmSchema { table, version } => {
+                self.confirm_schema(draft, *table, *version);
+                Ok(Answer::Done)
+            }
+        };
+        Ok(forked.unwrap_or_else(Answer::Refused))
+    }
+
+    /// The group that the latest fork of this group has created.
+    #[must_use]
+    pub fn last_child(&self) -> Option<GroupId> {
+        self.last_child
+    }
+
+    fn check_birth(&self, birth: &Birth) -> Result<(), ForkRefusal> {
+        if !self.members.is_some_and(|members| birth.is_allowed_under(members)) {
+            return Err(ForkRefusal::MembersChanged);
+        }
+        if !self.can_fork {
+            return Err(ForkRefusal::Unsupported("the storage engine cannot fork".into()));
+        }
+        Ok(())
+    }
+
+    /// The table of a source, if the source can be detached or split in its present state.
+    pub(crate) fn forkable(&self, source: &Source) -> Result<&Table, ForkRefusal> {
+        let is_deleted = self.partitionings.get(&source.table).is_some_and(|it| it.is_deleted);
+        let table =
+            self.by_id(source.table).filter(|_| !is_deleted).ok_or(ForkRefusal::NotFound)?;
+        if source.index.as_ref().is_some_and(|index| !table.has_global_index(index)) {
+            return Err(ForkRefusal::NotFound);
+        }
+        if let Some(index) = table.definition.global_indexes.first() {
+            return Err(ForkRefusal::Unsupported(format!(
+                "table {} has the global secondary index {}, which cannot span partitions",
+                table.definition.name, index.name
+            )));
+        }
+        Ok(table)
+    }
+
+    fn detach(
+        &self,
+        draft: &mut Draft,
+        source: &Source,
+        birth: &Birth,
+    ) -> Result<Answer, ForkRefusal> {
+        let table = self.forkable(source)?;
+        let partitioning = self.partitionings.get(&table.id);
+        if partitioning.is_some_and(|it| !it.is_home || it.placements.contains_key(&source.index)) {
+            return Err(ForkRefusal::Stale(Box::new(self.placement(source))));
+        }
+        self.check_birth(birth)?;
+        let (mut fork, placement) =
+            self.hand_over(draft, table, source, birth, (None, Descriptor::WHOLE));
+        for counted in table.counted_in(source) {
+            fork.initial.count(counted.clone(), CountChange::Set(self.count(&counted)));
+            draft.count(counted, CountChange::Begin);
+        }
+        if source.index.is_none() {
+            fork.moved.push(layout::prefix_range(&layout::expiries(table.id)));
+            for kind in [TaskKind::FillExpiries, TaskKind::EmptyExpiries] {
+                let task = Task { table: table.id, kind };
+                if let Some(cursor) = self.tasks.get(&task) {
+                    fork.initial.set_task(task.clone(), Some(cursor.clone()));
+                    draft.set_task(task, None);
+                }
+            }
+        }
+        draft.fork = Some(Box::new(fork));
+        Ok(Answer::Forked(placement))
+    }
+
+    fn split(
+        &self,
+        draft: &mut Draft,
+        source: &Source,
+        (epoch, after): (Epoch, Token),
+        birth: &Birth,
+    ) -> Result<Answer, ForkRefusal> {
+        let table = self.forkable(source)?;
+        let stale = || ForkRefusal::Stale(Box::new(self.placement(source)));
+        let is_partition = self.partitionings.get(&table.id).is_some_and(|it| !it.is_home);
+        let owned = self.owned(source).filter(|_| is_partition).ok_or_else(stale)?;
+        let (left, right) = owned.split(epoch, after).map_err(|_| stale())?;
+        self.check_birth(birth)?;
+        let (mut fork, placement) =
+            self.hand_over(draft, table, source, birth, (Some(left), right));
+        for counted in table.counted_in(source) {
+            let (stays, goes) = divide(self.count(&counted), left.range, owned.range);
+            draft.count(counted.clone(), CountChange::Set(stays));
+            fork.initial.count(counted, CountChange::Set(goes));
+        }
+        draft.begin_recount(table, source);
+        fork.initial.begin_recount(table, source);
+        // Expiry records are ordered by time, so they cannot be handed over by range.
+        if source.index.is_none() && table.expiry_attribute.is_some() {
+            let task = |kind| Task { table: table.id, kind };
+            fork.initial.set_task(task(TaskKind::FillExpiries), Some(Vec::new()));
+            draft.set_task(task(TaskKind::PruneExpiries), Some(Vec::new()));
+        }
+        draft.fork = Some(Box::new(fork));
+        Ok(Answer::Forked(placement))
+    }
+
+    /// What detach and split have in common: the parent keeps `kept`, and the child gets the schema and the
+    /// keys of `given`. Returns the parent's new placement as well.
+    fn hand_over(
+        &self,
+        draft: &mut Draft,
+        table: &Table,
+        source: &Source,
+        birth: &Birth,
+        (kept, given): (Option<Descriptor>, Descriptor),
+    ) -> (Fork, Placement) {
+        let name = &table.definition.name;
+        let mut parent =
+            self.partitionings.get(&table.id).cloned().unwrap_or_else(|| Partitioning {
+                name: name.clone(),
+                is_home: true,
+                version: 0,
+                confirmed: 0,
+                is_deleted: false,
+                placements: BTreeMap::new(),
+            });
+        let mut fork = Fork::new(birth, draft);
+        let prefixes = layout::by_token(table, source);
+        fork.moved.extend(prefixes.iter().map(|prefix| layout::token_range(prefix, given.range)));
+        fork.initial.put(table_key(name), table.encode());
+        let own = Placement { source: source.clone(), owned: Some(given), children: Vec::new() };
+        let placements = BTreeMap::from([(source.index.clone(), own)]);
+        let child = Partitioning { is_home: false, placements, ..parent.clone() };
+        fork.initial.set_partitioning(table.id, Some(child));
+
+        let mut placement = self.placement(source);
+        let nodes = birth.roster.members.iter().map(|member| member.node).collect();
+        placement.owned = kept;
+        placement.children.push(Child { group: birth.group, descriptor: given, nodes });
+        parent.placements.insert(source.index.clone(), placement.clone());
+        draft.set_partitioning(table.id, Some(parent));
+        (fork, placement)
+    }
+}
+
+impl Fork {
+    fn new(birth: &Birth, parent: &mut Draft) -> Self {
+        parent.put(layout::last_child(), birth.group.0.to_be_bytes().to_vec());
+        Self { birth: birth.clone(), moved: Vec::new(), initial: Draft::new(parent.context) }
+    }
+}
+
+/// Estimates how much of a count lies in `part` of `whole`, and how much in the rest.
+fn divide(count: Count, part: KeyRange, whole: KeyRange) -> (Count, Count) {
+    let width = |range: KeyRange| range.last().0 - range.first().0;
+    let shift = 64_u32.saturating_sub(width(whole).leading_zeros());
+    let share = |total: u64| {
+        let share =
+            u128::from(total) * ((width(part) >> shift) + 1) / ((width(whole) >> shift) + 1);
+        u64::try_from(share).unwrap_or(total)
+    };
+    let inside = Count { items: share(count.items), bytes: share(count.bytes) };
+    (inside, Count { items: count.items - inside.items, bytes: count.bytes - inside.bytes })
+}

@@ -1,0 +1,116 @@
+//! Taking into memory what the engine holds beside items, at the start and after a snapshot.
+//!
+//! Any read may be pending, so a load may take many attempts. Each reads the small ranges again, and
+//! continues the long scans where the last attempt stopped.
+
+use crate::catalogue::{self, Table, table_key};
+use crate::counts::{Count, Counted};
+use crate::layout::{self, Range};
+use crate::task::Task;
+use crate::{TableError, Tables, record};
+use ringleader_core::host::GroupId;
+use ringleader_item::{PackedItem, TableId};
+use ringleader_storage::engine::Engine;
+use std::collections::BTreeMap;
+use std::ops::Bound;
+
+/// The long scans of a load, by prefix: the last key that each has counted, and the count.
+#[derive(Debug, Default)]
+pub(crate) struct Loading(BTreeMap<Vec<u8>, (Option<Vec<u8>>, Count)>);
+
+impl<E: Engine> Tables<E> {
+    /// Continues the load, if there is one.
+    pub(crate) fn load_all(&mut self) -> Result<(), TableError<E::Error>> {
+        let Some(mut loading) = self.loading.take() else { return Ok(()) };
+        let loaded = self.attempt(&mut loading);
+        self.loading = loaded.is_err().then_some(loading);
+        loaded
+    }
+
+    fn attempt(&mut self, loading: &mut Loading) -> Result<(), TableError<E::Error>> {
+        self.clear();
+        let (start, end) = (catalogue::catalogue_start(), catalogue::catalogue_end());
+        let range = (Bound::Included(start.to_vec()), Bound::Excluded(end.to_vec()));
+        self.load("catalogue record", &range, |key, record, tables| {
+            let table = Table::decode(record)?;
+            let is_own = table_key(&table.definition.name) == key;
+            tables.insert_table(table);
+            is_own.then_some(())
+        })?;
+        self.load("task", &layout::under(&layout::tasks()), |key, cursor, tables| {
+            tables.tasks.insert(Task::decode(key)?, cursor.to_vec());
+            Some(())
+        })?;
+        for prefix in layout::counts() {
+            self.load("count", &layout::under(&prefix), |key, record, tables| {
+                tables.set_count(Counted::decode(key)?, Some(Count::decode(record)?));
+                Some(())
+            })?;
+        }
+        let range = layout::under(&layout::partitionings());
+        self.load("partition record", &range, |key, value, tables| {
+            let id = TableId(u128::from_be_bytes(key.get(1..)?.try_into().ok()?));
+            tables.partitionings.insert(id, record::decode(value)?);
+            Some(())
+        })?;
+        self.load("session", &layout::under(&layout::sessions()), |key, value, tables| {
+            tables.sessions.load(key, value)
+        })?;
+        let last_child = self.number(&layout::last_child())?;
+        self.last_child = (last_child > 0).then_some(GroupId(last_child));
+        self.outbox_length = self.tally(loading, layout::outbox())?.items;
+        // An early release kept no counts.
+        let unpartitioned = self.descriptions().filter(|table| !self.is_partitioned(table.id));
+        let all: Vec<Counted> = unpartitioned.flat_map(Counted::all).collect();
+        for counted in all {
+            if !self.is_counted(&counted) {
+                let prefix = match &counted.index {
+                    Some(name) => layout::index(counted.table, name),
+                    None => layout::items(counted.table),
+                };
+                let count = self.tally(loading, prefix)?;
+                self.set_count(counted, Some(count));
+            }
+        }
+        Ok(())
+    }
+
+    /// Takes the records of a range into memory.
+    pub(crate) fn load(
+        &mut self,
+        what: &'static str,
+        range: &Range,
+        mut take: impl FnMut(&[u8], &[u8], &mut Self) -> Option<()>,
+    ) -> Result<(), TableError<E::Error>> {
+        for (key, record) in self.records(range)? {
+            if take(&key, &record, self).is_none() {
+                return Err(TableError::Damaged { what, key });
+            }
+        }
+        Ok(())
+    }
+
+    /// Counts the packed items under a prefix.
+    fn tally(&self, loading: &mut Loading, prefix: Vec<u8>) -> Result<Count, TableError<E::Error>> {
+        let mut range = layout::under(&prefix);
+        let (last, count) = loading.0.entry(prefix).or_default();
+        if let Some(last) = last {
+            range.0 = Bound::Excluded(last.clone());
+        }
+        let mut damaged = None;
+        let mut look = |key: &[u8], value: &[u8]| {
+            if let Ok(size) = PackedItem::size_of(value) {
+                (count.items, count.bytes) = (count.items + 1, count.bytes + size as u64);
+                key.clone_into(last.get_or_insert_default());
+            } else {
+                damaged = Some(key.to_vec());
+            }
+            damaged.is_none()
+        };
+        self.engine().scan(layout::borrowed(&range), &mut look).map_err(TableError::Engine)?;
+        match damaged {
+            Some(key) => Err(TableError::Damaged { what: "item", key }),
+            None => Ok(*count),
+        }
+    }
+}

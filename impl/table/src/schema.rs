@@ -1,0 +1,141 @@
+//! How schema changes and deletions get from a table's home group to its partitions.
+//!
+//! The home group applies a change and raises the table's schema version. Anybody may then send the
+//! version down the tree of forks: each partition answers with its children, and a child that is born
+//! later inherits the version. When all have it, one more entry confirms that in the home group. Until
+//! then the change is [`Tables::unconfirmed`], and a deleted table keeps its name (`PARTITION-3`).
+
+use crate::Tables;
+use crate::admin::set_table;
+use crate::catalogue::Table;
+use crate::draft::Draft;
+use crate::ownership::Partitioning;
+use crate::partition::{Answer, Child, SchemaChange, Source};
+use crate::stop::Stop;
+use crate::task::{Task, TaskKind};
+use ringleader_item::{IndexName, Refusal, TableId, TableName};
+use ringleader_storage::engine::Engine;
+
+impl<E: Engine> Tables<E> {
+    /// The table that a command is about to change or delete. Raises the schema version if the table has
+    /// partitions.
+    pub(crate) fn find_to_change(
+        &self,
+        draft: &mut Draft,
+        name: &TableName,
+    ) -> Result<&Table, Stop<E::Error>> {
+        let table = self.find(name)?;
+        let Some(partitioning) = self.partitionings.get(&table.id) else { return Ok(table) };
+        if !partitioning.is_home {
+            return Err(self.redirect(table, &Source::table(table.id)));
+        }
+        if partitioning.is_deleted {
+            return Err(Refusal::TableBusy(name.clone()).into());
+        }
+        let version = partitioning.version + 1;
+        draft.set_partitioning(table.id, Some(Partitioning { version, ..partitioning.clone() }));
+        Ok(table)
+    }
+
+    /// Refuses a new global index that the table's partitions could not maintain.
+    pub(crate) fn check_new_global_index(
+        &self,
+        table: &Table,
+        index: &IndexName,
+    ) -> Result<(), Stop<E::Error>> {
+        if self.is_partitioned(table.id) {
+            return Err(Stop::invalid(format!(
+                "Cannot create the index {index}: table {} is split into partitions, and a global \
+                 secondary index cannot span partitions",
+                table.definition.name
+            )));
+        }
+        Ok(())
+    }
+
+    /// Deletes a table in its home group: at once, or when its partitions have confirmed it.
+    pub(crate) fn begin_deletion(&self, draft: &mut Draft, table: &Table) {
+        let Some(partitioning) = self.partitionings.get(&table.id) else {
+            return self.drop_table(draft, table);
+        };
+        let version = partitioning.version + 1;
+        let deleted = Partitioning { version, is_deleted: true, ..partitioning.clone() };
+        draft.set_partitioning(table.id, Some(deleted));
+    }
+
+    /// The schema changes that some partition may lack, each with the groups to send it to first.
+    pub(crate) fn unconfirmed(&self, name: Option<&TableName>) -> Vec<(SchemaChange, Vec<Child>)> {
+        let wanted = |it: &Partitioning| it.is_unconfirmed() && name.is_none_or(|n| *n == it.name);
+        let change = |(id, it): (&TableId, &Partitioning)| {
+            let schema = self.by_id(*id).filter(|_| !it.is_deleted).map(Table::schema);
+            (SchemaChange { table: *id, version: it.version, schema }, it.children())
+        };
+        self.partitionings.iter().filter(|(_, it)| wanted(it)).map(change).collect()
+    }
+
+    pub(crate) fn set_schema(
+        &self,
+        draft: &mut Draft,
+        change: &SchemaChange,
+    ) -> Result<Answer, Stop<E::Error>> {
+        let Some(known) = self.partitionings.get(&change.table).filter(|it| !it.is_home) else {
+            return Err(Stop::invalid("The group is not a partition of the table"));
+        };
+        if let Some(old) = self.by_id(change.table).filter(|_| change.version > known.version) {
+            let mut partitioning = Partitioning { version: change.version, ..known.clone() };
+            let new = change.schema.clone();
+            let new = new.map(|it| Table { description: it.description, options: it.options });
+            let mut indexes = known.placements.keys().flatten();
+            if let Some(new) = new.filter(|new| indexes.all(|index| new.has_global_index(index))) {
+                self.install_schema(draft, old, new, known);
+            } else {
+                partitioning.is_deleted = true;
+                self.drop_table(draft, old);
+            }
+            draft.set_partitioning(change.table, Some(partitioning));
+        }
+        Ok(Answer::SchemaSet(known.children()))
+    }
+
+    /// Replaces the schema in a partition, which may have missed any number of versions.
+    fn install_schema(&self, draft: &mut Draft, old: &Table, new: Table, own: &Partitioning) {
+        let holds_items = own.placements.contains_key(&None);
+        if holds_items && old.expiry_attribute != new.expiry_attribute {
+            // Records of an earlier attribute may stay: each is deleted when it falls due.
+            let (begins, ends) = match new.expiry_attribute {
+                Some(_) => (TaskKind::FillExpiries, TaskKind::EmptyExpiries),
+                None => (TaskKind::EmptyExpiries, TaskKind::FillExpiries),
+            };
+            let ends = Task { table: old.id, kind: ends };
+            if self.has_task(&ends) {
+                draft.set_task(ends, None);
+            }
+            draft.set_task(Task { table: old.id, kind: begins }, Some(Vec::new()));
+        }
+        set_table(draft, new);
+    }
+
+    pub(crate) fn confirm_schema(&self, draft: &mut Draft, id: TableId, version: u64) {
+        let Some((known, table)) = self.partitionings.get(&id).zip(self.by_id(id)) else { return };
+        if !known.is_unconfirmed() || version != known.version {
+            return;
+        }
+        if known.is_deleted {
+            self.drop_table(draft, table);
+            draft.set_partitioning(id, None);
+            return;
+        }
+        let mut confirmed = Partitioning { confirmed: version, ..known.clone() };
+        // The partitions of deleted indexes are gone, so a new index of such a name begins here.
+        let exists = |index: &IndexName| table.has_global_index(index);
+        confirmed.placements.retain(|index, _| index.as_ref().is_none_or(exists));
+        draft.set_partitioning(id, Some(confirmed));
+    }
+}
+
+impl Partitioning {
+    /// Whether this is a home group's record, and some partition may lack its schema.
+    pub(crate) fn is_unconfirmed(&self) -> bool {
+        self.is_home && self.confirmed < self.version
+    }
+}
