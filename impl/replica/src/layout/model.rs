@@ -68,7 +68,7 @@ impl Model for Records {
             }
             Extent::Trim(start) => next.appends.retain(|&(last, _)| last > start),
             Extent::Install(_) => next.appends.clear(),
-            Extent::None | Extent::Base => {}
+            Extent::None | Extent::Base | Extent::CopyBegins(_) | Extent::CopyEnds => {}
         }
         if let Some(below) = next.layout.note(extent, position) {
             next.deleted_below = below;
