@@ -49,6 +49,7 @@ mod view;
 
 use std::cell::{Cell, OnceCell, RefCell};
 use std::fmt;
+use std::path::Path;
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -59,6 +60,7 @@ pub use snapshot::ViewSnapshot;
 pub use view::View;
 
 use self::backend::btree::{self, BTree};
+use self::backend::lsm::{self, Lsm};
 use self::backend::{Backend, Checkpoint, Shape, Write};
 use self::catalog::{CATALOG_SPACE, Catalog};
 use self::error::{Result, guarded};
@@ -75,6 +77,9 @@ pub const FORMAT_VERSION: u64 = 3;
 
 /// The name of the file of a store on a [`Disk`].
 pub const BTREE_FILE: &str = btree::FILE;
+
+/// The name of the directory of an LSM store.
+pub const LSM_DIRECTORY: &str = lsm::DIRECTORY;
 
 /// The data of all replicas of a node. Clones share it.
 #[derive(Clone)]
@@ -132,6 +137,15 @@ impl Store {
     /// When the file is damaged, has a later version, or cannot be read or written.
     pub fn open_on(disk: &Arc<dyn Disk>, options: StoreOptions) -> Result<Self> {
         Self::open(options, |initial| BTree::open(disk, options.backend_bytes(), initial))
+    }
+
+    /// Opens the LSM store in the subdirectory [`LSM_DIRECTORY`] of `parent`, or creates it. Its keys are
+    /// limited to 65,527 bytes.
+    ///
+    /// # Errors
+    /// When the files are damaged, have a later version, are in use, or cannot be read or written.
+    pub fn open_lsm(parent: &Path, options: StoreOptions) -> Result<Self> {
+        Self::open(options, |initial| Lsm::open(parent, &options, initial))
     }
 
     /// Opens a store on a backend, which is given the rows to create a missing store with.

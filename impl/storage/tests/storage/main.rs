@@ -7,6 +7,8 @@ mod directory;
 mod engines;
 mod log_damage;
 mod snapshots;
+mod store_damage;
+mod store_jobs;
 mod store_model;
 mod stores;
 mod tree_damage;

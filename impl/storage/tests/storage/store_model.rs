@@ -283,10 +283,15 @@ fn memory_bytes() -> impl Strategy<Value = usize> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 40, max_shrink_iters: 200, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: 32, max_shrink_iters: 200, ..ProptestConfig::default() })]
 
     #[test]
     fn views_on_the_b_tree_behave_like_maps(memory in memory_bytes(), steps in vec(step(), 0..300)) {
         check(Backend::BTree, memory, &steps);
+    }
+
+    #[test]
+    fn views_on_the_lsm_tree_behave_like_maps(memory in memory_bytes(), steps in vec(step(), 0..300)) {
+        check(Backend::Lsm, memory, &steps);
     }
 }

@@ -5,32 +5,42 @@ use std::ops::Bound::Unbounded;
 use std::sync::Arc;
 
 use ringleader_storage::disk::{Disk, SimulatedDisk};
-use ringleader_storage::engine::Engine;
+use ringleader_storage::engine::{Change, Engine};
 use ringleader_storage::store::{Store, StoreError, StoreOptions, View};
+use tempfile::TempDir;
 
 pub(crate) type Map = BTreeMap<Vec<u8>, Vec<u8>>;
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Backend {
     BTree,
+    Lsm,
+}
+
+/// In memory if possible, because these tests sync thousands of times.
+fn temporary_directory() -> TempDir {
+    tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir()).unwrap()
 }
 
 /// Where a store is.
 pub(crate) enum Place {
-    Disk(Arc<dyn Disk>),
+    Disk(SimulatedDisk),
+    Directory(TempDir),
 }
 
 impl Place {
     pub(crate) fn new(backend: Backend) -> Self {
         match backend {
-            Backend::BTree => Self::Disk(Arc::new(SimulatedDisk::new())),
+            Backend::BTree => Self::Disk(SimulatedDisk::new()),
+            Backend::Lsm => Self::Directory(temporary_directory()),
         }
     }
 
     pub(crate) fn open(&self, memory_bytes: usize) -> Result<Store, StoreError> {
         let options = StoreOptions::new(memory_bytes, 7);
         match self {
-            Self::Disk(disk) => Store::open_on(disk, options),
+            Self::Disk(disk) => Store::open_on(&(Arc::new(disk.clone()) as Arc<dyn Disk>), options),
+            Self::Directory(directory) => Store::open_lsm(directory.path(), options),
         }
     }
 }
@@ -41,4 +51,15 @@ pub(crate) fn contents(view: &View) -> Result<Map, StoreError> {
     let mut keep = |key: &[u8], value: &[u8]| map.insert(key.to_vec(), value.to_vec()).is_none();
     view.store().blocking(|| view.scan((Unbounded, Unbounded), &mut keep))?;
     Ok(map)
+}
+
+pub(crate) fn put(key: u32, value: &[u8]) -> Change {
+    Change::Put { key: key.to_be_bytes().to_vec(), value: value.to_vec() }
+}
+
+/// Writes `count` keys in one entry, and flushes them.
+pub(crate) fn fill(view: &mut View, count: u32, value: &[u8]) {
+    let changes: Vec<_> = (0..count).map(|key| put(key, value)).collect();
+    view.apply(view.applied() + 1, &changes).unwrap();
+    view.store().flush().unwrap();
 }

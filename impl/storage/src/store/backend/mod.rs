@@ -2,6 +2,8 @@
 
 pub(super) mod btree;
 mod checksummed;
+pub(super) mod lsm;
+mod pacer;
 
 use std::fmt::Debug;
 use std::sync::Arc;

@@ -1,0 +1,126 @@
+//! Limits the share of the time in which compaction uses the disk.
+//!
+//! The limit is a share of time, not a rate in bytes, so it needs no tuning for a disk: after working for
+//! some milliseconds, including any wait for the disk, compaction pauses in proportion.
+
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+
+use lsm_tree::compaction::filter::{CompactionFilter, Context, Factory, ItemAccessor, Verdict};
+
+use super::Shape;
+
+/// Compaction looks at the clock after this many bytes.
+const STEP_BYTES: usize = 256 << 10;
+
+/// A pause is cut into sleeps of this length, so that it ends soon after an interruption.
+const SLEEP_MAX: Duration = Duration::from_millis(20);
+
+#[derive(Debug)]
+pub(super) struct Pacer {
+    percent: u32,
+    /// When the current stretch of work began, and whether a pause follows it.
+    stretch: Mutex<(Instant, bool)>,
+    is_interrupted: AtomicBool,
+    compactions: AtomicU64,
+    bytes: AtomicU64,
+    worked_micros: AtomicU64,
+    paused_micros: AtomicU64,
+}
+
+fn micros(duration: Duration) -> u64 {
+    u64::try_from(duration.as_micros()).unwrap_or(u64::MAX)
+}
+
+impl Pacer {
+    pub(super) fn new(percent: u8) -> Arc<Self> {
+        Arc::new(Self {
+            percent: percent.clamp(1, 100).into(),
+            stretch: Mutex::new((Instant::now(), false)),
+            is_interrupted: AtomicBool::new(false),
+            compactions: AtomicU64::new(0),
+            bytes: AtomicU64::new(0),
+            worked_micros: AtomicU64::new(0),
+            paused_micros: AtomicU64::new(0),
+        })
+    }
+
+    pub(super) fn begin(&self, is_paced: bool) {
+        *self.stretch.lock().expect("nothing panics under this lock") = (Instant::now(), is_paced);
+    }
+
+    /// Pauses for the work since the last pause.
+    pub(super) fn pause(&self) {
+        let (begun, is_paced) = *self.stretch.lock().expect("nothing panics under this lock");
+        let (worked, paused) = (begun.elapsed(), Instant::now());
+        let pause = worked * (100 - self.percent) / self.percent;
+        while is_paced && !self.is_interrupted() && paused.elapsed() < pause {
+            std::thread::sleep(SLEEP_MAX.min(pause.saturating_sub(paused.elapsed())));
+        }
+        self.worked_micros.fetch_add(micros(worked), Relaxed);
+        self.paused_micros.fetch_add(micros(paused.elapsed()), Relaxed);
+        self.begin(is_paced);
+    }
+
+    pub(super) fn interrupt(&self) {
+        self.is_interrupted.store(true, Relaxed);
+    }
+
+    pub(super) fn is_interrupted(&self) -> bool {
+        self.is_interrupted.load(Relaxed)
+    }
+
+    /// The totals of compaction.
+    pub(super) fn totals(&self) -> Shape {
+        Shape {
+            compactions: self.compactions.load(Relaxed),
+            compacted_bytes: self.bytes.load(Relaxed),
+            compaction_micros: self.worked_micros.load(Relaxed),
+            compaction_pause_micros: self.paused_micros.load(Relaxed),
+            ..Shape::default()
+        }
+    }
+}
+
+/// A compaction filter that keeps every entry. It is the only hook that runs during a compaction.
+#[derive(Clone)]
+pub(super) struct PacingFilter {
+    pacer: Arc<Pacer>,
+    unpaced_bytes: usize,
+}
+
+impl PacingFilter {
+    pub(super) fn new(pacer: &Arc<Pacer>) -> Self {
+        Self { pacer: Arc::clone(pacer), unpaced_bytes: 0 }
+    }
+}
+
+impl Factory for PacingFilter {
+    fn name(&self) -> &'static str {
+        "pacing"
+    }
+
+    fn make_filter(&self, _: &Context) -> Box<dyn CompactionFilter> {
+        Box::new(self.clone())
+    }
+}
+
+impl CompactionFilter for PacingFilter {
+    fn filter_item(&mut self, item: ItemAccessor<'_>, _: &Context) -> lsm_tree::Result<Verdict> {
+        self.unpaced_bytes += item.key().len() + item.value()?.len();
+        if self.unpaced_bytes >= STEP_BYTES {
+            self.pacer.bytes.fetch_add(std::mem::take(&mut self.unpaced_bytes) as u64, Relaxed);
+            self.pacer.pause();
+            if self.pacer.is_interrupted() {
+                return Err(std::io::Error::other("the store is closing").into());
+            }
+        }
+        Ok(Verdict::Keep)
+    }
+
+    fn finish(self: Box<Self>) {
+        self.pacer.bytes.fetch_add(self.unpaced_bytes as u64, Relaxed);
+        self.pacer.compactions.fetch_add(1, Relaxed);
+    }
+}

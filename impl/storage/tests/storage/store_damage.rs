@@ -1,0 +1,151 @@
+//! The shared store under power loss, failing disks and flipped bits.
+
+use std::fs;
+use std::path::PathBuf;
+
+use ringleader_storage::disk::{Fault, SimulatedDisk};
+use ringleader_storage::engine::Engine;
+use ringleader_storage::store::{BTREE_FILE, LSM_DIRECTORY, Store, StoreError};
+
+use crate::stores::{Backend, Map, Place, contents, fill, put};
+
+const ROUNDS: u8 = 4;
+
+/// Each round changes two views and a record. Counts the rounds that are known to be durable.
+fn write_rounds(place: &Place, durable: &mut u8) -> Result<(), StoreError> {
+    let store = place.open(1 << 20)?;
+    for round in 1..=ROUNDS {
+        for id in [0, 1] {
+            let changes: Vec<_> = (0..6).map(|key| put(key, &[round; 900])).collect();
+            store.view(id).apply(round.into(), &changes)?;
+        }
+        store.set_record(b"round", Some(&[round]));
+        store.flush()?;
+        *durable = round;
+    }
+    Ok(())
+}
+
+/// The round that a store holds, which must be all of one.
+fn round_of(store: &Store) -> u8 {
+    let round = store.record(b"round").map_or(0, |it| it[0]);
+    for view in [0, 1].map(|id| store.view(id)) {
+        let values: Vec<_> = contents(&view).unwrap().into_values().collect();
+        assert!(values == vec![vec![round; 900]; if round == 0 { 0 } else { 6 }], "STORE-1");
+        assert_eq!(view.applied(), u64::from(round));
+    }
+    round
+}
+
+#[test]
+fn a_b_tree_store_survives_a_crash_or_an_error_at_every_operation() {
+    let whole = SimulatedDisk::new();
+    write_rounds(&Place::Disk(whole.clone()), &mut 0).unwrap();
+    let mut seed = 1_usize;
+    let mut choose = |choices: usize| {
+        seed = seed.wrapping_mul(0x9E37_79B9).wrapping_add(12_345);
+        (seed >> 16) % choices
+    };
+    for operation in 0..whole.operations() {
+        for (is_error, loses_power) in [(false, true), (false, false), (true, true)] {
+            let disk = SimulatedDisk::new();
+            if is_error {
+                disk.fail_at(Fault::Operation(operation));
+            } else {
+                disk.crash_after(operation);
+            }
+            let (place, mut durable) = (Place::Disk(disk.clone()), 0);
+            let written = write_rounds(&place, &mut durable);
+            assert!(!matches!(written, Err(StoreError::Damaged { .. })), "{written:?}");
+            if loses_power {
+                disk.lose_power(&mut choose);
+            }
+            disk.restart();
+            let store = place.open(1 << 20).unwrap_or_else(|it| panic!("at {operation}: {it}"));
+            assert!((durable..=durable + 1).contains(&round_of(&store)), "at {operation}");
+        }
+    }
+}
+
+#[test]
+fn the_b_tree_store_is_deterministic() {
+    let image = || {
+        let disk = SimulatedDisk::new();
+        write_rounds(&Place::Disk(disk.clone()), &mut 0).unwrap();
+        (disk.operations(), disk.cached_image().files_mut().clone())
+    };
+    assert!(image() == image());
+}
+
+/// Opens a store and reads all of view 0, by a scan and key by key. Returns whether it found damage.
+fn is_damaged(place: &Place, expected: &Map) -> bool {
+    let read = |is_scan| {
+        let view = place.open(1 << 20)?.view(0);
+        if is_scan {
+            assert!(contents(&view)? == *expected, "a scan returned damage");
+            return Ok(());
+        }
+        expected.iter().try_for_each(|(key, value)| {
+            let found = view.store().blocking(|| view.get(key))?;
+            assert!(found.as_ref() == Some(value), "a lookup returned damage");
+            Ok(())
+        })
+    };
+    let errors: Vec<StoreError> =
+        [true, false].into_iter().filter_map(|it| read(it).err()).collect();
+    assert!(errors.iter().all(|it| matches!(it, StoreError::Damaged { .. })), "{errors:?}");
+    !errors.is_empty()
+}
+
+/// Three flushes that overwrite each other in part.
+fn written(place: &Place) -> Map {
+    let mut view = place.open(1 << 20).unwrap().view(0);
+    for (count, value) in [(60, [1; 200]), (40, [2; 200]), (20, [3; 200])] {
+        fill(&mut view, count, &value);
+    }
+    contents(&view).unwrap()
+}
+
+#[test]
+fn a_flipped_bit_in_the_b_tree_is_never_returned() {
+    let disk = SimulatedDisk::new();
+    let expected = written(&Place::Disk(disk.clone()));
+    let bytes = disk.cached_image().files_mut()[BTREE_FILE].clone();
+    let mut detected = 0;
+    // The start of a page holds its structure and its keys.
+    for (block, _) in bytes.chunks(4096).enumerate().filter(|it| it.1.iter().any(|&it| it != 0)) {
+        for byte in [2, 41, 150, 1_000] {
+            let disk = disk.copied();
+            disk.flip(BTREE_FILE, (block as u64 * 4096 + byte) * 8);
+            detected += u32::from(is_damaged(&Place::Disk(disk), &expected));
+        }
+    }
+    assert!(detected >= 20, "{detected}");
+}
+
+#[test]
+fn a_flipped_bit_or_a_lost_file_in_the_lsm_tree_is_never_returned() {
+    let place = Place::new(Backend::Lsm);
+    let Place::Directory(parent) = &place else { unreachable!() };
+    let expected = written(&place);
+    assert!(!is_damaged(&place, &expected));
+    let root = parent.path().join(LSM_DIRECTORY);
+    let entries = [root.join("tables"), root].into_iter().flat_map(|it| fs::read_dir(it).unwrap());
+    let files: Vec<PathBuf> =
+        entries.map(|it| it.unwrap().path()).filter(|it| it.is_file()).collect();
+    let mut detected = 0;
+    for file in &files {
+        let bytes = fs::read(file).unwrap();
+        for at in (0..bytes.len()).step_by(bytes.len() / 60 + 1) {
+            let mut flipped = bytes.clone();
+            flipped[at] ^= 1;
+            fs::write(file, flipped).unwrap();
+            detected += u32::from(is_damaged(&place, &expected));
+        }
+        fs::remove_file(file).unwrap();
+        assert!(is_damaged(&place, &expected), "{} is missing", file.display());
+        fs::write(file, bytes).unwrap();
+    }
+    assert!(detected >= 150, "{detected}");
+    assert!(!is_damaged(&place, &expected), "a refused open changes nothing");
+}
