@@ -121,15 +121,15 @@ impl StreamDetails {
 pub struct AddedIndex {
     /// Tells it from earlier indexes of the same name. It is never 0.
     pub serial: u64,
-    /// Whether some partition of the table has not yet sent it all items.
-    pub is_filling: bool,
+    /// The version of the table's schema from which it is active; none during its backfill.
+    pub active_since: Option<u64>,
 }
 
 impl AddedIndex {
     /// An index that is still empty.
     #[must_use]
     pub fn new(serial: u64) -> Self {
-        Self { serial, is_filling: true }
+        Self { serial, active_since: None }
     }
 }
 

@@ -39,7 +39,8 @@ impl<E: Engine> Tables<E> {
         for counted in Counted::all(table) {
             draft.count(counted, CountChange::Begin);
         }
-        let table = Table { description: table.clone(), options: options.clone() };
+        let mut table = Table { description: table.clone(), options: options.clone() };
+        table.options.stream = options.stream.map(|stream| self.labelled(draft, name, stream));
         let details = created(&table);
         set_table(draft, table);
         Ok(details)
@@ -138,10 +139,10 @@ impl<E: Engine> Tables<E> {
     /// What is told of a table.
     pub(crate) fn report(&self, table: &TableDescription) -> TableReport {
         let mut report = TableReport::from(table.clone());
-        for task in self.tasks_of(table.id) {
-            if let TaskKind::FillIndex(name) = task.kind {
+        for name in table.definition.global_indexes.iter().map(|index| &index.name) {
+            if self.is_filling(table.id, name) || self.is_activating(table.id, name) {
                 let filling = Extent { status: TableStatus::Creating, ..Extent::default() };
-                report.indexes.insert(name, filling);
+                report.indexes.insert(name.clone(), filling);
             }
         }
         self.count_into(&mut report);

@@ -1,6 +1,7 @@
 //! What one log entry changes, collected until all of it is known: all or nothing.
 
 use crate::catalogue::Table;
+use crate::changes::ChangesDraft;
 use crate::counts::{Change as CountChange, Count, Counted};
 use crate::floors::Queue;
 use crate::fork::Fork;
@@ -55,6 +56,8 @@ pub(crate) struct Draft {
     pub(crate) background: Option<Work>,
     /// Records of partitioned tables that change, and `None` for those that go. The last one counts.
     pub(crate) partitionings: Vec<(TableId, Option<Partitioning>)>,
+    /// What changes about change records, beside the records themselves.
+    pub(crate) log_changes: ChangesDraft,
     /// The group that this entry creates.
     pub(crate) fork: Option<Box<Fork>>,
     pub(crate) session: Option<SessionChange>,
@@ -143,6 +146,7 @@ impl Draft {
     /// Everything, with what several writes of this entry changed together. `count` tells counts
     /// before this entry.
     pub(crate) fn finish(&mut self, count: impl Fn(&Counted) -> Count) {
+        self.store_log_changes();
         for (key, bytes) in std::mem::take(&mut self.collections) {
             if bytes == 0 {
                 self.delete(key);

@@ -37,7 +37,9 @@ impl<E: Engine> Tables<E> {
         let forked = match operation {
             Operation::Detach { source, birth } => self.detach(draft, source, birth),
             Operation::Split { source, epoch, after, birth } => {
-                self.split(draft, source, (*epoch, *after), birth)
+                let forked = self.split(draft, source, (*epoch, *after), birth);
+                self.split_changes(draft, source, *after)?;
+                forked
             }
             Operation::CreateGroup { birth } => {
                 let key = layout::created_group(birth.group);
@@ -83,12 +85,7 @@ impl<E: Engine> Tables<E> {
         if source.index.as_ref().is_some_and(|index| !table.has_global_index(index)) {
             return Err(ForkRefusal::NotFound);
         }
-        if let Some(index) = table.definition.global_indexes.first() {
-            return Err(ForkRefusal::Unsupported(format!(
-                "table {} has the global secondary index {}, which cannot span partitions",
-                table.definition.name, index.name
-            )));
-        }
+        self.check_indexes_before_fork(table, source)?;
         Ok(table)
     }
 
@@ -110,6 +107,7 @@ impl<E: Engine> Tables<E> {
             fork.initial.count(counted.clone(), CountChange::Set(self.count(&counted)));
             draft.count(counted, CountChange::Begin);
         }
+        self.detach_changes(draft, &mut fork, table, source);
         if source.index.is_none() {
             fork.moved.push(layout::prefix_range(&layout::expiries(table.id)));
             for kind in [TaskKind::FillExpiries, TaskKind::EmptyExpiries] {

@@ -1,4 +1,5 @@
-//! Maintenance of global secondary indexes.
+//! Maintenance of global secondary indexes in a table's home group. Those of a partitioned table are fed
+//! from change records, see [`crate::changes`].
 //!
 //! A version 2 write updates them in its own log entry. A write goes through the *outbox* instead if it is
 //! of version 1, if the command asks for a lag, or if its log entry has already written many index bytes.
@@ -16,6 +17,7 @@ use crate::floors::Queue;
 use crate::index_entry::{Entry, EntryChange, Version};
 use crate::limits::{BACKGROUND_BYTES_MAX, INLINE_INDEX_BYTES_MAX, OUTBOX_ENTRIES_MAX};
 use crate::maintenance::Work;
+use crate::partition::Source;
 use crate::stop::Stop;
 use crate::{TableError, Tables, layout};
 use ringleader_item::{
@@ -189,14 +191,14 @@ impl<E: Engine> Tables<E> {
         entry: Entry<'_>,
     ) -> Result<(), Stop<E::Error>> {
         let key = [&layout::index(table, name)[..], &entry.place].concat();
-        self.count_entry(draft, Counted::index(table, name), &key, Some(entry.packed.size()))?;
+        self.count_entry(draft, (table, name), &key, &entry.place, Some(entry.packed.size()))?;
         let value = entry.packed.into_owned().into_bytes();
         draft.index_bytes += key.len() + value.len();
         draft.put(key, value);
         Ok(())
     }
 
-    fn delete_entry(
+    pub(crate) fn delete_entry(
         &self,
         draft: &mut Draft,
         table: TableId,
@@ -204,7 +206,7 @@ impl<E: Engine> Tables<E> {
         place: &[u8],
     ) -> Result<(), Stop<E::Error>> {
         let key = [&layout::index(table, name)[..], place].concat();
-        let removed = self.count_entry(draft, Counted::index(table, name), &key, None)?;
+        let removed = self.count_entry(draft, (table, name), &key, place, None)?;
         // Finding the size of a large entry is as much work as writing it.
         if !draft.is_v1() {
             draft.index_bytes += removed;
@@ -218,8 +220,9 @@ impl<E: Engine> Tables<E> {
     fn count_entry(
         &self,
         draft: &mut Draft,
-        counted: Counted,
+        (table, name): (TableId, &IndexName),
         key: &[u8],
+        place: &[u8],
         after: Option<usize>,
     ) -> Result<usize, Stop<E::Error>> {
         let before = match draft.entry(key) {
@@ -227,7 +230,9 @@ impl<E: Engine> Tables<E> {
             None => self.stored_size(key)?,
         };
         draft.set_entry(key.to_vec(), after);
-        draft.count(counted, CountChange::of_item(before, after));
+        let (source, counted) =
+            (Source::new(table, Some(name.clone())), Counted::index(table, name));
+        self.count_write(draft, &source, place, counted, CountChange::of_item(before, after));
         Ok(before.unwrap_or(0))
     }
 }

@@ -27,6 +27,7 @@
 //! | `index_entry` | what an index holds of an item |
 //! | `global_index` | maintenance of global indexes, and their outbox |
 //! | `batch`, `transaction`, `token` | batches, transactions and their request tokens |
+//! | [`changes`] | change records: streams, and the global indexes of partitioned tables |
 //! | `expiry` | time to live |
 //! | `counts` | how much tables and indexes hold |
 //! | `task` | backfills and deletions that take many commands |
@@ -46,6 +47,7 @@ mod admin;
 mod advice;
 mod batch;
 pub mod catalogue;
+pub mod changes;
 pub mod command;
 mod counts;
 mod draft;

@@ -56,6 +56,7 @@ impl<E: Engine> Tables<E> {
         self.load("session", &layout::under(&layout::sessions()), |key, value, tables| {
             tables.sessions.load(key, value)
         })?;
+        self.changes = self.load_changes()?;
         let last_child = self.number(&layout::last_child())?;
         self.last_child = (last_child > 0).then_some(GroupId(last_child));
         self.outbox_length = self.tally(loading, layout::outbox())?.items;

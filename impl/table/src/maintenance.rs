@@ -69,12 +69,13 @@ impl<E: Engine> Tables<E> {
     /// When the engine fails, or a read is pending.
     pub fn next_maintenance(&self, now_unix_ms: u64) -> Result<Option<u64>, TableError<E::Error>> {
         self.check_loaded()?;
-        if self.has_backlog() {
+        if self.has_backlog() || self.has_index_work() {
             return Ok(Some(now_unix_ms));
         }
         let expiry =
             self.next_expiry(now_unix_ms / 1_000).or_else(|it| it.found().map(|_| None))?;
-        Ok(expiry.map(|seconds| seconds.saturating_mul(1_000)))
+        let expiry = expiry.map(|seconds| seconds.saturating_mul(1_000));
+        Ok(expiry.into_iter().chain(self.trim_due_unix_ms()).min())
     }
 
     /// The next background operation that is due.

@@ -95,6 +95,7 @@ impl<E: Engine> Tables<E> {
         self.check_loaded()?;
         let found = match read {
             v3::Read::Base(read) => return self.read_v2(read).map(v3::Found::Base),
+            v3::Read::Changes(read) => self.read_changes(read).map(v3::Found::Changes),
             v3::Read::Partition(read) => self.read_partition(read).map(v3::Found::Partition),
         };
         found.or_else(|stop| stop.found().map(v3::Found::Base))

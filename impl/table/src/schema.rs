@@ -37,18 +37,15 @@ impl<E: Engine> Tables<E> {
         Ok(table)
     }
 
-    /// Refuses a new global index that the table's partitions could not maintain.
+    /// Refuses a new global index while a deleted one of that name still has partitions.
     pub(crate) fn check_new_global_index(
         &self,
         table: &Table,
         index: &IndexName,
     ) -> Result<(), Stop<E::Error>> {
-        if self.is_partitioned(table.id) {
-            return Err(Stop::invalid(format!(
-                "Cannot create the index {index}: table {} is split into partitions, and a global \
-                 secondary index cannot span partitions",
-                table.definition.name
-            )));
+        let partitioning = self.partitionings.get(&table.id);
+        if partitioning.is_some_and(|it| it.placements.contains_key(&Some(index.clone()))) {
+            return Err(Refusal::TableBusy(table.definition.name.clone()).into());
         }
         Ok(())
     }

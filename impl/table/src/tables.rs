@@ -2,6 +2,7 @@
 
 use crate::advice::Samplers;
 use crate::catalogue::Table;
+use crate::changes::Changes;
 use crate::counts::{Count, Counted};
 use crate::draft::{Context, Draft};
 use crate::floors::Floors;
@@ -45,6 +46,7 @@ pub struct Tables<E> {
     pub(crate) outbox_length: u64,
     pub(crate) floors: Floors,
     pub(crate) turns: Turns,
+    pub(crate) changes: Changes,
     /// How much each table and each index holds: as in the engine.
     counts: BTreeMap<Counted, Count>,
     /// The records of tables of which anything was detached: as in the engine.
@@ -101,6 +103,7 @@ impl<E: Engine> Tables<E> {
             outbox_length: 0,
             floors: Floors::default(),
             turns: Turns::default(),
+            changes: Changes::default(),
             counts: BTreeMap::new(),
             partitionings: BTreeMap::new(),
             sessions: Sessions::default(),
@@ -235,6 +238,7 @@ impl<E: Engine> Tables<E> {
         }
         let mut draft = Draft::new(context);
         let answer = evaluate(self, &mut draft)?;
+        self.follow_definitions(&mut draft)?;
         draft.finish(|counted| self.count(counted));
         if let Some(mut fork) = draft.fork.take() {
             fork.initial.finish(|_| Count::default());
@@ -327,6 +331,7 @@ impl<E: Engine> Tables<E> {
     ) -> Result<v3::Answer, Stop<E::Error>> {
         match operation {
             v3::Operation::Base(it) => self.evaluate_v2(draft, it).map(v3::Answer::Base),
+            v3::Operation::Changes(it) => self.evaluate_changes(draft, it).map(v3::Answer::Changes),
             v3::Operation::Partition(it) => {
                 self.evaluate_partition(draft, it).map(v3::Answer::Partition)
             }
@@ -404,6 +409,7 @@ impl<E: Engine> Tables<E> {
                 self.samplers.forget(old.id);
             }
         }
+        self.changes.take_over(draft.log_changes);
         let begins_work =
             !draft.partitionings.is_empty() || !draft.tasks.is_empty() || draft.enqueued > 0;
         let due = if begins_work { Some(0) } else { draft.due_unix_ms };
@@ -556,6 +562,7 @@ impl<E: Engine> Tables<E> {
     /// Whether an index does not show all items yet.
     pub(crate) fn is_filling(&self, table: TableId, index: &IndexName) -> bool {
         self.has_task(&Task { table, kind: TaskKind::FillIndex(index.clone()) })
+            || self.by_id(table).is_some_and(|table| table.is_backfilling(index))
     }
 
     pub(crate) fn stored(&self, key: &[u8]) -> Result<Option<PackedItem>, TableError<E::Error>> {

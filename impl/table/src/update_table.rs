@@ -10,9 +10,9 @@ use crate::task::{Task, TaskKind};
 use crate::{Tables, layout};
 use ringleader_item::limits::{GLOBAL_INDEXES_MAX, INCLUDED_ATTRIBUTES_MAX};
 use ringleader_item::{
-    BillingMode, Capacity, GlobalIndex, IndexName, IndexProjection, IndexUpdate, KeyAttribute,
-    Rates, Refusal, Rejection, TableChange, TableChangeError, TableDefinition, TableDescription,
-    TableDetails, TableStatus, Throughput,
+    AddedIndex, BillingMode, Capacity, GlobalIndex, IndexName, IndexProjection, IndexUpdate,
+    KeyAttribute, Rates, Refusal, Rejection, TableChange, TableChangeError, TableDefinition,
+    TableDescription, TableDetails, TableStatus, Throughput,
 };
 use ringleader_storage::engine::Engine;
 
@@ -39,6 +39,9 @@ impl<E: Engine> Tables<E> {
         }
         if let Some(protection) = update.deletion_protection {
             definition.deletion_protection = protection;
+        }
+        if let Some(stream) = change.stream {
+            self.change_stream(draft, &mut table, stream)?;
         }
         let begin_or_end = |update: &&IndexUpdate| !matches!(update, IndexUpdate::Update { .. });
         if update.indexes.iter().filter(begin_or_end).count() > 1 {
@@ -102,7 +105,12 @@ impl<E: Engine> Tables<E> {
                     table.options.indexes.insert(index.name.clone(), options.clone());
                 }
                 let filling = Task { table: id, kind: TaskKind::FillIndex(index.name.clone()) };
-                draft.set_task(filling, Some(Vec::new()));
+                if self.is_partitioned(id) {
+                    let added = AddedIndex::new(draft.context.log_index);
+                    table.options.added_indexes.insert(index.name.clone(), added);
+                } else {
+                    draft.set_task(filling, Some(Vec::new()));
+                }
                 draft.count(Counted::index(id, &index.name), CountChange::Begin);
             }
             IndexUpdate::Update { name, throughput } => {
@@ -116,6 +124,7 @@ impl<E: Engine> Tables<E> {
             IndexUpdate::Delete(name) => {
                 let at = at(name, &table.definition.global_indexes)?;
                 let index = table.description.definition.global_indexes.remove(at);
+                table.options.added_indexes.remove(name);
                 draft.count(Counted::index(id, name), CountChange::End);
                 let filling = Task { table: id, kind: TaskKind::FillIndex(name.clone()) };
                 if self.has_task(&filling) {

@@ -4,7 +4,7 @@
 //! Items are evaluated as in version 2. Only a cluster at feature level 3 may be sent these. New variants
 //! are added at the end: the order is the wire form.
 
-use crate::{partition, v2};
+use crate::{changes, partition, v2};
 use serde::{Deserialize, Serialize};
 
 /// A committed command.
@@ -60,6 +60,8 @@ pub enum Operation {
     Base(v2::Operation),
     /// A split, or a schema change on its way to partitions.
     Partition(partition::Operation),
+    /// Work on change records and on the global indexes of a partitioned table.
+    Changes(changes::Operation),
 }
 
 /// What applying a command yields, on every replica the same.
@@ -75,6 +77,8 @@ pub enum Answer {
     },
     /// The answer to an [`Operation::Partition`].
     Partition(partition::Answer),
+    /// The answer to an [`Operation::Changes`].
+    Changes(changes::Answer),
 }
 
 /// What can be read.
@@ -85,6 +89,8 @@ pub enum Read {
     Base(v2::Read),
     /// A read of one partition.
     Partition(partition::Read),
+    /// A read of streams or change records.
+    Changes(changes::Read),
 }
 
 /// What a read yields.
@@ -95,6 +101,8 @@ pub enum Found {
     Base(v2::Found),
     /// The result of a [`Read::Partition`].
     Partition(partition::Found),
+    /// The result of a [`Read::Changes`].
+    Changes(changes::Found),
 }
 
 impl From<v2::Operation> for Operation {

@@ -2,6 +2,7 @@
 //! the size of its item collection.
 
 use crate::catalogue::Table;
+use crate::changes::Change;
 use crate::counts::{Change as CountChange, Counted};
 use crate::draft::Draft;
 use crate::hooks::{ItemChanged, has_derived_records};
@@ -13,9 +14,9 @@ use crate::{Tables, Written, expiry, layout};
 use ringleader_item::capacity::{IndexChange, Price};
 use ringleader_item::key::KeyError;
 use ringleader_item::{
-    Condition, Consumed, ConsumedKind, Delete, IndexName, Item, ItemCollection, Key, PackedItem,
-    Put, Refusal, ReturnCapacity, ReturnMetrics, ReturnOld, ReturnValues, SourceKind, TableId,
-    TableName, Units, Update, UpdateProgram,
+    Cause, Condition, Consumed, ConsumedKind, Delete, IndexName, Item, ItemCollection, Key,
+    PackedItem, Put, Refusal, ReturnCapacity, ReturnMetrics, ReturnOld, ReturnValues, SourceKind,
+    TableId, TableName, Units, Update, UpdateProgram,
 };
 use ringleader_storage::engine::Engine;
 use std::borrow::Cow;
@@ -100,6 +101,7 @@ fn of_old(returns: ReturnOld) -> ReturnValues {
 struct ItemChange<'t> {
     table: &'t Table,
     key: &'t Key,
+    cause: Cause,
     before: Option<Version<'t>>,
     after: Option<Version<'t>>,
 }
@@ -133,6 +135,7 @@ impl<E: Engine> Tables<E> {
         // Most writes only need to know how large the item was.
         let is_read = is_update
             || has_derived_records
+            || table.has_stream()
             || write.condition.is_some()
             || write.returns != ReturnValues::None;
         let (before, size_before) = if is_read {
@@ -173,6 +176,7 @@ impl<E: Engine> Tables<E> {
             let change = ItemChange {
                 table,
                 key: &key,
+                cause: Cause::Client,
                 before: before.as_ref().map(|item| Version::new(table, item)),
                 after: after.as_deref().map(|item| Version::new(table, item)),
             };
@@ -182,6 +186,9 @@ impl<E: Engine> Tables<E> {
             if let Some(bytes) = bytes.filter(|_| write.metrics == ReturnMetrics::Size) {
                 written.collection = collection_of(&change, write.key, bytes);
             }
+        } else {
+            let change = Change { cause: &Cause::Client, old, new, is_for_indexes: false };
+            self.record_change(draft, table, change);
         }
         written.attributes = attributes(write, before, after);
         Ok(written)
@@ -200,7 +207,7 @@ impl<E: Engine> Tables<E> {
         let before = Some(Version::new(table, before));
         self.update_derived(
             draft,
-            &ItemChange { table, key, before, after: None },
+            &ItemChange { table, key, cause: Cause::Expiry, before, after: None },
             Price::Plain,
             None,
         )?;
@@ -251,7 +258,14 @@ impl<E: Engine> Tables<E> {
                 _ => global.push((name, change)),
             }
         }
-        self.update_global_indexes(draft, table.id, key, global)?;
+        let is_for_indexes = !global.is_empty() && self.is_partitioned(table.id);
+        if !is_for_indexes {
+            self.update_global_indexes(draft, table.id, key, global)?;
+        } else if write.cause == Cause::Client {
+            self.check_backlog(table.id)?;
+        }
+        let [old, new] = [&write.before, &write.after].map(|it| it.as_ref().map(|it| it.packed));
+        self.record_change(draft, table, Change { cause: &write.cause, old, new, is_for_indexes });
         update_expiry(draft, write);
         if table.definition.local_indexes.is_empty() {
             return Ok(None);

@@ -5,6 +5,7 @@
 //! This crate does not depend on the checker and therefore compiles in seconds.
 #![forbid(unsafe_code)]
 
+mod changes;
 pub mod spec;
 
 pub use spec::{Spec, Tier};
@@ -14,6 +15,7 @@ pub use spec::{Spec, Tier};
 pub fn all() -> Vec<Spec> {
     let modules: &[fn() -> Vec<Spec>] = &[
         // One line per module.
+        changes::specs,
     ];
     modules.iter().flat_map(|specs| specs()).collect()
 }

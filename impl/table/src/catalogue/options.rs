@@ -39,7 +39,7 @@ fn encode_stream(stream: &Stream) -> AttributeValue {
 fn encode_added(index: &AddedIndex) -> AttributeValue {
     map([
         ("serial", Some(index.serial.into())),
-        ("filling", index.is_filling.then_some(true.into())),
+        ("active_since", index.active_since.map(Into::into)),
     ])
 }
 
@@ -99,7 +99,7 @@ pub(super) fn decode(value: &AttributeValue) -> Option<TableOptions> {
     for (name, index) in stored.get("added_indexes").and_then(entry).into_iter().flatten() {
         let stored = entry(index)?;
         let mut index = AddedIndex::new(integer(stored.get("serial")?)?);
-        index.is_filling = stored.contains_key("filling");
+        read(&mut index.active_since, stored.get("active_since"), integer)?;
         options.added_indexes.insert(IndexName::new(name).ok()?, index);
     }
     Some(options)

@@ -1,0 +1,206 @@
+//! Appending change records, reading them, and removing them once their retention is over.
+
+use super::state::{Head, damaged, decode, record_key};
+use crate::Tables;
+use crate::catalogue::Table;
+use crate::draft::Draft;
+use crate::limits::{BACKGROUND_BYTES_MAX, TASK_KEYS_MAX};
+use crate::record::encode;
+use crate::stop::Stop;
+use ringleader_item::stream::RETENTION_MS;
+use ringleader_item::{Cause, ChangeRecord, PackedItem, Rejection, TableId};
+use ringleader_storage::engine::Engine;
+use serde::{Deserialize, Serialize};
+use std::ops::{Bound, Range};
+
+/// The weight of undelivered records at which a partition throttles writes that would add one.
+pub(super) const BACKLOG_BYTES_MAX: u64 = 32 << 20;
+
+/// What a record weighs beside its stored bytes, so that the bound also limits their number.
+const RECORD_OVERHEAD_BYTES: u64 = 256;
+
+/// How long after its retention a record may stay, so that one command removes many.
+const TRIM_DELAY_MS: u64 = 60_000;
+
+const HEADER_LENGTH: usize = 10;
+
+/// What a stored record begins with. The cause, the old image and the new image follow.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(super) struct Header {
+    pub(super) unix_ms: u64,
+    pub(super) is_for_stream: bool,
+    pub(super) is_for_indexes: bool,
+}
+
+/// A record as the engine holds it.
+pub(super) struct Stored<'s> {
+    pub(super) key: &'s [u8],
+    pub(super) sequence: u64,
+    pub(super) header: Header,
+    pub(super) bytes: &'s [u8],
+}
+
+impl Stored<'_> {
+    pub(super) fn decode<E>(&self) -> Result<ChangeRecord, Stop<E>> {
+        let (header, cause, old, new): (Header, _, _, _) = decode(self.key, self.bytes)?;
+        let mut record = ChangeRecord::new(self.sequence, header.unix_ms, cause);
+        (record.old, record.new) = (old, new);
+        Ok(record)
+    }
+}
+
+pub(super) fn weight(stored: &[u8]) -> u64 {
+    stored.len() as u64 + RECORD_OVERHEAD_BYTES
+}
+
+/// A write to an item.
+#[derive(Clone, Copy)]
+pub(crate) struct Change<'c> {
+    pub(crate) cause: &'c Cause,
+    pub(crate) old: Option<&'c PackedItem>,
+    pub(crate) new: Option<&'c PackedItem>,
+    /// Whether it changes an entry of a global index in another group.
+    pub(crate) is_for_indexes: bool,
+}
+
+impl Table {
+    pub(crate) fn has_stream(&self) -> bool {
+        self.options.stream.is_some_and(|stream| stream.is_enabled())
+    }
+}
+
+type VisitRecord<'v, E> = &'v mut dyn FnMut(Stored<'_>) -> Result<bool, Stop<E>>;
+
+impl<E: Engine> Tables<E> {
+    /// Refuses a write that would add to the backlog of a table's global indexes, if that is full.
+    pub(crate) fn check_backlog(&self, table: TableId) -> Result<(), Rejection> {
+        if self.changes.head(table).backlog_bytes >= BACKLOG_BYTES_MAX {
+            return Err(Rejection::IndexBacklog);
+        }
+        Ok(())
+    }
+
+    /// How full the backlog of global index updates is, in percent. At 100, writes that add to it are refused.
+    #[must_use]
+    pub fn index_backlog_percent(&self) -> u64 {
+        let bytes = self.changes.heads.values().map(|head| head.backlog_bytes).max();
+        bytes.unwrap_or(0) * 100 / BACKLOG_BYTES_MAX
+    }
+
+    /// Appends the record of a write, unless it changes nothing or nobody reads it.
+    pub(crate) fn record_change(&self, draft: &mut Draft, table: &Table, change: Change<'_>) {
+        let Change { cause, old, new, is_for_indexes } = change;
+        let is_for_stream = table.has_stream() && !matches!(cause, Cause::Backfill(_));
+        if !(is_for_stream || is_for_indexes) || old == new {
+            return;
+        }
+        let now_unix_ms = draft.context.now_unix_ms;
+        let head = self.changes.head_mut(draft, table.id);
+        let stamp = head.log.append(now_unix_ms, is_for_indexes);
+        let header = Header { unix_ms: stamp.unix_ms, is_for_stream, is_for_indexes };
+        let bytes = encode(&(header, cause, old, new));
+        let is_oldest = is_for_stream && head.oldest_unix_ms.is_none();
+        if is_oldest {
+            head.oldest_unix_ms = Some(stamp.unix_ms);
+        }
+        if is_for_indexes {
+            head.backlog_bytes += weight(&bytes);
+            draft.falls_due(0);
+        }
+        if is_oldest {
+            draft.falls_due(stamp.unix_ms.saturating_add(RETENTION_MS));
+        }
+        draft.put(record_key(table.id, stamp.sequence), bytes);
+    }
+
+    /// Visits the records with these sequence numbers, while `visit` returns true.
+    pub(super) fn visit_records(
+        &self,
+        table: TableId,
+        sequences: Range<u64>,
+        visit: VisitRecord<'_, E::Error>,
+    ) -> Result<(), Stop<E::Error>> {
+        if sequences.is_empty() {
+            return Ok(());
+        }
+        let (start, end) = (record_key(table, sequences.start), record_key(table, sequences.end));
+        self.visit(&(Bound::Included(start), Bound::Excluded(end)), &mut |key, bytes| {
+            let sequence = u64::from_be_bytes(*key.last_chunk().ok_or_else(|| damaged(key))?);
+            let header = bytes.get(..HEADER_LENGTH).unwrap_or_default();
+            visit(Stored { key, sequence, header: decode(key, header)?, bytes })
+        })
+    }
+
+    /// When a leader should next propose [`Operation::Trim`](super::Operation::Trim), in milliseconds
+    /// since 1970.
+    #[must_use]
+    pub fn trim_due_unix_ms(&self) -> Option<u64> {
+        let changes = &self.changes;
+        let records = changes.heads.values().filter_map(|head| head.oldest_unix_ms);
+        let shards = changes.readers.values().filter_map(|it| it.shards.first()?.closed_unix_ms);
+        let streams = changes.streams.values().filter_map(|it| it.stream.disabled_unix_ms);
+        let oldest = records.chain(shards).chain(streams).min()?;
+        Some(oldest.saturating_add(RETENTION_MS + TRIM_DELAY_MS))
+    }
+
+    pub(super) fn trim(&self, draft: &mut Draft) -> Result<(), Stop<E::Error>> {
+        let horizon = draft.context.now_unix_ms.saturating_sub(RETENTION_MS);
+        let is_over = |since: Option<u64>| since.is_some_and(|since| since < horizon);
+        for (key, details) in &self.changes.streams {
+            if is_over(details.stream.disabled_unix_ms) {
+                draft.log_changes.streams.insert(key.clone(), None);
+            }
+        }
+        // One command reads the records of one table.
+        let mut has_read = false;
+        for (&table, head) in &self.changes.heads {
+            let mut head = *head;
+            if is_over(head.oldest_unix_ms) && !std::mem::replace(&mut has_read, true) {
+                self.trim_records(draft, table, &mut head, horizon)?;
+                draft.log_changes.heads.insert(table, Some(head));
+            }
+            let mut readers = self.changes.readers_in(draft, table);
+            let count = readers.shards.len();
+            readers.shards.retain(|shard| !is_over(shard.closed_unix_ms));
+            if readers.shards.is_empty()
+                && head.oldest_unix_ms.is_none()
+                && self.by_id(table).is_none()
+            {
+                draft.log_changes.heads.insert(table, None);
+            }
+            if readers.shards.len() < count {
+                draft.set_readers(table, readers);
+            }
+        }
+        Ok(())
+    }
+
+    /// Removes the oldest records, as far as they are from before `horizon` and no index needs them.
+    fn trim_records(
+        &self,
+        draft: &mut Draft,
+        table: TableId,
+        head: &mut Head,
+        horizon: u64,
+    ) -> Result<(), Stop<E::Error>> {
+        let (mut count, mut bytes) = (0, 0);
+        head.oldest_unix_ms = None;
+        self.visit_records(table, head.trimmed..head.log.next(), &mut |record| {
+            let unix_ms = record.header.unix_ms;
+            if head.log.undelivered().contains(&record.sequence) {
+                // The next attempt comes after the delay.
+                head.oldest_unix_ms = Some(unix_ms.max(horizon));
+            } else if unix_ms >= horizon
+                || count >= TASK_KEYS_MAX
+                || bytes >= 4 * BACKGROUND_BYTES_MAX
+            {
+                head.oldest_unix_ms = Some(unix_ms);
+            } else {
+                draft.delete(record.key.to_vec());
+                head.trimmed = record.sequence + 1;
+                (count, bytes) = (count + 1, bytes + record.bytes.len());
+            }
+            Ok(head.oldest_unix_ms.is_none())
+        })
+    }
+}

@@ -1,0 +1,182 @@
+//! What follows from a change of a table's definition: shards open and close, and indexes begin and end.
+//!
+//! A request changes the definition in the table's home group, and partitions receive it later. Both compare
+//! the new definition with what they have, so a partition may skip versions.
+
+use super::state::{Backfill, Feed, Readers, StreamShard, progress_prefix};
+use crate::catalogue::Table;
+use crate::draft::Draft;
+use crate::stop::Stop;
+use crate::{TableError, Tables};
+use ringleader_core::changes::Shard;
+use ringleader_core::keyspace::range::KeyRange;
+use ringleader_item::{IndexName, Stream, StreamChange, StreamDetails, TableId, TableName};
+use ringleader_storage::engine::Engine;
+
+impl Table {
+    /// The serial number of a global index; none if there is no such index.
+    pub(super) fn index_serial(&self, name: &IndexName) -> Option<u64> {
+        let exists = self.definition.global_indexes.iter().any(|index| index.name == *name);
+        exists.then(|| self.options.added_indexes.get(name).map_or(0, |added| added.serial))
+    }
+
+    /// Whether a global index of a partitioned table does not show all items yet.
+    pub(crate) fn is_backfilling(&self, name: &IndexName) -> bool {
+        self.options.added_indexes.get(name).is_some_and(|added| added.active_since.is_none())
+    }
+}
+
+impl<E: Engine> Tables<E> {
+    /// Applies the `StreamSpecification` of a request to a table's definition.
+    pub(crate) fn change_stream(
+        &self,
+        draft: &Draft,
+        table: &mut Table,
+        change: StreamChange,
+    ) -> Result<(), Stop<E::Error>> {
+        let (name, now_unix_ms) = (&table.description.definition.name, draft.context.now_unix_ms);
+        match (change, table.options.stream.as_mut().filter(|stream| stream.is_enabled())) {
+            (StreamChange::Enable(view), None) => {
+                table.options.stream = Some(self.labelled(draft, name, Stream::new(view)));
+            }
+            (StreamChange::Disable, Some(stream)) => stream.disabled_unix_ms = Some(now_unix_ms),
+            (_, Some(_)) => {
+                return Err(Stop::invalid(format!(
+                    "Table already has an enabled stream: TableName: {name}"
+                )));
+            }
+            (_, None) => {
+                return Err(Stop::invalid(format!(
+                    "Table has no stream to disable: TableName: {name}"
+                )));
+            }
+        }
+        Ok(())
+    }
+
+    /// A new stream, with a label that is later than those of all streams of tables with this name.
+    pub(crate) fn labelled(&self, draft: &Draft, table: &TableName, mut stream: Stream) -> Stream {
+        let mut earlier =
+            self.changes.streams.range((table.clone(), 0)..=(table.clone(), u64::MAX));
+        let first_free = earlier.next_back().map_or(0, |((_, label), _)| label + 1);
+        stream.label = draft.context.now_unix_ms.max(first_free);
+        stream
+    }
+
+    /// Whether a global index is active, but some of its partitions may not know that yet.
+    pub(crate) fn is_activating(&self, table: TableId, name: &IndexName) -> bool {
+        let added = self.by_id(table).and_then(|table| table.options.added_indexes.get(name));
+        let home = self.partitionings.get(&table).filter(|partitioning| partitioning.is_home);
+        added.zip(home).is_some_and(|(added, home)| added.active_since > Some(home.confirmed))
+    }
+
+    /// Draws the consequences of the definitions that a log entry has changed.
+    pub(crate) fn follow_definitions(&self, draft: &mut Draft) -> Result<(), TableError<E::Error>> {
+        if draft.catalogue.is_empty() {
+            return Ok(());
+        }
+        for (name, new) in draft.catalogue.clone() {
+            let (old, new) = (self.find(&name).ok(), new.as_ref());
+            let Some(table) = new.or(old) else { continue };
+            if self.is_home_of(table.id) {
+                self.list_stream(draft, table, new.is_none());
+            }
+            if let Some(old) = old {
+                self.forget_deleted_indexes(draft, old, new)?;
+            }
+            let Some(range) = self.owned_range(table.id, None) else { continue };
+            let mut readers = self.changes.readers_in(draft, table.id);
+            let before = readers.clone();
+            self.update_shards(draft, &mut readers, table, new.is_none(), range);
+            if !self.is_home_of(table.id) {
+                self.update_feeds(draft, &mut readers, table);
+            }
+            if readers != before {
+                draft.set_readers(table.id, readers);
+            }
+        }
+        Ok(())
+    }
+
+    /// Brings the home group's list of streams up to date.
+    fn list_stream(&self, draft: &mut Draft, table: &Table, is_deleted: bool) {
+        let Some(mut stream) = table.options.stream else { return };
+        let now_unix_ms = draft.context.now_unix_ms;
+        let streams = &mut draft.log_changes.streams;
+        if is_deleted && self.owned_range(table.id, None).is_none() {
+            // The records go with the table's partitions.
+            let gone = self.changes.streams.iter().filter(|(_, it)| it.table_id == table.id);
+            streams.extend(gone.map(|(key, _)| (key.clone(), None)));
+            return;
+        }
+        let key = (table.definition.name.clone(), stream.label);
+        let listed = self.changes.streams.get(&key).map(|details| details.stream);
+        // A disabled stream that is not listed is past its retention.
+        if listed.map_or(stream.is_enabled(), |listed| listed.is_enabled()) {
+            if is_deleted {
+                stream.disabled_unix_ms.get_or_insert(now_unix_ms);
+            }
+            streams.insert(key, Some(StreamDetails::new(table, stream)));
+        }
+    }
+
+    fn forget_deleted_indexes(
+        &self,
+        draft: &mut Draft,
+        old: &Table,
+        new: Option<&Table>,
+    ) -> Result<(), TableError<E::Error>> {
+        // An index that is maintained in the log entries of its table has nothing to forget.
+        if self.owned_range(old.id, None).is_some() {
+            return Ok(());
+        }
+        for name in old.definition.global_indexes.iter().map(|index| &index.name) {
+            if new.and_then(|new| new.index_serial(name)) != old.index_serial(name) {
+                self.delete_under(draft, &progress_prefix(old.id, name))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Leaves a shard open exactly if the table has a stream, and for that stream.
+    fn update_shards(
+        &self,
+        draft: &mut Draft,
+        readers: &mut Readers,
+        table: &Table,
+        is_deleted: bool,
+        range: KeyRange,
+    ) {
+        let wanted = table.options.stream.filter(|stream| stream.is_enabled() && !is_deleted);
+        let open = readers.open_shard();
+        if open.as_ref().map(|it| it.stream.stream.label) == wanted.map(|stream| stream.label) {
+            return;
+        }
+        let now_unix_ms = draft.context.now_unix_ms;
+        let log = &mut self.changes.head_mut(draft, table.id).log;
+        if let Some(open) = open {
+            open.shard.close(log);
+            open.closed_unix_ms = Some(now_unix_ms.max(log.unix_ms()));
+        }
+        readers.shards.extend(wanted.map(|stream| StreamShard {
+            stream: StreamDetails::new(table, stream),
+            shard: Shard::open(log, range.first(), now_unix_ms),
+            closed_unix_ms: None,
+        }));
+    }
+
+    /// Gives each global index a feed. That of a new index begins with a backfill.
+    pub(super) fn update_feeds(&self, draft: &mut Draft, readers: &mut Readers, table: &Table) {
+        readers.feeds.retain(|name, feed| table.index_serial(name) == Some(feed.serial));
+        for name in table.definition.global_indexes.iter().map(|index| &index.name) {
+            let Some(serial) = table.index_serial(name) else { continue };
+            let backfill = if table.is_backfilling(name) {
+                Backfill::Scanning(Vec::new())
+            } else {
+                Backfill::Done
+            };
+            let since = self.changes.head_mut(draft, table.id).log.next();
+            readers.feeds.entry(name.clone()).or_insert(Feed { serial, since, backfill });
+        }
+    }
+}

@@ -1,0 +1,61 @@
+//! Models of the two readers of change records: streams and partitioned global indexes.
+//!
+//! Each partition is one state that changes atomically, because its replication group applies one log. A
+//! failover shows as a clock that goes back, and as work of an earlier leader that still arrives.
+
+mod index;
+mod stream;
+
+use crate::{Spec, Tier};
+use index::Indexes;
+use stream::Streams;
+
+pub(crate) fn specs() -> Vec<Spec> {
+    let streams = |name, model: Streams| {
+        let Streams { writes, splits } = model;
+        Spec::new(
+            name,
+            "whether a consumer sees each change once and in order across splits",
+            model,
+        )
+        .subject("streams")
+        .bounds(format!("3 items, {writes} writes, {splits} splits, a clock that goes back"))
+        .goal("STREAM-4", |_, state| state.is_read())
+    };
+    let indexes = |name, model: Indexes| {
+        let Indexes { items, writes, splits, batches } = model;
+        Spec::new(name, "whether a partitioned global index converges to its table", model)
+            .subject("global indexes")
+            .bounds(format!(
+                "items: {}, writes: {writes}, table splits: {splits}, index splits: 1, batches in \
+                 flight: {batches}, a backfill",
+                items.len()
+            ))
+            .goal("INDEX-4", |_, state| state.is_delivered())
+    };
+    let one_item = Indexes { items: &[2], writes: 2, splits: 2, batches: 2 };
+    let two_items = Indexes { items: &[0, 2], writes: 1, splits: 1, batches: 2 };
+    vec![
+        streams("stream-order", Streams { writes: 2, splits: 2 }).states(0).build(),
+        streams("stream-order-long", Streams { writes: 4, splits: 2 })
+            .tier(Tier::Standard)
+            .states(0)
+            .build(),
+        indexes("index-one-item", one_item).states(0).build(),
+        indexes("index-two-items", two_items).states(0).build(),
+        indexes("index-long", Indexes { writes: 2, splits: 2, ..two_items })
+            .tier(Tier::Standard)
+            .states(0)
+            .build(),
+    ]
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_quick_models_hold() {
+        specs().iter().filter(|spec| spec.tier == Tier::Quick).for_each(Spec::assert);
+    }
+}
