@@ -1,58 +1,65 @@
-//! A node: threads, sockets and timers around its replicas, one of each group that the node takes part in.
+//! A node: the threads, sockets and timers around one [`ringleader_replica::host::Host`], which holds the
+//! node's replicas of any number of replication groups.
 //!
 //! ```text
-//!  HTTP connections ──▶ Handle ─┐                        ┌─▶ log thread ──▶ write-ahead log
-//!                               ├─▶ inputs ─▶ driver ─┤        │ (group commit)
-//!  peers ──▶ inbound listener ──┘             (Replica)  ├─▶ link ─┼─▶ peer
-//!                                                ▲       └─▶ link ─┼─▶ peer
-//!                                                └─────────────────┘ durable
+//!  Node, Handle, Pipe ──┐                       ┌─▶ log thread ──▶ write-ahead log
+//!                       ├─▶ inputs ─▶ driver ───┼─▶ fetch, flush and compaction threads ──▶ store
+//!  peers ──▶ listener ──┘             (Host)    └─▶ links ──▶ peers
+//!                                       ▲
+//!  Reader ──────── looks directly ──────┘
 //! ```
 //!
-//! Each replica has a driver of its own; log, links and listener serve all of them. A frame that names a
-//! group goes before the first one of that group, and records of the log have their group's number.
-//!
-//! Everything but the log thread lives on one single-threaded runtime: a request meets the replica
-//! without a thread hop. Whatever is ready is one batch at every hop: the driver drains its
-//! inputs, steps the replica for each, then hands each peer one buffer and the log one group of
-//! records. What arrives while a write is in flight is the next group.
+//! Everything but the disk threads lives on one single-threaded runtime, so a request meets its replica
+//! without a thread hop. Whatever is ready is one batch at every hop: the driver drains its inputs, passes
+//! them to the host, and then hands each peer one buffer and the log one group of records. A group has no
+//! task, thread or queue of its own.
 //!
 //! **A write is never repeated once a leader may have seen it.** A node that does not lead hands a
 //! request to the leader over its link. As long as nothing was sent, or the leader's node said that
 //! it does not lead, the request may be sent again or refused for good; after that its outcome is
 //! what the leader's node answers, or *unknown*.
 //!
-//! A read that the replica can answer alone need not reach the driver: see [`Reader`].
+//! Each module imports only from those above it:
 //!
-//! Modules: [`limits`], [`Handle`], [`Pipe`] and [`Reader`] (what a server holds), `driver` (the driver), `requests` (what
-//! is open), [`Cluster`], `handshake`, `link`, `inbound` and `transport` (peers), `log_thread`, `log_tasks`, `clock`, `crash_dump`.
-//! [`repair`] carries a copy of the state to a damaged node.
-//! [`machine`] runs any other machine on the same links, listener, log thread and clock.
+//! | Module | Contents |
+//! |---|---|
+//! | [`limits`], `clock`, `error`, `outcome`, `input`, `tasks` | bounds and shared types |
+//! | `local` | the host, as the driver shares it with readers |
+//! | `peer` | addresses, the handshake, links and the listener |
+//! | `wal` | the log thread, trimming and [`Journal`]s |
+//! | `services` | calls and one-way messages between nodes |
+//! | `client` | [`Handle`], [`Reader`] and [`Pipe`] |
+//! | `driver` | the loop, request forwarding and the disk threads |
+//! | `node` | [`Node`] |
+//! | [`repair`] | a copy of a group's state for a damaged node |
+//! | [`machine`] | any other machine on the same links, log thread and clock |
+//! | `start` | starting a node or a client |
 
 #![forbid(unsafe_code)]
 
+mod client;
 mod clock;
-mod cluster;
-mod crash_dump;
 mod driver;
-mod handle;
-mod handshake;
-mod inbound;
+mod error;
+mod input;
 pub mod limits;
-mod link;
-mod log_tasks;
-mod log_thread;
+mod local;
 pub mod machine;
-mod pipe;
-mod reader;
+mod node;
+mod outcome;
+mod peer;
 pub mod repair;
-mod requests;
+mod services;
 mod start;
-mod transport;
+mod tasks;
+mod wal;
 
+pub use client::{Handle, Hosted, Pipe, Reader};
 pub use clock::Skew;
-pub use cluster::Cluster;
-pub use handle::{ChangeOutcome, Handle, Outcome, RefusedBecause};
-pub use pipe::Pipe;
-pub use reader::Reader;
-pub use start::{Hosted, NodeError, Options, Running, Started, start, start_in_cluster};
-pub use transport::PeerTls;
+pub use error::NodeError;
+pub use node::{Node, ReplicaReport};
+pub use outcome::{CallError, ChangeOutcome, Outcome, RefusedBecause};
+pub use peer::{Cluster, PeerTls};
+pub use services::LocalBoxFuture;
+pub use start::{NodeOptions, Options, Running, Started, start, start_in_cluster};
+pub use wal::{Journal, JournalError};

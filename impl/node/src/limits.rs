@@ -1,16 +1,17 @@
 //! Every queue, buffer and wait of a node, with its reason.
 
+use std::ops::Range;
 use std::time::Duration;
 
-/// Inputs that wait for the core task: requests and reads from peers' sockets. Producers wait when
+/// Inputs that wait for the driver: requests and reads from peers' sockets. Producers wait when
 /// it is full, which pushes back into their sockets.
 pub const INPUTS_MAX: usize = 1024;
 
 /// Inputs handled before what they lead to is handed on. Larger batches only add latency.
 pub const INPUT_BATCH_MAX: usize = 256;
 
-/// Records that may be on their way to the disk. Above a quarter of it the core takes no further
-/// input than completions, and one batch of inputs makes far fewer than three quarters.
+/// Records of one replica that may be on their way to the disk. When the node has a quarter of it, the
+/// driver takes no further input than completions.
 pub const LOG_QUEUE_RECORDS_MAX: usize = 1 << 16;
 const _: () = assert!(ringleader_replica::interpreter::WRITES_PENDING_MAX <= LOG_QUEUE_RECORDS_MAX);
 
@@ -41,7 +42,7 @@ pub const STORED_READS_MAX: usize = 64;
 /// A reader of old log entries keeps a segment of 16 MiB in memory; it goes after so long.
 pub const STORED_READER_IDLE_MAX: Duration = Duration::from_secs(1);
 
-/// Connections from peers, or from whoever finds the port, that are open at once.
+/// Connections on the peer port that have not finished their handshake. Each accepted peer may have two more.
 pub const INBOUND_CONNECTIONS_MAX: usize = 64;
 
 /// A stranger on the peer port has so long to introduce itself.
@@ -92,7 +93,7 @@ pub const ROUTE_RETRY_INTERVAL: Duration = Duration::from_millis(20);
 /// A request that has no answer after this is answered without one: a write as unknown.
 pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Requests of this node's clients that are open at once, in whatever state.
+/// Requests of this node's clients that are open at once in one group, in whatever state.
 pub const CLIENT_REQUESTS_MAX: usize = 8192;
 
 /// Effects of a [`crate::machine::Process`] that wait for its disk or its host, above which it takes no
@@ -112,6 +113,51 @@ pub const REPAIRS_MAX: usize = 3;
 /// To apply one batch of entries for longer is worth a warning: a third of the usual election timeout.
 pub const SLOW_APPLY: Duration = Duration::from_millis(100);
 
-/// For how long all replicas of a node together apply entries and answer reads before they take inputs
-/// again: a tenth of the usual heartbeat interval. Each does at least one entry and one read.
+/// For how long the host applies entries and answers reads before it takes inputs again: a tenth of the
+/// usual heartbeat interval.
 pub(crate) const APPLY_SLICE: Duration = Duration::from_millis(5);
+
+/// Requests of this node's clients that are open at once in all groups. A few groups without a leader
+/// leave room for the others.
+pub(crate) const NODE_REQUESTS_MAX: usize = 8 * CLIENT_REQUESTS_MAX;
+
+/// A request is refused after this if every node that it reached has no replica of the group. A group that
+/// was just split off starts within this time.
+pub(crate) const NO_REPLICA_MAX: Duration = Duration::from_millis(300);
+
+/// A write waits for so long while the leader's store is behind, and is then refused. The wait slows its
+/// client, which would otherwise retry at once.
+pub(crate) const BEHIND_MAX: Duration = Duration::from_millis(500);
+
+/// Nodes that a request tries in a row before it waits for [`ROUTE_RETRY_INTERVAL`].
+pub(crate) const HOPS_MAX: usize = 8;
+
+/// Leaders that a node remembers of groups without a local replica: about 4 MiB.
+pub(crate) const LEADERS_CACHED_MAX: usize = 1 << 17;
+
+/// Nodes whose addresses a node keeps.
+pub(crate) const PEERS_MAX: usize = 4096;
+
+/// Longest address of a node: a host name of 253 bytes and a port.
+pub(crate) const ADDRESS_LENGTH_MAX: usize = 260;
+
+/// Clients, such as routers, that are connected to the peer port at once.
+pub(crate) const CLIENTS_MAX: usize = 256;
+
+/// A call that has no answer after this ends as unknown. A service may make one request of its own.
+pub const CALL_TIMEOUT: Duration = REQUEST_TIMEOUT.saturating_mul(2);
+
+/// Calls that a node waits for in one service, and calls that one service runs at once.
+pub(crate) const CALLS_MAX: usize = 8192;
+
+/// Longest call, answer or one-way message.
+pub const CALL_BYTES_MAX: usize = ringleader_wire::limits::COMMAND_LENGTH_MAX;
+
+/// The streams of the log that are journals. The others belong to replicas.
+pub const JOURNAL_STREAMS: Range<u64> = ringleader_replica::host::JOURNALS;
+
+/// Threads that read from the store and the log for the host: so many reads may wait for the disk at once.
+pub(crate) const READ_THREADS: usize = 4;
+
+/// Whoever waits for the store tries again after this, even if no job has completed.
+pub const STORE_PROGRESS_MAX: Duration = Duration::from_millis(100);

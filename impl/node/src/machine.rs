@@ -5,14 +5,13 @@
 //! the machine, make requests, and answer what the machine has asked.
 
 use crate::clock::Clock;
-use crate::driver::{self, Backlog};
-use crate::handshake::Peers;
-use crate::inbound::Inbound;
+use crate::error::NodeError;
+use crate::input::{self, Arrived};
 use crate::limits::{INPUTS_MAX, WAITING_EFFECTS_MAX};
-use crate::link::Link;
-use crate::log_thread::{self, Completion, LogEnd};
-use crate::start::NodeError;
-use crate::transport::PeerTls;
+use crate::peer::{Addresses, Inbound, Network, PeerTls, Peers};
+use crate::tasks::Tasks;
+use crate::wal::LogWriter;
+use ringleader_core::host::GroupId;
 use ringleader_core::ids::{ReplicaId, RequestId, Tick};
 use ringleader_core::machine::{Input, Machine};
 use ringleader_replica::interpreter::{FoldError, Interpreter, Output, Runnable};
@@ -26,8 +25,10 @@ use std::rc::Rc;
 use std::time::Duration;
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
-use tokio::task::JoinSet;
 use tokio::time::sleep;
+
+/// A machine uses the log's stream and the frames of this group.
+const GROUP: GroupId = GroupId(0);
 
 /// A process's place among its peers.
 #[derive(Debug)]
@@ -81,17 +82,16 @@ pub struct Process<M: Machine> {
     incarnation: Incarnation,
     interpreter: Interpreter<M>,
     clock: Clock,
-    log: LogEnd,
-    backlog: Backlog,
-    links: BTreeMap<ReplicaId, Link>,
-    inputs: mpsc::Receiver<driver::Input>,
+    log: LogWriter,
+    network: Rc<Network>,
+    inputs: mpsc::Receiver<input::Input>,
     /// Leads to `inputs`, for what the machine sends to itself.
-    loopback: mpsc::Sender<driver::Input>,
+    loopback: mpsc::Sender<input::Input>,
     /// The rest of one read from a socket.
-    arrived: VecDeque<(ReplicaId, Frame)>,
+    arrived: VecDeque<(ReplicaId, Arrived)>,
     notices: VecDeque<Notice<M>>,
     /// Links and listener. Never read: dropping it ends them.
-    _tasks: JoinSet<()>,
+    _tasks: Tasks,
 }
 
 impl<M: Runnable> Process<M> {
@@ -112,24 +112,19 @@ impl<M: Runnable> Process<M> {
         let incarnation = Incarnation(RandomState::new().hash_one(id));
         let clock = Clock::start(None);
         let interpreter = Interpreter::recover(config, recovered, incarnation.0, clock.now())?;
-        let log = log_thread::start(wal, 1).map_err(NodeError::Thread)?.remove(0);
+        let log = LogWriter::start(wal).map_err(NodeError::Thread)?;
         let (loopback, inputs) = mpsc::channel(INPUTS_MAX);
-        let (mut tasks, mut links) = (JoinSet::new(), BTreeMap::new());
-        let peers = Rc::new(Peers { id, incarnation, addresses: peers, tls, cluster: None });
-        for to in peers.others() {
-            let (link, task) = Link::new(Rc::clone(&peers), to, vec![loopback.clone()]);
-            tasks.spawn_local(task);
-            links.insert(to, link);
-        }
-        tasks.spawn_local(Inbound::new(peers, vec![loopback.clone()]).run(listener));
+        let (tasks, addresses) = (Tasks::default(), Addresses::configured(peers));
+        let peers = Peers { id: id.into(), incarnation, addresses, tls, cluster: None };
+        let network = Network::start(peers, loopback.clone(), tasks.spawner());
+        tasks.spawner().spawn(Inbound::new(Rc::clone(&network), None).run(listener));
         let mut process = Self {
             id,
             incarnation,
             interpreter,
             clock,
             log,
-            backlog: Backlog::default(),
-            links,
+            network,
             inputs,
             loopback,
             arrived: VecDeque::new(),
@@ -196,7 +191,9 @@ impl<M: Runnable> Process<M> {
             }
             input = self.inputs.recv(), if has_room => {
                 // The only other input says that a link broke: to a machine, messages were lost.
-                if let Some(driver::Input::Frames { from, frames, .. }) = input {
+                if let Some(input::Input::Frames { from, frames, .. }) = input
+                    && let Some(from) = from.configured()
+                {
                     self.arrived.extend(frames.into_iter().map(|frame| (from, frame)));
                 }
             }
@@ -205,12 +202,12 @@ impl<M: Runnable> Process<M> {
     }
 
     fn is_busy(&self) -> bool {
-        self.backlog.is_long()
+        self.log.queue().is_long()
             || self.interpreter.held_count() + self.notices.len() >= WAITING_EFFECTS_MAX
     }
 
-    fn on_frame(&mut self, from: ReplicaId, frame: &Frame) {
-        if let Frame::Machine(message) = frame
+    fn on_frame(&mut self, from: ReplicaId, frame: &Arrived) {
+        if let Arrived::Legacy(GROUP, Frame::Machine(message)) = frame
             && let Ok(message) = decode_message(message)
         {
             self.step(Input::Receive { from, message });
@@ -220,19 +217,10 @@ impl<M: Runnable> Process<M> {
     }
 
     fn on_completions(&mut self) -> Result<(), NodeError> {
-        let mut completions = Vec::new();
-        let is_alive = self.log.drain(&mut completions);
-        for completion in completions {
-            match completion {
-                Completion::Durable(written) => {
-                    self.backlog.records -= written.positions.len();
-                    self.backlog.bytes -= written.bytes;
-                    self.step(Input::Persisted(written.io));
-                }
-                Completion::Failed(error) => return Err(error.into()),
-            }
+        for (_, written) in self.log.take_durable()? {
+            self.step(Input::Persisted(written.io));
         }
-        if is_alive { Ok(()) } else { Err(NodeError::LogThreadGone) }
+        Ok(())
     }
 
     fn step(&mut self, input: Input<M>) {
@@ -243,11 +231,7 @@ impl<M: Runnable> Process<M> {
     fn carry_out(&mut self) {
         while let Some(output) = self.interpreter.take_output() {
             match output {
-                Output::Write(record) => {
-                    self.backlog.records += 1;
-                    self.backlog.bytes += record.bytes.len();
-                    self.log.push(record);
-                }
+                Output::Write(record) => self.log.queue().push(GROUP.0, record),
                 Output::Send { to, message } => self.send(to, message),
                 Output::Answer { id, answer } => {
                     self.notices.push_back(Notice::Answer { id, answer });
@@ -261,11 +245,11 @@ impl<M: Runnable> Process<M> {
     fn send(&self, to: ReplicaId, message: Command) {
         let frame = Frame::Machine(message);
         if to == self.id {
-            let (incarnation, frames) = (self.incarnation, vec![frame]);
-            let _ = self.loopback.try_send(driver::Input::Frames { from: to, incarnation, frames });
-        } else if let Some(link) = self.links.get(&to) {
-            link.push(&frame);
-            link.flush();
+            let (incarnation, frames) = (self.incarnation, vec![Arrived::Legacy(GROUP, frame)]);
+            let from = to.into();
+            let _ = self.loopback.try_send(input::Input::Frames { from, incarnation, frames });
+        } else if let Some(link) = self.network.link(to.into()) {
+            link.push_legacy(GROUP, &frame);
         }
     }
 }

@@ -1,11 +1,12 @@
 //! A copy of a leader's state for a node whose store is damaged or lost, on a connection of its own to the
 //! peer port. The answer comes on the connection that asked, so it is never that of an earlier question.
 
-use crate::cluster::Cluster;
-use crate::handshake::{HandshakeError, Peers};
+use crate::client::Hosted;
 use crate::limits::{REPAIR_POLL_INTERVAL, REPAIR_SILENCE_MAX, REPAIRS_MAX};
-use crate::start::Hosted;
-use crate::transport::{Connection, PeerTls, read_some};
+use crate::outcome::Outcome;
+use crate::peer::{
+    Addresses, Asker, Cluster, Connection, HandshakeError, PeerTls, Peers, read_some,
+};
 use bytes::BytesMut;
 use ringleader_core::group::{Message, SnapshotMark};
 use ringleader_core::ids::ReplicaId;
@@ -65,14 +66,6 @@ fn not_connected(error: HandshakeError) -> RepairError {
     }
 }
 
-/// A peer that waits for a copy.
-pub(crate) struct Asker {
-    pub(crate) from: ReplicaId,
-    pub(crate) group: GroupNumber,
-    pub(crate) layout: Layout,
-    pub(crate) stream: Connection,
-}
-
 /// Asks the peer at `address` for a copy of a group's state, and stages all of it in `state`; `progress`
 /// hears how many bytes have come. The replica that `hello` names must not run until it starts from what
 /// [`ringleader_replica::repair::restore`] makes of this. A log replica has no state, and needs only the mark.
@@ -113,7 +106,7 @@ pub async fn identity_of(
     peer: (&str, Option<&PeerTls>),
     hello: Hello,
 ) -> Result<Identity, RepairError> {
-    match only_peer(hello, peer, None).probe(cluster, hello.to).await {
+    match only_peer(hello, peer, None).probe(cluster, hello.to.into()).await {
         Ok(report) => Ok(report.identity),
         Err(HandshakeError::NoHandshake) => Ok(Identity::new(None, FeatureLevel::FIRST)),
         Err(error) => Err(not_connected(error)),
@@ -125,8 +118,8 @@ fn only_peer(
     (address, tls): (&str, Option<&PeerTls>),
     cluster: Option<Cluster>,
 ) -> Peers {
-    let addresses = [(to, address.to_owned())].into();
-    Peers { id, incarnation, addresses, tls: tls.cloned(), cluster }
+    let addresses = Addresses::configured([(to, address.to_owned())].into());
+    Peers { id: id.into(), incarnation, addresses, tls: tls.cloned(), cluster }
 }
 
 async fn receive(
@@ -135,7 +128,7 @@ async fn receive(
     mut state: Option<&mut impl ReplicatedState>,
     mut progress: impl FnMut(usize),
 ) -> Result<SnapshotMark, RepairError> {
-    let mut stream = peers.dial(from, Purpose::Repair).await.map_err(not_connected)?.stream;
+    let mut stream = peers.dial(from.into(), Purpose::Repair).await.map_err(not_connected)?.stream;
     say(&mut stream, &Frame::Repair(Repair::Asks(group, layout))).await?;
     let (mut bytes, mut next, mut length) = (BytesMut::new(), 0, 0);
     loop {
@@ -192,7 +185,7 @@ pub(crate) async fn serve<S: ReplicatedState + 'static>(
                 Some(hosted) => match donate(&hosted, &mut asker).await {
                     Ok(()) => return tracing::info!(peer, group, "sent a copy for a repair"),
                     Err(RepairError::NotLeader) => Repair::NotLeader,
-                    // After a failed checkpoint the core task fails at its next look, and ends the node.
+                    // After a failed checkpoint the driver fails at its next look, and ends the node.
                     Err(error) => return tracing::error!(peer, group, %error, "a copy failed"),
                 },
             };
@@ -202,10 +195,21 @@ pub(crate) async fn serve<S: ReplicatedState + 'static>(
     }
 }
 
-async fn donate<S: ReplicatedState>(hosted: &Hosted<S>, to: &mut Asker) -> Result<(), RepairError> {
+async fn donate<S: ReplicatedState + 'static>(
+    hosted: &Hosted<S>,
+    to: &mut Asker,
+) -> Result<(), RepairError> {
     let (mark, mut snapshot) = prepare(hosted, to).await?;
     for part in 0..u32::MAX {
-        let (content, last) = snapshot.next_part()?;
+        let (content, last) = loop {
+            match snapshot.next_part() {
+                Err(error) if error.is_pending() => {
+                    let progress = hosted.reader.local.store_progress();
+                    let _ = timeout(REPAIR_POLL_INTERVAL, progress).await;
+                }
+                read => break read?,
+            }
+        };
         let (term, content) = (mark.end.term, vec![content]);
         let message = Message::SnapshotPart { term, mark, part, last, content };
         say(&mut to.stream, &Frame::Message(message)).await?;
@@ -219,22 +223,24 @@ async fn donate<S: ReplicatedState>(hosted: &Hosted<S>, to: &mut Asker) -> Resul
 }
 
 /// Waits for a checkpoint with an entry that is newer than the question.
-async fn prepare<S: ReplicatedState>(
+async fn prepare<S: ReplicatedState + 'static>(
     hosted: &Hosted<S>,
     to: &mut Asker,
 ) -> Result<(SnapshotMark, S::Snapshot), RepairError> {
-    let replica = || hosted.reader.replica.upgrade().ok_or(RepairError::NotLeader);
-    let mut donation = replica()?.borrow().donation(to.from).ok_or(RepairError::NotLeader)?;
+    let (local, group) = (&hosted.reader.local, hosted.reader.group);
+    let donation = local.with_replica(group, |replica| replica.donation(to.from));
+    let mut donation = donation.flatten().ok_or(RepairError::NotLeader)?;
     let mut no_op = S::no_op();
     loop {
         say(&mut to.stream, &Frame::Repair(Repair::Preparing)).await?;
         if let Some(command) = no_op.clone()
-            && matches!(hosted.handle.write(command).await, crate::Outcome::Done(_))
+            && matches!(hosted.handle.write(command).await, Outcome::Done(_))
         {
             no_op = None;
         }
-        let offer = replica()?.borrow_mut().donate(&mut donation)?;
-        match offer {
+        let offer = local.change_host(|host| host.donate(group, &mut donation));
+        local.wake_driver();
+        match offer.ok_or(RepairError::NotLeader)?? {
             Offer::NotYet => sleep(REPAIR_POLL_INTERVAL).await,
             Offer::Ready(mark, snapshot) => return Ok((mark, snapshot)),
             Offer::Withdrawn => return Err(RepairError::NotLeader),

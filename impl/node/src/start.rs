@@ -1,34 +1,31 @@
-//! Starts a node's replicas and their tasks.
+//! Starts a node or a client: recovers the host, and spawns the driver and the tasks around it.
 
+use crate::client::Hosted;
 use crate::clock::{Clock, Skew};
-use crate::cluster::Cluster;
-use crate::driver::{Backlog, Driver};
-use crate::handle::Handle;
-use crate::handshake::Peers;
-use crate::inbound::Inbound;
-use crate::limits::{APPLY_SLICE, INPUTS_MAX, REPAIRS_MAX, STORED_READS_MAX};
-use crate::link::Link;
-use crate::log_tasks::{read_stored, trim_log};
-use crate::log_thread;
-use crate::reader::Reader;
+use crate::driver::{Clocks, Disk, Driver};
+use crate::error::NodeError;
+use crate::input::Input;
+use crate::limits::{INPUTS_MAX, REPAIRS_MAX};
+use crate::local::Local;
+use crate::node::{Node, Parts};
+use crate::peer::{Addresses, Cluster, FIRST_CLIENT, Inbound, Network, PeerTls, Peers};
 use crate::repair;
-use crate::requests::Requests;
-use crate::transport::PeerTls;
+use crate::services::Services;
+use crate::tasks::Tasks;
+use crate::wal::{Journals, LogWriter, trim_log};
 use ringleader_core::group::Config;
+use ringleader_core::host::{GroupId, NodeId};
 use ringleader_core::ids::ReplicaId;
-use ringleader_replica::{
-    FoundLog, RecoverError, Replica, ReplicatedState, StateError, StoredError, Timers, Tuning,
-};
-use ringleader_storage::wal::{Lsn, Recovered, Wal, WriteError};
-use ringleader_wire::frame::{GroupNumber, Incarnation};
-use std::cell::{Cell, RefCell};
+use ringleader_replica::host::{Host, HostConfig, States};
+use ringleader_replica::{ReplicatedState, Tuning};
+use ringleader_storage::wal::{Recovered, Wal};
+use ringleader_wire::frame::Incarnation;
 use std::collections::BTreeMap;
-use std::future::Future;
-use std::io;
+use std::hash::{BuildHasher, RandomState};
 use std::path::PathBuf;
 use std::rc::Rc;
 use tokio::net::TcpListener;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
@@ -53,28 +50,36 @@ pub struct Options {
     pub evidence: Option<PathBuf>,
 }
 
-/// Why a node did not start, or ended.
-#[derive(Debug, thiserror::Error)]
+/// What [`Node::start`] is told.
+#[derive(Clone, Debug)]
 #[non_exhaustive]
-pub enum NodeError {
-    /// What the disk holds is not the state of a replica.
-    #[error("{0}")]
-    Recover(#[from] RecoverError),
-    /// The log cannot be written.
-    #[error("write-ahead log: {0}")]
-    Write(#[from] WriteError),
-    /// The log cannot be read.
-    #[error("write-ahead log: {0}")]
-    Read(#[from] StoredError),
-    /// The tree failed.
-    #[error("{0}")]
-    State(#[from] StateError),
-    /// The thread that writes the log has gone.
-    #[error("write-ahead log: its thread has ended")]
-    LogThreadGone,
-    /// No thread could be started.
-    #[error("cannot start a thread: {0}")]
-    Thread(io::Error),
+pub struct NodeOptions {
+    /// The node's settings. Its group configuration is that of the home groups, and gives all other groups
+    /// their timing.
+    pub options: Options,
+    /// What the node knows about its cluster.
+    pub cluster: Cluster,
+    /// The id of a node that has joined, and the address at which others reach it.
+    pub joined: Option<(NodeId, String)>,
+}
+
+impl NodeOptions {
+    /// The options of a node that the configuration lists. Its id is that of its home replicas.
+    #[must_use]
+    pub fn new(options: Options, cluster: Cluster) -> Self {
+        Self { options, cluster, joined: None }
+    }
+
+    /// Makes these the options of a node that has joined. It starts without home replicas, and tells its
+    /// peers its address. They accept it if its cluster has their id.
+    ///
+    /// # Panics
+    /// When `id` is below [`NodeId::FIRST_JOINED`], or is 2^63 or more.
+    #[must_use]
+    pub fn joined(self, id: NodeId, address: String) -> Self {
+        assert!((NodeId::FIRST_JOINED..FIRST_CLIENT).contains(&id), "{id} is no joined node's id");
+        Self { joined: Some((id, address)), ..self }
+    }
 }
 
 /// A running node: ends when it was stopped or its storage failed.
@@ -88,20 +93,6 @@ pub struct Started<S: ReplicatedState> {
     pub running: Running,
 }
 
-/// A replica of a node that was started.
-pub struct Hosted<S: ReplicatedState> {
-    /// Asks it, or the leader of its group.
-    pub handle: Handle,
-    /// Looks at what it holds.
-    pub reader: Reader<S>,
-}
-
-impl<S: ReplicatedState> Clone for Hosted<S> {
-    fn clone(&self) -> Self {
-        Self { handle: self.handle.clone(), reader: self.reader.clone() }
-    }
-}
-
 /// Starts a node from what its disk holds: a replica for each state, in as many groups of the same nodes.
 /// They share the log, the links and the thread; whoever leads one group need not lead another. Its
 /// tasks live on the current `LocalSet`.
@@ -110,7 +101,7 @@ impl<S: ReplicatedState> Clone for Hosted<S> {
 /// When the disk does not hold the state of a replica, or no thread can be started.
 ///
 /// # Panics
-/// Outside of a `LocalSet` of a tokio runtime with I/O and time.
+/// Outside of a `LocalSet` of a tokio runtime with I/O and time, and with more than 64 states.
 pub fn start<S: ReplicatedState + 'static>(
     options: Options,
     wal: Wal,
@@ -118,7 +109,8 @@ pub fn start<S: ReplicatedState + 'static>(
     states: Vec<S>,
     listener: TcpListener,
 ) -> Result<Started<S>, NodeError> {
-    start_with(options, None, (wal, recovered), states, listener)
+    start_node((options, None, None), (wal, recovered), States::Fixed(states), listener)
+        .map(started)
 }
 
 /// Starts a node as [`start`] does, but one that knows its cluster: it refuses nodes of other clusters,
@@ -137,107 +129,148 @@ pub fn start_in_cluster<S: ReplicatedState + 'static>(
     states: Vec<S>,
     listener: TcpListener,
 ) -> Result<Started<S>, NodeError> {
-    start_with(options, Some(cluster), (wal, recovered), states, listener)
+    let options = NodeOptions::new(options, cluster);
+    Node::start(options, wal, recovered, States::Fixed(states), listener).map(started)
 }
 
-fn start_with<S: ReplicatedState + 'static>(
-    options: Options,
-    cluster: Option<Cluster>,
+fn started<S: ReplicatedState + 'static>((node, running): (Node<S>, Running)) -> Started<S> {
+    let replicas = node.groups().into_iter().map(|group| node.group(group, &[])).collect();
+    Started { replicas, running }
+}
+
+impl<S: ReplicatedState + 'static> Node<S> {
+    /// Starts a node from what its disk holds. Its tasks live on the current `LocalSet`, until the second
+    /// result ends or is dropped.
+    ///
+    /// # Errors
+    /// When the disk does not hold the state of a node, or no thread can be started.
+    ///
+    /// # Panics
+    /// Outside of a `LocalSet` of a tokio runtime with I/O and time.
+    pub fn start(
+        NodeOptions { options, cluster, joined }: NodeOptions,
+        wal: Wal,
+        recovered: &Recovered,
+        states: States<S>,
+        listener: TcpListener,
+    ) -> Result<(Self, Running), NodeError> {
+        start_node((options, Some(cluster), joined), (wal, recovered), states, listener)
+    }
+
+    /// Starts a client of the cluster that listens at any of `seeds`. It has no store and no listener. It
+    /// learns the other nodes from its seed, and `cluster` learns the identity. It runs on the current
+    /// `LocalSet` until [`Node::stop`].
+    ///
+    /// # Panics
+    /// Outside of a `LocalSet` of a tokio runtime with I/O and time.
+    #[must_use]
+    pub fn client(seeds: Vec<String>, cluster: Cluster, tls: Option<PeerTls>) -> Self {
+        let random = RandomState::new().hash_one(0);
+        let (id, incarnation) = (NodeId(FIRST_CLIENT.0 | random), Incarnation(random));
+        let (addresses, cluster) = (Addresses::default(), Some(cluster));
+        let (tasks, (inputs, receiver)) = (Tasks::default(), mpsc::channel(INPUTS_MAX));
+        let peers = Peers { id, incarnation, addresses, tls, cluster };
+        let clocks = Clocks { leases: Clock::start(None), started: Instant::now() };
+        let node = Self(Rc::new(parts(peers, None, inputs, &tasks, &clocks)));
+        tasks.spawner().spawn(Rc::clone(&node.0.network).discover(seeds));
+        // Without a disk nothing can fail.
+        tokio::task::spawn_local(run(&node, None, clocks, receiver, tasks));
+        node
+    }
+}
+
+fn start_node<S: ReplicatedState + 'static>(
+    (options, cluster, joined): (Options, Option<Cluster>, Option<(NodeId, String)>),
     (wal, recovered): (Wal, &Recovered),
-    states: Vec<S>,
+    states: States<S>,
     listener: TcpListener,
-) -> Result<Started<S>, NodeError> {
+) -> Result<(Node<S>, Running), NodeError> {
     let Options { group: config, peers, tls, tuning, incarnation: seed, skew, evidence } = options;
-    let (id, incarnation) = (config.id, Incarnation(seed));
-    let peers = Rc::new(Peers { id, incarnation, addresses: peers, tls, cluster });
-    let clock = Clock::start(skew);
-    let (inputs, receivers): (Vec<_>, Vec<_>) =
-        states.iter().map(|_| mpsc::channel(INPUTS_MAX)).unzip();
-    let mut tasks = JoinSet::new();
-    let mut links = BTreeMap::new();
-    for to in peers.others() {
-        let (link, task) = Link::new(Rc::clone(&peers), to, inputs.clone());
-        tasks.spawn_local(task);
-        links.insert(to, link);
+    let (id, addresses) = match joined {
+        None => (config.id.into(), Addresses::configured(peers)),
+        Some((id, address)) => (id, Addresses::configured(peers).with_own(id, address)),
+    };
+    let (store, home_groups) = match &states {
+        States::Fixed(states) => (None, u32::try_from(states.len()).unwrap_or(u32::MAX)),
+        States::Stored { store, home_groups, .. } => (Some(store.clone()), *home_groups),
+        _ => unreachable!("the host of this release has no other kind of states"),
+    };
+    let founders = config.voters;
+    let clocks = Clocks { leases: Clock::start(skew), started: Instant::now() };
+    let config = HostConfig::new(id, config, tuning, seed);
+    let (mut host, journal_records) =
+        Host::recover(config, states, recovered, clocks.at(clocks.started))?;
+    // Timers count from the end of the recovery: no election is due because that took long.
+    let clocks = Clocks { started: Instant::now(), ..clocks };
+    if let Some(store) = &store {
+        addresses.keep_in(store);
     }
-    let (trims, trimmed) = watch::channel(vec![Lsn(0); states.len()]);
-    if let Some(first) = inputs.first() {
-        tasks.spawn_local(trim_log(trimmed, wal.trimmer(), first.clone()));
+
+    let (reader, trimmer, end) = (wal.reader(), wal.trimmer(), wal.durable());
+    let log = LogWriter::start(wal).map_err(NodeError::Thread)?;
+    let journals = Rc::new(Journals::new(log.queue().clone(), journal_records, end));
+    let (tasks, (inputs, receiver)) = (Tasks::default(), mpsc::channel(INPUTS_MAX));
+    let spawner = tasks.spawner();
+    spawner.spawn(trim_log(journals.trim_below(), trimmer, inputs.clone()));
+    if let Some(cluster) = &cluster {
+        host.set_level(cluster.identity().level);
+        spawner.spawn(follow_level(cluster.clone(), inputs.clone()));
     }
+
+    let peers = Peers { id, incarnation: Incarnation(seed), addresses, tls, cluster };
+    let parts = parts(peers, Some(host), inputs, &tasks, &clocks);
+    let node = Node(Rc::new(Parts { journals: Some(Rc::clone(&journals)), store, ..parts }));
     let (askers, asked) = mpsc::channel(REPAIRS_MAX);
-    let inbound = Inbound::new(Rc::clone(&peers), inputs.clone()).with_repairs(askers);
-    tasks.spawn_local(inbound.run(listener));
-    tasks.spawn_local(async move { peers.compare().await });
-    let apply_slice = APPLY_SLICE / u32::try_from(states.len().max(1)).unwrap_or(u32::MAX);
-    let stored = wal.reader();
-    let logs = log_thread::start(wal, states.len()).map_err(NodeError::Thread)?;
-    let (mut drivers, mut replicas) = (JoinSet::new(), Vec::new());
-    let parts = states.into_iter().zip(logs).zip(inputs.into_iter().zip(receivers));
-    for (group, ((state, log), (inputs, receiver))) in (0..).zip(parts) {
-        let stream = u64::from(group);
-        let found = FoundLog { records: recovered.records(), stream, trimmed: recovered.trimmed };
-        let replica = Replica::recover(&config, tuning, state, found, clock.now())?;
-        let links: BTreeMap<_, _> =
-            links.iter().map(|(&to, link)| (to, link.of(GroupNumber(group)))).collect();
-        let (stored_reads, ranges) = mpsc::channel(STORED_READS_MAX);
-        let reading = read_stored(ranges, (stored.clone(), stream), links.clone(), inputs.clone());
-        tasks.spawn_local(reading);
-        let standing = Rc::new(Cell::new(replica.status()));
-        let replica = Rc::new(RefCell::new(replica));
-        let reader = Reader { replica: Rc::downgrade(&replica), clock: clock.clone() };
-        let driver = Driver {
-            id,
-            incarnation,
-            replica,
-            log,
-            links,
-            stored_reads,
-            trims: trims.clone(),
-            group: replicas.len(),
-            crash_dumps: evidence.clone(),
-            replay: tuning.replay,
-            apply_slice,
-            timers: Timers::new(seed.wrapping_add(stream)),
-            started: Instant::now(),
-            status: Rc::clone(&standing),
-            requests: Requests::default(),
-            clock: clock.clone(),
-            hand_over: None,
-            changes: BTreeMap::new(),
-            backlog: Backlog::default(),
-            stalls_at: None,
-            retry_at: None,
-            last_leader: None,
-            told: BTreeMap::new(),
-            owes_news: false,
-            actions: Vec::new(),
-        };
-        drivers.spawn_local(driver.run(receiver));
-        replicas.push(Hosted { handle: Handle { id, inputs, status: standing }, reader });
-    }
-    tasks.spawn_local(repair::serve(asked, config.voters, replicas.clone()));
-    let running = Box::pin(async move {
-        let ended = all_ended(drivers).await;
-        // Sockets and log are free again when this returns.
-        tasks.shutdown().await;
-        ended
-    });
-    Ok(Started { replicas, running })
+    let homes = (0..home_groups).map(|group| node.group(GroupId(group.into()), &[])).collect();
+    spawner.spawn(repair::serve(asked, founders, homes));
+    spawner.spawn(Inbound::new(Rc::clone(&node.0.network), Some(askers)).run(listener));
+    spawner.spawn(Rc::clone(&node.0.network).compare());
+
+    let disk = Disk::new((log, reader), journals, evidence, tuning.replay);
+    let running = run(&node, Some(disk), clocks, receiver, tasks);
+    Ok((node, running))
 }
 
-/// Waits until every replica was stopped. One whose storage fails ends them all.
-async fn all_ended(mut drivers: JoinSet<Result<(), NodeError>>) -> Result<(), NodeError> {
-    let mut thread_is_gone = false;
-    while let Some(ended) = drivers.join_next().await {
-        match ended.unwrap_or_else(|panic| std::panic::resume_unwind(panic.into_panic())) {
-            Ok(()) => {}
-            // Another one knows why, and ends as well.
-            Err(NodeError::LogThreadGone) => thread_is_gone = true,
-            Err(error) => {
-                drivers.shutdown().await;
-                return Err(error);
-            }
+/// What a node and a client have alike.
+fn parts<S: ReplicatedState>(
+    peers: Peers,
+    host: Option<Host<S>>,
+    inputs: mpsc::Sender<Input>,
+    tasks: &Tasks,
+    clocks: &Clocks,
+) -> Parts<S> {
+    let network = Network::start(peers, inputs.clone(), tasks.spawner());
+    let services = Rc::new(Services::new(Rc::clone(&network), inputs.clone(), tasks.spawner()));
+    let (local, clock) = (Rc::new(Local::new(host)), clocks.leases.clone());
+    Parts { local, inputs, network, services, journals: None, store: None, clock }
+}
+
+/// Spawns the driver. The result ends when it has, and when sockets and log are free again.
+fn run<S: ReplicatedState + 'static>(
+    Node(parts): &Node<S>,
+    disk: Option<Disk>,
+    clocks: Clocks,
+    inputs: mpsc::Receiver<Input>,
+    tasks: Tasks,
+) -> Running {
+    let shared = (Rc::clone(&parts.local), Rc::clone(&parts.network), Rc::clone(&parts.services));
+    // Dropping the set aborts the driver.
+    let mut driver = JoinSet::new();
+    driver.spawn_local(Driver::new(shared, disk, clocks).run(inputs));
+    Box::pin(async move {
+        let ended = driver.join_next().await.expect("the set has one task");
+        tasks.shutdown().await;
+        ended.unwrap_or_else(|panic| std::panic::resume_unwind(panic.into_panic()))
+    })
+}
+
+/// Tells the driver the cluster's feature level whenever that may have risen.
+async fn follow_level(cluster: Cluster, inputs: mpsc::Sender<Input>) {
+    let mut changes = cluster.changes();
+    loop {
+        let level = changes.borrow_and_update().level;
+        if inputs.send(Input::Level(level)).await.is_err() || changes.changed().await.is_err() {
+            return;
         }
     }
-    if thread_is_gone { Err(NodeError::LogThreadGone) } else { Ok(()) }
 }

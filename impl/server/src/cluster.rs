@@ -6,18 +6,19 @@
 use crate::limits::{IDENTITY_POLL_INTERVAL, IDENTITY_RETRY_DELAY};
 use crate::random::Random;
 use crate::store;
-use ringleader_node::{Cluster, Hosted};
+use ringleader_node::{Cluster, Hosted, Node};
 use ringleader_replica::Role;
-use ringleader_state::TableState;
+use ringleader_state::NodeState;
 use ringleader_wire::cluster::{ClusterId, FeatureLevel, Identity};
 use std::path::PathBuf;
 use tokio::time::sleep;
 
 /// Runs until the cluster has an id and the highest level that this release supports.
-pub(crate) async fn settle(cluster: Cluster, replicas: Vec<Hosted<TableState>>) {
+pub(crate) async fn settle(node: Node<NodeState>, replicas: Vec<Hosted<NodeState>>) {
+    let cluster = node.cluster();
     let first = &replicas[0];
     while !cluster.is_settled() {
-        if first.handle.status().role == Role::Leader && may_raise(&cluster, &replicas) {
+        if first.handle.status().role == Role::Leader && may_raise(cluster, &replicas) {
             let id = ClusterId::from_bytes(Random::secret());
             let id = cluster.identity().cluster.unwrap_or(id);
             let entry =
@@ -25,17 +26,19 @@ pub(crate) async fn settle(cluster: Cluster, replicas: Vec<Hosted<TableState>>) 
             // Whatever the outcome, the state says below what was applied.
             first.handle.write(entry).await;
         }
-        if let Some(Ok(recorded)) = first.reader.read_eventual(TableState::identity)
+        if let Some(Ok(recorded)) = first.reader.read_eventual(NodeState::identity)
             && !cluster.learn(recorded)
         {
             tracing::error!(?recorded, "the log belongs to another cluster than node.toml");
             return;
         }
+        // The record may have to be fetched first.
+        node.wake_store();
         sleep(IDENTITY_POLL_INTERVAL).await;
     }
 }
 
-fn may_raise(cluster: &Cluster, replicas: &[Hosted<TableState>]) -> bool {
+fn may_raise(cluster: &Cluster, replicas: &[Hosted<NodeState>]) -> bool {
     // The founders of a new cluster begin at the highest level and talk to no older node.
     cluster.identity().level >= FeatureLevel::SUPPORTED
         || replicas.iter().all(|Hosted { handle, .. }| {

@@ -106,10 +106,6 @@ const _: () = assert!(BATCH_PART_BYTES_MAX + (1 << 20) <= ANSWER_LENGTH_MAX);
 // The longest body can be read at all.
 const _: () = assert!(BODY_LENGTH_MAX / BODY_UNIT_LENGTH <= BODY_UNITS_MAX);
 
-/// A group in which nobody writes says something so often, if others on its nodes do: they share a log, which
-/// begins where the first group still needs it.
-pub(crate) const SILENCE_MAX: Duration = Duration::from_mins(1);
-
 /// Groups that a node takes part in. Each has a tree, with a cache of its own.
 pub(crate) const GROUPS_MAX: u32 = 64;
 

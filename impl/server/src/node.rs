@@ -5,23 +5,29 @@ use crate::config::Config;
 use crate::config::tls::NodeTls;
 use crate::exit::Failure;
 use crate::faults::Injected;
+use crate::limits::SNAPSHOT_PART_BYTES;
 use crate::random::Random;
 use crate::service::groups::Groups;
 use crate::service::{Service, maintenance};
 use crate::store::{REPAIR_ADVICE, Store};
 use ringleader_api::Place;
-use ringleader_node::{Cluster, NodeError, Options, Running, Started};
+use ringleader_core::host::{GroupId, NodeId};
+use ringleader_node::{Cluster, Node, NodeError, NodeOptions, Options, Running};
 use ringleader_replica::Tuning;
+use ringleader_replica::host::{Opener, States};
+use ringleader_state::{Agenda, NodeState};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::TcpListener;
 use tokio::task::spawn_local;
 
 /// Starts the replicas and their background tasks. Returns what answers clients, and what must be polled
-/// for as long as the node is to run.
+/// for as long as the node is to run. `joined` has the id and the peer address of a node that the
+/// configuration's `replicas` do not list.
 pub(crate) fn start(
     config: &Config,
     tuning: Tuning,
+    joined: Option<(NodeId, String)>,
     store: Store,
     peers: TcpListener,
     faults: Option<Arc<Injected>>,
@@ -36,15 +42,25 @@ pub(crate) fn start(
         skew: faults.as_ref().map(|it| it.skew.clone()),
         evidence: Some(config.data_dir.clone()),
     };
-    let Store { wal, recovered, states, identity } = store;
+    let Store { wal, recovered, shared, identity, .. } = store;
     let cluster = Cluster::new(identity, config.peer_secret()?.as_deref());
-    let Started { replicas, running } =
-        ringleader_node::start_in_cluster(options, cluster.clone(), wal, &recovered, states, peers)
-            .map_err(|error| failure(config, &error))?;
+    let mut options = NodeOptions::new(options, cluster.clone());
+    if let Some((id, address)) = joined {
+        options = options.joined(id, address);
+    }
+    let agenda = Agenda::default();
+    let states =
+        States::Stored { store: shared, home_groups: config.groups, open: opener(&agenda) };
+    let (node, running) = Node::start(options, wal, &recovered, states, peers)
+        .map_err(|error| failure(config, &error))?;
+    let homes = (0..config.groups).map(|group| node.group(GroupId(group.into()), &[]));
+    let homes: Vec<_> = homes.collect();
     spawn_local(cluster::store_changes(cluster.clone(), identity, config.data_dir.clone()));
-    spawn_local(cluster::settle(cluster.clone(), replicas.clone()));
+    spawn_local(cluster::settle(node.clone(), homes.clone()));
     let service = Service {
-        groups: Groups::new(replicas),
+        node,
+        agenda,
+        groups: Groups::new(homes),
         cluster,
         place: Place { region: config.region.clone(), ..Place::default() },
         random,
@@ -53,12 +69,24 @@ pub(crate) fn start(
         index_lag: Duration::from_millis(config.index_lag_ms),
         faults,
     };
-    let nodes = service.groups.nodes();
-    for node in &nodes {
-        let cluster = service.cluster.clone();
-        spawn_local(maintenance::run(node.clone(), nodes.clone(), cluster, service.index_lag));
-    }
+    spawn_tasks(&service);
     Ok((service, running))
+}
+
+/// Registers the services that peers call, and spawns the background tasks of every subsystem. The driver
+/// has not run yet, so no call or message is missed.
+fn spawn_tasks(service: &Service) {
+    for home in service.groups.nodes() {
+        spawn_local(maintenance::run(home, service.cluster.clone(), service.index_lag));
+    }
+}
+
+/// Opens the state machine of any group.
+fn opener(agenda: &Agenda) -> Opener<NodeState> {
+    let agenda = agenda.clone();
+    Box::new(move |group, view| {
+        Ok(NodeState::open(view, SNAPSHOT_PART_BYTES)?.with_agenda(group, agenda.clone()))
+    })
 }
 
 /// How the program ends after this error of its node.

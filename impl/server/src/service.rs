@@ -23,8 +23,8 @@ use ringleader_item::{
     Consumed, Get, ItemCollection, Page, ReturnCapacity, TableDetails, TableName, TransactPart,
     TransactWrite,
 };
-use ringleader_node::Cluster;
-use ringleader_state::TableState;
+use ringleader_node::{Cluster, Node};
+use ringleader_state::{Agenda, NodeState};
 use ringleader_table::{Answer as TableAnswer, Command, Found, Read};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -32,6 +32,11 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 /// What answers requests: the node's replicas, and what a request may need beside them.
 pub(crate) struct Service {
+    pub(crate) node: Node<NodeState>,
+    /// When each local replica has background work.
+    #[expect(dead_code, reason = "the maintenance task still polls")]
+    pub(crate) agenda: Agenda,
+    /// The home groups.
     pub(crate) groups: Groups,
     /// The cluster id and the feature level.
     pub(crate) cluster: Cluster,
@@ -230,7 +235,7 @@ impl Service {
         if get.projection.is_some() || get.capacity != ReturnCapacity::None {
             return None;
         }
-        let look = |state: &TableState| state.tables().stored_item(get);
+        let look = |state: &NodeState| state.tables().stored_item(get);
         let reader = &self.groups.of(&get.table).reader;
         let looked = match Consistency::of(get.consistent_read) {
             Consistency::Strong => reader.read(look),

@@ -25,11 +25,13 @@ use crate::config::Config;
 use crate::exit::Failure;
 use crate::faults::Injected;
 use crate::limits::{CACHE_BYTES_MIN, DELTA_BYTES_MIN, SNAPSHOT_PART_BYTES};
+use crate::random::Random;
 use marker::Marker;
-use ringleader_replica::FoundLog;
-use ringleader_state::TableState;
+use ringleader_replica::{FoundLog, ReplicatedState, Staging, StateError, StateSnapshot};
+use ringleader_state::{NodeState, TableState};
 use ringleader_storage::disk::{DirectoryDisk, Disk, FaultyDisk};
 use ringleader_storage::engine::{TreeEngine, TreeError, TreeOptions};
+use ringleader_storage::store::{self as shared, StoreOptions, View};
 use ringleader_storage::wal::{self, OpenError, Recovered, Wal};
 use ringleader_table::Tables;
 use ringleader_wire::cluster::{FeatureLevel, Identity};
@@ -68,6 +70,8 @@ pub(crate) struct Store {
     pub(crate) recovered: Recovered,
     /// One for each group.
     pub(crate) states: Vec<TableState>,
+    /// The store of all replicas.
+    pub(crate) shared: shared::Store,
     /// What `node.toml` says about the cluster.
     pub(crate) identity: Identity,
 }
@@ -102,8 +106,36 @@ impl Store {
         if let Some(cut) = &recovered.cut {
             tracing::info!(at = cut.at.0, found = %cut.found, "cut a torn write from the log");
         }
-        Ok(Self { wal, recovered, states, identity })
+        let options =
+            StoreOptions::new(config.cache_bytes + DELTA_BYTES_MIN, Random::seeded().next());
+        let shared = shared::Store::open_on(&disk, options);
+        let shared = shared.map_err(|it| directory.failed("store:", it))?;
+        for (group, tree) in (0..).zip(&mut states) {
+            let imported = shared.blocking(|| import(tree, shared.view(group)));
+            imported.map_err(|it| directory.failed("import:", it))?;
+        }
+        Ok(Self { wal, recovered, states, shared, identity })
     }
+}
+
+/// Copies a group's tree into its view of the shared store, unless the view is as new.
+fn import(tree: &mut TableState, view: View) -> Result<(), StateError> {
+    let (upto, mut state) = (tree.checkpointed()?, NodeState::open(view, SNAPSHOT_PART_BYTES)?);
+    if upto <= state.applied() {
+        return Ok(());
+    }
+    let mut snapshot = tree.snapshot()?;
+    for part in 0.. {
+        let (content, is_last) = snapshot.next_part()?;
+        if state.stage(part, &content)? == Staging::Refused {
+            return Err(StateError::new("the store refuses a part of the tree"));
+        }
+        if is_last {
+            break;
+        }
+    }
+    state.finish_staging(upto)?;
+    state.install(upto)
 }
 
 /// The tree is written beside the requests, in large portions, which write each of its pages less often.

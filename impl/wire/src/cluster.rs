@@ -9,12 +9,13 @@
 //! ```
 //!
 //! The four messages travel in frames of their own type. After an accepting verdict the connection
-//! carries [`crate::frame::Frame`]s. A node of feature level 1 does not know this handshake: it opens a
+//! carries the frames of [`crate::frame`] and [`crate::peer`]. A node of feature level 1 does not know this handshake: it opens a
 //! connection with [`Hello`] alone, and closes one that opens with a greeting.
 
 use crate::codec;
 use crate::frame::{self, FrameError, Hello, Incarnation, kind};
 use bytes::BytesMut;
+use ringleader_core::host::NodeId;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::num::ParseIntError;
@@ -62,7 +63,7 @@ impl FeatureLevel {
     /// Adds groups and nodes that come and go at run time, and version 3 of the table commands.
     pub const THIRD: Self = Self(3);
     /// The highest level that this release supports.
-    pub const SUPPORTED: Self = Self::SECOND;
+    pub const SUPPORTED: Self = Self::THIRD;
 
     /// The level with this number, supported or not.
     #[must_use]
@@ -133,6 +134,10 @@ pub enum Purpose {
     Compare,
     /// To learn which process listens at this address. The acceptor checks the secret only.
     Probe,
+    /// To send parts of snapshots, which would delay heartbeats on the link. From feature level 3.
+    Snapshots,
+    /// To send requests and calls, and to get their answers on the same connection. From feature level 3.
+    Client,
 }
 
 /// Why an acceptor refuses a dialer.
@@ -154,6 +159,11 @@ pub enum Rejection {
     /// The two cannot run at the same feature level.
     #[error("the two nodes are at different feature levels: upgrade all nodes")]
     Level,
+    /// The dialer is a client, and the acceptor's cluster has no id yet, or is below feature level 3.
+    #[error(
+        "the cluster has not reached feature level 3 yet: wait for it to start, or upgrade all nodes"
+    )]
+    Unsettled,
 }
 
 /// Random bytes that make a proof valid for one connection only.
@@ -174,6 +184,9 @@ pub enum Handshake {
     Proof(Option<Proof>),
     /// The acceptor decides. A dialer without the secret is told nothing else.
     Verdict(Option<Rejection>, Option<Report>, Option<Proof>),
+    /// The greeting of a client, and of a connection to or from a node that has joined. It names the
+    /// dialer and the acceptor; a client that knows only an address names no acceptor. From feature level 3.
+    NodeGreeting(NodeId, Option<NodeId>, Purpose, Report, Nonce),
 }
 
 impl Handshake {

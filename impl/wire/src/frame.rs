@@ -210,6 +210,9 @@ pub(crate) mod kind {
     pub(super) const REPAIR: u8 = 7;
     /// See [`crate::cluster`].
     pub(crate) const HANDSHAKE: u8 = 8;
+    /// See [`crate::peer`].
+    pub(crate) const PACKET: u8 = 9;
+    pub(crate) const PEER: u8 = 10;
     /// See [`crate::exchange`].
     pub(crate) const REQUEST: u8 = 16;
     pub(crate) const ANSWER: u8 = 17;
@@ -242,7 +245,7 @@ pub fn encode_into(frame: &Frame, bytes: &mut Vec<u8>) {
     }
 }
 
-fn encode_payload<T: Serialize>(kind: u8, payload: &T, bytes: &mut Vec<u8>) {
+pub(crate) fn encode_payload<T: Serialize>(kind: u8, payload: &T, bytes: &mut Vec<u8>) {
     let written =
         append(kind, bytes, |bytes| codec::encode_into(payload, FRAME_PAYLOAD_LENGTH_MAX, bytes));
     written.expect("frames are built within the limit");

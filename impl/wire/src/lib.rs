@@ -15,6 +15,7 @@
 //! | [`frame`] | what travels between nodes, and how a stream of bytes is cut into it |
 //! | [`packet`] | what the hosts on two nodes say about their replication groups |
 //! | [`cluster`] | a cluster's identity, and the handshake between two nodes |
+//! | [`peer`] | the frames of feature level 3: requests for any group, and calls |
 //! | [`machine`] | messages and writes of any other machine |
 //! | [`recording`] | what a replica's machine was told last, as a file |
 //! | [`exchange`] | what travels between a client and a node on the native protocol |
@@ -29,6 +30,7 @@ pub mod frame;
 pub mod limits;
 pub mod machine;
 pub mod packet;
+pub mod peer;
 pub mod record;
 pub mod recording;
 

@@ -84,8 +84,8 @@ async fn serve(arguments: &Arguments, config: &Config) -> Result<(), Failure> {
     if arguments.replay_flight {
         tuning.replay = Replay::Checked;
     }
-    let (service, running) = node::start(config, tuning, store, peers, faults)?;
-    let nodes = service.groups.nodes();
+    let (service, running) = node::start(config, tuning, None, store, peers, faults)?;
+    let node = service.node.clone();
     let settings = frontend::Settings::of(config, connections)?;
     let (stop_serving, stopped_serving) = oneshot::channel::<Infallible>();
     let clients = frontend::run(api, settings, service, async {
@@ -97,15 +97,11 @@ async fn serve(arguments: &Arguments, config: &Config) -> Result<(), Failure> {
         // Not within the line below: where that is not logged, it is not evaluated either.
         let reason = told.await;
         tracing::info!(reason, "stopping");
-        for node in &nodes {
-            node.hand_over().await;
-        }
+        node.hand_over().await;
         drop(stop_serving);
         // It panicked or ended: there is nobody to wait for.
         let _ = clients.await;
-        for node in &nodes {
-            node.stop().await;
-        }
+        node.stop().await;
     });
     announce(config);
     let ended = running.await.map_err(|error| node::failure(config, &error));

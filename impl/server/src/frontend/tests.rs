@@ -84,7 +84,7 @@ async fn start_groups(
     };
     let store = Store::open(&config, Start::First, None).unwrap();
     let (service, running) =
-        crate::node::start(&config, config.tuning(), store, peers, None).unwrap();
+        crate::node::start(&config, config.tuning(), None, store, peers, None).unwrap();
     tokio::task::spawn_local(running);
     let settings = Settings { tls, verifier, ..Settings::of(&config, CONNECTIONS_MAX).unwrap() };
     (address, tokio::task::spawn_local(run(api, settings, service, stop)))

@@ -6,14 +6,14 @@ use ringleader_api::ApiError;
 use ringleader_item::TableName;
 use ringleader_node::{Handle, Hosted, Reader};
 use ringleader_replica::Status;
-use ringleader_state::TableState;
+use ringleader_state::NodeState;
 use std::collections::BTreeMap;
 
 /// This node's part of a group.
 pub(crate) struct Part {
     pub(crate) node: Handle,
     /// What the node's replica can say without being asked through its task.
-    pub(crate) reader: Reader<TableState>,
+    pub(crate) reader: Reader<NodeState>,
 }
 
 /// All parts, by the numbers of their groups. There is at least one.
@@ -22,7 +22,7 @@ pub(crate) struct Groups(Vec<Part>);
 impl Groups {
     /// # Panics
     /// Without a replica: a node has one of each group.
-    pub(crate) fn new(replicas: Vec<Hosted<TableState>>) -> Self {
+    pub(crate) fn new(replicas: Vec<Hosted<NodeState>>) -> Self {
         assert!(!replicas.is_empty(), "a node takes part in a group");
         let part = |Hosted { handle: node, reader }| Part { node, reader };
         Self(replicas.into_iter().map(part).collect())

@@ -4,31 +4,19 @@
 
 use super::encoding::{self, Encoder};
 use super::unix_ms;
-use crate::limits::{MAINTENANCE_INTERVAL, SILENCE_MAX};
+use crate::limits::MAINTENANCE_INTERVAL;
 use ringleader_node::{Cluster, Handle};
 use ringleader_replica::Role;
-use ringleader_state::NO_OP;
 use ringleader_table::v2;
 use std::time::Duration;
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 
-/// Proposes what is due in the group of `node`, for ever; `all` are the node's replicas.
-pub(crate) async fn run(node: Handle, all: Vec<Handle>, cluster: Cluster, index_lag: Duration) {
-    let entries = || all.iter().map(|it| it.status().last.0).sum::<u64>();
-    let (mut own, mut everybodys) = (node.status().last, entries());
-    let mut looked = Instant::now();
+/// Proposes what is due in the group of `node`, for ever.
+pub(crate) async fn run(node: Handle, cluster: Cluster, index_lag: Duration) {
     loop {
         let leads = node.status().role == Role::Leader;
         let encoder = Encoder::new(&cluster, index_lag);
         let worked = leads && step(&node, encoder).await;
-        if looked.elapsed() >= SILENCE_MAX {
-            // The others' records cannot be trimmed while this group's last ones lie before them.
-            let is_silent = node.status().last == own && entries() > everybodys;
-            if leads && is_silent {
-                propose(&node, encoder, NO_OP.into()).await;
-            }
-            (own, everybodys, looked) = (node.status().last, entries(), Instant::now());
-        }
         if !worked {
             sleep(MAINTENANCE_INTERVAL).await;
         }

@@ -189,6 +189,12 @@ impl Wal {
         }
     }
 
+    /// The longest payload that [`Wal::append`] accepts.
+    #[must_use]
+    pub fn payload_length_max(&self) -> usize {
+        self.shared.options.payload_length_max()
+    }
+
     /// Everything below this position is durable.
     #[must_use]
     pub fn durable(&self) -> Lsn {

@@ -56,7 +56,10 @@ pub(crate) async fn from_peer(stream: TcpStream, tls: Option<&PeerTls>) -> io::R
 }
 
 /// Reads what has arrived; the end of the stream is an error.
-pub(crate) async fn read_some(stream: &mut Connection, bytes: &mut BytesMut) -> io::Result<()> {
+pub(crate) async fn read_some(
+    stream: &mut (impl AsyncRead + Unpin),
+    bytes: &mut BytesMut,
+) -> io::Result<()> {
     bytes.reserve(READ_BUFFER_BYTES);
     if stream.read_buf(bytes).await? == 0 {
         return Err(io::ErrorKind::UnexpectedEof.into());

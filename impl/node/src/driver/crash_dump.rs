@@ -9,7 +9,7 @@ use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
 
 /// Writes it on a thread of its own: other replicas of the node go on.
-pub(crate) fn keep(path: &Path, recording: Recording) {
+pub(super) fn keep(path: &Path, recording: Recording) {
     let path = path.to_owned();
     tokio::task::spawn_blocking(move || match write(&path, &recording) {
         Ok(()) => {
@@ -32,7 +32,7 @@ fn write(path: &Path, recording: &Recording) -> io::Result<()> {
 
 /// Replays the recording of a replica that stops. The harness looks for both messages in the log, the
 /// first under this target.
-pub(crate) fn replay<S: ReplicatedState>(replica: &Replica<S>) {
+pub(super) fn replay<S: ReplicatedState>(replica: &Replica<S>) {
     match replica.replay_flight() {
         Ok(inputs) => {
             tracing::info!(target: "ringleader_node::evidence", inputs, "flight replay is equal");

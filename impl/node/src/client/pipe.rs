@@ -1,54 +1,28 @@
 //! Many writes at once for one connection: no task, no channel and no waking for each.
 
-use crate::driver::Input;
-use crate::handle::{Handle, Outcome, RefusedBecause};
+use super::handle::{Handle, Route};
+use crate::input::{Asked, Ended, Input, PipedReply, Reply};
+use crate::outcome::{Outcome, RefusedBecause};
 use ringleader_replica::Refusal;
 use ringleader_wire::Command;
-use ringleader_wire::frame::ForwardRequest;
 use ringleader_wire::limits::COMMAND_LENGTH_MAX;
-use std::cell::RefCell;
 use std::rc::Rc;
-use tokio::sync::{Notify, mpsc, oneshot};
+use tokio::sync::mpsc;
 
 /// A way to have replicas of a node write many things at once. Answers come in the order in which writes end,
 /// as many as there are at a time.
 #[derive(Debug)]
 pub struct Pipe {
-    inputs: Vec<mpsc::Sender<Input>>,
+    routes: Vec<Route>,
     ended: Rc<Ended>,
-}
-
-/// The writes of a pipe that ended, by their numbers.
-#[derive(Debug, Default)]
-struct Ended {
-    outcomes: RefCell<Vec<(u64, Outcome)>>,
-    some: Notify,
-}
-
-/// Who is told how a request ended.
-#[derive(Debug)]
-pub(crate) enum Reply {
-    /// Somebody who waits for this one alone.
-    One(oneshot::Sender<Outcome>),
-    /// One who waits for any of many.
-    Piped(PipedReply),
-}
-
-/// One write of a pipe. Dropped without an outcome, it says that it is unknown: what a node that stops had
-/// accepted may be in the log.
-#[derive(Debug)]
-pub(crate) struct PipedReply {
-    number: u64,
-    /// Where its outcome goes; nothing once it is there.
-    ended: Option<Rc<Ended>>,
 }
 
 impl Pipe {
     /// A pipe into these replicas.
     #[must_use]
     pub fn into(replicas: &[Handle]) -> Self {
-        let inputs = replicas.iter().map(|replica| replica.inputs.clone()).collect();
-        Self { inputs, ended: Rc::default() }
+        let routes = replicas.iter().map(|replica| replica.route.clone()).collect();
+        Self { routes, ended: Rc::default() }
     }
 
     /// Has a command applied, as [`Handle::write`] of the `to`-th replica does; its outcome comes under
@@ -57,13 +31,21 @@ impl Pipe {
     /// # Panics
     /// When the pipe does not lead to so many.
     pub async fn write(&self, to: usize, number: u64, command: Command) {
-        let mut reply = PipedReply { number, ended: Some(Rc::clone(&self.ended)) };
+        self.send(&self.routes[to], number, command).await;
+    }
+
+    /// As [`Pipe::write`], through any handle of the same node.
+    pub async fn write_to(&self, to: &Handle, number: u64, command: Command) {
+        self.send(&to.route, number, command).await;
+    }
+
+    async fn send(&self, route: &Route, number: u64, command: Command) {
+        let reply = Reply::Piped(PipedReply::new(number, Rc::clone(&self.ended)));
         if command.len() > COMMAND_LENGTH_MAX {
-            return reply.end(Outcome::Refused(Refusal::TooLong.into()));
+            return reply.send(Outcome::Refused(Refusal::TooLong.into()));
         }
-        let request = ForwardRequest::Write(command);
-        let sent =
-            self.inputs[to].send(Input::Request { request, reply: Reply::Piped(reply) }).await;
+        let request = route.request(Asked::Write, command);
+        let sent = route.inputs.send(Input::Request { request, reply }).await;
         if let Err(mpsc::error::SendError(Input::Request { reply, .. })) = sent {
             // Nobody had taken it.
             reply.send(Outcome::Refused(RefusedBecause::Stopping));
@@ -85,47 +67,15 @@ impl Pipe {
     }
 }
 
-impl Reply {
-    /// Tells the outcome. Whoever asked may be gone.
-    pub(crate) fn send(self, outcome: Outcome) {
-        match self {
-            Self::One(reply) => drop(reply.send(outcome)),
-            Self::Piped(mut reply) => reply.end(outcome),
-        }
-    }
-}
-
-impl From<oneshot::Sender<Outcome>> for Reply {
-    fn from(reply: oneshot::Sender<Outcome>) -> Self {
-        Self::One(reply)
-    }
-}
-
-impl PipedReply {
-    fn end(&mut self, outcome: Outcome) {
-        let Some(ended) = self.ended.take() else { return };
-        let mut outcomes = ended.outcomes.borrow_mut();
-        // Once for all that ended since the last look.
-        if outcomes.is_empty() {
-            ended.some.notify_one();
-        }
-        outcomes.push((self.number, outcome));
-    }
-}
-
-impl Drop for PipedReply {
-    fn drop(&mut self) {
-        self.end(Outcome::Unknown);
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use ringleader_core::host::GroupId;
 
     fn pipe() -> (Pipe, mpsc::Receiver<Input>) {
         let (inputs, receiver) = mpsc::channel(8);
-        (Pipe { inputs: vec![inputs], ended: Rc::default() }, receiver)
+        let route = Route { inputs, group: GroupId(0), hints: None };
+        (Pipe { routes: vec![route], ended: Rc::default() }, receiver)
     }
 
     fn ended(pipe: &Pipe) -> Vec<(u64, Outcome)> {

@@ -6,20 +6,23 @@
 //!   refuses if another process answers there. While either node has no id, it also refuses if none does.
 //!   One wrong address therefore cannot join two clusters, even at their first start.
 //! * `PEER-4` a peer that knows no handshake is accepted only at feature level 1 and without a secret.
+//! * `PEER-5` a node that the acceptor does not list is accepted only if one of the two has joined, and both
+//!   have the same cluster id. A client needs the secret, and no id or the same one.
 //!
 //! The messages are in [`ringleader_wire::cluster`].
 
-use crate::cluster::{Cluster, OldConnection, are_foreign};
+use super::addresses::Addresses;
+use super::cluster::{Cluster, OldConnection, are_foreign};
+use super::transport::{self, Connection, PeerTls};
 use crate::limits::{COMPARE_DELAY_MAX, CONNECT_TIMEOUT, HANDSHAKE_TIMEOUT, PROBE_TIMEOUT};
-use crate::transport::{self, Connection, PeerTls};
 use bytes::BytesMut;
 use ring::rand::{SecureRandom as _, SystemRandom};
-use ringleader_core::ids::ReplicaId;
+use ringleader_core::host::NodeId;
 use ringleader_wire::cluster::{
-    FeatureLevel, HANDSHAKE_FRAME_LENGTH_MAX, Handshake, Nonce, Purpose, Rejection, Report,
+    FeatureLevel, HANDSHAKE_FRAME_LENGTH_MAX, Handshake, Identity, Nonce, Purpose, Rejection,
+    Report,
 };
 use ringleader_wire::frame::{self, Frame, FrameError, Hello, Incarnation};
-use std::collections::BTreeMap;
 use std::io;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -40,14 +43,14 @@ pub(crate) enum HandshakeError {
     #[error("the other end closed the connection at the greeting")]
     NoHandshake,
     #[error("{1}")]
-    Rejected(ReplicaId, Rejection),
+    Rejected(NodeId, Rejection),
 }
 
 impl HandshakeError {
     /// Whether an operator must act: a peer that is merely down or starting causes no such error.
     pub(crate) fn is_misconfiguration(&self) -> bool {
         match self {
-            Self::Rejected(_, why) => *why != Rejection::Unverified,
+            Self::Rejected(_, why) => !matches!(why, Rejection::Unverified | Rejection::Unsettled),
             // How the TLS library reports a certificate that either end does not accept.
             Self::Io(error) => error.kind() == io::ErrorKind::InvalidData,
             Self::Timeout(_) | Self::Frame(_) | Self::Unexpected | Self::NoHandshake => false,
@@ -58,10 +61,9 @@ impl HandshakeError {
 /// This node as its peers see it, and where it finds them.
 #[derive(Debug)]
 pub(crate) struct Peers {
-    pub(crate) id: ReplicaId,
+    pub(crate) id: NodeId,
     pub(crate) incarnation: Incarnation,
-    /// Everybody whose greeting is accepted, member or not.
-    pub(crate) addresses: BTreeMap<ReplicaId, String>,
+    pub(crate) addresses: Addresses,
     pub(crate) tls: Option<PeerTls>,
     /// Without it the node knows no handshake, and opens connections with [`Hello`] alone.
     pub(crate) cluster: Option<Cluster>,
@@ -70,6 +72,10 @@ pub(crate) struct Peers {
 /// A connection on which both ends have accepted each other.
 pub(crate) struct Established {
     pub(crate) stream: Connection,
+    /// What the other end has sent after the handshake.
+    pub(crate) bytes: BytesMut,
+    /// The highest feature level that the other end supports.
+    pub(crate) supported: FeatureLevel,
     /// Set if the other end is of feature level 1.
     pub(crate) old: Option<OldConnection>,
 }
@@ -77,54 +83,87 @@ pub(crate) struct Established {
 /// What a dialer wants from this node.
 pub(crate) struct Accepted {
     pub(crate) connection: Established,
-    pub(crate) hello: Hello,
+    pub(crate) hello: Dialer,
     pub(crate) purpose: Purpose,
 }
 
+/// What a greeting of either form says about the two ends.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Dialer {
+    pub(crate) from: NodeId,
+    to: Option<NodeId>,
+    pub(crate) incarnation: Incarnation,
+}
+
+impl From<Hello> for Dialer {
+    fn from(Hello { from, to, incarnation }: Hello) -> Self {
+        Self { from: from.into(), to: Some(to.into()), incarnation }
+    }
+}
+
+/// Clients choose random ids from here on. No node has one.
+pub(crate) const FIRST_CLIENT: NodeId = NodeId(1 << 63);
+
 impl Peers {
     /// The other nodes.
-    pub(crate) fn others(&self) -> impl Iterator<Item = ReplicaId> {
-        self.addresses.keys().copied().filter(|&peer| peer != self.id)
+    pub(crate) fn others(&self) -> Vec<NodeId> {
+        self.addresses.nodes().into_iter().filter(|&peer| peer != self.id).collect()
     }
 
     /// Opens a connection to a peer, without a handshake if that peer knows none.
     pub(crate) async fn dial(
         &self,
-        to: ReplicaId,
+        to: NodeId,
         purpose: Purpose,
     ) -> Result<Established, HandshakeError> {
-        let mut old = None;
+        let (mut old, address) = (None, self.address(to)?);
         if let Some(cluster) = &self.cluster {
-            match timeout(HANDSHAKE_TIMEOUT, self.greet(cluster, to, purpose)).await? {
+            let greeting = self.greet(cluster, (Some(to), &address), purpose);
+            let may_be_old = matches!(purpose, Purpose::Link | Purpose::Repair);
+            match timeout(HANDSHAKE_TIMEOUT, greeting).await? {
                 // A repair is not probed, so a peer without an id might be anybody's.
                 Ok((_, report)) if purpose == Purpose::Repair && is_less_known(report, cluster) => {
                     return Err(HandshakeError::Rejected(to, Rejection::Foreign));
                 }
-                Ok((stream, report)) if cluster.learn(report.identity) => {
+                Ok((connection, report)) if cluster.learn(report.identity) => {
                     cluster.note_support(to, report.supported);
-                    return Ok(Established { stream, old: None });
+                    return Ok(connection);
                 }
                 Ok(_) => return Err(HandshakeError::Rejected(to, Rejection::Foreign)),
-                Err(HandshakeError::NoHandshake) if purpose != Purpose::Compare => {
+                Err(HandshakeError::NoHandshake) if may_be_old && self.hello(to).is_some() => {
                     old = Some(cluster.admit_old(to).ok_or(HandshakeError::NoHandshake)?);
                 }
                 Err(error) => return Err(error),
             }
         }
-        let mut stream = self.connect(to).await?;
-        let mut hello = Vec::new();
-        frame::encode_into(&Frame::Hello(self.hello(to)), &mut hello);
-        send(&mut stream, &hello).await?;
-        Ok(Established { stream, old })
+        let hello = Frame::Hello(self.hello(to).ok_or(HandshakeError::NoHandshake)?);
+        let (mut stream, mut bytes) = (self.connect(&address).await?, Vec::new());
+        frame::encode_into(&hello, &mut bytes);
+        send(&mut stream, &bytes).await?;
+        Ok(Established { stream, bytes: BytesMut::new(), supported: FeatureLevel::FIRST, old })
+    }
+
+    /// Opens a client's connection to whichever node listens at `address`.
+    pub(crate) async fn dial_seed(
+        &self,
+        cluster: &Cluster,
+        address: &str,
+    ) -> Result<Established, HandshakeError> {
+        let greeting = self.greet(cluster, (None, address), Purpose::Client);
+        let (connection, report) = timeout(HANDSHAKE_TIMEOUT, greeting).await??;
+        let foreign = HandshakeError::Rejected(self.id, Rejection::Foreign);
+        if cluster.learn(report.identity) { Ok(connection) } else { Err(foreign) }
     }
 
     /// Asks which process listens at a peer's address.
     pub(crate) async fn probe(
         &self,
         cluster: &Cluster,
-        to: ReplicaId,
+        to: NodeId,
     ) -> Result<Report, HandshakeError> {
-        Ok(timeout(PROBE_TIMEOUT, self.greet(cluster, to, Purpose::Probe)).await??.1)
+        let address = self.address(to)?;
+        let greeting = self.greet(cluster, (Some(to), &address), Purpose::Probe);
+        Ok(timeout(PROBE_TIMEOUT, greeting).await??.1)
     }
 
     /// Asks the peers for the cluster's identity until it is settled. A log replica learns it in no other
@@ -135,32 +174,41 @@ impl Peers {
         while !cluster.is_settled() {
             sleep(delay).await;
             delay = (delay * 2).min(COMPARE_DELAY_MAX);
-            for peer in self.others().take_while(|_| !cluster.is_settled()) {
+            for peer in self.others().into_iter().take_while(|_| !cluster.is_settled()) {
                 // The link to that peer reports what is wrong.
                 let _ = self.dial(peer, Purpose::Compare).await;
             }
         }
     }
 
-    fn hello(&self, to: ReplicaId) -> Hello {
-        Hello { from: self.id, to, incarnation: self.incarnation }
+    /// The greeting that every release knows, if both nodes are configured ones.
+    fn hello(&self, to: NodeId) -> Option<Hello> {
+        let (from, to) = (self.id.configured()?, to.configured()?);
+        Some(Hello { from, to, incarnation: self.incarnation })
     }
 
-    async fn connect(&self, to: ReplicaId) -> Result<Connection, HandshakeError> {
-        let connecting = transport::to_peer(&self.addresses[&to], self.tls.as_ref());
-        Ok(timeout(CONNECT_TIMEOUT, connecting).await??)
+    fn address(&self, of: NodeId) -> io::Result<String> {
+        self.addresses.get(of).ok_or_else(|| io::Error::other("the node's address is unknown"))
+    }
+
+    async fn connect(&self, address: &str) -> Result<Connection, HandshakeError> {
+        Ok(timeout(CONNECT_TIMEOUT, transport::to_peer(address, self.tls.as_ref())).await??)
     }
 
     /// The dialer's half of the handshake.
     async fn greet(
         &self,
         cluster: &Cluster,
-        to: ReplicaId,
+        (to, address): (Option<NodeId>, &str),
         purpose: Purpose,
-    ) -> Result<(Connection, Report), HandshakeError> {
-        let (mut stream, mut bytes) = (self.connect(to).await?, BytesMut::new());
+    ) -> Result<(Established, Report), HandshakeError> {
+        let (mut stream, mut bytes) = (self.connect(address).await?, BytesMut::new());
         let own = Report::new(cluster.identity(), self.incarnation);
-        let greeting = Handshake::Greeting(self.hello(to), purpose, own, nonce()?);
+        let greeting = match to.and_then(|to| self.hello(to)) {
+            Some(hello) => Handshake::Greeting(hello, purpose, own, nonce()?),
+            None => Handshake::NodeGreeting(self.id, to, purpose, own, nonce()?),
+        };
+        let to = to.unwrap_or(self.id);
         send(&mut stream, &greeting.encode()).await?;
         let challenge = match receive(&mut stream, &mut bytes).await {
             Ok(challenge @ Handshake::Challenge(_)) => challenge,
@@ -182,29 +230,35 @@ impl Peers {
                 Err(HandshakeError::Rejected(to, Rejection::Secret))
             }
             (Some(why), _) => Err(HandshakeError::Rejected(to, why)),
-            (None, Some(report)) if bytes.is_empty() => Ok((stream, report)),
+            (None, Some(report)) if bytes.is_empty() || purpose == Purpose::Client => {
+                Ok((Established { stream, bytes, supported: report.supported, old: None }, report))
+            }
             (None, _) => Err(HandshakeError::Unexpected),
         }
     }
 
-    /// The acceptor's half. What the dialer sent after it stays in `bytes`.
-    pub(crate) async fn accept(
-        &self,
-        stream: TcpStream,
-        bytes: &mut BytesMut,
-    ) -> Result<Accepted, HandshakeError> {
+    /// The acceptor's half.
+    pub(crate) async fn accept(&self, stream: TcpStream) -> Result<Accepted, HandshakeError> {
         let mut stream = transport::from_peer(stream, self.tls.as_ref()).await?;
-        let is_handshake = read_until(&mut stream, bytes, |it| Ok(Handshake::is_next(it))).await?;
+        let mut bytes = BytesMut::new();
+        let is_handshake =
+            read_until(&mut stream, &mut bytes, |it| Ok(Handshake::is_next(it))).await?;
         let Some(cluster) = self.cluster.as_ref().filter(|_| is_handshake) else {
             return self.accept_hello(stream, bytes).await;
         };
-        let greeting = receive(&mut stream, bytes).await?;
-        let Handshake::Greeting(hello, purpose, theirs, _) = greeting else {
-            return Err(HandshakeError::Unexpected);
+        let greeting = receive(&mut stream, &mut bytes).await?;
+        let (hello, purpose, theirs) = match greeting {
+            Handshake::Greeting(hello, purpose, theirs, _) => (hello.into(), purpose, theirs),
+            Handshake::NodeGreeting(from, to, purpose, theirs, _) => {
+                (Dialer { from, to, incarnation: theirs.incarnation }, purpose, theirs)
+            }
+            Handshake::Challenge(_) | Handshake::Proof(_) | Handshake::Verdict(..) | _ => {
+                return Err(HandshakeError::Unexpected);
+            }
         };
         let challenge = Handshake::Challenge(nonce()?);
         send(&mut stream, &challenge.encode()).await?;
-        let Handshake::Proof(proof) = receive(&mut stream, bytes).await? else {
+        let Handshake::Proof(proof) = receive(&mut stream, &mut bytes).await? else {
             return Err(HandshakeError::Unexpected);
         };
         if !cluster.is_proven(&transcript(&[greeting, challenge]), proof) {
@@ -217,21 +271,22 @@ impl Peers {
         let signed = [greeting, challenge, Handshake::Verdict(rejection, own, None)];
         let verdict = Handshake::Verdict(rejection, own, cluster.prove(&transcript(&signed)));
         send(&mut stream, &verdict.encode()).await?;
-        match rejection {
-            Some(why) => Err(HandshakeError::Rejected(hello.from, why)),
-            None => Ok(Accepted { connection: Established { stream, old: None }, hello, purpose }),
+        if let Some(why) = rejection {
+            return Err(HandshakeError::Rejected(hello.from, why));
         }
+        let connection = Established { stream, bytes, supported: theirs.supported, old: None };
+        Ok(Accepted { connection, hello, purpose })
     }
 
     /// Whether a dialer that has the secret belongs to this cluster.
     async fn judge(
         &self,
         cluster: &Cluster,
-        hello: Hello,
+        hello: Dialer,
         purpose: Purpose,
         theirs: Report,
     ) -> Result<(), Rejection> {
-        self.check_ids(hello)?;
+        self.check_ids(hello, purpose)?;
         if purpose == Purpose::Probe {
             return Ok(());
         }
@@ -241,6 +296,11 @@ impl Peers {
         }
         if theirs.identity.level > FeatureLevel::SUPPORTED || ours.level > theirs.supported {
             return Err(Rejection::Level);
+        }
+        // A client does not listen. It learns the id, so there must be one.
+        if purpose == Purpose::Client {
+            let is_ready = ours.cluster.is_some() && ours.level >= FeatureLevel::THIRD;
+            return if is_ready { Ok(()) } else { Err(Rejection::Unsettled) };
         }
         // A node under repair does not listen, and cannot change a replica.
         if purpose == Purpose::Repair {
@@ -260,8 +320,9 @@ impl Peers {
         // A new store begins at the highest level. It must not pass that level on to a cluster that
         // may still have old members: it waits until that cluster has raised its own.
         let ours = cluster.identity();
-        let is_raised = ours.cluster.or(theirs.identity.cluster).is_some();
-        if !is_raised && ours.level != theirs.identity.level {
+        let is_ahead =
+            |new: Identity, old: Identity| new.cluster.is_none() && new.level > old.level;
+        if is_ahead(ours, theirs.identity) || is_ahead(theirs.identity, ours) {
             return Err(Rejection::Level);
         }
         if cluster.learn(theirs.identity) { Ok(()) } else { Err(Rejection::Foreign) }
@@ -271,13 +332,14 @@ impl Peers {
     async fn accept_hello(
         &self,
         mut stream: Connection,
-        bytes: &mut BytesMut,
+        mut bytes: BytesMut,
     ) -> Result<Accepted, HandshakeError> {
-        let Frame::Hello(hello) = read_until(&mut stream, bytes, frame::take).await? else {
+        let Frame::Hello(hello) = read_until(&mut stream, &mut bytes, frame::take).await? else {
             return Err(HandshakeError::Unexpected);
         };
+        let hello = Dialer::from(hello);
         let rejected = |why| HandshakeError::Rejected(hello.from, why);
-        self.check_ids(hello).map_err(rejected)?;
+        self.check_ids(hello, Purpose::Link).map_err(rejected)?;
         let mut old = None;
         if let Some(cluster) = &self.cluster {
             if !cluster.is_proven(&[], None) {
@@ -293,11 +355,23 @@ impl Peers {
             }
             old = Some(cluster.admit_old(hello.from).ok_or_else(|| rejected(Rejection::Level))?);
         }
-        Ok(Accepted { connection: Established { stream, old }, hello, purpose: Purpose::Link })
+        let connection = Established { stream, bytes, supported: FeatureLevel::FIRST, old };
+        Ok(Accepted { connection, hello, purpose: Purpose::Link })
     }
 
-    fn check_ids(&self, Hello { from, to, .. }: Hello) -> Result<(), Rejection> {
-        let is_right = to == self.id && self.others().any(|peer| peer == from);
+    fn check_ids(
+        &self,
+        Dialer { from, to, .. }: Dialer,
+        purpose: Purpose,
+    ) -> Result<(), Rejection> {
+        let is_right = if purpose == Purpose::Client || from >= FIRST_CLIENT {
+            purpose == Purpose::Client && from >= FIRST_CLIENT && to.is_none_or(|to| to == self.id)
+        } else {
+            // Configured nodes list each other.
+            let must_be_listed = from.configured().and(self.id.configured()).is_some();
+            let is_listed = self.addresses.get(from).is_some();
+            to == Some(self.id) && from != self.id && (is_listed || !must_be_listed)
+        };
         if is_right { Ok(()) } else { Err(Rejection::Misdirected) }
     }
 }

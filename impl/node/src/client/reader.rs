@@ -2,18 +2,19 @@
 //! task. Whether it may is the replica's to say, by the same rule as for a read that queues.
 
 use crate::clock::Clock;
+use crate::local::{Local, readable_eventually};
+use ringleader_core::host::GroupId;
 use ringleader_core::ids::ReplicaId;
 use ringleader_replica::{Replica, ReplicatedState};
 use ringleader_wire::recording::Recording;
-use std::cell::RefCell;
 use std::fmt;
-use std::rc::Weak;
+use std::rc::Rc;
 
 /// A look at the state machine of this node's replica. Clones look at the same one; they stay on its
 /// thread.
 pub struct Reader<S: ReplicatedState> {
-    /// Gone once the node has stopped.
-    pub(crate) replica: Weak<RefCell<Replica<S>>>,
+    pub(crate) local: Rc<Local<S>>,
+    pub(crate) group: GroupId,
     pub(crate) clock: Clock,
 }
 
@@ -21,40 +22,36 @@ impl<S: ReplicatedState> Reader<S> {
     /// What `look` finds with the effect of every write that was answered before. Nothing if the
     /// replica cannot say that alone and now: then [`crate::Handle::read`] has it asked.
     pub fn read<T>(&self, look: impl FnOnce(&S) -> T) -> Option<T> {
-        let replica = self.replica.upgrade()?;
-        let replica = replica.borrow();
-        replica.readable(self.clock.now()).map(look)
+        self.local.with_replica(self.group, |it| it.readable(self.clock.now()).map(look))?
     }
 
-    /// What `look` finds in what the replica has applied, however old. Nothing if it has stopped, or
-    /// keeps no state.
+    /// What `look` finds in what the replica has applied, however old. Nothing if it has stopped,
+    /// keeps no state, or is no member of its group.
     pub fn read_eventual<T>(&self, look: impl FnOnce(&S) -> T) -> Option<T> {
-        let replica = self.replica.upgrade()?;
-        let replica = replica.borrow();
-        replica.readable_eventually().map(look)
+        self.local.with_replica(self.group, |it| readable_eventually(it).map(look))?
     }
 
     /// The replica that is catching up to become a member, if this one leads.
     #[must_use]
     pub fn learner(&self) -> Option<ReplicaId> {
-        self.replica.upgrade()?.borrow().group().learner()
+        self.local.with_replica(self.group, |it| it.group().learner())?
     }
 
     /// What the replica's machine was told last. Nothing if the node has stopped.
     #[must_use]
     pub fn flight(&self) -> Option<Recording> {
-        Some(self.replica.upgrade()?.borrow().recording())
+        self.local.with_replica(self.group, Replica::recording)
     }
 }
 
 impl<S: ReplicatedState> Clone for Reader<S> {
     fn clone(&self) -> Self {
-        Self { replica: Weak::clone(&self.replica), clock: self.clock.clone() }
+        Self { local: Rc::clone(&self.local), group: self.group, clock: self.clock.clone() }
     }
 }
 
 impl<S: ReplicatedState> fmt::Debug for Reader<S> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Reader").field("clock", &self.clock).finish_non_exhaustive()
+        f.debug_struct("Reader").field("group", &self.group).finish_non_exhaustive()
     }
 }

@@ -2,6 +2,7 @@
 //! peer supports.
 
 use ring::hmac;
+use ringleader_core::host::NodeId;
 use ringleader_core::ids::ReplicaId;
 use ringleader_core::quorum::ReplicaSet;
 use ringleader_wire::cluster::{FeatureLevel, Identity, Proof};
@@ -81,12 +82,16 @@ impl Cluster {
         self.0.old_connections.get() == 0 && peers.iter().all(supports)
     }
 
-    pub(crate) fn note_support(&self, peer: ReplicaId, level: FeatureLevel) {
-        self.0.supported.borrow_mut().insert(peer, level);
+    /// A node that has joined supports the level at which it joined, so only configured nodes are noted.
+    pub(crate) fn note_support(&self, peer: NodeId, level: FeatureLevel) {
+        if let Some(peer) = peer.configured() {
+            self.0.supported.borrow_mut().insert(peer, level);
+        }
     }
 
     /// Registers a connection without a handshake, if this node may still have one.
-    pub(crate) fn admit_old(&self, peer: ReplicaId) -> Option<OldConnection> {
+    pub(crate) fn admit_old(&self, peer: NodeId) -> Option<OldConnection> {
+        let peer = peer.configured()?;
         if self.0.secret.is_some() || self.identity().level > FeatureLevel::FIRST {
             return None;
         }

@@ -1,0 +1,181 @@
+//! The handle through which a server sends requests to a group.
+
+use crate::input::{Asked, Input, Request};
+use crate::limits::HAND_OVER_MAX;
+use crate::local::Statuses;
+use crate::outcome::{ChangeOutcome, Outcome, RefusedBecause};
+use ringleader_core::group::Change;
+use ringleader_core::host::{GroupId, NodeId};
+use ringleader_core::ids::{LogIndex, ReplicaId, Term};
+use ringleader_core::quorum::ReplicaSet;
+use ringleader_replica::{Refusal, Role, Status};
+use ringleader_wire::Command;
+use ringleader_wire::limits::COMMAND_LENGTH_MAX;
+use std::cell::Cell;
+use std::fmt;
+use std::rc::Rc;
+use tokio::sync::{mpsc, oneshot};
+use tokio::time::timeout;
+
+/// A way to ask one group through a node. Clones are the same; they stay on the node's thread.
+#[derive(Clone)]
+pub struct Handle {
+    pub(super) route: Route,
+    statuses: Rc<dyn Statuses>,
+    /// The slot and the status of the local replica when it was last seen.
+    seen: Rc<Cell<(ReplicaId, Status)>>,
+}
+
+/// The way to a group: the driver's inputs, and where the driver looks for the leader.
+#[derive(Clone, Debug)]
+pub(crate) struct Route {
+    pub(crate) inputs: mpsc::Sender<Input>,
+    pub(crate) group: GroupId,
+    pub(crate) hints: Option<Rc<[NodeId]>>,
+}
+
+impl Handle {
+    pub(crate) fn new(route: Route, statuses: Rc<dyn Statuses>) -> Self {
+        let seen = statuses.status(route.group).unwrap_or_else(|| (ReplicaId(0), no_replica()));
+        Self { route, statuses, seen: Rc::new(Cell::new(seen)) }
+    }
+
+    /// The group.
+    #[must_use]
+    pub fn group(&self) -> GroupId {
+        self.route.group
+    }
+
+    /// Which replica of its group this node holds, or held last.
+    #[must_use]
+    pub fn id(&self) -> ReplicaId {
+        self.look().0
+    }
+
+    /// Where the local replica stands. Without one, this is the last status that was seen, as that of a
+    /// follower that knows no leader.
+    #[must_use]
+    pub fn status(&self) -> Status {
+        self.look().1
+    }
+
+    fn look(&self) -> (ReplicaId, Status) {
+        let found = self.statuses.status(self.route.group).unwrap_or_else(|| {
+            let (id, last) = self.seen.get();
+            let role = if last.role == Role::Halted { Role::Halted } else { Role::Follower };
+            (id, Status { role, leader: None, ..last })
+        });
+        self.seen.set(found);
+        found
+    }
+
+    /// Has a command applied, here or at the leader, and says what that returned.
+    pub async fn write(&self, command: Command) -> Outcome {
+        self.route.ask(Asked::Write, command).await
+    }
+
+    /// Answers a query with the effect of every write that was answered before.
+    pub async fn read(&self, query: Command) -> Outcome {
+        self.route.ask(Asked::Read, query).await
+    }
+
+    /// Answers a query from what this node's replica has applied: some prefix of the writes that were
+    /// answered before, and maybe an old one, whoever leads and whether anybody does. If the local replica
+    /// keeps no state or is no member, another node answers.
+    pub async fn read_eventual(&self, query: Command) -> Outcome {
+        self.route.ask(Asked::ReadEventual, query).await
+    }
+
+    /// Changes who takes part in the group. A new member first catches up, which may take long; whoever
+    /// waits no longer drops this, and the change goes on.
+    pub async fn change(&self, change: Change) -> ChangeOutcome {
+        self.route.change(change).await
+    }
+
+    /// Has another replica lead, if this one does: clients of a node that is to stop need not wait
+    /// for an election. Returns when this node does not lead any more, when nobody can take over,
+    /// or after [`crate::limits::HAND_OVER_MAX`].
+    pub async fn hand_over(&self) {
+        // However it ends: whoever asks stops the node all the same.
+        let _ = timeout(HAND_OVER_MAX, async { self.route.begin_hand_over().await.await }).await;
+    }
+
+    /// Stops the replica of a home group. When all of them are stopped, the node stops and
+    /// [`crate::Running`] ends. For any other group this stops the node at once.
+    pub async fn stop(&self) {
+        let group = Some(self.route.group).filter(|group| group.is_home());
+        // A closed channel means that it has stopped.
+        let _ = self.route.inputs.send(Input::Stop(group)).await;
+    }
+}
+
+impl fmt::Debug for Handle {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Handle").field("group", &self.route.group).finish_non_exhaustive()
+    }
+}
+
+impl Route {
+    pub(super) fn request(&self, asked: Asked, command: Command) -> Request {
+        Request { group: self.group, asked, command, hints: self.hints.clone() }
+    }
+
+    pub(crate) async fn ask(&self, asked: Asked, command: Command) -> Outcome {
+        if command.len() > COMMAND_LENGTH_MAX {
+            return Outcome::Refused(Refusal::TooLong.into());
+        }
+        let (request, (reply, answer)) = (self.request(asked, command), oneshot::channel());
+        let stopping = Outcome::Refused(RefusedBecause::Stopping);
+        if self.inputs.send(Input::Request { request, reply: reply.into() }).await.is_err() {
+            return stopping;
+        }
+        // A write that a stopping node had accepted may be in the log.
+        answer.await.unwrap_or(if asked.is_write() { Outcome::Unknown } else { stopping })
+    }
+
+    pub(crate) async fn change(&self, change: Change) -> ChangeOutcome {
+        let (reply, answer) = oneshot::channel();
+        self.ask_leader(Input::Change { group: self.group, change, reply }, answer).await
+    }
+
+    pub(crate) async fn transfer(&self, to: ReplicaId) -> ChangeOutcome {
+        let (reply, answer) = oneshot::channel();
+        self.ask_leader(Input::Transfer { group: self.group, to, reply }, answer).await
+    }
+
+    /// Starts a transfer to the best peer. The result closes when that has ended, in whatever way.
+    pub(crate) async fn begin_hand_over(&self) -> oneshot::Receiver<()> {
+        let (done, ended) = oneshot::channel();
+        let _ = self.inputs.send(Input::HandOver { group: self.group, done }).await;
+        ended
+    }
+
+    async fn ask_leader(
+        &self,
+        input: Input,
+        answer: oneshot::Receiver<ChangeOutcome>,
+    ) -> ChangeOutcome {
+        // The node is stopping: it had not taken the request, or leads no more.
+        if self.inputs.send(input).await.is_err() {
+            return ChangeOutcome::NotLeader { leader: None };
+        }
+        answer.await.unwrap_or(ChangeOutcome::Unknown)
+    }
+}
+
+/// The status of a replica that does not exist.
+fn no_replica() -> Status {
+    let (none, nobody) = (LogIndex(0), ReplicaSet::default());
+    Status {
+        term: Term(0),
+        role: Role::Follower,
+        leader: None,
+        commit: none,
+        applied: none,
+        last: none,
+        start: none,
+        voters: nobody,
+        log_replicas: nobody,
+        is_of_another_kind: false,
+    }
+}

@@ -1,0 +1,287 @@
+//! Takes a request of this node's clients to the leader of its group.
+//!
+//! A local replica that knows the leader decides where a request goes. Otherwise the driver searches: it asks
+//! the leader that it remembers, then one hinted node after another, and follows their redirections.
+//!
+//! **A write is never repeated once a leader may have seen it.** It is sent again only if it was not sent,
+//! or if the node that got it has said that it had no effect.
+
+use super::Driver;
+use super::requests::{Number, Obstacle, Stage};
+use crate::error::NodeError;
+use crate::input::{Asked, Request};
+use crate::limits::{HOPS_MAX, LEADERS_CACHED_MAX, ROUTE_RETRY_INTERVAL};
+use crate::local::readable_eventually;
+use crate::outcome::{Outcome, RefusedBecause};
+use ringleader_core::host::{GroupId, NodeId};
+use ringleader_core::ids::RequestId;
+use ringleader_replica::host::Host;
+use ringleader_replica::{Event, Outcome as ReplicaOutcome, ReplicatedState};
+use ringleader_wire::frame::{Answered, Forward, ForwardOutcome, ForwardRequest, Frame};
+use ringleader_wire::peer::{Access, PeerFrame, Response, Ticket};
+use std::collections::BTreeMap;
+use tokio::time::Instant;
+
+/// What the driver keeps between two tries of a request.
+#[derive(Debug, Default)]
+pub(super) struct Routing {
+    /// Who led a group when a search last ended.
+    leaders: BTreeMap<GroupId, NodeId>,
+    /// When postponed requests are tried again.
+    pub(super) retry_at: Option<Instant>,
+}
+
+impl Routing {
+    fn remember(&mut self, group: GroupId, leader: NodeId) {
+        if self.leaders.len() >= LEADERS_CACHED_MAX && !self.leaders.contains_key(&group) {
+            self.leaders.pop_first();
+        }
+        self.leaders.insert(group, leader);
+    }
+}
+
+/// Where the local replica wants a request to go.
+enum Way {
+    Here,
+    To(NodeId),
+    Wait(Obstacle),
+    /// It does not know, or there is no local replica.
+    Search,
+}
+
+fn way<S: ReplicatedState>(host: &Host<S>, own: NodeId, request: &Request) -> Way {
+    let Request { group, asked, .. } = *request;
+    let Some(replica) = host.replica(group) else { return Way::Search };
+    if asked == Asked::ReadEventual && readable_eventually(replica).is_some() {
+        return Way::Here;
+    }
+    let is_member = || replica.group().voters().contains(replica.group().id());
+    match host.leader(group) {
+        Some(leader) if leader != own => Way::To(leader),
+        Some(_) if asked.is_write() && host.is_behind(group) => Way::Wait(Obstacle::Behind),
+        Some(_) => Way::Here,
+        None if replica.is_halted() && request.hints.is_none() => Way::Here,
+        None if replica.is_halted() || !is_member() => Way::Search,
+        // A request wakes it.
+        None if host.is_asleep(group) && asked != Asked::ReadEventual => Way::Here,
+        // A log replica has no state, but its peers can answer without a leader.
+        None if asked == Asked::ReadEventual && request.hints.is_some() => Way::Search,
+        None => Way::Wait(Obstacle::NoLeader),
+    }
+}
+
+impl<S: ReplicatedState> Driver<S> {
+    /// Hands a client's request to the local replica or to a peer, or postpones it.
+    pub(super) fn route(&mut self, number: Number) -> Result<(), NodeError> {
+        let Some(client) = self.requests.client(number) else { return Ok(()) };
+        debug_assert_eq!(client.stage, Stage::Unsent);
+        let way = self.local.with_host(|host| way(host, self.network.id(), &client.request));
+        match (way.unwrap_or(Way::Search), client.request.asked) {
+            (Way::Here, asked) => {
+                client.stage = Stage::Here;
+                let (group, command) = (client.request.group, client.request.command.clone());
+                let id = RequestId(number);
+                let event = match asked {
+                    Asked::Write | Asked::WriteHere => Event::Write { id, command },
+                    Asked::Read => Event::Read { id, query: command },
+                    Asked::ReadEventual => Event::ReadEventual { id, query: command },
+                };
+                if !self.step(|host, now| host.request(now, group, event))? {
+                    self.requests.postpone(number, Obstacle::NoReplica);
+                }
+            }
+            (Way::Wait(Obstacle::Behind), Asked::WriteHere) => {
+                self.requests.end(number, Outcome::Refused(RefusedBecause::Behind));
+            }
+            (_, Asked::WriteHere) => {
+                self.requests.end(number, Outcome::Refused(RefusedBecause::NoLeader));
+            }
+            (Way::To(leader), _) => {
+                if !self.forward(number, leader) {
+                    self.requests.postpone(number, Obstacle::NoLeader);
+                }
+            }
+            (Way::Wait(obstacle), _) => self.requests.postpone(number, obstacle),
+            (Way::Search, _) => self.search(number),
+        }
+        Ok(())
+    }
+
+    /// Sends a request to the leader that is remembered, or to the next node that may hold a replica.
+    fn search(&mut self, number: Number) {
+        let Some(client) = self.requests.client(number) else { return };
+        let Request { group, asked, ref hints, .. } = client.request;
+        let hints = hints.clone();
+        if self.local.with_replica(group, |_| ()).is_some() {
+            client.meets(Obstacle::NoLeader);
+        }
+        client.hops += 1;
+        // Requests begin at different nodes: that spreads eventual reads, and a silent node gets only some.
+        let first = usize::try_from(number % 1024).unwrap_or_default() + client.hops;
+        let leader = self.routing.leaders.get(&group).filter(|_| asked != Asked::ReadEventual);
+        if leader.copied().is_some_and(|leader| self.forward(number, leader)) {
+            return;
+        }
+        let own = self.network.id();
+        let hints = hints.unwrap_or_else(|| self.network.peers().into());
+        let others = hints.iter().copied().filter(|&node| node != own);
+        let count = others.clone().count();
+        let mut obstacle = Obstacle::NoReplica;
+        for node in others.cycle().skip(first % count.max(1)).take(count) {
+            if self.forward(number, node) {
+                self.requests.client(number).into_iter().for_each(|client| client.meets(obstacle));
+                return;
+            }
+            obstacle = Obstacle::NoLeader;
+        }
+        self.requests.postpone(number, obstacle);
+    }
+
+    /// Hands a request to the link to a peer. After `false` it has certainly not left.
+    fn forward(&mut self, number: Number, to: NodeId) -> bool {
+        let (Some(client), Some(link)) = (self.requests.client(number), self.network.link(to))
+        else {
+            return false;
+        };
+        let Request { group, asked, ref command, .. } = client.request;
+        let (incarnation, command) = (self.network.incarnation(), command.clone());
+        let is_sent = if link.has_third_level() {
+            let access = match asked {
+                Asked::Write | Asked::WriteHere => Access::Write,
+                Asked::Read => Access::Read,
+                Asked::ReadEventual => Access::ReadEventual,
+            };
+            link.push(&PeerFrame::Request(Ticket::new(incarnation, number), group, access, command))
+        } else {
+            // A strong read is an eventual one as well.
+            let request =
+                if asked.is_write() { ForwardRequest::Write } else { ForwardRequest::Read }(
+                    command,
+                );
+            link.push_legacy(group, &Frame::Forward(Forward { incarnation, id: number, request }))
+        };
+        if is_sent {
+            client.stage = Stage::Sent(to);
+        }
+        is_sent
+    }
+
+    pub(super) fn on_legacy_response(
+        &mut self,
+        from: NodeId,
+        Answered { incarnation, id, outcome }: Answered,
+    ) {
+        let response = match outcome {
+            ForwardOutcome::Done(answer) => Response::Done(answer),
+            ForwardOutcome::NotLeader { leader } => Response::NotLeader(leader.map(NodeId::from)),
+            ForwardOutcome::Refused => Response::Refused,
+            ForwardOutcome::Unknown => Response::Unknown,
+        };
+        self.on_response(from, Ticket::new(incarnation, id), response);
+    }
+
+    /// A peer has answered a request, or says why it does not take it.
+    pub(super) fn on_response(
+        &mut self,
+        from: NodeId,
+        Ticket { incarnation, number, .. }: Ticket,
+        response: Response,
+    ) {
+        // An answer counts only if it is for this process, and from where the request was sent last.
+        let client = self.requests.client(number).filter(|it| it.stage == Stage::Sent(from));
+        let Some(client) = client.filter(|_| incarnation == self.network.incarnation()) else {
+            return;
+        };
+        let (Request { group, asked, .. }, hops) = (&client.request, client.hops);
+        let (group, asked) = (*group, *asked);
+        let (obstacle, leader) = match response {
+            Response::NotLeader(leader) => (Obstacle::NoLeader, leader),
+            Response::NoReplica => (Obstacle::NoReplica, None),
+            Response::Behind => {
+                self.requests.postpone(number, Obstacle::Behind);
+                return;
+            }
+            ended @ (Response::Done(_) | Response::Refused | Response::Unknown | _) => {
+                if hops > 0 && asked != Asked::ReadEventual {
+                    self.routing.remember(group, from);
+                }
+                let outcome = if let Response::Done(answer) = ended {
+                    Outcome::Done(answer)
+                } else if ended == Response::Refused {
+                    Outcome::Refused(RefusedBecause::LeaderBusy)
+                } else {
+                    Outcome::Unknown
+                };
+                self.requests.end(number, outcome);
+                return;
+            }
+        };
+        if hops == 0 {
+            // The local replica has named that node, and will soon know better.
+            self.requests.postpone(number, Obstacle::NoLeader);
+            return;
+        }
+        if let Some(leader) = leader {
+            self.routing.remember(group, leader);
+        } else if self.routing.leaders.get(&group) == Some(&from) {
+            self.routing.leaders.remove(&group);
+        }
+        // After its first round a search slows down, unless it is told where the leader is.
+        if hops >= HOPS_MAX && (leader.is_none() || hops % 2 == 0) {
+            self.requests.postpone(number, obstacle);
+            return;
+        }
+        client.stage = Stage::Unsent;
+        client.meets(obstacle);
+        self.search(number);
+    }
+
+    /// The local replica has ended a request: of a client, of a peer, or a change.
+    pub(super) fn on_reply(&mut self, number: Number, outcome: ReplicaOutcome) {
+        let Some(client) = self.requests.client(number) else {
+            match self.requests.take_peer(number) {
+                Some(peer) => self.answer_peer(peer, outcome),
+                None => self.changes.ended(number, outcome),
+            }
+            return;
+        };
+        let outcome = match outcome {
+            ReplicaOutcome::Done(answer) => Outcome::Done(answer),
+            ReplicaOutcome::NotLeader { .. } if client.request.asked == Asked::WriteHere => {
+                Outcome::Refused(RefusedBecause::NoLeader)
+            }
+            ReplicaOutcome::NotLeader { .. } => {
+                return self.requests.postpone(number, Obstacle::NoLeader);
+            }
+            ReplicaOutcome::Refused(refusal) => Outcome::Refused(refusal.into()),
+            ReplicaOutcome::Unknown => Outcome::Unknown,
+            ReplicaOutcome::GivesWay => unreachable!("no client's request is a transfer"),
+        };
+        self.requests.end(number, outcome);
+    }
+
+    /// Tries postponed requests: those of the groups in `changed`, which is sorted, and now and then all.
+    /// Returns whether it has tried any.
+    pub(super) fn retry_unsent(&mut self, changed: &[GroupId]) -> Result<bool, NodeError> {
+        let all = self.routing.retry_at.take_if(|at| *at <= self.instant).is_some();
+        let mut due = Vec::new();
+        if all || !changed.is_empty() {
+            let is_due = |group| all || changed.binary_search(&group).is_ok();
+            due = self.requests.take_unsent(self.instant, is_due);
+        }
+        for &number in &due {
+            self.route(number)?;
+        }
+        Ok(!due.is_empty())
+    }
+
+    /// Ends requests that have timed out, and schedules the next try of the postponed ones.
+    pub(super) fn expire_requests(&mut self) {
+        let Routing { leaders, retry_at } = &mut self.routing;
+        self.requests.expire(self.instant, |group| {
+            leaders.remove(&group);
+        });
+        let next = retry_at.unwrap_or(self.instant + ROUTE_RETRY_INTERVAL);
+        *retry_at = self.requests.has_unsent().then_some(next);
+    }
+}

@@ -1,0 +1,133 @@
+//! Requests that change a group instead of its data: rosters, membership changes and leadership transfers.
+//! They act on the local replica only; whoever asks a follower is told who leads.
+
+use super::Driver;
+use super::requests::Number;
+use crate::error::NodeError;
+use crate::outcome::ChangeOutcome;
+use ringleader_core::group::Change;
+use ringleader_core::host::{GroupId, NodeId, Roster};
+use ringleader_core::ids::{ReplicaId, RequestId};
+use ringleader_replica::host::{AssignRefusal, Host};
+use ringleader_replica::{Event, Outcome as ReplicaOutcome, Replica, ReplicatedState, Role};
+use std::collections::BTreeMap;
+use tokio::sync::oneshot;
+
+/// The open requests of these kinds. Whoever has asked may be gone, so no reply is checked.
+#[derive(Debug, Default)]
+pub(super) struct Changes {
+    assignments: BTreeMap<Number, oneshot::Sender<Result<(), AssignRefusal>>>,
+    replies: BTreeMap<Number, oneshot::Sender<ChangeOutcome>>,
+    /// To which node each group is handed over. Dropping the sender ends the wait.
+    hand_overs: BTreeMap<GroupId, (NodeId, oneshot::Sender<()>)>,
+}
+
+impl Changes {
+    pub(super) fn assigned(&mut self, number: Number, result: Result<(), AssignRefusal>) {
+        if let Some(reply) = self.assignments.remove(&number) {
+            let _ = reply.send(result);
+        }
+    }
+
+    pub(super) fn ended(&mut self, number: Number, outcome: ReplicaOutcome) {
+        if let Some(reply) = self.replies.remove(&number) {
+            let has_started = outcome == ReplicaOutcome::GivesWay;
+            let _ = reply.send(if has_started { ChangeOutcome::Done } else { outcome.into() });
+        }
+    }
+
+    pub(super) fn link_broke(&mut self, peer: NodeId) {
+        self.hand_overs.retain(|_, (to, _)| *to != peer);
+    }
+}
+
+impl<S: ReplicatedState> Driver<S> {
+    pub(super) fn begin_assign(
+        &mut self,
+        group: GroupId,
+        roster: Roster,
+        create: bool,
+        reply: oneshot::Sender<Result<(), AssignRefusal>>,
+    ) -> Result<(), NodeError> {
+        assert!(self.disk.is_some(), "a client holds no replicas");
+        let number = self.requests.next();
+        self.changes.assignments.insert(number, reply);
+        self.step(|host, now| host.assign(now, RequestId(number), group, roster, create))
+    }
+
+    pub(super) fn begin_change(
+        &mut self,
+        group: GroupId,
+        change: Change,
+        reply: oneshot::Sender<ChangeOutcome>,
+    ) -> Result<(), NodeError> {
+        self.ask_local(group, |id| Event::Change { id, change }, reply)
+    }
+
+    pub(super) fn begin_transfer(
+        &mut self,
+        group: GroupId,
+        to: ReplicaId,
+        reply: oneshot::Sender<ChangeOutcome>,
+    ) -> Result<(), NodeError> {
+        self.ask_local(group, |id| Event::Transfer { id, to }, reply)
+    }
+
+    fn ask_local(
+        &mut self,
+        group: GroupId,
+        event: impl FnOnce(RequestId) -> Event,
+        reply: oneshot::Sender<ChangeOutcome>,
+    ) -> Result<(), NodeError> {
+        let number = self.requests.next();
+        self.changes.replies.insert(number, reply);
+        if self.local.is_stopped(group)
+            || !self.step(|host, now| host.request(now, group, event(RequestId(number))))?
+        {
+            self.changes.ended(number, ReplicaOutcome::NotLeader { leader: None });
+        }
+        Ok(())
+    }
+
+    /// Has the peer lead that holds most of the log, of those that can be reached.
+    pub(super) fn begin_hand_over(
+        &mut self,
+        group: GroupId,
+        done: oneshot::Sender<()>,
+    ) -> Result<(), NodeError> {
+        let best = |host: &Host<S>| {
+            let raft = host.replica(group)?.group();
+            let peers = raft.members().storage_voters().iter().filter_map(|slot| {
+                let node = host.node_of(group, slot).filter(|&node| self.network.is_up(node))?;
+                Some((raft.progress(slot)?.matched, slot, node))
+            });
+            peers.max()
+        };
+        let Some((_, to, node)) = self.local.with_host(best).flatten() else { return Ok(()) };
+        self.changes.hand_overs.insert(group, (node, done));
+        if group <= GroupId::CONTROL {
+            tracing::info!(group = group.0, to = node.0, "handing over");
+        }
+        // Nobody waits for the transfer to begin, only for its end.
+        self.begin_transfer(group, to, oneshot::channel().0)
+    }
+
+    /// A local replica has started, was removed, or has another role, leader or configuration.
+    pub(super) fn on_changed(&mut self, group: GroupId) {
+        let status = self.local.with_replica(group, Replica::status);
+        if status.is_none_or(|it| it.role != Role::Leader) {
+            self.changes.hand_overs.remove(&group);
+        }
+        match status.map(|it| (it.term.0, it.leader.map(|it| it.0), it.role)) {
+            Some((term, leader, role)) if group <= GroupId::CONTROL => {
+                tracing::info!(term, leader, ?role, group = group.0, "role");
+            }
+            // A node may hold thousands of partitions.
+            Some((term, leader, role)) => {
+                tracing::debug!(term, leader, ?role, group = group.0, "role");
+            }
+            None => tracing::info!(group = group.0, "removed a replica"),
+        }
+        self.local.report_change(group);
+    }
+}

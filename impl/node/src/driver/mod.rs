@@ -1,0 +1,464 @@
+//! The driver: the one task that connects a node's host to the log, the disk threads, the links and the
+//! clients. A client of a cluster runs the same driver without a host.
+//!
+//! Each turn of its loop lets the host fire timers, apply entries and answer reads for a bounded time, hands
+//! on what that has produced, and then waits. It wakes for a completed log write or disk task, for inputs,
+//! for a timer, or at once if work is left. Log completions are handled first, because they release the
+//! acknowledgements that everything else waits for. Nothing in a turn depends on the number of idle groups.
+//!
+//! Backpressure: while too much waits for the log, the driver takes no input, so the input channel fills and
+//! its senders stop reading their sockets. If the disk then stalls, inputs are refused instead. No single
+//! group can cause that wait: its replica refuses what it has no room for.
+
+mod crash_dump;
+mod forwarding;
+mod membership;
+mod requests;
+mod serving;
+mod workers;
+
+use crate::clock::Clock;
+use crate::error::NodeError;
+use crate::input::{Arrived, Input};
+use crate::limits::{APPLY_SLICE, INPUT_BATCH_MAX, JOURNAL_STREAMS, LOG_STALL, SLOW_APPLY};
+use crate::local::Local;
+use crate::outcome::{Outcome, RefusedBecause};
+use crate::peer::Network;
+use crate::services::Services;
+use crate::wal::{Journals, LogWriter};
+use forwarding::Routing;
+use membership::Changes;
+use requests::Requests;
+use ringleader_core::host::{GroupId, NodeId};
+use ringleader_core::ids::Tick;
+use ringleader_replica::flight::Replay;
+use ringleader_replica::host::{Done, Host, HostAction, Now};
+use ringleader_replica::{Replica, ReplicatedState, StateError};
+use ringleader_storage::wal::WalReader;
+use ringleader_wire::frame::{Frame, Incarnation};
+use ringleader_wire::packet::Packet;
+use ringleader_wire::peer::PeerFrame;
+use std::future::pending;
+use std::path::PathBuf;
+use std::rc::Rc;
+use std::time::Duration;
+use tokio::sync::mpsc;
+use tokio::time::{Instant, sleep_until};
+use workers::Workers;
+
+/// The state of the driver's task.
+pub(crate) struct Driver<S: ReplicatedState> {
+    local: Rc<Local<S>>,
+    network: Rc<Network>,
+    services: Rc<Services>,
+    /// A client has none.
+    disk: Option<Disk>,
+    clocks: Clocks,
+    /// The last reading of the clock of timers. The clock of leases is read anew for each event.
+    instant: Instant,
+    requests: Requests,
+    routing: Routing,
+    changes: Changes,
+    /// The groups that have answered a peer's request in this turn.
+    answered: Vec<GroupId>,
+    /// The groups that the host has reported as changed in this turn.
+    reported: Vec<GroupId>,
+    /// Empty between turns, and kept for its allocation.
+    actions: Vec<HostAction>,
+}
+
+/// Everything of a node that writes or reads its disk.
+pub(crate) struct Disk {
+    log: LogWriter,
+    journals: Rc<Journals>,
+    workers: Workers,
+    /// Where to write what led to a broken invariant.
+    crash_dumps: Option<PathBuf>,
+    replay: Replay,
+    /// While the backlog is long: from when on the disk counts as stalled.
+    stalls_at: Option<Instant>,
+}
+
+/// The two clocks of a host.
+#[derive(Clone, Debug)]
+pub(crate) struct Clocks {
+    pub(crate) leases: Clock,
+    /// Timers count from here. They stand still while the machine is suspended.
+    pub(crate) started: Instant,
+}
+
+impl Clocks {
+    pub(crate) fn at(&self, instant: Instant) -> Now {
+        let elapsed = instant.saturating_duration_since(self.started).as_micros();
+        let timers = Tick(u64::try_from(elapsed).expect("a node does not run for 500,000 years"));
+        Now { clock: self.leases.now(), timers }
+    }
+}
+
+impl Disk {
+    pub(crate) fn new(
+        (log, reader): (LogWriter, WalReader),
+        journals: Rc<Journals>,
+        crash_dumps: Option<PathBuf>,
+        replay: Replay,
+    ) -> Self {
+        Self { log, journals, workers: Workers::new(reader), crash_dumps, replay, stalls_at: None }
+    }
+
+    /// Whether the disk has stalled.
+    fn watch(&mut self, now: Instant) -> bool {
+        self.stalls_at =
+            self.log.queue().is_long().then(|| self.stalls_at.unwrap_or(now + LOG_STALL));
+        self.stalls_at.is_some_and(|at| at <= now)
+    }
+}
+
+/// Waits for a commit of the log, or for a task, whose result it returns.
+async fn completion(disk: Option<&mut Disk>) -> Option<Done> {
+    let Some(disk) = disk else { return pending().await };
+    tokio::select! {
+        biased;
+        () = disk.log.completed() => None,
+        done = disk.workers.next() => Some(done),
+    }
+}
+
+impl<S: ReplicatedState> Driver<S> {
+    pub(crate) fn new(
+        (local, network, services): (Rc<Local<S>>, Rc<Network>, Rc<Services>),
+        disk: Option<Disk>,
+        clocks: Clocks,
+    ) -> Self {
+        let instant = clocks.started;
+        let (requests, routing, changes, answered, reported, actions) = Default::default();
+        Self {
+            local,
+            network,
+            services,
+            disk,
+            clocks,
+            instant,
+            requests,
+            routing,
+            changes,
+            answered,
+            reported,
+            actions,
+        }
+    }
+
+    /// Runs until the node is stopped or its storage fails.
+    pub(crate) async fn run(mut self, mut inputs: mpsc::Receiver<Input>) -> Result<(), NodeError> {
+        let ended = self.turn_until_stopped(&mut inputs).await;
+        drop(inputs);
+        self.requests.end_all();
+        if self.disk.as_ref().is_some_and(|disk| disk.replay == Replay::Checked) {
+            self.local.with_host(|host| {
+                host.groups().filter_map(|group| host.replica(group)).for_each(crash_dump::replay);
+            });
+        }
+        // After a failure of the storage nothing more may be written to it.
+        ended?;
+        while let Some(disk) = self.disk.as_mut().filter(|disk| !disk.workers.is_idle()) {
+            let done = disk.workers.next().await;
+            self.step(|host, now| host.complete(now, done))?;
+        }
+        self.step(|host, _| host.checkpoint())
+    }
+
+    async fn turn_until_stopped(
+        &mut self,
+        inputs: &mut mpsc::Receiver<Input>,
+    ) -> Result<(), NodeError> {
+        let mut batch = Vec::with_capacity(INPUT_BATCH_MAX);
+        let mut sleep = Box::pin(sleep_until(Instant::now()));
+        // These outlive a turn, so that a turn does not register them again.
+        let (local, network) = (Rc::clone(&self.local), Rc::clone(&self.network));
+        let signal = async || {
+            tokio::select! {
+                biased;
+                () = local.woken() => {}
+                () = network.changed() => {}
+            }
+        };
+        let mut signalled = Box::pin(signal());
+        loop {
+            let has_work = self.work()?;
+            self.finish_turn()?;
+            if has_work {
+                // Inputs may always be ready. The links must get their turn all the same.
+                tokio::task::yield_now().await;
+            }
+            let is_stalled = self.disk.as_mut().is_some_and(|disk| disk.watch(self.instant));
+            let takes_input = is_stalled || !self.is_backlogged();
+            // The sleep is moved only when it would end too late; if too early, it starts again.
+            let deadline = self.next_deadline(is_stalled);
+            let is_due = has_work || deadline.is_some_and(|at| at <= self.instant);
+            if !is_due && (deadline.is_some_and(|at| at < sleep.deadline()) || sleep.is_elapsed()) {
+                sleep.as_mut().reset(deadline.unwrap_or(self.instant + Duration::from_hours(1)));
+            }
+            let mut done = None;
+            tokio::select! {
+                biased;
+                finished = completion(self.disk.as_mut()) => done = finished,
+                _ = inputs.recv_many(&mut batch, INPUT_BATCH_MAX), if takes_input => {}
+                () = &mut signalled => signalled.set(signal()),
+                () = &mut sleep => {}
+                () = tokio::task::coop::consume_budget(), if is_due => {}
+            }
+            while batch.len() < INPUT_BATCH_MAX
+                && takes_input
+                && let Ok(input) = inputs.try_recv()
+            {
+                batch.push(input);
+            }
+            self.instant = Instant::now();
+            self.take_completions(done)?;
+            let is_stalled = is_stalled && self.is_backlogged();
+            for input in batch.drain(..) {
+                if let Input::Stop(group) = input {
+                    if self.stop(group) {
+                        return Ok(());
+                    }
+                } else if let Some(input) = if is_stalled { turn_away(input) } else { Some(input) }
+                {
+                    self.on_input(input)?;
+                }
+            }
+            // Records and packets leave before entries are applied.
+            self.carry_out()?;
+        }
+    }
+
+    /// Passes something to the host, if there is one.
+    fn step<T: Default>(
+        &self,
+        step: impl FnOnce(&mut Host<S>, Now) -> Result<T, StateError>,
+    ) -> Result<T, NodeError> {
+        let stepped = self.local.change_host(|host| step(host, self.clocks.at(self.instant)));
+        Ok(stepped.transpose()?.unwrap_or_default())
+    }
+
+    fn is_backlogged(&self) -> bool {
+        self.disk.as_ref().is_some_and(|disk| disk.log.queue().is_long())
+    }
+
+    /// Fires timers, applies entries and answers reads for one slice of time. Returns whether more waits.
+    fn work(&mut self) -> Result<bool, NodeError> {
+        if let Some(peers) = self.network.take_changed_peers() {
+            self.local.change_host(|host| host.set_peers(peers));
+        }
+        let start = Instant::now();
+        self.instant = start;
+        let has_work = self.step(|host, now| host.work(now, || start.elapsed() < APPLY_SLICE))?;
+        self.instant = Instant::now();
+        let took = self.instant - start;
+        if took > SLOW_APPLY {
+            tracing::warn!(ms = took.as_millis(), "applying entries held the protocol thread");
+        }
+        Ok(has_work)
+    }
+
+    fn take_completions(&mut self, mut done: Option<Done>) -> Result<(), NodeError> {
+        let Some(disk) = &mut self.disk else { return Ok(()) };
+        let durable = disk.log.take_durable()?;
+        if !durable.is_empty() {
+            disk.stalls_at = None;
+        }
+        // Journals first: the host may release the log up to any of these records.
+        for (stream, written) in &durable {
+            disk.journals.durable(*stream, &written.positions);
+        }
+        for (stream, written) in durable {
+            if !JOURNAL_STREAMS.contains(&stream) {
+                self.step(|host, now| host.durable(now, stream, written))?;
+            } else if let Some(&last) = written.positions.last() {
+                self.local.change_host(|host| host.log_reaches(last));
+            }
+        }
+        while let Some(done) = done.take().or_else(|| self.disk.as_mut()?.workers.try_next()) {
+            self.step(|host, now| host.complete(now, done))?;
+            self.local.report_progress();
+        }
+        Ok(())
+    }
+
+    /// Stops one home replica, or all replicas. Returns whether the node is to stop.
+    fn stop(&self, group: Option<GroupId>) -> bool {
+        let Some(group) = group else { return true };
+        self.local.stop(group);
+        let runs = |host: &Host<S>| {
+            host.groups().take_while(|it| it.is_home()).any(|it| !self.local.is_stopped(it))
+        };
+        self.local.with_host(runs) != Some(true)
+    }
+
+    fn on_input(&mut self, input: Input) -> Result<(), NodeError> {
+        match input {
+            Input::Request { request, reply } if self.local.is_stopped(request.group) => {
+                reply.send(Outcome::Refused(RefusedBecause::Stopping));
+            }
+            Input::Request { request, reply } => {
+                if let Some(number) = self.requests.open(request, reply, self.instant) {
+                    self.route(number)?;
+                }
+            }
+            Input::Frames { from, incarnation, frames } => {
+                for frame in frames {
+                    self.on_frame(from, incarnation, frame)?;
+                }
+            }
+            Input::LinkDown(peer) => {
+                self.requests.link_broke(peer);
+                self.services.link_broke(peer);
+                self.changes.link_broke(peer);
+            }
+            Input::Level(level) => drop(self.local.change_host(|host| host.set_level(level))),
+            Input::Untrimmed(error) => return Err(error.into()),
+            Input::Assign { group, roster, create, reply } => {
+                self.begin_assign(group, roster, create, reply)?;
+            }
+            Input::Change { group, change, reply } => self.begin_change(group, change, reply)?,
+            Input::Transfer { group, to, reply } => self.begin_transfer(group, to, reply)?,
+            Input::HandOver { group, done } => self.begin_hand_over(group, done)?,
+            Input::Stop(_) => unreachable!("the loop handles it"),
+        }
+        Ok(())
+    }
+
+    fn on_frame(
+        &mut self,
+        from: NodeId,
+        incarnation: Incarnation,
+        frame: Arrived,
+    ) -> Result<(), NodeError> {
+        match frame {
+            Arrived::Packet(packet) => self.step(|host, now| host.receive(now, from, packet))?,
+            Arrived::Legacy(group, _) if !group.is_home() || self.local.is_stopped(group) => {}
+            Arrived::Legacy(group, Frame::Message(message)) => {
+                if let (Some(sender), Some(own)) =
+                    (from.configured(), self.network.id().configured())
+                {
+                    let packet = Packet::legacy(group, sender, own, message);
+                    self.step(|host, now| host.receive(now, from, packet))?;
+                }
+            }
+            // A request or an answer of a process that has ended concerns nobody.
+            Arrived::Legacy(group, Frame::Forward(forward))
+                if forward.incarnation == incarnation =>
+            {
+                self.serve_legacy(from, group, forward)?;
+            }
+            Arrived::Legacy(_, Frame::Answered(answered)) => {
+                self.on_legacy_response(from, answered);
+            }
+            Arrived::Peer(PeerFrame::Request(ticket, group, access, command))
+                if ticket.incarnation == incarnation =>
+            {
+                self.serve_current(from, (ticket, group), access, command)?;
+            }
+            Arrived::Peer(PeerFrame::Response(ticket, response)) => {
+                self.on_response(from, ticket, response);
+            }
+            Arrived::Peer(PeerFrame::Call(ticket, service, request)) => {
+                self.services.on_call(from, ticket, service, request.0);
+            }
+            Arrived::Peer(PeerFrame::Return(ticket, answer)) => {
+                self.services.on_return(from, ticket, answer);
+            }
+            Arrived::Peer(PeerFrame::Message(service, message)) => {
+                self.services.on_message(from, service, message.0);
+            }
+            Arrived::Peer(PeerFrame::Address(address)) => self.network.learn(from, address),
+            Arrived::Peer(PeerFrame::Welcome(_, known)) => self.network.on_welcome(known),
+            Arrived::Legacy(..) | Arrived::Peer(_) => {}
+        }
+        Ok(())
+    }
+
+    /// Carries out what the host asks for.
+    fn carry_out(&mut self) -> Result<(), NodeError> {
+        let mut actions = std::mem::take(&mut self.actions);
+        self.step(|host, now| host.take_actions(now, &mut actions))?;
+        for action in actions.drain(..) {
+            let disk = self.disk.as_mut().expect("a host has a disk");
+            match action {
+                HostAction::Send { packet: Packet::Raft(envelope, _), .. }
+                    if self.local.is_stopped(envelope.group) => {}
+                HostAction::Send { to, packet } => self.network.send_packet(to, packet),
+                HostAction::Log { stream, record } => disk.log.queue().push(stream, record),
+                HostAction::TrimLog { below } => disk.journals.replicas_release(below),
+                HostAction::Run(task) => disk.workers.run(task).map_err(NodeError::Thread)?,
+                HostAction::Reply { id, outcome, .. } => self.on_reply(id.0, outcome),
+                HostAction::Assigned { id, result } => self.changes.assigned(id.0, result),
+                HostAction::Changed { group } => self.reported.push(group),
+                HostAction::Halted { group, invariant } => self.on_halted(group, invariant),
+                other => unreachable!("the host of this release asks for {other:?}"),
+            }
+        }
+        self.actions = actions;
+        Ok(())
+    }
+
+    fn on_halted(&self, group: GroupId, invariant: &'static str) {
+        tracing::error!(
+            group = group.0,
+            invariant,
+            "this replica has stopped: an invariant is broken"
+        );
+        if let Some(directory) = self.disk.as_ref().and_then(|disk| disk.crash_dumps.as_ref())
+            && let Some(recording) = self.local.with_replica(group, Replica::recording)
+        {
+            let name = format!("group-{group}-{:016x}.flight", self.network.incarnation().0);
+            crash_dump::keep(&directory.join(name), recording);
+        }
+    }
+
+    /// Hands on what the turn has led to, and tries postponed requests.
+    fn finish_turn(&mut self) -> Result<(), NodeError> {
+        self.carry_out()?;
+        let mut changed = std::mem::take(&mut self.reported);
+        changed.sort_unstable();
+        changed.dedup();
+        if self.announce_commits()? | self.retry_unsent(&changed)? {
+            self.carry_out()?;
+        }
+        self.expire_requests();
+        for group in changed {
+            self.on_changed(group);
+        }
+        if !self.reported.is_empty() {
+            self.local.wake_driver();
+        }
+        Ok(())
+    }
+
+    fn next_deadline(&self, is_stalled: bool) -> Option<Instant> {
+        let timer = self.local.with_host(Host::next_deadline).flatten();
+        let timer = timer.map(|at| self.clocks.started + Duration::from_micros(at.0));
+        let stall = self.disk.as_ref().and_then(|disk| disk.stalls_at).filter(|_| !is_stalled);
+        let deadlines = [timer, stall, self.routing.retry_at, self.requests.next_deadline()];
+        deadlines.into_iter().flatten().min()
+    }
+}
+
+/// However the driver ends, the node's files close and nobody waits for it any more.
+impl<S: ReplicatedState> Drop for Driver<S> {
+    fn drop(&mut self) {
+        if let Some(disk) = self.disk.take() {
+            disk.journals.close();
+        }
+        self.local.close();
+        self.services.close();
+        self.network.close();
+    }
+}
+
+/// Refuses or drops an input that may add much to the backlog of a stalled disk; returns any other.
+fn turn_away(input: Input) -> Option<Input> {
+    if let Input::Request { reply, .. } = input {
+        reply.send(Outcome::Refused(RefusedBecause::Stalled));
+        return None;
+    }
+    (!matches!(input, Input::Frames { .. })).then_some(input)
+}

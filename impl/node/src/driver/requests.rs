@@ -1,0 +1,340 @@
+//! Every request that is open on this node: who waits for it, and where it is.
+
+use crate::input::{Reply, Request};
+use crate::limits::{
+    BEHIND_MAX, CLIENT_REQUESTS_MAX, LEADERLESS_MAX, NO_REPLICA_MAX, NODE_REQUESTS_MAX,
+    REQUEST_TIMEOUT,
+};
+use crate::outcome::{Outcome, RefusedBecause};
+use ringleader_core::host::{GroupId, NodeId};
+use ringleader_wire::peer::Ticket;
+use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// Names a request among those of one process.
+pub(super) type Number = u64;
+
+/// Where a request of this node's own clients is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Stage {
+    /// No leader has it: it may be sent, or refused for good.
+    Unsent,
+    /// This node's replica has it.
+    Here,
+    /// It was handed to the link to this peer, which may have received it.
+    Sent(NodeId),
+}
+
+/// Why no leader has taken a request so far.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Obstacle {
+    /// No node that was asked has a replica of the group.
+    NoReplica,
+    /// Some node has a replica or cannot be reached, and none leads.
+    NoLeader,
+    /// The leader's store is behind.
+    Behind,
+}
+
+impl Obstacle {
+    /// At which age a request gives up.
+    fn patience(self) -> Duration {
+        match self {
+            Self::NoReplica => NO_REPLICA_MAX,
+            Self::NoLeader => LEADERLESS_MAX,
+            Self::Behind => BEHIND_MAX,
+        }
+    }
+}
+
+/// A request of this node's own clients.
+#[derive(Debug)]
+pub(super) struct ClientRequest {
+    pub(super) request: Request,
+    pub(super) stage: Stage,
+    /// How many nodes its search for the leader has asked.
+    pub(super) hops: usize,
+    obstacle: Obstacle,
+    since: Instant,
+    reply: Reply,
+}
+
+impl ClientRequest {
+    /// Notes what a try has found. One node without a replica does not outweigh another that has one.
+    pub(super) fn meets(&mut self, obstacle: Obstacle) {
+        if obstacle != Obstacle::NoReplica {
+            self.obstacle = obstacle;
+        }
+    }
+
+    /// What its client is told if nothing more is heard of it.
+    fn without_answer(&self) -> Outcome {
+        match self.stage {
+            Stage::Unsent => Outcome::Refused(match self.obstacle {
+                Obstacle::NoReplica => RefusedBecause::NoReplica,
+                Obstacle::NoLeader => RefusedBecause::NoLeader,
+                Obstacle::Behind => RefusedBecause::Behind,
+            }),
+            Stage::Here | Stage::Sent(_) if self.request.asked.is_write() => Outcome::Unknown,
+            Stage::Here | Stage::Sent(_) => Outcome::Refused(RefusedBecause::TimedOut),
+        }
+    }
+}
+
+/// A request that a peer handed to us.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct PeerRequest {
+    pub(super) from: NodeId,
+    pub(super) ticket: Ticket,
+    pub(super) group: GroupId,
+    /// It came in a frame that every release knows, and so must its answer.
+    pub(super) is_legacy: bool,
+}
+
+/// The open requests of a node.
+#[derive(Debug, Default)]
+pub(super) struct Requests {
+    last: Number,
+    clients: BTreeMap<Number, ClientRequest>,
+    /// How many of them each group has, if any.
+    counts: BTreeMap<GroupId, usize>,
+    peers: BTreeMap<Number, PeerRequest>,
+    /// Requests to be sent as soon as there is somebody to send them to. Some may have ended.
+    unsent: Vec<Number>,
+    /// Client requests by age, oldest first. Some may have ended.
+    by_age: VecDeque<(Instant, Number)>,
+}
+
+impl Requests {
+    /// Opens a client's request, or refuses it.
+    pub(super) fn open(&mut self, request: Request, reply: Reply, now: Instant) -> Option<Number> {
+        let count = self.counts.get(&request.group).copied().unwrap_or_default();
+        if count >= CLIENT_REQUESTS_MAX || self.clients.len() >= NODE_REQUESTS_MAX {
+            reply.send(Outcome::Refused(RefusedBecause::Overloaded));
+            return None;
+        }
+        self.counts.insert(request.group, count + 1);
+        let (number, stage, obstacle) = (self.next(), Stage::Unsent, Obstacle::NoReplica);
+        let client = ClientRequest { request, stage, hops: 0, obstacle, since: now, reply };
+        self.clients.insert(number, client);
+        self.by_age.push_back((now, number));
+        Some(number)
+    }
+
+    /// Opens a peer's request. The replica bounds how many there are.
+    pub(super) fn open_for(&mut self, peer: PeerRequest) -> Number {
+        let number = self.next();
+        self.peers.insert(number, peer);
+        number
+    }
+
+    /// A number that no request of this process has had.
+    pub(super) fn next(&mut self) -> Number {
+        self.last += 1;
+        self.last
+    }
+
+    pub(super) fn client(&mut self, number: Number) -> Option<&mut ClientRequest> {
+        self.clients.get_mut(&number)
+    }
+
+    /// Ends a peer's request.
+    pub(super) fn take_peer(&mut self, number: Number) -> Option<PeerRequest> {
+        self.peers.remove(&number)
+    }
+
+    /// Ends a client's request. One that has ended already, by a timeout, stays so.
+    pub(super) fn end(&mut self, number: Number, outcome: Outcome) {
+        let Some(client) = self.clients.remove(&number) else { return };
+        let Entry::Occupied(mut count) = self.counts.entry(client.request.group) else {
+            unreachable!("every open request is counted");
+        };
+        *count.get_mut() -= 1;
+        if *count.get() == 0 {
+            count.remove();
+        }
+        client.reply.send(outcome);
+    }
+
+    /// No leader has this request: it will be tried again.
+    pub(super) fn postpone(&mut self, number: Number, obstacle: Obstacle) {
+        if let Some(client) = self.clients.get_mut(&number) {
+            client.stage = Stage::Unsent;
+            client.meets(obstacle);
+            self.unsent.push(number);
+        }
+    }
+
+    /// Takes the postponed requests of the groups that `is_due` selects, after refusing those that have
+    /// waited long enough.
+    pub(super) fn take_unsent(
+        &mut self,
+        now: Instant,
+        is_due: impl Fn(GroupId) -> bool,
+    ) -> Vec<Number> {
+        let mut due = Vec::new();
+        for number in std::mem::take(&mut self.unsent) {
+            match self.clients.get(&number) {
+                Some(client) if client.since + client.obstacle.patience() <= now => {
+                    self.end_without_answer(number);
+                }
+                Some(client) if is_due(client.request.group) => due.push(number),
+                Some(_) => self.unsent.push(number),
+                None => {}
+            }
+        }
+        due
+    }
+
+    pub(super) fn has_unsent(&self) -> bool {
+        !self.unsent.is_empty()
+    }
+
+    /// The link to a peer broke: what it was handed may have arrived. A write is unknown, a read
+    /// is tried again.
+    pub(super) fn link_broke(&mut self, peer: NodeId) {
+        let sent = self.clients.iter().filter(|(_, client)| client.stage == Stage::Sent(peer));
+        let sent: Vec<_> =
+            sent.map(|(&number, it)| (number, it.request.asked.is_write())).collect();
+        for (number, is_write) in sent {
+            if is_write {
+                self.end(number, Outcome::Unknown);
+            } else {
+                self.postpone(number, Obstacle::NoLeader);
+            }
+        }
+    }
+
+    /// When the oldest request times out.
+    pub(super) fn next_deadline(&self) -> Option<Instant> {
+        self.by_age.front().map(|&(since, _)| since + REQUEST_TIMEOUT)
+    }
+
+    /// Ends requests that have timed out, and tells `silent` their groups.
+    pub(super) fn expire(&mut self, now: Instant, mut silent: impl FnMut(GroupId)) {
+        while let Some(&(since, number)) = self.by_age.front() {
+            if let Some(client) = self.clients.get(&number) {
+                if now < since + REQUEST_TIMEOUT {
+                    return;
+                }
+                silent(client.request.group);
+                self.end_without_answer(number);
+            }
+            self.by_age.pop_front();
+        }
+    }
+
+    fn end_without_answer(&mut self, number: Number) {
+        if let Some(client) = self.clients.get(&number) {
+            let outcome = client.without_answer();
+            self.end(number, outcome);
+        }
+    }
+
+    /// The node stops: ends every request of a client.
+    pub(super) fn end_all(&mut self) {
+        while let Some((&number, client)) = self.clients.first_key_value() {
+            if client.stage == Stage::Unsent {
+                self.end(number, Outcome::Refused(RefusedBecause::Stopping));
+            } else {
+                self.end_without_answer(number);
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::input::Asked;
+    use ringleader_wire::Command;
+    use tokio::sync::oneshot;
+
+    const LEADER: NodeId = NodeId(1);
+
+    fn request(group: u64, asked: Asked) -> Request {
+        Request { group: GroupId(group), asked, command: Command::default(), hints: None }
+    }
+
+    /// A node with one write and one read in a stage.
+    struct Case {
+        requests: Requests,
+        start: Instant,
+        write: oneshot::Receiver<Outcome>,
+        read: oneshot::Receiver<Outcome>,
+    }
+
+    fn case(stage: Stage) -> Case {
+        let mut requests = Requests::default();
+        let start = Instant::now();
+        let (reply, write) = oneshot::channel();
+        let first = requests.open(request(0, Asked::Write), reply.into(), start).unwrap();
+        let (reply, read) = oneshot::channel();
+        let second = requests.open(request(0, Asked::Read), reply.into(), start).unwrap();
+        for number in [first, second] {
+            match stage {
+                Stage::Unsent => requests.postpone(number, Obstacle::NoLeader),
+                Stage::Here | Stage::Sent(_) => requests.client(number).unwrap().stage = stage,
+            }
+        }
+        Case { requests, start, write, read }
+    }
+
+    #[test]
+    fn a_write_on_a_broken_link_is_unknown_and_a_read_is_tried_again() {
+        let mut case = case(Stage::Sent(LEADER));
+        case.requests.link_broke(NodeId(2));
+        assert!(case.write.try_recv().is_err());
+        case.requests.link_broke(LEADER);
+        assert_eq!(case.write.try_recv().unwrap(), Outcome::Unknown);
+        assert!(case.read.try_recv().is_err());
+        assert_eq!(case.requests.take_unsent(case.start, |_| true), [2]);
+    }
+
+    #[test]
+    fn what_no_leader_saw_is_refused_for_good() {
+        let mut case = case(Stage::Unsent);
+        case.requests
+            .take_unsent(case.start + LEADERLESS_MAX - Duration::from_millis(1), |_| false);
+        assert!(case.write.try_recv().is_err());
+        case.requests.take_unsent(case.start + LEADERLESS_MAX, |_| false);
+        let refused = Outcome::Refused(RefusedBecause::NoLeader);
+        assert_eq!(case.write.try_recv().unwrap(), refused);
+        assert_eq!(case.read.try_recv().unwrap(), refused);
+    }
+
+    #[test]
+    fn what_a_leader_may_have_seen_times_out_as_unknown() {
+        for stage in [Stage::Here, Stage::Sent(LEADER)] {
+            let mut case = case(stage);
+            case.requests.expire(case.start + LEADERLESS_MAX, drop);
+            assert!(case.write.try_recv().is_err());
+            case.requests.expire(case.start + REQUEST_TIMEOUT, drop);
+            assert_eq!(case.write.try_recv().unwrap(), Outcome::Unknown);
+            let timed_out = Outcome::Refused(RefusedBecause::TimedOut);
+            assert_eq!(case.read.try_recv().unwrap(), timed_out);
+        }
+    }
+
+    #[test]
+    fn there_is_room_for_a_bounded_number_of_requests_in_each_group() {
+        let mut requests = Requests::default();
+        let open = |requests: &mut Requests| {
+            let (reply, answer) = oneshot::channel();
+            let read = request(0, Asked::Read);
+            (requests.open(read, reply.into(), Instant::now()), answer)
+        };
+        let answers: Vec<_> = (0..CLIENT_REQUESTS_MAX).map(|_| open(&mut requests)).collect();
+        let (refused, mut answer) = open(&mut requests);
+        assert_eq!(refused, None);
+        let overloaded = Outcome::Refused(RefusedBecause::Overloaded);
+        assert_eq!(answer.try_recv().unwrap(), overloaded);
+        let elsewhere = oneshot::channel().0.into();
+        assert!(requests.open(request(1, Asked::Read), elsewhere, Instant::now()).is_some());
+        requests.end(1, Outcome::Unknown);
+        assert!(open(&mut requests).0.is_some());
+        drop(answers);
+    }
+}

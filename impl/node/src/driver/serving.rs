@@ -1,0 +1,128 @@
+//! Serves the requests that peers and clients forward to this node. A request is never forwarded twice: a
+//! node that cannot take it says so, and the node that asked tries elsewhere.
+
+use super::Driver;
+use super::requests::PeerRequest;
+use crate::error::NodeError;
+use crate::local::readable_eventually;
+use ringleader_core::host::{GroupId, NodeId};
+use ringleader_core::ids::RequestId;
+use ringleader_replica::{Event, Outcome as ReplicaOutcome, ReplicatedState};
+use ringleader_wire::Command;
+use ringleader_wire::frame::{Answered, Forward, ForwardOutcome, ForwardRequest, Frame};
+use ringleader_wire::limits::ANSWER_LENGTH_MAX;
+use ringleader_wire::peer::{Access, PeerFrame, Response, Ticket};
+
+impl<S: ReplicatedState> Driver<S> {
+    pub(super) fn serve_legacy(
+        &mut self,
+        from: NodeId,
+        group: GroupId,
+        Forward { incarnation, id, request }: Forward,
+    ) -> Result<(), NodeError> {
+        let peer =
+            PeerRequest { from, ticket: Ticket::new(incarnation, id), group, is_legacy: true };
+        match request {
+            ForwardRequest::Write(command) => self.serve(peer, Access::Write, command),
+            ForwardRequest::Read(query) => self.serve(peer, Access::Read, query),
+        }
+    }
+
+    pub(super) fn serve_current(
+        &mut self,
+        from: NodeId,
+        (ticket, group): (Ticket, GroupId),
+        access: Access,
+        command: Command,
+    ) -> Result<(), NodeError> {
+        self.serve(PeerRequest { from, ticket, group, is_legacy: false }, access, command)
+    }
+
+    fn serve(
+        &mut self,
+        peer: PeerRequest,
+        access: Access,
+        command: Command,
+    ) -> Result<(), NodeError> {
+        let group = peer.group;
+        let found = self
+            .local
+            .with_replica(group, |it| (it.is_halted(), readable_eventually(it).is_some()));
+        let is_behind = || self.local.with_host(|host| host.is_behind(group)) == Some(true);
+        let refusal = match found {
+            None => Response::NoReplica,
+            // Another replica may lead by now.
+            Some((true, _)) if !peer.is_legacy => Response::NotLeader(None),
+            Some(_) if access == Access::Write && is_behind() => Response::Behind,
+            Some((_, is_readable)) => {
+                let id = RequestId(self.requests.open_for(peer));
+                let event = match access {
+                    Access::Write => Event::Write { id, command },
+                    Access::ReadEventual if is_readable => {
+                        Event::ReadEventual { id, query: command }
+                    }
+                    Access::Read | Access::ReadEventual | _ => Event::Read { id, query: command },
+                };
+                let is_taken = self.step(|host, now| host.request(now, group, event))?;
+                assert!(is_taken, "the replica was there a moment ago");
+                return Ok(());
+            }
+        };
+        self.respond(peer, refusal);
+        Ok(())
+    }
+
+    /// The local replica has ended a peer's request.
+    pub(super) fn answer_peer(&mut self, peer: PeerRequest, outcome: ReplicaOutcome) {
+        let response = match outcome {
+            ReplicaOutcome::Done(answer) if answer.len() <= ANSWER_LENGTH_MAX => {
+                if self.answered.last() != Some(&peer.group) {
+                    self.answered.push(peer.group);
+                }
+                Response::Done(answer)
+            }
+            ReplicaOutcome::Done(answer) => {
+                let length = answer.len();
+                tracing::error!(length, limit = ANSWER_LENGTH_MAX, "an answer is too long to send");
+                Response::Unknown
+            }
+            ReplicaOutcome::NotLeader { leader } => {
+                Response::NotLeader(leader.and_then(|slot| {
+                    self.local.with_host(|host| host.node_of(peer.group, slot))?
+                }))
+            }
+            ReplicaOutcome::Refused(_) => Response::Refused,
+            ReplicaOutcome::Unknown => Response::Unknown,
+            ReplicaOutcome::GivesWay => unreachable!("no peer asks for a transfer"),
+        };
+        self.respond(peer, response);
+    }
+
+    /// An answer that is dropped leaves the request unknown, on the node that asked.
+    fn respond(&self, peer: PeerRequest, response: Response) {
+        let Some(link) = self.network.link(peer.from) else { return };
+        if !peer.is_legacy {
+            return link.push_answer(&PeerFrame::Response(peer.ticket, response));
+        }
+        let outcome = match response {
+            Response::Done(answer) => ForwardOutcome::Done(answer),
+            Response::NotLeader(leader) => {
+                ForwardOutcome::NotLeader { leader: leader.and_then(NodeId::configured) }
+            }
+            Response::NoReplica => ForwardOutcome::NotLeader { leader: None },
+            Response::Behind | Response::Refused => ForwardOutcome::Refused,
+            Response::Unknown | _ => ForwardOutcome::Unknown,
+        };
+        let Ticket { incarnation, number: id, .. } = peer.ticket;
+        link.push_legacy(peer.group, &Frame::Answered(Answered { incarnation, id, outcome }));
+    }
+
+    /// Whoever has written through a peer often reads there next, without asking us. So that peer hears
+    /// with the answer that the write is committed. Returns whether any group has answered a peer.
+    pub(super) fn announce_commits(&mut self) -> Result<bool, NodeError> {
+        for &group in &self.answered {
+            self.step(|host, now| host.announce_commit(now, group))?;
+        }
+        Ok(self.answered.drain(..).len() > 0)
+    }
+}

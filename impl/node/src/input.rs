@@ -1,0 +1,144 @@
+//! What reaches the driver through its input channel, and how a request's outcome gets back.
+
+use crate::outcome::{ChangeOutcome, Outcome};
+use ringleader_core::group::Change;
+use ringleader_core::host::{GroupId, NodeId, Roster};
+use ringleader_core::ids::ReplicaId;
+use ringleader_replica::host::AssignRefusal;
+use ringleader_storage::wal::WriteError;
+use ringleader_wire::Command;
+use ringleader_wire::cluster::FeatureLevel;
+use ringleader_wire::frame::{Frame, Incarnation};
+use ringleader_wire::packet::Packet;
+use ringleader_wire::peer::PeerFrame;
+use std::cell::RefCell;
+use std::rc::Rc;
+use tokio::sync::{Notify, oneshot};
+
+/// An input of the driver, beside completions and timers.
+#[derive(Debug)]
+pub(crate) enum Input {
+    /// A client of this node asks.
+    Request { request: Request, reply: Reply },
+    /// What one read from a peer's socket has brought.
+    Frames { from: NodeId, incarnation: Incarnation, frames: Vec<Arrived> },
+    /// The link to a peer broke.
+    LinkDown(NodeId),
+    /// The cluster's feature level has risen.
+    Level(FeatureLevel),
+    /// The log could not be trimmed.
+    Untrimmed(WriteError),
+    /// A group gets a roster.
+    Assign {
+        group: GroupId,
+        roster: Roster,
+        create: bool,
+        reply: oneshot::Sender<Result<(), AssignRefusal>>,
+    },
+    /// The members of a group are to change.
+    Change { group: GroupId, change: Change, reply: oneshot::Sender<ChangeOutcome> },
+    /// This replica is to lead a group.
+    Transfer { group: GroupId, to: ReplicaId, reply: oneshot::Sender<ChangeOutcome> },
+    /// Any other replica is to lead a group. `done` is dropped when this one leads no more, or must go on.
+    HandOver { group: GroupId, done: oneshot::Sender<()> },
+    /// The node is to stop, or its replica of one home group.
+    Stop(Option<GroupId>),
+}
+
+/// A frame from a peer.
+#[derive(Debug)]
+pub(crate) enum Arrived {
+    /// A frame of feature level 1 or 2, with the group that its connection had named last.
+    Legacy(GroupId, Frame),
+    Packet(Packet),
+    Peer(PeerFrame),
+}
+
+/// A request of a client of this node.
+#[derive(Clone, Debug)]
+pub(crate) struct Request {
+    pub(crate) group: GroupId,
+    pub(crate) asked: Asked,
+    pub(crate) command: Command,
+    /// Nodes that may hold a replica of the group.
+    pub(crate) hints: Option<Rc<[NodeId]>>,
+}
+
+/// What a request wants.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Asked {
+    Write,
+    /// A write that is refused at once unless the local replica leads.
+    WriteHere,
+    Read,
+    ReadEventual,
+}
+
+impl Asked {
+    pub(crate) fn is_write(self) -> bool {
+        matches!(self, Self::Write | Self::WriteHere)
+    }
+}
+
+/// The writes of a pipe that ended, by their numbers.
+#[derive(Debug, Default)]
+pub(crate) struct Ended {
+    pub(crate) outcomes: RefCell<Vec<(u64, Outcome)>>,
+    pub(crate) some: Notify,
+}
+
+/// Who is told how a request ended.
+#[derive(Debug)]
+pub(crate) enum Reply {
+    /// Somebody who waits for this one alone.
+    One(oneshot::Sender<Outcome>),
+    /// One who waits for any of many.
+    Piped(PipedReply),
+}
+
+/// One write of a pipe. Dropped without an outcome, it says that it is unknown: what a node that stops had
+/// accepted may be in the log.
+#[derive(Debug)]
+pub(crate) struct PipedReply {
+    number: u64,
+    /// Where its outcome goes; nothing once it is there.
+    ended: Option<Rc<Ended>>,
+}
+
+impl Reply {
+    /// Tells the outcome. Whoever asked may be gone.
+    pub(crate) fn send(self, outcome: Outcome) {
+        match self {
+            Self::One(reply) => drop(reply.send(outcome)),
+            Self::Piped(mut reply) => reply.end(outcome),
+        }
+    }
+}
+
+impl From<oneshot::Sender<Outcome>> for Reply {
+    fn from(reply: oneshot::Sender<Outcome>) -> Self {
+        Self::One(reply)
+    }
+}
+
+impl PipedReply {
+    pub(crate) fn new(number: u64, ended: Rc<Ended>) -> Self {
+        Self { number, ended: Some(ended) }
+    }
+
+    fn end(&mut self, outcome: Outcome) {
+        let Some(ended) = self.ended.take() else { return };
+        let mut outcomes = ended.outcomes.borrow_mut();
+        // Once for all that ended since the last look.
+        if outcomes.is_empty() {
+            ended.some.notify_one();
+        }
+        outcomes.push((self.number, outcome));
+    }
+}
+
+impl Drop for PipedReply {
+    fn drop(&mut self) {
+        self.end(Outcome::Unknown);
+    }
+}

@@ -1,0 +1,116 @@
+//! The host of this node, as the driver shares it with handles and readers on the same thread.
+//!
+//! The driver borrows the host only between two awaits, and never while it calls other code. So a reader
+//! can look at a replica directly, without a message.
+
+use ringleader_core::host::GroupId;
+use ringleader_core::ids::ReplicaId;
+use ringleader_replica::host::Host;
+use ringleader_replica::{Replica, ReplicatedState, Status};
+use std::cell::{Cell, RefCell};
+use std::rc::Rc;
+use tokio::sync::Notify;
+use tokio::sync::futures::Notified;
+
+/// Hears that a local replica has started, was removed, or has another role or leader.
+pub(crate) type Observer = Rc<dyn Fn(GroupId)>;
+
+/// The host, and the signals around it.
+pub(crate) struct Local<S: ReplicatedState> {
+    /// `None` on a client, and once the node has stopped.
+    host: RefCell<Option<Host<S>>>,
+    /// One bit for each home group whose replica was stopped before the node.
+    stopped: Cell<u64>,
+    observers: RefCell<Vec<Observer>>,
+    /// The store may have jobs that the driver has not seen.
+    woken: Notify,
+    /// A job of the store has completed.
+    progress: Notify,
+}
+
+/// The status of local replicas, for a [`crate::Handle`], which does not know their state's type.
+pub(crate) trait Statuses {
+    /// The slot and the status of the local replica of a group.
+    fn status(&self, group: GroupId) -> Option<(ReplicaId, Status)>;
+}
+
+impl<S: ReplicatedState> Statuses for Local<S> {
+    fn status(&self, group: GroupId) -> Option<(ReplicaId, Status)> {
+        self.with_replica(group, |replica| (replica.group().id(), replica.status()))
+    }
+}
+
+impl<S: ReplicatedState> Local<S> {
+    pub(crate) fn new(host: Option<Host<S>>) -> Self {
+        let (stopped, observers, woken, progress) = Default::default();
+        Self { host: RefCell::new(host), stopped, observers, woken, progress }
+    }
+
+    pub(crate) fn with_host<T>(&self, look: impl FnOnce(&Host<S>) -> T) -> Option<T> {
+        self.host.borrow().as_ref().map(look)
+    }
+
+    pub(crate) fn change_host<T>(&self, change: impl FnOnce(&mut Host<S>) -> T) -> Option<T> {
+        self.host.borrow_mut().as_mut().map(change)
+    }
+
+    pub(crate) fn with_replica<T>(
+        &self,
+        group: GroupId,
+        look: impl FnOnce(&Replica<S>) -> T,
+    ) -> Option<T> {
+        self.with_host(|host| host.replica(group).filter(|_| !self.is_stopped(group)).map(look))?
+    }
+
+    /// Silences the replica of a home group: it gets no requests, and its messages are dropped.
+    pub(crate) fn stop(&self, group: GroupId) {
+        assert!(group.is_home());
+        self.stopped.set(self.stopped.get() | 1 << group.0);
+    }
+
+    pub(crate) fn is_stopped(&self, group: GroupId) -> bool {
+        group.is_home() && self.stopped.get() & 1 << group.0 != 0
+    }
+
+    /// Drops the host with its states, and the observers, which may hold the node.
+    pub(crate) fn close(&self) {
+        drop(self.host.take());
+        drop(self.observers.take());
+    }
+
+    pub(crate) fn observe(&self, observer: Observer) {
+        self.observers.borrow_mut().push(observer);
+    }
+
+    pub(crate) fn report_change(&self, group: GroupId) {
+        let observers = self.observers.borrow().clone();
+        for observer in observers {
+            observer(group);
+        }
+    }
+
+    pub(crate) fn wake_driver(&self) {
+        self.woken.notify_one();
+    }
+
+    pub(crate) fn woken(&self) -> Notified<'_> {
+        self.woken.notified()
+    }
+
+    /// Wakes the driver, and waits until the next job of the store has completed.
+    pub(crate) fn store_progress(&self) -> Notified<'_> {
+        self.wake_driver();
+        self.progress.notified()
+    }
+
+    pub(crate) fn report_progress(&self) {
+        self.progress.notify_waiters();
+    }
+}
+
+/// The state of a replica, if it may answer eventual reads. A replica outside its own configuration may
+/// not: it is new and still empty, or it was removed and would fall behind for ever.
+pub(crate) fn readable_eventually<S: ReplicatedState>(replica: &Replica<S>) -> Option<&S> {
+    let group = replica.group();
+    replica.readable_eventually().filter(|_| group.voters().contains(group.id()))
+}

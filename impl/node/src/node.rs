@@ -1,0 +1,340 @@
+//! [`Node`]: what a server holds of a running node. It reaches any group, any peer and the local store.
+
+use crate::client::{Handle, Hosted, Reader, Route};
+use crate::clock::Clock;
+use crate::input::{Asked, Input};
+use crate::limits::{HAND_OVER_MAX, RECONNECT_DELAY_MIN, STORE_PROGRESS_MAX};
+use crate::local::Local;
+use crate::outcome::{CallError, ChangeOutcome, Outcome};
+use crate::peer::{Cluster, Network};
+use crate::services::{LocalBoxFuture, Services};
+use crate::wal::{Journal, Journals};
+use bytes::Bytes;
+use ringleader_core::group::Change;
+use ringleader_core::host::{GroupId, NodeId, Roster};
+use ringleader_core::ids::ReplicaId;
+use ringleader_replica::host::{AssignRefusal, Host};
+use ringleader_replica::{ReplicatedState, Role, Status};
+use ringleader_storage::store::Store;
+use ringleader_wire::Command;
+use std::fmt;
+use std::rc::Rc;
+use std::time::Duration;
+use tokio::sync::{mpsc, oneshot};
+use tokio::time::{Instant, sleep, timeout};
+
+/// A running node, or a client of a cluster. Clones are the same node; they stay on its thread.
+pub struct Node<S: ReplicatedState>(pub(crate) Rc<Parts<S>>);
+
+/// What the clones of a [`Node`] share with its driver.
+pub(crate) struct Parts<S: ReplicatedState> {
+    pub(crate) local: Rc<Local<S>>,
+    pub(crate) inputs: mpsc::Sender<Input>,
+    pub(crate) network: Rc<Network>,
+    pub(crate) services: Rc<Services>,
+    pub(crate) journals: Option<Rc<Journals>>,
+    pub(crate) store: Option<Store>,
+    pub(crate) clock: Clock,
+}
+
+/// The state of one local replica.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct ReplicaReport {
+    /// Its role, indexes and configuration.
+    pub status: Status,
+    /// The slot that it holds in its group.
+    pub slot: ReplicaId,
+    /// Which node holds which slot. A home group has none until one is assigned.
+    pub roster: Option<Roster>,
+    /// The node of the leader, if the replica knows it.
+    pub leader: Option<NodeId>,
+    /// The replica that is catching up to become a member, if this one leads.
+    pub learner: Option<ReplicaId>,
+    /// Whether the group is idle and its timers are suspended.
+    pub asleep: bool,
+}
+
+impl<S: ReplicatedState + 'static> Node<S> {
+    /// This node's id. A client has a random one, for which [`Node::is_client`] holds.
+    #[must_use]
+    pub fn id(&self) -> NodeId {
+        self.0.network.id()
+    }
+
+    /// Whether this is a client: it has no store, no replicas and no listener.
+    #[must_use]
+    pub fn is_client(&self) -> bool {
+        self.0.journals.is_none()
+    }
+
+    /// What this node knows about its cluster.
+    ///
+    /// # Panics
+    /// Never: only [`crate::start`] makes a node without it, and does not hand that node out.
+    #[must_use]
+    pub fn cluster(&self) -> &Cluster {
+        self.0.network.cluster().expect("a public node knows its cluster")
+    }
+
+    /// The store that all local replicas share. A client has none, nor has a node with fixed states.
+    #[must_use]
+    pub fn store(&self) -> Option<&Store> {
+        self.0.store.as_ref()
+    }
+
+    /// Looks at the host: its replicas, rosters and states. A client has none, nor has a stopped node.
+    pub fn with_host<T>(&self, look: impl FnOnce(&Host<S>) -> T) -> Option<T> {
+        self.0.local.with_host(look)
+    }
+
+    /// The groups of which this node holds a replica, in ascending order.
+    #[must_use]
+    pub fn groups(&self) -> Vec<GroupId> {
+        self.0.local.with_host(|host| host.groups().collect()).unwrap_or_default()
+    }
+
+    /// This node's replica of a group, if it has one.
+    #[must_use]
+    pub fn replica(&self, group: GroupId) -> Option<Hosted<S>> {
+        self.0.local.with_replica(group, |_| ()).map(|()| self.group(group, &[]))
+    }
+
+    /// A way to reach a group, whether this node holds a replica or not. Requests go as those of
+    /// [`Node::write`] do; the reader finds nothing while there is no local replica.
+    #[must_use]
+    pub fn group(&self, group: GroupId, hints: &[NodeId]) -> Hosted<S> {
+        let handle = Handle::new(self.route(group, hints), Rc::clone(&self.0.local) as _);
+        Hosted { handle, reader: self.reader(group) }
+    }
+
+    /// Direct reads of the local replica of a group. This allocates nothing.
+    #[must_use]
+    pub fn reader(&self, group: GroupId) -> Reader<S> {
+        Reader { local: Rc::clone(&self.0.local), group, clock: self.0.clock.clone() }
+    }
+
+    /// The state of this node's replica of a group, if it has one.
+    #[must_use]
+    pub fn report(&self, group: GroupId) -> Option<ReplicaReport> {
+        self.0.local.with_host(|host| {
+            let replica = host.replica(group)?;
+            Some(ReplicaReport {
+                status: replica.status(),
+                slot: replica.group().id(),
+                roster: host.roster(group).cloned(),
+                leader: host.leader(group),
+                learner: replica.group().learner(),
+                asleep: host.is_asleep(group),
+            })
+        })?
+    }
+
+    /// The node that leads a group, as far as the local replica knows.
+    #[must_use]
+    pub fn leader(&self, group: GroupId) -> Option<NodeId> {
+        self.0.local.with_host(|host| host.leader(group))?
+    }
+
+    /// Calls `changed` whenever a local replica starts, is removed, or changes its role or leader. It runs
+    /// on the driver's task, so it must be brief; it may use this node.
+    pub fn on_change(&self, changed: impl Fn(GroupId) + 'static) {
+        self.0.local.observe(Rc::new(changed));
+    }
+
+    /// Has a command applied by the group's leader. Without a local replica that knows the leader, the node
+    /// searches among `hints`, or among all peers if there are none, and remembers what it finds. A command
+    /// that a leader may have seen is never sent again.
+    pub async fn write(&self, group: GroupId, hints: &[NodeId], command: Command) -> Outcome {
+        self.route(group, hints).ask(Asked::Write, command).await
+    }
+
+    /// Has a command applied if the local replica leads, and refuses it otherwise. Such writes, changes and
+    /// transfers reach the replica in the order in which they are made.
+    pub async fn write_here(&self, group: GroupId, command: Command) -> Outcome {
+        self.route(group, &[]).ask(Asked::WriteHere, command).await
+    }
+
+    /// Answers a query with the effect of every write that was answered before. It is routed as a write is.
+    pub async fn read(&self, group: GroupId, hints: &[NodeId], query: Command) -> Outcome {
+        self.route(group, hints).ask(Asked::Read, query).await
+    }
+
+    /// Answers a query from what some storage replica has applied: the local one if there is one.
+    pub async fn read_eventual(&self, group: GroupId, hints: &[NodeId], query: Command) -> Outcome {
+        self.route(group, hints).ask(Asked::ReadEventual, query).await
+    }
+
+    /// Gives this node a group's roster, and returns once that is durable. With `create`, a node that the
+    /// roster lists and that has no replica makes an empty one. A node that stops first never answers.
+    ///
+    /// # Errors
+    /// When the host refuses the roster.
+    pub async fn assign(
+        &self,
+        group: GroupId,
+        roster: Roster,
+        create: bool,
+    ) -> Result<(), AssignRefusal> {
+        let (reply, answer) = oneshot::channel();
+        // If the driver has ended, the reply is dropped.
+        let _ = self.0.inputs.send(Input::Assign { group, roster, create, reply }).await;
+        match answer.await {
+            Ok(result) => result,
+            Err(_) => std::future::pending().await,
+        }
+    }
+
+    /// Changes the membership of a group that this node leads, as [`Handle::change`] does.
+    pub async fn change(&self, group: GroupId, change: Change) -> ChangeOutcome {
+        self.route(group, &[]).change(change).await
+    }
+
+    /// Transfers the leadership of a group that this node leads. [`ChangeOutcome::Done`] means that the
+    /// transfer has started; [`Node::leader`] shows whether it succeeds.
+    pub async fn transfer(&self, group: GroupId, to: ReplicaId) -> ChangeOutcome {
+        self.route(group, &[]).transfer(to).await
+    }
+
+    /// Has other nodes lead all groups that this one leads, as [`Handle::hand_over`] does for one.
+    pub async fn hand_over(&self) {
+        let leads = |group: &GroupId| {
+            self.0.local.with_replica(*group, |it| it.status().role) == Some(Role::Leader)
+        };
+        let all = async {
+            let mut transfers = Vec::new();
+            for group in self.groups().into_iter().filter(leads) {
+                transfers.push(self.route(group, &[]).begin_hand_over().await);
+            }
+            for ended in transfers {
+                let _ = ended.await;
+            }
+        };
+        // However it ends, the caller goes on to stop the node.
+        let _ = timeout(HAND_OVER_MAX, all).await;
+    }
+
+    /// Stops the node; [`crate::Running`] then ends.
+    pub async fn stop(&self) {
+        // A closed channel means that it has stopped.
+        let _ = self.0.inputs.send(Input::Stop(None)).await;
+    }
+
+    /// Returns once the node has stopped. Background tasks select on this.
+    pub async fn stopped(&self) {
+        self.0.inputs.closed().await;
+    }
+
+    /// Says where a node listens, and connects to it. The store remembers the address. An address in this
+    /// node's configuration stays as it is.
+    pub fn set_address(&self, node: NodeId, address: String) {
+        self.0.network.learn(node, address);
+    }
+
+    /// Disconnects from a node that has left the cluster, unless the configuration lists it.
+    pub fn forget(&self, node: NodeId) {
+        self.0.network.forget(node);
+    }
+
+    /// The other nodes whose addresses are known, in ascending order.
+    #[must_use]
+    pub fn peers(&self) -> Vec<NodeId> {
+        self.0.network.peers()
+    }
+
+    /// Where this node reaches a peer, or where it tells peers to reach itself.
+    #[must_use]
+    pub fn address(&self, node: NodeId) -> Option<String> {
+        self.0.network.address(node)
+    }
+
+    /// Whether a connection to that node is open. A node always reaches itself.
+    #[must_use]
+    pub fn is_reachable(&self, node: NodeId) -> bool {
+        node == self.id() || self.0.network.is_up(node)
+    }
+
+    /// Waits until some peer is reachable, and returns it. A client then knows the cluster's identity.
+    ///
+    /// # Errors
+    /// After `patience`, with the reason why the last attempt to connect failed.
+    pub async fn connected(&self, patience: Duration) -> Result<NodeId, String> {
+        let deadline = Instant::now() + patience;
+        loop {
+            if let Some(peer) = self.peers().into_iter().find(|&it| self.is_reachable(it)) {
+                return Ok(peer);
+            }
+            if Instant::now() >= deadline {
+                return Err(self.0.network.last_failure());
+            }
+            sleep(RECONNECT_DELAY_MIN).await;
+        }
+    }
+
+    /// Answers the calls of a service. Each call runs as a task of its own, and gets the caller's id.
+    pub fn serve(
+        &self,
+        service: u8,
+        answer: impl Fn(NodeId, Bytes) -> LocalBoxFuture<Bytes> + 'static,
+    ) {
+        self.0.services.serve(service, Rc::new(answer));
+    }
+
+    /// Calls a service of a node, which may be this one. The call is sent at most once.
+    ///
+    /// # Errors
+    /// [`CallError::NotSent`] if the service certainly did not run, and otherwise [`CallError::Unknown`]:
+    /// the connection broke, or no answer came within [`crate::limits::CALL_TIMEOUT`].
+    pub async fn call(&self, to: NodeId, service: u8, request: Bytes) -> Result<Bytes, CallError> {
+        self.0.services.call(to, service, request).await
+    }
+
+    /// Receives the one-way messages of a service. `receive` runs on the driver's task, so it must be brief;
+    /// it may use this node.
+    pub fn listen(&self, service: u8, receive: impl Fn(NodeId, Bytes) + 'static) {
+        self.0.services.listen(service, Rc::new(receive));
+    }
+
+    /// Sends a one-way message to a node, which may be this one. It may be lost; after `false` it is.
+    #[allow(clippy::must_use_candidate, reason = "most senders tolerate loss")]
+    pub fn send(&self, to: NodeId, service: u8, message: Bytes) -> bool {
+        self.0.services.send(to, service, message)
+    }
+
+    /// A stream of the node's write-ahead log that belongs to no replica.
+    ///
+    /// # Panics
+    /// On a client, and for a stream outside [`crate::limits::JOURNAL_STREAMS`].
+    #[must_use]
+    pub fn journal(&self, stream: u64) -> Journal {
+        Journal::new(Rc::clone(self.0.journals.as_ref().expect("a client has no log")), stream)
+    }
+
+    /// Has the store's queued jobs run, and returns when the next one has completed, or after
+    /// [`STORE_PROGRESS_MAX`]. The caller then repeats what was pending.
+    pub async fn store_progress(&self) {
+        let _ = timeout(STORE_PROGRESS_MAX, self.0.local.store_progress()).await;
+    }
+
+    /// Has the store's queued jobs run. Call it after changing a view or a record outside the host.
+    pub fn wake_store(&self) {
+        self.0.local.wake_driver();
+    }
+
+    fn route(&self, group: GroupId, hints: &[NodeId]) -> Route {
+        let hints = (!hints.is_empty()).then(|| hints.into());
+        Route { inputs: self.0.inputs.clone(), group, hints }
+    }
+}
+
+impl<S: ReplicatedState> Clone for Node<S> {
+    fn clone(&self) -> Self {
+        Self(Rc::clone(&self.0))
+    }
+}
+
+impl<S: ReplicatedState> fmt::Debug for Node<S> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Node").field("id", &self.0.network.id()).finish_non_exhaustive()
+    }
+}

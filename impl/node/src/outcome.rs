@@ -1,0 +1,92 @@
+//! How requests, membership changes and calls end.
+
+use ringleader_core::ids::ReplicaId;
+use ringleader_replica::{Outcome as ReplicaOutcome, Refusal};
+use ringleader_wire::Command;
+
+/// How a request ended.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Outcome {
+    /// The state machine's answer, in its encoding.
+    Done(Command),
+    /// It has had and will have no effect.
+    Refused(RefusedBecause),
+    /// It may have an effect, now or later, or none.
+    Unknown,
+}
+
+/// How a change of the group ended.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ChangeOutcome {
+    /// It is committed.
+    Done,
+    /// It has had and will have no effect: this node does not lead.
+    NotLeader {
+        /// Who does, as far as this node knows.
+        leader: Option<ReplicaId>,
+    },
+    /// It has had and will have no effect.
+    Refused(Refusal),
+    /// This node leads no more, and does not know.
+    Unknown,
+}
+
+impl From<ReplicaOutcome> for ChangeOutcome {
+    fn from(outcome: ReplicaOutcome) -> Self {
+        match outcome {
+            ReplicaOutcome::Done(_) => Self::Done,
+            ReplicaOutcome::NotLeader { leader } => Self::NotLeader { leader },
+            ReplicaOutcome::Refused(refusal) => Self::Refused(refusal),
+            ReplicaOutcome::Unknown | ReplicaOutcome::GivesWay => Self::Unknown,
+        }
+    }
+}
+
+/// Why a request has had and will have no effect.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum RefusedBecause {
+    /// This node's replica refused it.
+    #[error(transparent)]
+    Replica(#[from] Refusal),
+    /// The leader's node refused it: too many requests, or its replica has stopped.
+    #[error("the leader refused the request")]
+    LeaderBusy,
+    /// Too many requests of this node's clients are open.
+    #[error(
+        "{} requests are open on this node, which is the limit",
+        crate::limits::CLIENT_REQUESTS_MAX
+    )]
+    Overloaded,
+    /// This node's disk does not take what waits for it.
+    #[error("the disk of this node has stalled")]
+    Stalled,
+    /// No leader could be reached.
+    #[error("no leader was reached within {} ms", crate::limits::LEADERLESS_MAX.as_millis())]
+    NoLeader,
+    /// A read was not answered.
+    #[error("the read was not answered within {} ms", crate::limits::REQUEST_TIMEOUT.as_millis())]
+    TimedOut,
+    /// The node is stopping.
+    #[error("this node is stopping")]
+    Stopping,
+    /// None of the nodes that were asked holds a replica of the group.
+    #[error("no node that was asked holds a replica of the group")]
+    NoReplica,
+    /// The leader's node takes no writes until its store has caught up.
+    #[error("the leader's store is behind; retry later")]
+    Behind,
+}
+
+/// Why a call has no answer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum CallError {
+    /// The service did not run: the node is unreachable or busy, or has no such service, or the request is
+    /// too long.
+    #[error("the call was not delivered")]
+    NotSent,
+    /// The service may have run.
+    #[error("the call was not answered")]
+    Unknown,
+}

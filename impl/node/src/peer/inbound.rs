@@ -1,0 +1,167 @@
+//! The listener on the peer port, and the connections that it accepts.
+
+use super::cluster::outdated;
+use super::handshake::{Accepted, Dialer, Established, HandshakeError};
+use super::network::Network;
+use super::receive::{Closed, Receiver, Sender};
+use super::transport::Connection;
+use crate::limits::{ACCEPT_RETRY_DELAY, HELLO_TIMEOUT, INBOUND_CONNECTIONS_MAX, WARNINGS_MAX};
+use ringleader_core::host::NodeId;
+use ringleader_core::ids::ReplicaId;
+use ringleader_wire::cluster::Purpose;
+use ringleader_wire::frame::{GroupNumber, Layout};
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{IpAddr, SocketAddr};
+use std::rc::Rc;
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::{Notify, mpsc};
+use tokio::task::{AbortHandle, JoinSet};
+use tokio::time::{sleep, timeout};
+
+/// A peer that waits for a copy of a group's state, to repair its store.
+pub(crate) struct Asker {
+    pub(crate) from: ReplicaId,
+    pub(crate) group: GroupNumber,
+    pub(crate) layout: Layout,
+    pub(crate) stream: Connection,
+}
+
+/// Accepts connections of peers and clients.
+#[derive(Debug)]
+pub(crate) struct Inbound {
+    network: Rc<Network>,
+    /// Closes the newest connection of each dialer, and its newest one for snapshots.
+    newest: RefCell<BTreeMap<(NodeId, bool), Rc<Notify>>>,
+    /// The connections that have not become a peer's or a client's, oldest first.
+    pending: RefCell<BTreeMap<u64, AbortHandle>>,
+    /// The rejections that were logged. A rejected node tries again five times a second.
+    warned: RefCell<BTreeSet<(IpAddr, Option<NodeId>, String)>>,
+    /// Takes over the connections of those who ask for a repair.
+    askers: Option<mpsc::Sender<Asker>>,
+}
+
+impl Inbound {
+    pub(crate) fn new(network: Rc<Network>, askers: Option<mpsc::Sender<Asker>>) -> Self {
+        let (newest, pending, warned) = Default::default();
+        Self { network, newest, pending, warned, askers }
+    }
+
+    /// Accepts until the node stops.
+    pub(crate) async fn run(self, listener: TcpListener) {
+        let inbound = Rc::new(self);
+        // Dropped with this task, and all connections with it.
+        let mut connections = JoinSet::new();
+        for number in 0_u64.. {
+            if inbound.network.inputs.is_closed() {
+                return;
+            }
+            let (stream, address) = match listener.accept().await {
+                Ok(accepted) => accepted,
+                Err(error) => {
+                    // No descriptors left, most likely: closing connections frees some.
+                    tracing::warn!(%error, "cannot accept a connection from a peer");
+                    sleep(ACCEPT_RETRY_DELAY).await;
+                    continue;
+                }
+            };
+            while connections.try_join_next().is_some() {}
+            if inbound.pending.borrow().len() >= INBOUND_CONNECTIONS_MAX {
+                // Silent strangers must not keep a peer out: the oldest of them makes room.
+                let oldest = inbound.pending.borrow_mut().pop_first();
+                if let Some((_, task)) = oldest {
+                    task.abort();
+                }
+                connections.join_next().await;
+            }
+            let task = connections.spawn_local(Rc::clone(&inbound).serve(number, stream, address));
+            inbound.pending.borrow_mut().insert(number, task);
+        }
+    }
+
+    async fn serve(self: Rc<Self>, number: u64, stream: TcpStream, address: SocketAddr) {
+        let accepted = timeout(HELLO_TIMEOUT, self.network.peers.accept(stream)).await;
+        let closed = match accepted.unwrap_or_else(|elapsed| Err(elapsed.into())) {
+            Ok(Accepted { connection, hello, purpose: Purpose::Repair }) => {
+                let asking = self.receive(connection, hello, Sender::Repair);
+                Some(timeout(HELLO_TIMEOUT, asking).await.unwrap_or(Closed::Unexpected))
+            }
+            Ok(accepted) if !matches!(accepted.purpose, Purpose::Probe | Purpose::Compare) => {
+                self.pending.borrow_mut().remove(&number);
+                Some(self.serve_until_replaced(accepted).await)
+            }
+            // The verdict was all that the dialer wanted.
+            Ok(_) => None,
+            Err(error) => {
+                self.report(address, &error);
+                None
+            }
+        };
+        self.pending.borrow_mut().remove(&number);
+        if let Some(reason) = closed {
+            tracing::info!(%address, %reason, "closed a connection on the peer port");
+        }
+    }
+
+    /// Warns once about each misconfigured dialer.
+    fn report(&self, address: SocketAddr, error: &HandshakeError) {
+        let claims = if let HandshakeError::Rejected(peer, _) = error { Some(*peer) } else { None };
+        let mut warned = self.warned.borrow_mut();
+        // A certificate's error names the current time, after a colon.
+        let reason = error.to_string().split(':').next().unwrap_or_default().to_owned();
+        let is_news = error.is_misconfiguration()
+            && warned.len() < WARNINGS_MAX
+            && warned.insert((address.ip(), claims, reason));
+        let claims = claims.map(|it| it.0);
+        if is_news {
+            tracing::warn!(%address, claims, reason = %error, "refused a node on the peer port");
+        } else {
+            tracing::debug!(%address, claims, reason = %error, "refused a node on the peer port");
+        }
+    }
+
+    async fn serve_until_replaced(&self, accepted: Accepted) -> Closed {
+        let Accepted { connection, hello, purpose } = accepted;
+        let (key, replaced) = ((hello.from, purpose == Purpose::Snapshots), Rc::new(Notify::new()));
+        if let Some(earlier) = self.newest.borrow_mut().insert(key, Rc::clone(&replaced)) {
+            earlier.notify_one();
+        }
+        let serving = async {
+            if purpose == Purpose::Client {
+                self.network.serve_client((hello.from, hello.incarnation), connection).await
+            } else {
+                self.receive(connection, hello, Sender::Peer).await
+            }
+        };
+        let closed = tokio::select! {
+            biased;
+            () = replaced.notified() => Closed::Replaced,
+            closed = serving => closed,
+        };
+        self.network.client_left(hello.from);
+        let mut newest = self.newest.borrow_mut();
+        if newest.get(&key).is_some_and(|it| Rc::ptr_eq(it, &replaced)) {
+            newest.remove(&key);
+        }
+        closed
+    }
+
+    /// Hands on what a node sends, until the connection ends or the node asks for a repair.
+    async fn receive(&self, connection: Established, hello: Dialer, sender: Sender) -> Closed {
+        let Established { mut stream, bytes, old, .. } = connection;
+        let Dialer { from, incarnation, .. } = hello;
+        let receiver = Receiver { from, incarnation, sender, inputs: &self.network.inputs };
+        let closed = tokio::select! {
+            biased;
+            () = outdated(old.as_ref()) => Closed::Outdated,
+            closed = receiver.run(&mut stream, bytes) => closed,
+        };
+        if let Closed::Repair(group, layout) = closed
+            && let (Some(askers), Some(from)) = (&self.askers, from.configured())
+        {
+            // Whoever is turned away asks again.
+            let _ = askers.try_send(Asker { from, group, layout, stream });
+        }
+        closed
+    }
+}

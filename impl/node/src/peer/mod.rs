@@ -1,0 +1,21 @@
+//! Connections between nodes: who is a peer, where it listens, and the tasks that carry frames.
+//!
+//! A node sends on the connections that it dials and receives on those that it accepts. Only a client's
+//! connection carries frames both ways.
+
+mod addresses;
+mod cluster;
+mod handshake;
+mod inbound;
+mod link;
+mod network;
+mod receive;
+mod transport;
+
+pub(crate) use addresses::Addresses;
+pub use cluster::Cluster;
+pub(crate) use handshake::{FIRST_CLIENT, HandshakeError, Peers};
+pub(crate) use inbound::{Asker, Inbound};
+pub(crate) use network::Network;
+pub use transport::PeerTls;
+pub(crate) use transport::{Connection, read_some};

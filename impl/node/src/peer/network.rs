@@ -1,0 +1,341 @@
+//! The links of a node: one to each known peer, a second one once it has sent it a snapshot, and one
+//! for each connected client. A task for each dialed link reconnects whenever it breaks.
+
+use super::cluster::{Cluster, outdated};
+use super::handshake::{Established, FIRST_CLIENT, HandshakeError, Peers};
+use super::link::Link;
+use super::receive::{Closed, Receiver, Sender};
+use super::transport::read_some;
+use crate::input::Input;
+use crate::limits::{CLIENTS_MAX, HANDSHAKE_TIMEOUT, RECONNECT_DELAY_MAX, RECONNECT_DELAY_MIN};
+use crate::tasks::Spawner;
+use ringleader_core::group::Message;
+use ringleader_core::host::NodeId;
+use ringleader_wire::cluster::Purpose;
+use ringleader_wire::frame::Incarnation;
+use ringleader_wire::packet::Packet;
+use ringleader_wire::peer::{self, AnyFrame, PeerFrame};
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::io;
+use std::rc::Rc;
+use tokio::io::AsyncReadExt;
+use tokio::sync::{Notify, mpsc};
+use tokio::task::AbortHandle;
+use tokio::time::{sleep, timeout};
+
+/// The peers of a node and its links to them.
+#[derive(Debug)]
+pub(crate) struct Network {
+    pub(super) peers: Peers,
+    pub(super) inputs: mpsc::Sender<Input>,
+    spawner: Spawner,
+    links: RefCell<BTreeMap<NodeId, Dialed>>,
+    snapshot_links: RefCell<BTreeMap<NodeId, Dialed>>,
+    clients: RefCell<BTreeMap<NodeId, Link>>,
+    /// The peers have changed since the driver last asked.
+    has_changed: Cell<bool>,
+    changed: Notify,
+    last_failure: RefCell<Option<String>>,
+}
+
+/// A link that this node dials. Dropping it closes the connection.
+#[derive(Debug)]
+struct Dialed {
+    link: Link,
+    task: Option<AbortHandle>,
+}
+
+impl Drop for Dialed {
+    fn drop(&mut self) {
+        self.task.iter().for_each(AbortHandle::abort);
+    }
+}
+
+impl Network {
+    /// Starts to connect to every peer whose address is known.
+    pub(crate) fn start(peers: Peers, inputs: mpsc::Sender<Input>, spawner: Spawner) -> Rc<Self> {
+        let network = Rc::new(Self {
+            peers,
+            inputs,
+            spawner,
+            links: RefCell::default(),
+            snapshot_links: RefCell::default(),
+            clients: RefCell::default(),
+            has_changed: Cell::new(true),
+            changed: Notify::new(),
+            last_failure: RefCell::default(),
+        });
+        network.peers().into_iter().for_each(|peer| network.connect(peer));
+        network
+    }
+
+    pub(crate) fn id(&self) -> NodeId {
+        self.peers.id
+    }
+
+    pub(crate) fn incarnation(&self) -> Incarnation {
+        self.peers.incarnation
+    }
+
+    pub(crate) fn cluster(&self) -> Option<&Cluster> {
+        self.peers.cluster.as_ref()
+    }
+
+    pub(crate) fn peers(&self) -> Vec<NodeId> {
+        self.peers.others()
+    }
+
+    pub(crate) fn address(&self, node: NodeId) -> Option<String> {
+        self.peers.addresses.get(node)
+    }
+
+    /// The link to a peer or a connected client.
+    pub(crate) fn link(&self, to: NodeId) -> Option<Link> {
+        if to >= FIRST_CLIENT {
+            return self.clients.borrow().get(&to).cloned();
+        }
+        self.links.borrow().get(&to).map(|dialed| dialed.link.clone())
+    }
+
+    pub(crate) fn is_up(&self, to: NodeId) -> bool {
+        self.link(to).is_some_and(|link| link.is_up())
+    }
+
+    /// Sends a packet, which may be lost. The first part of a snapshot opens a second connection to its
+    /// receiver; parts use the main one until that is up.
+    pub(crate) fn send_packet(self: &Rc<Self>, to: NodeId, packet: Packet) {
+        let Some(mut link) = self.link(to) else { return };
+        if matches!(packet.message(), Some(Message::SnapshotPart { .. })) && link.has_third_level()
+        {
+            let mut links = self.snapshot_links.borrow_mut();
+            let second = links.entry(to).or_insert_with(|| self.dial(to, Purpose::Snapshots));
+            if second.link.is_up() {
+                link = second.link.clone();
+            }
+        }
+        link.push_packet(packet);
+    }
+
+    /// Notes where a node listens. An open connection stays; the next one goes to the new address.
+    pub(crate) fn learn(self: &Rc<Self>, node: NodeId, address: String) {
+        let is_peer = node != self.id() && node < FIRST_CLIENT;
+        if is_peer && self.peers.addresses.set(node, Some(address)) {
+            self.connect(node);
+            self.note_change();
+        }
+    }
+
+    /// Closes the links to a node and drops its address, unless that is configured.
+    pub(crate) fn forget(&self, node: NodeId) {
+        if self.peers.addresses.set(node, None) {
+            self.links.borrow_mut().remove(&node);
+            self.snapshot_links.borrow_mut().remove(&node);
+            // Without room for this, open requests time out instead.
+            let _ = self.inputs.try_send(Input::LinkDown(node));
+            self.note_change();
+        }
+    }
+
+    fn note_change(&self) {
+        self.has_changed.set(true);
+        self.changed.notify_one();
+    }
+
+    /// Waits until the peers may have changed.
+    pub(crate) async fn changed(&self) {
+        self.changed.notified().await;
+    }
+
+    /// The peers, if they have changed since the last call.
+    pub(crate) fn take_changed_peers(&self) -> Option<Vec<NodeId>> {
+        self.has_changed.take().then(|| self.peers())
+    }
+
+    /// Why the last attempt to connect failed.
+    pub(crate) fn last_failure(&self) -> String {
+        self.last_failure.borrow().clone().unwrap_or_else(|| "no node has answered".to_owned())
+    }
+
+    /// Asks peers for the cluster's identity until it is settled.
+    pub(crate) async fn compare(self: Rc<Self>) {
+        self.peers.compare().await;
+    }
+
+    /// The node has stopped.
+    pub(crate) fn close(&self) {
+        self.peers.addresses.close();
+    }
+
+    fn is_client(&self) -> bool {
+        self.id() >= FIRST_CLIENT
+    }
+
+    fn connect(self: &Rc<Self>, to: NodeId) {
+        let purpose = if self.is_client() { Purpose::Client } else { Purpose::Link };
+        self.links.borrow_mut().entry(to).or_insert_with(|| self.dial(to, purpose));
+    }
+
+    fn dial(self: &Rc<Self>, to: NodeId, purpose: Purpose) -> Dialed {
+        let link = Link::default();
+        let task = self.spawner.spawn(Rc::clone(self).keep_connected(to, purpose, link.clone()));
+        Dialed { link, task }
+    }
+
+    async fn keep_connected(self: Rc<Self>, to: NodeId, purpose: Purpose, link: Link) {
+        let (peer, mut delay) = (to.0, RECONNECT_DELAY_MIN);
+        // Each is logged once, until the peer accepts a connection.
+        let (mut reported, mut warned) = (false, false);
+        while !self.inputs.is_closed() {
+            let address = self.address(to).unwrap_or_default();
+            match self.peers.dial(to, purpose).await {
+                // The next part of a snapshot dials again.
+                dialed if purpose == Purpose::Snapshots => {
+                    match dialed {
+                        Ok(connection) => drop(self.send_on(to, &link, connection).await),
+                        Err(_) => sleep(RECONNECT_DELAY_MAX).await,
+                    }
+                    self.snapshot_links.borrow_mut().remove(&to);
+                    return;
+                }
+                Ok(connection) => {
+                    tracing::info!(peer, %address, "connected to peer");
+                    (delay, reported, warned) = (RECONNECT_DELAY_MIN, false, false);
+                    let error = if purpose == Purpose::Client {
+                        // An answer names the process that it is for, so the sender's does not matter.
+                        self.exchange((to, Incarnation(0)), &link, connection, None).await
+                    } else {
+                        self.send_on(to, &link, connection).await
+                    };
+                    tracing::info!(peer, %error, "lost the connection to peer");
+                    // A closed channel means that the node is stopping.
+                    let _ = self.inputs.send(Input::LinkDown(to)).await;
+                }
+                Err(error) => {
+                    if error.is_misconfiguration() && !std::mem::replace(&mut warned, true) {
+                        tracing::warn!(peer, %address, reason = %error, "cannot use a peer");
+                    } else if !reported {
+                        tracing::info!(peer, %address, %error, "peer is down");
+                    }
+                    reported = true;
+                    self.last_failure.replace(Some(format!("{address}: {error}")));
+                }
+            }
+            sleep(delay).await;
+            delay = (delay * 2).min(RECONNECT_DELAY_MAX);
+        }
+    }
+
+    /// Sends a link's frames until the connection breaks. The peer never sends on it: whatever can be read
+    /// is its end.
+    async fn send_on(&self, to: NodeId, link: &Link, connection: Established) -> Closed {
+        let Established { stream, supported, old, .. } = connection;
+        let (mut reading, writing) = tokio::io::split(stream);
+        let open = link.open(supported);
+        if self.id().configured().and(to.configured()).is_none()
+            && let Some(own) = self.address(self.id())
+        {
+            link.push(&PeerFrame::Address(own));
+        }
+        let mut unexpected = [0; 1];
+        tokio::select! {
+            biased;
+            () = outdated(old.as_ref()) => Closed::Outdated,
+            read = reading.read(&mut unexpected) => match read {
+                Ok(0) => io::Error::from(io::ErrorKind::ConnectionReset).into(),
+                Ok(_) => Closed::Unexpected,
+                Err(error) => error.into(),
+            },
+            error = open.write_to(writing) => error.into(),
+        }
+    }
+
+    /// Carries frames both ways on a client's connection, at either end, until it breaks.
+    async fn exchange(
+        &self,
+        (from, incarnation): (NodeId, Incarnation),
+        link: &Link,
+        connection: Established,
+        first: Option<PeerFrame>,
+    ) -> Closed {
+        let (reading, writing) = tokio::io::split(connection.stream);
+        let open = link.open(connection.supported);
+        if let Some(first) = first {
+            link.push(&first);
+        }
+        let receiver = Receiver { from, incarnation, sender: Sender::Client, inputs: &self.inputs };
+        tokio::select! {
+            closed = receiver.run(reading, connection.bytes) => closed,
+            error = open.write_to(writing) => error.into(),
+        }
+    }
+
+    /// Serves a client that was accepted. A newer connection of the same client takes over its link.
+    pub(super) async fn serve_client(
+        &self,
+        client: (NodeId, Incarnation),
+        connection: Established,
+    ) -> Closed {
+        if self.clients.borrow().len() >= CLIENTS_MAX {
+            return Closed::TooManyClients;
+        }
+        let link = Link::default();
+        self.clients.borrow_mut().insert(client.0, link.clone());
+        let known = self.peers().into_iter().filter_map(|it| Some((it, self.address(it)?)));
+        let welcome = PeerFrame::Welcome(self.id(), known.collect());
+        self.exchange(client, &link, connection, Some(welcome)).await
+    }
+
+    /// Drops the link of a client whose connection has ended, unless it has a newer one.
+    pub(super) fn client_left(&self, client: NodeId) {
+        if !self.is_up(client) {
+            self.clients.borrow_mut().remove(&client);
+        }
+    }
+
+    /// Has a client ask its seeds for their ids and peers, whenever it reaches no node.
+    pub(crate) async fn discover(self: Rc<Self>, seeds: Vec<String>) {
+        let Some(cluster) = self.cluster() else { return };
+        loop {
+            for seed in &seeds {
+                if self.links.borrow().values().any(|dialed| dialed.link.is_up()) {
+                    break;
+                }
+                match self.ask_seed(cluster, seed).await {
+                    Ok(known) => {
+                        self.on_welcome(known);
+                    }
+                    Err(error) => drop(self.last_failure.replace(Some(format!("{seed}: {error}")))),
+                }
+            }
+            sleep(RECONNECT_DELAY_MAX).await;
+        }
+    }
+
+    async fn ask_seed(
+        &self,
+        cluster: &Cluster,
+        seed: &str,
+    ) -> Result<Vec<(NodeId, String)>, HandshakeError> {
+        let Established { mut stream, mut bytes, .. } = self.peers.dial_seed(cluster, seed).await?;
+        loop {
+            match peer::take(&mut bytes)? {
+                None => timeout(HANDSHAKE_TIMEOUT, read_some(&mut stream, &mut bytes)).await??,
+                Some(AnyFrame::Peer(PeerFrame::Welcome(id, mut known))) => {
+                    known.push((id, seed.to_owned()));
+                    return Ok(known);
+                }
+                Some(_) => return Err(HandshakeError::Unexpected),
+            }
+        }
+    }
+
+    /// A client adds the peers of a node that it has connected to. An address that works stays.
+    pub(crate) fn on_welcome(self: &Rc<Self>, known: Vec<(NodeId, String)>) {
+        for (node, address) in known {
+            if self.is_client() && !self.is_up(node) {
+                self.learn(node, address);
+            }
+        }
+    }
+}

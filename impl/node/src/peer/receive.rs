@@ -1,0 +1,107 @@
+//! The receiving side of one connection: it cuts the stream into frames, and hands the driver one input for
+//! each read from the socket.
+
+use super::transport::read_some;
+use crate::input::{Arrived, Input};
+use bytes::BytesMut;
+use ringleader_core::host::{GroupId, NodeId};
+use ringleader_wire::frame::{Frame, FrameError, GroupNumber, Incarnation, Layout, Repair};
+use ringleader_wire::peer::{self, AnyFrame, PeerFrame};
+use std::io;
+use tokio::io::AsyncRead;
+use tokio::sync::mpsc;
+
+/// Why a connection was closed.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum Closed {
+    #[error("{0}")]
+    Frame(#[from] FrameError),
+    #[error("{0}")]
+    Io(#[from] io::Error),
+    #[error("the peer has opened another one")]
+    Replaced,
+    #[error("the peer sent a frame that does not belong on this connection")]
+    Unexpected,
+    #[error("the peer asks for a repair")]
+    Repair(GroupNumber, Layout),
+    #[error("the peer runs a release below the cluster's feature level")]
+    Outdated,
+    #[error("too many clients are connected")]
+    TooManyClients,
+    #[error("this node is stopping")]
+    Stopping,
+}
+
+/// What the other end was accepted as, and so may send.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Sender {
+    /// A node that was verified as a peer: anything.
+    Peer,
+    /// Either end of a client's connection: nothing that a replica would take for its peer's.
+    Client,
+    /// A node under repair: only its request.
+    Repair,
+}
+
+/// The other end of a connection, and where its frames go.
+pub(super) struct Receiver<'a> {
+    pub(super) from: NodeId,
+    pub(super) incarnation: Incarnation,
+    pub(super) sender: Sender,
+    pub(super) inputs: &'a mpsc::Sender<Input>,
+}
+
+impl Receiver<'_> {
+    /// Hands on what arrives, beginning with `bytes`, until the connection ends. A frame for a group that
+    /// this node does not have is handed on like any other.
+    pub(super) async fn run(
+        self,
+        mut stream: impl AsyncRead + Unpin,
+        mut bytes: BytesMut,
+    ) -> Closed {
+        let Self { from, incarnation, inputs, .. } = self;
+        let mut group = GroupId(0);
+        loop {
+            let frames = match self.take_all(&mut bytes, &mut group) {
+                Ok(frames) => frames,
+                Err(closed) => return closed,
+            };
+            if !frames.is_empty()
+                && inputs.send(Input::Frames { from, incarnation, frames }).await.is_err()
+            {
+                return Closed::Stopping;
+            }
+            if let Err(error) = read_some(&mut stream, &mut bytes).await {
+                return error.into();
+            }
+        }
+    }
+
+    fn take_all(&self, bytes: &mut BytesMut, group: &mut GroupId) -> Result<Vec<Arrived>, Closed> {
+        let mut frames = Vec::new();
+        while let Some(frame) = peer::take(bytes)? {
+            match (self.sender, frame) {
+                (Sender::Peer | Sender::Repair, AnyFrame::Legacy(Frame::Repair(said))) => {
+                    let Repair::Asks(group, layout) = said else { return Err(Closed::Unexpected) };
+                    return Err(Closed::Repair(group, layout));
+                }
+                (_, AnyFrame::Legacy(Frame::Hello(_))) => return Err(Closed::Unexpected),
+                (Sender::Peer, AnyFrame::Legacy(Frame::Group(named))) => {
+                    *group = GroupId(named.0.into());
+                }
+                (Sender::Peer, AnyFrame::Legacy(frame)) => {
+                    frames.push(Arrived::Legacy(*group, frame));
+                }
+                (Sender::Peer, AnyFrame::Packet(packet)) => frames.push(Arrived::Packet(packet)),
+                (Sender::Client, AnyFrame::Peer(PeerFrame::Address(_))) => {
+                    return Err(Closed::Unexpected);
+                }
+                (Sender::Peer | Sender::Client, AnyFrame::Peer(frame)) => {
+                    frames.push(Arrived::Peer(frame));
+                }
+                _ => return Err(Closed::Unexpected),
+            }
+        }
+        Ok(frames)
+    }
+}

@@ -1,0 +1,175 @@
+//! Calls and one-way messages between nodes, for protocols beside the replication groups. A service is a
+//! number that both ends agree on; its messages are bytes.
+
+use crate::input::{Arrived, Input};
+use crate::limits::{CALL_BYTES_MAX, CALL_TIMEOUT, CALLS_MAX};
+use crate::outcome::CallError;
+use crate::peer::Network;
+use crate::tasks::Spawner;
+use bytes::Bytes;
+use ringleader_core::host::NodeId;
+use ringleader_wire::peer::{Payload, PeerFrame, Ticket};
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::pin::Pin;
+use std::rc::Rc;
+use tokio::sync::{mpsc, oneshot};
+use tokio::time::timeout;
+
+/// A future that stays on the node's thread.
+pub type LocalBoxFuture<T> = Pin<Box<dyn Future<Output = T>>>;
+
+type Server = Rc<dyn Fn(NodeId, Bytes) -> LocalBoxFuture<Bytes>>;
+type Caller = oneshot::Sender<Option<Payload>>;
+type Listener = Rc<dyn Fn(NodeId, Bytes)>;
+
+/// The services of a node, and the calls that it waits for.
+pub(crate) struct Services {
+    network: Rc<Network>,
+    inputs: mpsc::Sender<Input>,
+    spawner: Spawner,
+    servers: RefCell<BTreeMap<u8, Server>>,
+    listeners: RefCell<BTreeMap<u8, Listener>>,
+    /// Open calls by callee and number. A sender that is dropped leaves its call unknown.
+    waiting: RefCell<BTreeMap<(NodeId, u64), Caller>>,
+    last_number: Cell<u64>,
+    /// For each service, the calls that this node waits for, and those that it runs.
+    made: [Cell<usize>; 256],
+    running: [Cell<usize>; 256],
+}
+
+/// A call that this node waits for.
+struct Waiting<'a> {
+    services: &'a Services,
+    service: u8,
+    key: (NodeId, u64),
+}
+
+impl Drop for Waiting<'_> {
+    fn drop(&mut self) {
+        self.services.waiting.borrow_mut().remove(&self.key);
+        self.services.made[usize::from(self.service)].update(|count| count - 1);
+    }
+}
+
+impl Services {
+    pub(crate) fn new(network: Rc<Network>, inputs: mpsc::Sender<Input>, spawner: Spawner) -> Self {
+        let (servers, listeners, waiting, last_number) = Default::default();
+        let [made, running] = [const { [const { Cell::new(0) }; 256] }; 2];
+        Self { network, inputs, spawner, servers, listeners, waiting, last_number, made, running }
+    }
+
+    pub(crate) fn serve(&self, service: u8, server: Server) {
+        self.servers.borrow_mut().insert(service, server);
+    }
+
+    pub(crate) fn listen(&self, service: u8, listener: Listener) {
+        self.listeners.borrow_mut().insert(service, listener);
+    }
+
+    pub(crate) async fn call(
+        self: &Rc<Self>,
+        to: NodeId,
+        service: u8,
+        request: Bytes,
+    ) -> Result<Bytes, CallError> {
+        let made = &self.made[usize::from(service)];
+        if request.len() > CALL_BYTES_MAX || made.get() >= CALLS_MAX {
+            return Err(CallError::NotSent);
+        }
+        self.last_number.update(|last| last + 1);
+        let ticket = Ticket::new(self.network.incarnation(), self.last_number.get());
+        let (reply, answer) = oneshot::channel();
+        made.update(|count| count + 1);
+        let waiting = Waiting { services: self, service, key: (to, ticket.number) };
+        self.waiting.borrow_mut().insert(waiting.key, reply);
+        if to == self.network.id() {
+            self.on_call(to, ticket, service, request);
+        } else if !self.push(to, &PeerFrame::Call(ticket, service, Payload(request))) {
+            return Err(CallError::NotSent);
+        }
+        match timeout(CALL_TIMEOUT, answer).await {
+            Ok(Ok(Some(Payload(answer)))) => Ok(answer),
+            Ok(Ok(None)) => Err(CallError::NotSent),
+            Ok(Err(_)) | Err(_) => Err(CallError::Unknown),
+        }
+    }
+
+    pub(crate) fn send(&self, to: NodeId, service: u8, message: Bytes) -> bool {
+        if message.len() > CALL_BYTES_MAX {
+            return false;
+        }
+        let frame = PeerFrame::Message(service, Payload(message));
+        if to != self.network.id() {
+            return self.push(to, &frame);
+        }
+        // Through the driver, so that the listener never runs inside its own `send`.
+        let (incarnation, frames) = (self.network.incarnation(), vec![Arrived::Peer(frame)]);
+        self.inputs.try_send(Input::Frames { from: to, incarnation, frames }).is_ok()
+    }
+
+    pub(crate) fn on_message(&self, from: NodeId, service: u8, message: Bytes) {
+        let listener = self.listeners.borrow().get(&service).cloned();
+        if let Some(listener) = listener {
+            listener(from, message);
+        }
+    }
+
+    pub(crate) fn on_call(
+        self: &Rc<Self>,
+        from: NodeId,
+        ticket: Ticket,
+        service: u8,
+        request: Bytes,
+    ) {
+        let running = &self.running[usize::from(service)];
+        let server = self.servers.borrow().get(&service).cloned();
+        let Some(server) = server.filter(|_| running.get() < CALLS_MAX) else {
+            return self.answer(from, ticket, None);
+        };
+        running.update(|count| count + 1);
+        let services = Rc::clone(self);
+        self.spawner.spawn(async move {
+            let answer = server(from, request).await;
+            services.running[usize::from(service)].update(|count| count - 1);
+            if answer.len() <= CALL_BYTES_MAX {
+                services.answer(from, ticket, Some(Payload(answer)));
+            } else {
+                let length = answer.len();
+                tracing::error!(service, length, CALL_BYTES_MAX, "an answer is too long to send");
+            }
+        });
+    }
+
+    pub(crate) fn on_return(&self, from: NodeId, ticket: Ticket, answer: Option<Payload>) {
+        if ticket.incarnation == self.network.incarnation()
+            && let Some(reply) = self.waiting.borrow_mut().remove(&(from, ticket.number))
+        {
+            // The caller may be gone.
+            let _ = reply.send(answer);
+        }
+    }
+
+    /// The link to a peer broke: calls that it was handed may have arrived.
+    pub(crate) fn link_broke(&self, peer: NodeId) {
+        self.waiting.borrow_mut().retain(|&(to, _), _| to != peer);
+    }
+
+    /// The node has stopped. Servers and listeners may hold the node, so they are dropped here.
+    pub(crate) fn close(&self) {
+        drop((self.servers.take(), self.listeners.take(), self.waiting.take()));
+    }
+
+    /// An answer that is dropped leaves the call unknown.
+    fn answer(&self, to: NodeId, ticket: Ticket, answer: Option<Payload>) {
+        if to == self.network.id() {
+            self.on_return(to, ticket, answer);
+        } else if let Some(link) = self.network.link(to) {
+            link.push_answer(&PeerFrame::Return(ticket, answer));
+        }
+    }
+
+    fn push(&self, to: NodeId, frame: &PeerFrame) -> bool {
+        self.network.link(to).is_some_and(|link| link.push(frame))
+    }
+}

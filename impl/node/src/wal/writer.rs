@@ -1,0 +1,128 @@
+//! The thread that writes the log. What arrives while one write is in flight is the next group: one sync
+//! serves all replicas and journals of the node.
+
+use crate::error::NodeError;
+use crate::limits::{LOG_BACKLOG_BYTES_MAX, LOG_BACKLOG_RECORDS_MAX};
+use ringleader_handoff::{BatchQueue, Mailbox, Poster, mailbox};
+use ringleader_replica::LogRecord;
+use ringleader_replica::group_commit::{self, Written};
+use ringleader_storage::wal::{Wal, WriteError};
+use std::cell::Cell;
+use std::collections::BTreeMap;
+use std::io;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::thread::JoinHandle;
+use tokio::sync::Notify;
+
+/// What one commit has made durable, by stream. After an error nothing more is written.
+type Completion = Result<BTreeMap<u64, Written>, WriteError>;
+
+/// Owns the thread. Dropping it waits for the write in flight, so that nothing is written after the
+/// process has said that it stopped.
+#[derive(Debug)]
+pub(crate) struct LogWriter {
+    queue: LogQueue,
+    thread: Option<JoinHandle<()>>,
+    completions: Mailbox<Completion>,
+    woken: Arc<Notify>,
+}
+
+/// Takes records for any stream. Clones feed the same thread.
+///
+/// The queue itself refuses nothing, because a replica cannot take a record back. Its producers bound it:
+/// while it [`is_long`](LogQueue::is_long), journals refuse appends and the driver takes no input.
+#[derive(Clone, Debug)]
+pub(crate) struct LogQueue {
+    records: BatchQueue<(u64, LogRecord)>,
+    /// How many records, and how many bytes, are not known to be durable.
+    backlog: Rc<Cell<(usize, usize)>>,
+    record_bytes_max: usize,
+}
+
+impl LogWriter {
+    pub(crate) fn start(wal: Wal) -> io::Result<Self> {
+        let queue = LogQueue {
+            records: BatchQueue::new(usize::MAX),
+            backlog: Rc::default(),
+            record_bytes_max: wal.payload_length_max(),
+        };
+        let woken = Arc::new(Notify::new());
+        let (work, wake) = (queue.records.clone(), Arc::clone(&woken));
+        let (poster, completions) = mailbox(move || wake.notify_one());
+        let thread = std::thread::Builder::new()
+            .name("log".to_owned())
+            .spawn(move || write_all(wal, &work, &poster))?;
+        Ok(Self { queue, thread: Some(thread), completions, woken })
+    }
+
+    pub(crate) fn queue(&self) -> &LogQueue {
+        &self.queue
+    }
+
+    /// Waits until there may be completions.
+    pub(crate) async fn completed(&self) {
+        self.woken.notified().await;
+    }
+
+    /// Takes what has become durable: whole commits, oldest first.
+    pub(crate) fn take_durable(&self) -> Result<Vec<(u64, Written)>, NodeError> {
+        let (mut completions, mut durable) = (Vec::new(), Vec::new());
+        let is_alive = self.completions.drain(&mut completions);
+        for completion in completions {
+            durable.extend(completion?);
+        }
+        for (_, written) in &durable {
+            let (records, bytes) = self.queue.backlog.get();
+            self.queue.backlog.set((records - written.positions.len(), bytes - written.bytes));
+        }
+        if is_alive { Ok(durable) } else { Err(NodeError::LogThreadGone) }
+    }
+}
+
+impl Drop for LogWriter {
+    fn drop(&mut self) {
+        self.queue.records.close();
+        if let Some(thread) = self.thread.take()
+            && thread.join().is_err()
+        {
+            tracing::error!("the log thread panicked");
+        }
+    }
+}
+
+impl LogQueue {
+    pub(crate) fn push(&self, stream: u64, record: LogRecord) {
+        let (records, bytes) = self.backlog.get();
+        self.backlog.set((records + 1, bytes + record.bytes.len()));
+        // A closed queue means that the thread is gone; its mailbox says so.
+        let _ = self.records.push((stream, record));
+    }
+
+    /// Whether too much waits for the disk.
+    pub(crate) fn is_long(&self) -> bool {
+        let (records, bytes) = self.backlog.get();
+        records >= LOG_BACKLOG_RECORDS_MAX || bytes >= LOG_BACKLOG_BYTES_MAX
+    }
+
+    pub(crate) fn record_bytes_max(&self) -> usize {
+        self.record_bytes_max
+    }
+}
+
+fn write_all(mut wal: Wal, work: &BatchQueue<(u64, LogRecord)>, poster: &Poster<Completion>) {
+    // Else the commit that fills a segment writes the whole next one first, and that on all nodes
+    // at about the same time.
+    wal.prepare_ahead();
+    let mut batch = Vec::new();
+    while work.take(&mut batch) {
+        let records = batch.iter().map(|(stream, record)| (*stream, record));
+        let completion = group_commit::write_groups(&mut wal, records);
+        let has_failed = completion.is_err();
+        poster.post(completion);
+        if has_failed {
+            return;
+        }
+        batch.clear();
+    }
+}
