@@ -38,6 +38,7 @@ mod catalog;
 mod error;
 mod fetch;
 mod flush;
+mod import;
 mod job;
 mod layer;
 mod layout;

@@ -8,6 +8,7 @@ mod engines;
 mod log_damage;
 mod snapshots;
 mod store_damage;
+mod store_import;
 mod store_jobs;
 mod store_model;
 mod stores;

@@ -1,0 +1,88 @@
+//! Moves the tree of an earlier release (format 1 or 2) into a view.
+//!
+//! The tree is received like a snapshot, so the view changes in one atomic step. Its file is removed only
+//! after that step is durable. An import that is interrupted at any point can be repeated.
+
+use std::sync::Arc;
+
+use super::error::{Result, StoreError};
+use super::view::View;
+use crate::disk::Disk;
+use crate::engine::{Engine, Flushing, Snapshot, StageError, TreeEngine, TreeError, TreeOptions};
+
+const PART_BYTES: usize = 1 << 20;
+
+fn convert(error: TreeError) -> StoreError {
+    if let TreeError::Damaged { found } = error {
+        StoreError::Damaged { found }
+    } else {
+        StoreError::disk(error)
+    }
+}
+
+fn open(disk: &Arc<dyn Disk>, name: &str) -> Result<TreeEngine> {
+    let options = TreeOptions { folding: Flushing::Inline, ..TreeOptions::default() };
+    TreeEngine::open_on(disk, name, options).map_err(convert)
+}
+
+impl View {
+    /// Imports the tree in the file `name`, if there is one, and removes it. A snapshot that was staged
+    /// beside the tree becomes this view's staged snapshot. `progress` gets the bytes copied so far.
+    ///
+    /// It waits for the disk.
+    ///
+    /// # Errors
+    /// When the tree is damaged, or a disk fails.
+    pub fn import_tree(
+        &mut self,
+        disk: &Arc<dyn Disk>,
+        name: &str,
+        progress: &mut dyn FnMut(u64),
+    ) -> Result<()> {
+        let files = disk.list().map_err(StoreError::disk)?;
+        let [tree, staged, unfinished] = ["", ".staged", ".unfinished"]
+            .map(|suffix| Some(format!("{name}{suffix}")).filter(|name| files.contains(name)));
+        self.store.clone().blocking(|| {
+            if let Some(name) = &tree
+                && let Some(index) = self.receive(&open(disk, name)?, progress)?
+            {
+                self.install(index)?;
+            }
+            match staged.as_ref().map(|name| open(disk, name)) {
+                Some(Ok(staged)) => self.receive(&staged, progress).map(drop),
+                // An unfinished transfer may have left anything. If the log needs this snapshot, recovery
+                // reports that it is missing.
+                None | Some(Err(StoreError::Damaged { .. })) => Ok(()),
+                Some(Err(error)) => Err(error),
+            }
+        })?;
+        for name in [tree, staged, unfinished].into_iter().flatten() {
+            disk.remove(&name).and_then(|()| disk.sync_directory()).map_err(StoreError::disk)?;
+        }
+        Ok(())
+    }
+
+    /// Stages a tree durably and returns its index, unless this view is as new.
+    fn receive(&mut self, tree: &TreeEngine, progress: &mut dyn FnMut(u64)) -> Result<Option<u64>> {
+        let snapshot = tree.snapshot().map_err(convert)?;
+        if snapshot.index() <= self.applied() {
+            return Ok(None);
+        }
+        let (mut after, mut bytes) = (None, 0);
+        for number in 0.. {
+            let part = snapshot.part(after.as_deref(), PART_BYTES).map_err(convert)?;
+            self.stage(number, &part.bytes).map_err(|error| match error {
+                StageError::Part(error) => StoreError::damaged(error),
+                StageError::Engine(error) => error,
+            })?;
+            bytes += part.bytes.len() as u64;
+            progress(bytes);
+            after = part.last_key;
+            if part.is_last {
+                break;
+            }
+        }
+        self.finish_staging(snapshot.index())?;
+        Ok(Some(snapshot.index()))
+    }
+}
