@@ -13,7 +13,8 @@
 //! A peer that catches up costs disk space: its snapshot pins an old checkpoint, and a learner also
 //! keeps the log from being trimmed. That is allowed for as long as the peer makes progress, however
 //! long the copy takes. After [`crate::Tuning::held_back_bytes`] of writes without progress the replica
-//! gives up both (`Told::Gone`), and the peer starts over from the latest checkpoint.
+//! gives up both (`Told::Gone`), and the peer starts over from the latest checkpoint. A storage voter
+//! that is absent, or does not checkpoint, keeps the log from being trimmed too, and has the same budget.
 //!
 //! Source: Ongaro & Ousterhout 2014, section 7. The rules are in the core's `group/snapshot.rs` and
 //! `group/snapshot_sender.rs`.
@@ -80,6 +81,8 @@ enum Position {
     Copying { end: LogIndex, parts: u32 },
     /// It lacks `lag` committed entries.
     Replaying { lag: u64 },
+    /// It is a voter that holds the entries of our checkpoint, but its own checkpoint is at `index`.
+    Checkpointing { index: LogIndex },
 }
 
 impl Position {
@@ -99,8 +102,8 @@ impl Position {
                 (end, parts) > (best_end, best_parts)
             }
             (Self::Replaying { lag }, Self::Replaying { lag: best }) => lag < best,
-            (Self::Copying { .. }, Self::Replaying { .. })
-            | (Self::Replaying { .. }, Self::Copying { .. }) => true,
+            (Self::Checkpointing { index }, Self::Checkpointing { index: best }) => index > best,
+            (Self::Copying { .. } | Self::Replaying { .. } | Self::Checkpointing { .. }, _) => true,
         }
     }
 }
@@ -129,7 +132,7 @@ pub(crate) struct Snapshots<N> {
     receiving: Option<Receiving>,
     /// The last checkpoint that the machine knows of.
     told: LogIndex,
-    /// Of the learner and of the peers in `sending`.
+    /// Of the learner, the peers in `sending`, and the voters whose checkpoints are behind ours.
     last_progress: BTreeMap<ReplicaId, LastProgress>,
     /// Bytes of commands applied since the replica started.
     applied_bytes: u64,
@@ -269,15 +272,26 @@ impl<S: ReplicatedState> Replica<S> {
     /// Releases the checkpoint and the log that are kept for peers that make no progress.
     fn give_up_on_stalled_peers(&mut self, now: Tick) -> Result<(), StateError> {
         let receivers = self.snapshots.sending.keys().copied();
-        let peers: ReplicaSet = receivers.chain(self.group.learner()).collect();
+        let (group, told) = (&self.group, self.snapshots.told);
+        let trims = group.is_leader() && group.trims();
+        let voters = if trims { group.members().storage_voters() } else { ReplicaSet::default() };
+        let behind = voters.without(group.id()).iter().filter(|it| group.checkpoint_of(*it) < told);
+        let behind: ReplicaSet = behind.collect();
+        let peers: ReplicaSet = receivers.chain(group.learner()).chain(behind.iter()).collect();
         self.snapshots.last_progress.retain(|&peer, _| peers.contains(peer));
         for peer in peers.iter() {
             let Some(progress) = self.group.progress(peer) else { continue };
-            let position = Position::of(progress, self.group.commit());
+            let position = if behind.contains(peer) && progress.matched >= told {
+                Position::Checkpointing { index: self.group.checkpoint_of(peer) }
+            } else {
+                Position::of(progress, self.group.commit())
+            };
+            let holds_back = progress.needs_log_after() < told
+                || (behind.contains(peer) && self.group.log().start().index < told);
             let is_stalled =
                 self.snapshots.is_stalled(peer, position, self.tuning.held_back_bytes as u64);
             // Giving up frees nothing unless there is a later checkpoint.
-            if is_stalled && progress.needs_log_after() < self.snapshots.told {
+            if is_stalled && holds_back {
                 self.snapshots.last_progress.remove(&peer);
                 self.snapshots.sending.remove(&peer);
                 self.feed(now, Input::Told(Told::Gone(peer)))?;

@@ -112,6 +112,36 @@ fn the_log_stays_bounded_while_a_learner_is_stalled() {
     }
 }
 
+#[test]
+fn the_logs_stay_bounded_while_a_voter_is_absent_and_it_returns_by_snapshot() {
+    let mut cluster = filled(Link::FAST);
+    cluster.nodes[2].link.is_up = false;
+    for _ in 0..600 {
+        cluster.write_for(1);
+        for node in &cluster.nodes[..2] {
+            let log = node.replica.group().log();
+            assert!(log.last().0 - log.start().index.0 <= STALLED_LOG_MAX, "{:?}", log.start());
+        }
+    }
+    cluster.nodes[2].link.is_up = true;
+    cluster.write_for(300);
+    cluster.idle(20 * HEARTBEAT);
+    let values = |at: usize| &cluster.nodes[at].replica.state().values;
+    assert_eq!(values(2), values(0));
+    assert!(cluster.parts_sent.iter().any(|&part| part > 20));
+}
+
+#[test]
+fn a_voter_that_is_absent_within_the_budget_catches_up_from_the_log() {
+    let mut cluster = filled(Link::FAST);
+    cluster.nodes[2].link.is_up = false;
+    cluster.write_for(80);
+    cluster.nodes[2].link.is_up = true;
+    cluster.write_for(300);
+    assert_eq!(cluster.parts_sent, [0; 0]);
+    assert!(log_length(&cluster) < 60);
+}
+
 /// It acknowledges entries all the time, but only half as fast as they are written.
 #[test]
 fn the_log_stays_bounded_while_a_learner_falls_behind() {

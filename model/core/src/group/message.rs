@@ -106,7 +106,7 @@ pub enum Message<C> {
         /// The last entry in the state.
         index: LogIndex,
     },
-    /// Log compaction: every storage voter has checkpointed `end`, so logs may be trimmed up to it.
+    /// Log compaction: enough storage voters have checkpointed `end`, so logs may be trimmed up to it.
     Trim {
         /// The leader's term.
         term: Term,
@@ -426,7 +426,7 @@ pub enum Told {
     /// The snapshot that ends here has replaced the state.
     Installed(LogIndex),
     /// The host no longer keeps the entries or the snapshot that this peer needs. A host also says
-    /// this of a stalled learner to bound its disk: see [`super::Group::log_reserved_after`].
+    /// this of a stalled learner or voter to bound its disk: the leader then trims past that peer.
     Gone(ReplicaId),
 }
 

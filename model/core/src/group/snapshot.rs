@@ -5,6 +5,11 @@
 //! from the log of any other, unless that log begins with a snapshot (after an add or a repair).
 //! The sending side is in `snapshot_sender`.
 //!
+//! An absent voter would keep every log from being trimmed. So when the driver gives up on it
+//! ([`super::Told::Gone`]), the leader trims past it once, and the voter returns by snapshot. A log
+//! replica can send no snapshot, so every majority must still include a storage voter that has
+//! checkpointed the trimmed entries.
+//!
 //! ```text
 //! leader                                    learner
 //!   Ask::SendSnapshot part 0   ---------->   Ask::Stage part 0        (staged, not in use)
@@ -29,13 +34,16 @@
 //! * `SNAPSHOT-1` a log begins no later than the end of the replica's own storage, or of a snapshot
 //!   that it has staged durably.
 //! * `SNAPSHOT-2` a replica's state is the result of the committed entries up to its applied index.
-//! * `SNAPSHOT-3` no voter trims its log beyond the checkpoint of a storage voter.
+//! * `SNAPSHOT-3` no voter trims its log beyond the checkpoint of a storage voter, unless the driver
+//!   has given up on a voter.
 //! * `SNAPSHOT-4` a replica whose durable log begins with a snapshot has requested the swap, also
 //!   after a crash.
+//! * `SNAPSHOT-8` every majority includes a storage voter that holds what any log has trimmed.
 
 use super::{Ask, Group, Membership, Message, Rename, Role, Write};
 use crate::ids::{IoNumber, LogEnd, LogIndex, ReplicaId, Term};
 use crate::machine::{Effect, Effects};
+use crate::quorum::ReplicaSet;
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use core::fmt::Debug;
@@ -81,7 +89,8 @@ impl Rename for SnapshotMark {
 pub enum Trim {
     /// Logs are never trimmed.
     Never,
-    /// Logs are trimmed up to the lowest checkpoint of a storage voter.
+    /// Logs are trimmed up to the lowest checkpoint of a storage voter, except after
+    /// [`super::Told::Gone`].
     BelowEveryCheckpoint,
 }
 
@@ -183,16 +192,35 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
 
     /// The lowest checkpoint of a storage voter.
     pub(super) fn trim_floor(&self) -> LogIndex {
-        let Role::Leader(leader) = &self.role else { return LogIndex::ZERO };
-        let own = (self.config.id, self.snapshots.checkpointed);
-        let of = |id: ReplicaId| {
-            if id == own.0 {
-                own.1
-            } else {
-                leader.checkpoints.get(&id).copied().unwrap_or_default()
-            }
-        };
+        if !self.is_leader() {
+            return LogIndex::ZERO;
+        }
+        let of = |id| self.checkpoint_of_voter(id);
         self.storage_voters().iter().map(of).min().unwrap_or_default()
+    }
+
+    /// The storage voters that are known to have checkpointed `index`.
+    fn checkpoint_holders(&self, index: LogIndex) -> ReplicaSet {
+        let holds = |id: &ReplicaId| self.checkpoint_of_voter(*id) >= index;
+        self.storage_voters().iter().filter(holds).collect()
+    }
+
+    fn checkpoint_of_voter(&self, id: ReplicaId) -> LogIndex {
+        if id == self.config.id { self.snapshots.checkpointed } else { self.checkpoint_of(id) }
+    }
+
+    /// Trims the leader's log past the voters that lag, as far as `SNAPSHOT-8` and the learner allow.
+    pub(super) fn trim_past_laggards(&mut self, effects: &mut Effects<Self>) {
+        let voters = self.voters();
+        let is_in_every_majority = |index: &LogIndex| {
+            let others = self.checkpoint_holders(*index).iter().fold(voters, ReplicaSet::without);
+            !others.is_majority_of(voters)
+        };
+        let checkpoints = self.storage_voters().iter().map(|id| self.checkpoint_of_voter(id));
+        let floor = checkpoints.filter(is_in_every_majority).max().unwrap_or_default();
+        let own = self.snapshots.checkpointed;
+        let index = floor.min(own).min(self.log_reserved_after().unwrap_or(own));
+        self.trim_all_to(index, effects);
     }
 
     /// Trims the leader's log as far as the voters and the learner allow, and tells the peers.
@@ -202,7 +230,7 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         self.trim_all_to(index, effects);
     }
 
-    /// Trims the leader's log up to `index`, which every storage voter has checkpointed.
+    /// Trims the leader's log up to `index`, and tells the peers.
     pub(super) fn trim_all_to(&mut self, index: LogIndex, effects: &mut Effects<Self>) {
         if self.config.trim == Trim::Never {
             return;
@@ -210,9 +238,9 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         let Some(term) = self.log.term_at(index) else { return };
         let end = LogEnd { term, index };
         if self.trim_to(end, effects) {
-            // The voters hold these entries even if their acknowledgements were lost, so none needs
-            // a snapshot.
-            for peer in self.storage_voters().iter() {
+            // A voter that has checkpointed these entries needs no snapshot, even if its
+            // acknowledgements were lost.
+            for peer in self.checkpoint_holders(index).iter() {
                 self.on_appended(peer, index, effects);
             }
             self.announce_trim(effects);
@@ -402,6 +430,12 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
                 LogIndex::ZERO
             }
         }
+    }
+
+    /// Whether this group trims its logs.
+    #[must_use]
+    pub fn trims(&self) -> bool {
+        self.config.trim == Trim::BelowEveryCheckpoint
     }
 
     /// Whether the log begins with a snapshot that is not in the state yet.

@@ -142,6 +142,8 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
     pub(super) fn on_gone(&mut self, to: ReplicaId, effects: &mut Effects<Self>) {
         if self.learner() == Some(to) {
             self.trim_all_to(self.trim_floor(), effects);
+        } else if self.is_leader() && self.storage_voters().contains(to) {
+            self.trim_past_laggards(effects);
         }
         let (newest, last) = (self.snapshots.checkpointed, self.log.last());
         let Role::Leader(leader) = &mut self.role else { return };
