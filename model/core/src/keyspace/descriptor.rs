@@ -5,6 +5,7 @@
 
 use super::partition_map::Epoch;
 use super::range::{KeyRange, Token};
+use crate::host::GroupId;
 use core::fmt;
 
 /// What a partition owns.
@@ -66,4 +67,14 @@ impl Descriptor {
         let epoch = self.epoch.next();
         Ok((Self::new(left, epoch), Self::new(right, epoch)))
     }
+}
+
+/// Whether a node must wait for its storage replica of a parent to fork `child`, instead of creating an
+/// empty replica of it (`SPLIT-3`). `last_child` is the last group that this replica's state has forked.
+///
+/// A fork that finds an empty replica drops the child's items. If that happened on every node, because the
+/// parent's replicas were slow or had restarted, the items would be lost.
+#[must_use]
+pub fn awaits_fork(child: GroupId, last_child: Option<GroupId>) -> bool {
+    last_child.is_none_or(|last| last < child)
 }

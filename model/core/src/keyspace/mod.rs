@@ -18,4 +18,4 @@ pub mod routing;
 pub mod split;
 pub mod store;
 
-pub use descriptor::{Descriptor, SplitRefusal};
+pub use descriptor::{Descriptor, SplitRefusal, awaits_fork};
