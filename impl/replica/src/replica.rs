@@ -650,7 +650,6 @@ impl<S: ReplicatedState> Replica<S> {
     }
 
     /// Frees the memory that only a busy replica needs. The flight recording starts over.
-    #[expect(dead_code, reason = "no replica sleeps yet")]
     pub(crate) fn shrink(&mut self) {
         self.flight = Flight::new(self.group.clone(), self.tuning.replay);
         self.stored.shrink();

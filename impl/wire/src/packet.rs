@@ -2,6 +2,7 @@
 
 use crate::Command;
 use ringleader_core::group::Message;
+use ringleader_core::host::sleep::{Beat, Notice};
 use ringleader_core::host::{GroupId, Roster, Seat};
 use ringleader_core::ids::ReplicaId;
 use serde::{Deserialize, Serialize};
@@ -15,6 +16,10 @@ pub enum Packet {
     Raft(Envelope, Message<Command>),
     /// The sender's roster of a group, for a receiver whose roster differs.
     Roster(GroupId, Roster),
+    /// The sending node's heartbeat, which stands for those of its sleeping groups.
+    Beat(Beat),
+    /// A replica falls asleep or has woken.
+    Sleep(GroupId, Notice),
 }
 
 /// The addresses of a message within a group.
@@ -60,7 +65,9 @@ impl Packet {
     pub fn into_legacy(self) -> Result<(GroupId, Message<Command>), Self> {
         match self {
             Self::Raft(Envelope { group, roster: 0, .. }, message) => Ok((group, message)),
-            other @ (Self::Raft(..) | Self::Roster(..)) => Err(other),
+            other @ (Self::Raft(..) | Self::Roster(..) | Self::Beat(_) | Self::Sleep(..)) => {
+                Err(other)
+            }
         }
     }
 

@@ -6,6 +6,8 @@
 #![forbid(unsafe_code)]
 
 mod changes;
+mod cluster;
+mod sleep;
 pub mod spec;
 
 pub use spec::{Spec, Tier};
@@ -16,6 +18,7 @@ pub fn all() -> Vec<Spec> {
     let modules: &[fn() -> Vec<Spec>] = &[
         // One line per module.
         changes::specs,
+        sleep::specs,
     ];
     modules.iter().flat_map(|specs| specs()).collect()
 }

@@ -17,6 +17,7 @@
 //! | `start` | recovery, in one pass over the log |
 //! | `lifecycle` | rosters; creating, forking and removing replicas |
 //! | `peers` | addresses and admission of packets |
+//! | `sleep` | beats between nodes; withholding the timers of idle groups |
 //! | `log_space` | trimming the shared log, and relocation |
 //! | `log_reads` | reading old entries for peers that lag |
 
@@ -26,6 +27,7 @@ mod log_reads;
 mod log_space;
 mod peers;
 mod resident;
+mod sleep;
 mod start;
 
 pub use action::{Done, HostAction, Task, TaskKind};
@@ -44,10 +46,12 @@ use log_reads::LogReads;
 use log_space::LogSpace;
 use resident::Resident;
 use ringleader_core::group::Timer;
+use ringleader_core::host::sleep::Sleep;
 use ringleader_core::host::{GroupId, NodeId, Roster};
 use ringleader_core::ids::{ReplicaId, Tick};
 use ringleader_storage::store::Store;
 use ringleader_wire::cluster::FeatureLevel;
+use sleep::Sleeping;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// The readings of a driver's two clocks.
@@ -82,6 +86,7 @@ pub struct Host<S: ReplicatedState> {
     pending: BTreeSet<GroupId>,
     /// The groups that have applied entries since their last checkpoint.
     unflushed: BTreeSet<GroupId>,
+    sleeping: Sleeping,
     log_space: LogSpace,
     log_reads: LogReads,
     actions: Vec<HostAction>,
@@ -110,6 +115,9 @@ impl<S: ReplicatedState> Host<S> {
             let outcome = Outcome::Refused(Refusal::Overloaded);
             self.actions.push(HostAction::Reply { group, id, outcome });
             return Ok(true);
+        }
+        if !matches!(event, Event::ReadEventual { .. }) {
+            self.consult(now, group, Sleep::on_request)?;
         }
         self.feed(now, group, event)
     }
@@ -152,6 +160,7 @@ impl<S: ReplicatedState> Host<S> {
     pub fn work(&mut self, now: Now, mut more: impl FnMut() -> bool) -> Result<bool, StateError> {
         // An input may have armed a timer again, which then has not fired.
         self.collect(now)?;
+        self.beat(now)?;
         self.fire_timers(now)?;
         let is_full = self.is_full();
         for _ in 0..self.ready.len() {
@@ -187,7 +196,10 @@ impl<S: ReplicatedState> Host<S> {
     pub fn next_deadline(&self) -> Option<Tick> {
         let timer = self.timers.first().map(|&(at, _)| at);
         let at_once = (!self.ready.is_empty()).then_some(Tick(0));
-        [timer, at_once, self.log_reads.next_deadline()].into_iter().flatten().min()
+        [timer, at_once, self.beat_deadline(), self.log_reads.next_deadline()]
+            .into_iter()
+            .flatten()
+            .min()
     }
 
     /// Makes everything that is applied durable, and waits for that. No task may be running.
@@ -253,12 +265,6 @@ impl<S: ReplicatedState> Host<S> {
         Some(resident.record.roster.in_slot(resident.replica.leader()?)?.node)
     }
 
-    /// Whether this node's replica of a group sleeps: it has no timer running.
-    #[must_use]
-    pub fn is_asleep(&self, group: GroupId) -> bool {
-        self.residents.get(&group).is_some_and(|resident| resident.timers.next().is_none())
-    }
-
     /// Whether this node leads a group and refuses its writes for now, because the store or the state machine
     /// does not keep up. The control group's few writes are always taken.
     #[must_use]
@@ -297,7 +303,9 @@ impl<S: ReplicatedState> Host<S> {
             self.timers.pop_first();
             let Some(resident) = self.residents.get_mut(&group) else { continue };
             resident.queued_at = None;
-            if let Some(timer) = resident.timers.take_due(now.timers) {
+            if let Some(timer) = resident.timers.take_due(now.timers)
+                && self.admits_timer(now, group, timer)?
+            {
                 self.feed(now, group, Event::Timer(timer))?;
             }
             self.collect_from(now, group)?;
@@ -365,6 +373,7 @@ impl<S: ReplicatedState> Host<S> {
                 Action::Reply { id, outcome } => Some(HostAction::Reply { group, id, outcome }),
                 Action::Halted { invariant } => {
                     resident.timers.disarm_all();
+                    self.sleeping.rules.on_resigned(group);
                     Some(HostAction::Halted { group, invariant })
                 }
                 Action::TrimLog { below } => {
@@ -390,6 +399,9 @@ impl<S: ReplicatedState> Host<S> {
                 self.timers.remove(&(queued, group));
             }
             self.timers.insert((at, group));
+        }
+        if resident.has_resigned() {
+            self.sleeping.rules.on_resigned(group);
         }
         if resident.take_change() {
             self.actions.push(HostAction::Changed { group });

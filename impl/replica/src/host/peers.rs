@@ -28,6 +28,11 @@ impl<S: ReplicatedState> Host<S> {
                 // A refused roster changes nothing.
                 self.take_roster(now, group, &roster, false).map(drop)
             }
+            Packet::Beat(beat) => {
+                self.on_beat(from, &beat);
+                Ok(())
+            }
+            Packet::Sleep(group, notice) => self.on_notice(now, from, group, notice),
             _ => Ok(()),
         }
     }
@@ -51,6 +56,12 @@ impl<S: ReplicatedState> Host<S> {
             self.send_roster(now, node, group);
         }
         if !admission.delivers || (is_full && matches!(message, Message::SnapshotPart { .. })) {
+            return Ok(());
+        }
+        let is_wanted = self.consult(now, group, |rules, local, outputs| {
+            rules.on_message(local, node, &message, outputs)
+        })?;
+        if is_wanted == Some(false) {
             return Ok(());
         }
         if lags && let Message::Append { entries, .. } = &mut message {

@@ -30,6 +30,8 @@ pub(super) struct Resident<S: ReplicatedState> {
     pub(super) is_ready: bool,
     /// Whether it is in the list of replicas that may have actions.
     pub(super) is_touched: bool,
+    /// Whether its timers are withheld.
+    pub(super) is_asleep: bool,
     /// The commit index in the last append that it sent.
     pub(super) announced: LogIndex,
     /// When it may send its roster again.
@@ -51,6 +53,7 @@ impl<S: ReplicatedState> Resident<S> {
             queued_at: None,
             is_ready: false,
             is_touched: false,
+            is_asleep: false,
             announced: LogIndex::ZERO,
             roster_due: Tick(0),
             first_campaigns: 0,
@@ -77,6 +80,9 @@ impl<S: ReplicatedState> Resident<S> {
 
     /// Arms a timer. Raft is safe whenever a timer fires, so a new group need not wait for a timeout.
     pub(super) fn arm(&mut self, timer: Timer, delay: Tick, jitter: Tick, now: Tick) {
+        if self.is_asleep {
+            return;
+        }
         let raft = self.replica.group();
         // A forked log begins in term 1, so a higher term means that an election has begun.
         if timer == Timer::Election && self.first_campaigns > 0 && raft.term() == Term(1) {
@@ -85,6 +91,11 @@ impl<S: ReplicatedState> Resident<S> {
             return self.timers.arm(timer, delay, Tick(0), now);
         }
         self.timers.arm(timer, delay, jitter, now);
+    }
+
+    /// Whether it has stopped leading since the last [`HostAction::Changed`].
+    pub(super) fn has_resigned(&self) -> bool {
+        matches!(self.reported, Some((_, Role::Leader, ..))) && !self.replica.group().is_leader()
     }
 
     /// Whether a [`HostAction::Changed`] is due.

@@ -4,6 +4,7 @@ use super::lifecycle::{self, Lifecycle};
 use super::log_reads::LogReads;
 use super::log_space::LogSpace;
 use super::resident::Resident;
+use super::sleep::Sleeping;
 use super::{Host, Now};
 use crate::recovery::{Fold, OnDisk, RecoverError};
 use crate::replica::{Replica, Tuning};
@@ -51,7 +52,7 @@ pub struct HostConfig {
     pub group: Config,
     /// When checkpoints are made, and the like.
     pub tuning: Tuning,
-    /// Random for each process. It seeds the jitter of timers.
+    /// Random for each process. It seeds the jitter of timers, and tells peers that this node has restarted.
     pub seed: u64,
 }
 
@@ -112,6 +113,7 @@ impl<S: ReplicatedState> Host<S> {
     ) -> Self {
         Self {
             log_space: LogSpace::new(log, config.tuning),
+            sleeping: Sleeping::new(&config),
             config,
             level: FeatureLevel::FIRST,
             peers: BTreeSet::new(),

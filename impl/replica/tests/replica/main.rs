@@ -7,5 +7,6 @@ mod conformance;
 mod list;
 mod model_traces;
 mod simulation;
+mod sleeping;
 mod stories;
 mod world;

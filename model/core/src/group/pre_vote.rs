@@ -46,6 +46,15 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         self.time.polls
     }
 
+    /// Restarts the numbering of pre-votes, so that a model has finitely many states. A grant that is
+    /// still in flight may then count for a later pre-vote, which safety does not depend on.
+    pub fn reset_polls(&mut self) {
+        self.time.polls = 0;
+        if let Role::PreCandidate { poll, .. } = &mut self.role {
+            *poll = 0;
+        }
+    }
+
     /// Whether a grant by `peer` would still count for the pre-vote `number`.
     #[must_use]
     pub fn awaits_agreement(&self, peer: ReplicaId, number: u64) -> bool {

@@ -6,6 +6,7 @@
 
 mod registry;
 mod roster;
+pub mod sleep;
 
 pub use registry::{Admission, AssignRefusal, Assigned, Origin, Record, Registered, Registry};
 pub use roster::{Birth, GroupId, Member, NodeId, Roster, Seat};

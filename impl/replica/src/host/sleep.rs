@@ -1,0 +1,168 @@
+//! Lets idle groups sleep, as the core's [`Sleep`] decides: sends this node's beats, and withholds and
+//! restarts the timers of replicas. Nothing sleeps below feature level 3, where peers know no beats.
+
+use super::action::HostAction;
+use super::start::HostConfig;
+use super::{Host, Now};
+use crate::state::{ReplicatedState, StateError};
+use ringleader_core::group::Timer;
+use ringleader_core::host::sleep::{Beat, Config, Local, Notice, Output, Sleep};
+use ringleader_core::host::{GroupId, NodeId};
+use ringleader_core::ids::Tick;
+use ringleader_wire::Command;
+use ringleader_wire::cluster::FeatureLevel;
+use ringleader_wire::packet::Packet;
+
+/// The core's machine, and the timer that drives it.
+pub(super) struct Sleeping {
+    pub(super) rules: Sleep,
+    /// When the next beat is due, by the clock of timers.
+    beat_due: Tick,
+}
+
+impl Sleeping {
+    pub(super) fn new(config: &HostConfig) -> Self {
+        Self { rules: Sleep::new(Config::of(&config.group), config.seed), beat_due: Tick(0) }
+    }
+}
+
+impl<S: ReplicatedState> Host<S> {
+    /// Whether this node's replica of a group sleeps: it has no timer running.
+    #[must_use]
+    pub fn is_asleep(&self, group: GroupId) -> bool {
+        self.sleeping.rules.is_asleep(group)
+    }
+
+    fn may_sleep(&self) -> bool {
+        self.level >= FeatureLevel::THIRD
+    }
+
+    pub(super) fn beat_deadline(&self) -> Option<Tick> {
+        self.may_sleep().then_some(self.sleeping.beat_due)
+    }
+
+    /// Sends the beats if they are due, and wakes the next queued replicas.
+    pub(super) fn beat(&mut self, now: Now) -> Result<(), StateError> {
+        let Some(due) = self.beat_deadline().filter(|&due| due <= now.timers) else {
+            return Ok(());
+        };
+        // Missed ticks are not made up for: after a pause, the peers' beats may still be in the socket.
+        let interval = self.config.group.heartbeat_interval.0;
+        self.sleeping.beat_due = Tick((due.0 + interval).max(now.timers.0 + interval.div_ceil(2)));
+        let beat = self.sleeping.rules.beat();
+        let send = |&to| HostAction::Send { to, packet: Packet::Beat(beat.clone()) };
+        self.actions.extend(self.peers.iter().map(send));
+        let mut outputs = Vec::new();
+        self.sleeping.rules.tick(&mut outputs);
+        self.obey(now, outputs)
+    }
+
+    pub(super) fn on_beat(&mut self, from: NodeId, beat: &Beat) {
+        if self.may_sleep() {
+            self.sleeping.rules.on_beat(from, beat);
+        }
+    }
+
+    pub(super) fn on_notice(
+        &mut self,
+        now: Now,
+        from: NodeId,
+        group: GroupId,
+        notice: Notice,
+    ) -> Result<(), StateError> {
+        // The rules must know of a resignation first.
+        self.collect_from(now, group)?;
+        let Some(applied) = self.replica(group).map(|replica| replica.applied) else {
+            return Ok(());
+        };
+        self.consult(now, group, |rules, local, outputs| {
+            rules.on_notice(local, applied, (from, notice), outputs);
+        })
+        .map(drop)
+    }
+
+    /// Whether a timer that is due reaches its replica. A leader that tries to sleep skips its heartbeat.
+    pub(super) fn admits_timer(
+        &mut self,
+        now: Now,
+        group: GroupId,
+        timer: Timer,
+    ) -> Result<bool, StateError> {
+        if timer != Timer::Heartbeat
+            || self.consult(now, group, Sleep::on_heartbeat)? != Some(false)
+        {
+            return Ok(true);
+        }
+        if let Some(resident) = self.residents.get_mut(&group) {
+            resident.arm(timer, self.config.group.heartbeat_interval, Tick(0), now.timers);
+        }
+        Ok(false)
+    }
+
+    /// Asks the rules about a replica, and does what they say. `None` if they do not apply to it.
+    pub(super) fn consult<T>(
+        &mut self,
+        now: Now,
+        group: GroupId,
+        ask: impl FnOnce(&mut Sleep, &Local<'_, Command>, &mut Vec<Output>) -> T,
+    ) -> Result<Option<T>, StateError> {
+        if !self.may_sleep() {
+            return Ok(None);
+        }
+        let running = self.residents.get(&group).filter(|it| !it.replica.is_halted());
+        let Some(resident) = running else { return Ok(None) };
+        let local = Local::new(group, resident.replica.group(), &resident.record.roster);
+        let mut outputs = Vec::new();
+        let answer = ask(&mut self.sleeping.rules, &local, &mut outputs);
+        self.obey(now, outputs)?;
+        Ok(Some(answer))
+    }
+
+    fn obey(&mut self, now: Now, outputs: Vec<Output>) -> Result<(), StateError> {
+        for output in outputs {
+            match output {
+                Output::Send(to, group, notice) => {
+                    self.actions
+                        .push(HostAction::Send { to, packet: Packet::Sleep(group, notice) });
+                }
+                Output::Pause(group) => self.pause(now, group)?,
+                Output::Resume(group) => {
+                    self.resume(now, group, self.config.group.election_timeout);
+                }
+                Output::ResumeOverdue(group) => self.resume(now, group, Tick(0)),
+            }
+        }
+        Ok(())
+    }
+
+    fn pause(&mut self, now: Now, group: GroupId) -> Result<(), StateError> {
+        // Shrinking drops what was not collected.
+        self.collect_from(now, group)?;
+        let Some(resident) = self.residents.get_mut(&group) else { return Ok(()) };
+        resident.is_asleep = true;
+        resident.timers.disarm_all();
+        if let Some(at) = resident.queued_at.take() {
+            self.timers.remove(&(at, group));
+        }
+        resident.replica.shrink();
+        Ok(())
+    }
+
+    /// Arms the timers of the replica's role. A follower campaigns after `election_delay` and the jitter.
+    fn resume(&mut self, now: Now, group: GroupId, election_delay: Tick) {
+        let config = &self.config.group;
+        let (heartbeat, jitter) = (config.heartbeat_interval, config.election_timeout);
+        let quorum_timeout = config.timing.quorum_timeout;
+        let Some(resident) = self.touch(group) else { return };
+        resident.is_asleep = false;
+        let raft = resident.replica.group();
+        if raft.is_leader() {
+            if let Some(delay) = quorum_timeout.filter(|_| raft.voters().size() > 1) {
+                resident.arm(Timer::Quorum, delay, Tick(0), now.timers);
+            }
+            resident.arm(Timer::Heartbeat, heartbeat, Tick(0), now.timers);
+        } else {
+            resident.arm(Timer::Election, election_delay, jitter, now.timers);
+        }
+    }
+}

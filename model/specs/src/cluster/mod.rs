@@ -1,0 +1,208 @@
+//! Models of whole nodes with real Raft groups, kept small by bounding the deviations from a calm run.
+//!
+//! In a calm run, packets arrive in the order in which they were sent, and timers, requests and background
+//! work happen in any order whenever no packet is in flight. Each of these is one *deviation*: a packet is
+//! lost; a packet is delayed, and arrives at any later calm moment or never; an event happens while packets
+//! are in flight; a node suffers a fault. A model explores every run with at most so many deviations.
+//!
+//! Source: delay-bounded scheduling (Emmi, Qadeer and Rakamarić, POPL 2011).
+
+mod network;
+mod raft;
+
+pub(crate) use network::{Letter, Network};
+pub(crate) use raft::{Raft, config};
+
+use crate::spec::{Builder, Spec};
+use stateright::{Model, Property};
+use std::fmt::Debug;
+use std::hash::Hash;
+
+/// A cascade of more packets than this never ends.
+const CASCADE_MAX: usize = 2_000;
+
+/// What an event means for the search.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Kind {
+    /// It will happen if it stays possible, so progress may depend on it.
+    Fair,
+    /// It may never happen.
+    Optional,
+    /// It is a deviation even when no packet is in flight.
+    Fault,
+}
+
+/// The nodes of a model. The value itself holds the bounds.
+pub(crate) trait Cluster: Send + Sync + Sized + 'static {
+    type Nodes: Clone + Debug + Hash + Send + Sync;
+    type Packet: Clone + Debug + Hash + Ord + Send + Sync;
+    type Event: Clone + Debug;
+
+    /// The first state, usually the end of a script.
+    fn start(&self) -> State<Self>;
+    /// What may happen next, and at which node.
+    fn events(&self, state: &State<Self>) -> Vec<(Kind, u8, Self::Event)>;
+    fn happen(&self, state: &mut State<Self>, node: u8, event: Self::Event);
+    fn receive(&self, state: &mut State<Self>, letter: Letter<Self::Packet>);
+    fn properties(&self) -> Vec<Property<Bounded<Self>>>;
+
+    /// Delivers packets until none is in flight.
+    fn settle(&self, state: &mut State<Self>) {
+        for _ in 0..CASCADE_MAX {
+            let Some(letter) = state.network.take() else { return };
+            self.receive(state, letter);
+        }
+        panic!("the nodes never stop sending: {:?}", state.network);
+    }
+
+    /// One step of a script: an event and all that follows from it.
+    fn play(&self, state: &mut State<Self>, node: u8, event: Self::Event) {
+        self.happen(state, node, event);
+        self.settle(state);
+    }
+}
+
+/// The state of a model.
+pub(crate) type State<C> = World<<C as Cluster>::Nodes, <C as Cluster>::Packet>;
+
+/// Nodes, their network, and what the run has done so far.
+#[derive(Clone, Debug, Hash)]
+pub(crate) struct World<N, P> {
+    pub(crate) nodes: N,
+    pub(crate) network: Network<P>,
+    deviations: u8,
+    /// The properties that some step has violated.
+    violated: Vec<&'static str>,
+}
+
+impl<N, P> World<N, P> {
+    pub(crate) fn new(nodes: N) -> Self {
+        Self { nodes, network: Network::default(), deviations: 0, violated: Vec::new() }
+    }
+
+    /// Records a violation of `property` unless `holds`. Only steps see the states within a cascade.
+    pub(crate) fn require(&mut self, property: &'static str, holds: bool) {
+        if !holds && self.upholds(property) {
+            self.violated.push(property);
+        }
+    }
+
+    pub(crate) fn upholds(&self, property: &str) -> bool {
+        !self.violated.contains(&property)
+    }
+}
+
+/// A property that steps check with [`World::require`].
+macro_rules! required {
+    ($name:literal) => {
+        stateright::Property::<$crate::cluster::Bounded<Self>>::always($name, |_, state| {
+            state.upholds($name)
+        })
+    };
+}
+pub(crate) use required;
+
+#[derive(Clone, Debug)]
+pub(crate) enum Action<E, P> {
+    Happen(Kind, u8, E),
+    Deliver(Letter<P>),
+    Lose(Letter<P>),
+    Delay(Letter<P>),
+    DeliverLate(Letter<P>),
+}
+
+/// A cluster with a bound on deviations.
+pub(crate) struct Bounded<C> {
+    pub(crate) cluster: C,
+    deviations: u8,
+}
+
+impl<C: Cluster> Bounded<C> {
+    /// The catalog entry for a cluster of `nodes` columns. `bounds` describes the cluster.
+    pub(crate) fn spec(
+        (name, question): (&'static str, &'static str),
+        (nodes, bounds): (u8, &str),
+        cluster: C,
+        deviations: u8,
+    ) -> Builder<Self> {
+        let plural = if deviations == 1 { "" } else { "s" };
+        Spec::new(name, question, Self { cluster, deviations })
+            .bounds(format!("{bounds}, {deviations} deviation{plural}, instant log fsync"))
+            .nodes(nodes, |action| match action {
+                Action::Happen(_, node, _) => (*node, None),
+                Action::Lose(letter) | Action::Delay(letter) => (letter.from, None),
+                Action::Deliver(it) | Action::DeliverLate(it) => (it.to, Some(it.from)),
+            })
+            .reliable(|action| {
+                matches!(action, Action::Happen(Kind::Fair, ..) | Action::Deliver(_))
+            })
+    }
+}
+
+impl<C: Cluster> Model for Bounded<C> {
+    type State = State<C>;
+    type Action = Action<C::Event, C::Packet>;
+
+    fn init_states(&self) -> Vec<State<C>> {
+        vec![self.cluster.start()]
+    }
+
+    fn actions(&self, state: &State<C>, actions: &mut Vec<Self::Action>) {
+        let may_deviate = state.deviations < self.deviations;
+        match state.network.next().cloned() {
+            Some(letter) => {
+                let fates = [Action::Deliver, Action::Lose, Action::Delay];
+                actions.extend(fates.map(|fate| fate(letter.clone())));
+            }
+            None => actions.extend(state.network.late().cloned().map(Action::DeliverLate)),
+        }
+        let events = self.cluster.events(state).into_iter();
+        let allowed = events.filter(|(kind, ..)| may_deviate || *kind != Kind::Fault);
+        actions.extend(allowed.map(|(kind, node, event)| Action::Happen(kind, node, event)));
+    }
+
+    fn next_state(&self, state: &State<C>, action: Self::Action) -> Option<State<C>> {
+        let mut state = state.clone();
+        match action {
+            Action::Happen(kind, node, event) => {
+                state.deviations += u8::from(kind == Kind::Fault || state.network.next().is_some());
+                self.cluster.happen(&mut state, node, event);
+            }
+            Action::Deliver(letter) => {
+                state.network.take();
+                self.cluster.receive(&mut state, letter);
+            }
+            Action::Lose(_) => {
+                state.deviations += 1;
+                state.network.take();
+            }
+            Action::Delay(_) => {
+                state.deviations += 1;
+                state.network.delay();
+            }
+            Action::DeliverLate(letter) => {
+                state.network.forget(&letter);
+                self.cluster.receive(&mut state, letter);
+            }
+        }
+        // Without a deviation left there is no choice, so the whole cascade is one step.
+        if state.deviations == self.deviations {
+            self.cluster.settle(&mut state);
+        }
+        Some(state)
+    }
+
+    fn format_action(&self, action: &Self::Action) -> String {
+        match action {
+            Action::Happen(_, _, event) => format!("{event:?}"),
+            Action::Deliver(letter) => format!("{:?}", letter.packet),
+            Action::Lose(it) => format!("lost, to {}: {:?}", it.to, it.packet),
+            Action::Delay(it) => format!("delayed, to {}: {:?}", it.to, it.packet),
+            Action::DeliverLate(letter) => format!("late: {:?}", letter.packet),
+        }
+    }
+
+    fn properties(&self) -> Vec<Property<Self>> {
+        self.cluster.properties()
+    }
+}

@@ -1,0 +1,62 @@
+//! One queue of packets for the whole cluster, the packets that were delayed, and an isolated node.
+
+use std::collections::{BTreeSet, VecDeque};
+
+/// A packet with its addresses.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(crate) struct Letter<P> {
+    pub(crate) from: u8,
+    pub(crate) to: u8,
+    pub(crate) packet: P,
+}
+
+#[derive(Clone, Debug, Hash)]
+pub(crate) struct Network<P> {
+    queue: VecDeque<Letter<P>>,
+    late: BTreeSet<Letter<P>>,
+    /// Nothing that this node sends or is sent from now on arrives.
+    pub(crate) isolated: Option<u8>,
+}
+
+impl<P> Default for Network<P> {
+    fn default() -> Self {
+        Self { queue: VecDeque::new(), late: BTreeSet::new(), isolated: None }
+    }
+}
+
+impl<P: Ord> Network<P> {
+    pub(crate) fn is_connected(&self, node: u8) -> bool {
+        self.isolated != Some(node)
+    }
+
+    pub(crate) fn links(&self, from: u8, to: u8) -> bool {
+        self.is_connected(from) && self.is_connected(to)
+    }
+
+    pub(crate) fn send(&mut self, from: u8, to: u8, packet: P) {
+        if self.links(from, to) {
+            self.queue.push_back(Letter { from, to, packet });
+        }
+    }
+
+    /// The oldest packet in flight.
+    pub(crate) fn next(&self) -> Option<&Letter<P>> {
+        self.queue.front()
+    }
+
+    pub(super) fn take(&mut self) -> Option<Letter<P>> {
+        self.queue.pop_front()
+    }
+
+    pub(super) fn delay(&mut self) {
+        self.late.extend(self.queue.pop_front());
+    }
+
+    pub(super) fn late(&self) -> impl Iterator<Item = &Letter<P>> {
+        self.late.iter()
+    }
+
+    pub(super) fn forget(&mut self, letter: &Letter<P>) {
+        self.late.remove(letter);
+    }
+}

@@ -1,0 +1,63 @@
+//! A real [`Group`] on a disk that syncs at once. The checker's own models cover slow disks.
+
+use ringleader_core::group::{AnnounceCommit, AtElection, Config, Durable, Group, Timing, Trim};
+use ringleader_core::ids::{IoNumber, LogIndex, ReplicaId, Tick};
+use ringleader_core::machine::{Effect, Effects, Input, Machine, Recovered};
+use ringleader_core::quorum::ReplicaSet;
+use std::fmt::Debug;
+use std::hash::Hash;
+
+/// The configuration of replica `id` of three, with pre-vote and trimming.
+pub(crate) fn config(id: u8) -> Config {
+    Config {
+        id: ReplicaId(id),
+        voters: ReplicaSet::first(3),
+        log_replicas: ReplicaSet::default(),
+        election_timeout: Tick(2),
+        heartbeat_interval: Tick(1),
+        append_entries_max: 8,
+        inflight_entries_max: 8,
+        at_election: AtElection::AppendNoOp,
+        announce_commit: AnnounceCommit::WithNextAppend,
+        timing: Timing { evidence: Some(Tick(1)), ..Timing::default() },
+        trim: Trim::BelowEveryCheckpoint,
+    }
+}
+
+/// A replica and its log on disk. Its clock stands still, except for [`Raft::forget_leader`].
+#[derive(Clone, Debug, Hash)]
+pub(crate) struct Raft<C> {
+    pub(crate) group: Group<C>,
+    pub(crate) disk: Durable<C>,
+}
+
+impl<C: Clone + Debug + Eq + Ord + Hash> Raft<C> {
+    pub(crate) fn recover(config: &Config, disk: Durable<C>, checkpointed: LogIndex) -> Self {
+        let recovered = Recovered { durable: disk.clone(), checkpointed, wiped: false };
+        Self { group: Group::recover(config, recovered, Tick(0), &mut Effects::new()), disk }
+    }
+
+    /// Lets the pre-vote window expire.
+    pub(crate) fn forget_leader(&mut self) {
+        self.group.rebase(Tick(1), IoNumber::NONE);
+    }
+
+    /// Takes a step and syncs its writes. Returns the other effects, without those on timers.
+    pub(crate) fn step(&mut self, input: Input<Group<C>>) -> Vec<Effect<Group<C>>> {
+        let (mut effects, mut others) = (Effects::new(), Vec::new());
+        let (mut next, mut synced) = (Some(input), IoNumber::NONE);
+        while let Some(input) = next.take() {
+            self.group.step(Tick(0), input, &mut effects);
+            for effect in effects.drain() {
+                if let Effect::Write { io, write } = effect {
+                    Group::fold(&mut self.disk, &write);
+                    (next, synced) = (Some(Input::Persisted(io)), io);
+                } else if !matches!(effect, Effect::Arm { .. } | Effect::Disarm { .. }) {
+                    others.push(effect);
+                }
+            }
+        }
+        self.group.rebase(Tick(0), synced);
+        others
+    }
+}
