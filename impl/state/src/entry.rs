@@ -40,6 +40,11 @@ pub enum CommandAnswer {
     AppliedV2(v2::Answer),
     /// What applying a version 3 command returned.
     AppliedV3(v3::Answer),
+    /// An update of the control plane was applied.
+    Control {
+        /// False if it was planned on another revision.
+        took_effect: bool,
+    },
 }
 
 /// A committed entry that this release cannot apply.

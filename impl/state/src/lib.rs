@@ -9,6 +9,7 @@
 //! | `81` | a [`ringleader_wire::cluster::Identity`]: fixes the cluster id and raises the feature level | 2 |
 //! | `82` | a [`ringleader_table::v2::Command`] | 2 |
 //! | `83` | a [`ringleader_table::v3::Command`] | 3 |
+//! | `84` | a [`ringleader_core::control::Update`] of the control plane | 3 |
 //!
 //! A query is a [`ringleader_table::Read`], a [`ringleader_table::v2::Read`] after the byte `82`, or a
 //! [`ringleader_table::v3::Read`] after the byte `83`.
@@ -20,6 +21,7 @@
 
 mod agenda;
 pub mod cluster;
+pub mod control;
 mod entry;
 mod replicated;
 mod tables;

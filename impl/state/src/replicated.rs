@@ -1,7 +1,7 @@
 //! The tables behind the [`ReplicatedState`] trait.
 
 use crate::entry::{CommandAnswer, ReadAnswer, encoded, state_error};
-use crate::{Agenda, cluster, tables};
+use crate::{Agenda, cluster, control, tables};
 use ringleader_core::group::Membership;
 use ringleader_core::host::GroupId;
 use ringleader_core::ids::LogIndex;
@@ -76,6 +76,9 @@ impl<E: Engine> TableState<E> {
         if let [cluster::TAG, content @ ..] = entry.as_bytes() {
             cluster::apply(&mut self.tables, index, content)?;
             return Ok(CommandAnswer::Applied(Answer::Done));
+        }
+        if let [control::TAG, content @ ..] = entry.as_bytes() {
+            return control::apply(&mut self.tables, index, content);
         }
         let answer = tables::apply(&mut self.tables, index, entry.as_bytes())?;
         self.note_due_work();

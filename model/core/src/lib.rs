@@ -26,4 +26,6 @@ pub mod changes;
 
 pub mod leaderless;
 
+pub mod control;
+
 pub mod load;

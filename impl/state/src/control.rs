@@ -1,0 +1,202 @@
+//! The control plane on a host: its log entry, the observation of local replicas, and the translation of
+//! steps into calls of the host. The server and the simulator both use these.
+//!
+//! A node runs an [`Agent`]: it passes it the result of [`observe`] for each replica, sends its reports to
+//! the leader of the control group, and makes the [`call_for`] each step that it gets. That leader
+//! [`load`]s the state, runs a [`Planner`](ringleader_core::control::Planner), and writes the [`entry`] of
+//! each plan before it sends the plan's orders.
+
+use crate::entry::{CommandAnswer, decoded, state_error};
+use crate::{NO_OP, NodeState, TableState, encode_v3};
+use ringleader_core::control::{
+    Agent, Counters, Cut, Extent, Holding, Record, ReplicaReport, State, Step, Update,
+};
+use ringleader_core::group::Change;
+use ringleader_core::host::{Birth, GroupId, Roster};
+use ringleader_core::ids::{LogIndex, ReplicaId};
+use ringleader_core::load::SplitPolicy;
+use ringleader_item::{IndexName, TableId};
+use ringleader_replica::StateError;
+use ringleader_replica::host::Host;
+use ringleader_storage::engine::Engine;
+use ringleader_table::partition::{self, Advice, PartitionInfo, Source};
+use ringleader_table::{Tables, v3};
+use ringleader_wire::Command;
+use ringleader_wire::codec::{self, EncodeError};
+use ringleader_wire::limits::{ANSWER_LENGTH_MAX, COMMAND_LENGTH_MAX};
+
+/// The first byte of the entry.
+pub(crate) const TAG: u8 = 0x84;
+
+/// The entry of the control group's log that makes an update.
+///
+/// # Errors
+/// When it is too long.
+pub fn entry(update: &Update) -> Result<Command, EncodeError> {
+    codec::encode(&(TAG, update), COMMAND_LENGTH_MAX).map(Into::into)
+}
+
+/// Whether the answer to an [`entry`] says that the update took effect.
+#[must_use]
+pub fn took_effect(answer: &Command) -> bool {
+    let answer = codec::decode(answer.as_bytes(), ANSWER_LENGTH_MAX);
+    matches!(answer, Ok(CommandAnswer::Control { took_effect: true }))
+}
+
+/// The entry of group 0 that creates the control group. It takes effect once.
+///
+/// # Errors
+/// When it is too long.
+pub fn birth_entry(birth: Birth, now_unix_ms: u64) -> Result<Command, EncodeError> {
+    partition_entry(partition::Operation::CreateGroup { birth }, now_unix_ms)
+}
+
+fn partition_entry(operation: partition::Operation, unix_ms: u64) -> Result<Command, EncodeError> {
+    encode_v3(&v3::Command::new(v3::Operation::Partition(operation), unix_ms))
+}
+
+fn record(bytes: &[u8]) -> Result<Record, StateError> {
+    codec::decode(bytes, COMMAND_LENGTH_MAX).map_err(StateError::new)
+}
+
+/// Applies the entry `index`, given without its first byte.
+pub(crate) fn apply<E: Engine>(
+    tables: &mut Tables<E>,
+    index: LogIndex,
+    content: &[u8],
+) -> Result<CommandAnswer, StateError> {
+    let update: Update = decoded(index, content)?;
+    let mut state = State::default();
+    let counters = Record::Counters(Counters::default()).key();
+    if let Some(stored) = tables.control_record(&counters).map_err(state_error::<E>)? {
+        state.insert(record(&stored)?);
+    }
+    let took_effect = update.applies_to(state.counters.revision);
+    let mut changes = Vec::new();
+    for record in update.records.iter().filter(|_| took_effect) {
+        let bytes = codec::encode(record, COMMAND_LENGTH_MAX).map_err(StateError::new)?;
+        changes.push((record.key(), (!record.is_deletion()).then_some(bytes)));
+    }
+    tables.apply_control_records(index, changes).map_err(state_error::<E>)?;
+    Ok(CommandAnswer::Control { took_effect })
+}
+
+/// Everything that a replica of the control group has applied.
+///
+/// # Errors
+/// When a read is pending, the store fails, or a record is damaged.
+pub fn load<E: Engine>(replica: &TableState<E>) -> Result<State, StateError> {
+    let mut state = State::default();
+    for (_, stored) in replica.tables().control_records().map_err(state_error::<E>)? {
+        state.insert(record(&stored)?);
+    }
+    Ok(state)
+}
+
+/// The table or index of an extent.
+#[must_use]
+pub fn source_of(extent: &Extent) -> Option<Source> {
+    let index = extent.index.as_deref().map(IndexName::new).transpose().ok()?;
+    Some(Source::new(TableId(extent.table), index))
+}
+
+/// The report of a local replica. It asks for no fork: see [`advise`].
+#[must_use]
+pub fn observe(host: &Host<NodeState>, group: GroupId) -> Option<ReplicaReport> {
+    let replica = host.replica(group)?;
+    let roster = host.roster(group).map_or(0, |it| it.version);
+    let mut report = ReplicaReport::of(group, roster, replica.group());
+    let Some(leader) = &mut report.leader else { return Some(report) };
+    // While a snapshot is installed, the state says nothing about the tables.
+    let Some(state) = replica.readable_eventually() else {
+        leader.is_settled = false;
+        return Some(report);
+    };
+    leader.last_child = state.tables().last_child();
+    for PartitionInfo { name, placement, is_home, is_deleted, items, bytes, .. } in
+        state.tables().partitions()
+    {
+        let table = placement.source.table.0;
+        let index = placement.source.index.map(|it| it.as_str().to_owned());
+        if is_home {
+            leader.defined.push((table, index.clone(), name.as_str().to_owned()));
+        }
+        if let Some(owned) = placement.owned.filter(|_| !is_deleted) {
+            leader.holdings.push(Holding::new(Extent::new(table, index, owned), bytes, items));
+        }
+    }
+    Some(report)
+}
+
+/// Notes in a holding of a leader's report whether it should fork. `is_throttled` counts as high load. If
+/// a read is pending, the next call has the answer.
+pub fn advise(
+    state: &NodeState,
+    holding: &mut Holding,
+    policy: &SplitPolicy,
+    now_ms: u64,
+    is_throttled: bool,
+) {
+    let Some(source) = source_of(&holding.extent) else { return };
+    match state.tables().split_advice(&source, now_ms, policy, is_throttled) {
+        Ok(Advice::Detach) => holding.cut = Some(Cut::Detach),
+        Ok(Advice::Split { after, .. }) => holding.cut = Some(Cut::After(after)),
+        Ok(Advice::Refused(reason)) => holding.not_split = Some(reason.to_string()),
+        Ok(_) | Err(_) => {}
+    }
+}
+
+/// What a step asks of the local replica of its group. No call may be forwarded to another node.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Call {
+    /// [`Host::assign`].
+    Assign {
+        /// The roster.
+        roster: Roster,
+        /// Whether to create the replica.
+        create: bool,
+    },
+    /// A membership change.
+    Change(Change),
+    /// A transfer of leadership.
+    Transfer(ReplicaId),
+    /// A write whose answer does not matter.
+    Write(Command),
+    /// A write. Once it is done, call [`Agent::confirm`] with the revision of the orders.
+    Confirm(Command),
+}
+
+/// The call for a step of the orders of `revision`, unless the agent fences the step off. Make the calls
+/// in order, and observe the group again after each has ended.
+pub fn call_for(
+    agent: &mut Agent,
+    host: &Host<NodeState>,
+    revision: u64,
+    step: Step,
+    now_unix_ms: u64,
+) -> Option<Call> {
+    let raft = host.replica(step.group()).map(ringleader_replica::Replica::group);
+    let leads = raft.filter(|it| it.is_leader()).map(ringleader_core::group::Group::term);
+    if !agent.admits(revision, &step, leads) {
+        return None;
+    }
+    Some(match step {
+        Step::Assign { roster, create, .. } => Call::Assign { roster, create },
+        Step::Change { change, .. } => Call::Change(change),
+        Step::Transfer { to, .. } => Call::Transfer(to),
+        Step::Confirm { .. } => {
+            Call::Confirm(codec::encode(&NO_OP, COMMAND_LENGTH_MAX).ok()?.into())
+        }
+        Step::Fork { extent, cut, birth, .. } => {
+            let (source, epoch) = (source_of(&extent)?, extent.descriptor.epoch);
+            let operation = if let Cut::After(after) = cut {
+                partition::Operation::Split { source, epoch, after, birth }
+            } else {
+                partition::Operation::Detach { source, birth }
+            };
+            Call::Write(partition_entry(operation, now_unix_ms).ok()?)
+        }
+        _ => return None,
+    })
+}

@@ -1,0 +1,154 @@
+//! The control plane's part on each node: it fences steps, and turns observations of the local
+//! replicas into incremental reports.
+
+use super::report::{NodeReport, ReplicaReport};
+use super::state::NodeInfo;
+use super::step::Step;
+use crate::host::{GroupId, NodeId};
+use crate::ids::Term;
+use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
+use alloc::vec::Vec;
+
+/// The most replicas in one report. The rest follow in the next.
+const REPLICAS_PER_REPORT: usize = 2048;
+
+/// The most ranges in one report of which only size or load has changed.
+const STATISTICS_PER_REPORT: usize = 64;
+
+/// The volatile control state of one node. A restart may lose it, because a restarted node leads
+/// only in new terms.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Agent {
+    node: NodeId,
+    info: NodeInfo,
+    incarnation: u64,
+    sequence: u64,
+    load_percent: u32,
+    /// The highest revision of any orders.
+    fence: u64,
+    confirmed: BTreeMap<GroupId, u64>,
+    replicas: BTreeMap<GroupId, ReplicaReport>,
+    /// The groups with a change that the planner acts on.
+    changed: BTreeSet<GroupId>,
+    /// The groups with new statistics, longest waiting first, and the same as a set.
+    statistics: (VecDeque<GroupId>, BTreeSet<GroupId>),
+    starts_afresh: bool,
+}
+
+impl Agent {
+    /// The agent of a node that has just started.
+    #[must_use]
+    pub fn new(node: NodeId, info: NodeInfo, incarnation: u64) -> Self {
+        Self {
+            node,
+            info,
+            incarnation,
+            sequence: 0,
+            load_percent: 0,
+            fence: 0,
+            confirmed: BTreeMap::new(),
+            replicas: BTreeMap::new(),
+            changed: BTreeSet::new(),
+            statistics: Default::default(),
+            starts_afresh: true,
+        }
+    }
+
+    /// Whether to take a step of the orders of this revision (`CONTROL-2`). `leads` is the term of
+    /// the local replica if it is the leader. The caller must hand admitted steps to the local
+    /// replica in order, and must not forward them.
+    pub fn admits(&mut self, revision: u64, step: &Step, leads: Option<Term>) -> bool {
+        self.fence = self.fence.max(revision);
+        // A roster is fenced by its own version.
+        let Some(term) = step.term() else { return true };
+        revision == self.fence && leads == Some(term)
+    }
+
+    /// Notes that the entry of a [`Step::Confirm`] was applied. It is reported with the next
+    /// observation of the group.
+    pub fn confirm(&mut self, group: GroupId, revision: u64) {
+        let confirmed = self.confirmed.entry(group).or_default();
+        *confirmed = revision.max(*confirmed);
+    }
+
+    /// Notes the present state of a local replica.
+    pub fn observe(&mut self, mut report: ReplicaReport) {
+        let group = report.group;
+        if let Some(leader) = &mut report.leader {
+            leader.confirmed = self.confirmed.get(&group).copied().unwrap_or(0);
+        }
+        match self.replicas.get(&group) {
+            Some(before) if *before == report => return,
+            Some(before) if !before.differs_materially(&report) => {
+                if self.statistics.1.insert(group) {
+                    self.statistics.0.push_back(group);
+                }
+            }
+            Some(_) | None => drop(self.changed.insert(group)),
+        }
+        self.replicas.insert(group, report);
+    }
+
+    /// Notes how busy the node is, in percent of its capacity.
+    pub fn set_load(&mut self, percent: u32) {
+        self.load_percent = percent;
+    }
+
+    /// Notes that the node holds only the replicas for which `exists` is true.
+    pub fn retain(&mut self, exists: impl Fn(GroupId) -> bool) {
+        let gone: Vec<GroupId> = self.replicas.keys().copied().filter(|&it| !exists(it)).collect();
+        for group in gone {
+            self.replicas.remove(&group);
+            self.confirmed.remove(&group);
+            self.changed.insert(group);
+        }
+    }
+
+    /// The last observation of each local replica.
+    pub fn replicas(&self) -> impl Iterator<Item = &ReplicaReport> {
+        self.replicas.values()
+    }
+
+    /// Whether the planner is waiting for something that the next report holds.
+    #[must_use]
+    pub fn has_news(&self) -> bool {
+        self.starts_afresh || !self.changed.is_empty()
+    }
+
+    /// Makes the following reports repeat everything. Call it when the planner asks for that.
+    pub fn start_afresh(&mut self) {
+        self.starts_afresh = true;
+        self.changed = self.replicas.keys().copied().collect();
+        self.statistics = Default::default();
+    }
+
+    /// The next report. If it is lost, the planner notices the gap at the one after it.
+    pub fn report(&mut self) -> NodeReport {
+        self.sequence += 1;
+        let (mut replicas, mut gone) = (Vec::new(), Vec::new());
+        for _ in 0..REPLICAS_PER_REPORT {
+            let Some(group) = self.changed.pop_first() else { break };
+            match self.replicas.get(&group) {
+                Some(report) => replicas.push(report.clone()),
+                None => gone.push(group),
+            }
+        }
+        let mut ranges = 0;
+        while ranges < STATISTICS_PER_REPORT {
+            let Some(group) = self.statistics.0.pop_front() else { break };
+            self.statistics.1.remove(&group);
+            let Some(report) = self.replicas.get(&group) else { continue };
+            ranges += report.leader.as_ref().map_or(1, |it| it.holdings.len());
+            replicas.push(report.clone());
+        }
+        NodeReport {
+            node: self.node,
+            incarnation: self.incarnation,
+            sequence: self.sequence,
+            load_percent: self.load_percent,
+            info: core::mem::take(&mut self.starts_afresh).then(|| self.info.clone()),
+            replicas,
+            gone,
+        }
+    }
+}

@@ -1,0 +1,110 @@
+//! The control plane: it knows the nodes, the tables and the partition map, and decides when a group
+//! splits and where its replicas live.
+//!
+//! ```text
+//!   Agent on each node --NodeReport--> Planner on the control leader --Update--> control group's log
+//!           ^                                                                         |
+//!           +---------------------------Orders (once the update is committed)---------+
+//! ```
+//!
+//! The durable [`State`] is a directory; a group's own log is the truth. No client request waits for
+//! the control plane. The [`Planner`] compares what the nodes report with the state, and gives each
+//! group its next [`Step`]. Any step may be lost, delayed or repeated, and two planners may run at
+//! once:
+//!
+//! * `CONTROL-1` an [`Update`] applies only to the revision that it was planned on, and [`Orders`]
+//!   are sent only after their update is committed. So a deposed planner decides nothing.
+//! * `CONTROL-2` a leader takes a step only in the term that the planner saw, and only if its node
+//!   has seen no later revision. So a committed [`Step::Confirm`] proves that no earlier step of the
+//!   group can take effect any more.
+//! * `CONTROL-3` every voter is in the roster: a member is dropped only after a confirmed leader has
+//!   reported that its removal is committed.
+//! * `CONTROL-4` a slot is reused only after every member has committed its removal.
+//! * `CONTROL-5` a working replica is removed only after its replacement has become a voter.
+//! * `CONTROL-6` a fork is given up only if it can never take effect, and the parent keeps its
+//!   members until the child has a leader.
+//! * `CONTROL-7` partitions are deleted only after a confirmed leader of their table's home group
+//!   has reported that the table is gone.
+//!
+//! Source: Elhemali et al., USENIX ATC 2022, sections 5.1 and 6.1 (log replicas, automatic healing).
+
+mod agent;
+mod fleet;
+mod fork;
+mod membership;
+mod placement;
+mod planner;
+mod report;
+mod requests;
+mod state;
+mod step;
+mod view;
+
+pub use agent::Agent;
+pub use fleet::Health;
+pub use fork::child_roster;
+pub use planner::{Plan, Planner};
+pub use report::{Cut, Holding, LeaderReport, NodeReport, ReplicaReport};
+pub use requests::{Refusal, VALUE_BYTES_MAX};
+pub use state::{
+    Counters, Extent, GroupRecord, NodeInfo, NodeRecord, NodeState, Phase, Record, Shape, State,
+    TableRecord, Task, Update, Value,
+};
+pub use step::{Orders, Step};
+pub use view::{NodeView, Overview, PartitionView, ReplicaView, Route};
+
+use crate::ids::Tick;
+use crate::quorum::ReplicaSet;
+
+/// The planner's settings.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[non_exhaustive]
+pub struct Policy {
+    /// A node that has not reported for this long gets no new replica.
+    pub silent_after: Tick,
+    /// The replicas of a node that has not reported for this long are replaced.
+    pub heal_after: Tick,
+    /// The same for nodes of a zone that fell silent as a whole, which is usually temporary.
+    pub heal_zone_after: Tick,
+    /// A step without a visible effect is repeated after this long.
+    pub retry_after: Tick,
+    /// A storage replica that a fork should have started is created empty after this long.
+    pub create_after: Tick,
+    /// How many snapshots a node receives at a time, and how many it sends. Rebalancing uses half.
+    pub copies_per_node: u32,
+    /// The least number of voters of a partition, if there are enough nodes.
+    pub voters: u8,
+    /// Whether replicas and leaders of partitions move to even out the nodes.
+    pub rebalance: bool,
+    /// How many home groups there are.
+    pub home_groups: u32,
+    /// The slots that the configuration file gives to the nodes of the home groups.
+    pub configured: ReplicaSet,
+    /// How many slots of each kind a group uses: at most 32. Models use fewer, to reach reuse.
+    pub slots: u8,
+}
+
+impl Policy {
+    /// The defaults, for nodes that report once a second.
+    #[must_use]
+    pub fn healing_after(heal_after: Tick) -> Self {
+        Self {
+            silent_after: Tick(3_000_000).min(heal_after),
+            heal_after,
+            heal_zone_after: Tick(heal_after.0.saturating_mul(12)),
+            retry_after: Tick(500_000),
+            create_after: Tick(3_000_000),
+            copies_per_node: 4,
+            voters: 3,
+            rebalance: true,
+            home_groups: 1,
+            configured: ReplicaSet::default(),
+            slots: 32,
+        }
+    }
+}
+
+/// The time from `since` to `now`.
+fn elapsed(since: Tick, now: Tick) -> Tick {
+    Tick(now.0.saturating_sub(since.0))
+}

@@ -1,0 +1,303 @@
+//! Which task an idle group takes up, and which nodes get its replicas.
+//!
+//! In order of urgency: replace a failed member, restore the number of copies, leave draining nodes,
+//! remove surplus members, fork, spread over zones, even out replicas, even out leaders.
+
+use super::fleet::{Health, Watch};
+use super::planner::{Leader, Planner};
+use super::state::{GroupRecord, Task};
+use super::step::Step;
+use crate::host::{GroupId, Member, NodeId};
+use crate::ids::{ReplicaId, Tick};
+use alloc::vec::Vec;
+
+/// How many of a zone's least loaded nodes are considered for a replica.
+const CANDIDATES_PER_ZONE: usize = 32;
+
+/// After a transfer for balance or a failed fork, a group rests for this many retry intervals.
+const REST: u64 = 10;
+
+/// From this load on, in percent, a node gets no replica and no leader for the sake of balance.
+const BUSY: u32 = 60;
+
+/// From this load on, a node gives away its leaders, one at a time.
+const OVERLOADED: u32 = 80;
+
+/// The result of the search for a node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Choice {
+    Node(NodeId),
+    /// The suitable nodes are at their limit of concurrent copies.
+    Busy,
+    None,
+}
+
+/// What a node is needed for.
+#[derive(Clone, Copy)]
+struct Need {
+    is_log: bool,
+    /// The member whose zone becomes free.
+    replaces: Option<ReplicaId>,
+    /// A node that is kept for another purpose.
+    except: Option<NodeId>,
+    /// The node must receive fewer snapshots than this.
+    copies: u32,
+}
+
+impl Planner {
+    pub(super) fn choose_task(&mut self, id: GroupId, group: &GroupRecord, leader: &Leader) {
+        let is_busy = if !group.is_managed() {
+            leader.report.learner.is_some() || self.begin_adoption(id, group)
+        } else if id == GroupId::CONTROL {
+            self.reconcile(id, group, leader) || self.follow_first_home(group)
+        } else {
+            self.reconcile(id, group, leader)
+                || self.heal(id, group, leader)
+                || self.replenish(id, group, leader)
+                || self.trim_surplus(id, group)
+        };
+        let rest_until = self.observed(id).rest_until;
+        if is_busy || self.now < rest_until || self.begin_fork(id, group, leader) {
+            return;
+        }
+        let is_well = group.members().all(|it| self.is_working(id, it));
+        if self.policy.rebalance && id >= GroupId::FIRST_PARTITION && is_well {
+            let _ = self.move_replica(id, group, leader) || self.move_leader(id, group, leader);
+        }
+    }
+
+    pub(super) fn rest(&mut self, id: GroupId) {
+        self.observed(id).rest_until = self.end_of_rest();
+    }
+
+    fn end_of_rest(&self) -> Tick {
+        Tick(self.now.0 + self.policy.retry_after.0 * REST)
+    }
+
+    /// Takes over a home group if a member is dead or draining and another node can replace it.
+    fn begin_adoption(&mut self, id: GroupId, group: &GroupRecord) -> bool {
+        let is_leaving =
+            |it: &&Member| self.fleet.health(it.node) == Health::Dead || self.is_draining(it);
+        let is_replaceable = |it: &Member| {
+            let need = Need { copies: u32::MAX, ..self.need(group.is_log(it), Some(it.slot)) };
+            self.choose(id, group, need) != Choice::None
+        };
+        let adopts = group.members().filter(is_leaving).any(is_replaceable);
+        if adopts {
+            let since = self.next_revision();
+            self.edit(id, |group| group.task = Task::Adopt { since });
+        }
+        adopts
+    }
+
+    /// Keeps the control group on the nodes of group 0, whoever changes those.
+    fn follow_first_home(&mut self, control: &GroupRecord) -> bool {
+        let id = GroupId::CONTROL;
+        let Some(home) = self.state.groups.get(&GroupId(0)) else { return false };
+        let voters = home.members().filter(|it| Some(it.slot) != home.joining());
+        let wanted: Vec<(NodeId, bool)> = voters.map(|it| (it.node, home.is_log(it))).collect();
+        let missing = wanted.iter().find(|(node, _)| {
+            control.member_on(*node).is_none() && self.fleet.health(*node) == Health::Live
+        });
+        if let Some(&wanted) = missing {
+            return self.begin_add(id, wanted, None);
+        }
+        let unwanted = control.members().find(|it| {
+            (self.is_lost(id, it) || !wanted.contains(&(it.node, control.is_log(it))))
+                && self.works_without(id, control, it.slot)
+        });
+        unwanted.inspect(|it| self.begin_remove(id, it.slot)).is_some()
+    }
+
+    /// Replaces a failed member: by a log replica, which needs no snapshot, if that leaves another
+    /// node for the storage replica. A node holds at most one replica of a group.
+    fn heal(&mut self, id: GroupId, group: &GroupRecord, leader: &Leader) -> bool {
+        let Some(failed) = group.members().find(|it| self.is_failed(id, it)) else { return false };
+        let replaces = Some(failed.slot);
+        let sound = group.members().filter(|it| !self.is_failed(id, it)).count();
+        let may_remove = self.works_without(id, group, failed.slot);
+        if sound >= group.shape.storage + group.shape.logs && may_remove {
+            self.begin_remove(id, failed.slot);
+            return true;
+        }
+        let storage = self.need(false, replaces);
+        let except = match self.choose(id, group, Need { copies: u32::MAX, ..storage }) {
+            Choice::Node(node) if !group.is_log(failed) => Some(node),
+            Choice::Node(_) | Choice::Busy | Choice::None => None,
+        };
+        if self.place(id, group, leader, Need { except, ..self.need(true, replaces) })
+            || self.place(id, group, leader, storage)
+        {
+            return true;
+        }
+        // No other node can take it, so its own node gets a new replica.
+        let starts_anew = may_remove && self.is_lost(id, failed);
+        if starts_anew {
+            self.begin_remove(id, failed.slot);
+        }
+        starts_anew
+    }
+
+    /// The members of one kind that are neither failed nor draining.
+    fn lasting<'a>(&self, id: GroupId, group: &'a GroupRecord, is_log: bool) -> Vec<&'a Member> {
+        let lasts = |it: &&Member| !self.is_failed(id, it) && !self.is_draining(it);
+        group.members().filter(|it| group.is_log(it) == is_log).filter(lasts).collect()
+    }
+
+    /// Adds a replica of a kind of which the group has too few.
+    fn replenish(&mut self, id: GroupId, group: &GroupRecord, leader: &Leader) -> bool {
+        let logs = self.lasting(id, group, true);
+        let draining = |is_log| {
+            let mut members = group.members().filter(|it| group.is_log(it) == is_log);
+            members.find(|it| self.is_draining(it)).map(|it| it.slot)
+        };
+        if self.lasting(id, group, false).len() < group.shape.storage {
+            let stand_in = logs.last().filter(|_| logs.len() > group.shape.logs);
+            let need = self.need(false, stand_in.map(|it| it.slot).or(draining(false)));
+            if self.place(id, group, leader, need) {
+                return true;
+            }
+            // The only node for the storage replica holds the log replica that stands in for it.
+            let has_room = |it: &&&Member| self.fleet.get(it.node).is_some_and(|it| it.weight > 0);
+            let is_well = group.members().all(|it| self.is_working(id, it));
+            let blocking = stand_in.filter(has_room).filter(|_| is_well);
+            return blocking.inspect(|it| self.begin_remove(id, it.slot)).is_some();
+        }
+        let need = self.need(true, draining(true));
+        logs.len() < group.shape.logs && self.place(id, group, leader, need)
+    }
+
+    /// Removes a member that the group does not need (`CONTROL-5`).
+    fn trim_surplus(&mut self, id: GroupId, group: &GroupRecord) -> bool {
+        let (storage, logs) = (self.lasting(id, group, false), self.lasting(id, group, true));
+        if storage.len() < group.shape.storage || logs.len() < group.shape.logs {
+            return false;
+        }
+        let surplus = group.members().find(|it| self.is_draining(it)).or_else(|| {
+            let kind = if logs.len() > group.shape.logs { &logs } else { &storage };
+            let is_over = storage.len() + logs.len() > group.shape.storage + group.shape.logs;
+            let burden =
+                |it: &&Member| (!self.is_working(id, it), self.burden(id, group, it), it.slot);
+            kind.iter().copied().max_by_key(burden).filter(|_| is_over)
+        });
+        let others_work =
+            |old: &&Member| group.members().all(|it| it == *old || self.is_working(id, it));
+        surplus.filter(others_work).inspect(|it| self.begin_remove(id, it.slot)).is_some()
+    }
+
+    /// Moves a storage replica to a zone that has fewer of the group's, or to a less loaded node.
+    fn move_replica(&mut self, id: GroupId, group: &GroupRecord, leader: &Leader) -> bool {
+        let copies = self.policy.copies_per_node.div_ceil(2);
+        if self.fleet.get(leader.node).is_none_or(|it| it.sending >= copies) {
+            return false;
+        }
+        let mut members = self.lasting(id, group, false);
+        members.sort_by_key(|it| core::cmp::Reverse(self.burden(id, group, it)));
+        let better = members.into_iter().find_map(|member| {
+            let need = Need { copies, ..self.need(false, Some(member.slot)) };
+            let Choice::Node(node) = self.choose(id, group, need) else { return None };
+            let watch = self.fleet.get(node).filter(|it| it.load_percent < BUSY)?;
+            let crowding = self.crowding(id, group, self.zone_of(node), need.replaces);
+            let after = (crowding, watch.share(watch.planned + 1));
+            (after < self.burden(id, group, member)).then_some((node, member.slot))
+        });
+        better.is_some_and(|(node, old)| self.begin_add(id, (node, false), Some(old)))
+    }
+
+    fn move_leader(&mut self, id: GroupId, group: &GroupRecord, leader: &Leader) -> bool {
+        let Some(to) = self.successor(id, group, leader.node) else { return false };
+        let (Some(from), Some(onto)) = (self.fleet.get(leader.node), self.fleet.get(to.node))
+        else {
+            return false;
+        };
+        let is_active = leader.report.holdings.iter().any(|it| it.reads > 0 || it.writes > 0);
+        let sheds = from.load_percent >= OVERLOADED && is_active && self.now >= from.sheds_after;
+        let evens_out = onto.share(onto.leaders + 1) < from.share(from.leaders);
+        let is_better = onto.load_percent < BUSY && (sheds || evens_out);
+        if is_better && sheds {
+            self.fleet.watch(leader.node, self.now).sheds_after = self.end_of_rest();
+        }
+        // This also corrects the count after a transfer that was ordered and did not happen.
+        self.count_leader(id, Some(if is_better { to.node } else { leader.node }));
+        if is_better {
+            let term = leader.report.term;
+            self.order(leader.node, Step::Transfer { group: id, term, to: to.slot });
+            self.rest(id);
+        }
+        is_better
+    }
+
+    /// The working storage replica on another node that leads the fewest groups.
+    pub(super) fn successor(&self, id: GroupId, group: &GroupRecord, of: NodeId) -> Option<Member> {
+        let load = |it: &&Member| self.fleet.get(it.node).map(|it| it.share(it.leaders + 1));
+        let may_lead = |it: &&Member| {
+            let has_replica = self.fleet.held(it.node, id).is_some();
+            it.node != of && !group.is_log(it) && self.is_working(id, it) && has_replica
+        };
+        group.members().filter(may_lead).min_by_key(|it| (self.is_draining(it), load(it))).copied()
+    }
+
+    fn need(&self, is_log: bool, replaces: Option<ReplicaId>) -> Need {
+        let copies = if is_log { u32::MAX } else { self.policy.copies_per_node };
+        Need { is_log, replaces, except: None, copies }
+    }
+
+    /// Begins to add a replica. Returns false if no node can take it, and true also if it must wait.
+    fn place(&mut self, id: GroupId, group: &GroupRecord, leader: &Leader, need: Need) -> bool {
+        let may_send = self.fleet.get(leader.node).is_some_and(|it| it.sending < need.copies);
+        match self.choose(id, group, need) {
+            Choice::None => false,
+            Choice::Node(node) if may_send => {
+                self.begin_add(id, (node, need.is_log), need.replaces)
+            }
+            Choice::Node(_) | Choice::Busy => {
+                self.wait(id);
+                true
+            }
+        }
+    }
+
+    fn zone_of(&self, node: NodeId) -> &str {
+        self.state.nodes.get(&node).map_or("", |it| &it.info.zone)
+    }
+
+    /// How many lasting members of the group, other than `except`, are in a zone.
+    fn crowding(
+        &self,
+        id: GroupId,
+        group: &GroupRecord,
+        zone: &str,
+        except: Option<ReplicaId>,
+    ) -> usize {
+        let others = group.members().filter(|it| Some(it.slot) != except);
+        let in_zone = others.filter(|it| !zone.is_empty() && self.zone_of(it.node) == zone);
+        in_zone.filter(|it| !self.is_failed(id, it)).count()
+    }
+
+    /// How badly a member is placed: the others in its zone, and then the load of its node.
+    fn burden(&self, id: GroupId, group: &GroupRecord, member: &Member) -> (usize, u64) {
+        let crowding = self.crowding(id, group, self.zone_of(member.node), Some(member.slot));
+        (crowding, self.fleet.get(member.node).map_or(0, |it| it.share(it.planned)))
+    }
+
+    /// The least loaded node of the zones that hold the fewest of the group's replicas.
+    fn choose(&self, id: GroupId, group: &GroupRecord, need: Need) -> Choice {
+        let has =
+            |node: NodeId, test: &dyn Fn(&Watch) -> bool| self.fleet.get(node).is_some_and(test);
+        let best = self.fleet.candidates.iter().filter_map(|(zone, nodes)| {
+            let mut suitable = nodes.iter().take(CANDIDATES_PER_ZONE).filter(|&&(_, node)| {
+                group.member_on(node).is_none()
+                    && need.except != Some(node)
+                    && (need.is_log || has(node, &|it| it.weight > 0))
+            });
+            suitable.clone().next()?;
+            let free = suitable.find(|&&(_, node)| has(node, &|it| it.receiving < need.copies));
+            Some((self.crowding(id, group, zone, need.replaces), free.is_none(), free))
+        });
+        match best.min() {
+            Some((.., Some(&(_, node)))) => Choice::Node(node),
+            Some((.., None)) => Choice::Busy,
+            None => Choice::None,
+        }
+    }
+}

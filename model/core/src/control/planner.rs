@@ -1,0 +1,413 @@
+//! The planner: it takes in reports, keeps its indexes, and schedules the groups that need a decision.
+//!
+//! A group is looked at when a report about it arrives, when one of its nodes changes, when a step
+//! is due to be repeated, and by a slow sweep. So the work of a round does not grow with the cluster.
+
+use super::fleet::{Fleet, Health, Held};
+use super::report::{LeaderReport, NodeReport, ReplicaReport};
+use super::state::{GroupRecord, NodeRecord, NodeState, Phase, Record, State, Task, Update};
+use super::step::{Orders, Step};
+use super::{Policy, elapsed};
+use crate::host::{GroupId, NodeId};
+use crate::ids::{LogIndex, Tick};
+use crate::keyspace::range::Token;
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+use core::ops::Bound;
+
+/// The most groups that one plan looks at. It bounds the size of an update.
+const GROUPS_PER_PLAN: usize = 2048;
+
+/// How many groups the sweep looks at in each [`Policy::retry_after`].
+const GROUPS_PER_SWEEP: usize = 1024;
+
+/// The last report of a group's leader.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(super) struct Leader {
+    pub(super) node: NodeId,
+    pub(super) roster: u64,
+    pub(super) committed_members: Option<LogIndex>,
+    pub(super) report: LeaderReport,
+}
+
+/// What the planner knows about a group beyond its record. A new planner starts without it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub(super) struct Observed {
+    pub(super) leader: Option<Leader>,
+    /// The node whose count of leaders includes this group.
+    counted_leader: Option<NodeId>,
+    /// The node whose count of outgoing snapshots includes this group.
+    pub(super) sender: Option<NodeId>,
+    /// The steps that were sent recently, and when.
+    sent: Vec<(NodeId, Step, Tick)>,
+    /// Nodes that hold a replica although the roster does not list them.
+    pub(super) strays: BTreeSet<NodeId>,
+    /// Since when some member has no replica.
+    pub(super) missing_since: Option<Tick>,
+    /// No fork and no transfer for balance begins before this.
+    pub(super) rest_until: Tick,
+    /// Tables and indexes that this home group no longer reports, with the revision that noticed it.
+    pub(super) vanished: BTreeMap<(u128, Option<String>), u64>,
+}
+
+/// The result of one round. Commit the update first, and send the orders only if it took effect.
+/// If it did not, or nobody knows, drop the planner and make a new one from the stored state.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[non_exhaustive]
+pub struct Plan {
+    /// The entry for the control group's log.
+    pub update: Update,
+    /// The orders for each node.
+    pub orders: Vec<(NodeId, Orders)>,
+}
+
+/// The control plane's decisions. The leader of the control group runs one.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Planner {
+    pub(super) policy: Policy,
+    /// The stored state, with the changes of the coming update.
+    pub(super) state: State,
+    pub(super) now: Tick,
+    pub(super) fleet: Fleet,
+    pub(super) observed: BTreeMap<GroupId, Observed>,
+    /// The partitions by table, index and first token. It includes planned ones.
+    pub(super) map: BTreeSet<(u128, Option<String>, Token, GroupId)>,
+    /// The last revision that changed what every node caches.
+    pub(super) overview_revision: u64,
+    /// The records of the coming update, by key.
+    written: BTreeMap<Vec<u8>, Record>,
+    /// The steps of the group that is being looked at.
+    steps: Vec<(NodeId, Step)>,
+    due: BTreeSet<GroupId>,
+    /// The groups to look at again after [`Policy::retry_after`].
+    waiting: BTreeSet<GroupId>,
+    last_tick: Tick,
+    swept: GroupId,
+}
+
+impl Planner {
+    /// A planner for this stored state. It counts the silence of nodes from `now`.
+    #[must_use]
+    pub fn new(mut state: State, policy: Policy, now: Tick) -> Self {
+        let groups = core::mem::take(&mut state.groups);
+        let mut planner = Self {
+            policy,
+            overview_revision: state.counters.revision,
+            state,
+            now,
+            fleet: Fleet::default(),
+            observed: BTreeMap::new(),
+            map: BTreeSet::new(),
+            written: BTreeMap::new(),
+            steps: Vec::new(),
+            due: BTreeSet::new(),
+            waiting: BTreeSet::new(),
+            last_tick: now,
+            swept: GroupId(0),
+        };
+        for node in planner.state.nodes.values() {
+            planner.fleet.watch(node.id, now);
+            planner.fleet.rank(node);
+        }
+        for (id, group) in groups {
+            planner.index(id, &group, true);
+            planner.state.groups.insert(id, group);
+        }
+        planner
+    }
+
+    /// The state, including changes that the next plan's update makes durable.
+    #[must_use]
+    pub fn state(&self) -> &State {
+        &self.state
+    }
+
+    /// The revision that must be committed before everything in [`Self::state`] is durable.
+    #[must_use]
+    pub fn pending_revision(&self) -> u64 {
+        self.state.counters.revision + u64::from(!self.written.is_empty())
+    }
+
+    /// Records a group that no planner has created, such as the control group, unless it is known.
+    pub fn discover(&mut self, id: GroupId, group: GroupRecord) {
+        if !self.state.groups.contains_key(&id) {
+            self.state.counters.next_group = self.state.counters.next_group.max(id.0 + 1);
+            self.set_group(id, Some(group));
+        }
+    }
+
+    /// Takes in a report. Returns false if it does not follow the previous one: then the node must
+    /// call [`super::Agent::start_afresh`].
+    pub fn report(&mut self, now: Tick, report: NodeReport) -> bool {
+        self.now = now;
+        let NodeReport { node, incarnation, sequence, load_percent, info, replicas, gone } = report;
+        let watch = self.fleet.watch(node, now);
+        (watch.heard, watch.load_percent) = (now, load_percent);
+        let previous = watch.session.filter(|it| it.0 == incarnation).map(|it| it.1);
+        if previous.is_some_and(|it| it >= sequence) {
+            return true; // A duplicate.
+        }
+        if info.is_none() && previous.is_none_or(|it| it + 1 != sequence) {
+            return false;
+        }
+        watch.session = Some((incarnation, sequence));
+        let was_silent = core::mem::replace(&mut watch.health, Health::Live) != Health::Live;
+        let is_afresh = info.is_some();
+        if let Some(info) = info {
+            let held: Vec<GroupId> = watch.replicas.keys().copied().collect();
+            for group in held {
+                self.forget_replica(node, group);
+            }
+            match self.state.nodes.get(&node) {
+                Some(known) if known.info == info => {}
+                Some(known) => self.set_node(NodeRecord { info, ..known.clone() }),
+                None => self.set_node(NodeRecord::new(node, info)),
+            }
+        }
+        if was_silent || is_afresh {
+            self.node_changed(node);
+        }
+        for group in gone {
+            self.forget_replica(node, group);
+        }
+        for replica in replicas {
+            self.learn_replica(node, replica);
+        }
+        true
+    }
+
+    /// Whether [`Self::plan`] has work before the next [`Policy::retry_after`] has passed.
+    #[must_use]
+    pub fn has_work(&self) -> bool {
+        !self.due.is_empty() || !self.written.is_empty()
+    }
+
+    /// Decides. Call it after reports and requests, and at least every [`Policy::retry_after`].
+    pub fn plan(&mut self, now: Tick) -> Option<Plan> {
+        self.now = now;
+        if elapsed(self.last_tick, now) >= self.policy.retry_after {
+            self.tick();
+        }
+        let mut orders: BTreeMap<NodeId, Vec<Step>> = BTreeMap::new();
+        for _ in 0..GROUPS_PER_PLAN {
+            let Some(group) = self.due.pop_first() else { break };
+            self.decide(group);
+            for (node, step) in self.unsent_steps(group) {
+                orders.entry(node).or_default().push(step);
+            }
+        }
+        if orders.is_empty() && self.written.is_empty() {
+            return None;
+        }
+        let expected = self.state.counters.revision;
+        let revision = self.next_revision();
+        self.state.counters.revision = revision;
+        let mut records = Vec::from([Record::Counters(self.state.counters)]);
+        records.extend(core::mem::take(&mut self.written).into_values());
+        let orders = orders.into_iter().map(|(node, steps)| (node, Orders { revision, steps }));
+        Some(Plan { update: Update { expected, records }, orders: orders.collect() })
+    }
+
+    /// The revision that the coming update makes.
+    pub(super) fn next_revision(&self) -> u64 {
+        self.state.counters.revision + 1
+    }
+
+    fn tick(&mut self) {
+        let since = elapsed(core::mem::replace(&mut self.last_tick, self.now), self.now);
+        if since.0 > self.policy.retry_after.0 * 2 {
+            self.fleet.discount(elapsed(self.policy.retry_after, since), self.now);
+        }
+        for node in self.fleet.age(&self.state.nodes, &self.policy, self.now) {
+            self.node_changed(node);
+        }
+        self.finish_drains();
+        self.due.append(&mut self.waiting);
+        let after = self.state.groups.range((Bound::Excluded(self.swept), Bound::Unbounded));
+        let around = after.chain(self.state.groups.range(..=self.swept));
+        for (&group, _) in around.take(GROUPS_PER_SWEEP) {
+            self.due.insert(group);
+            self.swept = group;
+        }
+    }
+
+    /// Marks draining nodes as removed once nothing depends on them.
+    fn finish_drains(&mut self) {
+        let mut homes = (0..self.policy.home_groups).map(|it| GroupId(it.into()));
+        if !homes.all(|home| self.state.groups.contains_key(&home)) {
+            return;
+        }
+        let is_empty = |node: &&NodeRecord| {
+            let prefix = format!("hold/{}/", node.id.0);
+            let values = self.state.values.range(prefix.clone()..);
+            let mut holds = values.take_while(|(key, _)| key.starts_with(&prefix));
+            self.fleet.get(node.id).is_none_or(|it| it.groups.is_empty())
+                && holds.all(|(_, value)| value.bytes.is_none())
+        };
+        let draining = self.state.nodes.values().filter(|it| it.state == NodeState::Draining);
+        for node in draining.filter(is_empty).cloned().collect::<Vec<_>>() {
+            self.set_node(NodeRecord { state: NodeState::Removed, ..node });
+        }
+    }
+
+    /// The steps that were just decided, without those that were sent a moment ago.
+    fn unsent_steps(&mut self, group: GroupId) -> Vec<(NodeId, Step)> {
+        let mut steps = core::mem::take(&mut self.steps);
+        if !steps.is_empty() {
+            self.waiting.insert(group);
+        }
+        let (now, retry_after) = (self.now, self.policy.retry_after);
+        let sent = &mut self.observed.entry(group).or_default().sent;
+        sent.retain(|(.., at)| elapsed(*at, now) < retry_after);
+        steps.retain(|(node, step)| !sent.iter().any(|it| it.0 == *node && it.1 == *step));
+        sent.extend(steps.iter().map(|(node, step)| (*node, step.clone(), now)));
+        steps
+    }
+
+    /// Orders a step for the group that is being looked at.
+    pub(super) fn order(&mut self, node: NodeId, step: Step) {
+        self.steps.push((node, step));
+    }
+
+    /// Looks at a group again soon.
+    pub(super) fn wait(&mut self, group: GroupId) {
+        self.waiting.insert(group);
+    }
+
+    /// Looks at a group in this round or the next.
+    pub(super) fn wake(&mut self, group: GroupId) {
+        self.due.insert(group);
+    }
+
+    pub(super) fn observed(&mut self, group: GroupId) -> &mut Observed {
+        self.observed.entry(group).or_default()
+    }
+
+    pub(super) fn leader(&self, group: GroupId) -> Option<&Leader> {
+        self.observed.get(&group)?.leader.as_ref()
+    }
+
+    fn learn_replica(&mut self, node: NodeId, report: ReplicaReport) {
+        let ReplicaReport { group, roster, committed_members, is_halted, leader } = report;
+        let held = Held { roster, committed_members, is_halted };
+        self.fleet.watch(node, self.now).replicas.insert(group, held);
+        if self.state.groups.get(&group).is_some_and(|it| it.member_on(node).is_none()) {
+            self.observed(group).strays.insert(node);
+        }
+        match leader {
+            Some(report) if self.leader(group).is_none_or(|it| it.report.term <= report.term) => {
+                let leader = Leader { node, roster, committed_members, report };
+                self.observed(group).leader = Some(leader);
+                self.count_leader(group, Some(node));
+            }
+            Some(_) | None => self.forget_leader(node, group),
+        }
+        self.wake(group);
+    }
+
+    fn forget_replica(&mut self, node: NodeId, group: GroupId) {
+        self.fleet.watch(node, self.now).replicas.remove(&group);
+        self.observed(group).strays.remove(&node);
+        self.forget_leader(node, group);
+        self.wake(group);
+    }
+
+    /// The report stays for its term and its statistics, but no step is based on it.
+    fn forget_leader(&mut self, node: NodeId, group: GroupId) {
+        if let Some(leader) = self.observed(group).leader.as_mut().filter(|it| it.node == node) {
+            leader.report.is_settled = false;
+        }
+    }
+
+    /// Counts the group among the leaders of this node instead of the previous one.
+    pub(super) fn count_leader(&mut self, group: GroupId, node: Option<NodeId>) {
+        if let Some(old) = core::mem::replace(&mut self.observed(group).counted_leader, node) {
+            self.fleet.watch(old, self.now).leaders -= 1;
+        }
+        if let Some(new) = node {
+            self.fleet.watch(new, self.now).leaders += 1;
+        }
+    }
+
+    /// Counts the group's snapshot against this node instead of the previous one.
+    pub(super) fn count_sender(&mut self, group: GroupId, node: Option<NodeId>) {
+        if let Some(old) = core::mem::replace(&mut self.observed(group).sender, node) {
+            self.fleet.watch(old, self.now).sending -= 1;
+        }
+        if let Some(new) = node {
+            self.fleet.watch(new, self.now).sending += 1;
+        }
+    }
+
+    fn node_changed(&mut self, node: NodeId) {
+        if let Some(record) = self.state.nodes.get(&node) {
+            self.fleet.rank(record);
+        }
+        self.due.extend(&self.fleet.watch(node, self.now).groups);
+    }
+
+    pub(super) fn write(&mut self, record: Record) {
+        self.written.insert(record.key(), record.clone());
+        self.state.insert(record);
+    }
+
+    pub(super) fn set_node(&mut self, node: NodeRecord) {
+        let id = node.id;
+        self.overview_revision = self.next_revision();
+        self.write(Record::Node(NodeRecord { changed: self.next_revision(), ..node }));
+        self.fleet.watch(id, self.now);
+        self.node_changed(id);
+    }
+
+    /// Replaces or deletes the record of a group, and has the group looked at again.
+    pub(super) fn set_group(&mut self, id: GroupId, mut group: Option<GroupRecord>) {
+        let old = self.state.groups.remove(&id);
+        if let Some(old) = &old {
+            self.index(id, old, false);
+        }
+        if let Some(group) = &mut group {
+            debug_assert!(old.as_ref().is_none_or(|it| it.roster.version <= group.roster.version));
+            group.changed = self.next_revision();
+            self.index(id, group, true);
+            let dropped = old.iter().flat_map(GroupRecord::members).map(|it| it.node);
+            let dropped = dropped.filter(|&node| group.member_on(node).is_none());
+            let strays: Vec<_> = dropped.filter(|&it| self.fleet.held(it, id).is_some()).collect();
+            let observed = self.observed(id);
+            observed.strays.retain(|&node| group.member_on(node).is_none());
+            observed.strays.extend(strays);
+        }
+        if !group.as_ref().is_some_and(|it| matches!(it.task, Task::Add { .. })) {
+            self.count_sender(id, None);
+        }
+        if id < GroupId::FIRST_PARTITION {
+            self.overview_revision = self.next_revision();
+            self.wake(GroupId::CONTROL);
+        }
+        self.write(Record::Group(id, group));
+        self.wake(id);
+    }
+
+    /// Changes the record of a group.
+    pub(super) fn edit(&mut self, id: GroupId, change: impl FnOnce(&mut GroupRecord)) {
+        let Some(mut group) = self.state.groups.get(&id).cloned() else { return };
+        change(&mut group);
+        self.set_group(id, Some(group));
+    }
+
+    fn index(&mut self, id: GroupId, group: &GroupRecord, add: bool) {
+        self.fleet.count(id, group, add, self.now);
+        for node in group.members().filter_map(|it| self.state.nodes.get(&it.node)) {
+            self.fleet.rank(node);
+        }
+        if let Some(extent) = group.extent.as_ref().filter(|_| group.phase != Phase::Deleted) {
+            let entry = (extent.table, extent.index.clone(), extent.descriptor.range.first(), id);
+            if add {
+                self.map.insert(entry);
+            } else {
+                self.map.remove(&entry);
+            }
+        }
+    }
+}

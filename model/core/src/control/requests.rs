@@ -1,0 +1,184 @@
+//! What operators and other subsystems ask of the control plane. A request that succeeds takes effect
+//! with the next plan's update, so its answer must wait for that.
+
+use super::fleet::Health;
+use super::planner::Planner;
+use super::state::{NodeInfo, NodeRecord, NodeState, Record, Task, Value};
+use crate::host::{GroupId, NodeId};
+use alloc::string::String;
+use alloc::vec::Vec;
+use core::fmt;
+
+/// The longest value, with its key.
+pub const VALUE_BYTES_MAX: usize = 256 << 10;
+
+/// Why the control plane refuses a request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[non_exhaustive]
+pub enum Refusal {
+    /// The cluster has no such node.
+    UnknownNode(NodeId),
+    /// The node does not report.
+    NotLive(NodeId),
+    /// Another node has the address of the one that wants to join.
+    AddressInUse(NodeId),
+    /// Without the node, this group could not keep its number of replicas.
+    TooFewNodes(GroupId),
+    /// Another change of the group is in progress.
+    Busy,
+    /// The group has such members already.
+    NoChange,
+    /// The value has another version.
+    Conflict,
+    /// The value is longer than [`VALUE_BYTES_MAX`].
+    TooLarge,
+}
+
+impl fmt::Display for Refusal {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::UnknownNode(node) => write!(f, "the cluster has no node {}", node.0),
+            Self::NotLive(node) => write!(f, "node {} does not report", node.0),
+            Self::AddressInUse(node) => write!(f, "node {} has this peer address", node.0),
+            Self::TooFewNodes(group) => write!(
+                f,
+                "too few nodes would be left for the replicas of group {}; add a node first",
+                group.0
+            ),
+            Self::Busy => f.write_str("another change of the group is in progress"),
+            Self::NoChange => f.write_str("it is so already"),
+            Self::Conflict => f.write_str("the value has changed"),
+            Self::TooLarge => write!(f, "a value has at most {VALUE_BYTES_MAX} bytes"),
+        }
+    }
+}
+
+impl Planner {
+    /// Gives a new node its id. A repeated request gets the same id. So does a joined node that comes
+    /// back at its address with an empty store: its old replicas are then replaced at once.
+    ///
+    /// # Errors
+    /// When another node has the address.
+    pub fn join(&mut self, info: NodeInfo) -> Result<NodeId, Refusal> {
+        if let Some(same) = self.state.nodes.values().find(|it| it.info.store == info.store) {
+            return Ok(same.id);
+        }
+        let mut present = self.state.nodes.values().filter(|it| it.state != NodeState::Removed);
+        let record = if let Some(old) = present.find(|it| it.info.peer_address == info.peer_address)
+        {
+            let is_configured = old.id.configured().is_some();
+            if is_configured || self.fleet.health(old.id) == Health::Live {
+                return Err(Refusal::AddressInUse(old.id));
+            }
+            NodeRecord { info, ..old.clone() }
+        } else {
+            self.state.counters.next_node += 1;
+            NodeRecord::new(NodeId(self.state.counters.next_node - 1), info)
+        };
+        let id = record.id;
+        self.set_node(record);
+        Ok(id)
+    }
+
+    /// Begins to move all replicas off a node, or with `cancel` makes it active again.
+    ///
+    /// # Errors
+    /// When there is no such node, or too few nodes would be left.
+    pub fn drain(&mut self, node: NodeId, cancel: bool) -> Result<(), Refusal> {
+        let record = self.state.nodes.get(&node).ok_or(Refusal::UnknownNode(node))?.clone();
+        if cancel == (record.state == NodeState::Active) {
+            return Ok(());
+        }
+        let others = self.state.nodes.values().filter(|it| {
+            it.id != node
+                && it.state == NodeState::Active
+                && self.fleet.health(it.id) != Health::Dead
+        });
+        let (all, with_room) = (others.clone().count(), others.filter(|it| it.info.weight > 0));
+        let with_room = with_room.count();
+        let mut groups = self.fleet.get(node).into_iter().flat_map(|it| &it.groups);
+        let cramped = groups.find(|&&id| {
+            let shape = self.state.groups.get(&id).map(|it| it.shape).unwrap_or_default();
+            id != GroupId::CONTROL
+                && (shape.storage > with_room || shape.storage + shape.logs > all)
+        });
+        if let Some(&group) = cramped.filter(|_| !cancel) {
+            return Err(Refusal::TooFewNodes(group));
+        }
+        let state = if cancel { NodeState::Active } else { NodeState::Draining };
+        self.set_node(NodeRecord { state, ..record });
+        Ok(())
+    }
+
+    /// Adds a node to a managed home group or removes it, which changes the number of its replicas.
+    ///
+    /// # Errors
+    /// When that is so already, or is not possible now.
+    pub fn set_member(
+        &mut self,
+        id: GroupId,
+        node: NodeId,
+        is_member: bool,
+    ) -> Result<(), Refusal> {
+        let group = self.state.groups.get(&id).filter(|it| it.is_managed()).ok_or(Refusal::Busy)?;
+        let member = group.member_on(node).copied();
+        if group.task != Task::Idle {
+            return Err(Refusal::Busy);
+        }
+        let is_log = match member {
+            Some(member) if !is_member => {
+                if !self.works_without(id, group, member.slot) {
+                    return Err(Refusal::TooFewNodes(id));
+                }
+                let is_log = group.is_log(&member);
+                self.begin_remove(id, member.slot);
+                is_log
+            }
+            None if is_member => {
+                let record = self.state.nodes.get(&node).ok_or(Refusal::UnknownNode(node))?;
+                let is_log = record.info.weight == 0;
+                if self.fleet.health(node) != Health::Live {
+                    return Err(Refusal::NotLive(node));
+                }
+                if !self.begin_add(id, (node, is_log), None) {
+                    return Err(Refusal::Busy);
+                }
+                is_log
+            }
+            Some(_) | None => return Err(Refusal::NoChange),
+        };
+        self.edit(id, |group| {
+            let count = if is_log { &mut group.shape.logs } else { &mut group.shape.storage };
+            *count = if is_member { *count + 1 } else { count.saturating_sub(1) };
+        });
+        Ok(())
+    }
+
+    /// Writes or deletes a value if it has the expected version, which is 0 for an absent one.
+    /// Returns the new version. While a key begins with `hold/N/`, node N does not finish draining.
+    ///
+    /// # Errors
+    /// When the value has another version, or is too long.
+    pub fn put(
+        &mut self,
+        key: String,
+        expected: u64,
+        bytes: Option<Vec<u8>>,
+    ) -> Result<u64, Refusal> {
+        if key.len() + bytes.as_ref().map_or(0, Vec::len) > VALUE_BYTES_MAX {
+            return Err(Refusal::TooLarge);
+        }
+        let version = self.next_revision();
+        let old = self.state.values.get(&key);
+        // Two writes in one update would share a version.
+        if old.filter(|it| it.bytes.is_some()).map_or(0, |it| it.version) != expected
+            || old.is_some_and(|it| it.version == version)
+        {
+            return Err(Refusal::Conflict);
+        }
+        self.overview_revision = version;
+        self.write(Record::Value(key, Value { version, bytes }));
+        Ok(version)
+    }
+}

@@ -1,0 +1,404 @@
+//! The durable state of the control plane: a set of records, and a revision that counts updates.
+
+use crate::host::{GroupId, Member, NodeId, Roster};
+use crate::ids::ReplicaId;
+use crate::keyspace::Descriptor;
+use crate::quorum::ReplicaSet;
+use alloc::collections::BTreeMap;
+use alloc::string::String;
+use alloc::vec::Vec;
+
+/// What a node says about itself.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[non_exhaustive]
+pub struct NodeInfo {
+    /// The id of its store. It changes when the node loses its data.
+    pub store: u64,
+    /// Its failure domain. Nodes with an empty zone fail independently.
+    pub zone: String,
+    /// Its share of the replicas, relative to the other nodes. With 0 it gets only log replicas.
+    pub weight: u32,
+    /// Where other nodes reach it.
+    pub peer_address: String,
+    /// Where clients reach it.
+    pub api_address: String,
+}
+
+impl NodeInfo {
+    /// The weight of a node that has no setting for it.
+    pub const DEFAULT_WEIGHT: u32 = 100;
+
+    /// A node with the default weight and no addresses.
+    #[must_use]
+    pub fn new(store: u64, zone: &str) -> Self {
+        Self {
+            store,
+            zone: zone.into(),
+            weight: Self::DEFAULT_WEIGHT,
+            peer_address: String::new(),
+            api_address: String::new(),
+        }
+    }
+}
+
+/// Whether a node is meant to hold data.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[non_exhaustive]
+pub enum NodeState {
+    /// It holds its share.
+    Active,
+    /// Its replicas are moving to other nodes.
+    Draining,
+    /// It was drained and may be switched off.
+    Removed,
+}
+
+/// A node of the cluster.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[non_exhaustive]
+pub struct NodeRecord {
+    /// Its id.
+    pub id: NodeId,
+    /// Whether it is meant to hold data.
+    pub state: NodeState,
+    /// What it said about itself last.
+    pub info: NodeInfo,
+    /// The revision that last changed this record.
+    pub changed: u64,
+}
+
+impl NodeRecord {
+    /// An active node.
+    #[must_use]
+    pub fn new(id: NodeId, info: NodeInfo) -> Self {
+        Self { id, state: NodeState::Active, info, changed: 0 }
+    }
+}
+
+/// A range of tokens of a table or of one of its global indexes.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[non_exhaustive]
+pub struct Extent {
+    /// The id of the table.
+    pub table: u128,
+    /// The name of the index.
+    pub index: Option<String>,
+    /// The range and its epoch.
+    pub descriptor: Descriptor,
+}
+
+impl Extent {
+    /// This range of this table or index.
+    #[must_use]
+    pub fn new(table: u128, index: Option<String>, descriptor: Descriptor) -> Self {
+        Self { table, index, descriptor }
+    }
+
+    pub(super) fn is_of(&self, table: u128, index: Option<&str>) -> bool {
+        self.table == table && self.index.as_deref() == index
+    }
+}
+
+/// How many replicas of each kind a group should have.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[non_exhaustive]
+pub struct Shape {
+    /// Storage replicas.
+    pub storage: usize,
+    /// Log replicas.
+    pub logs: usize,
+}
+
+/// What the control plane is doing to a group. `since` is the revision that began the task.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[non_exhaustive]
+pub enum Task {
+    /// Nothing.
+    Idle,
+    /// Giving a home group its first roster.
+    Adopt {
+        /// When it began.
+        since: u64,
+    },
+    /// Making a member of the roster a voter.
+    Add {
+        /// The new member.
+        slot: ReplicaId,
+        /// The member that is removed afterwards.
+        replaces: Option<ReplicaId>,
+    },
+    /// Removing a member from the configuration, and then from the roster.
+    Remove {
+        /// The member.
+        slot: ReplicaId,
+        /// When it began.
+        since: u64,
+    },
+    /// Splitting the group, or detaching a table from it.
+    Fork {
+        /// The new group.
+        child: GroupId,
+        /// What the parent keeps after a split.
+        left: Option<Descriptor>,
+        /// When it began.
+        since: u64,
+    },
+}
+
+/// How far the start of a group has come.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[non_exhaustive]
+pub enum Phase {
+    /// Its fork was ordered, and may or may not take effect.
+    Planned,
+    /// Its fork took effect.
+    Born,
+    /// It has had a leader.
+    Running,
+    /// Its table was dropped. The record stays, so that returning nodes delete their replicas.
+    Deleted,
+}
+
+/// A replication group.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[non_exhaustive]
+pub struct GroupRecord {
+    /// Its members. Version 0 only mirrors a home group that the operator still manages.
+    pub roster: Roster,
+    /// The members that are log replicas.
+    pub logs: ReplicaSet,
+    /// The replicas that it should have.
+    pub shape: Shape,
+    /// The serial number of its next member.
+    pub next_serial: u64,
+    /// Slots that were dropped from the roster and may not be reused yet.
+    pub retired: ReplicaSet,
+    /// What the control plane is doing to it.
+    pub task: Task,
+    /// How far its start has come.
+    pub phase: Phase,
+    /// The group that it forks from.
+    pub parent: Option<GroupId>,
+    /// What it owns, if it is a partition.
+    pub extent: Option<Extent>,
+    /// The revision that last changed this record.
+    pub changed: u64,
+}
+
+impl GroupRecord {
+    /// A running group with this roster, in which slots say the kind of each member.
+    #[must_use]
+    pub fn new(roster: Roster, extent: Option<Extent>) -> Self {
+        let logs = roster.members.iter().filter(|it| it.is_log_replica()).map(|it| it.slot);
+        let logs = logs.collect();
+        Self { extent, ..Self::with_kinds(roster, logs) }
+    }
+
+    pub(super) fn with_kinds(roster: Roster, logs: ReplicaSet) -> Self {
+        let count = logs.iter().count();
+        Self {
+            shape: Shape { storage: roster.members.len() - count, logs: count },
+            next_serial: roster.members.iter().map(|it| it.serial).max().unwrap_or(0) + 1,
+            roster,
+            logs,
+            retired: ReplicaSet::default(),
+            task: Task::Idle,
+            phase: Phase::Running,
+            parent: None,
+            extent: None,
+            changed: 0,
+        }
+    }
+
+    pub(super) fn members(&self) -> impl Iterator<Item = &Member> + Clone {
+        self.roster.members.iter()
+    }
+
+    pub(super) fn member(&self, slot: ReplicaId) -> Option<&Member> {
+        self.members().find(|it| it.slot == slot)
+    }
+
+    pub(super) fn member_on(&self, node: NodeId) -> Option<&Member> {
+        self.members().find(|it| it.node == node)
+    }
+
+    pub(super) fn is_log(&self, member: &Member) -> bool {
+        self.logs.contains(member.slot)
+    }
+
+    /// Whether the control plane decides its members.
+    #[must_use]
+    pub fn is_managed(&self) -> bool {
+        self.roster.version > 0
+    }
+
+    /// The nodes of its storage replicas, without one that is still being added.
+    #[must_use]
+    pub fn storage_nodes(&self) -> Vec<NodeId> {
+        let serves = |it: &&Member| !self.is_log(it) && Some(it.slot) != self.joining();
+        self.members().filter(serves).map(|it| it.node).collect()
+    }
+
+    /// The member that is being added.
+    pub(super) fn joining(&self) -> Option<ReplicaId> {
+        if let Task::Add { slot, .. } = self.task { Some(slot) } else { None }
+    }
+
+    /// The member that is being removed.
+    pub(super) fn leaving(&self) -> Option<ReplicaId> {
+        if let Task::Remove { slot, .. } = self.task { Some(slot) } else { None }
+    }
+
+    /// The members that are left when the task is done.
+    pub(super) fn staying(&self) -> impl Iterator<Item = &Member> {
+        let replaced = if let Task::Add { replaces, .. } = self.task { replaces } else { None };
+        let gone = replaced.or(self.leaving());
+        self.members().filter(move |it| Some(it.slot) != gone)
+    }
+}
+
+/// A table of the catalog. Its home group holds its definition.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[non_exhaustive]
+pub struct TableRecord {
+    /// Its name.
+    pub name: String,
+    /// Its home group.
+    pub home: GroupId,
+}
+
+/// A value that another subsystem keeps in the control plane. Every node caches it.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[non_exhaustive]
+pub struct Value {
+    /// The revision that wrote it.
+    pub version: u64,
+    /// The content. `None` records a deletion.
+    pub bytes: Option<Vec<u8>>,
+}
+
+/// The revision, and the next unused ids.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[non_exhaustive]
+pub struct Counters {
+    /// How many updates were applied.
+    pub revision: u64,
+    /// The id of the next node that joins.
+    pub next_node: u64,
+    /// The id of the next partition.
+    pub next_group: u64,
+}
+
+impl Default for Counters {
+    fn default() -> Self {
+        let next_node = NodeId::FIRST_JOINED.0;
+        Self { revision: 0, next_node, next_group: GroupId::FIRST_PARTITION.0 }
+    }
+}
+
+/// The unit in which the state is stored and changed. `None` deletes.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[non_exhaustive]
+pub enum Record {
+    /// The counters.
+    Counters(Counters),
+    /// A node.
+    Node(NodeRecord),
+    /// A group.
+    Group(GroupId, Option<GroupRecord>),
+    /// A table, by its id.
+    Table(u128, Option<TableRecord>),
+    /// A value, by its key.
+    Value(String, Value),
+}
+
+impl Record {
+    /// The key under which the record is stored. A later record replaces one with the same key.
+    #[must_use]
+    pub fn key(&self) -> Vec<u8> {
+        match self {
+            Self::Counters(_) => Vec::from([0]),
+            Self::Node(node) => [&[1][..], &node.id.0.to_be_bytes()].concat(),
+            Self::Group(id, _) => [&[2][..], &id.0.to_be_bytes()].concat(),
+            Self::Table(id, _) => [&[3][..], &id.to_be_bytes()].concat(),
+            Self::Value(key, _) => [&[4][..], key.as_bytes()].concat(),
+        }
+    }
+
+    /// Whether it deletes what is stored under its key.
+    #[must_use]
+    pub fn is_deletion(&self) -> bool {
+        matches!(self, Self::Group(_, None) | Self::Table(_, None))
+    }
+}
+
+/// One entry of the control group's log.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[non_exhaustive]
+pub struct Update {
+    /// The revision that it was planned on.
+    pub expected: u64,
+    /// What it writes. The counters are always among them.
+    pub records: Vec<Record>,
+}
+
+impl Update {
+    /// Whether it takes effect on a state of this revision (`CONTROL-1`).
+    #[must_use]
+    pub fn applies_to(&self, revision: u64) -> bool {
+        self.expected == revision
+    }
+}
+
+/// All records, in memory.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+#[non_exhaustive]
+pub struct State {
+    /// The revision, and the next unused ids.
+    pub counters: Counters,
+    /// Every node that has ever reported.
+    pub nodes: BTreeMap<NodeId, NodeRecord>,
+    /// Home groups, the control group and partitions.
+    pub groups: BTreeMap<GroupId, GroupRecord>,
+    /// The catalog, by table id.
+    pub tables: BTreeMap<u128, TableRecord>,
+    /// The values of other subsystems.
+    pub values: BTreeMap<String, Value>,
+}
+
+impl State {
+    /// Writes one record.
+    pub fn insert(&mut self, record: Record) {
+        match record {
+            Record::Counters(counters) => self.counters = counters,
+            Record::Node(node) => drop(self.nodes.insert(node.id, node)),
+            Record::Group(id, Some(group)) => drop(self.groups.insert(id, group)),
+            Record::Group(id, None) => drop(self.groups.remove(&id)),
+            Record::Table(id, Some(table)) => drop(self.tables.insert(id, table)),
+            Record::Table(id, None) => drop(self.tables.remove(&id)),
+            Record::Value(key, value) => drop(self.values.insert(key, value)),
+        }
+    }
+
+    /// Applies an update, and says whether it took effect.
+    pub fn apply(&mut self, update: &Update) -> bool {
+        let applies = update.applies_to(self.counters.revision);
+        if applies {
+            update.records.iter().cloned().for_each(|record| self.insert(record));
+        }
+        applies
+    }
+}

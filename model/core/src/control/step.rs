@@ -1,0 +1,107 @@
+//! What the planner tells nodes to do.
+
+use super::report::Cut;
+use super::state::Extent;
+use crate::group::Change;
+use crate::host::{Birth, GroupId, Roster};
+use crate::ids::{ReplicaId, Term};
+use alloc::vec::Vec;
+
+/// One action on a local replica. Its outcome is not returned: the next report shows the effect.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[non_exhaustive]
+pub enum Step {
+    /// Give the host a roster.
+    Assign {
+        /// The group.
+        group: GroupId,
+        /// The roster.
+        roster: Roster,
+        /// Whether to create an empty replica if the node has none.
+        create: bool,
+    },
+    /// Change the configuration.
+    Change {
+        /// The group.
+        group: GroupId,
+        /// The term in which the node must lead.
+        term: Term,
+        /// The change.
+        change: Change,
+    },
+    /// Transfer leadership.
+    Transfer {
+        /// The group.
+        group: GroupId,
+        /// The term in which the node must lead.
+        term: Term,
+        /// The next leader.
+        to: ReplicaId,
+    },
+    /// Commit an entry without an effect, and then call [`super::Agent::confirm`].
+    Confirm {
+        /// The group.
+        group: GroupId,
+        /// The term in which the node must lead.
+        term: Term,
+    },
+    /// Propose a fork.
+    Fork {
+        /// The parent.
+        group: GroupId,
+        /// The term in which the node must lead.
+        term: Term,
+        /// The range to divide, with the epoch that it must have.
+        extent: Extent,
+        /// Where to divide it.
+        cut: Cut,
+        /// The child.
+        birth: Birth,
+    },
+}
+
+impl Step {
+    /// The group whose local replica takes the step.
+    #[must_use]
+    pub fn group(&self) -> GroupId {
+        match *self {
+            Self::Assign { group, .. }
+            | Self::Change { group, .. }
+            | Self::Transfer { group, .. }
+            | Self::Confirm { group, .. }
+            | Self::Fork { group, .. } => group,
+        }
+    }
+
+    /// The term in which the node must lead, if the step is for a leader.
+    #[must_use]
+    pub fn term(&self) -> Option<Term> {
+        match *self {
+            Self::Assign { .. } => None,
+            Self::Change { term, .. }
+            | Self::Transfer { term, .. }
+            | Self::Confirm { term, .. }
+            | Self::Fork { term, .. } => Some(term),
+        }
+    }
+}
+
+/// The steps of one plan for one node.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[non_exhaustive]
+pub struct Orders {
+    /// The revision that the plan's update made. It is the fencing token.
+    pub revision: u64,
+    /// The steps, in order.
+    pub steps: Vec<Step>,
+}
+
+impl Orders {
+    /// These steps, fenced by this revision.
+    #[must_use]
+    pub fn new(revision: u64, steps: Vec<Step>) -> Self {
+        Self { revision, steps }
+    }
+}
