@@ -27,6 +27,7 @@
 //! | `world` | the three phases of a run |
 //! | `oracle`, `check` | the checks during and after a run |
 //! | [`mod@run`], [`report`], `trace` | running and shrinking, counters, diagrams |
+//! | [`hosts`] | a cluster with many groups per node, splits and healing |
 //! | [`machine`] | the same environment for any other machine |
 //!
 //! Architecture invariant: nothing here reads a clock, starts a thread or draws a number that does not
@@ -65,6 +66,7 @@ pub mod run;
 pub mod report;
 mod trace;
 
+pub mod hosts;
 pub mod machine;
 
 pub use fault::{FaultCounts, FaultKind};

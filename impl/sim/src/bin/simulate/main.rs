@@ -1,6 +1,7 @@
 //! `simulate`: runs seeds, and draws the first one that fails.
 
 mod batch;
+mod hosts;
 mod output;
 
 use anyhow::{Result, ensure};
@@ -31,17 +32,21 @@ const EVERY_FAULT_SEEDS: u64 = 500;
 #[command(
     name = "simulate",
     version,
+    args_conflicts_with_subcommands = true,
     after_help = "Examples:
   simulate                                     100 seeds
   simulate --seeds 10000 --threads 2
   simulate --seed 4711 --seeds 1               one seed; a failing seed prints this line
   simulate --seed 4711 --seeds 1 --story       also draw its last steps, even if it passes
   simulate --seeds 1000 --operations 200 --json
+  simulate hosts --seeds 100                   many groups per node, with splits and healing
 
 Exit codes: 0 everything holds, 1 a check failed, 2 bad arguments, 3 undecided, or a kind of fault
 never occurred in 500 or more seeds, 101 an internal error."
 )]
 struct Arguments {
+    #[command(subcommand)]
+    other: Option<Other>,
     /// The first seed.
     #[arg(long, default_value_t = 0, value_name = "S")]
     seed: u64,
@@ -80,6 +85,12 @@ struct Arguments {
     completions: Option<clap_complete::Shell>,
 }
 
+/// Simulations other than that of one group.
+#[derive(clap::Subcommand)]
+enum Other {
+    Hosts(hosts::Arguments),
+}
+
 fn main() -> ExitCode {
     match Arguments::parse().run() {
         Ok(code) => ExitCode::from(code),
@@ -98,6 +109,9 @@ impl Arguments {
             clap_complete::generate(shell, &mut Self::command(), "simulate", &mut script);
             std::io::stdout().write_all(&script)?;
             return Ok(HOLDS);
+        }
+        if let Some(Other::Hosts(arguments)) = &self.other {
+            return Ok(if hosts::run(arguments)? { HOLDS } else { VIOLATED });
         }
         ensure!(self.seeds > 0, "--seeds 0: at least one seed is needed");
         ensure!(self.operations > 0, "--operations 0: at least one operation is needed");

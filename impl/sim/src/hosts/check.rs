@@ -1,0 +1,158 @@
+//! The checks of a run: one leader per term throughout; and once faults have ended, a healed cluster, equal
+//! replicas, one owner for each token, bounded logs and a linearizable history.
+
+use super::client::TABLE;
+use super::node::storage_failed;
+use super::setup::SEGMENT_BYTES;
+use super::world::World;
+use crate::digest;
+use crate::oracle::Violation;
+use crate::plan::MS;
+use lincheck::{Budget, Cell, Verdict};
+use ringleader_core::host::GroupId;
+use ringleader_core::keyspace::range::KeyRange;
+use ringleader_replica::Replica;
+use ringleader_state::NodeState;
+use ringleader_storage::engine::Engine;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound;
+
+/// The cluster must heal within this time after the last fault.
+const SETTLING_MAX: u64 = 90_000 * MS;
+/// The log files of a node stay below this, whichever group is idle and whichever member is absent.
+const LOG_BYTES_MAX: u64 = 24 * SEGMENT_BYTES;
+const FINAL_READS: &str = "rounds of final reads";
+
+impl World {
+    /// The replicas of a group on running nodes, with the positions of those.
+    fn replicas(&self, group: GroupId) -> impl Iterator<Item = (usize, &Replica<NodeState>)> {
+        let nodes = self.nodes.iter().enumerate();
+        nodes.filter_map(move |(at, node)| Some((at, node.process.as_ref()?.host.replica(group)?)))
+    }
+
+    fn groups(&self) -> BTreeSet<GroupId> {
+        let processes = self.nodes.iter().filter_map(|node| node.process.as_ref());
+        processes.flat_map(|process| process.host.groups()).collect()
+    }
+
+    /// The position of the node that leads a group in the highest term.
+    pub(super) fn leader_of(&self, group: GroupId) -> Option<usize> {
+        let leaders = self.replicas(group).filter(|(_, replica)| replica.group().is_leader());
+        leaders.max_by_key(|(_, replica)| replica.group().term()).map(|(at, _)| at)
+    }
+
+    pub(super) fn check_leader(&mut self, at: usize, group: GroupId) -> Result<(), Violation> {
+        let (id, found) = (self.nodes[at].id, self.replicas(group).find(|it| it.0 == at));
+        let Some(status) = found.map(|(_, replica)| replica.status()) else {
+            self.log(|_| format!("node {id} removes its replica of group {group}"));
+            self.count("replicas removed");
+            return Ok(());
+        };
+        if status.role != ringleader_replica::Role::Leader {
+            return Ok(());
+        }
+        self.log(|_| format!("node {id} leads group {group}: {status:?}"));
+        match self.leaders.insert((group, status.term), id) {
+            Some(other) if other != id => {
+                let detail =
+                    format!("nodes {other} and {id} lead {:?} of group {group}", status.term);
+                Err(Violation::new("ELECTION-1", detail))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Whether the run is over: the cluster has healed, and every key has been read since.
+    pub(super) fn has_settled(&mut self) -> Result<bool, Violation> {
+        let unsettled = self.groups().into_iter().find_map(|group| self.unsettled(group));
+        let waits = unsettled.or((!self.clients.are_idle()).then(|| "a client waits".to_owned()));
+        match waits {
+            Some(why) if self.now - self.calm_since.unwrap_or(self.now) > SETTLING_MAX => {
+                Err(Violation::new("LIVENESS", format!("long after the last fault, {why}")))
+            }
+            Some(_) => Ok(false),
+            None if self.counts.contains_key(FINAL_READS) => Ok(true),
+            None => {
+                self.count(FINAL_READS);
+                self.read_every_key();
+                Ok(false)
+            }
+        }
+    }
+
+    /// Why a group has not healed: it must have three storage replicas, equally far, and no others.
+    fn unsettled(&self, group: GroupId) -> Option<String> {
+        let all: Vec<_> =
+            self.replicas(group).map(|(at, it)| (self.nodes[at].id, it.status())).collect();
+        let is_healed = |(_, status): &(_, ringleader_replica::Status)| {
+            let is_whole = status.voters.size() == 3 && status.log_replicas.size() == 0;
+            is_whole && status.leader.is_some() && status.applied == all[0].1.last
+        };
+        let has_healed = all.len() == 3 && all.iter().all(is_healed);
+        (!has_healed).then(|| format!("group {group} has not healed: {all:?}"))
+    }
+
+    pub(super) fn check_end(&mut self) -> Result<(), Violation> {
+        let mut owned: Vec<KeyRange> = Vec::new();
+        for group in self.groups() {
+            self.check_replicas_agree(group)?;
+            let Some((_, replica)) = self.replicas(group).next() else { continue };
+            let partitions = replica.state().tables().partitions();
+            let placements = partitions.iter().map(|it| &it.placement);
+            let of_table = placements.filter(|it| it.source.table == TABLE);
+            owned.extend(of_table.filter_map(|it| Some(it.owned?.range)));
+        }
+        owned.sort_unstable();
+        let ends = owned.first().zip(owned.last());
+        let whole = ends.and_then(|(first, last)| KeyRange::new(first.first(), last.last()));
+        let are_adjacent = owned.windows(2).all(|pair| pair[0].is_followed_by(pair[1]));
+        if whole != Some(KeyRange::EVERYTHING) || !are_adjacent {
+            return Err(Violation::new("OWNER-1", format!("the groups own {owned:?}")));
+        }
+        self.counts.insert("partitions", owned.len() as u64);
+        for node in &self.nodes {
+            let bytes = node.log_bytes();
+            if bytes > LOG_BYTES_MAX {
+                let detail = format!("the log of node {} has {bytes} bytes", node.id);
+                return Err(Violation::new("LOG-SPACE", detail));
+            }
+        }
+        self.check_history()
+    }
+
+    fn check_replicas_agree(&self, group: GroupId) -> Result<(), Violation> {
+        let mut digests = BTreeMap::new();
+        for (at, replica) in self.replicas(group) {
+            let Some(process) = &self.nodes[at].process else { continue };
+            let mut held = Vec::new();
+            let keep = &mut |key: &[u8], value: &[u8]| {
+                held.extend_from_slice(&[key, value].concat());
+                true
+            };
+            let engine = replica.state().tables().engine();
+            let scanned =
+                process.store.blocking(|| engine.scan((Bound::Unbounded, Bound::Unbounded), keep));
+            scanned.map_err(storage_failed)?;
+            digests.insert(digest::of(&held), self.nodes[at].id);
+        }
+        if digests.len() > 1 {
+            let detail = format!("the replicas of group {group} differ on {:?}", digests.values());
+            return Err(Violation::new("TABLE-1", detail));
+        }
+        Ok(())
+    }
+
+    fn check_history(&self) -> Result<(), Violation> {
+        let history = &self.clients.history;
+        match lincheck::check(history, &Cell, &Budget::steps(20_000_000)) {
+            Verdict::Legal(_) => Ok(()),
+            Verdict::Illegal(illegal) => {
+                let detail = format!("no order explains {:?}", history[illegal.position]);
+                Err(Violation::new("LINEARIZABLE", detail))
+            }
+            Verdict::Undecided(undecided) => {
+                Err(Violation::new(crate::check::UNDECIDED, undecided.reason.to_string()))
+            }
+        }
+    }
+}
