@@ -6,6 +6,7 @@ mod endpoint;
 pub(crate) mod flight;
 mod members;
 mod repair;
+mod router;
 mod serve;
 mod status;
 
@@ -26,6 +27,8 @@ struct Arguments {
 enum Command {
     /// Run one node of a cluster.
     Serve(serve::Arguments),
+    /// Serve the API in front of a cluster, without storing anything.
+    Router(router::Arguments),
     /// Run a whole cluster on this machine, each node a process.
     Dev(dev::Arguments),
     /// Check a node's configuration and print the settings in effect.
@@ -48,9 +51,14 @@ enum Command {
 /// Runs the subcommand that the arguments name.
 pub(crate) fn run() -> Result<(), Failure> {
     let command = Arguments::parse().command;
-    start_log(if matches!(command, Command::Serve(_)) { "info" } else { "warn" });
+    start_log(if matches!(command, Command::Serve(_) | Command::Router(_)) {
+        "info"
+    } else {
+        "warn"
+    });
     match command {
         Command::Serve(arguments) => serve::run(&arguments),
+        Command::Router(arguments) => router::run(&arguments),
         Command::Dev(arguments) => dev::run(&arguments),
         Command::Config(arguments) => config::run(&arguments),
         Command::Status(arguments) => status::run(&arguments),

@@ -312,13 +312,18 @@ impl Config {
         if self.region.is_empty() || !self.region.chars().all(is_plain) {
             return Err(format!("region: {:?} is no name such as \"us-east-1\"", self.region));
         }
-        if let Some(origin) = self.allowed_origins.iter().find(|it| !is_origin(it)) {
-            return Err(format!(
-                "allowed_origins: {origin:?} is neither \"*\" nor SCHEME://HOST with an optional port"
-            ));
-        }
+        self.check_origins()?;
         self.check_ports()?;
         self.check_times()
+    }
+
+    pub(crate) fn check_origins(&self) -> Result<(), String> {
+        match self.allowed_origins.iter().find(|it| !is_origin(it)) {
+            Some(origin) => Err(format!(
+                "allowed_origins: {origin:?} is neither \"*\" nor SCHEME://HOST with an optional port"
+            )),
+            None => Ok(()),
+        }
     }
 
     fn check_ports(&self) -> Result<(), String> {
@@ -418,7 +423,7 @@ fn is_origin(text: &str) -> bool {
 const ID_END: u8 = ReplicaSet::IDS;
 
 /// All of figment's complaints in one line.
-fn one_line(error: figment::Error) -> String {
+pub(crate) fn one_line(error: figment::Error) -> String {
     let complaints: Vec<String> = error
         .into_iter()
         .map(|error| match error.path.join(".") {

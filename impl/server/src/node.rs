@@ -8,11 +8,12 @@ use crate::faults::Injected;
 use crate::limits::SNAPSHOT_PART_BYTES;
 use crate::random::Random;
 use crate::service::groups::Groups;
-use crate::service::{Service, maintenance};
+use crate::service::router::Router;
+use crate::service::{Service, maintenance, shared};
 use crate::store::{REPAIR_ADVICE, Store};
 use ringleader_api::Place;
 use ringleader_core::host::{GroupId, NodeId};
-use ringleader_node::{Cluster, Node, NodeError, NodeOptions, Options, Running};
+use ringleader_node::{Cluster, Hosted, Node, NodeError, NodeOptions, Options, Running};
 use ringleader_replica::Tuning;
 use ringleader_replica::host::{Opener, States};
 use ringleader_state::{Agenda, NodeState};
@@ -32,17 +33,16 @@ pub(crate) fn start(
     peers: TcpListener,
     faults: Option<Arc<Injected>>,
 ) -> Result<(Service, Running), Failure> {
-    let random = Random::seeded();
     let options = Options {
         group: config.group(),
         peers: config.peers(),
         tls: config.peer_tls.as_ref().map(NodeTls::load).transpose()?,
         tuning,
-        incarnation: random.next(),
+        incarnation: Random::seeded().next(),
         skew: faults.as_ref().map(|it| it.skew.clone()),
         evidence: Some(config.data_dir.clone()),
     };
-    let Store { wal, recovered, shared, identity, .. } = store;
+    let Store { wal, recovered, shared: shared_store, identity, .. } = store;
     let cluster = Cluster::new(identity, config.peer_secret()?.as_deref());
     let mut options = NodeOptions::new(options, cluster.clone());
     if let Some((id, address)) = joined {
@@ -50,35 +50,47 @@ pub(crate) fn start(
     }
     let agenda = Agenda::default();
     let states =
-        States::Stored { store: shared, home_groups: config.groups, open: opener(&agenda) };
+        States::Stored { store: shared_store, home_groups: config.groups, open: opener(&agenda) };
     let (node, running) = Node::start(options, wal, &recovered, states, peers)
         .map_err(|error| failure(config, &error))?;
-    let homes = (0..config.groups).map(|group| node.group(GroupId(group.into()), &[]));
-    let homes: Vec<_> = homes.collect();
     spawn_local(cluster::store_changes(cluster.clone(), identity, config.data_dir.clone()));
-    spawn_local(cluster::settle(node.clone(), homes.clone()));
-    let service = Service {
-        node,
-        agenda,
-        groups: Groups::new(homes),
-        cluster,
-        place: Place { region: config.region.clone(), ..Place::default() },
-        random,
-        endpoint: config.api_address.to_string(),
-        error_wording: config.error_wording,
-        index_lag: Duration::from_millis(config.index_lag_ms),
-        faults,
-    };
+    spawn_local(cluster::settle(node.clone(), homes(config, &node)));
+    shared::serve(&node, config);
+    let service = service(config, node, agenda, faults);
     spawn_tasks(&service);
     Ok((service, running))
+}
+
+/// What answers clients, in a node or in a stand-alone router.
+pub(crate) fn service(
+    config: &Config,
+    node: Node<NodeState>,
+    agenda: Agenda,
+    faults: Option<Arc<Injected>>,
+) -> Service {
+    let index_lag = Duration::from_millis(config.index_lag_ms);
+    Service {
+        router: Router::new(node.clone(), config.groups, index_lag),
+        groups: Groups::new(homes(config, &node)),
+        cluster: node.cluster().clone(),
+        node,
+        agenda,
+        place: Place { region: config.region.clone(), ..Place::default() },
+        random: Random::seeded(),
+        endpoint: config.api_address.to_string(),
+        error_wording: config.error_wording,
+        faults,
+    }
+}
+
+fn homes(config: &Config, node: &Node<NodeState>) -> Vec<Hosted<NodeState>> {
+    (0..config.groups).map(|group| node.group(GroupId(group.into()), &[])).collect()
 }
 
 /// Registers the services that peers call, and spawns the background tasks of every subsystem. The driver
 /// has not run yet, so no call or message is missed.
 fn spawn_tasks(service: &Service) {
-    for home in service.groups.nodes() {
-        spawn_local(maintenance::run(home, service.cluster.clone(), service.index_lag));
-    }
+    spawn_local(maintenance::run(service.router.clone(), service.agenda.clone()));
 }
 
 /// Opens the state machine of any group.

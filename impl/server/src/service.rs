@@ -2,40 +2,39 @@
 
 mod batch;
 pub(crate) mod encoding;
-mod eventual;
 pub(crate) mod groups;
 pub(crate) mod maintenance;
-mod replica;
+mod pages;
+pub(crate) mod router;
+pub(crate) mod shared;
 mod size;
 mod tables;
+mod transactions;
 
 use crate::config::ErrorWording;
 use crate::faults::{Injected, wall_offset_ms};
 use crate::random::Random;
 use crate::workers;
-use encoding::{Encoder, not_understood};
-use groups::{Groups, Part};
-use replica::Consistency;
+use encoding::not_understood;
+use groups::Groups;
 use ring::digest::{SHA256, digest};
-use ringleader_api::answer::{Written, encode_table};
+use ringleader_api::answer::Written;
 use ringleader_api::{Answer, ApiError, Call, ErrorKind, Place, Request, Wording, partiql};
-use ringleader_item::{
-    Consumed, Get, ItemCollection, Page, ReturnCapacity, TableDetails, TableName, TransactPart,
-    TransactWrite,
-};
+use ringleader_item::{Consumed, Get, ItemCollection, ReturnCapacity, TableDetails, TableName};
 use ringleader_node::{Cluster, Node};
 use ringleader_state::{Agenda, NodeState};
-use ringleader_table::{Answer as TableAnswer, Command, Found, Read};
+use ringleader_table::{Answer as TableAnswer, Command, Found, Read, v2, v3};
+use router::{Consistency, Key, Router, Target};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{SystemTime, UNIX_EPOCH};
 
 /// What answers requests: the node's replicas, and what a request may need beside them.
 pub(crate) struct Service {
     pub(crate) node: Node<NodeState>,
     /// When each local replica has background work.
-    #[expect(dead_code, reason = "the maintenance task still polls")]
     pub(crate) agenda: Agenda,
+    pub(crate) router: Router,
     /// The home groups.
     pub(crate) groups: Groups,
     /// The cluster id and the feature level.
@@ -45,8 +44,6 @@ pub(crate) struct Service {
     /// Where this node says that requests should go: host and port.
     pub(crate) endpoint: String,
     pub(crate) error_wording: ErrorWording,
-    /// How long global indexes lag on purpose.
-    pub(crate) index_lag: Duration,
     /// What it was told to do wrong, if anything.
     pub(crate) faults: Option<Arc<Injected>>,
 }
@@ -63,10 +60,6 @@ impl Service {
             ErrorWording::Latest => Wording::Latest,
             ErrorWording::May2026 => Wording::May2026,
         }
-    }
-
-    pub(crate) fn encoder(&self) -> Encoder {
-        Encoder::new(&self.cluster, self.index_lag)
     }
 
     /// The answer to a request that needs nobody else, if this is one: then [`Service::answer`], whose
@@ -87,8 +80,7 @@ impl Service {
             return Box::pin(self.answer_other(call, invocation)).await;
         };
         if let Request::DescribeTable(name) = &request {
-            let table = self.table(name, Consistency::Strong).await.map_err(ApiError::of_table)?;
-            return Ok(encode_table(&table, &self.place, unix_ms()));
+            return Box::pin(self.describe_table(name)).await;
         }
         if let Request::DeleteTable(name) = &request {
             return Box::pin(self.delete_table(name)).await;
@@ -145,57 +137,35 @@ impl Service {
     async fn execute(&self, request: Request) -> Result<Answer, ApiError> {
         let of_resource = |error: ApiError| error.of_resource(&self.place);
         Ok(match request {
-            Request::PutItem(put) => Answer::PutItem(
-                self.write_item(self.groups.of(&put.table), Command::Put(put)).await?,
-            ),
+            Request::PutItem(put) => Answer::PutItem(self.write_item(Command::Put(put)).await?),
             Request::UpdateItem(update) => {
-                let part = self.groups.of(&update.table);
-                Answer::UpdateItem(self.write_item(part, Command::Update(update)).await?)
+                Answer::UpdateItem(self.write_item(Command::Update(update)).await?)
             }
             Request::DeleteItem(delete) => {
-                let part = self.groups.of(&delete.table);
-                Answer::DeleteItem(self.write_item(part, Command::Delete(delete)).await?)
+                Answer::DeleteItem(self.write_item(Command::Delete(delete)).await?)
             }
             Request::GetItem(get) => self.get(get).await?,
             Request::Query(query) => {
-                let (part, of_index) = (self.groups.of(&query.table), query.index.is_some());
-                let consistency = Consistency::of(query.consistent_read);
-                let (page, consumed) =
-                    self.page(part, Read::Query(query), consistency, of_index).await?;
+                let (page, consumed) = Box::pin(self.query(query)).await?;
                 Answer::Query { page, consumed }
             }
             Request::Scan(scan) => {
-                let (part, of_index) = (self.groups.of(&scan.table), scan.index.is_some());
-                let consistency = Consistency::of(scan.consistent_read);
-                let (page, consumed) =
-                    self.page(part, Read::Scan(scan), consistency, of_index).await?;
+                let (page, consumed) = Box::pin(self.scan(scan)).await?;
                 Answer::Scan { page, consumed }
             }
             Request::BatchGetItem(batch) => Box::pin(self.batch_get(batch)).await?,
             Request::BatchWriteItem(batch) => Box::pin(self.batch_write(batch)).await?,
-            Request::TransactGetItems(gets) => {
-                let part = self.groups.of_all(gets.gets.iter().map(|get| &get.table))?;
-                let found = self.read(part, Read::Moment(gets), Consistency::Strong).await?;
-                let Found::Moment { items, consumed } = found else { return Err(not_understood()) };
-                Answer::TransactGetItems { items, consumed }
-            }
-            Request::TransactWriteItems(write) => {
-                let part = self.groups.of_all(write.parts.iter().map(TransactPart::table))?;
-                let command =
-                    workers::run(size::of_transaction(&write), || transaction(write)).await?;
-                let (consumed, collections) = self.write_all(part, command).await?;
-                Answer::TransactWriteItems { collections, consumed }
-            }
-            Request::ListTables(list) => self.list_tables(list).await?,
+            Request::TransactGetItems(gets) => Box::pin(self.transact_get(gets)).await?,
+            Request::TransactWriteItems(write) => Box::pin(self.transact_write(write)).await?,
+            Request::ListTables(list) => Box::pin(self.list_tables(list)).await?,
             Request::TagResource(tag) => {
-                self.write(self.groups.of(&tag.table), Command::Tag(tag))
-                    .await
-                    .map_err(of_resource)?;
+                let (table, command) = (tag.table.clone(), Command::Tag(tag));
+                Box::pin(self.change_schema(&table, command.into())).await.map_err(of_resource)?;
                 Answer::TagResource
             }
             Request::UntagResource(untag) => {
-                let part = self.groups.of(&untag.table);
-                self.write(part, Command::Untag(untag)).await.map_err(of_resource)?;
+                let (table, command) = (untag.table.clone(), Command::Untag(untag));
+                Box::pin(self.change_schema(&table, command.into())).await.map_err(of_resource)?;
                 Answer::UntagResource
             }
             Request::ListTagsOfResource(name) => {
@@ -208,9 +178,9 @@ impl Service {
                 Answer::DescribeTimeToLive(table.report.description.expiry_attribute)
             }
             Request::UpdateTimeToLive(update) => {
-                let (part, command) =
-                    (self.groups.of(&update.table), Command::UpdateTimeToLive(update.clone()));
-                self.write(part, command).await.map_err(ApiError::of_table)?;
+                let command = Command::UpdateTimeToLive(update.clone());
+                let changing = Box::pin(self.change_schema(&update.table, command.into()));
+                changing.await.map_err(ApiError::of_table)?;
                 Answer::UpdateTimeToLive(update)
             }
             Request::DescribeLimits => Answer::DescribeLimits,
@@ -236,61 +206,60 @@ impl Service {
             return None;
         }
         let look = |state: &NodeState| state.tables().stored_item(get);
-        let reader = &self.groups.of(&get.table).reader;
-        let looked = match Consistency::of(get.consistent_read) {
-            Consistency::Strong => reader.read(look),
-            Consistency::Eventual => reader.read_eventual(look),
-        };
-        looked?.ok()?.ok().map(Stored)
+        let target = Target::new(&get.table, Key::Attributes(&get.key));
+        let looked = self.router.read_here(&target, Consistency::of(get.consistent_read), look);
+        let stored = looked?.ok()?.ok()?;
+        self.router.count_hit();
+        Some(Stored(stored))
     }
 
     pub(crate) async fn get(&self, get: Get) -> Result<Answer, ApiError> {
-        let (part, consistency) =
-            (self.groups.of(&get.table), Consistency::of(get.consistent_read));
-        let found = self.read(part, Read::Item(get), consistency).await?;
-        let Found::Item { item, consumed } = found else { return Err(not_understood()) };
+        let read = Read::Item(get).into();
+        let v3::Read::Base(v2::Read::Base(Read::Item(get))) = &read else { unreachable!() };
+        let target = Target::new(&get.table, Key::Attributes(&get.key));
+        let found =
+            self.router.read_at(&target, &read, Consistency::of(get.consistent_read)).await?;
+        let v3::Found::Base(v2::Found::Base(Found::Item { item, consumed })) = found else {
+            return Err(not_understood());
+        };
         Ok(Answer::GetItem { item, consumed })
     }
 
-    async fn page(
-        &self,
-        part: &Part,
-        read: Read,
-        consistency: Consistency,
-        of_index: bool,
-    ) -> Result<(Page, Option<Consumed>), ApiError> {
-        if of_index && consistency == Consistency::Eventual {
-            self.catch_up(part).await;
-        }
-        let found = self.read(part, read, consistency).await?;
-        let Found::Page { page, consumed } = found else { return Err(not_understood()) };
-        Ok((page, consumed))
+    async fn write_item(&self, command: Command) -> Result<Written, ApiError> {
+        written(self.router.write_item(command).await?)
     }
+}
 
-    async fn write_item(&self, part: &Part, command: Command) -> Result<Written, ApiError> {
-        let answer = self.write(part, command).await?;
-        let TableAnswer::Written(written) = answer else { return Err(ApiError::outcome_unknown()) };
-        let ringleader_table::Written { attributes, consumed, collection } = written;
-        Ok(Written { attributes, consumed, collection })
-    }
+/// The answer to a write of one item.
+pub(crate) fn written(answer: v3::Answer) -> Result<Written, ApiError> {
+    let v3::Answer::Base(v2::Answer::Base(TableAnswer::Written(written))) = answer else {
+        return Err(ApiError::outcome_unknown());
+    };
+    let ringleader_table::Written { attributes, consumed, collection } = written;
+    Ok(Written { attributes, consumed, collection })
+}
 
-    async fn write_all(&self, part: &Part, command: Command) -> Result<AllWritten, ApiError> {
-        let answer = self.write(part, command).await?;
-        let TableAnswer::AllWritten { consumed, collections } = answer else {
-            return Err(ApiError::outcome_unknown());
-        };
-        Ok((consumed, collections))
-    }
+/// The answer to a batch or a transaction.
+fn all_written(answer: v3::Answer) -> Result<AllWritten, ApiError> {
+    let v3::Answer::Base(v2::Answer::Base(TableAnswer::AllWritten { consumed, collections })) =
+        answer
+    else {
+        return Err(ApiError::outcome_unknown());
+    };
+    Ok((consumed, collections))
 }
 
 impl partiql::Backend for Service {
     async fn table(&self, name: &TableName, consistent: bool) -> Result<TableDetails, ApiError> {
-        if consistent {
-            return Service::table(self, name, Consistency::Strong).await;
-        }
         // A follower may not know yet of an index that the client has been told about.
-        self.catch_up(self.groups.of(name)).await;
-        Service::table(self, name, Consistency::Eventual).await
+        let consistency = if consistent { Consistency::Strong } else { Consistency::Fresh };
+        let found = Service::table(self, name, consistency).await;
+        // The partitions of a table can answer while its home group is down.
+        found.or_else(|error| {
+            let schema = self.router.cached_schema(name).filter(|_| error.status() >= 500);
+            let schema = schema.ok_or(error)?;
+            Ok(TableDetails::new(schema.description.clone().into(), schema.options.clone()))
+        })
     }
 
     async fn execute(&self, request: Request) -> Result<Answer, ApiError> {
@@ -306,15 +275,6 @@ impl partiql::Backend for Service {
     ) -> T {
         workers::run(bytes, work).await
     }
-}
-
-/// A transaction with its time and the fingerprint of what it asks. What it wants returned is not part of
-/// that. Stored tokens hold fingerprints, so their computation never changes.
-fn transaction(mut write: TransactWrite) -> Result<Command, ApiError> {
-    let capacity = std::mem::replace(&mut write.capacity, ReturnCapacity::None);
-    let fingerprint = fingerprint(&encoding::bytes(&write)?);
-    write.capacity = capacity;
-    Ok(Command::Transact { write, fingerprint, now_unix_ms: unix_ms() })
 }
 
 fn fingerprint(bytes: &[u8]) -> u128 {

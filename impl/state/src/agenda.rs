@@ -4,6 +4,7 @@
 use ringleader_core::host::GroupId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError};
+use std::task::{Poll, Waker};
 
 /// For each group, the earliest time at which it may have background work. Clones share their content.
 #[derive(Clone, Debug, Default)]
@@ -13,6 +14,8 @@ pub struct Agenda(Arc<Mutex<Times>>);
 struct Times {
     by_group: BTreeMap<GroupId, u64>,
     by_time: BTreeSet<(u64, GroupId)>,
+    /// Who waits in [`Agenda::urgent`].
+    waker: Option<Waker>,
 }
 
 impl Agenda {
@@ -26,6 +29,22 @@ impl Agenda {
             times.by_time.remove(&(later, group));
         }
         times.by_time.insert((unix_ms, group));
+        if let Some(waker) = times.waker.take_if(|_| unix_ms == 0) {
+            waker.wake();
+        }
+    }
+
+    /// Waits until some group is noted for time 0, which means at once. Only one task may wait.
+    pub async fn urgent(&self) {
+        std::future::poll_fn(|context| {
+            let mut times = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+            if times.by_time.first().is_some_and(|(due, _)| *due == 0) {
+                return Poll::Ready(());
+            }
+            times.waker = Some(context.waker().clone());
+            Poll::Pending
+        })
+        .await;
     }
 
     /// Removes and returns the group whose time has been due the longest.

@@ -95,6 +95,14 @@ pub struct Redirect {
     pub placement: Placement,
 }
 
+impl Redirect {
+    /// The redirect with these fields.
+    #[must_use]
+    pub fn new(schema: Schema, placement: Placement) -> Self {
+        Self { schema, placement }
+    }
+}
+
 /// A version of a table's schema, on its way from the home group to the partitions.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]

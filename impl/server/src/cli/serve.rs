@@ -109,7 +109,7 @@ async fn serve(arguments: &Arguments, config: &Config) -> Result<(), Failure> {
     ended
 }
 
-async fn bind(setting: &str, address: &Address) -> Result<TcpListener, Failure> {
+pub(super) async fn bind(setting: &str, address: &Address) -> Result<TcpListener, Failure> {
     TcpListener::bind(address.resolve(setting)?)
         .await
         .map_err(|error| Failure::Configuration(format!("{setting} {address}: {error}")))
@@ -125,7 +125,9 @@ fn announce(config: &Config) {
 }
 
 /// Waits for SIGTERM, SIGINT, or the end of standard input, and says which came.
-fn told_to_stop(with_stdin: bool) -> Result<impl Future<Output = &'static str>, Failure> {
+pub(super) fn told_to_stop(
+    with_stdin: bool,
+) -> Result<impl Future<Output = &'static str>, Failure> {
     let listen = |kind| {
         signal(kind)
             .map_err(|error| Failure::Configuration(format!("cannot catch signals: {error}")))

@@ -31,10 +31,18 @@ impl Server {
                 status::of(&self.service, self.verifier.is_some()),
             ),
             (&Method::GET, "/metrics") => {
-                let text = self.metrics.text(&groups.statuses());
+                let text = self.metrics.text(&groups.statuses()) + &self.service.router.metrics();
                 plain(StatusCode::OK, "text/plain; version=0.0.4", text)
             }
             (&Method::GET, "/livez") => line(health::of_all(&groups.statuses(), health::live)),
+            (&Method::GET, "/readyz") if self.service.node.is_client() => {
+                let node = &self.service.node;
+                line(if node.peers().into_iter().any(|peer| node.is_reachable(peer)) {
+                    (StatusCode::OK, "ready")
+                } else {
+                    (StatusCode::SERVICE_UNAVAILABLE, "no node is reachable")
+                })
+            }
             (&Method::GET, "/readyz") => line(health::of_all(&groups.statuses(), health::ready)),
             (&Method::GET, "/ringleader/flight") => match self.authorize(request, ends) {
                 Ok(()) => flight::answer(groups, request.uri.query()).await,

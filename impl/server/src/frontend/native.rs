@@ -10,7 +10,8 @@ use crate::limits::{
     BODY_TIMEOUT, BODY_UNIT_LENGTH, CLIENT_SLICE, NATIVE_ANSWERS_BYTES_MAX, NATIVE_READ_BYTES,
     NATIVE_REQUESTS_MAX, NATIVE_TASKS_MAX,
 };
-use crate::service::{Stored, encoding};
+use crate::service::router::{Sent, Settled};
+use crate::service::{self, Stored, encoding};
 use crate::workers;
 use bytes::{Bytes, BytesMut};
 use hyper::StatusCode;
@@ -20,7 +21,7 @@ use ringleader_api::{Answer, ApiError, ErrorKind};
 use ringleader_item::{Get, PackedItem};
 use ringleader_node::{Outcome, Pipe};
 use ringleader_replica::Role;
-use ringleader_table::{Answer as TableAnswer, Command, v2};
+use ringleader_table::{Command, v3};
 use ringleader_wire::codec;
 use ringleader_wire::exchange::{self, Exchange};
 use ringleader_wire::frame::FrameError;
@@ -68,6 +69,8 @@ struct Open<'a> {
     begun: Instant,
     /// Held by a long one for as long as it is in memory.
     _units: Option<SemaphorePermit<'a>>,
+    /// A write in the pipe, kept in case it must be sent again.
+    sent: Option<Sent>,
 }
 
 /// One connection.
@@ -156,7 +159,7 @@ impl<'a> Conversation<'a> {
             server,
             ends,
             activity: Rc::new(activity),
-            pipe: Pipe::into(&server.service.groups.nodes()),
+            pipe: Pipe::into(&[]),
             open: BTreeMap::new(),
             last: 0,
             tasks: JoinSet::new(),
@@ -226,7 +229,7 @@ impl<'a> Conversation<'a> {
             let begun = Instant::now();
             let request = self.decode(content).await;
             let operation = request.as_ref().map_or(NO_OPERATION, operation_of);
-            self.open.insert(self.last, Open { id, operation, begun, _units: units });
+            self.open.insert(self.last, Open { id, operation, begun, _units: units, sent: None });
             match request {
                 Ok(request) => self.begin(self.last, request).await,
                 Err(error) => self.tell(self.last, &NativeAnswer::<PackedItem>::from(&error)),
@@ -262,7 +265,7 @@ impl<'a> Conversation<'a> {
     }
 
     async fn begin(&mut self, number: u64, request: NativeRequest) {
-        let (group, command) = match request {
+        let command = match request {
             NativeRequest::Get(get) => return self.get(number, get),
             NativeRequest::Json { operation, body } => return self.json(number, operation, body),
             NativeRequest::Leads => {
@@ -277,16 +280,15 @@ impl<'a> Conversation<'a> {
                 };
                 return self.tell(number, &answer);
             }
-            NativeRequest::Put(put) => {
-                (self.server.service.groups.number_of(&put.table), Command::Put(put))
-            }
-            NativeRequest::Delete(delete) => {
-                (self.server.service.groups.number_of(&delete.table), Command::Delete(delete))
-            }
+            NativeRequest::Put(put) => Command::Put(put),
+            NativeRequest::Delete(delete) => Command::Delete(delete),
         };
         // The request was just decoded, so replicas can decode it, too.
-        match self.server.service.encoder().command(command.into()) {
-            Ok(command) => self.pipe.write(group, number, command).await,
+        match self.server.service.router.begin_item(command) {
+            Ok(sent) => {
+                self.pipe.write_to(&sent.handle(), number, sent.entry.clone()).await;
+                self.open.entry(number).and_modify(|open| open.sent = Some(sent));
+            }
             Err(error) => self.tell(number, &NativeAnswer::<PackedItem>::from(&error)),
         }
     }
@@ -366,9 +368,21 @@ impl<'a> Conversation<'a> {
         let mut ended = std::mem::take(&mut self.ended);
         self.pipe.take_ended(&mut ended);
         for (number, outcome) in ended.drain(..) {
-            self.tell(number, &written(outcome));
+            match self.server.service.router.settle(outcome) {
+                Settled::Done(answer) => self.tell(number, &written(answer)),
+                Settled::Open(outcome) => self.retry(number, outcome),
+            }
         }
         self.ended = ended;
+    }
+
+    /// Lets the router follow a redirect, or send a write again.
+    fn retry(&mut self, number: u64, outcome: Outcome) {
+        let Some(sent) = self.open.get_mut(&number).and_then(|open| open.sent.take()) else {
+            return;
+        };
+        let router = self.server.service.router.clone();
+        self.spawn(number, async move { written(router.finish_item(sent, outcome).await) });
     }
 
     fn tell<Stored: serde::Serialize>(&mut self, number: u64, answer: &NativeAnswer<Stored>) {
@@ -397,12 +411,9 @@ fn operation_of(request: &NativeRequest) -> &'static str {
 }
 
 /// What a write that ended is answered.
-fn written(outcome: Outcome) -> NativeAnswer {
-    match encoding::applied(outcome) {
-        Ok(v2::Answer::Base(TableAnswer::Written(written))) => {
-            NativeAnswer::Item(written.attributes)
-        }
-        Ok(_) => NativeAnswer::from(&ApiError::outcome_unknown()),
+fn written(answer: Result<v3::Answer, ApiError>) -> NativeAnswer {
+    match answer.and_then(service::written) {
+        Ok(written) => NativeAnswer::Item(written.attributes),
         Err(error) => NativeAnswer::from(&error),
     }
 }

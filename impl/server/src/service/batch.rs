@@ -1,16 +1,22 @@
-//! Batches, split into parts that are commands and answers of a moderate length.
+//! Batches, split by group and into parts of a moderate length. Groups are asked at the same time, and
+//! the parts of one group in turn. A part that is redirected is divided again.
 
-use super::{AllWritten, Consistency, Service, not_understood, size};
+use super::router::{Consistency, Key, Retries, Target, concurrently};
+use super::{AllWritten, Service, all_written, not_understood, size};
 use crate::limits::BATCH_PART_BYTES_MAX;
 use crate::workers;
 use ringleader_api::{Answer, ApiError, ErrorKind};
-use ringleader_item::limits::BATCH_GET_SIZE_MAX;
+use ringleader_core::host::GroupId;
+use ringleader_item::limits::{BATCH_GET_SIZE_MAX, ITEM_SIZE_MAX};
 use ringleader_item::{
     BatchGet, BatchWrite, BatchedWrite, Called, Consumed, KeysAndAttributes, PackedItem, Refusal,
     TableName,
 };
-use ringleader_table::{Command, Found, Read, check_batch_with};
+use ringleader_table::{Command, Found, Read, check_batch_with, v2, v3};
 use std::collections::BTreeMap;
+
+type Keys = BTreeMap<TableName, KeysAndAttributes>;
+type Writes = BTreeMap<TableName, Vec<BatchedWrite>>;
 
 impl Service {
     /// Reads strong and eventual tables apart, each in parts, up to the API's bytes in all.
@@ -22,72 +28,129 @@ impl Service {
             .iter_mut()
             .map(|(name, it)| (name.clone(), std::mem::take(&mut it.written)));
         let mut texts: BTreeMap<_, _> = texts.collect();
-        let (strong, eventual): (BTreeMap<_, _>, BTreeMap<_, _>) =
-            batch.tables.into_iter().partition(|(_, wanted)| wanted.consistent_read);
-        let strong = self.groups.split(strong).into_iter().map(|it| (Consistency::Strong, it));
-        let eventual =
-            self.groups.split(eventual).into_iter().map(|it| (Consistency::Eventual, it));
-        for (consistency, (group, tables)) in strong.chain(eventual) {
-            let at = &self.groups.all()[group];
-            let mut left = BatchGet { tables, capacity: batch.capacity, called: Called::new() };
-            while !left.tables.is_empty() && read.bytes < BATCH_GET_SIZE_MAX {
-                let size_max = BATCH_PART_BYTES_MAX.min(BATCH_GET_SIZE_MAX - read.bytes);
-                let part = Read::Items { batch: left.clone(), size_max };
-                let found = self.read(at, part, consistency).await?;
-                let Found::Items { found, unprocessed, consumed } = found else {
-                    return Err(not_understood());
-                };
-                read.add(found, consumed);
-                left.tables = unprocessed;
-                if !left.tables.is_empty() {
-                    tokio::task::yield_now().await;
+        let (mut left, mut retries) = (batch.tables, Retries::default());
+        while !left.is_empty() && read.bytes < BATCH_GET_SIZE_MAX {
+            let mut parts = self.reads_by_group(std::mem::take(&mut left));
+            // Each part may answer one item beyond its share, so the last bytes are read by one part.
+            let room = BATCH_GET_SIZE_MAX - read.bytes;
+            let at_once = (room / (2 * ITEM_SIZE_MAX)).clamp(1, parts.len());
+            for (_, later) in parts.split_off(at_once) {
+                merge_keys(&mut left, later);
+            }
+            let size_max = BATCH_PART_BYTES_MAX.min(room / at_once);
+            let reading = parts.into_iter().map(|((group, is_strong), tables)| {
+                let (router, capacity) = (self.router.clone(), batch.capacity);
+                async move {
+                    let batch =
+                        BatchGet { tables: tables.clone(), capacity, called: Called::new() };
+                    let read = Read::Items { batch, size_max }.into();
+                    (router.read_in(group, &read, Consistency::of(is_strong)).await, tables)
+                }
+            });
+            let mut is_redirected = false;
+            for (found, tables) in concurrently(reading.collect()).await {
+                match found? {
+                    Some(v3::Found::Base(v2::Found::Base(Found::Items {
+                        found,
+                        unprocessed,
+                        consumed,
+                    }))) => {
+                        read.add(found, consumed);
+                        merge_keys(&mut left, unprocessed);
+                    }
+                    Some(_) => return Err(not_understood()),
+                    None => {
+                        is_redirected = true;
+                        merge_keys(&mut left, tables);
+                    }
                 }
             }
-            read.unprocessed.extend(left.tables);
+            if is_redirected {
+                retries.redirected(&self.router).await?;
+            } else if !left.is_empty() {
+                tokio::task::yield_now().await;
+            }
         }
-        let ReadSoFar { found, mut unprocessed, consumed, .. } = read;
-        for (name, keys) in &mut unprocessed {
+        for (name, keys) in &mut left {
             keys.written = texts.remove(name).unwrap_or_default();
         }
-        let consumed = consumed.into_values().collect();
-        Ok(Answer::BatchGetItem { found, unprocessed, consumed, called: batch.called })
+        let (found, consumed) = (read.found, read.consumed.into_values().collect());
+        Ok(Answer::BatchGetItem { found, unprocessed: left, consumed, called: batch.called })
+    }
+
+    /// Keys by their group, and by whether they are read strongly.
+    fn reads_by_group(&self, tables: Keys) -> Vec<((GroupId, bool), Keys)> {
+        let mut parts: BTreeMap<_, Keys> = BTreeMap::new();
+        for (table, mut wanted) in tables {
+            for key in std::mem::take(&mut wanted.keys) {
+                let group = self.router.group_of(&Target::new(&table, Key::Attributes(&key)));
+                let part = parts.entry((group, wanted.consistent_read)).or_default();
+                part.entry(table.clone()).or_insert_with(|| wanted.clone()).keys.push(key);
+            }
+        }
+        parts.into_iter().collect()
     }
 
     /// Writes in parts. Once a part is written, those that cannot be are told as unprocessed: but
     /// not one of unknown outcome, which may have been.
     pub(super) async fn batch_write(&self, mut batch: BatchWrite) -> Result<Answer, ApiError> {
-        let called = std::mem::take(&mut batch.called);
-        let BatchWrite { tables, .. } = &mut batch;
-        let tables = self.groups.split(std::mem::take(tables));
-        let mut parts: Vec<(usize, BatchWrite)> = Vec::new();
-        for (group, tables) in tables {
-            let of_group = parts_of(BatchWrite { tables, ..batch.clone() });
-            parts.extend(of_group.into_iter().map(|part| (group, part)));
-        }
-        if parts.len() > 1 {
-            self.check_parts(&parts).await?;
-        }
-        let mut written = WrittenSoFar::default();
-        let mut unprocessed: BTreeMap<TableName, Vec<BatchedWrite>> = BTreeMap::new();
-        for (at, (group, part)) in parts.drain(..).enumerate() {
-            // The failure of the first part is that of the request.
-            let kept = if at == 0 { BTreeMap::new() } else { part.tables.clone() };
-            match self.write_all(&self.groups.all()[group], Command::WriteBatch(part)).await {
-                Ok(answer) => written.add(answer),
-                Err(error)
-                    if at == 0
-                        || matches!(
+        let (called, mut left) =
+            (std::mem::take(&mut batch.called), std::mem::take(&mut batch.tables));
+        let (mut written, mut unprocessed) = (WrittenSoFar::default(), Writes::new());
+        let (mut is_checked, mut has_written, mut retries) = (false, false, Retries::default());
+        while !left.is_empty() {
+            let mut parts = Vec::new();
+            for (group, tables) in self.writes_by_group(std::mem::take(&mut left)) {
+                let mut of_group = parts_of(BatchWrite { tables, ..batch.clone() }).into_iter();
+                parts.extend(of_group.next().map(|first| (group, first)));
+                of_group.for_each(|later| merge_writes(&mut left, later.tables));
+            }
+            if !is_checked && (parts.len() > 1 || !left.is_empty()) {
+                let mut tables = left.clone();
+                for (_, part) in &parts {
+                    merge_writes(&mut tables, part.tables.clone());
+                }
+                self.check_whole(BatchWrite { tables, ..batch.clone() }).await?;
+                is_checked = true;
+            }
+            let writing =
+                parts.into_iter().map(|(group, part)| {
+                    let (router, tables) = (self.router.clone(), part.tables.clone());
+                    async move {
+                        (router.write_in(group, Command::WriteBatch(part).into()).await, tables)
+                    }
+                });
+            let (mut failure, mut is_redirected) = (None, false);
+            for (answer, tables) in concurrently(writing.collect()).await {
+                match answer {
+                    Ok(Some(answer)) => {
+                        written.add(all_written(answer)?);
+                        has_written = true;
+                    }
+                    Ok(None) => {
+                        is_redirected = true;
+                        merge_writes(&mut left, tables);
+                    }
+                    Err(error)
+                        if matches!(
                             error.kind(),
                             ErrorKind::Validation | ErrorKind::InternalServer
                         ) =>
-                {
-                    return Err(error);
-                }
-                Err(_) => {
-                    for (table, writes) in kept {
-                        unprocessed.entry(table).or_default().extend(writes);
+                    {
+                        return Err(error);
+                    }
+                    Err(error) => {
+                        failure.get_or_insert(error);
+                        merge_writes(&mut unprocessed, tables);
                     }
                 }
+            }
+            if is_redirected && let Err(error) = retries.redirected(&self.router).await {
+                failure.get_or_insert(error);
+                merge_writes(&mut unprocessed, std::mem::take(&mut left));
+            }
+            if let Some(error) = failure.filter(|_| !has_written) {
+                return Err(error);
             }
         }
         let WrittenSoFar { consumed, collections } = written;
@@ -95,32 +158,69 @@ impl Service {
         Ok(Answer::BatchWriteItem { unprocessed, collections, consumed, called })
     }
 
-    /// What a table would refuse in a later part is refused before the first is written.
-    async fn check_parts(&self, parts: &[(usize, BatchWrite)]) -> Result<(), ApiError> {
-        let mut whole: BTreeMap<TableName, Vec<BatchedWrite>> = BTreeMap::new();
-        for (table, writes) in parts.iter().flat_map(|(_, part)| &part.tables) {
-            whole.entry(table.clone()).or_default().extend(writes.iter().cloned());
+    fn writes_by_group(&self, tables: Writes) -> BTreeMap<GroupId, Writes> {
+        let mut parts: BTreeMap<_, Writes> = BTreeMap::new();
+        for (table, writes) in tables {
+            for write in writes {
+                let group = self.router.group_of(&Target::of_batched(&table, &write));
+                parts.entry(group).or_default().entry(table.clone()).or_default().push(write);
+            }
         }
-        let mut tables = BTreeMap::new();
-        for name in whole.keys() {
-            tables.insert(name.clone(), self.table(name, Consistency::Strong).await?);
+        parts
+    }
+
+    /// What a table would refuse in one part is refused before any part is written. Cached schemas serve
+    /// first, so that a partitioned table needs no home group; but only the home group can refuse.
+    async fn check_whole(&self, mut whole: BatchWrite) -> Result<(), ApiError> {
+        let mut use_cache = true;
+        loop {
+            let (mut schemas, mut is_fresh) = (BTreeMap::new(), true);
+            for name in whole.tables.keys() {
+                let schema = if let Some(it) = self.router.cached_schema(name).filter(|_| use_cache)
+                {
+                    is_fresh = false;
+                    (it.description.clone(), it.options.clone())
+                } else {
+                    let table = self.table(name, Consistency::Strong).await?;
+                    (table.report.description, table.options)
+                };
+                schemas.insert(name.clone(), schema);
+            }
+            let bytes = whole.tables.values().flatten().map(size::of_batched).sum();
+            let checking = workers::run(bytes, move || {
+                let checked = check_batch_with(&whole, |name| {
+                    let schema =
+                        schemas.get(name).map(|(description, options)| (description, options));
+                    schema.ok_or_else(|| Refusal::TableNotFound(name.clone()))
+                });
+                (checked, whole)
+            });
+            let checked;
+            (checked, whole) = checking.await;
+            if checked.is_ok() || is_fresh {
+                return checked.map_err(ApiError::from);
+            }
+            use_cache = false;
         }
-        let whole = BatchWrite { tables: whole, ..parts[0].1.clone() };
-        let bytes = whole.tables.values().flatten().map(size::of_batched).sum();
-        let checking = workers::run(bytes, move || {
-            check_batch_with(&whole, |name| {
-                let table = tables.get(name).ok_or_else(|| Refusal::TableNotFound(name.clone()))?;
-                Ok((table.description(), &table.options))
-            })
-        });
-        checking.await.map_err(ApiError::from)
+    }
+}
+
+fn merge_keys(into: &mut Keys, tables: Keys) {
+    for (table, mut wanted) in tables {
+        let keys = std::mem::take(&mut wanted.keys);
+        into.entry(table).or_insert(wanted).keys.extend(keys);
+    }
+}
+
+fn merge_writes(into: &mut Writes, tables: Writes) {
+    for (table, writes) in tables {
+        into.entry(table).or_default().extend(writes);
     }
 }
 
 #[derive(Default)]
 struct ReadSoFar {
     found: BTreeMap<TableName, Vec<PackedItem>>,
-    unprocessed: BTreeMap<TableName, KeysAndAttributes>,
     consumed: BTreeMap<TableName, Consumed>,
     bytes: usize,
 }

@@ -1,39 +1,122 @@
-//! The leader's background work: propagating the outbox to global indexes, advancing backfills and
-//! deletions, and removing expired items. The state machine says what is next, and this has it committed.
-//! Whoever proposes, and however often, the commands have no effect beyond what is due.
+//! The leaders' background work: propagating the outbox to global indexes, advancing tasks, removing expired
+//! items, and finishing schema changes whose requester has died.
+//!
+//! The state machine says what is next, and this has it committed. Whoever proposes, and however often, the
+//! commands have no effect beyond what is due. One timer serves all groups of the node: a group is looked
+//! at only when the [`Agenda`] names it, so idle groups stay asleep.
 
-use super::encoding::{self, Encoder};
+use super::encoding;
+use super::router::Router;
 use super::unix_ms;
 use crate::limits::MAINTENANCE_INTERVAL;
-use ringleader_node::{Cluster, Handle};
-use ringleader_replica::Role;
-use ringleader_table::v2;
-use std::time::Duration;
-use tokio::time::sleep;
+use ringleader_core::host::GroupId;
+use ringleader_node::{Node, Outcome};
+use ringleader_state::{Agenda, NodeState};
+use ringleader_table::{partition, v2, v3};
+use std::cell::RefCell;
+use std::collections::BTreeSet;
+use std::rc::Rc;
+use tokio::task::{spawn_local, yield_now};
+use tokio::time::timeout;
 
-/// Proposes what is due in the group of `node`, for ever.
-pub(crate) async fn run(node: Handle, cluster: Cluster, index_lag: Duration) {
+/// Groups whose background work runs at the same time.
+const BUSY_GROUPS_MAX: usize = 64;
+
+/// Commands after which a group goes to the back of the queue.
+const STEPS_MAX: usize = 256;
+
+/// Groups that one tick looks at. After a start every group is due.
+const TICK_GROUPS_MAX: usize = 1_024;
+
+/// Proposes what is due in the groups that this node leads, for ever.
+pub(crate) async fn run(router: Router, agenda: Agenda) {
+    let node = router.node().clone();
+    // A follower drops its notes, so a new leader must look for itself.
+    let changes = agenda.clone();
+    node.on_change(move |group| changes.note(group, 0));
+    let (busy, reconciling) = (Busy::default(), Busy::default());
     loop {
-        let leads = node.status().role == Role::Leader;
-        let encoder = Encoder::new(&cluster, index_lag);
-        let worked = leads && step(&node, encoder).await;
-        if !worked {
-            sleep(MAINTENANCE_INTERVAL).await;
+        let now_ms = unix_ms();
+        for group in std::iter::from_fn(|| agenda.take_due(now_ms)).take(TICK_GROUPS_MAX) {
+            if !leads(&node, group) {
+                continue;
+            }
+            let look = |state: &NodeState| state.tables().next_maintenance(now_ms);
+            match node.reader(group).read_eventual(look) {
+                Some(Ok(None)) => continue,
+                Some(Ok(Some(due_ms))) if due_ms > now_ms => {
+                    agenda.note(group, due_ms);
+                    continue;
+                }
+                // Due, or the answer has to come from the disk first.
+                Some(Ok(Some(_)) | Err(_)) | None => agenda.note(group, now_ms + 1),
+            }
+            busy.spawn(group, work(router.clone(), group));
+            if has_unconfirmed_schema(&node, group) {
+                reconciling.spawn(group, reconcile(router.clone(), group));
+            }
+        }
+        yield_now().await;
+        // Either end of the wait is a reason to look.
+        let _ = timeout(MAINTENANCE_INTERVAL, agenda.urgent()).await;
+    }
+}
+
+/// The groups for which a task runs.
+#[derive(Default)]
+struct Busy(Rc<RefCell<BTreeSet<GroupId>>>);
+
+impl Busy {
+    /// Starts a task, unless the group has one or too many run.
+    fn spawn(&self, group: GroupId, task: impl Future<Output = ()> + 'static) {
+        let mut groups = self.0.borrow_mut();
+        if groups.len() < BUSY_GROUPS_MAX && groups.insert(group) {
+            let groups = Rc::clone(&self.0);
+            spawn_local(async move {
+                task.await;
+                groups.borrow_mut().remove(&group);
+            });
         }
     }
 }
 
-/// Has the next command committed. False if there was nothing to do, or it did not work.
-async fn step(node: &Handle, encoder: Encoder) -> bool {
-    let Ok(query) = encoder.read(&v2::Read::Maintenance { now_unix_ms: unix_ms() }) else {
-        return false;
-    };
-    let found = encoding::found(node.read_eventual(query).await);
-    let Ok(v2::Found::Maintenance(Some(operation))) = found else { return false };
-    propose(node, encoder, operation).await
+fn leads(node: &Node<NodeState>, group: GroupId) -> bool {
+    node.leader(group) == Some(node.id())
 }
 
-async fn propose(node: &Handle, encoder: Encoder, operation: v2::Operation) -> bool {
-    let Ok(entry) = encoder.command(operation) else { return false };
-    encoding::applied(node.write(entry).await).is_ok()
+fn has_unconfirmed_schema(node: &Node<NodeState>, group: GroupId) -> bool {
+    let read = partition::Read::Unconfirmed(None).into();
+    let found = node.reader(group).read_eventual(|state| state.tables().read_v3(&read));
+    matches!(found, Some(Ok(v3::Found::Partition(partition::Found::Unconfirmed(all)))) if !all.is_empty())
+}
+
+async fn reconcile(router: Router, home: GroupId) {
+    if let Err(error) = router.propagate_schemas(home, None).await {
+        let cause = error.message();
+        tracing::warn!(group = home.0, cause, "a schema change has not reached every partition");
+    }
+}
+
+async fn work(router: Router, group: GroupId) {
+    for _ in 0..STEPS_MAX {
+        if !leads(router.node(), group) || step(&router, group).await.is_none() {
+            return;
+        }
+    }
+}
+
+/// Has the next command committed. `None` if there was nothing to do, or it did not work.
+async fn step(router: &Router, group: GroupId) -> Option<()> {
+    let (node, encoder) = (router.node(), router.encoder());
+    let read = v2::Read::Maintenance { now_unix_ms: encoder.now_unix_ms() }.into();
+    let Outcome::Done(found) = node.read_eventual(group, &[], encoder.read(&read).ok()?).await
+    else {
+        return None;
+    };
+    let v3::Found::Base(v2::Found::Maintenance(operation)) = encoding::found(&found).ok()? else {
+        return None;
+    };
+    let entry = encoder.command(operation?.into()).ok()?;
+    let Outcome::Done(answer) = node.write_here(group, entry).await else { return None };
+    matches!(encoding::answer(&answer), Ok(v3::Answer::Base(v2::Answer::Base(_)))).then_some(())
 }

@@ -2,7 +2,7 @@
 
 use ringleader_api::Answer;
 use ringleader_item::{BatchedWrite, Condition, PackedItem, TransactPart, TransactWrite};
-use ringleader_table::Command;
+use ringleader_table::{Command, v2, v3};
 
 fn of_condition(condition: Option<&Condition>) -> usize {
     condition.map_or(0, Condition::size)
@@ -12,7 +12,11 @@ fn of_items<'i>(items: impl IntoIterator<Item = &'i PackedItem>) -> usize {
     items.into_iter().map(PackedItem::size).sum()
 }
 
-pub(super) fn of_command(command: &Command) -> usize {
+pub(super) fn of_operation(operation: &v3::Operation) -> usize {
+    if let v3::Operation::Base(v2::Operation::Base(it)) = operation { of_command(it) } else { 0 }
+}
+
+fn of_command(command: &Command) -> usize {
     match command {
         Command::Put(put) => put.item.size() + of_condition(put.condition.as_ref()),
         Command::Delete(delete) => delete.key.size() + of_condition(delete.condition.as_ref()),

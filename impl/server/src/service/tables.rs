@@ -1,21 +1,26 @@
 //! Operations on tables as a whole.
 
 use super::encoding::{self, not_understood};
-use super::replica::Consistency;
+use super::router::Consistency;
 use super::{Service, fingerprint, unix_ms};
-use ringleader_api::answer::encode_changed_table;
+use ringleader_api::answer::{encode_changed_table, encode_table};
 use ringleader_api::{Answer, ApiError, ErrorKind};
+use ringleader_core::host::GroupId;
 use ringleader_item::{
     BillingMode, ListTables, Refusal, TableChange, TableChangeError, TableDefinition,
-    TableDescription, TableDetails, TableId, TableName, TableOptions, TableReport,
+    TableDescription, TableDetails, TableId, TableName, TableOptions, TableReport, TableStatus,
 };
-use ringleader_table::{Command, Found, Read, v2};
+use ringleader_table::partition::PartitionInfo;
+use ringleader_table::{Command, Found, Read, v2, v3};
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
 /// How long a creation of unknown outcome waits for a leader that can tell: a few elections.
 const RECOVERY_MAX: Duration = Duration::from_secs(2);
 const RECOVERY_INTERVAL: Duration = Duration::from_millis(50);
+
+/// How long a request waits for a table's partitions: to take its change, or to report their counts.
+const PARTITIONS_MAX: Duration = Duration::from_secs(5);
 
 /// A UUID of version 4 made of random bits.
 fn table_id(random: u128) -> TableId {
@@ -85,28 +90,97 @@ impl Service {
         name: &TableName,
         operation: v2::Operation,
     ) -> Result<Vec<u8>, ApiError> {
-        let answer =
-            self.apply(self.groups.of(name), operation).await.map_err(ApiError::of_table)?;
-        let v2::Answer::Table(table) = answer else { return Err(ApiError::outcome_unknown()) };
+        let answer = self.change_schema(name, operation).await.map_err(ApiError::of_table)?;
+        let v2::Answer::Table(mut table) = answer else { return Err(ApiError::outcome_unknown()) };
+        if table.report.extent.status == TableStatus::Updating {
+            // The change is made, whatever becomes of its counts.
+            let _ = timeout(PARTITIONS_MAX, self.count_partitions(&mut table.report)).await;
+        }
         Ok(encode_changed_table(&table, &self.place, unix_ms()))
     }
 
+    /// Applies an operation in a table's home group, and sends the new schema to the table's partitions.
+    /// If that takes too long, the table stays `UPDATING` or `DELETING` until the home group's leader has
+    /// finished it.
+    pub(super) async fn change_schema(
+        &self,
+        name: &TableName,
+        operation: v2::Operation,
+    ) -> Result<v2::Answer, ApiError> {
+        let (home, is_new) =
+            (self.router.home(name), matches!(operation, v2::Operation::CreateTable(_)));
+        let Some(v3::Answer::Base(answer)) = self.router.write_in(home, operation.into()).await?
+        else {
+            return Err(ApiError::outcome_unknown());
+        };
+        if !is_new && self.router.encoder().has_version_3() {
+            let _ = timeout(PARTITIONS_MAX, self.router.propagate_schemas(home, Some(name))).await;
+        }
+        Ok(answer)
+    }
+
+    pub(super) async fn describe_table(&self, name: &TableName) -> Result<Vec<u8>, ApiError> {
+        let mut table = self.table(name, Consistency::Strong).await.map_err(ApiError::of_table)?;
+        // Counts are advisory: an unreachable partition must not hide the table's definition.
+        let _ = timeout(PARTITIONS_MAX, self.count_partitions(&mut table.report)).await;
+        Ok(encode_table(&table, &self.place, unix_ms()))
+    }
+
+    /// Replaces the home group's counts by the sums over the partitions, where all of them answer.
+    async fn count_partitions(&self, report: &mut TableReport) -> Result<(), ApiError> {
+        if !self.router.encoder().has_version_3() {
+            return Ok(());
+        }
+        let TableReport { description, extent, indexes } = report;
+        let name = &description.definition.name;
+        let add = |sum: (u64, u64), (items, bytes): (u64, u64)| (sum.0 + items, sum.1 + bytes);
+        let sum = |all: &[(GroupId, PartitionInfo)]| {
+            all.iter().map(|(_, it)| (it.items, it.bytes)).fold((0, 0), add)
+        };
+        let all = self.router.partitions(name, None).await?;
+        if all.iter().any(|(_, it)| it.is_home) {
+            return Ok(());
+        }
+        (extent.items, extent.bytes) = sum(&all);
+        for index in &description.definition.local_indexes {
+            let counts =
+                all.iter().filter_map(|(_, it)| it.local_indexes.get(&index.name).copied());
+            let extent = indexes.entry(index.name.clone()).or_default();
+            (extent.items, extent.bytes) = counts.fold((0, 0), add);
+        }
+        for index in &description.definition.global_indexes {
+            let extent = indexes.entry(index.name.clone()).or_default();
+            if extent.status != TableStatus::Deleting {
+                let all = self.router.partitions(name, Some(&index.name)).await?;
+                (extent.items, extent.bytes) = sum(&all);
+            }
+        }
+        Ok(())
+    }
+
+    /// A table as its home group has it. The counts leave out what is detached.
     pub(super) async fn table(
         &self,
         name: &TableName,
         consistency: Consistency,
     ) -> Result<TableDetails, ApiError> {
-        let found =
-            self.look_up(self.groups.of(name), &v2::Read::Table(name.clone()), consistency).await?;
-        if let v2::Found::Table(table) = found { Ok(*table) } else { Err(not_understood()) }
+        let read = v2::Read::Table(name.clone()).into();
+        match self.router.read_in(self.router.home(name), &read, consistency).await? {
+            Some(v3::Found::Base(v2::Found::Table(table))) => Ok(*table),
+            Some(_) | None => Err(not_understood()),
+        }
     }
 
     pub(super) async fn list_tables(&self, list: ListTables) -> Result<Answer, ApiError> {
         let limit = usize::from(list.limit);
         let (mut names, mut more) = (Vec::new(), false);
-        for part in self.groups.all() {
-            let found = self.read(part, Read::Tables(list.clone()), Consistency::Strong).await?;
-            let Found::Tables { names: some, last } = found else { return Err(not_understood()) };
+        let read = Read::Tables(list).into();
+        for home in self.router.homes() {
+            let found = self.router.read_in(home, &read, Consistency::Strong).await?;
+            let Some(v3::Found::Base(v2::Found::Base(Found::Tables { names: some, last }))) = found
+            else {
+                return Err(not_understood());
+            };
             names.extend(some);
             more |= last.is_some();
         }

@@ -3,8 +3,10 @@
 //! What the leader shows is newer than what the next read would find here, and whoever asks one node
 //! never sees it go back.
 
+use super::read::Unread;
 use ringleader_api::{ApiError, ErrorKind};
-use ringleader_table::v2::Found;
+use ringleader_table::v2;
+use ringleader_table::v3::Found;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
@@ -12,28 +14,29 @@ use tokio::time::{Instant, sleep};
 const LEARN_MAX: Duration = Duration::from_secs(1);
 const LOOK_INTERVAL: Duration = Duration::from_millis(2);
 
-/// What `here` finds, as soon as that is no refusal; a refusal counts if `at_leader` refuses as well.
-pub(super) async fn read(
-    mut here: impl AsyncFnMut() -> Result<Found, ApiError>,
-    at_leader: impl Future<Output = Result<Found, ApiError>>,
-) -> Result<Found, ApiError> {
-    let found = here().await?;
-    if !matches!(found, Found::Rejected(_)) {
+pub(super) fn is_rejection(found: &Found) -> bool {
+    matches!(found, Found::Base(v2::Found::Rejected(_)))
+}
+
+/// After a rejection: the leader's rejection or redirect, or else what `here` finds once it has caught up.
+pub(super) async fn confirm(
+    mut here: impl AsyncFnMut() -> Result<Found, Unread>,
+    at_leader: impl Future<Output = Result<Found, Unread>>,
+) -> Result<Found, Unread> {
+    let found = at_leader.await?;
+    if matches!(found, Found::Base(v2::Found::Rejected(_) | v2::Found::Moved(_))) {
         return Ok(found);
-    }
-    if let Found::Rejected(rejection) = at_leader.await? {
-        return Err(rejection.into());
     }
     let deadline = Instant::now() + LEARN_MAX;
     while Instant::now() < deadline {
         let found = here().await?;
-        if !matches!(found, Found::Rejected(_)) {
+        if !is_rejection(&found) {
             return Ok(found);
         }
         sleep(LOOK_INTERVAL).await;
     }
     let message = "this node is far behind the leader";
-    Err(ApiError::new(ErrorKind::ServiceUnavailable, message))
+    Err(ApiError::new(ErrorKind::ServiceUnavailable, message).into())
 }
 
 #[cfg(test)]
@@ -42,20 +45,18 @@ mod tests {
     use ringleader_item::{Item, PackedItem, Refusal, TableName};
 
     fn refused() -> Found {
-        Found::Rejected(Refusal::TableNotFound(TableName::new("songs").unwrap()).into())
+        let refusal = Refusal::TableNotFound(TableName::new("songs").unwrap());
+        Found::Base(v2::Found::Rejected(refusal.into()))
     }
 
     fn item(version: u64) -> Found {
         let item = PackedItem::pack(&Item::from([("version", version.into())]));
-        Found::Base(ringleader_table::Found::Item { item: Some(item), consumed: None })
+        Found::Base(ringleader_table::Found::Item { item: Some(item), consumed: None }.into())
     }
 
-    fn run(
-        here: impl AsyncFnMut() -> Result<Found, ApiError>,
-        at_leader: Found,
-    ) -> Result<Found, ApiError> {
+    fn run(here: impl AsyncFnMut() -> Result<Found, Unread>, at_leader: Found) -> Option<Found> {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
-        runtime.block_on(read(here, async { Ok(at_leader) }))
+        runtime.block_on(confirm(here, async { Ok(at_leader) })).ok()
     }
 
     #[test]
@@ -65,14 +66,12 @@ mod tests {
             looks += 1;
             Ok(if looks < 4 { refused() } else { item(1) })
         };
-        assert_eq!(run(here, item(7)), Ok(item(1)), "and not what the leader has");
+        assert_eq!(run(here, item(7)), Some(item(1)), "and not what the leader has");
         assert_eq!(looks, 4);
     }
 
     #[test]
     fn what_the_leader_refuses_is_refused() {
-        let error = run(async || Ok(refused()), refused()).unwrap_err();
-        assert_eq!(error.kind(), ErrorKind::ResourceNotFound);
-        assert_eq!(run(async || Ok(item(3)), refused()), Ok(item(3)), "nobody asks the leader");
+        assert_eq!(run(async || Ok(item(3)), refused()), Some(refused()));
     }
 }

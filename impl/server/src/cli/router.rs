@@ -1,0 +1,171 @@
+//! `ringleader router`: the API without a store, in front of a cluster.
+
+use super::serve::{bind, runtime, told_to_stop};
+use crate::config::address::Address;
+use crate::config::tls::{ApiTls, NodeTls};
+use crate::config::{Config, ErrorWording};
+use crate::exit::Failure;
+use crate::service::shared::{self, SharedSettings};
+use crate::{frontend, node, process};
+use figment::Figment;
+use figment::providers::{Format, Toml};
+use ringleader_node::{Cluster, Node};
+use ringleader_state::{Agenda, NodeState};
+use ringleader_wire::cluster::{FeatureLevel, Identity};
+use serde::{Deserialize, Serialize};
+use std::io::{self, Write as _};
+use std::mem::ManuallyDrop;
+use std::path::PathBuf;
+use std::time::Duration;
+use tokio::task::LocalSet;
+use tokio::time::{Instant, sleep};
+
+/// How long a router waits for its cluster at the start.
+const CONNECT_MAX: Duration = Duration::from_secs(10);
+const CONNECT_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Serve the API in front of a cluster, without storing anything.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Examples:
+  ringleader router --join 10.0.0.1:7000,10.0.0.2:7000 --api-address 127.0.0.1:8000
+  ringleader router --config router.toml
+
+The file takes the settings below under the same names, and api_tls and peer_tls as a node's does.
+Exit codes: 0 stopped on request, 2 configuration, or the cluster was not reached.")]
+pub(crate) struct Arguments {
+    /// The router's configuration, in TOML.
+    #[arg(long, value_name = "FILE")]
+    config: Option<PathBuf>,
+    /// Stop when standard input ends, that is, when the parent process is gone.
+    #[arg(long)]
+    stop_with_stdin: bool,
+    #[command(flatten)]
+    settings: Settings,
+}
+
+/// Each is absent unless somebody gave it.
+#[derive(Debug, clap::Args, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+#[command(
+    next_help_heading = "Settings (flags override the environment, which overrides the file)"
+)]
+struct Settings {
+    /// The peer addresses of some nodes. One that answers is enough.
+    #[arg(long, value_name = "HOST:PORT,...", env = "RINGLEADER_JOIN", value_delimiter = ',')]
+    join: Option<Vec<Address>>,
+    /// The address that it listens on for clients.
+    #[arg(long, value_name = "HOST:PORT", env = "RINGLEADER_API_ADDRESS")]
+    api_address: Option<Address>,
+    /// A file of access keys, in the form that AWS's tools read.
+    #[arg(long, value_name = "FILE", env = "RINGLEADER_CREDENTIALS")]
+    credentials: Option<PathBuf>,
+    /// A file with the secret that all nodes share.
+    #[arg(long, value_name = "FILE", env = "RINGLEADER_PEER_SECRET_FILE")]
+    peer_secret_file: Option<PathBuf>,
+    /// Let web pages of these origins use the API without credentials; `*` allows all.
+    #[arg(
+        long,
+        value_name = "ORIGIN,...",
+        env = "RINGLEADER_ALLOWED_ORIGINS",
+        value_delimiter = ','
+    )]
+    allowed_origins: Option<Vec<String>>,
+    /// Which of AWS's wordings error messages follow.
+    #[arg(long, value_name = "WORDING", env = "RINGLEADER_ERROR_WORDING")]
+    error_wording: Option<ErrorWording>,
+    #[arg(skip)]
+    api_tls: Option<ApiTls>,
+    #[arg(skip)]
+    peer_tls: Option<NodeTls>,
+}
+
+pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
+    let (config, seeds) = configuration(arguments)?;
+    // Dropped by a panic, it would wait for the read of standard input, and the process would stay.
+    let runtime = ManuallyDrop::new(runtime()?);
+    let ended = LocalSet::new().block_on(&runtime, route(arguments, config, seeds));
+    ManuallyDrop::into_inner(runtime).shutdown_background();
+    ended
+}
+
+/// The settings in the form of a node's, and the addresses to join.
+fn configuration(arguments: &Arguments) -> Result<(Config, Vec<String>), Failure> {
+    let unusable = |error: &dyn std::fmt::Display| {
+        Failure::Configuration(match &arguments.config {
+            Some(path) => format!("configuration {}: {error}", path.display()),
+            None => error.to_string(),
+        })
+    };
+    let text = arguments.config.as_ref().map(std::fs::read_to_string).transpose();
+    let text = text.map_err(|error| unusable(&error))?.unwrap_or_default();
+    let flags = toml::to_string(&arguments.settings).map_err(|error| unusable(&error))?;
+    let merged = Figment::new().merge(Toml::string(&text)).merge(Toml::string(&flags));
+    let settings: Settings =
+        merged.extract().map_err(|error| unusable(&crate::config::one_line(error)))?;
+    let seeds: Vec<_> = settings.join.iter().flatten().map(ToString::to_string).collect();
+    if seeds.is_empty() {
+        return Err(unusable(&"join: name the peer address of at least one node"));
+    }
+    let api = settings.api_address.ok_or_else(|| unusable(&"api_address: it is missing"))?;
+    let config = Config {
+        credentials: settings.credentials,
+        peer_secret_file: settings.peer_secret_file,
+        allowed_origins: settings.allowed_origins.unwrap_or_default(),
+        error_wording: settings.error_wording.unwrap_or_default(),
+        api_tls: settings.api_tls,
+        peer_tls: settings.peer_tls,
+        ..Config::new(0, PathBuf::new(), (api.clone(), api), Vec::new())
+    };
+    config.check_origins().map_err(|error| unusable(&error))?;
+    config.verifier()?;
+    Ok((config, seeds))
+}
+
+async fn route(
+    arguments: &Arguments,
+    mut config: Config,
+    seeds: Vec<String>,
+) -> Result<(), Failure> {
+    let connections = process::client_connections(1)?;
+    let api = bind("api_address", &config.api_address).await?;
+    let unknown = Identity::new(None, FeatureLevel::FIRST);
+    let cluster = Cluster::new(unknown, config.peer_secret()?.as_deref());
+    let tls = config.peer_tls.as_ref().map(NodeTls::load).transpose()?;
+    let node = Node::client(seeds.clone(), cluster, tls);
+    let shared = connect(&node)
+        .await
+        .map_err(|cause| Failure::Configuration(format!("join {}: {cause}", seeds.join(","))))?;
+    shared.apply_to(&mut config)?;
+    let settings = frontend::Settings::of(&config, connections)?;
+    let service = node::service(&config, node, Agenda::default(), None);
+    let told = told_to_stop(arguments.stop_with_stdin)?;
+    let address =
+        api.local_addr().map_or_else(|_| config.api_address.to_string(), |it| it.to_string());
+    // Whoever started us may not be listening, and that is no reason to stop.
+    let _ = writeln!(io::stdout(), "ringleader router ready: api {address}");
+    let stop = async {
+        let reason = told.await;
+        tracing::info!(reason, "stopping");
+    };
+    frontend::run(api, settings, service, stop).await;
+    Ok(())
+}
+
+/// Waits until a node has told the cluster's settings, and the cluster can serve a router.
+async fn connect(node: &Node<NodeState>) -> Result<SharedSettings, String> {
+    let deadline = Instant::now() + CONNECT_MAX;
+    loop {
+        let peer = node.connected(deadline.saturating_duration_since(Instant::now())).await?;
+        let cause = match shared::ask(node, peer).await {
+            Some(settings) if node.cluster().identity().level >= FeatureLevel::THIRD => {
+                return Ok(settings);
+            }
+            Some(_) => "the cluster has not reached feature level 3; upgrade every node first",
+            None => "the node does not serve routers; upgrade every node first",
+        };
+        if Instant::now() >= deadline {
+            return Err(cause.to_owned());
+        }
+        sleep(CONNECT_INTERVAL).await;
+    }
+}

@@ -1,0 +1,207 @@
+//! The request router: it finds the group that owns a key, sends it a command or a read, and retries.
+//!
+//! The router keeps nothing that it could not learn again. It sends a request to the table's home group
+//! until a redirect teaches it better, so it needs neither a local replica nor the control plane.
+//!
+//! | module | holds |
+//! |---|---|
+//! | `map` | the cached owners of each partitioned table |
+//! | `target` | which token a request is for |
+//! | `link` | the way to one group, and its client sessions |
+//! | `retry` | how long and how often to try again |
+//! | `write`, `read`, `eventual` | sending, and learning from the answer |
+//! | `walk` | visiting every partition of a table |
+
+mod eventual;
+mod link;
+mod map;
+mod read;
+mod retry;
+mod target;
+mod walk;
+mod write;
+
+pub(crate) use read::Consistency;
+pub(crate) use retry::Retries;
+pub(crate) use target::{Key, Target};
+pub(crate) use walk::concurrently;
+pub(crate) use write::{Sent, Settled};
+
+use super::encoding::Encoder;
+use super::groups::place;
+use link::Link;
+use map::TableMap;
+use ringleader_core::host::{GroupId, NodeId};
+use ringleader_core::keyspace::Descriptor;
+use ringleader_core::keyspace::range::KeyRange;
+use ringleader_item::TableName;
+use ringleader_node::Node;
+use ringleader_state::NodeState;
+use ringleader_table::partition::{Redirect, Schema};
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::fmt::Write as _;
+use std::rc::Rc;
+use std::time::Duration;
+
+/// Routes the requests of one process. Clones are the same router.
+#[derive(Clone)]
+pub(crate) struct Router(Rc<State>);
+
+struct State {
+    node: Node<NodeState>,
+    /// How long global indexes lag on purpose.
+    index_lag: Duration,
+    homes: Vec<Rc<Link>>,
+    partitions: RefCell<BTreeMap<GroupId, Rc<Link>>>,
+    tables: RefCell<BTreeMap<TableName, TableMap>>,
+    /// Counts changes of `tables`.
+    generation: Cell<u64>,
+    /// The last sequence number of any session.
+    sequence: Cell<u64>,
+    counters: Counters,
+}
+
+#[derive(Default)]
+struct Counters {
+    hits: Cell<u64>,
+    misses: Cell<u64>,
+    resends: Cell<u64>,
+}
+
+fn increment(counter: &Cell<u64>) {
+    counter.set(counter.get() + 1);
+}
+
+impl Router {
+    /// # Panics
+    /// Without a home group.
+    pub(crate) fn new(node: Node<NodeState>, home_groups: u32, index_lag: Duration) -> Self {
+        assert!(home_groups > 0, "a cluster has a home group");
+        let home = |group| Rc::new(Link::new(&node, GroupId(group), None, &[]));
+        Self(Rc::new(State {
+            homes: (0..u64::from(home_groups)).map(home).collect(),
+            node,
+            index_lag,
+            partitions: RefCell::default(),
+            tables: RefCell::default(),
+            generation: Cell::new(0),
+            sequence: Cell::new(0),
+            counters: Counters::default(),
+        }))
+    }
+
+    pub(crate) fn node(&self) -> &Node<NodeState> {
+        &self.0.node
+    }
+
+    pub(crate) fn encoder(&self) -> Encoder {
+        Encoder::new(self.0.node.cluster(), self.0.index_lag)
+    }
+
+    /// All home groups.
+    pub(crate) fn homes(&self) -> impl Iterator<Item = GroupId> {
+        self.0.homes.iter().map(|link| link.group)
+    }
+
+    /// The group that keeps a table's definition.
+    pub(crate) fn home(&self, table: &TableName) -> GroupId {
+        self.0.homes[place(table, self.0.homes.len())].group
+    }
+
+    /// The group that owns a target, as far as the cache knows.
+    pub(crate) fn group_of(&self, target: &Target<'_>) -> GroupId {
+        let cached = self.0.tables.borrow().get(target.table).and_then(|map| map.owner(target));
+        cached.unwrap_or_else(|| self.home(target.table))
+    }
+
+    /// The schema of a table that the cache knows to be partitioned. It may be stale.
+    pub(crate) fn cached_schema(&self, table: &TableName) -> Option<Rc<Schema>> {
+        self.0.tables.borrow().get(table).map(|map| Rc::clone(&map.schema))
+    }
+
+    /// The ranges of a table and their groups, as far as the cache knows.
+    #[allow(dead_code, reason = "not called yet")]
+    pub(crate) fn cached_partitions(&self, table: &TableName) -> Vec<(KeyRange, GroupId)> {
+        let cached = self.0.tables.borrow().get(table).and_then(|map| map.ranges(None));
+        cached.unwrap_or_else(|| vec![(Descriptor::WHOLE.range, self.home(table))])
+    }
+
+    /// Counts a request that the local replica has answered directly.
+    pub(crate) fn count_hit(&self) {
+        increment(&self.0.counters.hits);
+    }
+
+    /// The router's counters, in the text format of Prometheus.
+    pub(crate) fn metrics(&self) -> String {
+        let Counters { hits, misses, resends } = &self.0.counters;
+        let all = [
+            ("map_hits", "Commands and reads that reached the owner of their keys.", hits),
+            ("map_misses", "Commands and reads that were redirected.", misses),
+            ("resends", "Commands that were sent again after an unknown outcome.", resends),
+        ];
+        all.iter().fold(String::new(), |mut text, (name, help, counter)| {
+            let (name, count) = (format!("ringleader_router_{name}_total"), counter.get());
+            writeln!(text, "# HELP {name} {help}\n# TYPE {name} counter\n{name} {count}\n")
+                .expect("a String takes every text");
+            text
+        })
+    }
+
+    fn link(&self, group: GroupId) -> Rc<Link> {
+        let home = usize::try_from(group.0).ok().and_then(|number| self.0.homes.get(number));
+        let known = home.cloned().or_else(|| self.0.partitions.borrow().get(&group).cloned());
+        known.unwrap_or_else(|| Rc::new(Link::new(&self.0.node, group, None, &[])))
+    }
+
+    /// Remembers where a partition's replicas were, unless it is known already.
+    fn introduce(&self, table: &TableName, group: GroupId, nodes: &[NodeId]) {
+        let link = || Rc::new(Link::new(&self.0.node, group, Some(table.clone()), nodes));
+        self.0.partitions.borrow_mut().entry(group).or_insert_with(link);
+    }
+
+    /// Takes what `from` knows of a table into the cache.
+    fn learn(&self, from: GroupId, redirect: Redirect) {
+        let Redirect { schema, placement, .. } = redirect;
+        let name = schema.description.definition.name.clone();
+        let cached = self.cached_schema(&name).map(|it| it.description.id);
+        if cached != Some(schema.description.id) {
+            // Only the home group knows which table has the name now.
+            if !from.is_home() || placement.children.is_empty() {
+                return;
+            }
+            self.forget(&name);
+        }
+        for child in &placement.children {
+            self.introduce(&name, child.group, &child.nodes);
+        }
+        let (mut tables, schema) = (self.0.tables.borrow_mut(), Rc::new(schema));
+        let map = tables.entry(name).or_insert_with(|| TableMap::new(Rc::clone(&schema)));
+        if map.learn(from, schema, &placement) {
+            increment(&self.0.generation);
+        }
+    }
+
+    /// Forgets a table, so that its next request goes to its home group.
+    fn forget(&self, table: &TableName) {
+        if self.0.tables.borrow_mut().remove(table).is_some() {
+            self.0.partitions.borrow_mut().retain(|_, link| link.table.as_ref() != Some(table));
+            increment(&self.0.generation);
+        }
+    }
+
+    /// Learns from a redirect.
+    async fn redirected(&self, from: GroupId, redirect: Redirect) {
+        increment(&self.0.counters.misses);
+        self.learn(from, redirect);
+        tokio::task::yield_now().await;
+    }
+
+    /// Forgets a table that its partition `from` no longer has, unless the cache has moved on.
+    fn table_gone(&self, from: GroupId, table: &TableName) {
+        increment(&self.0.counters.misses);
+        if self.0.partitions.borrow().contains_key(&from) {
+            self.forget(table);
+        }
+    }
+}

@@ -1,0 +1,76 @@
+//! The way to one group, and the router's client sessions in it.
+//!
+//! A session has one command outstanding. A link reuses the session that was freed last, so a group stores
+//! as many sessions of this router as it has had concurrent writes from it.
+
+use crate::random::Random;
+use ringleader_core::host::{GroupId, NodeId};
+use ringleader_item::TableName;
+use ringleader_node::{Handle, Node, Reader};
+use ringleader_state::NodeState;
+use std::cell::{Cell, RefCell};
+use std::rc::Rc;
+
+pub(super) struct Link {
+    pub(super) group: GroupId,
+    /// The table, if the group is a partition.
+    pub(super) table: Option<TableName>,
+    pub(super) reader: Reader<NodeState>,
+    handle: RefCell<Rc<Handle>>,
+    free_sessions: RefCell<Vec<u128>>,
+    /// The id of the newest session, once there is one.
+    last_session: Cell<Option<u128>>,
+}
+
+/// The use of a session, until it is dropped.
+pub(super) struct Lease {
+    pub(super) link: Rc<Link>,
+    pub(super) session: u128,
+}
+
+impl Link {
+    /// Without `hints`, the node searches among all its peers.
+    pub(super) fn new(
+        node: &Node<NodeState>,
+        group: GroupId,
+        table: Option<TableName>,
+        hints: &[NodeId],
+    ) -> Self {
+        let hosted = node.group(group, hints);
+        Self {
+            group,
+            table,
+            reader: hosted.reader,
+            handle: RefCell::new(Rc::new(hosted.handle)),
+            free_sessions: RefCell::default(),
+            last_session: Cell::new(None),
+        }
+    }
+
+    pub(super) fn handle(&self) -> Rc<Handle> {
+        Rc::clone(&self.handle.borrow())
+    }
+
+    pub(super) fn set_hints(&self, node: &Node<NodeState>, hints: &[NodeId]) {
+        self.handle.replace(Rc::new(node.group(self.group, hints).handle));
+    }
+
+    pub(super) fn lease(self: Rc<Self>) -> Lease {
+        let free = self.free_sessions.borrow_mut().pop();
+        let session = free.unwrap_or_else(|| {
+            let first = || u128::from_le_bytes(Random::secret());
+            let new = self.last_session.get().map_or_else(first, |last| last.wrapping_add(1));
+            self.last_session.set(Some(new));
+            new
+        });
+        Lease { link: self, session }
+    }
+}
+
+impl Drop for Lease {
+    /// The command may still be on its way. The session's next command has a higher number, so the group
+    /// applies this one before it or never.
+    fn drop(&mut self) {
+        self.link.free_sessions.borrow_mut().push(self.session);
+    }
+}

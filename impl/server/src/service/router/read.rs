@@ -1,0 +1,210 @@
+//! Sending reads: directly to the local replica where it can answer, and otherwise through the node.
+
+use super::link::Link;
+use super::retry::{Retries, is_transient};
+use super::{Router, Target, eventual};
+use crate::service::encoding;
+use crate::workers;
+use ringleader_api::ApiError;
+use ringleader_core::host::GroupId;
+use ringleader_item::{Refusal, Rejection};
+use ringleader_node::Outcome;
+use ringleader_replica::Role;
+use ringleader_state::NodeState;
+use ringleader_table::v2;
+use ringleader_table::v3::{Found, Read};
+use std::time::Duration;
+use tokio::time::{sleep, timeout};
+
+/// How long a read of an index waits for this replica to catch up. Then it reads what is there.
+const CATCH_UP_MAX: Duration = Duration::from_millis(500);
+const CATCH_UP_INTERVAL: Duration = Duration::from_millis(1);
+
+/// What a read must have seen.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Consistency {
+    /// Every write that was acknowledged before it.
+    Strong,
+    /// Some prefix of the writes.
+    Eventual,
+    /// Some prefix, and if the leader answers soon, every write that it has applied.
+    Fresh,
+}
+
+impl Consistency {
+    pub(crate) fn of(consistent_read: bool) -> Self {
+        if consistent_read { Self::Strong } else { Self::Eventual }
+    }
+}
+
+/// Why a group did not answer a read.
+pub(super) enum Unread {
+    /// The group has left the map.
+    Gone,
+    Failed(ApiError),
+}
+
+impl From<ApiError> for Unread {
+    fn from(error: ApiError) -> Self {
+        Self::Failed(error)
+    }
+}
+
+impl Router {
+    /// Reads from the group that owns a target. A rejection is an error.
+    pub(crate) async fn read_at(
+        &self,
+        target: &Target<'_>,
+        read: &Read,
+        consistency: Consistency,
+    ) -> Result<Found, ApiError> {
+        let mut retries = Retries::default();
+        loop {
+            if let Some(found) = self.read_in(self.group_of(target), read, consistency).await? {
+                return Ok(found);
+            }
+            retries.redirected(self).await?;
+            Box::pin(self.look_up(target)).await;
+        }
+    }
+
+    /// Reads from one group. `None` if the map was stale: the caller waits by [`Retries::redirected`] and
+    /// routes again. A rejection is an error.
+    pub(crate) async fn read_in(
+        &self,
+        group: GroupId,
+        read: &Read,
+        consistency: Consistency,
+    ) -> Result<Option<Found>, ApiError> {
+        let found = match self.find(&self.link(group), read, consistency).await {
+            Ok(found) => found,
+            Err(Unread::Gone) => return Ok(None),
+            Err(Unread::Failed(error)) => return Err(error),
+        };
+        if let Found::Base(v2::Found::Moved(redirect)) = found {
+            self.redirected(group, *redirect).await;
+            return Ok(None);
+        }
+        let Found::Base(v2::Found::Rejected(rejection)) = found else {
+            self.count_hit();
+            return Ok(Some(found));
+        };
+        if let Rejection::Refused(Refusal::TableNotFound(table)) = &rejection
+            && !group.is_home()
+        {
+            self.table_gone(group, table);
+            return Ok(None);
+        }
+        Err(rejection.into())
+    }
+
+    /// What `look` finds in the local replica of a target's group, if that replica can answer alone.
+    pub(crate) fn read_here<T>(
+        &self,
+        target: &Target<'_>,
+        consistency: Consistency,
+        look: impl FnOnce(&NodeState) -> T,
+    ) -> Option<T> {
+        let link = self.link(self.group_of(target));
+        match consistency {
+            Consistency::Strong => link.reader.read(look),
+            Consistency::Eventual | Consistency::Fresh => link.reader.read_eventual(look),
+        }
+    }
+
+    /// What a group finds, which may be a rejection or a redirect.
+    pub(super) async fn find(
+        &self,
+        link: &Link,
+        read: &Read,
+        mut consistency: Consistency,
+    ) -> Result<Found, Unread> {
+        if consistency == Consistency::Fresh {
+            if let Some(found) = Box::pin(self.catch_up(link, read)).await {
+                return Ok(found);
+            }
+            consistency = Consistency::Eventual;
+        }
+        let found = self.ask(link, read, consistency).await?;
+        if consistency == Consistency::Strong || !eventual::is_rejection(&found) {
+            return Ok(found);
+        }
+        let any_replica = async || self.ask(link, read, Consistency::Eventual).await;
+        Box::pin(eventual::confirm(any_replica, self.ask(link, read, Consistency::Strong))).await
+    }
+
+    async fn ask(
+        &self,
+        link: &Link,
+        read: &Read,
+        consistency: Consistency,
+    ) -> Result<Found, Unread> {
+        let is_strong = consistency == Consistency::Strong;
+        let look = |state: &NodeState| state.tables().read_v3(read);
+        let direct =
+            if is_strong { link.reader.read(look) } else { link.reader.read_eventual(look) };
+        // The queued read knows who leads, waits for the disk, and ends the node if the store has failed.
+        if let Some(Ok(found)) = direct {
+            return Ok(found);
+        }
+        let query = self.encoder().read(read)?;
+        let mut retries = Retries::default();
+        loop {
+            let (handle, query) = (link.handle(), query.clone());
+            let outcome = if is_strong {
+                handle.read(query).await
+            } else {
+                handle.read_eventual(query).await
+            };
+            let error = match outcome {
+                Outcome::Done(bytes) => {
+                    return Ok(workers::run(bytes.len(), move || encoding::found(&bytes)).await?);
+                }
+                Outcome::Unknown => ApiError::outcome_unknown(),
+                Outcome::Refused(because) if !is_transient(because) => {
+                    return Err(encoding::refused(because).into());
+                }
+                Outcome::Refused(because) => {
+                    if self.is_gone(link, because, &retries).await {
+                        return Err(Unread::Gone);
+                    }
+                    encoding::refused(because)
+                }
+            };
+            if !retries.wait().await {
+                return Err(error.into());
+            }
+        }
+    }
+
+    /// Waits briefly until the local replica has applied what the leader has applied now. Without a local
+    /// replica, returns what the leader finds.
+    ///
+    /// A global index has no consistent reads, so without this a client could not find its own write
+    /// through a follower, which learns of a commit only with the next heartbeat. The follower still answers
+    /// from its own state, so its reads never go back in time.
+    async fn catch_up(&self, link: &Link, read: &Read) -> Option<Found> {
+        if !self.0.index_lag.is_zero() || !self.encoder().has_version_2() {
+            return None;
+        }
+        let applied = || link.reader.read_eventual(|state| state.tables().applied().0);
+        let catching_up = async {
+            if applied().is_none() {
+                return self.ask(link, read, Consistency::Strong).await.ok();
+            }
+            let status = link.handle().status();
+            if status.role == Role::Follower
+                && status.leader.is_some()
+                && let Ok(Found::Base(v2::Found::Applied(wanted))) =
+                    self.ask(link, &v2::Read::Applied.into(), Consistency::Strong).await
+            {
+                while applied().is_some_and(|applied| applied < wanted) {
+                    sleep(CATCH_UP_INTERVAL).await;
+                }
+            }
+            None
+        };
+        // An eventually consistent read does not fail for want of a leader.
+        timeout(CATCH_UP_MAX, catching_up).await.ok()?
+    }
+}

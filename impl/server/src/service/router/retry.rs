@@ -1,0 +1,95 @@
+//! When the router tries again, and for how long.
+
+use super::Router;
+use super::link::Link;
+use ringleader_api::{ApiError, ErrorKind};
+use ringleader_node::RefusedBecause;
+use ringleader_replica::Refusal;
+use std::time::Duration;
+use tokio::task::yield_now;
+use tokio::time::{Instant, sleep};
+
+/// No attempt begins later than this after the first one has failed: several elections.
+const RETRY_MAX: Duration = Duration::from_secs(3);
+
+const DELAY_MIN: Duration = Duration::from_millis(1);
+const DELAY_MAX: Duration = Duration::from_millis(100);
+
+/// Attempts that need no delay if the map has improved: deeper than any tree of forks in practice.
+const IMMEDIATE_MAX: u32 = 64;
+
+/// How long a partition may be missing, as a new one briefly is, before the router doubts its map.
+const MISSING_MAX: Duration = Duration::from_millis(250);
+
+/// The failed attempts of one request.
+#[derive(Default)]
+pub(crate) struct Retries {
+    first_failure: Option<Instant>,
+    count: u32,
+    delay: Duration,
+    /// The generation of the map at the last failure.
+    generation: u64,
+}
+
+impl Retries {
+    /// Waits before the next attempt. False if there is to be none.
+    pub(crate) async fn wait(&mut self) -> bool {
+        if self.first_failure.get_or_insert_with(Instant::now).elapsed() >= RETRY_MAX {
+            return false;
+        }
+        self.delay = (self.delay * 2).clamp(DELAY_MIN, DELAY_MAX);
+        sleep(self.delay).await;
+        true
+    }
+
+    /// Waits before the attempt that follows a redirect, unless the map has changed since the last one.
+    pub(crate) async fn redirected(&mut self, router: &Router) -> Result<(), ApiError> {
+        let generation = router.0.generation.get();
+        self.count += 1;
+        if std::mem::replace(&mut self.generation, generation) != generation
+            && self.count <= IMMEDIATE_MAX
+        {
+            yield_now().await;
+        } else if !self.wait().await {
+            let message = "no partition that owns the key was found";
+            return Err(ApiError::new(ErrorKind::ServiceUnavailable, message));
+        }
+        Ok(())
+    }
+}
+
+/// Whether a refusal is likely to pass by itself. Overload goes back to the client, which must slow down.
+pub(super) fn is_transient(because: RefusedBecause) -> bool {
+    !matches!(
+        because,
+        RefusedBecause::Replica(Refusal::Overloaded | Refusal::TooLong)
+            | RefusedBecause::Overloaded
+            | RefusedBecause::Stalled
+            | RefusedBecause::Stopping
+            | RefusedBecause::Behind
+    )
+}
+
+impl Router {
+    /// Reacts to a group that was not reached. True if it has left the map, with its table or index.
+    pub(super) async fn is_gone(
+        &self,
+        link: &Link,
+        because: RefusedBecause,
+        retries: &Retries,
+    ) -> bool {
+        if link.group.is_home()
+            || !matches!(because, RefusedBecause::NoReplica | RefusedBecause::NoLeader)
+        {
+            return false;
+        }
+        // Its replicas may have moved.
+        link.set_hints(self.node(), &[]);
+        if let Some(table) = &link.table
+            && retries.first_failure.is_some_and(|first| first.elapsed() >= MISSING_MAX)
+        {
+            Box::pin(self.revalidate(table)).await;
+        }
+        !self.0.partitions.borrow().contains_key(&link.group)
+    }
+}

@@ -1,0 +1,158 @@
+//! Visiting every partition of a table, by following the tree of forks from its home group.
+//!
+//! Each partition names its children in the same answer in which it reports or changes itself. So a walk
+//! covers every token exactly once, whatever splits meanwhile.
+
+use super::read::{Consistency, Unread};
+use super::{Router, Target};
+use crate::service::encoding::not_understood;
+use ringleader_api::{ApiError, ErrorKind};
+use ringleader_core::host::GroupId;
+use ringleader_item::{IndexName, Refusal, Rejection, TableName};
+use ringleader_table::partition::{self, Child, PartitionInfo, Redirect, Schema, SchemaChange};
+use ringleader_table::{v2, v3};
+use std::time::Duration;
+use tokio::task::JoinSet;
+use tokio::time::timeout;
+
+/// Partitions that a walk asks at once.
+const FAN_OUT_MAX: usize = 32;
+
+/// A walk that only counts reads so many partitions at their leaders. Strong reads wake idle groups.
+const STRONG_READS_MAX: usize = 64;
+
+/// How long the router waits for a home group that it only asks to check its map.
+const REVALIDATION_MAX: Duration = Duration::from_millis(500);
+
+/// Runs futures at the same time, and returns their results in order.
+pub(crate) async fn concurrently<T: 'static>(
+    mut futures: Vec<impl Future<Output = T> + 'static>,
+) -> Vec<T> {
+    if futures.len() == 1 {
+        return vec![futures.remove(0).await];
+    }
+    let mut tasks = JoinSet::new();
+    for (number, future) in futures.into_iter().enumerate() {
+        tasks.spawn_local(async move { (number, future.await) });
+    }
+    let mut results = tasks.join_all().await;
+    results.sort_unstable_by_key(|(number, _)| *number);
+    results.into_iter().map(|(_, result)| result).collect()
+}
+
+impl Router {
+    /// What one group holds of a table or a global index. `None` if it does not have the table.
+    async fn describe(
+        &self,
+        group: GroupId,
+        (table, index): (TableName, Option<IndexName>),
+        consistency: Consistency,
+    ) -> Result<Option<(Schema, PartitionInfo)>, ApiError> {
+        let read = partition::Read::Describe { table, index }.into();
+        match self.find(&self.link(group), &read, consistency).await {
+            Ok(v3::Found::Partition(partition::Found::Described(described))) => {
+                Ok(Some(*described))
+            }
+            Ok(v3::Found::Base(v2::Found::Rejected(Rejection::Refused(
+                Refusal::TableNotFound(_),
+            ))))
+            | Err(Unread::Gone) => Ok(None),
+            Ok(_) => Err(not_understood()),
+            Err(Unread::Failed(error)) => Err(error),
+        }
+    }
+
+    /// The groups that hold a table or one of its global indexes, with what each holds: the home group
+    /// alone if nothing was detached. Fills the cache on the way.
+    pub(crate) async fn partitions(
+        &self,
+        table: &TableName,
+        index: Option<&IndexName>,
+    ) -> Result<Vec<(GroupId, PartitionInfo)>, ApiError> {
+        let (mut left, mut all) = (vec![self.home(table)], Vec::new());
+        while !left.is_empty() {
+            let groups = left.split_off(left.len().saturating_sub(FAN_OUT_MAX));
+            let consistency = Consistency::of(all.len() < STRONG_READS_MAX);
+            let asking = groups.iter().map(|&group| {
+                let (router, source) = (self.clone(), (table.clone(), index.cloned()));
+                async move { router.describe(group, source, consistency).await }
+            });
+            for (group, described) in groups.iter().zip(concurrently(asking.collect()).await) {
+                let (schema, info) =
+                    described?.ok_or_else(|| Refusal::TableNotFound(table.clone()))?;
+                left.extend(info.placement.children.iter().map(|child| child.group));
+                self.learn(*group, Redirect::new(schema, info.placement.clone()));
+                if info.placement.owned.is_some() {
+                    all.push((*group, info));
+                }
+            }
+        }
+        Ok(all)
+    }
+
+    /// Forgets a table if its home group says that the cached partitions are not its partitions any more.
+    pub(crate) async fn revalidate(&self, table: &TableName) {
+        let roots = self.0.tables.borrow().get(table).map(super::TableMap::roots);
+        for (index, root) in roots.into_iter().flatten() {
+            let asking =
+                self.describe(self.home(table), (table.clone(), index), Consistency::Strong);
+            let Ok(Ok(described)) = timeout(REVALIDATION_MAX, asking).await else { return };
+            let is_root = |child: &Child| child.group == root;
+            if !described.is_some_and(|(_, it)| it.placement.children.first().is_some_and(is_root))
+            {
+                return self.forget(table);
+            }
+        }
+    }
+
+    /// Sends the unconfirmed schema changes of a home group to the partitions, and confirms them: those of
+    /// one table, or all. Anybody may do this, at any time.
+    pub(crate) async fn propagate_schemas(
+        &self,
+        home: GroupId,
+        table: Option<&TableName>,
+    ) -> Result<(), ApiError> {
+        let read = partition::Read::Unconfirmed(table.cloned()).into();
+        let found = self.read_in(home, &read, Consistency::Strong).await?;
+        let Some(v3::Found::Partition(partition::Found::Unconfirmed(changes))) = found else {
+            return Err(not_understood());
+        };
+        let mut result = Ok(());
+        for (change, children) in changes {
+            let propagated = self.propagate(home, &change, children).await;
+            result = result.and(propagated);
+        }
+        result
+    }
+
+    async fn propagate(
+        &self,
+        home: GroupId,
+        change: &SchemaChange,
+        mut left: Vec<Child>,
+    ) -> Result<(), ApiError> {
+        while !left.is_empty() {
+            let children = left.split_off(left.len().saturating_sub(FAN_OUT_MAX));
+            let sending = children.into_iter().map(|child| {
+                let set = partition::Operation::SetSchema(Box::new(change.clone()));
+                let router = self.clone();
+                async move { router.write_in(child.group, set.into()).await }
+            });
+            for answer in concurrently(sending.collect()).await {
+                let Some(v3::Answer::Partition(partition::Answer::SchemaSet(children))) = answer?
+                else {
+                    let message = "a partition of the table was not reached";
+                    return Err(ApiError::new(ErrorKind::ServiceUnavailable, message));
+                };
+                left.extend(children);
+            }
+        }
+        let SchemaChange { table, version, .. } = *change;
+        let confirm = partition::Operation::ConfirmSchema { table, version };
+        self.write_in(home, confirm.into()).await.map(drop)
+    }
+
+    /// Asks the control plane about a target after a redirect.
+    #[expect(clippy::unused_async, reason = "there is no control plane yet")]
+    pub(super) async fn look_up(&self, _target: &Target<'_>) {}
+}

@@ -1,0 +1,230 @@
+//! Sending commands.
+//!
+//! At feature level 3 every command carries a session. After an unknown outcome the router resends the same
+//! bytes to the same group until that group answers. Only a definite redirect lets it choose another
+//! group, so a command takes effect once, across leader changes and splits.
+
+use super::link::{Lease, Link};
+use super::retry::{Retries, is_transient};
+use super::{Router, Target, increment};
+use crate::service::encoding::{self, Encoder};
+use crate::service::size;
+use crate::workers;
+use ringleader_api::ApiError;
+use ringleader_core::host::GroupId;
+use ringleader_item::{Refusal, Rejection};
+use ringleader_node::{Handle, Outcome, RefusedBecause};
+use ringleader_table::v3::{Answer, Operation, Session};
+use ringleader_table::{self as table, v2};
+use ringleader_wire::Command;
+use std::rc::Rc;
+
+/// A command on its way to a group.
+pub(crate) struct Sent {
+    lease: Lease,
+    pub(crate) entry: Command,
+    has_session: bool,
+}
+
+impl Sent {
+    pub(crate) fn handle(&self) -> Rc<Handle> {
+        self.lease.link.handle()
+    }
+}
+
+/// What the first outcome of a command means.
+#[expect(clippy::large_enum_variant, reason = "nearly all outcomes are of the large variant")]
+pub(crate) enum Settled {
+    Done(Result<Answer, ApiError>),
+    /// It must go to [`Router::finish_item`].
+    Open(Outcome),
+}
+
+impl Router {
+    /// Applies a put, an update or a delete in the group that owns its item.
+    pub(crate) async fn write_item(&self, command: table::Command) -> Result<Answer, ApiError> {
+        let operation = command.into();
+        let sent = self.prepare(self.group_of(&item_of(&operation)), operation).await?;
+        let outcome = sent.handle().write(sent.entry.clone()).await;
+        match self.settle(outcome) {
+            Settled::Done(answer) => answer,
+            Settled::Open(outcome) => Box::pin(self.finish_item(sent, outcome)).await,
+        }
+    }
+
+    /// Encodes a put or a delete that was just decoded, for a caller that sends it itself.
+    pub(crate) fn begin_item(&self, command: table::Command) -> Result<Sent, ApiError> {
+        let operation = command.into();
+        let link = self.link(self.group_of(&item_of(&operation)));
+        let (lease, encoder) = self.lease(link);
+        Ok(Sent { lease, has_session: encoder.has_session(), entry: encoder.command(operation)? })
+    }
+
+    /// The answer, if an outcome is short and final.
+    pub(crate) fn settle(&self, outcome: Outcome) -> Settled {
+        if let Outcome::Done(bytes) = &outcome
+            && bytes.len() <= crate::limits::INLINE_BYTES_MAX
+            && let Ok(answer) = encoding::answer(bytes)
+            && let Answer::Base(base) = &answer
+            && !matches!(base, v2::Answer::Moved(_))
+            && missing_table(base).is_none()
+        {
+            self.count_hit();
+            return Settled::Done(unless_rejected(answer));
+        }
+        Settled::Open(outcome)
+    }
+
+    /// Follows redirects and retries until a write of one item has its answer.
+    pub(crate) async fn finish_item(
+        &self,
+        mut sent: Sent,
+        mut outcome: Outcome,
+    ) -> Result<Answer, ApiError> {
+        let mut retries = Retries::default();
+        loop {
+            if let Some(answer) = self.conclude(&mut sent, outcome).await? {
+                return Ok(answer);
+            }
+            retries.redirected(self).await?;
+            let operation = operation_of(&sent).await?;
+            self.look_up(&item_of(&operation)).await;
+            sent = self.prepare(self.group_of(&item_of(&operation)), operation).await?;
+            outcome = sent.handle().write(sent.entry.clone()).await;
+        }
+    }
+
+    /// Applies an operation in the group that owns a target.
+    #[allow(dead_code, reason = "not called yet")]
+    pub(crate) async fn write_at(
+        &self,
+        target: &Target<'_>,
+        operation: &Operation,
+    ) -> Result<Answer, ApiError> {
+        let mut retries = Retries::default();
+        loop {
+            if let Some(answer) = self.write_in(self.group_of(target), operation.clone()).await? {
+                return Ok(answer);
+            }
+            retries.redirected(self).await?;
+            self.look_up(target).await;
+        }
+    }
+
+    /// Applies an operation in one group. `None` if it had no effect because the map was stale: the caller
+    /// waits by [`Retries::redirected`] and routes again. A rejection is an error.
+    pub(crate) async fn write_in(
+        &self,
+        group: GroupId,
+        operation: Operation,
+    ) -> Result<Option<Answer>, ApiError> {
+        let mut sent = self.prepare(group, operation).await?;
+        let outcome = sent.handle().write(sent.entry.clone()).await;
+        self.conclude(&mut sent, outcome).await
+    }
+
+    fn lease(&self, link: Rc<Link>) -> (Lease, Encoder) {
+        let (lease, encoder) = (link.lease(), self.encoder());
+        let now_us = encoder.now_unix_ms().saturating_mul(1_000);
+        let sequence = now_us.max(self.0.sequence.get().saturating_add(1));
+        self.0.sequence.set(sequence);
+        let session = Session::new(lease.session, sequence);
+        (lease, encoder.with_session(session))
+    }
+
+    async fn prepare(&self, group: GroupId, operation: Operation) -> Result<Sent, ApiError> {
+        let (lease, encoder) = self.lease(self.link(group));
+        let bytes = size::of_operation(&operation);
+        let entry = workers::run(bytes, move || encoder.checked_command(operation)).await?;
+        Ok(Sent { lease, entry, has_session: encoder.has_session() })
+    }
+
+    /// Resends a command to its group until the group answers. Returns as [`Router::write_in`].
+    async fn conclude(
+        &self,
+        sent: &mut Sent,
+        mut outcome: Outcome,
+    ) -> Result<Option<Answer>, ApiError> {
+        let link = Rc::clone(&sent.lease.link);
+        let mut retries = Retries::default();
+        // Whether a copy that was sent may have had an effect.
+        let mut is_unknown = false;
+        loop {
+            let error = match outcome {
+                Outcome::Done(bytes) => {
+                    let answer =
+                        workers::run(bytes.len(), move || encoding::answer(&bytes)).await?;
+                    let Answer::SessionExpired { floor } = answer else {
+                        return self.learn_from(link.group, answer).await;
+                    };
+                    if is_unknown {
+                        return Err(ApiError::outcome_unknown());
+                    }
+                    self.0.sequence.set(self.0.sequence.get().max(floor));
+                    *sent = self.prepare(link.group, operation_of(sent).await?).await?;
+                    encoding::refused(RefusedBecause::LeaderBusy)
+                }
+                Outcome::Unknown if sent.has_session => {
+                    is_unknown = true;
+                    increment(&self.0.counters.resends);
+                    ApiError::outcome_unknown()
+                }
+                Outcome::Unknown => return Err(ApiError::outcome_unknown()),
+                Outcome::Refused(because) => {
+                    let is_gone = self.is_gone(&link, because, &retries).await;
+                    match (is_unknown, is_gone) {
+                        (true, _) => ApiError::outcome_unknown(),
+                        (false, true) => return Ok(None),
+                        (false, false) if is_transient(because) => encoding::refused(because),
+                        (false, false) => return Err(encoding::refused(because)),
+                    }
+                }
+            };
+            if !retries.wait().await {
+                return Err(error);
+            }
+            outcome = link.handle().write(sent.entry.clone()).await;
+        }
+    }
+
+    async fn learn_from(&self, group: GroupId, answer: Answer) -> Result<Option<Answer>, ApiError> {
+        if let Answer::Base(v2::Answer::Moved(redirect)) = answer {
+            self.redirected(group, *redirect).await;
+            return Ok(None);
+        }
+        if let Answer::Base(base) = &answer
+            && let Some(table) = missing_table(base).filter(|_| !group.is_home())
+        {
+            self.table_gone(group, table);
+            return Ok(None);
+        }
+        self.count_hit();
+        unless_rejected(answer).map(Some)
+    }
+}
+
+fn item_of(operation: &Operation) -> Target<'_> {
+    Target::of_write(operation).expect("the caller passes a put, an update or a delete")
+}
+
+/// The operation of a command, which the warm path does not keep.
+async fn operation_of(sent: &Sent) -> Result<Operation, ApiError> {
+    let entry = sent.entry.clone();
+    workers::run(entry.len(), move || encoding::operation(&entry)).await
+}
+
+fn missing_table(answer: &v2::Answer) -> Option<&ringleader_item::TableName> {
+    if let v2::Answer::Rejected(Rejection::Refused(Refusal::TableNotFound(table))) = answer {
+        Some(table)
+    } else {
+        None
+    }
+}
+
+fn unless_rejected(answer: Answer) -> Result<Answer, ApiError> {
+    if let Answer::Base(v2::Answer::Rejected(rejection)) = answer {
+        Err(rejection.into())
+    } else {
+        Ok(answer)
+    }
+}

@@ -1,0 +1,51 @@
+//! The settings that a stand-alone router takes from the cluster, so that it cannot disagree with the nodes.
+
+use crate::config::Config;
+use crate::exit::Failure;
+use bytes::Bytes;
+use ringleader_core::host::NodeId;
+use ringleader_node::Node;
+use ringleader_state::NodeState;
+use serde::{Deserialize, Serialize};
+
+/// The node service that answers with these settings, as JSON.
+const SERVICE: u8 = 30;
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct SharedSettings {
+    groups: std::num::NonZeroU32,
+    region: String,
+    index_lag_ms: u64,
+    requires_signatures: bool,
+}
+
+/// Lets routers ask this node for its settings.
+pub(crate) fn serve(node: &Node<NodeState>, config: &Config) {
+    let settings = SharedSettings {
+        groups: config.groups.try_into().expect("a checked configuration has a group"),
+        region: config.region.clone(),
+        index_lag_ms: config.index_lag_ms,
+        requires_signatures: config.credentials.is_some(),
+    };
+    let answer = Bytes::from(serde_json::to_vec(&settings).expect("numbers and names are JSON"));
+    node.serve(SERVICE, move |_, _| Box::pin(std::future::ready(answer.clone())));
+}
+
+pub(crate) async fn ask(node: &Node<NodeState>, peer: NodeId) -> Option<SharedSettings> {
+    serde_json::from_slice(&node.call(peer, SERVICE, Bytes::new()).await.ok()?).ok()
+}
+
+impl SharedSettings {
+    /// Completes a router's configuration. A router must not open a cluster that requires signatures.
+    pub(crate) fn apply_to(self, config: &mut Config) -> Result<(), Failure> {
+        if self.requires_signatures && config.credentials.is_none() {
+            return Err(Failure::Configuration(
+                "credentials: the nodes require signed requests, so the router needs this setting too"
+                    .to_owned(),
+            ));
+        }
+        (config.groups, config.region) = (self.groups.get(), self.region);
+        config.index_lag_ms = self.index_lag_ms;
+        Ok(())
+    }
+}
