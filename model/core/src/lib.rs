@@ -29,3 +29,4 @@ pub mod leaderless;
 pub mod control;
 
 pub mod load;
+pub mod admission;

@@ -5,6 +5,7 @@
 //! This crate does not depend on the checker and therefore compiles in seconds.
 #![forbid(unsafe_code)]
 
+mod admission;
 mod changes;
 mod cluster;
 mod sleep;
@@ -19,6 +20,7 @@ pub fn all() -> Vec<Spec> {
         // One line per module.
         changes::specs,
         sleep::specs,
+        admission::specs,
     ];
     modules.iter().flat_map(|specs| specs()).collect()
 }

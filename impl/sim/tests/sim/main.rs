@@ -1,6 +1,7 @@
 //! The integration tests of the simulator, in one binary.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+mod admission;
 mod command;
 mod machine;
 mod runs;

@@ -4,14 +4,15 @@ mod batch;
 mod hosts;
 mod output;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use batch::Batch;
 use clap::{CommandFactory, Parser};
-use ringleader_sim::{Plan, Size, is_violated, run_and_tell, shrink};
+use ringleader_sim::{Plan, Size, admission, is_violated, run_and_tell, shrink};
 use ringleader_trace::diagram;
+use std::collections::BTreeMap;
 use std::io::Write;
 use std::num::NonZeroUsize;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 /// As expected.
@@ -40,6 +41,7 @@ const EVERY_FAULT_SEEDS: u64 = 500;
   simulate --seed 4711 --seeds 1 --story       also draw its last steps, even if it passes
   simulate --seeds 1000 --operations 200 --json
   simulate hosts --seeds 100                   many groups per node, with splits and healing
+  simulate --hot-partition story.html          five generations of admission control
 
 Exit codes: 0 everything holds, 1 a check failed, 2 bad arguments, 3 undecided, or a kind of fault
 never occurred in 500 or more seeds, 101 an internal error."
@@ -77,6 +79,10 @@ struct Arguments {
     /// Write the full trace of the failing seed to this file.
     #[arg(long, value_name = "FILE")]
     trace: Option<PathBuf>,
+    /// Replay the hot-partition story through five generations of admission control, and draw offered
+    /// against admitted load in this HTML file.
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["seeds", "operations", "faults", "story", "trace"])]
+    hot_partition: Option<PathBuf>,
     /// Print one JSON document on standard output.
     #[arg(long)]
     json: bool,
@@ -112,6 +118,9 @@ impl Arguments {
         }
         if let Some(Other::Hosts(arguments)) = &self.other {
             return Ok(if hosts::run(arguments)? { HOLDS } else { VIOLATED });
+        }
+        if let Some(path) = &self.hot_partition {
+            return self.replay_hot_partition(path);
         }
         ensure!(self.seeds > 0, "--seeds 0: at least one seed is needed");
         ensure!(self.operations > 0, "--operations 0: at least one operation is needed");
@@ -151,6 +160,21 @@ impl Arguments {
             output::text(&batch, &missing, story.as_ref(), &replay)?;
         }
         Ok(code)
+    }
+
+    fn replay_hot_partition(&self, path: &Path) -> Result<u8> {
+        let story = admission::Story::run(self.seed);
+        std::fs::write(path, story.html())
+            .with_context(|| format!("cannot write {}", path.display()))?;
+        let mut out = std::io::stdout();
+        if self.json {
+            let runs = story.generations.iter().map(|(mode, outcome)| (mode.name(), outcome));
+            let runs: BTreeMap<_, _> = runs.chain([("crashes", &story.crashes)]).collect();
+            writeln!(out, "{}", serde_json::to_string(&runs)?)?;
+        } else {
+            writeln!(out, "{story}wrote {}", path.display())?;
+        }
+        Ok(if story.is_within_bound() { HOLDS } else { VIOLATED })
     }
 
     /// The command that runs one seed again.

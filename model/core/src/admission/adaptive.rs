@@ -1,0 +1,34 @@
+//! Adaptive capacity: dividing a table's rate among its partitions by their demand.
+//!
+//! Invariant `ADMIT-4`: the shares never add up to more than the table's rate.
+
+use alloc::vec::Vec;
+
+/// The rate of each partition, given what each wants.
+///
+/// If the table has enough, a hot partition gets what it wants and the others share the rest equally.
+/// Otherwise the division is max-min fair: a cold partition keeps what it uses.
+///
+/// ```
+/// let wants = [300, 10, 10, 10, 10, 10, 10, 10, 10, 10];
+/// let rates = ringleader_core::admission::adaptive::allocate(1_000, &wants);
+/// assert_eq!(rates, [300, 77, 77, 77, 77, 77, 77, 77, 77, 77]);
+/// ```
+#[must_use]
+pub fn allocate(total: u64, wants: &[u64]) -> Vec<u64> {
+    let sum = |rates: &mut dyn Iterator<Item = u64>| rates.map(u128::from).sum::<u128>();
+    let has_enough = sum(&mut wants.iter().copied()) <= u128::from(total);
+    let rate = |want: u64, level: u64| if has_enough { want.max(level) } else { want.min(level) };
+    let fits = |level| sum(&mut wants.iter().map(|want| rate(*want, level))) <= u128::from(total);
+    // The highest level that fits; level 0 always does.
+    let (mut low, mut high) = (0, total);
+    while low < high {
+        let middle = low + (high - low).div_ceil(2);
+        if fits(middle) {
+            low = middle;
+        } else {
+            high = middle - 1;
+        }
+    }
+    wants.iter().map(|want| rate(*want, low)).collect()
+}

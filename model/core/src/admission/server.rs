@@ -1,0 +1,103 @@
+//! An admission server: the budgets of the tables that the ring assigns to it.
+//!
+//! Budgets live in memory only. A server that takes a budget over starts it empty, because its predecessor
+//! may have granted everything. A failover therefore loses the burst pool and never over-admits.
+//!
+//! Invariant `ADMIT-11`: over any time `T`, a table admits at most `rate * T + depth + R * b`, for `R`
+//! leases of at most `b` tokens, however many routers and servers crash. Debt comes on top while it is
+//! unpaid.
+
+use super::budget::{Budget, Plan};
+use super::fleet::Fleet;
+use super::{Ask, Grant, SECOND};
+use crate::ids::Tick;
+use crate::keyspace::range::Token;
+use alloc::collections::BTreeMap;
+
+/// A budget as the driver's catalog describes it.
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub struct Account<'a, K> {
+    /// Identifies the budget.
+    pub key: K,
+    /// Its position on the ring.
+    pub position: Token,
+    /// Microseconds since the table was created.
+    pub age: u64,
+    /// Its current plan.
+    pub plan: &'a Plan,
+}
+
+impl<'a, K> Account<'a, K> {
+    /// An account with all its fields.
+    pub fn new(key: K, position: Token, age: u64, plan: &'a Plan) -> Self {
+        Self { key, position, age, plan }
+    }
+}
+
+/// An admission server whose budgets have keys of type `K`.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Server<K> {
+    fleet: Fleet,
+    /// Each budget, with the start of the term of service to which it belongs.
+    budgets: BTreeMap<K, (Tick, Budget)>,
+}
+
+impl<K: Ord> Server<K> {
+    /// A server without budgets.
+    #[must_use]
+    pub fn new(fleet: Fleet) -> Self {
+        Self { fleet, budgets: BTreeMap::new() }
+    }
+
+    /// Its view of all servers.
+    #[must_use]
+    pub fn fleet(&self) -> &Fleet {
+        &self.fleet
+    }
+
+    /// The same, for heartbeats and changes of membership.
+    pub fn fleet_mut(&mut self) -> &mut Fleet {
+        &mut self.fleet
+    }
+
+    /// Answers a router that wants tokens for the partition that holds `token`. `None` if this server does
+    /// not serve the budget now.
+    pub fn grant(
+        &mut self,
+        now: Tick,
+        account: Account<'_, K>,
+        token: Token,
+        ask: &Ask,
+    ) -> Option<Grant> {
+        Some(self.budget(now, account)?.grant(now, token, ask))
+    }
+
+    /// The budget under its current plan, if this server serves it.
+    pub fn budget(&mut self, now: Tick, account: Account<'_, K>) -> Option<&mut Budget> {
+        let Account { key, position, age, plan } = account;
+        let since = self.fleet.serving_since(now, position)?;
+        let fresh = || {
+            let served = now.0.saturating_sub(since.0);
+            // A table that was created in this term has had no other server. It starts with one second.
+            let idle = if age < served { age + SECOND } else { served };
+            (since, Budget::new(now, plan.clone(), idle))
+        };
+        let entry = self.budgets.entry(key).or_insert_with(fresh);
+        if entry.0 != since {
+            *entry = fresh();
+        }
+        entry.1.replan(now, plan);
+        Some(&mut entry.1)
+    }
+
+    /// The budgets that it has served.
+    pub fn budgets(&self) -> impl Iterator<Item = (&K, &Budget)> {
+        self.budgets.iter().map(|(key, (_, budget))| (key, budget))
+    }
+
+    /// Drops the budgets of deleted tables. A budget that is dropped while it is in use would refill.
+    pub fn retain(&mut self, mut exists: impl FnMut(&K) -> bool) {
+        self.budgets.retain(|key, _| exists(key));
+    }
+}

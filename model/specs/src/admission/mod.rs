@@ -1,0 +1,53 @@
+//! Models of admission control. Time advances in whole seconds, and every request costs one token.
+
+mod budget;
+mod failover;
+mod isolation;
+mod leases;
+
+use crate::Spec;
+use ringleader_core::admission::{Ask, SECOND};
+use ringleader_core::ids::Tick;
+
+const SUBJECT: &str = "admission";
+
+pub(crate) fn specs() -> Vec<Spec> {
+    [budget::specs(), leases::specs(), failover::specs(), isolation::specs()].concat()
+}
+
+fn at(second: u64) -> Tick {
+    Tick(second * SECOND)
+}
+
+fn one_token() -> Ask {
+    let mut ask = Ask::default();
+    ask.need = 1;
+    ask
+}
+
+/// The maximum of `admitted - rate * T` over all windows of length `T` that end now. A bound on it in
+/// every state is a bound over every window.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+struct Excess(u64);
+
+impl Excess {
+    fn admit(&mut self, tokens: u64) {
+        self.0 += tokens;
+    }
+
+    fn pass_second(&mut self, rate: u64) {
+        self.0 = self.0.saturating_sub(rate);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::Tier;
+
+    #[test]
+    fn the_quick_models_of_admission_hold() {
+        for spec in super::specs().iter().filter(|spec| spec.tier == Tier::Quick) {
+            spec.assert();
+        }
+    }
+}
