@@ -122,6 +122,11 @@ impl Cluster {
     ///
     /// If the directory is not writable, a node does not start, or no leader appears.
     pub async fn start(setup: &Setup) -> Result<Self> {
+        Self::start_with(setup, "").await
+    }
+
+    /// As [`Self::start`], with further lines of TOML in each node's configuration.
+    pub(crate) async fn start_with(setup: &Setup, settings: &str) -> Result<Self> {
         let namespaces = match setup.network {
             Network::Loopback => None,
             Network::Namespaces => Some(Namespaces::make(NODES)?),
@@ -150,7 +155,7 @@ impl Cluster {
             let dial = |to: usize| links.get(id, to).or(own).map_or(peers[to], Link::address);
             let group: Vec<SocketAddr> = (0..NODES).map(dial).collect();
             let runner = namespaces.as_ref().map(|own| own.runner(id)).unwrap_or_default();
-            let node = Node::prepare(setup, id, (apis[id], peers[id]), &group, runner)?;
+            let node = Node::prepare((setup, settings), id, (apis[id], peers[id]), &group, runner)?;
             nodes.push(node);
         }
         let client_links = client_links(setup.access, apis).await?;

@@ -34,6 +34,7 @@ pub mod judge;
 pub mod verdict;
 
 pub mod run;
+pub mod scenario;
 
 pub mod cross_check;
 pub mod models;

@@ -19,6 +19,8 @@ use crate::history::Line;
 use crate::judge::{Judgement, judge};
 use crate::nemesis::{Effect, Fault, FaultReport, inject_faults};
 use crate::recorder::Histories;
+use crate::scenario::Scenario;
+use crate::scenario::large_tables::Padding;
 use crate::schedule::{self, PlannedFault};
 use crate::verdict::{Row, Verdict, grouped, overall};
 use crate::workload::{Counts, Job, Kind, Load, Size, Target, Workload};
@@ -121,6 +123,19 @@ const PROCESSES_PER_WORKLOAD: u64 = 10_000_000;
 ///
 /// If the run cannot be set up: no directory, no port, a server that does not start.
 pub async fn run(plan: &Plan, progress: &dyn Fn(&str)) -> Result<Outcome> {
+    run_scenario(plan, &Scenario::default(), progress).await
+}
+
+/// Runs a plan as [`run`] does, in a scenario.
+///
+/// # Errors
+///
+/// As for [`run`].
+pub async fn run_scenario(
+    plan: &Plan,
+    scenario: &Scenario,
+    progress: &dyn Fn(&str),
+) -> Result<Outcome> {
     prepare(&plan.directory)?;
     let paths: Vec<PathBuf> = plan.workloads.iter().map(|kind| history_path(plan, *kind)).collect();
     let histories = Histories::create(&paths)
@@ -128,7 +143,7 @@ pub async fn run(plan: &Plan, progress: &dyn Fn(&str)) -> Result<Outcome> {
 
     let mut cluster = if plan.endpoints.is_empty() {
         progress("starting three nodes");
-        Cluster::start(&setup(plan)).await?
+        Cluster::start_with(&setup(plan), &scenario.settings()).await?
     } else {
         Cluster::attach(&plan.endpoints, setup(plan).access).await?
     };
@@ -137,6 +152,11 @@ pub async fn run(plan: &Plan, progress: &dyn Fn(&str)) -> Result<Outcome> {
     let leader = cluster.leader(RECOVERY_MAX).await?;
     for kind in &plan.workloads {
         plan.target.prepare(*kind, apis[leader], &prefix).await?;
+    }
+    let mut padding = None;
+    if scenario.large_tables {
+        progress("filling the tables beyond the nodes' memory");
+        padding = Some(Padding::start(&plan.workloads, &apis, plan.seed).await?);
     }
     progress(&format!("node {leader} leads; load begins"));
 
@@ -155,6 +175,9 @@ pub async fn run(plan: &Plan, progress: &dyn Fn(&str)) -> Result<Outcome> {
     match survived {
         Ok(()) => findings.extend(heal(&cluster, &mut workloads, progress).await),
         Err(error) => findings.push(violated("cluster survives the faults", &error)),
+    }
+    if let Some(padding) = padding {
+        findings.push(padding.check().await);
     }
     let surprises: Vec<String> = workloads.iter().flat_map(Workload::surprises).collect();
     let logs = cluster.logs();

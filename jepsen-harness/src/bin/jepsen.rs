@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::net::{SocketAddr, ToSocketAddrs};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -17,7 +17,8 @@ use jepsen_harness::output;
 use jepsen_harness::progress::Progress;
 use jepsen_harness::report::statistics::next_write_ms;
 use jepsen_harness::report::{self, Report};
-use jepsen_harness::run::{Outcome, Plan, run};
+use jepsen_harness::run::{Outcome, Plan, run_scenario};
+use jepsen_harness::scenario::Scenario;
 use jepsen_harness::schedule::seconds_min;
 use jepsen_harness::summary::Summary;
 use jepsen_harness::verdict::{Row, Verdict, junit, overall, table};
@@ -86,6 +87,7 @@ enum Expected {
 }
 
 #[derive(Args)]
+#[allow(clippy::struct_excessive_bools, reason = "each is a flag")]
 struct RunArguments {
     /// The workloads, comma-separated; see `jepsen list`. Several share the cluster, the clients
     /// and the rate; `all` runs every one.
@@ -136,6 +138,9 @@ struct RunArguments {
     /// Serve strong reads with a read-index round instead of leader leases, so that they depend on no clock.
     #[arg(long)]
     read_index: bool,
+    /// Run four groups on each node, with tables that are larger than its memory budget.
+    #[arg(long)]
+    large_tables: bool,
     /// The expected result. Expect a violation when the faults exceed what the system tolerates.
     #[arg(long, value_enum, default_value_t = Expected::Holds)]
     expect: Expected,
@@ -231,6 +236,7 @@ async fn run_all(arguments: RunArguments) -> Result<u8, Failure> {
         }
         TargetName::Dynamodb | TargetName::Etcd => PathBuf::new(),
     };
+    let scenario = scenario(&arguments, &server)?;
     let mut runs = Vec::new();
     let mut rows: Vec<Row> = Vec::new();
     let mut summary = Summary::default();
@@ -247,7 +253,7 @@ async fn run_all(arguments: RunArguments) -> Result<u8, Failure> {
         let mut record = Record::new(words(&arguments, seed));
         let kept = fs::create_dir_all(&plan.directory).map_err(anyhow::Error::from);
         kept.and_then(|()| record.write(&plan.directory)).map_err(Failure::with(UNUSABLE))?;
-        let outcome = run(&plan, &|text| progress.say(text)).await;
+        let outcome = run_scenario(&plan, &scenario, &|text| progress.say(text)).await;
         let outcome = outcome.map_err(|error| {
             let foreign = arguments.server.is_some() && error.is::<NotANode>();
             Failure { code: if foreign { UNUSABLE } else { VOID }, error }
@@ -362,6 +368,18 @@ fn target(
     Ok((target, endpoints?))
 }
 
+fn scenario(arguments: &RunArguments, server: &Path) -> Result<Scenario, Failure> {
+    let mut scenario = Scenario::default();
+    scenario.large_tables = arguments.large_tables;
+    let is_ours = arguments.target == TargetName::Ringleader;
+    if scenario == Scenario::default() || (is_ours && scenario.is_supported_by(server)) {
+        return Ok(scenario);
+    }
+    let text =
+        "--large-tables needs --target ringleader, and a server with the setting memory_bytes";
+    Err(Failure::unusable(text.into()))
+}
+
 fn parse_workloads(text: &str) -> Result<Vec<Kind>, Failure> {
     if text == "all" {
         return Ok(Kind::ALL.to_vec());
@@ -449,8 +467,11 @@ fn words(arguments: &RunArguments, seed: u64) -> Vec<String> {
     if let Some(server) = &arguments.server {
         words.extend(["--server".to_owned(), server.display().to_string()]);
     }
-    let flags =
-        [(arguments.serializable, "--serializable"), (arguments.read_index, "--read-index")];
+    let flags = [
+        (arguments.serializable, "--serializable"),
+        (arguments.read_index, "--read-index"),
+        (arguments.large_tables, "--large-tables"),
+    ];
     words.extend(flags.iter().filter(|(given, _)| *given).map(|(_, flag)| (*flag).to_owned()));
     words
 }

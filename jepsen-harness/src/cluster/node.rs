@@ -86,7 +86,7 @@ impl Node {
     ///
     /// If the files cannot be written.
     pub(super) fn prepare(
-        setup: &Setup,
+        (setup, settings): (&Setup, &str),
         id: usize,
         (api, peer): (SocketAddr, SocketAddr),
         group: &[SocketAddr],
@@ -98,7 +98,8 @@ impl Node {
         let arguments = match setup.make {
             Make::Ringleader => {
                 let config = directory.join(format!("node-{id}.toml"));
-                let text = configuration(id, &data, api, peer, group, setup.reads);
+                let text =
+                    settings.to_owned() + &configuration(id, &data, api, peer, group, setup.reads);
                 fs::write(&config, text)
                     .with_context(|| format!("cannot write {}", config.display()))?;
                 let config = config.to_str().context("the directory has no UTF-8 name")?;

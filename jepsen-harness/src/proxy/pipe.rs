@@ -16,8 +16,8 @@ const HEADER_LENGTH: usize = 12;
 const MAGIC: &[u8] = b"RL";
 /// Kinds of frames. A greeting opens a connection; without it there is none.
 const GREETING: u8 = 1;
-/// One replica to another.
-const MESSAGE: u8 = 2;
+/// One replica to another, and one host to another.
+const MESSAGES: [u8; 2] = [2, 9];
 /// No frame is longer; what claims to be is not one of ours.
 const FRAME_LENGTH_MAX: usize = 16 << 20;
 
@@ -154,12 +154,13 @@ impl Pipe {
             due = free + sent;
             self.line_free = Some(due);
         }
-        if kind == Some(MESSAGE) && self.happens(condition.doubled) {
+        let is_message = kind.is_some_and(|kind| MESSAGES.contains(&kind));
+        if is_message && self.happens(condition.doubled) {
             fates.doubled += 1;
             let again = due + LATE + self.up_to(LATE);
             self.enqueue(again, frame.clone());
         }
-        if kind == Some(MESSAGE) && self.happens(condition.swapped) {
+        if is_message && self.happens(condition.swapped) {
             fates.swapped += 1;
             let late = due + LATE + self.up_to(LATE);
             self.enqueue(late, frame);
@@ -223,7 +224,7 @@ mod tests {
 
     fn messages(count: u8) -> Vec<u8> {
         let greeting = frame(GREETING, b"hello");
-        let messages = (0..count).flat_map(|number| frame(MESSAGE, &[number]));
+        let messages = (0..count).flat_map(|number| frame(MESSAGES[0], &[number]));
         greeting.into_iter().chain(messages).collect()
     }
 
@@ -236,7 +237,7 @@ mod tests {
     #[test]
     fn a_frame_in_pieces_passes_whole_and_a_strange_stream_as_it_comes() {
         let (mut pipe, now) = (pipe(), Instant::now());
-        let bytes = frame(MESSAGE, b"payload");
+        let bytes = frame(MESSAGES[0], b"payload");
         let (head, tail) = bytes.split_at(9);
         assert_eq!(pipe.push(head, &Condition::WHOLE, now), Ok(Fates::default()));
         assert_eq!(pipe.take_due(now), b"");

@@ -1,6 +1,7 @@
 //! `verify`: checks the models, injects faults into a real cluster, checks its client histories, and
 //! gives one verdict.
 
+mod scenarios;
 mod summary;
 
 use std::path::{Path, PathBuf};
@@ -99,6 +100,10 @@ struct Findings {
     cross_checks: Vec<Row>,
     mutant: Option<CheckedMutant>,
     outcome: Option<Outcome>,
+    /// One row for each further scenario; its parts are in `rows`.
+    scenarios: Vec<Row>,
+    /// The scenarios that the server does not support.
+    unsupported: Vec<String>,
 }
 
 impl Findings {
@@ -190,6 +195,8 @@ async fn clean(
         }
         Err(error) => findings.void("cluster", &error),
     }
+    scenarios::run_all(arguments, &plan, &log, findings).await;
+    progress.clear();
 }
 
 /// A tree with a mutant applied: its model, and its cluster if the bug shows there.
@@ -326,7 +333,7 @@ fn conclude(
     } else {
         text += &summary::text(findings, arguments);
         text += "Not run\n";
-        for skipped in skipped() {
+        for skipped in skipped(findings) {
             text.extend(["  ", &skipped, "\n"]);
         }
     }
@@ -335,13 +342,16 @@ fn conclude(
 }
 
 /// What this run does not cover, and the commands that do.
-fn skipped() -> [String; 3] {
+fn skipped(findings: &Findings) -> Vec<String> {
     let (jepsen, model) = (invocation("jepsen"), invocation("model"));
     [
         format!("other faults and workloads, including file corruption: `{jepsen} list`"),
         format!("partitions that drop packets silently: `{jepsen} run --faults unplug`, as root"),
         format!("larger models: `{model} check --bounds standard`"),
     ]
+    .into_iter()
+    .chain(findings.unsupported.iter().cloned())
+    .collect()
 }
 
 fn document(arguments: &Arguments, findings: &Findings, report: &Path, seconds: f64) -> Value {
@@ -360,7 +370,7 @@ fn document(arguments: &Arguments, findings: &Findings, report: &Path, seconds: 
         "diagrams": findings.diagrams.iter().map(diagram).collect::<Vec<_>>(),
         "history": outcome.and_then(|outcome| outcome.played.first()).map(|played| &played.history),
         "histories": outcome.map(Outcome::documents),
-        "skipped": skipped(),
+        "skipped": skipped(findings),
         "report": report,
     })
 }

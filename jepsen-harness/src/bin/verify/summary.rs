@@ -13,7 +13,8 @@ pub(crate) fn text(findings: &Findings, arguments: &Arguments) -> String {
     if !findings.cross_checks.is_empty() {
         models.push(stateright(&findings.cross_checks));
     }
-    let cluster = findings.outcome.as_ref().map(cluster).unwrap_or_default();
+    let mut cluster = findings.outcome.as_ref().map(cluster).unwrap_or_default();
+    cluster.extend(findings.scenarios.iter().cloned());
     let hint = if arguments.verbose { "" } else { " (--verbose lists each with its bounds)" };
     let (seconds, seed) = (arguments.seconds(), arguments.seed);
     // One table, so that the columns of both sections line up.

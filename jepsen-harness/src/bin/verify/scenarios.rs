@@ -1,0 +1,57 @@
+//! The further cluster runs of `verify`. Each has a cluster and a directory of its own, and one row in the
+//! summary.
+
+use std::time::Duration;
+
+use jepsen_harness::run::{Plan, run_scenario};
+use jepsen_harness::scenario::Scenario;
+use jepsen_harness::verdict::{Row, Verdict, grouped};
+
+use crate::{Arguments, Findings, SECONDS_PER_FAULT, faults};
+
+/// The name, the scenario and the faults of each.
+fn all() -> Vec<(&'static str, Scenario, &'static str)> {
+    let mut large_tables = Scenario::default();
+    large_tables.large_tables = true;
+    vec![("large-tables", large_tables, "kill-leader,power-loss,isolate-leader+slow-disk")]
+}
+
+/// Runs the workloads of the main plan in each scenario, for half of its time.
+pub(crate) async fn run_all(
+    arguments: &Arguments,
+    main: &Plan,
+    log: &dyn Fn(&str),
+    findings: &mut Findings,
+) {
+    let seconds = (arguments.seconds() / 2).max(SECONDS_PER_FAULT);
+    for (name, scenario, names) in all() {
+        if !scenario.is_supported_by(&main.server) {
+            findings
+                .unsupported
+                .push(format!("the scenario {name}: the server lacks its settings"));
+            continue;
+        }
+        let faults = faults(names);
+        let faults_min = usize::try_from(seconds / SECONDS_PER_FAULT).unwrap_or(usize::MAX);
+        let (directory, load_time) = (main.directory.join(name), Duration::from_secs(seconds));
+        let plan = Plan { directory, load_time, faults, faults_min, ..main.clone() };
+        let outcome = match run_scenario(&plan, &scenario, log).await {
+            Ok(outcome) => outcome,
+            Err(error) => {
+                findings.void(name, &error);
+                continue;
+            }
+        };
+        let named = |row: &Row| Row { part: format!("{name}: {}", row.part), ..row.clone() };
+        findings.rows.extend(outcome.rows.iter().map(named));
+        findings.diagrams.extend(outcome.counterexamples());
+        let (verdict, operations) = (outcome.verdict(), grouped(outcome.counts.acknowledged));
+        let detail = if verdict == Verdict::Holds {
+            let faults = outcome.faults.len();
+            format!("the same checks; {operations} operations and {faults} faults in {seconds} s")
+        } else {
+            "see below".to_owned()
+        };
+        findings.scenarios.push(Row::new(name, verdict, detail));
+    }
+}
