@@ -4,10 +4,11 @@
 //! can look at a replica directly, without a message.
 
 use ringleader_core::host::GroupId;
-use ringleader_core::ids::ReplicaId;
+use ringleader_core::ids::{LogIndex, ReplicaId};
 use ringleader_replica::host::Host;
 use ringleader_replica::{Replica, ReplicatedState, Status};
 use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
 use std::rc::Rc;
 use tokio::sync::Notify;
 use tokio::sync::futures::Notified;
@@ -21,6 +22,8 @@ pub(crate) struct Local<S: ReplicatedState> {
     host: RefCell<Option<Host<S>>>,
     /// One bit for each home group whose replica was stopped before the node.
     stopped: Cell<u64>,
+    /// For each replica that a peer has told of its removal, the index of that configuration.
+    removed: RefCell<BTreeMap<GroupId, LogIndex>>,
     observers: RefCell<Vec<Observer>>,
     /// The store may have jobs that the driver has not seen.
     woken: Notify,
@@ -42,8 +45,8 @@ impl<S: ReplicatedState> Statuses for Local<S> {
 
 impl<S: ReplicatedState> Local<S> {
     pub(crate) fn new(host: Option<Host<S>>) -> Self {
-        let (stopped, observers, woken, progress) = Default::default();
-        Self { host: RefCell::new(host), stopped, observers, woken, progress }
+        let (stopped, removed, observers, woken, progress) = Default::default();
+        Self { host: RefCell::new(host), stopped, removed, observers, woken, progress }
     }
 
     pub(crate) fn with_host<T>(&self, look: impl FnOnce(&Host<S>) -> T) -> Option<T> {
@@ -60,6 +63,34 @@ impl<S: ReplicatedState> Local<S> {
         look: impl FnOnce(&Replica<S>) -> T,
     ) -> Option<T> {
         self.with_host(|host| host.replica(group).filter(|_| !self.is_stopped(group)).map(look))?
+    }
+
+    /// Whether the replica of a group belongs to it, as far as this node knows.
+    pub(crate) fn is_member(&self, group: GroupId, replica: &Replica<S>) -> bool {
+        let raft = replica.group();
+        let is_superseded = |&index: &LogIndex| raft.members_index() < index;
+        raft.voters().contains(raft.id())
+            && !self.removed.borrow().get(&group).is_some_and(is_superseded)
+    }
+
+    /// The state of a replica, if it may answer eventual reads. One that is no member may not: it is new and
+    /// still empty, or it was removed and would fall behind for ever.
+    pub(crate) fn readable_eventually<'r>(
+        &self,
+        group: GroupId,
+        replica: &'r Replica<S>,
+    ) -> Option<&'r S> {
+        replica.readable_eventually().filter(|_| self.is_member(group, replica))
+    }
+
+    /// A peer says that the configuration at `index` lacks the local replica, or that replica is gone.
+    pub(crate) fn set_removed(&self, group: GroupId, index: Option<LogIndex>) {
+        let mut removed = self.removed.borrow_mut();
+        let known = removed.get(&group).copied().unwrap_or_default();
+        match index.filter(|_| self.with_replica(group, |_| ()).is_some()) {
+            Some(index) => removed.insert(group, index.max(known)),
+            None => removed.remove(&group),
+        };
     }
 
     /// Silences the replica of a home group: it gets no requests, and its messages are dropped.
@@ -106,11 +137,4 @@ impl<S: ReplicatedState> Local<S> {
     pub(crate) fn report_progress(&self) {
         self.progress.notify_waiters();
     }
-}
-
-/// The state of a replica, if it may answer eventual reads. A replica outside its own configuration may
-/// not: it is new and still empty, or it was removed and would fall behind for ever.
-pub(crate) fn readable_eventually<S: ReplicatedState>(replica: &Replica<S>) -> Option<&S> {
-    let group = replica.group();
-    replica.readable_eventually().filter(|_| group.voters().contains(group.id()))
 }

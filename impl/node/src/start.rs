@@ -226,7 +226,7 @@ fn start_node<S: ReplicatedState + 'static>(
     spawner.spawn(Inbound::new(Rc::clone(&node.0.network), Some(askers)).run(listener));
     spawner.spawn(Rc::clone(&node.0.network).compare());
 
-    let disk = Disk::new((log, reader), journals, evidence, tuning.replay);
+    let disk = Disk::new((log, reader, node.store().cloned()), journals, evidence, tuning.replay);
     let running = run(&node, Some(disk), clocks, receiver, tasks);
     Ok((node, running))
 }

@@ -10,6 +10,7 @@ use crate::limits::FRAME_PAYLOAD_LENGTH_MAX;
 use crate::packet::Packet;
 use bytes::{Bytes, BytesMut};
 use ringleader_core::host::{GroupId, NodeId};
+use ringleader_core::ids::LogIndex;
 use serde::{Deserialize, Serialize};
 
 /// Names a request or a call among those of all processes of one node.
@@ -78,6 +79,8 @@ pub enum PeerFrame {
     Address(String),
     /// The sender's id, and the nodes that it knows. The first frame that a client gets.
     Welcome(NodeId, Vec<(NodeId, String)>),
+    /// The committed configuration at this index of a group's log does not contain the receiver's replica.
+    Removed(GroupId, LogIndex),
 }
 
 /// The bytes of a call, an answer or a message.

@@ -2,7 +2,7 @@
 //! task. Whether it may is the replica's to say, by the same rule as for a read that queues.
 
 use crate::clock::Clock;
-use crate::local::{Local, readable_eventually};
+use crate::local::Local;
 use ringleader_core::host::GroupId;
 use ringleader_core::ids::ReplicaId;
 use ringleader_replica::{Replica, ReplicatedState};
@@ -28,7 +28,9 @@ impl<S: ReplicatedState> Reader<S> {
     /// What `look` finds in what the replica has applied, however old. Nothing if it has stopped,
     /// keeps no state, or is no member of its group.
     pub fn read_eventual<T>(&self, look: impl FnOnce(&S) -> T) -> Option<T> {
-        self.local.with_replica(self.group, |it| readable_eventually(it).map(look))?
+        self.local.with_replica(self.group, |it| {
+            self.local.readable_eventually(self.group, it).map(look)
+        })?
     }
 
     /// The replica that is catching up to become a member, if this one leads.

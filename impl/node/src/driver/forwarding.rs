@@ -11,7 +11,7 @@ use super::requests::{Number, Obstacle, Stage};
 use crate::error::NodeError;
 use crate::input::{Asked, Request};
 use crate::limits::{HOPS_MAX, LEADERS_CACHED_MAX, ROUTE_RETRY_INTERVAL};
-use crate::local::readable_eventually;
+use crate::local::Local;
 use crate::outcome::{Outcome, RefusedBecause};
 use ringleader_core::host::{GroupId, NodeId};
 use ringleader_core::ids::RequestId;
@@ -49,19 +49,23 @@ enum Way {
     Search,
 }
 
-fn way<S: ReplicatedState>(host: &Host<S>, own: NodeId, request: &Request) -> Way {
+fn way<S: ReplicatedState>(
+    local: &Local<S>,
+    host: &Host<S>,
+    own: NodeId,
+    request: &Request,
+) -> Way {
     let Request { group, asked, .. } = *request;
     let Some(replica) = host.replica(group) else { return Way::Search };
-    if asked == Asked::ReadEventual && readable_eventually(replica).is_some() {
+    if asked == Asked::ReadEventual && local.readable_eventually(group, replica).is_some() {
         return Way::Here;
     }
-    let is_member = || replica.group().voters().contains(replica.group().id());
     match host.leader(group) {
         Some(leader) if leader != own => Way::To(leader),
         Some(_) if asked.is_write() && host.is_behind(group) => Way::Wait(Obstacle::Behind),
         Some(_) => Way::Here,
         None if replica.is_halted() && request.hints.is_none() => Way::Here,
-        None if replica.is_halted() || !is_member() => Way::Search,
+        None if replica.is_halted() || !local.is_member(group, replica) => Way::Search,
         // A request wakes it.
         None if host.is_asleep(group) && asked != Asked::ReadEventual => Way::Here,
         // A log replica has no state, but its peers can answer without a leader.
@@ -75,7 +79,8 @@ impl<S: ReplicatedState> Driver<S> {
     pub(super) fn route(&mut self, number: Number) -> Result<(), NodeError> {
         let Some(client) = self.requests.client(number) else { return Ok(()) };
         debug_assert_eq!(client.stage, Stage::Unsent);
-        let way = self.local.with_host(|host| way(host, self.network.id(), &client.request));
+        let way =
+            self.local.with_host(|host| way(&self.local, host, self.network.id(), &client.request));
         match (way.unwrap_or(Way::Search), client.request.asked) {
             (Way::Here, asked) => {
                 client.stage = Stage::Here;

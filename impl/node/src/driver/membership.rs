@@ -10,6 +10,7 @@ use ringleader_core::host::{GroupId, NodeId, Roster};
 use ringleader_core::ids::{ReplicaId, RequestId};
 use ringleader_replica::host::{AssignRefusal, Host};
 use ringleader_replica::{Event, Outcome as ReplicaOutcome, Replica, ReplicatedState, Role};
+use ringleader_wire::peer::PeerFrame;
 use std::collections::BTreeMap;
 use tokio::sync::oneshot;
 
@@ -112,6 +113,20 @@ impl<S: ReplicatedState> Driver<S> {
         self.begin_transfer(group, to, oneshot::channel().0)
     }
 
+    /// Tells a candidate that it was removed, if it was. Raft does not: a replica that has missed the entry
+    /// would campaign, and answer eventual reads, for ever.
+    pub(super) fn tell_if_removed(&self, node: NodeId, group: GroupId, slot: ReplicaId) {
+        let removal = |replica: &Replica<S>| {
+            let (raft, index) = (replica.group(), replica.group().members_index());
+            (!raft.voters().contains(slot) && index <= raft.commit()).then_some(index)
+        };
+        if let Some(Some(index)) = self.local.with_replica(group, removal)
+            && let Some(link) = self.network.link(node)
+        {
+            link.push(&PeerFrame::Removed(group, index));
+        }
+    }
+
     /// A local replica has started, was removed, or has another role, leader or configuration.
     pub(super) fn on_changed(&mut self, group: GroupId) {
         let status = self.local.with_replica(group, Replica::status);
@@ -126,7 +141,10 @@ impl<S: ReplicatedState> Driver<S> {
             Some((term, leader, role)) => {
                 tracing::debug!(term, leader, ?role, group = group.0, "role");
             }
-            None => tracing::info!(group = group.0, "removed a replica"),
+            None => {
+                self.local.set_removed(group, None);
+                tracing::info!(group = group.0, "removed a replica");
+            }
         }
         self.local.report_change(group);
     }

@@ -29,11 +29,13 @@ use crate::wal::{Journals, LogWriter};
 use forwarding::Routing;
 use membership::Changes;
 use requests::Requests;
+use ringleader_core::group::Message;
 use ringleader_core::host::{GroupId, NodeId};
 use ringleader_core::ids::Tick;
 use ringleader_replica::flight::Replay;
 use ringleader_replica::host::{Done, Host, HostAction, Now};
 use ringleader_replica::{Replica, ReplicatedState, StateError};
+use ringleader_storage::store::Store;
 use ringleader_storage::wal::WalReader;
 use ringleader_wire::frame::{Frame, Incarnation};
 use ringleader_wire::packet::Packet;
@@ -97,12 +99,19 @@ impl Clocks {
 
 impl Disk {
     pub(crate) fn new(
-        (log, reader): (LogWriter, WalReader),
+        (log, reader, store): (LogWriter, WalReader, Option<Store>),
         journals: Rc<Journals>,
         crash_dumps: Option<PathBuf>,
         replay: Replay,
     ) -> Self {
-        Self { log, journals, workers: Workers::new(reader), crash_dumps, replay, stalls_at: None }
+        Self {
+            log,
+            journals,
+            workers: Workers::new(reader, store),
+            crash_dumps,
+            replay,
+            stalls_at: None,
+        }
     }
 
     /// Whether the disk has stalled.
@@ -159,8 +168,9 @@ impl<S: ReplicatedState> Driver<S> {
         }
         // After a failure of the storage nothing more may be written to it.
         ended?;
-        while let Some(disk) = self.disk.as_mut().filter(|disk| !disk.workers.is_idle()) {
-            let done = disk.workers.next().await;
+        while let Some(disk) = &mut self.disk
+            && let Some(done) = disk.workers.next_of_the_last().await
+        {
             self.step(|host, now| host.complete(now, done))?;
         }
         self.step(|host, _| host.checkpoint())
@@ -333,14 +343,14 @@ impl<S: ReplicatedState> Driver<S> {
         frame: Arrived,
     ) -> Result<(), NodeError> {
         match frame {
-            Arrived::Packet(packet) => self.step(|host, now| host.receive(now, from, packet))?,
+            Arrived::Packet(packet) => self.on_packet(from, packet)?,
             Arrived::Legacy(group, _) if !group.is_home() || self.local.is_stopped(group) => {}
             Arrived::Legacy(group, Frame::Message(message)) => {
                 if let (Some(sender), Some(own)) =
                     (from.configured(), self.network.id().configured())
                 {
                     let packet = Packet::legacy(group, sender, own, message);
-                    self.step(|host, now| host.receive(now, from, packet))?;
+                    self.on_packet(from, packet)?;
                 }
             }
             // A request or an answer of a process that has ended concerns nobody.
@@ -371,9 +381,23 @@ impl<S: ReplicatedState> Driver<S> {
             }
             Arrived::Peer(PeerFrame::Address(address)) => self.network.learn(from, address),
             Arrived::Peer(PeerFrame::Welcome(_, known)) => self.network.on_welcome(known),
+            Arrived::Peer(PeerFrame::Removed(group, index)) => {
+                self.local.set_removed(group, Some(index));
+            }
             Arrived::Legacy(..) | Arrived::Peer(_) => {}
         }
         Ok(())
+    }
+
+    fn on_packet(&self, from: NodeId, packet: Packet) -> Result<(), NodeError> {
+        if let Packet::Raft(
+            envelope,
+            Message::RequestPreVote { .. } | Message::RequestVote { .. },
+        ) = &packet
+        {
+            self.tell_if_removed(from, envelope.group, envelope.from.slot);
+        }
+        self.step(|host, now| host.receive(now, from, packet))
     }
 
     /// Carries out what the host asks for.

@@ -4,7 +4,6 @@
 use super::Driver;
 use super::requests::PeerRequest;
 use crate::error::NodeError;
-use crate::local::readable_eventually;
 use ringleader_core::host::{GroupId, NodeId};
 use ringleader_core::ids::RequestId;
 use ringleader_replica::{Event, Outcome as ReplicaOutcome, ReplicatedState};
@@ -45,9 +44,9 @@ impl<S: ReplicatedState> Driver<S> {
         command: Command,
     ) -> Result<(), NodeError> {
         let group = peer.group;
-        let found = self
-            .local
-            .with_replica(group, |it| (it.is_halted(), readable_eventually(it).is_some()));
+        let found = self.local.with_replica(group, |it| {
+            (it.is_halted(), self.local.readable_eventually(group, it).is_some())
+        });
         let is_behind = || self.local.with_host(|host| host.is_behind(group)) == Some(true);
         let refusal = match found {
             None => Response::NoReplica,

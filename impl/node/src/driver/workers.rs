@@ -5,12 +5,16 @@
 
 use crate::limits::READ_THREADS;
 use ringleader_replica::host::{Done, Task, TaskKind};
+use ringleader_storage::store::Store;
 use ringleader_storage::wal::WalReader;
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::{Arc, Mutex, mpsc as queue};
 use std::thread::{self, JoinHandle};
 use tokio::sync::mpsc;
+
+/// The index of the pool that compacts.
+const COMPACTION: usize = 3;
 
 /// The pool that ran a task, and its result or its panic.
 type Finished = (usize, thread::Result<Done>);
@@ -19,6 +23,7 @@ type Finished = (usize, thread::Result<Done>);
 pub(super) struct Workers {
     pools: [Pool; 4],
     log: WalReader,
+    store: Option<Store>,
     finish: mpsc::UnboundedSender<Finished>,
     finished: mpsc::UnboundedReceiver<Finished>,
 }
@@ -34,7 +39,7 @@ struct Pool {
 }
 
 impl Workers {
-    pub(super) fn new(log: WalReader) -> Self {
+    pub(super) fn new(log: WalReader, store: Option<Store>) -> Self {
         let pools = [("fetch", READ_THREADS), ("log-read", 2), ("flush", 1), ("compact", 1)];
         let pools = pools.map(|(name, threads_max)| {
             let (tasks, queued) = queue::channel();
@@ -42,7 +47,7 @@ impl Workers {
             Pool { name, threads_max, threads: Vec::new(), tasks: Some(tasks), queued, open: 0 }
         });
         let (finish, finished) = mpsc::unbounded_channel();
-        Self { pools, log, finish, finished }
+        Self { pools, log, store, finish, finished }
     }
 
     /// Queues a task. Fails if it needs a thread and none can be started.
@@ -51,7 +56,7 @@ impl Workers {
             TaskKind::Fetch => 0,
             TaskKind::LogRead => 1,
             TaskKind::Flush => 2,
-            TaskKind::Compact | _ => 3,
+            TaskKind::Compact | _ => COMPACTION,
         };
         let pool = &mut self.pools[index];
         if pool.open >= pool.threads.len() && pool.threads.len() < pool.threads_max {
@@ -74,8 +79,18 @@ impl Workers {
         Ok(())
     }
 
-    pub(super) fn is_idle(&self) -> bool {
-        self.pools.iter().all(|pool| pool.open == 0)
+    /// For a node that stops: the next result, or `None` once no task is open. A compaction may take minutes,
+    /// so it is interrupted, and its result is dropped.
+    pub(super) async fn next_of_the_last(&mut self) -> Option<Done> {
+        self.store.iter().for_each(Store::interrupt_compaction);
+        while self.pools.iter().any(|pool| pool.open > 0) {
+            let finished = self.finished.recv().await?;
+            let (pool, done) = (finished.0, self.close(finished));
+            if pool != COMPACTION {
+                return Some(done);
+            }
+        }
+        None
     }
 
     /// Waits for the next result. Nothing is lost if this is cancelled.
@@ -92,6 +107,12 @@ impl Workers {
     fn close(&mut self, (pool, done): Finished) -> Done {
         self.pools[pool].open -= 1;
         done.unwrap_or_else(|panic| resume_unwind(panic))
+    }
+}
+
+impl Drop for Workers {
+    fn drop(&mut self) {
+        self.store.iter().for_each(Store::interrupt_compaction);
     }
 }
 

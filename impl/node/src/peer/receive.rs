@@ -93,7 +93,10 @@ impl Receiver<'_> {
                     frames.push(Arrived::Legacy(*group, frame));
                 }
                 (Sender::Peer, AnyFrame::Packet(packet)) => frames.push(Arrived::Packet(packet)),
-                (Sender::Client, AnyFrame::Peer(PeerFrame::Address(_))) => {
+                (
+                    Sender::Client,
+                    AnyFrame::Peer(PeerFrame::Address(_) | PeerFrame::Removed(..)),
+                ) => {
                     return Err(Closed::Unexpected);
                 }
                 (Sender::Peer | Sender::Client, AnyFrame::Peer(frame)) => {

@@ -270,7 +270,10 @@ impl<S: ReplicatedState> Host<S> {
     #[must_use]
     pub fn is_behind(&self, group: GroupId) -> bool {
         self.replica(group).is_some_and(|replica| {
-            let is_slow = self.is_full() || replica.applying.unapplied_bytes > UNAPPLIED_BYTES_MAX;
+            // A fixed state applies without delay, so only the log can hold it up. The driver watches that.
+            let lags =
+                self.store.is_some() && replica.applying.unapplied_bytes > UNAPPLIED_BYTES_MAX;
+            let is_slow = self.is_full() || lags;
             is_slow && replica.group().is_leader() && group != GroupId::CONTROL
         })
     }

@@ -248,6 +248,12 @@ impl Store {
         self.0.state.borrow().schedule.durable_version
     }
 
+    /// Makes a running compaction job end soon. Only an owner that is closing the store calls it, and drops
+    /// that job's result.
+    pub fn interrupt_compaction(&self) {
+        self.0.state.borrow().backend.interrupt();
+    }
+
     /// Asks for a job that makes all changes so far durable.
     pub fn request_flush(&self) {
         self.0.state.borrow_mut().request_flush();
