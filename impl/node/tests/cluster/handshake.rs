@@ -91,6 +91,19 @@ fn a_new_store_does_not_raise_the_level_of_an_old_cluster() {
 }
 
 #[test]
+fn a_new_store_does_not_raise_the_level_of_a_cluster_that_has_its_id() {
+    on_one_thread(Clock::Real, async {
+        let mut group = Group::new(TIMEOUT).await;
+        let (running, fresh) = (Cluster::new(raised(), None), at(FeatureLevel::THIRD));
+        let _member = start(&mut group, 0, Some(&running)).await;
+        let _late_founder = start(&mut group, 1, Some(&fresh)).await;
+        until(|| is_supported(&running, &[1])).await;
+        sleep(3 * TIMEOUT).await;
+        assert_eq!(running.identity(), raised());
+    });
+}
+
+#[test]
 fn a_node_with_a_secret_refuses_one_that_knows_no_handshake() {
     on_one_thread(Clock::Real, async {
         let mut group = Group::new(TIMEOUT).await;

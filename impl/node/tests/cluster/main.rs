@@ -1,7 +1,9 @@
 //! Nodes of one group on one thread, over real sockets and logs on a simulated disk.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+mod counter;
 mod handshake;
+mod hosts;
 mod list;
 mod versions;
 
@@ -22,7 +24,7 @@ use ringleader_replica::{ReplicatedState as _, Role, Tuning};
 use ringleader_storage::disk::{Disk, DiskFaults, DiskSetting, Fault, FaultyDisk, SimulatedDisk};
 use ringleader_storage::wal::{self, Wal};
 use ringleader_wire::frame::{
-    self, Answered, Forward, ForwardOutcome, ForwardRequest, Frame, Hello, Incarnation,
+    self, Answered, Forward, ForwardOutcome, ForwardRequest, Frame, GroupNumber, Hello, Incarnation,
 };
 use ringleader_wire::{Command, recording};
 use std::collections::BTreeMap;
@@ -625,6 +627,36 @@ fn a_replica_that_stops_itself_leaves_a_file_that_tells_why() {
         })
         .unwrap();
         assert_eq!(broken, Some("COMMIT-3: an append contradicts a committed entry"));
+    });
+}
+
+#[test]
+fn a_halted_group_and_an_unknown_one_leave_the_others_running() {
+    on_one_thread(Clock::Real, async {
+        let mut group = Group::new(Duration::from_mins(1)).await;
+        let listener = group.listeners.remove(&ReplicaId(1)).unwrap();
+        let (replicas, running) = group.start_several(ReplicaId(0), 2).await;
+        let [(handle, reader), (other, _)] = replicas.try_into().unwrap();
+        let node = Node { handle, reader, running: tokio::task::spawn_local(running) };
+        let mut puppet = Puppet::lead(&group, &listener, &node).await;
+        let prev = LogEnd::default();
+        // The second append contradicts the first, which is committed.
+        for (group, term) in [(0, 5), (0, 6), (7, 5), (1_000, 5), (1, 5)] {
+            let (term, commit) = (Term(term), LogIndex(1));
+            let entries = vec![Entry { term, payload: Payload::NoOp }];
+            let append = Frame::Message(Message::Append { term, prev, entries, commit });
+            for frame in [Frame::Group(GroupNumber(group)), append] {
+                puppet.speaks.write_all(&encoded(&frame)).await.unwrap();
+            }
+        }
+        while other.status().applied < LogIndex(1) {
+            tokio::task::yield_now().await;
+        }
+        assert_eq!(node.handle.status().role, Role::Halted);
+        let write = asking(async move { other.write(append(1)).await });
+        let forward = puppet.forwarded().await;
+        puppet.answer(&forward, ForwardOutcome::Done(append(0))).await;
+        assert_eq!(write.await.unwrap(), Outcome::Done(append(0)));
     });
 }
 
