@@ -3,6 +3,7 @@
 
 mod admission;
 mod command;
+mod hosts;
 mod machine;
 mod runs;
 mod tickets;
