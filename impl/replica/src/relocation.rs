@@ -11,7 +11,7 @@
 //! last    a base of the whole log
 //! ```
 //!
-//! Invariant: `COPY-1` recovery uses a copy only if its last record is there, and no earlier record is
+//! Invariant: `RELOCATE-1` recovery uses a copy only if its last record is there, and no earlier record is
 //! trimmed before that one is durable.
 //!
 //! Source: the rewriting of idle logs in `TiKV`'s raft-engine.
@@ -153,7 +153,7 @@ impl<S: ReplicatedState> Replica<S> {
             appends.push(io, Write::Append { after, entries: vec![entry] });
             after = after.next();
         }
-        assert_eq!(after, log.last(), "COPY-1: a copy holds every entry");
+        assert_eq!(after, log.last(), "RELOCATE-1: a copy holds every entry");
         let base = |log| record::encode_base(Durable { term, vote, log });
         let first = (FIRST, base(empty), Extent::CopyBegins(start.index));
         let last = (LAST, base(log.clone()), Extent::CopyEnds);
