@@ -9,7 +9,9 @@ use crate::auth::signature::Verifier;
 use crate::config::flags::Flags;
 use crate::config::tls::{ApiTls, NodeTls};
 use crate::exit::Failure;
-use crate::limits::{CACHE_BYTES, GROUPS_MAX, PEER_SECRET_LENGTH_MIN, REPLICAS_MAX};
+use crate::limits::{
+    CACHE_BYTES, GROUPS_MAX, MEMORY_BYTES_MIN, PEER_SECRET_LENGTH_MIN, REPLICAS_MAX,
+};
 use address::Address;
 use figment::Figment;
 use figment::providers::{Format, Toml};
@@ -64,9 +66,19 @@ pub(crate) struct Config {
     /// over tables of gigabytes cost less with more.
     #[serde(default = "checkpoint_bytes")]
     pub(crate) checkpoint_bytes: usize,
-    /// Pages of the tables that are kept in memory once they were read, in bytes, for all groups together.
+    /// Memory for cached data. It counts only if `memory_bytes` is absent.
     #[serde(default = "cache_bytes")]
     pub(crate) cache_bytes: usize,
+    /// The memory for the store's caches and unflushed changes. If absent, it follows from the two settings
+    /// above.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) memory_bytes: Option<usize>,
+    /// The storage engine. An existing store keeps its own.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) engine: Option<Engine>,
+    /// The largest share of the time that the LSM tree's compaction works, in percent.
+    #[serde(default = "compaction_percent")]
+    pub(crate) compaction_percent: u8,
     /// The region's name in resource names, and in the scope of signatures.
     #[serde(default = "region")]
     pub(crate) region: String,
@@ -115,6 +127,16 @@ pub(crate) struct Config {
     pub(crate) replicas: Vec<Replica>,
 }
 
+/// The data structure that holds the tables on disk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, clap::ValueEnum)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum Engine {
+    /// A log-structured merge tree.
+    Lsm,
+    /// A copy-on-write B-tree.
+    Btree,
+}
+
 /// AWS changes the text of its error messages now and then.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, clap::ValueEnum)]
 pub(crate) enum ErrorWording {
@@ -152,6 +174,10 @@ pub(crate) fn cache_bytes() -> usize {
     CACHE_BYTES
 }
 
+fn compaction_percent() -> u8 {
+    50
+}
+
 pub(crate) fn region() -> String {
     "local".to_owned()
 }
@@ -183,6 +209,9 @@ impl Config {
             heartbeat_interval_ms: heartbeat_interval_ms(),
             checkpoint_bytes: checkpoint_bytes(),
             cache_bytes: cache_bytes(),
+            memory_bytes: None,
+            engine: None,
+            compaction_percent: compaction_percent(),
             region: region(),
             credentials: None,
             peer_secret_file: None,
@@ -301,6 +330,13 @@ impl Config {
             return Err(format!(
                 "checkpoint_bytes: {found} is not between {CHECKPOINT_BYTES_MIN} and {CHECKPOINT_BYTES_MAX}"
             ));
+        }
+        if let Some(found) = self.memory_bytes.filter(|&bytes| bytes < MEMORY_BYTES_MIN) {
+            return Err(format!("memory_bytes: {found} is below {MEMORY_BYTES_MIN}"));
+        }
+        if !(1..=100).contains(&self.compaction_percent) {
+            let found = self.compaction_percent;
+            return Err(format!("compaction_percent: {found} is not between 1 and 100"));
         }
         if !(1..=GROUPS_MAX).contains(&self.groups) {
             return Err(format!("groups: {} is not between 1 and {GROUPS_MAX}", self.groups));
@@ -512,9 +548,12 @@ mod tests {
         check(
             "id = 1\n        data",
             "id = 1\n        dat = 3\n        data",
-            "dat: unknown field: found `dat`, expected `one of `id`, `data_dir`, `api_address`, `peer_address`, `election_timeout_ms`, `heartbeat_interval_ms`, `checkpoint_bytes`, `cache_bytes`, `region`, `credentials`, `peer_secret_file`, `allowed_origins`, `error_wording`, `index_lag_ms`, `lease`, `members`, `log_replicas`, `groups`, `api_tls`, `peer_tls`, `replicas``",
+            "dat: unknown field: found `dat`, expected `one of `id`, `data_dir`, `api_address`, `peer_address`, `election_timeout_ms`, `heartbeat_interval_ms`, `checkpoint_bytes`, `cache_bytes`, `memory_bytes`, `engine`, `compaction_percent`, `region`, `credentials`, `peer_secret_file`, `allowed_origins`, `error_wording`, `index_lag_ms`, `lease`, `members`, `log_replicas`, `groups`, `api_tls`, `peer_tls`, `replicas``",
         );
         let with = |line: &str| load(&format!("{line}\n{GOOD}")).unwrap_err();
+        assert!(with("memory_bytes = 512").starts_with("memory_bytes: 512 is below"));
+        assert!(with("compaction_percent = 0").starts_with("compaction_percent: 0 is not"));
+        assert!(with("engine = \"rocks\"").contains("`lsm` or `btree`"));
         assert!(with("region = \"\"").starts_with("region: \"\" is no name"));
         assert!(
             with("allowed_origins = [\"https://a.example/\"]").starts_with("allowed_origins: ")

@@ -83,16 +83,14 @@ pub(crate) const NATIVE_READ_BYTES: usize = 64 << 10;
 /// of the longest.
 pub(crate) const NATIVE_LONG_REQUESTS_MAX: usize = 36;
 
-/// Pages of the tables in memory, unless the configuration says otherwise: the upper levels of a tree of
-/// some gigabytes. A page is there once it was read.
+/// The default of `cache_bytes`.
 pub(crate) const CACHE_BYTES: usize = 64 << 20;
 
-/// Those of one group, at least.
-pub(crate) const CACHE_BYTES_MIN: usize = 4 << 20;
+/// Without `memory_bytes`, the budget is `cache_bytes` plus this many times `checkpoint_bytes`.
+pub(crate) const MEMORY_PER_CHECKPOINT_BYTE: usize = 8;
 
-/// Changes of one group in memory, with their overhead, that are written into its tree at the latest. As
-/// many again may come in meanwhile before anybody waits.
-pub(crate) const DELTA_BYTES_MIN: usize = 64 << 20;
+/// The smallest memory budget of the store.
+pub(crate) const MEMORY_BYTES_MIN: usize = 1 << 20;
 
 /// Bytes of one part of a state on its way to another replica: read and written within 2 ms each, so that
 /// requests come between.
@@ -125,8 +123,12 @@ pub(crate) const IDENTITY_RETRY_DELAY: Duration = Duration::from_secs(5);
 /// repairs, listeners, the log's files and the runtime's own.
 pub(crate) const DESCRIPTORS_RESERVED: u64 = 192;
 
-/// Further ones for each group: its tree, a staged snapshot, one being sent, and a log reader.
-pub(crate) const DESCRIPTORS_PER_GROUP: u64 = 6;
+/// Further ones for each home group: a log reader, and a connection for a repair.
+pub(crate) const DESCRIPTORS_PER_GROUP: u64 = 2;
+
+/// The store gets one descriptor in this many, and at most the second number.
+pub(crate) const DESCRIPTORS_PER_STORE_FILE: u64 = 8;
+pub(crate) const STORE_FILES_MAX: u64 = 512;
 
 /// A node that cannot have so many client connections does not start.
 pub(crate) const CONNECTIONS_MIN: usize = 16;

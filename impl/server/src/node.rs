@@ -42,7 +42,7 @@ pub(crate) fn start(
         skew: faults.as_ref().map(|it| it.skew.clone()),
         evidence: Some(config.data_dir.clone()),
     };
-    let Store { wal, recovered, shared: shared_store, identity, .. } = store;
+    let Store { wal, recovered, shared: shared_store, identity } = store;
     let cluster = Cluster::new(identity, config.peer_secret()?.as_deref());
     let mut options = NodeOptions::new(options, cluster.clone());
     if let Some((id, address)) = joined {

@@ -2,7 +2,8 @@
 
 use crate::exit::Failure;
 use crate::limits::{
-    CONNECTIONS_MAX, CONNECTIONS_MIN, DESCRIPTORS_PER_GROUP, DESCRIPTORS_RESERVED,
+    CONNECTIONS_MAX, CONNECTIONS_MIN, DESCRIPTORS_PER_GROUP, DESCRIPTORS_PER_STORE_FILE,
+    DESCRIPTORS_RESERVED, STORE_FILES_MAX,
 };
 use rustix::fs::Mode;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit, umask};
@@ -12,10 +13,16 @@ pub(crate) fn create_private_files() {
     umask(Mode::RWXG | Mode::RWXO);
 }
 
+/// How many files the store may have open.
+pub(crate) fn store_files() -> u64 {
+    let limit = getrlimit(Resource::Nofile).maximum.unwrap_or(u64::MAX);
+    STORE_FILES_MAX.min(limit / DESCRIPTORS_PER_STORE_FILE)
+}
+
 /// Raises the soft limit of descriptors as far as the node can use it, and returns how many client
 /// connections fit beside what the storage and the peers need.
 pub(crate) fn client_connections(groups: u32) -> Result<usize, Failure> {
-    let reserved = DESCRIPTORS_RESERVED + u64::from(groups) * DESCRIPTORS_PER_GROUP;
+    let reserved = DESCRIPTORS_RESERVED + u64::from(groups) * DESCRIPTORS_PER_GROUP + store_files();
     let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
     let wanted = (reserved + CONNECTIONS_MAX as u64).min(maximum.unwrap_or(u64::MAX));
     let mut limit = current.unwrap_or(u64::MAX);

@@ -1,10 +1,10 @@
-//! The data directory of a node: its identity, its log and its trees.
+//! The data directory of a node: its identity, its log and the store of its tables.
 //!
 //! ```text
 //! DATA_DIR/node.toml      which replica of which cluster this is
 //! DATA_DIR/log/           the write-ahead log
-//! DATA_DIR/tree.redb      the tree; can be built again from the log as long as that is whole
-//! DATA_DIR/tree-1.redb    that of the second group, and so on, if the node takes part in several
+//! DATA_DIR/store.lsm/     the state of all replicas; store.btree with the other engine
+//! DATA_DIR/tree.redb      an earlier release's first group, until it is imported; tree-1.redb its second
 //! DATA_DIR/repair/        a store that is being copied from peers; damaged-N/ one that it replaced
 //! ```
 //!
@@ -12,28 +12,24 @@
 //! that of a new node. So a store is made only when asked to (`--bootstrap`), and a node without
 //! one does not start.
 //!
-//! `node.toml` is the mark of a store that is finished: the log is made before it, the tree after
-//! it. Without it, a log in which nothing was ever written, and no tree, are what an interrupted
+//! `node.toml` is the mark of a store that is finished: the log is made before it, the tables after
+//! it. Without it, a log in which nothing was ever written, and no tables, are what an interrupted
 //! first start leaves. It promised nothing, and `--bootstrap` goes on with it.
 
+mod engine;
 mod marker;
+pub(crate) mod metrics;
 mod repair;
 
 pub(crate) use repair::Renewal;
 
-use crate::config::Config;
+use crate::config::{Config, Engine};
 use crate::exit::Failure;
 use crate::faults::Injected;
-use crate::limits::{CACHE_BYTES_MIN, DELTA_BYTES_MIN, SNAPSHOT_PART_BYTES};
-use crate::random::Random;
 use marker::Marker;
-use ringleader_replica::{FoundLog, ReplicatedState, Staging, StateError, StateSnapshot};
-use ringleader_state::{NodeState, TableState};
 use ringleader_storage::disk::{DirectoryDisk, Disk, FaultyDisk};
-use ringleader_storage::engine::{TreeEngine, TreeError, TreeOptions};
-use ringleader_storage::store::{self as shared, StoreOptions, View};
+use ringleader_storage::store::{self as shared, FORMAT_VERSION};
 use ringleader_storage::wal::{self, OpenError, Recovered, Wal};
-use ringleader_table::Tables;
 use ringleader_wire::cluster::{FeatureLevel, Identity};
 use std::fmt::Display;
 use std::fs;
@@ -41,16 +37,13 @@ use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// What to do about a damaged tree.
-const REBUILD_ADVICE: &str = "the log is whole: move the file away and start again to rebuild it";
-
 /// What to do if only other replicas hold what this one has promised.
 pub(crate) const REPAIR_ADVICE: &str = "`ringleader repair` makes the store anew from its peers";
 
 const IDENTITY: &str = "node.toml";
 const LOG: &str = "log";
 
-/// The file of a group's tree.
+/// The file of a group's tree in formats 1 and 2.
 fn tree_name(group: u32) -> String {
     if group == 0 { "tree.redb".to_owned() } else { format!("tree-{group}.redb") }
 }
@@ -68,8 +61,6 @@ pub(crate) enum Start {
 pub(crate) struct Store {
     pub(crate) wal: Wal,
     pub(crate) recovered: Recovered,
-    /// One for each group.
-    pub(crate) states: Vec<TableState>,
     /// The store of all replicas.
     pub(crate) shared: shared::Store,
     /// What `node.toml` says about the cluster.
@@ -89,62 +80,19 @@ impl Store {
             directory.make(&expected)?;
         }
         let identity = directory.check_identity(&expected)?;
-        // First, because the log is locked by whoever has it open, and may build a damaged tree again.
+        let engine = Engine::of(config)?;
         let (wal, recovered) = directory.open_log(config.id, faults)?;
-        let disk = directory.tree_disk(faults)?;
-        let mut states = Vec::new();
-        for group in 0..config.groups {
-            let log_is_whole = || {
-                let (records, trimmed) = (recovered.records(), recovered.trimmed);
-                // One that cannot be read builds nothing.
-                matches!(FoundLog { records, stream: group.into(), trimmed }.is_whole(), Ok(true))
-            };
-            let options = tree_options(config);
-            let tables = directory.open_tree(&disk, (&tree_name(group), options), log_is_whole)?;
-            states.push(TableState::new(tables, SNAPSHOT_PART_BYTES));
-        }
         if let Some(cut) = &recovered.cut {
             tracing::info!(at = cut.at.0, found = %cut.found, "cut a torn write from the log");
         }
-        let options =
-            StoreOptions::new(config.cache_bytes + DELTA_BYTES_MIN, Random::seeded().next());
-        let shared = shared::Store::open_on(&disk, options);
-        let shared = shared.map_err(|it| directory.failed("store:", it))?;
-        for (group, tree) in (0..).zip(&mut states) {
-            let imported = shared.blocking(|| import(tree, shared.view(group)));
-            imported.map_err(|it| directory.failed("import:", it))?;
+        let disk = directory.tree_disk(faults)?;
+        // Before any tree is removed: an earlier release would take a missing tree for an empty one.
+        let marker = directory.read_marker()?;
+        if marker.format.is_none() {
+            directory.write_identity(&marker.with_current_format())?;
         }
-        Ok(Self { wal, recovered, states, shared, identity })
-    }
-}
-
-/// Copies a group's tree into its view of the shared store, unless the view is as new.
-fn import(tree: &mut TableState, view: View) -> Result<(), StateError> {
-    let (upto, mut state) = (tree.checkpointed()?, NodeState::open(view, SNAPSHOT_PART_BYTES)?);
-    if upto <= state.applied() {
-        return Ok(());
-    }
-    let mut snapshot = tree.snapshot()?;
-    for part in 0.. {
-        let (content, is_last) = snapshot.next_part()?;
-        if state.stage(part, &content)? == Staging::Refused {
-            return Err(StateError::new("the store refuses a part of the tree"));
-        }
-        if is_last {
-            break;
-        }
-    }
-    state.finish_staging(upto)?;
-    state.install(upto)
-}
-
-/// The tree is written beside the requests, in large portions, which write each of its pages less often.
-/// Mostly checkpoints decide how large: small items take twice their command's bytes in memory.
-fn tree_options(config: &Config) -> TreeOptions {
-    TreeOptions {
-        delta_bytes_max: DELTA_BYTES_MIN.max(2 * config.checkpoint_bytes),
-        cache_bytes: CACHE_BYTES_MIN.max(config.cache_bytes / config.groups as usize),
-        ..TreeOptions::default()
+        let shared = engine::open(config, engine, &disk, &recovered)?;
+        Ok(Self { wal, recovered, shared, identity })
     }
 }
 
@@ -160,10 +108,7 @@ pub(crate) fn exists(data_dir: &Path) -> bool {
 /// Durably replaces what `node.toml` says about the cluster.
 pub(crate) fn record(data_dir: &Path, identity: Identity) -> Result<(), Failure> {
     let directory = Directory(data_dir);
-    let text = fs::read_to_string(directory.identity());
-    let text = text.map_err(|it| directory.failed("read node.toml:", it))?;
-    let marker: Marker = toml::from_str(&text).map_err(|it| directory.damaged(it.message()))?;
-    directory.write_identity(&marker.with_identity(identity))
+    directory.write_identity(&directory.read_marker()?.with_identity(identity))
 }
 
 /// The disk, with faults in front of it if there are to be any.
@@ -189,8 +134,14 @@ impl Directory<'_> {
         self.0.join("repair")
     }
 
-    fn tree(&self) -> PathBuf {
-        self.0.join(tree_name(0))
+    fn has_tables(&self) -> bool {
+        self.0.join(tree_name(0)).exists() || Engine::ALL.iter().any(|it| it.exists_in(self.0))
+    }
+
+    fn read_marker(&self) -> Result<Marker, Failure> {
+        let text = fs::read_to_string(self.identity());
+        let text = text.map_err(|it| self.failed("read node.toml:", it))?;
+        toml::from_str(&text).map_err(|it| self.damaged(it.message()))
     }
 
     fn failed(&self, action: &str, error: impl Display) -> Failure {
@@ -213,29 +164,11 @@ impl Directory<'_> {
         })
     }
 
-    /// Where the trees are. It is locked by whoever has it open.
+    /// The data directory itself. It is locked by whoever has it open.
     fn tree_disk(&self, faults: Option<&Injected>) -> Result<Arc<dyn Disk>, Failure> {
         DirectoryDisk::open(self.0)
             .and_then(|disk| with_faults(Arc::new(disk), faults))
             .map_err(|it| self.failed("open:", it))
-    }
-
-    fn open_tree(
-        &self,
-        disk: &Arc<dyn Disk>,
-        (name, options): (&str, TreeOptions),
-        log_is_whole: impl Fn() -> bool,
-    ) -> Result<Tables<TreeEngine>, Failure> {
-        let tree = TreeEngine::open_on(disk, name, options);
-        let tree = tree.map_err(|error| {
-            if let TreeError::Damaged { found } = error {
-                let advice = if log_is_whole() { REBUILD_ADVICE } else { REPAIR_ADVICE };
-                self.failed(&format!("{name} is damaged:"), format!("{found}; {advice}"))
-            } else {
-                self.failed(&format!("{name}:"), error)
-            }
-        })?;
-        Tables::open(tree).map_err(|it| self.failed(&format!("{name}:"), it))
     }
 
     /// Makes a store, or goes on with one whose making was interrupted.
@@ -262,8 +195,8 @@ impl Directory<'_> {
         if self.renewal().exists() {
             return Err(self.failed("a repair did not finish:", "run `ringleader repair` again"));
         }
-        if self.tree().exists() {
-            return Err(wiped("a tree"));
+        if self.has_tables() {
+            return Err(wiped("a store"));
         }
         if !self.log().exists() {
             return Ok(());
@@ -320,6 +253,12 @@ impl Directory<'_> {
                 self.0.display()
             )));
         }
+        if let Some(format) = found.format.filter(|&format| format > FORMAT_VERSION) {
+            return Err(Failure::Configuration(format!(
+                "{} has format {format}, and this release supports {FORMAT_VERSION}: run a newer release",
+                self.0.display()
+            )));
+        }
         let identity = found.identity().map_err(|it| self.damaged(&it))?;
         if identity.level > FeatureLevel::SUPPORTED {
             return Err(Failure::Configuration(format!(
@@ -362,7 +301,8 @@ mod tests {
     pub(super) fn config(directory: &Path, id: u8) -> Config {
         let replicas = [0, 1].map(|id| Replica { id, address: "127.0.0.1:1".to_owned() });
         let [api, peer] = ["127.0.0.1:1", "127.0.0.1:2"].map(|it| it.parse().unwrap());
-        Config::new(id, directory.join("node"), (api, peer), replicas.into())
+        let config = Config::new(id, directory.join("node"), (api, peer), replicas.into());
+        Config { engine: Some(Engine::Lsm), ..config }
     }
 
     pub(super) fn refused(config: &Config, start: Start) -> Failure {
@@ -403,7 +343,7 @@ mod tests {
     #[test]
     fn a_node_that_lost_a_part_of_its_store_does_not_start() {
         for parts in
-            [&["log"][..], &["node.toml"], &["node.toml", "tree.redb"], &["node.toml", "log"]]
+            [&["log"][..], &["node.toml"], &["node.toml", "store.lsm"], &["node.toml", "log"]]
         {
             let directory = tempfile::tempdir().unwrap();
             let config = config(directory.path(), 0);
@@ -443,7 +383,7 @@ mod tests {
             drop(made(&config));
             let directory = Directory(&config.data_dir);
             remove(&directory.identity());
-            remove(&directory.tree());
+            remove(&config.data_dir.join("store.lsm"));
             interrupt(&directory);
             assert!(!exists(&config.data_dir));
             let unmade = refused(&config, Start::Again).to_string();
@@ -454,31 +394,72 @@ mod tests {
     }
 
     #[test]
-    fn a_first_start_that_ended_between_its_mark_and_the_tree_has_been_one() {
+    fn a_first_start_that_ended_between_its_mark_and_the_tables_has_been_one() {
         let directory = tempfile::tempdir().unwrap();
         let config = config(directory.path(), 0);
         drop(made(&config));
-        remove(&config.data_dir.join("tree.redb"));
-        fs::write(config.data_dir.join("tree.redb.unfinished"), [0; 5000]).unwrap();
+        let [store, unfinished] =
+            ["store.lsm", "store.lsm.unfinished"].map(|it| config.data_dir.join(it));
+        fs::rename(store, unfinished).unwrap();
         assert!(refused(&config, Start::First).to_string().contains("start without --bootstrap"));
         assert!(Store::open(&config, Start::Again, None).is_ok());
     }
 
     #[test]
-    fn a_damaged_tree_is_named_with_what_to_do() {
+    fn a_damaged_store_or_old_tree_is_named_with_what_to_do() {
+        for (engine, name, file) in [
+            (Engine::Lsm, "store.lsm", "store.lsm/current"),
+            (Engine::Btree, "store.btree", "store.btree"),
+            (Engine::Lsm, "tree.redb", "tree.redb"),
+        ] {
+            let directory = tempfile::tempdir().unwrap();
+            let config = Config { engine: Some(engine), ..config(directory.path(), 0) };
+            let id = made(&config).shared.id();
+            fs::write(config.data_dir.join(file), [7; 10_000]).unwrap();
+            let damaged = refused(&config, Start::Again);
+            assert!(matches!(&damaged, Failure::Storage(_)), "{damaged}");
+            let text = damaged.to_string();
+            let advice = "; the log is whole: move it away and start again to rebuild it";
+            assert!(
+                text.contains(&format!(": {name} is damaged: ")) && text.ends_with(advice),
+                "{text}"
+            );
+            assert!(!text.contains('\n'), "{text}");
+            fs::rename(config.data_dir.join(name), config.data_dir.join("damaged")).unwrap();
+            let reopened = Store::open(&config, Start::Again, None).unwrap();
+            assert_eq!(reopened.shared.id() == id, name == "tree.redb");
+        }
+    }
+
+    #[test]
+    fn a_store_keeps_its_engine_until_it_is_repaired() {
+        let directory = tempfile::tempdir().unwrap();
+        let with = |engine| Config { engine, ..config(directory.path(), 0) };
+        for (old, new) in [(Engine::Btree, Engine::Lsm), (Engine::Lsm, Engine::Btree)] {
+            if !exists(&with(None).data_dir) {
+                drop(made(&with(Some(old))));
+            }
+            drop(Store::open(&with(None), Start::Again, None).unwrap());
+            let other = refused(&with(Some(new)), Start::Again).to_string();
+            assert!(
+                other.contains(old.file_name()) && other.contains("ringleader repair"),
+                "{other}"
+            );
+            Renewal::begin(&with(Some(new))).unwrap().finish().unwrap();
+            Renewal::begin(&with(None)).unwrap().finish().unwrap();
+            assert_eq!(Engine::of(&with(None)).unwrap(), new);
+        }
+    }
+
+    #[test]
+    fn a_directory_of_a_later_format_is_refused() {
         let directory = tempfile::tempdir().unwrap();
         let config = config(directory.path(), 0);
         drop(made(&config));
-        let tree = config.data_dir.join("tree.redb");
-        fs::File::options().write(true).open(&tree).unwrap().set_len(100_000).unwrap();
-        let damaged = refused(&config, Start::Again);
-        assert!(matches!(&damaged, Failure::Storage(_)), "{damaged}");
-        let text = damaged.to_string();
-        let expected = "; the log is whole: move the file away and start again to rebuild it";
-        assert!(text.contains(": tree.redb is damaged: ") && text.ends_with(expected), "{text}");
-        assert!(!text.contains('\n'), "{text}");
-        fs::rename(&tree, config.data_dir.join("tree.damaged")).unwrap();
-        assert!(Store::open(&config, Start::Again, None).is_ok());
+        let path = config.data_dir.join(IDENTITY);
+        fs::write(&path, fs::read_to_string(&path).unwrap().replace("format = 3", "format = 4"))
+            .unwrap();
+        assert!(refused(&config, Start::Again).to_string().contains("has format 4"));
     }
 
     #[test]

@@ -17,6 +17,8 @@ use crate::cluster::node::Node;
 /// (`impl/storage/docs/format.md`).
 const BLOCK_LENGTH: usize = 4096;
 
+const BTREE: &str = "store.btree";
+
 /// A node that is down, with a damaged disk.
 pub(super) struct Damaged {
     damage: Damage,
@@ -35,15 +37,18 @@ pub(super) async fn begin(damage: Damage, node: &mut Node, victim: usize) -> Res
     node.kill()?;
     node.killed().await?;
     let path = match damage {
-        Damage::FlipTree => node.data().join("tree.redb"),
+        Damage::FlipTree => store_file(node.data())?,
         Damage::FlipLog | Damage::CutLog | Damage::TearLog => last_segment(node.data())?,
     };
     let content = read(&path)?;
     let end = content.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1);
     let (offset, count) = match damage {
         Damage::FlipLog => (used(&content, BLOCK_LENGTH, end)?, 1),
-        // Behind the header, which is written twice.
-        Damage::FlipTree => (BLOCK_LENGTH, end.saturating_sub(BLOCK_LENGTH)),
+        // Behind the first block of checksums and the header, which is written twice.
+        Damage::FlipTree if path.ends_with(BTREE) => {
+            (2 * BLOCK_LENGTH, end.saturating_sub(2 * BLOCK_LENGTH))
+        }
+        Damage::FlipTree => (0, end),
         Damage::CutLog => {
             let offset = (end / 2).next_multiple_of(BLOCK_LENGTH);
             (offset, content.len().saturating_sub(offset))
@@ -95,6 +100,16 @@ pub(super) async fn end(damaged: Damaged, cluster: &mut Cluster) -> Result<Effec
             bail!("node {victim} started although {name} was damaged at byte {offset}");
         }
     }
+}
+
+/// A file of the store that a node reads when it starts: the B-tree, or the LSM tree's list of tables.
+fn store_file(data: &Path) -> Result<PathBuf> {
+    if data.join(BTREE).exists() {
+        return Ok(data.join(BTREE));
+    }
+    let current = read(&data.join("store.lsm/current"))?;
+    let version = current.first_chunk().context("store.lsm/current is cut")?;
+    Ok(data.join(format!("store.lsm/v{}", u64::from_le_bytes(*version))))
 }
 
 /// The last file of the log that holds something beside its header.

@@ -4,6 +4,7 @@ use crate::config::Config;
 use crate::config::flags::Flags;
 use crate::config::tls::NodeTls;
 use crate::exit::Failure;
+use crate::limits::SNAPSHOT_PART_BYTES;
 use crate::random::Random;
 use crate::store::{Renewal, Store};
 use ringleader_core::group::SnapshotMark;
@@ -12,7 +13,7 @@ use ringleader_node::repair::{RepairError, fetch_in_cluster, identity_of};
 use ringleader_node::{Cluster, PeerTls};
 use ringleader_replica::group_commit::write_group;
 use ringleader_replica::repair::{restore, restore_log};
-use ringleader_state::TableState;
+use ringleader_state::NodeState;
 use ringleader_wire::cluster::{FeatureLevel, Identity};
 use ringleader_wire::frame::{GroupNumber, Hello, Incarnation, Layout};
 use std::fmt::Display;
@@ -65,7 +66,10 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         incarnation: Incarnation(Random::seeded().next()),
         wait: Duration::from_secs(arguments.wait),
     };
-    if let Err(failure) = runtime.block_on(peers.fill(&mut renewal.store)) {
+    let shared = renewal.store.shared.clone();
+    let filled = shared.blocking(|| runtime.block_on(peers.fill(&mut renewal.store)));
+    drop(shared);
+    if let Err(failure) = filled {
         renewal.abandon();
         return Err(failure);
     }
@@ -91,14 +95,17 @@ struct Peers<'c> {
 }
 
 impl Peers<'_> {
-    /// Gives an empty store the state of each group, and a log that begins with it.
+    /// Gives an empty store the state of each home group, and a log that begins with it. The control plane
+    /// sees the new store id, and restores this node's replicas of partitions.
     async fn fill(&self, store: &mut Store) -> Result<(), Failure> {
-        for (group, state) in (0..).zip(&mut store.states) {
+        for group in 0..self.config.groups {
             let records = if self.config.log_replicas.contains(&self.config.id) {
                 restore_log(self.copy(group, None).await?)
             } else {
-                let mark = self.copy(group, Some(state)).await?;
-                restore(state, mark).map_err(|it| in_storage(self.config, it))?
+                let state = NodeState::open(store.shared.view(group.into()), SNAPSHOT_PART_BYTES);
+                let mut state = state.map_err(|it| in_storage(self.config, it))?;
+                let mark = self.copy(group, Some(&mut state)).await?;
+                restore(&mut state, mark).map_err(|it| in_storage(self.config, it))?
             };
             let written = write_group(&mut store.wal, group.into(), &records);
             written.map_err(|it| in_storage(self.config, it))?;
@@ -142,7 +149,7 @@ impl Peers<'_> {
     async fn copy(
         &self,
         group: u32,
-        mut state: Option<&mut TableState>,
+        mut state: Option<&mut NodeState>,
     ) -> Result<SnapshotMark, Failure> {
         let layout =
             Layout { groups: self.config.groups, first_members: self.config.group().voters };

@@ -1,8 +1,8 @@
 //! The settings of a node that its command line can give. What is not there is taken from the
 //! environment, and then from the file. Members, replicas and TLS are in the file only.
 
-use super::ErrorWording;
 use super::address::Address;
+use super::{Engine, ErrorWording};
 use serde::Serialize;
 use std::path::PathBuf;
 
@@ -33,9 +33,18 @@ pub(crate) struct Flags {
     /// After how many bytes of commands the tables are flushed to disk.
     #[arg(long, value_name = "BYTES", env = "RINGLEADER_CHECKPOINT_BYTES")]
     checkpoint_bytes: Option<usize>,
-    /// How many bytes of the tables' pages are kept in memory.
+    /// The memory for cached data, if `--memory-bytes` is not set.
     #[arg(long, value_name = "BYTES", env = "RINGLEADER_CACHE_BYTES")]
     cache_bytes: Option<usize>,
+    /// The memory for all caches and unflushed changes together.
+    #[arg(long, value_name = "BYTES", env = "RINGLEADER_MEMORY_BYTES")]
+    memory_bytes: Option<usize>,
+    /// The storage engine of a new store.
+    #[arg(long, value_name = "ENGINE", env = "RINGLEADER_ENGINE")]
+    engine: Option<Engine>,
+    /// The largest share of the time that compaction works.
+    #[arg(long, value_name = "1..100", env = "RINGLEADER_COMPACTION_PERCENT")]
+    compaction_percent: Option<u8>,
     /// The region in resource names and signatures.
     #[arg(long, value_name = "NAME", env = "RINGLEADER_REGION")]
     region: Option<String>,

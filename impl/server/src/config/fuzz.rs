@@ -13,7 +13,7 @@ use ringleader_wire::recording::Replicated;
 use std::collections::BTreeMap;
 
 const SETTINGS: &str = "id data_dir api_address peer_address election_timeout_ms \
-    heartbeat_interval_ms checkpoint_bytes cache_bytes region credentials lease members groups \
+    heartbeat_interval_ms checkpoint_bytes cache_bytes memory_bytes engine region credentials lease members groups \
     peer_secret_file allowed_origins error_wording index_lag_ms \
     log_replicas api_tls peer_tls replicas";
 

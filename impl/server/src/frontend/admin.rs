@@ -31,7 +31,11 @@ impl Server {
                 status::of(&self.service, self.verifier.is_some()),
             ),
             (&Method::GET, "/metrics") => {
-                let text = self.metrics.text(&groups.statuses()) + &self.service.router.metrics();
+                let mut text =
+                    self.metrics.text(&groups.statuses()) + &self.service.router.metrics();
+                text.extend(
+                    self.service.node.store().map(|it| crate::store::metrics::text(&it.stats())),
+                );
                 plain(StatusCode::OK, "text/plain; version=0.0.4", text)
             }
             (&Method::GET, "/livez") => line(health::of_all(&groups.statuses(), health::live)),

@@ -1,6 +1,7 @@
 //! `node.toml`: which replica of which cluster a store belongs to.
 
 use crate::config::Config;
+use ringleader_storage::store::FORMAT_VERSION;
 use ringleader_wire::cluster::{FeatureLevel, Identity};
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -9,6 +10,14 @@ use std::fmt;
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Marker {
+    /// The format of the directory, from 3 on. Earlier releases refuse the file and print the first key that
+    /// they do not know, so this key is their error message.
+    #[serde(
+        rename = "a_newer_release_wrote_format",
+        default,
+        skip_serializing_if = "Option::is_none"
+    )]
+    pub(super) format: Option<u64>,
     /// The replica.
     pub(super) id: u8,
     /// The members with which its group began, in ascending order.
@@ -41,7 +50,15 @@ impl Marker {
         let log_replicas = config.log_replicas.iter().copied().filter(is_fixed).collect();
         let feature_level = group.contains(&config.id).then_some(FeatureLevel::SUPPORTED);
         let (id, groups) = (config.id, config.groups);
-        Self { id, group, groups, log_replicas, cluster: None, feature_level }
+        Self {
+            format: Some(FORMAT_VERSION),
+            id,
+            group,
+            groups,
+            log_replicas,
+            cluster: None,
+            feature_level,
+        }
     }
 
     /// Whether both describe the same replica.
@@ -55,6 +72,10 @@ impl Marker {
         let cluster = self.cluster.as_deref().map(str::parse).transpose();
         let cluster = cluster.map_err(|error| format!("cluster: {error}"))?;
         Ok(Identity::new(cluster, self.feature_level.unwrap_or(FeatureLevel::FIRST)))
+    }
+
+    pub(super) fn with_current_format(self) -> Self {
+        Self { format: Some(FORMAT_VERSION), ..self }
     }
 
     pub(super) fn with_identity(self, identity: Identity) -> Self {

@@ -4,7 +4,7 @@
 //! `node.toml` first, and the new one into its place, `node.toml` last. So a node starts from all of the
 //! one, all of the other, or not at all; and then the next repair begins anew.
 
-use super::{Directory, IDENTITY, LOG, Marker, Start, Store, tree_name};
+use super::{Directory, Engine, IDENTITY, LOG, Marker, Start, Store, tree_name};
 use crate::config::Config;
 use crate::exit::Failure;
 use ringleader_storage::disk::Disk;
@@ -43,11 +43,17 @@ impl<'c> Renewal<'c> {
                 log.display()
             )));
         }
+        // A running node holds the lock of its log.
+        if log.is_dir() {
+            drop(directory.disk()?);
+        }
         let data_dir = directory.renewal();
         if data_dir.exists() {
             fs::remove_dir_all(&data_dir).map_err(|it| directory.failed("remove repair:", it))?;
         }
-        let store = Store::open(&Config { data_dir, ..config.clone() }, Start::First, None)?;
+        let engine = config.engine.or_else(|| Engine::of(config).ok());
+        let store =
+            Store::open(&Config { data_dir, engine, ..config.clone() }, Start::First, None)?;
         Ok(Self { store, old_identity, config, lock })
     }
 
@@ -76,11 +82,12 @@ impl<'c> Renewal<'c> {
 /// What moves where, in order.
 fn moves(config: &Config, aside: &Path) -> Vec<(PathBuf, PathBuf)> {
     let (here, new) = (&config.data_dir, Directory(&config.data_dir).renewal());
-    let trees = (0..config.groups).map(tree_name);
-    let names = [IDENTITY, LOG].map(str::to_owned).into_iter().chain(trees);
+    let trees = (0..config.groups).map(tree_name).flat_map(|it| [format!("{it}.staged"), it]);
+    let names = [IDENTITY, LOG].into_iter().chain(Engine::ALL.map(Engine::file_name));
+    let names = names.map(str::to_owned).chain(trees);
     let old = names.clone().map(|name| (here.join(&name), aside.join(&name)));
     let new = names.rev().map(|name| (new.join(&name), here.join(&name)));
-    old.filter(|(from, _)| from.exists()).chain(new).collect()
+    old.chain(new).filter(|(from, _)| from.exists()).collect()
 }
 
 /// Durably, so that a power failure keeps the order of the moves.

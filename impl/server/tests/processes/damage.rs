@@ -1,18 +1,18 @@
-//! A byte that flips in a running node's tree is never served, and never copied to another node.
+//! A byte that flips in a running node's store is never served, and never copied to another node.
 
-use crate::cluster::{Cluster, eventually};
+use crate::cluster::{Cluster, Node, eventually};
 use serde_json::{Value, json};
 use std::ops::Range;
 use std::os::unix::fs::FileExt;
+use std::path::{Path, PathBuf};
 
 const BALANCE: &str = "BALANCE=1000";
 
 /// The long election timeout keeps the leader in place on a busy machine.
-const SETTINGS: &str =
-    "checkpoint_bytes = 65536\ncache_bytes = 4194304\nelection_timeout_ms = 1500";
+const SETTINGS: &str = "election_timeout_ms = 1500\nmemory_bytes = 1048576";
 
-/// Together they do not fit into the cache, so some are read from the disk.
-const ACCOUNTS: Range<u32> = 0..28;
+/// Together they do not fit into the engine's cache.
+const ACCOUNTS: Range<u32> = 0..10;
 
 fn get(account: u32, is_strong: bool) -> Value {
     let key = json!({"id": {"S": account.to_string()}});
@@ -26,23 +26,45 @@ fn leader(cluster: &Cluster) -> usize {
     eventually(|| (0..3).find(leads).ok_or("no node leads".to_owned()))
 }
 
-fn fill(cluster: &Cluster) {
+/// Starts nodes whose accounts are on disk and not in memory.
+fn filled<const N: usize>(cluster: &Cluster, engine: &str) -> [Node; N] {
+    let start = |arguments: &[&str]| std::array::from_fn(|id| cluster.start(id, arguments));
+    let nodes: [Node; N] = start(&["--bootstrap", "--engine", engine]);
     cluster.create_table("accounts");
-    let padding = "x".repeat(250_000);
+    let padding = "x".repeat(60_000);
     for id in ACCOUNTS.map(|it| it.to_string()) {
         let item = json!({"id": {"S": id}, "balance": {"S": BALANCE}, "padding": {"S": padding}});
         cluster.call(0, "PutItem", &json!({"TableName": "accounts", "Item": item}));
     }
+    for id in 0..N {
+        let last = get(ACCOUNTS.end - 1, false);
+        eventually(|| {
+            cluster.ask(id, "GetItem", &last)?.get("Item").map(drop).ok_or_else(String::new)
+        });
+    }
+    nodes.into_iter().for_each(Node::stop);
+    start(&[])
 }
 
-/// Changes the balances to 9000 in a node's tree.
+/// The files that hold a node's tables, with either engine.
+pub(crate) fn store_files(data_dir: &Path) -> Vec<PathBuf> {
+    match std::fs::read_dir(data_dir.join("store.lsm/tables")) {
+        Ok(tables) => tables.map(|it| it.unwrap().path()).collect(),
+        Err(_) => vec![data_dir.join("store.btree")],
+    }
+}
+
+/// Changes the balances to 9000 in a node's store.
 fn damage(cluster: &Cluster, id: usize) {
-    let path = cluster.path(format!("data-{id}/tree.redb"));
-    let file = std::fs::File::options().write(true).open(&path).unwrap();
-    let bytes = std::fs::read(&path).unwrap();
-    let starts = (0..bytes.len())
-        .filter(|&at| bytes[at] == b'B' && bytes[at..].starts_with(BALANCE.as_bytes()));
-    assert!(starts.map(|at| file.write_all_at(b"9", at as u64 + 8).unwrap()).count() > 0);
+    let mut count = 0;
+    for path in store_files(&cluster.path(format!("data-{id}"))) {
+        let file = std::fs::File::options().write(true).open(&path).unwrap();
+        let bytes = std::fs::read(&path).unwrap();
+        let starts = (0..bytes.len())
+            .filter(|&at| bytes[at] == b'B' && bytes[at..].starts_with(BALANCE.as_bytes()));
+        count += starts.map(|at| file.write_all_at(b"9", at as u64 + 8).unwrap()).count();
+    }
+    assert!(count > 0);
 }
 
 fn repair(cluster: &Cluster, id: usize, wait_s: &str) -> std::process::Output {
@@ -60,8 +82,7 @@ fn assert_balances(cluster: &Cluster, id: usize, is_strong: bool) {
 #[test]
 fn a_damaged_leader_stops_instead_of_answering_and_can_be_repaired() {
     let cluster = Cluster::configure(tempfile::tempdir().unwrap(), 3, SETTINGS);
-    let mut nodes = [0, 1, 2].map(|id| cluster.start(id, &["--bootstrap"]));
-    fill(&cluster);
+    let mut nodes = filled::<3>(&cluster, "lsm");
     let damaged = leader(&cluster);
     damage(&cluster, damaged);
 
@@ -70,7 +91,10 @@ fn a_damaged_leader_stops_instead_of_answering_and_can_be_repaired() {
     }
     assert_eq!(nodes[damaged].exit_code(), Some(4));
     let log = cluster.log(damaged);
-    assert!(log.contains("tree.redb fails its checksum; run `ringleader repair`"), "{log}");
+    assert!(
+        log.contains("the store is damaged") && log.contains("run `ringleader repair`"),
+        "{log}"
+    );
     assert_balances(&cluster, (damaged + 1) % 3, true);
 
     let repaired = repair(&cluster, damaged, "30");
@@ -82,8 +106,7 @@ fn a_damaged_leader_stops_instead_of_answering_and_can_be_repaired() {
 #[test]
 fn a_repair_does_not_copy_the_leaders_damage() {
     let cluster = Cluster::configure(tempfile::tempdir().unwrap(), 3, SETTINGS);
-    let mut nodes = [0, 1, 2].map(|id| Some(cluster.start(id, &["--bootstrap"])));
-    fill(&cluster);
+    let mut nodes = filled::<3>(&cluster, "btree").map(Some);
     let damaged = leader(&cluster);
     let follower = (damaged + 1) % 3;
     nodes[follower] = None;
@@ -100,17 +123,14 @@ fn a_repair_does_not_copy_the_leaders_damage() {
 /// An eventually consistent read takes another path through the node than a strong one.
 #[test]
 fn a_local_read_of_a_damaged_item_stops_the_node_too() {
-    let cluster = Cluster::configure(
-        tempfile::tempdir().unwrap(),
-        1,
-        "checkpoint_bytes = 65536\ncache_bytes = 4194304",
-    );
-    let mut node = cluster.start(0, &["--bootstrap"]);
-    fill(&cluster);
-    damage(&cluster, 0);
-    for answer in ACCOUNTS.map_while(|it| cluster.ask(0, "GetItem", &get(it, false)).ok()) {
-        assert_eq!(answer["Item"]["balance"]["S"], BALANCE);
+    for engine in ["lsm", "btree"] {
+        let cluster = Cluster::configure(tempfile::tempdir().unwrap(), 1, "memory_bytes = 1048576");
+        let [mut node] = filled(&cluster, engine);
+        damage(&cluster, 0);
+        for answer in ACCOUNTS.map_while(|it| cluster.ask(0, "GetItem", &get(it, false)).ok()) {
+            assert_eq!(answer["Item"]["balance"]["S"], BALANCE);
+        }
+        assert_eq!(node.exit_code(), Some(4));
+        assert!(cluster.log(0).contains("run `ringleader repair`"), "{}", cluster.log(0));
     }
-    assert_eq!(node.exit_code(), Some(4));
-    assert!(cluster.log(0).contains("run `ringleader repair`"), "{}", cluster.log(0));
 }

@@ -1,4 +1,4 @@
-//! A lost tree is rebuilt by replaying the log, as long as the log has never been trimmed.
+//! A lost store is rebuilt by replaying the log, as long as the log has never been trimmed.
 
 use crate::cluster::Cluster;
 use serde_json::{Value, json};
@@ -27,8 +27,8 @@ fn counters(cluster: &Cluster) -> Vec<(String, String)> {
 /// The cluster has one node, so only its own log can supply the items. Counters show an entry that is
 /// replayed twice as well as one that is skipped.
 #[test]
-fn a_lost_tree_is_rebuilt_from_the_log() {
-    let cluster = Cluster::configure(tempfile::tempdir().unwrap(), 1, "");
+fn a_lost_store_is_rebuilt_from_the_log() {
+    let cluster = Cluster::configure(tempfile::tempdir().unwrap(), 1, "engine = \"lsm\"");
     let node = cluster.start(0, &["--bootstrap"]);
     cluster.create_table("counters");
     for step in 0..10 {
@@ -39,7 +39,7 @@ fn a_lost_tree_is_rebuilt_from_the_log() {
     assert_eq!(counters(&cluster), expected);
     node.stop();
 
-    std::fs::remove_file(cluster.path("data-0/tree.redb")).unwrap();
+    std::fs::remove_dir_all(cluster.path("data-0/store.lsm")).unwrap();
     let _node = cluster.start(0, &[]);
     assert_eq!(counters(&cluster), expected);
     // The request tokens are part of the rebuilt state.

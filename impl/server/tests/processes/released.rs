@@ -139,11 +139,13 @@ fn write_more(cluster: &Cluster, reads: &mut [Read]) {
     }
 }
 
-fn opens_with_everything(fixture: &str) {
+fn opens_with_everything(fixture: &str, engine: &str) {
     let (directory, Recorded { settings, unix_s, transactions, mut reads, .. }) = unpack(fixture);
     let cluster = Cluster::configure(directory, 4, &settings);
-    let nodes = start_at(&cluster, unix_s + 120, &[]);
+    let nodes = start_at(&cluster, unix_s + 120, &["--engine", engine]);
     compare(&cluster, &reads);
+    assert!(cluster.path(format!("data-0/store.{engine}")).exists());
+    assert!(!cluster.path("data-0/tree.redb").exists(), "an imported tree is removed");
     // Each transaction adds to a counter, and must have no second effect.
     for transaction in &transactions {
         cluster.call(0, "TransactWriteItems", transaction);
@@ -167,22 +169,22 @@ fn opens_with_everything(fixture: &str) {
 
 #[test]
 fn version_1_with_one_group_opens_with_everything() {
-    opens_with_everything("v1-groups-1");
+    opens_with_everything("v1-groups-1", "lsm");
 }
 
 #[test]
 fn version_1_with_four_groups_opens_with_everything() {
-    opens_with_everything("v1-groups-4");
+    opens_with_everything("v1-groups-4", "btree");
 }
 
 #[test]
 fn version_2_with_one_group_opens_with_everything() {
-    opens_with_everything("v2-groups-1");
+    opens_with_everything("v2-groups-1", "btree");
 }
 
 #[test]
 fn version_2_with_four_groups_opens_with_everything() {
-    opens_with_everything("v2-groups-4");
+    opens_with_everything("v2-groups-4", "lsm");
 }
 
 #[test]

@@ -290,8 +290,9 @@ fn a_node_that_was_down_pulls_from_a_log_replica_what_nobody_else_has() {
     nodes[2] = Some(cluster.start(2, &[]));
     nodes[1] = None;
     cluster.put(2, 31, 10);
-    let tree = std::fs::metadata(cluster.directory.path().join("data-2/tree.redb")).unwrap();
-    assert!(tree.len() < 4 << 20, "{} bytes", tree.len());
+    let files = crate::damage::store_files(&cluster.directory.path().join("data-2"));
+    let bytes: u64 = files.iter().map(|it| it.metadata().unwrap().len()).sum();
+    assert!((1..4 << 20).contains(&bytes), "{bytes} bytes");
     nodes[2] = None;
     cluster.forget_log_replicas(2);
     cluster.ends("serve --config 2.toml", 2, "with log_replicas [2], the configuration says");

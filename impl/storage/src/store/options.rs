@@ -16,6 +16,8 @@ pub struct StoreOptions {
     pub id: u64,
     /// The largest share of the time that compaction works, in percent. It pauses for the rest.
     pub compaction_percent: u8,
+    /// How many files the LSM tree may have open. It takes about 32 if this is less.
+    pub open_files: usize,
 }
 
 impl Default for StoreOptions {
@@ -28,7 +30,7 @@ impl StoreOptions {
     /// Options with a memory budget and the id of a new store.
     #[must_use]
     pub const fn new(memory_bytes: usize, id: u64) -> Self {
-        Self { memory_bytes, id, compaction_percent: 50 }
+        Self { memory_bytes, id, compaction_percent: 50, open_files: 256 }
     }
 
     /// The size at which the delta is flushed. It is full at twice this size, so that the delta and the

@@ -18,7 +18,8 @@ use lsm_tree::compaction::Leveled;
 use lsm_tree::config::PinningPolicy;
 use lsm_tree::table::filter::standard_bloom::Builder as Bloom;
 use lsm_tree::{
-    AbstractTree, AnyTree, Cache, Config, InternalValue, SeqNo, SequenceNumberCounter, Tree,
+    AbstractTree, AnyTree, Cache, Config, DescriptorTable, InternalValue, SeqNo,
+    SequenceNumberCounter, Tree,
 };
 
 use super::pacer::{Pacer, PacingFilter};
@@ -39,6 +40,9 @@ const TABLE_BYTES: u64 = 32 << 20;
 /// compaction rewrites the next level, however little it adds.
 const LEVEL_0_RUNS: u8 = 4;
 const LEVEL_0_SMALL_RUNS: usize = 12;
+
+/// The files that a flush and a compaction open beside the cached ones: mostly one for each run.
+const UNCACHED_FILES: usize = 28;
 
 /// Reads see everything in their version, and compaction keeps only the newest value of a key.
 const LATEST: SeqNo = SeqNo::MAX;
@@ -120,9 +124,11 @@ impl Lsm {
         })?;
         let (sequence, pacer) =
             (SequenceNumberCounter::default(), Pacer::new(options.compaction_percent));
+        let cached_files = options.open_files.saturating_sub(UNCACHED_FILES).max(4);
         // Partitioned indexes and filters live in the cache, so memory does not grow with the data.
         let tree = Config::new(path, sequence.clone(), SequenceNumberCounter::default())
             .use_cache(Arc::new(Cache::with_capacity_bytes(options.backend_bytes() as u64)))
+            .use_descriptor_table(Some(Arc::new(DescriptorTable::new(cached_files))))
             .index_block_partitioning_policy(PinningPolicy::all(true))
             .filter_block_partitioning_policy(PinningPolicy::all(true))
             .with_compaction_filter_factory(Some(Arc::new(PacingFilter::new(&pacer))))

@@ -1,0 +1,124 @@
+//! The shared store in a data directory: which engine it uses, its memory budget, and the import of the
+//! trees of earlier releases.
+
+use super::{Directory, REPAIR_ADVICE, tree_name};
+use crate::config::{Config, Engine};
+use crate::exit::Failure;
+use crate::limits::{MEMORY_BYTES_MIN, MEMORY_PER_CHECKPOINT_BYTE};
+use crate::random::Random;
+use ringleader_replica::FoundLog;
+use ringleader_storage::disk::Disk;
+use ringleader_storage::store::{BTREE_FILE, LSM_DIRECTORY, Store, StoreError, StoreOptions};
+use ringleader_storage::wal::Recovered;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+/// The engine of a new store, unless the configuration names one.
+const DEFAULT_ENGINE: Engine = Engine::Lsm;
+
+/// How often an import reports its progress.
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
+
+/// What to do about a damaged store if the log can replace it.
+const REBUILD_ADVICE: &str = "the log is whole: move it away and start again to rebuild it";
+
+impl Engine {
+    pub(super) const ALL: [Self; 2] = [Self::Lsm, Self::Btree];
+
+    /// The name of its file or directory.
+    pub(super) fn file_name(self) -> &'static str {
+        match self {
+            Self::Lsm => LSM_DIRECTORY,
+            Self::Btree => BTREE_FILE,
+        }
+    }
+
+    /// The engine of the store in a data directory. The configuration may only confirm it.
+    pub(super) fn of(config: &Config) -> Result<Self, Failure> {
+        let path = config.data_dir.display();
+        let mut found = Self::ALL.into_iter().filter(|it| it.exists_in(&config.data_dir));
+        match (found.next(), found.next(), config.engine) {
+            (Some(_), Some(_), _) => Err(Failure::Storage(format!(
+                "storage {path}: there is both {LSM_DIRECTORY} and {BTREE_FILE}: move away the one \
+                 that this node did not use last"
+            ))),
+            (Some(found), None, Some(wanted)) if found != wanted => {
+                Err(Failure::Configuration(format!(
+                    "engine: {path} holds {}, which is of the other engine: remove the setting, or \
+                     run `ringleader repair` with it to copy the data from this node's peers",
+                    found.file_name()
+                )))
+            }
+            (found, _, wanted) => Ok(found.or(wanted).unwrap_or(DEFAULT_ENGINE)),
+        }
+    }
+
+    pub(super) fn exists_in(self, data_dir: &Path) -> bool {
+        data_dir.join(self.file_name()).exists()
+    }
+}
+
+fn options(config: &Config) -> StoreOptions {
+    let for_changes = config.checkpoint_bytes.saturating_mul(MEMORY_PER_CHECKPOINT_BYTE);
+    let derived = config.cache_bytes.saturating_add(for_changes).max(MEMORY_BYTES_MIN);
+    let mut options =
+        StoreOptions::new(config.memory_bytes.unwrap_or(derived), Random::seeded().next());
+    options.compaction_percent = config.compaction_percent;
+    options.open_files = crate::process::store_files().try_into().unwrap_or(usize::MAX);
+    options
+}
+
+/// Opens or creates the store, and moves any trees of earlier releases into it.
+pub(super) fn open(
+    config: &Config,
+    engine: Engine,
+    disk: &Arc<dyn Disk>,
+    log: &Recovered,
+) -> Result<Store, Failure> {
+    let opened = match engine {
+        Engine::Lsm => Store::open_lsm(&config.data_dir, options(config)),
+        Engine::Btree => Store::open_on(disk, options(config)),
+    };
+    let store =
+        opened.map_err(|it| failure(config, engine.file_name(), it, (log, 0..config.groups)))?;
+    for group in 0..config.groups {
+        let tree = tree_name(group);
+        let file_bytes = config.data_dir.join(&tree).metadata().ok().map(|it| it.len());
+        if let Some(file_mib) = file_bytes.map(|bytes| bytes >> 20) {
+            tracing::info!(tree, file_mib, "importing the tree of an earlier release");
+        }
+        let mut reported = Instant::now();
+        let mut progress = |bytes: u64| {
+            if reported.elapsed() >= PROGRESS_INTERVAL {
+                reported = Instant::now();
+                tracing::info!(tree, copied_mib = bytes >> 20, "importing");
+            }
+        };
+        let imported = store.view(group.into()).import_tree(disk, &tree, &mut progress);
+        imported.map_err(|it| failure(config, &tree, it, (log, group..group + 1)))?;
+        if file_bytes.is_some() {
+            tracing::info!(tree, "imported and removed the tree");
+        }
+    }
+    Ok(store)
+}
+
+/// Describes an error in the file `name`, which holds the state of `groups`.
+fn failure(
+    config: &Config,
+    name: &str,
+    error: StoreError,
+    (log, mut groups): (&Recovered, std::ops::Range<u32>),
+) -> Failure {
+    let directory = Directory(&config.data_dir);
+    let StoreError::Damaged { found } = error else {
+        return directory.failed(&format!("{name}:"), error);
+    };
+    let is_whole = groups.all(|group| {
+        let log = FoundLog { records: log.records(), stream: group.into(), trimmed: log.trimmed };
+        matches!(log.is_whole(), Ok(true))
+    });
+    let advice = if is_whole { REBUILD_ADVICE } else { REPAIR_ADVICE };
+    directory.failed(&format!("{name} is damaged:"), format!("{found}; {advice}"))
+}
