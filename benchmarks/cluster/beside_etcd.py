@@ -78,7 +78,7 @@ def post(url, body):
 class Cluster:
     """Three nodes, of which one is asked."""
 
-    def ask(self, question, may_fail=False):
+    def ask(self, question):
         command = [LOAD, self.protocol, self.address, *question]
         if "--seconds" not in question:
             command += ["--seconds", str(arguments.seconds)]
@@ -87,8 +87,7 @@ class Cluster:
             sys.exit(f"{self.name}: {out.stderr}")
         found = json.loads(out.stdout)
         if found["failed"]:
-            say = print if may_fail else sys.exit
-            say(f"{self.name}: {found['failed']} failed, first {found['first_failure']}")
+            sys.exit(f"{self.name}: {found['failed']} failed, first {found['first_failure']}")
         return found
 
 
@@ -255,18 +254,6 @@ def describe_disk(directory):
     print(f"The disk alone, three writers of 4 KiB: {len(took) / 6:,.0f} a second each, p50 {p50:,.0f} us, p99.9 {p999:,.0f} us.")
 
 
-def compare_many(ours, theirs):
-    """Asks etcd first, not in turn: a fold goes on after its load, and would slow etcd down."""
-    before = [theirs.ask(["--put"]) for _ in range(arguments.rounds)]
-    many = ["--put", "--keys", str(arguments.keys)]
-    # Folds may not keep up with this load. What fails then is told, and does not count as done.
-    ours.ask([*many, "--fill"], may_fail=True)
-    # Long enough for folds and checkpoints to be in it.
-    many += ["--seconds", str(max(arguments.seconds, arguments.keys / 200_000))]
-    rounds = {ours.name: [ours.ask(many, may_fail=True) for _ in before], theirs.name: before}
-    report(f"puts of {arguments.keys:,} keys, of {KEYS:,} in etcd", rounds)
-
-
 def compare(title, ours, theirs, question):
     """Asks both in turn."""
     rounds = {cluster.name: [] for cluster in (ours, theirs)}
@@ -313,8 +300,6 @@ def main():
                 if arguments.only in title:
                     title = title.replace("256 clients over 16 connections", "256 clients") + ", over HTTP with signatures"
                     compare(title, signed, etcd, question)
-        if arguments.keys:
-            compare_many(native, etcd)
     finally:
         for cluster in clusters:
             cluster.stop()
@@ -326,7 +311,6 @@ parser.add_argument("--seconds", type=float, default=5, help="of each measuremen
 parser.add_argument("--rounds", type=int, default=5, help="measurements of each cluster")
 parser.add_argument("--only", default="", help="only measurements whose title has this in it; half: the last")
 parser.add_argument("--http", action="store_true", help="also over HTTP with signatures")
-parser.add_argument("--keys", type=int, default=0, help="also puts spread over so many keys, once all are stored")
 parser.add_argument("--server", default=TARGET / "ringleader", help="the program, if it is another build")
 parser.add_argument("--directory", help="where both keep their data, instead of the temporary one")
 arguments = parser.parse_args()

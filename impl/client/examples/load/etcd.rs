@@ -24,12 +24,20 @@ impl Connection {
         Ok(Self { requests, address })
     }
 
-    /// `etcdserverpb.PutRequest`: key is field 1, value field 2.
     pub(crate) async fn put(&self, key: &str, value: &str) -> Result<()> {
-        let mut message = Vec::with_capacity(key.len() + value.len() + 8);
-        push_field(&mut message, 1, key.as_bytes());
-        push_field(&mut message, 2, value.as_bytes());
-        self.call("/etcdserverpb.KV/Put", &message).await?;
+        self.call("/etcdserverpb.KV/Put", &put_request(key, value)).await?;
+        Ok(())
+    }
+
+    /// `etcdserverpb.TxnRequest`: each operation is a field 2, and its put a field 2 within that.
+    pub(crate) async fn put_all(&self, keys: &[String], value: &str) -> Result<()> {
+        let mut message = Vec::new();
+        for key in keys {
+            let mut operation = Vec::new();
+            push_field(&mut operation, 2, &put_request(key, value));
+            push_field(&mut message, 2, &operation);
+        }
+        self.call("/etcdserverpb.KV/Txn", &message).await?;
         Ok(())
     }
 
@@ -71,15 +79,22 @@ impl Connection {
     }
 }
 
-/// A field of bytes of fewer than 2^14.
+/// `etcdserverpb.PutRequest`: key is field 1, value field 2.
+fn put_request(key: &str, value: &str) -> Vec<u8> {
+    let mut message = Vec::with_capacity(key.len() + value.len() + 8);
+    push_field(&mut message, 1, key.as_bytes());
+    push_field(&mut message, 2, value.as_bytes());
+    message
+}
+
+/// A field of bytes.
 fn push_field(message: &mut Vec<u8>, number: u8, bytes: &[u8]) {
     message.push(number << 3 | 2);
-    let length = bytes.len();
-    if length < 0x80 {
-        message.push(u8::try_from(length).unwrap());
-    } else {
+    let mut length = bytes.len();
+    while length >= 0x80 {
         message.push(u8::try_from(length & 0x7f).unwrap() | 0x80);
-        message.push(u8::try_from(length >> 7).unwrap());
+        length >>= 7;
     }
+    message.push(u8::try_from(length).unwrap());
     message.extend_from_slice(bytes);
 }

@@ -17,7 +17,9 @@ mod etcd;
 mod servers;
 
 use std::cell::RefCell;
+use std::fmt;
 use std::net::SocketAddr;
+use std::ops::Range;
 use std::rc::Rc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -28,7 +30,7 @@ use ringleader_client::item::{Get, Item, PackedItem, Put, TableName};
 use ringleader_client::{Native, Outcome};
 use serde_json::json;
 use tokio::task::{JoinSet, LocalSet};
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::servers::Used;
 
@@ -37,6 +39,16 @@ const TABLE: &str = "load";
 /// Those on each connection that store every key before a run. `h2` takes hundreds of small answers at
 /// once for an attack.
 const FILLING_CLIENTS: usize = 16;
+
+/// etcd is filled by transactions of this many puts, its default limit, or of about so many bytes.
+const FILL_BATCH_KEYS: usize = 128;
+const FILL_BATCH_BYTES: usize = 128 << 10;
+
+/// The pause of a client after a failure.
+const BACKOFF: Duration = Duration::from_millis(20);
+
+/// Filling ends with an error when one put has failed for this long.
+const FILL_PATIENCE: Duration = Duration::from_mins(1);
 
 /// Wait for one answer.
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -59,6 +71,9 @@ struct Arguments {
     /// Store every key first, as before reading.
     #[arg(long)]
     fill: bool,
+    /// Store every key, report the failures on the way, and stop.
+    #[arg(long)]
+    fill_only: bool,
     /// Clients that ask at the same time.
     #[arg(long, default_value_t = 256)]
     clients: usize,
@@ -81,6 +96,18 @@ struct Arguments {
     #[arg(long, value_delimiter = ',')]
     servers: Vec<u32>,
 }
+
+/// A failure that certainly had no effect. Any other has an unknown outcome.
+#[derive(Debug)]
+struct Refused(String);
+
+impl fmt::Display for Refused {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
+impl std::error::Error for Refused {}
 
 /// A connection, whatever is at its other end.
 #[derive(Clone)]
@@ -121,11 +148,22 @@ impl Connection {
                 let item = Item::from([("id", key_of(key).as_str().into()), ("v", value.into())]);
                 let put = Put::new(table.clone(), PackedItem::pack(&item));
                 let stored = node.put(put).await;
+                ensure!(!matches!(stored, Outcome::Refused(_)), Refused(format!("{stored:?}")));
                 ensure!(matches!(stored, Outcome::Ok(_)), "{stored:?}");
                 Ok(())
             }
             Self::Etcd(node) => node.put(&key_of(key), value).await,
         }
+    }
+
+    async fn put_all(&self, keys: Range<u64>, value: &str) -> Result<()> {
+        if let Self::Etcd(node) = self {
+            return node.put_all(&keys.map(key_of).collect::<Vec<_>>(), value).await;
+        }
+        for key in keys {
+            self.put(key, value).await?;
+        }
+        Ok(())
     }
 
     async fn get(&self, key: u64) -> Result<()> {
@@ -152,8 +190,24 @@ struct Measured {
     /// Also of those that ended too late to be `done`: they may be the slowest.
     micros: Histogram<u64>,
     done: u64,
-    failed: u64,
-    first_failure: Option<String>,
+    failures: Failures,
+}
+
+/// Failed operations, also those of the warm-up.
+#[derive(Default)]
+struct Failures {
+    count: u64,
+    /// Those that may have had an effect.
+    unknown: u64,
+    first: Option<String>,
+}
+
+impl Failures {
+    fn add(&mut self, error: &anyhow::Error) {
+        self.count += 1;
+        self.unknown += u64::from(!error.is::<Refused>());
+        self.first.get_or_insert_with(|| error.to_string());
+    }
 }
 
 struct Run {
@@ -177,20 +231,13 @@ impl Run {
             connection.get(key).await
         };
         let now = Instant::now();
-        if now < self.counts_from {
-            return;
-        }
-        let mut measured = self.measured.borrow_mut();
-        match ended {
-            Ok(()) => {
-                let micros = u64::try_from((now - begun).as_micros()).unwrap();
-                measured.micros.saturating_record(micros);
-                measured.done += u64::from(now <= self.end);
-            }
-            Err(error) => {
-                measured.failed += 1;
-                measured.first_failure.get_or_insert_with(|| error.to_string());
-            }
+        if let Err(error) = ended {
+            self.measured.borrow_mut().failures.add(&error);
+            sleep(BACKOFF).await;
+        } else if now >= self.counts_from {
+            let mut measured = self.measured.borrow_mut();
+            measured.micros.saturating_record(u64::try_from((now - begun).as_micros()).unwrap());
+            measured.done += u64::from(now <= self.end);
         }
     }
 
@@ -229,6 +276,11 @@ async fn measure(arguments: Arguments) -> Result<()> {
         connections.push(Connection::open(arguments.protocol, arguments.address).await?);
     }
     connections[0].prepare().await?;
+    if arguments.fill_only {
+        let Failures { count, unknown, first } = fill(&connections, &arguments).await?;
+        println!("{}", json!({"failed": count, "unknown": unknown, "first_failure": first}));
+        return Ok(());
+    }
     if arguments.fill || !arguments.put {
         fill(&connections, &arguments).await?;
     }
@@ -242,8 +294,7 @@ async fn measure(arguments: Arguments) -> Result<()> {
         measured: RefCell::new(Measured {
             micros: Histogram::new_with_max(60_000_000, 3)?,
             done: 0,
-            failed: 0,
-            first_failure: None,
+            failures: Failures::default(),
         }),
         arguments,
     });
@@ -264,25 +315,35 @@ async fn measure(arguments: Arguments) -> Result<()> {
     Ok(())
 }
 
-/// Stores every key once.
-async fn fill(connections: &[Connection], arguments: &Arguments) -> Result<()> {
+/// Stores every key, and repeats what fails.
+async fn fill(connections: &[Connection], arguments: &Arguments) -> Result<Failures> {
     let value = "v".repeat(arguments.value_bytes);
+    let batch = match arguments.protocol {
+        Protocol::Native => 1,
+        Protocol::Etcd => (FILL_BATCH_BYTES / value.len().max(1)).clamp(1, FILL_BATCH_KEYS),
+    };
+    let failures = Rc::new(RefCell::new(Failures::default()));
     let mut clients = JoinSet::new();
-    let count = FILLING_CLIENTS * connections.len();
-    for (first, connection) in (0..).zip(connections.iter().cycle().take(count)) {
+    let count = connections.len() * FILLING_CLIENTS.div_ceil(batch);
+    for (client, connection) in connections.iter().cycle().take(count).enumerate() {
         let (connection, value) = (connection.clone(), value.clone());
-        let keys = (first..arguments.keys).step_by(count);
+        let (failures, keys) = (Rc::clone(&failures), arguments.keys);
         clients.spawn_local(async move {
-            for key in keys {
-                connection.put(key, &value).await?;
+            for first in ((client * batch) as u64..keys).step_by(count * batch) {
+                let (begun, end) = (Instant::now(), keys.min(first + batch as u64));
+                while let Err(error) = connection.put_all(first..end, &value).await {
+                    ensure!(begun.elapsed() < FILL_PATIENCE, error);
+                    failures.borrow_mut().add(&error);
+                    sleep(BACKOFF).await;
+                }
             }
-            anyhow::Ok(())
+            Ok(())
         });
     }
     while let Some(ended) = clients.join_next().await {
         ended?.context("while storing every key")?;
     }
-    Ok(())
+    Ok(failures.take())
 }
 
 #[expect(clippy::cast_precision_loss, reason = "figures of three digits")]
@@ -304,8 +365,9 @@ fn report(run: &Run, used: Used) {
         "p999_us": at(0.999),
         "server_cpu_us": each(used.cpu_seconds * 1e6),
         "server_disk_bytes": each(used.disk_bytes),
-        "failed": measured.failed,
-        "first_failure": measured.first_failure,
+        "failed": measured.failures.count,
+        "unknown": measured.failures.unknown,
+        "first_failure": measured.failures.first,
     });
     println!("{document}");
 }

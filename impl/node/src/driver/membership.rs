@@ -71,6 +71,7 @@ impl<S: ReplicatedState> Driver<S> {
         to: ReplicaId,
         reply: oneshot::Sender<ChangeOutcome>,
     ) -> Result<(), NodeError> {
+        tracing::debug!(group = group.0, to = to.0, "transferring leadership");
         self.ask_local(group, |id| Event::Transfer { id, to }, reply)
     }
 

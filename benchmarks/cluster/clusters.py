@@ -1,0 +1,300 @@
+"""Three-node clusters of Ringleader and of etcd on this machine, and the load generator."""
+
+from __future__ import annotations
+
+import json
+import os
+import re
+import shutil
+import socket
+import subprocess
+import tempfile
+import time
+import urllib.request
+from abc import ABC, abstractmethod
+from collections.abc import Callable, Sequence
+from contextlib import ExitStack
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any, Self, TypeVar
+
+Json = dict[str, Any]
+T = TypeVar("T")
+
+FOUNDERS = 3
+OPENER = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+
+
+class BenchmarkError(Exception):
+    """A measurement could not be made."""
+
+
+def free_addresses(count: int) -> list[str]:
+    with ExitStack() as stack:
+        held = [
+            stack.enter_context(socket.create_server(("127.0.0.1", 0)))
+            for _ in range(count)
+        ]
+        return [f"127.0.0.1:{one.getsockname()[1]}" for one in held]
+
+
+def fetch(address: str, path: str, body: Json | None = None) -> str:
+    data = None if body is None else json.dumps(body).encode()
+    with OPENER.open(f"http://{address}{path}", data, timeout=20) as answer:
+        return str(answer.read().decode())
+
+
+@dataclass(frozen=True)
+class Tools:
+    """What all clusters of a run share."""
+
+    load: Path
+    directory: Path | None
+
+
+class Cluster(ABC):
+    """Three nodes, and addresses for a fourth. Leaving the `with` block removes everything."""
+
+    protocol: str
+
+    def __init__(self, name: str, tools: Tools) -> None:
+        self.name, self.tools = name, tools
+        self.directory = Path(tempfile.mkdtemp(prefix="bench-", dir=tools.directory))
+        addresses = free_addresses(2 * (FOUNDERS + 1))
+        self.clients, self.peers = addresses[::2], addresses[1::2]
+        self.processes: list[subprocess.Popen[bytes]] = []
+
+    @abstractmethod
+    def start_node(self, node: int) -> None: ...
+
+    @abstractmethod
+    def leads(self, address: str) -> bool: ...
+
+    @abstractmethod
+    def elections(self) -> int:
+        """How often a group has got a new leader that its old one did not appoint."""
+
+    @abstractmethod
+    def add_replica(self, patience: float) -> None:
+        """Starts a fourth node, and returns when it holds all data and votes."""
+
+    def __enter__(self) -> Self:
+        try:
+            for node in range(FOUNDERS):
+                self.start_node(node)
+            self.leader()
+        except BaseException:
+            self.__exit__()
+            raise
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        for process in self.processes:
+            process.kill()
+            process.wait()
+        shutil.rmtree(self.directory)
+
+    def spawn(self, command: Sequence[str | Path], **variables: str) -> None:
+        with self.log_of(len(self.processes)).open("w") as log:
+            self.processes.append(
+                subprocess.Popen(
+                    command, stdout=log, stderr=log, env=os.environ | variables
+                )
+            )
+
+    def log_of(self, node: int) -> Path:
+        return self.directory / f"{node}.log"
+
+    def check_alive(self) -> None:
+        for node, process in enumerate(self.processes):
+            if process.poll() is not None:
+                tail = self.log_of(node).read_text()[-2000:]
+                raise BenchmarkError(f"{self.name}: node {node} has exited:\n{tail}")
+
+    def wait_for(self, what: str, find: Callable[[], T | None], patience: float) -> T:
+        deadline = time.monotonic() + patience
+        while time.monotonic() < deadline:
+            self.check_alive()
+            try:
+                if (found := find()) is not None:
+                    return found
+            except OSError:
+                pass
+            time.sleep(0.25)
+        raise BenchmarkError(f"{self.name}: waited {patience:.0f} s for {what}")
+
+    def leader(self) -> str:
+        founders = self.clients[:FOUNDERS]
+        return self.wait_for(
+            "a leader", lambda: next(filter(self.leads, founders), None), 60
+        )
+
+    def load(self, *options: object) -> Json:
+        """Runs the load generator against the leader, and returns its report."""
+        servers = ",".join(str(process.pid) for process in self.processes[:FOUNDERS])
+        command = [self.tools.load, self.protocol, self.leader(), "--servers", servers]
+        done = subprocess.run(
+            [str(it) for it in [*command, *options]],
+            capture_output=True,
+            text=True,
+            check=False,
+        )
+        self.check_alive()
+        if done.returncode:
+            raise BenchmarkError(f"{self.name}: {done.stderr}")
+        return dict(json.loads(done.stdout))
+
+    def peak_resident_bytes(self) -> int:
+        """The most memory that any node has had resident."""
+        texts = [Path(f"/proc/{it.pid}/status").read_text() for it in self.processes]
+        return max(int(text.split("VmHWM:")[1].split()[0]) << 10 for text in texts)
+
+    def cpu_seconds(self) -> list[float]:
+        texts = [Path(f"/proc/{it.pid}/stat").read_text() for it in self.processes]
+        fields = [text.rsplit(") ", 1)[1].split() for text in texts]
+        return [(int(it[11]) + int(it[12])) / os.sysconf("SC_CLK_TCK") for it in fields]
+
+    def disk_bytes(self, node: int) -> int:
+        """The size of a node's files, with its log."""
+        done = subprocess.run(
+            ["du", "-sB1", self.directory / f"data-{node}"],
+            capture_output=True,
+            text=True,
+            check=False,  # Files may vanish while it counts.
+        )
+        return int(done.stdout.split()[0])
+
+
+class Ringleader(Cluster):
+    """`settings` are lines of the configuration. With `has_spare` it lists a fourth node."""
+
+    protocol = "native"
+
+    def __init__(
+        self,
+        name: str,
+        tools: Tools,
+        server: Path,
+        settings: Sequence[str] = (),
+        has_spare: bool = False,
+    ) -> None:
+        super().__init__(name, tools)
+        self.server, self.settings = server, settings
+        self.listed = FOUNDERS + has_spare
+
+    def start_node(self, node: int) -> None:
+        lines = [
+            f"id = {node}",
+            f"data_dir = {json.dumps(str(self.directory / f'data-{node}'))}",
+            f'api_address = "{self.clients[node]}"',
+            f'peer_address = "{self.peers[node]}"',
+            f"members = {list(range(FOUNDERS))}",
+            *self.settings,
+        ]
+        for replica, address in enumerate(self.peers[: self.listed]):
+            lines += ["[[replicas]]", f"id = {replica}", f'address = "{address}"']
+        config = self.directory / f"{node}.toml"
+        config.write_text("\n".join(lines))
+        self.spawn(
+            [self.server, "serve", "--config", config, "--bootstrap"],
+            RINGLEADER_LOG="info,ringleader_node::driver::membership=debug",
+        )
+
+    def leads(self, address: str) -> bool:
+        return bool(
+            json.loads(fetch(address, "/ringleader/status"))["role"] == "leader"
+        )
+
+    def elections(self) -> int:
+        """Counts from the logs. A group's first leader and transfers of leadership do not count."""
+        leaders: set[tuple[str, str]] = set()
+        transfers: set[tuple[str, str]] = set()
+        for node in range(len(self.processes)):
+            led: dict[str, str] = {}
+            for line in self.log_of(node).read_text().splitlines():
+                fields = dict(re.findall(r"(\w+)=(\w+)", line))
+                group = fields.get("group", "0")
+                if fields.get("role") == "Leader":
+                    led[group] = fields["term"]
+                    leaders.add((group, fields["term"]))
+                elif "transferring leadership" in line and group in led:
+                    transfers.add((group, str(int(led[group]) + 1)))
+        if not leaders:
+            raise BenchmarkError(f"{self.name}: the logs name no leader")
+        first: dict[str, int] = {}
+        for group, term in leaders:
+            first[group] = min(int(term), first.get(group, int(term)))
+        return sum(int(term) > first[group] for group, term in leaders - transfers)
+
+    def metric(self, name: str, node: int = 0) -> float:
+        lines = fetch(self.clients[node], "/metrics").splitlines()
+        return next(float(it.split()[1]) for it in lines if it.startswith(f"{name} "))
+
+    def partitions(self) -> int:
+        def count() -> int:
+            listed = json.loads(fetch(self.clients[0], "/ringleader/partitions"))
+            return len(listed["partitions"])
+
+        return self.wait_for("the list of partitions", count, 60)
+
+    def add_replica(self, patience: float) -> None:
+        self.start_node(FOUNDERS)
+        endpoints = [f"--endpoint=http://{it}" for it in self.clients[:FOUNDERS]]
+        command = [str(self.server), "members", "--add", str(FOUNDERS), *endpoints]
+
+        def is_added() -> bool | None:
+            status = json.loads(fetch(self.leader(), "/ringleader/status"))
+            if FOUNDERS in status["members"]:
+                return True
+            if "learner" not in status:
+                subprocess.run(command, capture_output=True, check=False)
+            return None
+
+        self.wait_for("the new replica", is_added, patience)
+
+
+class Etcd(Cluster):
+    """Default settings, except that the quota is 8 GiB instead of 2, so that all data fits."""
+
+    protocol = "etcd"
+
+    def __init__(self, tools: Tools) -> None:
+        super().__init__("etcd", tools)
+
+    def start_node(self, node: int) -> None:
+        members = enumerate(self.peers[: max(FOUNDERS, node + 1)])
+        client, peer = f"http://{self.clients[node]}", f"http://{self.peers[node]}"
+        options = {
+            "name": f"n{node}",
+            "data-dir": self.directory / f"data-{node}",
+            "initial-cluster": ",".join(f"n{n}=http://{it}" for n, it in members),
+            "initial-cluster-state": "new" if node < FOUNDERS else "existing",
+            "listen-client-urls": client,
+            "advertise-client-urls": client,
+            "listen-peer-urls": peer,
+            "initial-advertise-peer-urls": peer,
+            "quota-backend-bytes": 8 << 30,
+        }
+        self.spawn(["etcd", *(f"--{name}={it}" for name, it in options.items())])
+
+    def leads(self, address: str) -> bool:
+        status = json.loads(fetch(address, "/v3/maintenance/status", {}))
+        return bool(status.get("leader") == status["header"]["member_id"])
+
+    def elections(self) -> int:
+        logs = (self.log_of(node).read_text() for node in range(len(self.processes)))
+        return sum(log.count("became leader at term") for log in logs) - 1
+
+    def add_replica(self, patience: float) -> None:
+        def call(path: str, body: Json) -> Json:
+            return dict(json.loads(fetch(self.leader(), f"/v3/cluster/{path}", body)))
+
+        learner = {"peerURLs": [f"http://{self.peers[FOUNDERS]}"], "isLearner": True}
+        added = self.wait_for("a learner", lambda: call("member/add", learner), 60)
+        self.start_node(FOUNDERS)
+        member = {"ID": added["member"]["ID"]}
+        self.wait_for("its promotion", lambda: call("member/promote", member), patience)
+        # etcd promotes a learner that has received a snapshot, before it has loaded it.
+        read = {"key": "AA==", "count_only": True}
+        address = self.clients[FOUNDERS]
+        self.wait_for("a read", lambda: fetch(address, "/v3/kv/range", read), patience)
