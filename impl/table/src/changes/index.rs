@@ -40,6 +40,7 @@ impl<E: Engine> Tables<E> {
         delivery: &Delivery,
     ) -> Result<Answer, Stop<E::Error>> {
         let IndexId { table, ref name, .. } = delivery.index;
+        self.check_not_deleted(table)?;
         let Some(schema) = self.table_of(&delivery.index) else { return Ok(Answer::NotDelivered) };
         let source = Source::new(table, Some(name.clone()));
         self.check_owner(schema, &source, delivery.covered.first())?;
@@ -80,7 +81,7 @@ impl<E: Engine> Tables<E> {
             return Ok(Answer::Done);
         };
         if !table.is_backfilling(&index.name) {
-            return Ok(Answer::Active);
+            return Ok(Answer::Done);
         }
         let prefix = filled_prefix(index.table, &index.name);
         let mut ranges = BTreeMap::new();
@@ -105,7 +106,7 @@ impl<E: Engine> Tables<E> {
             .entry(index.name.clone())
             .and_modify(|it| it.active_since = Some(version));
         set_table(draft, table);
-        Ok(Answer::Active)
+        Ok(Answer::Done)
     }
 }
 

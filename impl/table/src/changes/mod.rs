@@ -33,7 +33,7 @@ use crate::partition::{Source, token_of};
 use crate::stop::Stop;
 use ringleader_core::changes::{ChangeLog, Shard, ShardId};
 use ringleader_core::keyspace::range::{KeyRange, Token};
-use ringleader_item::{ChangeRecord, IndexName, PackedItem, StreamDetails, TableId, TableName};
+use ringleader_item::{ChangeRecord, IndexName, PackedItem, Refusal, StreamDetails, TableId, TableName};
 use ringleader_storage::engine::Engine;
 use serde::{Deserialize, Serialize};
 
@@ -137,8 +137,6 @@ pub enum Answer {
     Delivered(KeyRange),
     /// The group holds no partition of this index that the delivery covers. It had no effect.
     NotDelivered,
-    /// The index has all items now, so the table's definition has changed.
-    Active,
 }
 
 /// A read. New ones are added at the end: the order is the wire form.
@@ -252,8 +250,15 @@ impl<E: Engine> Tables<E> {
         Ok(Answer::Done)
     }
 
+    /// Tells a router whose map is stale that this partition's table or index is deleted.
+    fn check_not_deleted(&self, table: TableId) -> Result<(), Refusal> {
+        let deleted = self.partitionings.get(&table).filter(|it| it.is_deleted);
+        deleted.map_or(Ok(()), |it| Err(Refusal::TableNotFound(it.name.clone())))
+    }
+
     /// Redirects a read for a token of another group. A deleted table's records stay where they were.
     fn check_log_owner(&self, table: TableId, token: Token) -> Result<(), Stop<E::Error>> {
+        self.check_not_deleted(table)?;
         self.by_id(table).map_or(Ok(()), |it| self.check_owner(it, &Source::table(table), token))
     }
 

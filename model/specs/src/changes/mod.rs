@@ -36,13 +36,13 @@ pub(crate) fn specs() -> Vec<Spec> {
     let one_item = Indexes { items: &[2], writes: 2, splits: 2, batches: 2 };
     let two_items = Indexes { items: &[0, 2], writes: 1, splits: 1, batches: 2 };
     vec![
-        streams("stream-order", Streams { writes: 2, splits: 2 }).states(0).build(),
+        streams("stream-order", Streams { writes: 2, splits: 2 }).states(11_794).build(),
         streams("stream-order-long", Streams { writes: 4, splits: 2 })
             .tier(Tier::Standard)
             .states(0)
             .build(),
-        indexes("index-one-item", one_item).states(0).build(),
-        indexes("index-two-items", two_items).states(0).build(),
+        indexes("index-one-item", one_item).states(61_800).build(),
+        indexes("index-two-items", two_items).states(95_916).build(),
         indexes("index-long", Indexes { writes: 2, splits: 2, ..two_items })
             .tier(Tier::Standard)
             .states(0)
