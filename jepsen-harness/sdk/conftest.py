@@ -11,6 +11,7 @@ from cluster import Cluster, Killer
 from wire import Wire
 
 ROUNDS = 6
+STREAMS = "dynamodbstreams"
 
 # What an application would have that knows that nodes fail.
 RETRIES = Config(
@@ -84,10 +85,10 @@ def cluster(server, tmp_path_factory, request):
         cluster.stop()
 
 
-def client_of(endpoint, **options):
+def client_of(endpoint, service="dynamodb", **options):
     """A client with the retries that an application would have."""
     return boto3.client(
-        "dynamodb",
+        service,
         endpoint_url=endpoint,
         region_name=options.get("region", "local"),
         aws_access_key_id=options.get("key", "any"),

@@ -10,7 +10,7 @@ import zlib
 
 import pytest
 from cluster import Cluster
-from conftest import client_of
+from conftest import STREAMS, client_of
 
 KEYS = "[default]\naws_access_key_id = AKIDEXAMPLE\naws_secret_access_key = secret/+\n"
 
@@ -36,6 +36,8 @@ def test_signatures(guarded, fails):
         ({"key": "AKIDOTHER"}, "UnrecognizedClientException"),
     ]:
         fails(code, client_of(guarded, **{**good, **change}).list_tables)
+        fails(code, client_of(guarded, STREAMS, **{**good, **change}).list_streams)
+    assert client_of(guarded, STREAMS, **good).list_streams()["Streams"] == []
 
 
 def test_compression_and_checksum(cluster, make):

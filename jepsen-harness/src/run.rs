@@ -173,7 +173,12 @@ pub async fn run_scenario(
         workload.stop().await?;
     }
     match survived {
-        Ok(()) => findings.extend(heal(&cluster, &mut workloads, progress).await),
+        Ok(()) => {
+            findings.extend(heal(&cluster, &mut workloads, progress).await);
+            for workload in &mut workloads {
+                findings.extend(workload.compare_copies(&cluster.apis()).await?);
+            }
+        }
         Err(error) => findings.push(violated("cluster survives the faults", &error)),
     }
     if let Some(padding) = padding {

@@ -4,6 +4,7 @@
 //! an operation with an unknown outcome it continues as a new process, because that operation may
 //! still take effect. Some clients only read, so reads continue while writes are blocked.
 
+mod changes;
 mod dynamo;
 mod etcd;
 pub mod kind;
@@ -25,6 +26,8 @@ use tokio::time::Instant;
 
 use crate::generator::{Operation, Random};
 use crate::recorder::{Completion, Recorder};
+use crate::verdict::Row;
+use changes::Audit;
 use dynamo::Answered;
 pub use etcd::EtcdReads;
 pub use kind::{Kind, Question};
@@ -141,6 +144,7 @@ pub struct Workload {
     shared: Arc<Shared>,
     stop: watch::Sender<bool>,
     clients: JoinSet<()>,
+    audit: Option<Audit>,
 }
 
 struct Shared {
@@ -195,7 +199,9 @@ impl Workload {
                 if client / apis.len() % READER_EACH == 1 { Role::Reader } else { Role::Both };
             clients.spawn(connection.work(role, stop.subscribe(), random));
         }
-        Self { shared, stop, clients }
+        let is_audited = changes::is_audited(kind, &shared.prefix);
+        let audit = is_audited.then(|| Audit::start(apis, stop.subscribe()));
+        Self { shared, stop, clients, audit }
     }
 
     /// How many operations ended in which way so far.
@@ -252,6 +258,12 @@ impl Workload {
             }
         }
         Ok(count)
+    }
+
+    /// Compares the stream and the global indexes of a stopped workload with its table, if it has them.
+    pub(crate) async fn compare_copies(&mut self, apis: &[SocketAddr]) -> Result<Vec<Row>> {
+        let Some(audit) = self.audit.take() else { return Ok(Vec::new()) };
+        Ok(audit.finish(apis).await?.into())
     }
 
     /// Eventual reads may be old for a while. Each is asked of several nodes, until all say the same.

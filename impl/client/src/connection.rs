@@ -154,7 +154,12 @@ impl Client {
     async fn perform(&mut self, call: Call) -> Outcome<Bytes> {
         let body = Full::new(Bytes::from(call.body.to_string()));
         let mut request = self.request(Method::POST, "/", body);
-        let target = format!("DynamoDB_20120810.{}", call.operation);
+        let is_of_streams = matches!(
+            call.operation.as_str(),
+            "ListStreams" | "DescribeStream" | "GetShardIterator" | "GetRecords"
+        );
+        let service = if is_of_streams { "DynamoDBStreams" } else { "DynamoDB" };
+        let target = format!("{service}_20120810.{}", call.operation);
         let target = HeaderValue::try_from(target).expect("operations are ASCII words");
         request.headers_mut().insert(TARGET, target);
         request

@@ -36,9 +36,16 @@ fn by_value(name: &str) -> Value {
     })
 }
 
+/// Whether a workload has these checks. Only a cluster of our own, whose names have no prefix, is known to
+/// have streams and to begin with an empty table.
+pub(super) fn is_audited(kind: Kind, prefix: &str) -> bool {
+    kind == Kind::Index && prefix.is_empty()
+}
+
 /// Adds the stream and an index to the `CreateTable` request of the workload.
 pub(super) fn extend_table(request: &mut Value) {
-    request["StreamSpecification"] = json!({"StreamEnabled": true, "StreamViewType": "NEW_AND_OLD_IMAGES"});
+    request["StreamSpecification"] =
+        json!({"StreamEnabled": true, "StreamViewType": "NEW_AND_OLD_IMAGES"});
     if let Some(indexes) = request["GlobalSecondaryIndexes"].as_array_mut() {
         indexes.push(by_value(BY_VALUE));
     }
@@ -126,7 +133,11 @@ impl Nodes {
         let indexes = list(&description["GlobalSecondaryIndexes"]);
         for index in indexes {
             let name = index["IndexName"].as_str().unwrap_or_default();
-            ensure!(index["IndexStatus"] == "ACTIVE", "the index {name} is {}", index["IndexStatus"]);
+            ensure!(
+                index["IndexStatus"] == "ACTIVE",
+                "the index {name} is {}",
+                index["IndexStatus"]
+            );
             let entries = self.scan(Some(name)).await;
             entries.and_then(|it| compare(&table, &it)).with_context(|| format!("index {name}"))?;
         }
@@ -180,7 +191,8 @@ impl Consumer {
         let arn = nodes.describe().await?["LatestStreamArn"].take();
         let (mut request, mut shards) = (json!({"StreamArn": arn}), Vec::new());
         loop {
-            let mut stream = nodes.call("DescribeStream", &request).await?["StreamDescription"].take();
+            let mut stream =
+                nodes.call("DescribeStream", &request).await?["StreamDescription"].take();
             shards.extend_from_slice(list(&stream["Shards"]));
             request["ExclusiveStartShardId"] = stream["LastEvaluatedShardId"].take();
             if request["ExclusiveStartShardId"].is_null() {
@@ -190,7 +202,8 @@ impl Consumer {
         self.shards = shards.len();
         for shard in &shards {
             let id = shard["ShardId"].as_str().context("a shard has no id")?;
-            let is_ready = shard["ParentShardId"].as_str().is_none_or(|it| self.finished.contains(it));
+            let is_ready =
+                shard["ParentShardId"].as_str().is_none_or(|it| self.finished.contains(it));
             if is_ready && !self.finished.contains(id) {
                 self.read(nodes, &arn, id).await?;
             }
@@ -209,7 +222,8 @@ impl Consumer {
             iterator = page["NextShardIterator"].take();
             for record in list(&page["Records"]) {
                 self.replica.apply(record);
-                self.checkpoints.insert(shard.to_owned(), record["dynamodb"]["SequenceNumber"].clone());
+                self.checkpoints
+                    .insert(shard.to_owned(), record["dynamodb"]["SequenceNumber"].clone());
             }
             if iterator.is_null() {
                 self.finished.insert(shard.to_owned());
@@ -239,7 +253,8 @@ impl Audit {
             while stop.has_changed().is_ok() && !*stop.borrow() {
                 // Faults make calls fail. The next round goes on from the checkpoints.
                 let _ = consumer.catch_up(&mut nodes).await;
-                if add_at.is_some_and(|at| at <= Instant::now()) && nodes.add_index().await.is_ok() {
+                if add_at.is_some_and(|at| at <= Instant::now()) && nodes.add_index().await.is_ok()
+                {
                     add_at = None;
                 }
                 sleep(PAUSE).await;
@@ -268,7 +283,9 @@ async fn eventually(mut check: impl AsyncFnMut() -> Result<String>) -> (Verdict,
     loop {
         match check().await {
             Ok(detail) => return (Verdict::Holds, detail),
-            Err(error) if Instant::now() >= deadline => return (Verdict::Violated, format!("{error:#}")),
+            Err(error) if Instant::now() >= deadline => {
+                return (Verdict::Violated, format!("{error:#}"));
+            }
             Err(_) => sleep(PAUSE).await,
         }
     }
@@ -282,7 +299,8 @@ mod tests {
     fn accepts(changes: &[(u8, Option<u8>, Option<u8>)]) -> bool {
         let mut replica = Replica::default();
         for (sequence, old, new) in changes {
-            let mut change = json!({"Keys": {"k": {"S": "a"}}, "SequenceNumber": sequence.to_string()});
+            let mut change =
+                json!({"Keys": {"k": {"S": "a"}}, "SequenceNumber": sequence.to_string()});
             for (name, value) in [("OldImage", old), ("NewImage", new)] {
                 if let Some(value) = value {
                     change[name] = json!({"v": value});
@@ -295,7 +313,8 @@ mod tests {
 
     #[test]
     fn a_lost_repeated_or_reordered_record_is_a_violation() {
-        let (insert, modify, remove) = ((8, None, Some(1)), (9, Some(1), Some(2)), (10, Some(2), None));
+        let (insert, modify, remove) =
+            ((8, None, Some(1)), (9, Some(1), Some(2)), (10, Some(2), None));
         assert!(accepts(&[insert, modify, remove]));
         assert!(!accepts(&[insert, remove]));
         assert!(!accepts(&[insert, modify, modify]));
@@ -305,7 +324,8 @@ mod tests {
 
     #[test]
     fn a_missing_stale_or_extra_entry_is_a_difference() {
-        let items = |all: &[(&str, u8)]| all.iter().map(|(k, v)| ((*k).to_owned(), json!(v))).collect();
+        let items =
+            |all: &[(&str, u8)]| all.iter().map(|(k, v)| ((*k).to_owned(), json!(v))).collect();
         let table = items(&[("a", 1)]);
         assert!(compare(&table, &table).is_ok());
         for copy in [&[][..], &[("a", 2)], &[("a", 1), ("b", 1)]] {

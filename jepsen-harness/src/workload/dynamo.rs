@@ -8,6 +8,7 @@ use ringleader_client::{Client, Condition as ItemCondition, Item, Outcome, Reaso
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
+use super::changes;
 use super::kind::Kind;
 use super::script::{ACCOUNTS, BALANCE, account};
 use crate::generator::Operation;
@@ -22,7 +23,7 @@ const CREATE_MAX: Duration = Duration::from_secs(10);
 const PAUSE: Duration = Duration::from_millis(20);
 
 /// The table of a workload.
-fn table(kind: Kind) -> String {
+pub(super) fn table(kind: Kind) -> String {
     format!("jepsen-{kind}")
 }
 
@@ -43,7 +44,11 @@ pub(super) async fn prepare(kind: Kind, api: SocketAddr, prefix: &str) -> Result
     }
     let mut client = client(api, CREATE_MAX);
     let deadline = Instant::now() + CREATE_MAX;
-    insist(&mut client, "CreateTable", &create(kind), "ResourceInUseException", deadline).await?;
+    let mut request = create(kind);
+    if changes::is_audited(kind, prefix) {
+        changes::extend_table(&mut request);
+    }
+    insist(&mut client, "CreateTable", &request, "ResourceInUseException", deadline).await?;
     loop {
         let described = client.call("DescribeTable", &json!({"TableName": table(kind)})).await;
         match described {

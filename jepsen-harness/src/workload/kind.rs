@@ -89,7 +89,7 @@ impl Kind {
             Self::HotKey => "reads, puts, conditional puts and deletes of one item by all clients",
             Self::Tables => "CreateTable, DescribeTable, DeleteTable",
             Self::Index => {
-                "items, read from the table or through a local index; a global one at the end"
+                "items, also read through a local index; the stream and global indexes must equal the table"
             }
         }
     }

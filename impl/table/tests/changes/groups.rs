@@ -228,7 +228,7 @@ impl Groups {
             };
             match self.all[group].read_v3(&read.into()).unwrap() {
                 v3::Found::Partition(partition::Found::Page { page, .. }) => {
-                    items.extend(shop::items(&page))
+                    items.extend(shop::items(&page));
                 }
                 other => panic!("{other:?}"),
             }

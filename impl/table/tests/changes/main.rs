@@ -297,7 +297,7 @@ fn play(groups: &mut Groups, steps: Vec<Step>) {
             }
             Step::DeleteIndex => {
                 groups.update(|change| {
-                    change.update.indexes.push(IndexUpdate::Delete(shop::index("added")))
+                    change.update.indexes.push(IndexUpdate::Delete(shop::index("added")));
                 });
                 added = None;
             }
