@@ -1,6 +1,7 @@
 //! One API request: from its typed form to commands and reads, and from their results to bytes.
 
 mod batch;
+mod changes;
 pub(crate) mod encoding;
 pub(crate) mod groups;
 pub(crate) mod maintenance;
@@ -8,6 +9,7 @@ mod pages;
 pub(crate) mod router;
 pub(crate) mod shared;
 mod size;
+mod streams;
 mod tables;
 mod transactions;
 
@@ -105,6 +107,7 @@ impl Service {
                 answer.map_err(ApiError::of_legacy_update)
             }
             Call::Statements(statements) => statements.execute(self).await,
+            Call::Streams(request) => self.answer_streams(*request).await,
             Call::Feature(request) => {
                 let table = match request.table() {
                     Some(name) => self.table(name, Consistency::Strong).await.map(Some),

@@ -50,6 +50,10 @@ impl Encoder {
         Self { session: self.has_version_3().then_some(session), ..self }
     }
 
+    pub(super) fn index_lag_ms(self) -> u32 {
+        self.index_lag_ms
+    }
+
     pub(super) fn has_session(self) -> bool {
         self.session.is_some()
     }

@@ -5,9 +5,9 @@
 //! commands have no effect beyond what is due. One timer serves all groups of the node: a group is looked
 //! at only when the [`Agenda`] names it, so idle groups stay asleep.
 
-use super::encoding;
 use super::router::Router;
 use super::unix_ms;
+use super::{changes, encoding};
 use crate::limits::MAINTENANCE_INTERVAL;
 use ringleader_core::host::GroupId;
 use ringleader_node::{Node, Outcome};
@@ -32,9 +32,9 @@ const TICK_GROUPS_MAX: usize = 1_024;
 pub(crate) async fn run(router: Router, agenda: Agenda) {
     let node = router.node().clone();
     // A follower drops its notes, so a new leader must look for itself.
-    let changes = agenda.clone();
-    node.on_change(move |group| changes.note(group, 0));
-    let (busy, reconciling) = (Busy::default(), Busy::default());
+    let notes = agenda.clone();
+    node.on_change(move |group| notes.note(group, 0));
+    let (busy, reconciling, feeding) = (Busy::default(), Busy::default(), Busy::default());
     loop {
         let now_ms = unix_ms();
         for group in std::iter::from_fn(|| agenda.take_due(now_ms)).take(TICK_GROUPS_MAX) {
@@ -52,6 +52,9 @@ pub(crate) async fn run(router: Router, agenda: Agenda) {
                 Some(Ok(Some(_)) | Err(_)) | None => agenda.note(group, now_ms + 1),
             }
             busy.spawn(group, work(router.clone(), group));
+            if changes::is_due(&router, group, now_ms) {
+                feeding.spawn(group, changes::work(router.clone(), group));
+            }
             if has_unconfirmed_schema(&node, group) {
                 reconciling.spawn(group, reconcile(router.clone(), group));
             }

@@ -34,7 +34,7 @@ use map::TableMap;
 use ringleader_core::host::{GroupId, NodeId};
 use ringleader_core::keyspace::Descriptor;
 use ringleader_core::keyspace::range::KeyRange;
-use ringleader_item::TableName;
+use ringleader_item::{IndexName, TableName};
 use ringleader_node::Node;
 use ringleader_state::NodeState;
 use ringleader_table::partition::{Redirect, Schema};
@@ -125,6 +125,19 @@ impl Router {
     pub(crate) fn cached_partitions(&self, table: &TableName) -> Vec<(KeyRange, GroupId)> {
         let cached = self.0.tables.borrow().get(table).and_then(|map| map.ranges(None));
         cached.unwrap_or_else(|| vec![(Descriptor::WHOLE.range, self.home(table))])
+    }
+
+    /// The ranges of the partitions of a table or a global index, as far as the cache knows.
+    pub(crate) fn cached_ranges(
+        &self,
+        table: &TableName,
+        index: Option<&IndexName>,
+    ) -> Vec<KeyRange> {
+        let cached = self.0.tables.borrow().get(table).and_then(|map| map.ranges(index));
+        cached.map_or_else(
+            || vec![KeyRange::EVERYTHING],
+            |all| all.into_iter().map(|it| it.0).collect(),
+        )
     }
 
     /// Counts a request that the local replica has answered directly.

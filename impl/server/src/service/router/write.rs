@@ -95,7 +95,6 @@ impl Router {
     }
 
     /// Applies an operation in the group that owns a target.
-    #[allow(dead_code, reason = "not called yet")]
     pub(crate) async fn write_at(
         &self,
         target: &Target<'_>,

@@ -1,0 +1,192 @@
+//! The operations of `DynamoDB` Streams.
+//!
+//! A table's home group lists its streams. A shard's records are at the owner of its first token. Every read
+//! is strong, so an iterator never goes back, whichever node it is sent to.
+
+use super::encoding::not_understood;
+use super::router::{Consistency, Key, Router, Target};
+use super::{Service, unix_ms};
+use crate::workers;
+use ringleader_api::ApiError;
+use ringleader_api::streams::{
+    ShardIterator, ShardPage, Start, StreamName, StreamRequest, StreamStatus, encode_iterator,
+    encode_records, encode_stream, encode_streams,
+};
+use ringleader_core::changes::ShardId;
+use ringleader_core::host::GroupId;
+use ringleader_core::keyspace::range::Token;
+use ringleader_item::{StreamDetails, TableId, TableName};
+use ringleader_table::changes::{Found, Read, Shards};
+use ringleader_table::v3;
+
+/// Reads from the group that holds the change records of a token. The table may be deleted, and another
+/// table may have its name now.
+pub(super) async fn read_log(
+    router: &Router,
+    (name, id): (&TableName, TableId),
+    token: Token,
+    read: Read,
+) -> Result<Found, ApiError> {
+    let read = v3::Read::Changes(read);
+    let mut found = None;
+    if router.cached_schema(name).is_some_and(|schema| schema.description.id != id) {
+        found = router.read_in(router.home(name), &read, Consistency::Strong).await?;
+    }
+    let found = match found {
+        Some(found) => found,
+        None => {
+            router
+                .read_at(&Target::new(name, Key::Token(token)), &read, Consistency::Strong)
+                .await?
+        }
+    };
+    if let v3::Found::Changes(found) = found { Ok(found) } else { Err(not_understood()) }
+}
+
+impl Service {
+    pub(super) async fn answer_streams(&self, request: StreamRequest) -> Result<Vec<u8>, ApiError> {
+        match request {
+            StreamRequest::List { table, after, limit } => {
+                self.list_streams(table, after, limit).await
+            }
+            StreamRequest::Describe { stream, shards } => {
+                self.describe_stream(&stream, shards).await
+            }
+            StreamRequest::Iterator { stream, shard, start } => {
+                self.iterator(&stream, shard, start).await
+            }
+            StreamRequest::Records { iterator, limit } => self.records(&iterator, limit).await,
+            _ => Err(ApiError::not_supported(request.operation())),
+        }
+    }
+
+    async fn streams_in(
+        &self,
+        home: GroupId,
+        from: Option<(TableName, u64)>,
+        limit: usize,
+    ) -> Result<Vec<StreamDetails>, ApiError> {
+        if !self.router.encoder().has_version_3() {
+            return Ok(Vec::new());
+        }
+        let read =
+            v3::Read::Changes(Read::Streams { from, limit: limit.try_into().unwrap_or(u32::MAX) });
+        let found = self.router.read_in(home, &read, Consistency::Strong).await?;
+        let Some(v3::Found::Changes(Found::Streams(streams))) = found else {
+            return Err(not_understood());
+        };
+        Ok(streams)
+    }
+
+    async fn list_streams(
+        &self,
+        table: Option<TableName>,
+        after: Option<StreamName>,
+        limit: usize,
+    ) -> Result<Vec<u8>, ApiError> {
+        let is_first_page = after.is_none();
+        let from = after.map(|it| (it.table, it.label + 1)).max(table.clone().map(|it| (it, 0)));
+        let mut names = Vec::new();
+        for home in self.router.homes() {
+            if table.as_ref().is_none_or(|table| self.router.home(table) == home) {
+                // One more tells whether there is another page.
+                let streams = self.streams_in(home, from.clone(), limit + 1).await?;
+                names.extend(streams.iter().map(StreamName::from));
+            }
+        }
+        if let Some(table) = &table {
+            names.retain(|name| name.table == *table);
+            if names.is_empty() && is_first_page {
+                self.table(table, Consistency::Strong).await.map_err(ApiError::of_table)?;
+            }
+        }
+        names.sort_unstable();
+        Ok(encode_streams(&names, limit, &self.place))
+    }
+
+    async fn stream(&self, name: &StreamName) -> Result<StreamDetails, ApiError> {
+        let from = Some((name.table.clone(), name.label));
+        let first = self.streams_in(self.router.home(&name.table), from, 1).await?.pop();
+        first.filter(|it| StreamName::from(it) == *name).ok_or_else(|| name.not_found(&self.place))
+    }
+
+    /// The shards of a stream in the partition that owns a token.
+    async fn shards(&self, stream: &StreamDetails, token: Token) -> Result<Shards, ApiError> {
+        let read = Read::Shards { table: stream.table_id, label: stream.stream.label, token };
+        let found = read_log(&self.router, (&stream.table, stream.table_id), token, read).await?;
+        if let Found::Shards(shards) = found { Ok(shards) } else { Err(not_understood()) }
+    }
+
+    /// Asks the partitions in the order of their tokens. A shard's parent is in the same partition or an
+    /// earlier one, and was closed before the shard began, so no split can hide it.
+    async fn describe_stream(
+        &self,
+        name: &StreamName,
+        page: ShardPage,
+    ) -> Result<Vec<u8>, ApiError> {
+        let stream = self.stream(name).await?;
+        let (mut shards, mut next) = (Vec::new(), Some(Token(0)));
+        let (mut any_is_open, mut all_are_open) = (false, true);
+        while let Some(token) = next {
+            let found = self.shards(&stream, token).await?;
+            let is_open = found.shards.last().is_some_and(|shard| shard.end.is_none());
+            (any_is_open, all_are_open) = (any_is_open || is_open, all_are_open && is_open);
+            next = found.range.last().0.checked_add(1).map(Token);
+            shards.extend(found.shards);
+        }
+        let status = match stream.stream.is_enabled() {
+            true if all_are_open => StreamStatus::Enabled,
+            true => StreamStatus::Enabling,
+            false if any_is_open => StreamStatus::Disabling,
+            false => StreamStatus::Disabled,
+        };
+        Ok(encode_stream(&stream, status, shards, page, &self.place))
+    }
+
+    async fn iterator(
+        &self,
+        name: &StreamName,
+        id: ShardId,
+        start: Start,
+    ) -> Result<Vec<u8>, ApiError> {
+        let stream = self.stream(name).await?;
+        let found = self.shards(&stream, id.first).await?;
+        let shard =
+            found.shards.iter().find(|it| it.id == id).ok_or_else(ApiError::shard_not_found)?;
+        let end = shard.end.unwrap_or(found.next);
+        let position = match start {
+            Start::TrimHorizon => None,
+            Start::Latest => Some(end),
+            Start::At(number) => Some(number.within(shard, end)?),
+            Start::After(number) => Some(number.within(shard, end)? + 1),
+            _ => return Err(ApiError::not_supported("This ShardIteratorType")),
+        };
+        if position.is_some_and(|position| position < found.trimmed.min(end)) {
+            return Err(ApiError::trimmed());
+        }
+        Ok(encode_iterator(&ShardIterator::new(&stream, id, position, unix_ms())))
+    }
+
+    async fn records(&self, iterator: &ShardIterator, limit: u32) -> Result<Vec<u8>, ApiError> {
+        iterator.check_age(unix_ms())?;
+        let ShardIterator { table_id: table, shard, position, .. } = *iterator;
+        let read = Read::Records { table, shard, position, limit };
+        let found =
+            read_log(&self.router, (&iterator.stream.table, table), shard.first, read).await?;
+        let page = match found {
+            Found::Records(page) => page,
+            Found::NoShard => return Err(ApiError::shard_not_found()),
+            Found::Trimmed => return Err(ApiError::trimmed()),
+            Found::Streams(_) | Found::Shards(_) | Found::Log(_) | Found::Work(_) | _ => {
+                return Err(not_understood());
+            }
+        };
+        let next =
+            page.next.map(|next| ShardIterator::new(&page.stream, shard, Some(next), unix_ms()));
+        let images = page.records.iter().flat_map(|record| record.old.iter().chain(&record.new));
+        let (bytes, place) = (images.map(|it| it.as_bytes().len()).sum(), self.place.clone());
+        let encode =
+            move || encode_records(&page.stream, shard, &page.records, next.as_ref(), &place);
+        Ok(workers::run(bytes, encode).await)
+    }
+}
