@@ -27,6 +27,8 @@ use tokio::time::Instant;
 pub(super) struct Routing {
     /// Who led a group when a search last ended.
     leaders: BTreeMap<GroupId, NodeId>,
+    /// How often a request has timed out. Eventual reads then move on to the next replica.
+    timeouts: usize,
     /// When postponed requests are tried again.
     pub(super) retry_at: Option<Instant>,
 }
@@ -121,8 +123,13 @@ impl<S: ReplicatedState> Driver<S> {
             client.meets(Obstacle::NoLeader);
         }
         client.hops += 1;
-        // Requests begin at different nodes: that spreads eventual reads, and a silent node gets only some.
-        let first = usize::try_from(number % 1024).unwrap_or_default() + client.hops;
+        // A node sends the eventual reads of a group to one replica, so that they seldom go back in time.
+        // Other requests begin at different nodes, so that a silent node gets only some of them.
+        let spread =
+            if asked == Asked::ReadEventual { self.network.id().0 ^ group.0 } else { number };
+        let first = usize::try_from(spread % 1024).unwrap_or_default()
+            + self.routing.timeouts
+            + client.hops;
         let leader = self.routing.leaders.get(&group).filter(|_| asked != Asked::ReadEventual);
         if leader.copied().is_some_and(|leader| self.forward(number, leader)) {
             return;
@@ -282,9 +289,10 @@ impl<S: ReplicatedState> Driver<S> {
 
     /// Ends requests that have timed out, and schedules the next try of the postponed ones.
     pub(super) fn expire_requests(&mut self) {
-        let Routing { leaders, retry_at } = &mut self.routing;
+        let Routing { leaders, timeouts, retry_at } = &mut self.routing;
         self.requests.expire(self.instant, |group| {
             leaders.remove(&group);
+            *timeouts += 1;
         });
         let next = retry_at.unwrap_or(self.instant + ROUTE_RETRY_INTERVAL);
         *retry_at = self.requests.has_unsent().then_some(next);
