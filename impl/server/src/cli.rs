@@ -2,8 +2,11 @@
 
 mod config;
 mod dev;
+mod drain;
 mod endpoint;
 pub(crate) mod flight;
+mod join;
+mod key;
 mod members;
 mod repair;
 mod router;
@@ -33,10 +36,12 @@ enum Command {
     Dev(dev::Arguments),
     /// Check a node's configuration and print the settings in effect.
     Config(config::Arguments),
-    /// Show the role, term and log position of each replica of some nodes.
+    /// Show the state of some nodes, and the nodes and partitions of their cluster.
     Status(status::Arguments),
     /// Add a replica to the cluster, or remove one.
     Members(members::Arguments),
+    /// Move all replicas off a node, so that it can be switched off.
+    Drain(drain::Arguments),
     /// Rebuild a node's damaged or lost store from its peers.
     Repair(repair::Arguments),
     /// Replay a replica's flight recording.
@@ -63,6 +68,7 @@ pub(crate) fn run() -> Result<(), Failure> {
         Command::Config(arguments) => config::run(&arguments),
         Command::Status(arguments) => status::run(&arguments),
         Command::Members(arguments) => members::run(&arguments),
+        Command::Drain(arguments) => drain::run(&arguments),
         Command::Repair(arguments) => repair::run(&arguments),
         Command::Flight(arguments) => flight::run(&arguments),
         Command::Completions { shell } => {

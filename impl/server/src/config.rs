@@ -2,6 +2,7 @@
 
 pub(crate) mod address;
 pub(crate) mod flags;
+pub(crate) mod placement;
 pub(crate) mod tls;
 
 use crate::auth::credentials::Credentials;
@@ -116,6 +117,30 @@ pub(crate) struct Config {
     /// It never changes. One group has one leader; with several the nodes share the work.
     #[serde(default = "groups")]
     pub(crate) groups: u32,
+    /// The API or peer address of any node of the cluster that this node joins at its first start.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) join: Option<String>,
+    /// Where other nodes reach a node that joins, if not at its `peer_address`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) advertise_address: Option<Address>,
+    /// The node's failure domain. The replicas of a partition are kept in different zones.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) zone: Option<String>,
+    /// The node's share of the replicas, relative to the other nodes.
+    #[serde(default = "placement::weight")]
+    pub(crate) weight: u32,
+    /// A table or partition that is larger than this splits. With 0 none does.
+    #[serde(default = "placement::split_bytes")]
+    pub(crate) split_bytes: u64,
+    /// A table or partition that keeps getting more requests a second than this splits. With 0 none does.
+    #[serde(default)]
+    pub(crate) split_load: u64,
+    /// After how many seconds of silence the replicas of a node are replaced.
+    #[serde(default = "placement::heal_after")]
+    pub(crate) heal_after: u64,
+    /// Whether replicas and leaders of partitions move to even out the nodes.
+    #[serde(default = "placement::rebalance")]
+    pub(crate) rebalance: bool,
     /// Encrypts what clients say: they use `https`. Without it they are heard by everybody on the way.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) api_tls: Option<ApiTls>,
@@ -222,6 +247,14 @@ impl Config {
             members: None,
             log_replicas: BTreeSet::new(),
             groups: groups(),
+            join: None,
+            advertise_address: None,
+            zone: None,
+            weight: placement::weight(),
+            split_bytes: placement::split_bytes(),
+            split_load: 0,
+            heal_after: placement::heal_after(),
+            rebalance: placement::rebalance(),
             api_tls: None,
             peer_tls: None,
             replicas,
@@ -230,18 +263,23 @@ impl Config {
 
     /// Reads a configuration file, and checks what it comes to with these flags.
     pub(crate) fn load(path: &Path, flags: &Flags) -> Result<Self, Failure> {
+        Self::load_optional(Some(path), flags)
+    }
+
+    /// The same for a node that may have only flags.
+    pub(crate) fn load_optional(path: Option<&Path>, flags: &Flags) -> Result<Self, Failure> {
         let unusable = |error: &dyn std::fmt::Display| {
-            Failure::Configuration(format!("configuration {}: {error}", path.display()))
+            let source = path.map_or("without a file".into(), Path::to_string_lossy);
+            Failure::Configuration(format!("configuration {source}: {error}"))
         };
         // Read here, because figment takes a file that is missing for an empty one.
-        let text = std::fs::read_to_string(path).map_err(|error| unusable(&error))?;
+        let text =
+            path.map(std::fs::read_to_string).transpose().map_err(|error| unusable(&error))?;
+        let text = text.unwrap_or_default();
         // A flag that nobody gave is no line of it; a path that is no UTF-8 cannot be one.
         let flags = toml::to_string(flags).map_err(|error| unusable(&error))?;
-        let config: Self = Figment::new()
-            .merge(Toml::string(&text))
-            .merge(Toml::string(&flags))
-            .extract()
-            .map_err(|error| unusable(&one_line(error)))?;
+        let settings = Figment::new().merge(Toml::string(&text)).merge(Toml::string(&flags));
+        let config = Self::extract(settings).map_err(|error| unusable(&one_line(*error)))?;
         config.check().map_err(|error| unusable(&error))?;
         config.verifier()?;
         config.peer_secret()?;
@@ -349,6 +387,7 @@ impl Config {
             return Err(format!("region: {:?} is no name such as \"us-east-1\"", self.region));
         }
         self.check_origins()?;
+        self.check_placement()?;
         self.check_ports()?;
         self.check_times()
     }
@@ -548,7 +587,7 @@ mod tests {
         check(
             "id = 1\n        data",
             "id = 1\n        dat = 3\n        data",
-            "dat: unknown field: found `dat`, expected `one of `id`, `data_dir`, `api_address`, `peer_address`, `election_timeout_ms`, `heartbeat_interval_ms`, `checkpoint_bytes`, `cache_bytes`, `memory_bytes`, `engine`, `compaction_percent`, `region`, `credentials`, `peer_secret_file`, `allowed_origins`, `error_wording`, `index_lag_ms`, `lease`, `members`, `log_replicas`, `groups`, `api_tls`, `peer_tls`, `replicas``",
+            "dat: unknown field: found `dat`, expected `one of `id`, `data_dir`, `api_address`, `peer_address`, `election_timeout_ms`, `heartbeat_interval_ms`, `checkpoint_bytes`, `cache_bytes`, `memory_bytes`, `engine`, `compaction_percent`, `region`, `credentials`, `peer_secret_file`, `allowed_origins`, `error_wording`, `index_lag_ms`, `lease`, `members`, `log_replicas`, `groups`, `join`, `advertise_address`, `zone`, `weight`, `split_bytes`, `split_load`, `heal_after`, `rebalance`, `api_tls`, `peer_tls`, `replicas``",
         );
         let with = |line: &str| load(&format!("{line}\n{GOOD}")).unwrap_err();
         assert!(with("memory_bytes = 512").starts_with("memory_bytes: 512 is below"));

@@ -9,6 +9,7 @@ mod auth;
 mod cli;
 mod cluster;
 mod config;
+mod control;
 mod exit;
 mod faults;
 mod frontend;

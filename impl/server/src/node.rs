@@ -3,6 +3,7 @@
 use crate::cluster;
 use crate::config::Config;
 use crate::config::tls::NodeTls;
+use crate::control;
 use crate::exit::Failure;
 use crate::faults::Injected;
 use crate::limits::SNAPSHOT_PART_BYTES;
@@ -70,6 +71,7 @@ pub(crate) fn service(
 ) -> Service {
     let index_lag = Duration::from_millis(config.index_lag_ms);
     Service {
+        registry: control::start(&node, config),
         router: Router::new(node.clone(), config.groups, index_lag),
         groups: Groups::new(homes(config, &node)),
         cluster: node.cluster().clone(),

@@ -14,6 +14,7 @@ mod tables;
 mod transactions;
 
 use crate::config::ErrorWording;
+use crate::control::Registry;
 use crate::faults::{Injected, wall_offset_ms};
 use crate::random::Random;
 use crate::workers;
@@ -37,6 +38,8 @@ pub(crate) struct Service {
     /// When each local replica has background work.
     pub(crate) agenda: Agenda,
     pub(crate) router: Router,
+    /// What the control plane has said about nodes and home groups.
+    pub(crate) registry: Registry,
     /// The home groups.
     pub(crate) groups: Groups,
     /// The cluster id and the feature level.

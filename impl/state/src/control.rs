@@ -14,10 +14,11 @@ use ringleader_core::control::{
 use ringleader_core::group::Change;
 use ringleader_core::host::{Birth, GroupId, Roster};
 use ringleader_core::ids::{LogIndex, ReplicaId};
+use ringleader_core::keyspace::awaits_fork;
 use ringleader_core::load::SplitPolicy;
 use ringleader_item::{IndexName, TableId};
-use ringleader_replica::StateError;
 use ringleader_replica::host::Host;
+use ringleader_replica::{Role, StateError};
 use ringleader_storage::engine::Engine;
 use ringleader_table::partition::{self, Advice, PartitionInfo, Source};
 use ringleader_table::{Tables, v3};
@@ -167,6 +168,15 @@ pub enum Call {
     Confirm(Command),
 }
 
+/// Whether a local storage replica of `parent` may still start `child` with its data.
+fn is_awaited(host: &Host<NodeState>, parent: GroupId, child: GroupId) -> bool {
+    host.replica(parent).is_some_and(|replica| {
+        let last_child = replica.readable_eventually().and_then(|it| it.tables().last_child());
+        let may_apply = !replica.group().is_log_replica() && replica.status().role != Role::Halted;
+        may_apply && awaits_fork(child, last_child)
+    })
+}
+
 /// The call for a step of the orders of `revision`, unless the agent fences the step off. Make the calls
 /// in order, and observe the group again after each has ended.
 pub fn call_for(
@@ -182,6 +192,9 @@ pub fn call_for(
         return None;
     }
     Some(match step {
+        Step::Assign { group, parent: Some(parent), .. } if is_awaited(host, parent, group) => {
+            return None;
+        }
         Step::Assign { roster, create, .. } => Call::Assign { roster, create },
         Step::Change { change, .. } => Call::Change(change),
         Step::Transfer { to, .. } => Call::Transfer(to),

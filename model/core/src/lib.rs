@@ -28,5 +28,5 @@ pub mod leaderless;
 
 pub mod control;
 
-pub mod load;
 pub mod admission;
+pub mod load;

@@ -8,6 +8,7 @@
 mod admission;
 mod changes;
 mod cluster;
+mod control;
 mod sleep;
 pub mod spec;
 
@@ -18,6 +19,7 @@ pub use spec::{Spec, Tier};
 pub fn all() -> Vec<Spec> {
     let modules: &[fn() -> Vec<Spec>] = &[
         // One line per module.
+        control::specs,
         changes::specs,
         sleep::specs,
         admission::specs,

@@ -1,6 +1,7 @@
 //! `ringleader dev`: a cluster on this machine, each node a process of this very binary.
 
-use crate::config::{Config, ErrorWording, Replica};
+use super::endpoint::{self, Trust};
+use crate::config::{Config, ErrorWording, Replica, placement};
 use crate::exit::Failure;
 use crate::limits::REPLICAS_MAX;
 use crate::random::Random;
@@ -22,6 +23,11 @@ use tokio::time::timeout;
 /// Nodes of a cluster that tolerates the loss of one.
 const NODES: u8 = 3;
 
+const NODES_MAX: u8 = 32;
+
+/// Nodes are put into these in turn.
+const ZONES: [&str; 3] = ["zone-a", "zone-b", "zone-c"];
+
 /// A node that has to read a long log takes longer than this only if something is wrong.
 const READY_TIMEOUT: Duration = Duration::from_mins(1);
 
@@ -33,6 +39,7 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(15);
 #[command(after_help = "Examples:
   ringleader dev                        # three nodes, endpoints on ports 8000, 8001 and 8002
   ringleader dev --port 9000 --data /tmp/ringleader
+  ringleader dev --nodes 5 --split-bytes 1000000 --heal-after 10   # watch http://127.0.0.1:8000/ringleader/
   ringleader dev --single --in-memory   # for the tests of an application
 
 Any access key is accepted unless --credentials names a file. Data is kept between starts. Ctrl-C stops all nodes.
@@ -54,6 +61,19 @@ pub(crate) struct Arguments {
     /// One node only: it survives no failure, and starts faster.
     #[arg(long)]
     single: bool,
+    /// How many nodes to run. Every group has three replicas, in three zones. Fixed at the first start.
+    #[arg(long, value_name = "N", default_value_t = NODES, conflicts_with = "single")]
+    #[arg(value_parser = clap::value_parser!(u8).range(1..=i64::from(NODES_MAX)))]
+    nodes: u8,
+    /// Split a table or partition that is larger than this; 0 never does.
+    #[arg(long, value_name = "BYTES", default_value_t = placement::split_bytes())]
+    split_bytes: u64,
+    /// Split a table or partition that keeps getting more requests a second than this; 0 never does.
+    #[arg(long, value_name = "N", default_value_t = 0)]
+    split_load: u64,
+    /// Replace the replicas of a node that has been silent for this long.
+    #[arg(long, value_name = "SECONDS", default_value_t = placement::heal_after())]
+    heal_after: u64,
     /// Over how many replication groups the tables are spread. Fixed at the first start.
     #[arg(long, value_name = "N", default_value_t = 1)]
     groups: u32,
@@ -93,7 +113,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
 }
 
 async fn dev(arguments: &Arguments) -> Result<(), Failure> {
-    let nodes = if arguments.single { 1 } else { NODES };
+    let nodes = if arguments.single { 1 } else { arguments.nodes };
     // Before anything is said: who hears "ready" may stop us at once.
     let mut asked = Asked::listen()?;
     // Absolute, so that what is written and printed holds in any working directory.
@@ -110,15 +130,18 @@ async fn dev(arguments: &Arguments) -> Result<(), Failure> {
     // Dropping a node's standard input tells it to stop; so does our own end, however it comes.
     let mut stdins = Vec::new();
     let started = async {
-        for config in &configs {
+        for (number, config) in (0..).zip(&configs) {
             let first = !known && !store::exists(&config.data_dir);
-            let node = start(&data, config, first).await?;
+            let node = start(&data, number, first).await?;
             say(format_args!(
                 "node {}  http://{}  (process {})",
-                config.id, config.api_address, node.process
+                node.id, config.api_address, node.process
             ));
             stdins.push(node.stdin);
-            running.spawn(wait(config.id, node.child));
+            running.spawn(wait(number, node.child));
+        }
+        if nodes > NODES {
+            await_reports(&configs).await;
         }
         Ok(())
     };
@@ -205,7 +228,11 @@ fn configurations(data: &Path, arguments: &Arguments, nodes: u8) -> Result<Vec<C
     let port = arguments.port;
     let credentials = arguments.credentials.as_ref().map(std::path::absolute).transpose();
     let credentials = credentials.map_err(|error| in_data(data, "find", error))?;
-    assert!(usize::from(nodes) <= REPLICAS_MAX, "a cluster is one group");
+    for first in [Some(port), arguments.peer_port].into_iter().flatten() {
+        if first.checked_add(u16::from(nodes) - 1).is_none() {
+            return Err(Failure::Configuration(format!("port {first}: {nodes} ports do not fit")));
+        }
+    }
     let api: Vec<SocketAddr> = (0..nodes).map(|id| local(port + u16::from(id))).collect();
     // Held until the peer ports are chosen, so that all differ.
     let _api_ports = api.iter().map(|it| reserve(it.port())).collect::<Result<Vec<_>, _>>()?;
@@ -213,13 +240,22 @@ fn configurations(data: &Path, arguments: &Arguments, nodes: u8) -> Result<Vec<C
     let peer_secret_file = credentials.as_ref().map(|_| peer_secret(data)).transpose()?;
     let replicas: Vec<Replica> = (0..nodes)
         .zip(&peers)
+        .take(REPLICAS_MAX)
         .map(|(id, address)| Replica { id, address: address.to_string() })
         .collect();
     let mut configs = Vec::new();
     for ((id, api_address), peer_address) in (0..nodes).zip(api).zip(peers) {
         let (data_dir, addresses) =
             (data.join(format!("node-{id}")), (api_address.into(), peer_address.into()));
+        // The first nodes hold the home groups. Those beyond the length of `replicas` join.
+        let joins = usize::from(id) >= REPLICAS_MAX;
         let config = Config {
+            members: (nodes > NODES).then(|| (0..NODES).collect()),
+            join: joins.then(|| replicas[0].address.clone()),
+            zone: Some(ZONES[usize::from(id) % ZONES.len()].to_owned()),
+            split_bytes: arguments.split_bytes,
+            split_load: arguments.split_load,
+            heal_after: arguments.heal_after,
             region: arguments.region.clone(),
             credentials: credentials.clone(),
             peer_secret_file: peer_secret_file.clone(),
@@ -288,11 +324,12 @@ struct Node {
     child: Child,
     stdin: ChildStdin,
     process: u32,
+    /// Its id. That of a node that joins differs from the number in its file names.
+    id: String,
 }
 
 /// Starts a node and waits until its ports are open.
-async fn start(data: &Path, config: &Config, first: bool) -> Result<Node, Failure> {
-    let id = config.id;
+async fn start(data: &Path, id: u8, first: bool) -> Result<Node, Failure> {
     let failed = |what: &str| Failure::Storage(format!("node {id} {what}"));
     let log_path = data.join(format!("node-{id}.log"));
     let log = fs::File::options().create(true).append(true).open(&log_path);
@@ -301,7 +338,9 @@ async fn start(data: &Path, config: &Config, first: bool) -> Result<Node, Failur
     let mut command = Command::new(binary);
     command.arg("serve").arg("--config").arg(config_path(data, id)).arg("--stop-with-stdin");
     // They would go before the file, and be the same for every node.
-    for own in ["ID", "DATA_DIR", "API_ADDRESS", "PEER_ADDRESS"] {
+    for own in
+        ["ID", "DATA_DIR", "API_ADDRESS", "PEER_ADDRESS", "ADVERTISE_ADDRESS", "JOIN", "ZONE"]
+    {
         command.env_remove(format!("RINGLEADER_{own}"));
     }
     if first {
@@ -318,11 +357,31 @@ async fn start(data: &Path, config: &Config, first: bool) -> Result<Node, Failur
     let mut stdout = BufReader::new(stdout);
     let ready = timeout(READY_TIMEOUT, stdout.read_line(&mut line)).await;
     if matches!(ready, Ok(Ok(count)) if count > 0) {
-        return Ok(Node { child, stdin, process });
+        let id = line.split(' ').nth(2).unwrap_or_default().to_owned();
+        return Ok(Node { child, stdin, process, id });
     }
     let last = fs::read_to_string(&log_path).unwrap_or_default();
     let last = last.lines().last().unwrap_or("it said nothing");
     Err(failed(&format!("does not start: {last} (more in {})", log_path.display())))
+}
+
+/// Waits a while until the control plane knows every node, so that the first partitions may use all.
+async fn await_reports(configs: &[Config]) {
+    let (address, nodes) = (configs[0].api_address.to_string(), configs.len());
+    let all_report = async {
+        loop {
+            let address = address.clone();
+            let ask = move || endpoint::cluster(&address, &Trust::default());
+            if let Ok(Ok(cluster)) = tokio::task::spawn_blocking(ask).await
+                && cluster["nodes"].as_array().is_some_and(|it| it.len() >= nodes)
+            {
+                return;
+            }
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+    };
+    // Requests are served without it.
+    let _ = timeout(STOP_TIMEOUT, all_report).await;
 }
 
 async fn wait(id: u8, mut child: Child) -> (u8, io::Result<ExitStatus>) {
@@ -332,6 +391,7 @@ async fn wait(id: u8, mut child: Child) -> (u8, io::Result<ExitStatus>) {
 fn greet(data: &Path, configs: &[Config]) {
     let endpoint = format!("http://{}", configs[0].api_address);
     say(format_args!("data in {}", data.display()));
+    say(format_args!("nodes and partitions: {endpoint}/ringleader/"));
     say(format_args!("ready; ctrl-C stops. Try:"));
     say(format_args!(
         "  AWS_ACCESS_KEY_ID=any AWS_SECRET_ACCESS_KEY=any AWS_REGION=local aws dynamodb \

@@ -15,11 +15,14 @@ use std::time::Duration;
 /// A running node accepts a connection and reports its status within milliseconds.
 const TIMEOUT: Duration = Duration::from_secs(2);
 
-/// A status document has some 200 bytes for each group.
-const ANSWER_LENGTH_MAX: u64 = 64 << 10;
+/// Longer than a node waits for the control plane.
+const CONTROL_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The longest document has some 400 bytes for each partition.
+const ANSWER_LENGTH_MAX: u64 = 256 << 20;
 
 /// How to reach a node whose API is encrypted.
-#[derive(Debug, clap::Args)]
+#[derive(Debug, Default, clap::Args)]
 pub(super) struct Trust {
     /// For https endpoints: the authority that signed the nodes' certificates, in PEM.
     #[arg(long, value_name = "FILE")]
@@ -38,6 +41,14 @@ pub(super) fn status(endpoint: &str, trust: &Trust) -> io::Result<Value> {
     match exchange(endpoint, (Method::GET, "/ringleader/status"), TIMEOUT, trust, None)? {
         (200, document) => Ok(document),
         _ => Err(no_node()),
+    }
+}
+
+/// The nodes and partitions of a node's cluster.
+pub(super) fn cluster(endpoint: &str, trust: &Trust) -> io::Result<Value> {
+    match exchange(endpoint, (Method::GET, "/ringleader/cluster"), CONTROL_TIMEOUT, trust, None)? {
+        (200, document) => Ok(document),
+        (_, document) => Err(document["reason"].as_str().map_or_else(no_node, io::Error::other)),
     }
 }
 

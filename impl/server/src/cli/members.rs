@@ -4,13 +4,10 @@
 //! again continues where they stand.
 
 use super::endpoint::{self, Signer, Trust};
-use crate::auth::credentials::{Credentials, Secret};
+use super::key::Key;
 use crate::exit::Failure;
 use hyper::Method;
-use ringleader_core::quorum::ReplicaSet;
 use serde_json::{Value, json};
-use std::env;
-use std::path::PathBuf;
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -26,6 +23,9 @@ const RETRY_DELAY: Duration = Duration::from_millis(100);
 #[command(after_help = "Examples:
   ringleader members --remove 2 --endpoint http://127.0.0.1:8000 --endpoint http://127.0.0.1:8001
   ringleader members --add 3 --endpoint http://127.0.0.1:8000 --credentials /etc/ringleader/keys
+
+This command changes the home groups, which hold the tables that are not partitioned. To replace a
+node without editing any file, start another with `serve --join` and run `ringleader drain`.
 
 A node whose disk is lost needs no change of members: see `ringleader repair`.
 To replace a node whose machine is gone: give the new one an id that was never used, add it to
@@ -43,24 +43,20 @@ AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or else from AWS's shared credentia
 Exit codes: 0 done in all groups, 2 refused or bad arguments, 3 not done yet, or no leader answered.")]
 pub(crate) struct Arguments {
     /// The replica to add.
-    #[arg(long, value_name = "ID", value_parser = clap::value_parser!(u8).range(..i64::from(ReplicaSet::IDS)))]
+    #[arg(long, value_name = "ID")]
     #[arg(required_unless_present = "remove", conflicts_with = "remove")]
-    add: Option<u8>,
+    add: Option<u64>,
     /// The replica to remove, or the learner whose add is to be cancelled.
-    #[arg(long, value_name = "ID", value_parser = clap::value_parser!(u8).range(..i64::from(ReplicaSet::IDS)))]
-    remove: Option<u8>,
+    #[arg(long, value_name = "ID")]
+    remove: Option<u64>,
     /// A node's API address; may be given several times.
     #[arg(long, value_name = "URL", default_value = "http://127.0.0.1:8000")]
     endpoint: Vec<String>,
-    /// Sign with a key of this credentials file.
-    #[arg(long, value_name = "FILE", env = "RINGLEADER_CREDENTIALS")]
-    credentials: Option<PathBuf>,
-    /// The profile of the credentials file; by default `default`, or else any.
-    #[arg(long, value_name = "NAME", env = "AWS_PROFILE")]
-    profile: Option<String>,
     /// Print the answer of each group's leader as one JSON document.
     #[arg(long)]
     json: bool,
+    #[command(flatten)]
+    key: Key,
     #[command(flatten)]
     trust: Trust,
 }
@@ -69,7 +65,7 @@ pub(crate) struct Arguments {
 struct Change<'a> {
     arguments: &'a Arguments,
     is_add: bool,
-    id: u8,
+    id: u64,
     signer: Option<Signer>,
 }
 
@@ -80,11 +76,9 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         .collect();
     let groups = statuses.iter().map(|it| 1 + it["groups"].as_array().map_or(0, Vec::len)).max();
     let groups = groups.unwrap_or(1);
-    // A key is read and used only if the nodes ask for one.
     let wants_key = statuses.iter().find(|it| it["signatures"] == true);
-    let signer = wants_key.map(|it| signer(arguments, it["region"].as_str().unwrap_or_default()));
-    let change =
-        Change { arguments, is_add: arguments.add.is_some(), id, signer: signer.transpose()? };
+    let signer = arguments.key.signer_for(wants_key.unwrap_or(&Value::Null))?;
+    let change = Change { arguments, is_add: arguments.add.is_some(), id, signer };
     let answers: Vec<_> = thread::scope(|scope| {
         let change = &change;
         let asking: Vec<_> = (0..groups).map(|it| scope.spawn(move || change.ask(it))).collect();
@@ -197,33 +191,4 @@ impl Change<'_> {
             other => Err(Failure::NoAnswer(format!("the leader answered: {other}"))),
         }
     }
-}
-
-/// The key to sign with, from where AWS's own tools would take it.
-fn signer(arguments: &Arguments, region: &str) -> Result<Signer, Failure> {
-    let variable = |name| env::var(name).ok().filter(|it| !it.is_empty());
-    let region = region.to_owned();
-    if let (None, Some(access_key), Some(secret_key)) =
-        (&arguments.credentials, variable("AWS_ACCESS_KEY_ID"), variable("AWS_SECRET_ACCESS_KEY"))
-    {
-        let secret = Secret { secret_key, session_token: variable("AWS_SESSION_TOKEN") };
-        return Ok(Signer { access_key, secret, region });
-    }
-    let path = (arguments.credentials.clone())
-        .or_else(|| variable("AWS_SHARED_CREDENTIALS_FILE").map(PathBuf::from))
-        .unwrap_or_else(|| env::home_dir().unwrap_or_default().join(".aws/credentials"));
-    let unusable = |why: String| {
-        Failure::Configuration(format!(
-            "the nodes take only signed requests: name a key with --credentials FILE ({}: {why})",
-            path.display()
-        ))
-    };
-    let text = std::fs::read_to_string(&path).map_err(|error| unusable(error.to_string()))?;
-    let credentials = Credentials::parse(&text).map_err(unusable)?;
-    let found = match &arguments.profile {
-        Some(profile) => credentials.profile(profile),
-        None => credentials.profile("default").or_else(|| credentials.first()),
-    };
-    let (access_key, secret) = found.ok_or_else(|| unusable("no such profile".to_owned()))?;
-    Ok(Signer { access_key: access_key.to_owned(), secret: secret.clone(), region })
 }

@@ -1,12 +1,14 @@
 //! `ringleader serve`: one node, until it is told to stop or its storage fails.
 
+use super::join::Joined;
 use crate::config::address::Address;
 use crate::config::flags::Flags;
 use crate::config::{Config, tls};
 use crate::exit::Failure;
 use crate::faults::Injected;
 use crate::store::{Start, Store};
-use crate::{frontend, node, process};
+use crate::{frontend, node, process, store};
+use ringleader_core::host::NodeId;
 use ringleader_replica::flight::Replay;
 use std::convert::Infallible;
 use std::io::{self, Write as _};
@@ -24,13 +26,15 @@ use tokio::task::LocalSet;
   ringleader serve --config node-0.toml --bootstrap   # the first start of a node
   ringleader serve --config node-0.toml               # every later one
   ringleader serve --config node-0.toml --api-address 127.0.0.1:9000
+  ringleader serve --join db0:8000 --data-dir data --api-address db3:8000 --peer-address db3:7000 --zone b
 
 `ringleader config` takes the same settings and prints those in effect.
-RINGLEADER_LOG=debug logs more. Exit codes: 0 stopped on request, 2 configuration, 4 storage.")]
+RINGLEADER_LOG=debug logs more. Exit codes: 0 stopped on request, 2 configuration,
+3 the cluster to join does not answer, 4 storage.")]
 pub(crate) struct Arguments {
-    /// The node's configuration, in TOML.
-    #[arg(long, value_name = "FILE")]
-    config: PathBuf,
+    /// The node's configuration, in TOML. A node that joins needs none.
+    #[arg(long, value_name = "FILE", required_unless_present_any = ["join", "data_dir"])]
+    config: Option<PathBuf>,
     /// Create the node's store, at its first start only. A node that lost its store needs `repair`.
     #[arg(long)]
     bootstrap: bool,
@@ -50,7 +54,7 @@ pub(crate) struct Arguments {
 }
 
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
-    let config = Config::load(&arguments.config, &arguments.flags)?;
+    let config = Config::load_optional(arguments.config.as_deref(), &arguments.flags)?;
     // Dropped by a panic, it would wait for the read of standard input, and the process would stay.
     let runtime = ManuallyDrop::new(runtime()?);
     let tasks = LocalSet::new();
@@ -77,15 +81,23 @@ async fn serve(arguments: &Arguments, config: &Config) -> Result<(), Failure> {
     // The ports first: of two processes with one configuration the second touches nothing.
     let api = bind("api_address", &config.api_address).await?;
     let peers = bind("peer_address", &config.peer_address).await?;
-    let start = if arguments.bootstrap { Start::First } else { Start::Again };
+    let joined = Joined::obtain(config).await?;
+    let config =
+        &Config { groups: joined.as_ref().map_or(config.groups, |it| it.groups), ..config.clone() };
+    let is_first =
+        if joined.is_some() { !store::exists(&config.data_dir) } else { arguments.bootstrap };
+    let start = if is_first { Start::First } else { Start::Again };
     let faults = arguments.inject_faults.as_deref().map(Injected::start).transpose()?;
     let store = Store::open(config, start, faults.as_deref())?;
     let mut tuning = config.tuning();
     if arguments.replay_flight {
         tuning.replay = Replay::Checked;
     }
-    let (service, running) = node::start(config, tuning, None, store, peers, faults)?;
+    let own = joined.as_ref().map(|it| (NodeId(it.node), config.advertised()));
+    let (service, running) = node::start(config, tuning, own, store, peers, faults)?;
     let node = service.node.clone();
+    joined.map(|it| it.introduce(&node)).transpose()?;
+    let id = node.id();
     let settings = frontend::Settings::of(config, connections)?;
     let (stop_serving, stopped_serving) = oneshot::channel::<Infallible>();
     let clients = frontend::run(api, settings, service, async {
@@ -103,7 +115,7 @@ async fn serve(arguments: &Arguments, config: &Config) -> Result<(), Failure> {
         let _ = clients.await;
         node.stop().await;
     });
-    announce(config);
+    announce(id, config);
     let ended = running.await.map_err(|error| node::failure(config, &error));
     tracing::info!("stopped");
     ended
@@ -116,8 +128,8 @@ pub(super) async fn bind(setting: &str, address: &Address) -> Result<TcpListener
 }
 
 /// Says on standard output that the ports are open.
-fn announce(config: &Config) {
-    let Config { id, api_address, peer_address, .. } = config;
+fn announce(id: NodeId, config: &Config) {
+    let Config { api_address, peer_address, .. } = config;
     let mut out = io::stdout().lock();
     // Whoever started us may not be listening, and that is no reason to stop.
     let _ = writeln!(out, "ringleader node {id} ready: api {api_address}, peers {peer_address}");

@@ -1,11 +1,12 @@
-//! `ringleader status`: shows the state of the replicas of running nodes.
+//! `ringleader status`: shows the home groups of running nodes, and the nodes and partitions of their
+//! cluster.
 
 use super::endpoint::{self, Trust};
 use crate::exit::Failure;
 use serde_json::Value;
-use std::io;
+use std::io::{self, Write as _};
 
-/// Show the role, term and log position of each replica of some nodes.
+/// Show the state of some nodes, and the nodes and partitions of their cluster.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   ringleader status --endpoint http://127.0.0.1:8000
@@ -30,22 +31,18 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         .iter()
         .map(|it| (it.as_str(), endpoint::status(it, &arguments.trust)))
         .collect();
-    if arguments.json {
-        println!("{}", document(&answers));
+    // The control plane exists from feature level 3 on.
+    let has_control = |status: &Value| status["feature_level"].as_u64() >= Some(3);
+    let asked = answers.iter().find(|(_, answer)| answer.as_ref().is_ok_and(has_control));
+    let cluster = asked.map(|(endpoint, _)| endpoint::cluster(endpoint, &arguments.trust));
+    let lines = if arguments.json {
+        vec![document(&answers, cluster).to_string()]
     } else {
-        for (endpoint, answer) in &answers {
-            match answer {
-                Ok(status) => {
-                    println!("{endpoint}  {}", in_words(status));
-                    let others = status["groups"].as_array().into_iter().flatten();
-                    for (group, status) in (1..).zip(others) {
-                        println!("{endpoint}  group {group}  {}", in_words(status));
-                    }
-                }
-                Err(error) => println!("{endpoint}  no answer: {error}"),
-            }
-        }
-    }
+        let nodes = answers.iter().flat_map(|(endpoint, answer)| node_lines(endpoint, answer));
+        nodes.chain(cluster.iter().flat_map(cluster_lines)).collect()
+    };
+    // Whoever reads may have seen enough.
+    let _ = writeln!(io::stdout(), "{}", lines.join("\n"));
     let silent: Vec<&str> =
         answers.iter().filter(|(_, answer)| answer.is_err()).map(|&(it, _)| it).collect();
     if silent.is_empty() {
@@ -54,7 +51,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     Err(Failure::NoAnswer(format!("no answer from {}", silent.join(", "))))
 }
 
-fn document(answers: &[(&str, io::Result<Value>)]) -> Value {
+fn document(answers: &[(&str, io::Result<Value>)], cluster: Option<io::Result<Value>>) -> Value {
     let nodes: Vec<Value> = answers
         .iter()
         .map(|(endpoint, answer)| match answer {
@@ -62,17 +59,93 @@ fn document(answers: &[(&str, io::Result<Value>)]) -> Value {
             Err(error) => serde_json::json!({ "endpoint": endpoint, "error": error.to_string() }),
         })
         .collect();
-    serde_json::json!({ "version": 1, "nodes": nodes })
+    let mut document = serde_json::json!({ "version": 1, "nodes": nodes });
+    match cluster {
+        Some(Ok(mut cluster)) => {
+            document["partitions"] = cluster["partitions"].take();
+            document["cluster_nodes"] = cluster["nodes"].take();
+        }
+        Some(Err(error)) => document["control_plane_error"] = error.to_string().into(),
+        None => {}
+    }
+    document
+}
+
+fn node_lines(endpoint: &str, answer: &io::Result<Value>) -> Vec<String> {
+    let status = match answer {
+        Ok(status) => status,
+        Err(error) => return vec![format!("{endpoint}  no answer: {error}")],
+    };
+    let others = (1..).zip(all(&status["groups"]));
+    let others = others.map(|(group, it)| format!("{endpoint}  group {group}  {}", in_words(it)));
+    [format!("{endpoint}  {}", in_words(status))].into_iter().chain(others).collect()
+}
+
+fn cluster_lines(cluster: &io::Result<Value>) -> Vec<String> {
+    let cluster = match cluster {
+        Ok(cluster) => cluster,
+        Err(error) => return vec![format!("\nno list of nodes and partitions: {error}")],
+    };
+    let columns = ["id", "zone", "state", "health", "replicas", "leaders", "api_address"];
+    let mut lines = table("node", &columns, all(&cluster["nodes"]).cloned().collect());
+    let mut partitions: Vec<Value> = all(&cluster["partitions"]).cloned().collect();
+    let refusals = partitions.iter().filter_map(|it| {
+        Some(format!("partition {} is not split: {}", it["id"], it["not_split"].as_str()?))
+    });
+    let refusals: Vec<String> = refusals.collect();
+    for partition in &mut partitions {
+        let replica = |it: &Value| {
+            let zone = it["zone"].as_str().filter(|it| !it.is_empty());
+            let zone = zone.map(|it| format!("@{it}")).unwrap_or_default();
+            format!("{}{zone}{}", it["node"], if it["kind"] == "log" { "(log)" } else { "" })
+        };
+        let replicas: Vec<String> = all(&partition["replicas"]).map(replica).collect();
+        partition["replicas"] = replicas.join(" ").into();
+        // The first digits tell tokens apart.
+        for end in ["start", "end"] {
+            partition[end] = text(&partition[end]).chars().take(8).collect::<String>().into();
+        }
+    }
+    let columns = ["id", "table", "index", "start", "end", "epoch", "leader", "bytes", "replicas"];
+    lines.extend(table("partition", &columns, partitions));
+    lines.extend(refusals);
+    lines
+}
+
+/// These fields of each row in aligned columns, after an empty line. The first column is called `title`.
+fn table(title: &str, columns: &[&str], rows: Vec<Value>) -> Vec<String> {
+    if rows.is_empty() {
+        return Vec::new();
+    }
+    let head = [title].into_iter().chain(columns[1..].iter().copied()).map(str::to_uppercase);
+    let rows = rows.into_iter().map(|row| columns.iter().map(|&it| text(&row[it])).collect());
+    let rows: Vec<Vec<String>> = [head.collect()].into_iter().chain(rows).collect();
+    let width = |column: usize| rows.iter().map(|it| it[column].chars().count()).max().unwrap_or(0);
+    let widths: Vec<usize> = (0..columns.len()).map(width).collect();
+    let line = |row: &Vec<String>| {
+        let cells = row.iter().zip(&widths).map(|(cell, width)| format!("{cell:width$}"));
+        cells.collect::<Vec<_>>().join("  ").trim_end().to_owned()
+    };
+    [String::new()].into_iter().chain(rows.iter().map(line)).collect()
+}
+
+fn all(array: &Value) -> impl Iterator<Item = &Value> {
+    array.as_array().into_iter().flatten()
+}
+
+fn text(value: &Value) -> String {
+    match value {
+        Value::String(text) if !text.is_empty() => text.clone(),
+        Value::Null | Value::String(_) => "none".to_owned(),
+        Value::Bool(_) | Value::Number(_) | Value::Array(_) | Value::Object(_) => value.to_string(),
+    }
 }
 
 fn in_words(status: &Value) -> String {
-    let field = |name: &str| match &status[name] {
-        Value::String(text) => text.clone(),
-        Value::Null => "none".to_owned(),
-        value @ (Value::Bool(_) | Value::Number(_) | Value::Array(_) | Value::Object(_)) => {
-            value.to_string()
-        }
-    };
+    let field = |name: &str| text(&status[name]);
+    if status["role"] == "none" {
+        return format!("node {}  holds no replica of this home group", field("id"));
+    }
     let [id, role, term, leader] = ["id", "role", "term", "leader"].map(field);
     let [commit, applied, last] = ["commit", "applied", "last"].map(field);
     let [start, members] = ["log_start", "members"].map(field);

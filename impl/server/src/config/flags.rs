@@ -71,6 +71,30 @@ pub(crate) struct Flags {
     /// Over how many replication groups the tables are spread.
     #[arg(long, value_name = "N", env = "RINGLEADER_GROUPS")]
     groups: Option<u32>,
+    /// Join the cluster of the node with this API or peer address.
+    #[arg(long, value_name = "ADDRESS", env = "RINGLEADER_JOIN")]
+    join: Option<String>,
+    /// Where other nodes reach a node that joins, if not at its peer address.
+    #[arg(long, value_name = "HOST:PORT", env = "RINGLEADER_ADVERTISE_ADDRESS")]
+    advertise_address: Option<Address>,
+    /// The node's failure domain.
+    #[arg(long, value_name = "NAME", env = "RINGLEADER_ZONE")]
+    zone: Option<String>,
+    /// The node's share of the replicas; 100 by default.
+    #[arg(long, value_name = "N", env = "RINGLEADER_WEIGHT")]
+    weight: Option<u32>,
+    /// Split a table or partition that is larger than this; 0 never does.
+    #[arg(long, value_name = "BYTES", env = "RINGLEADER_SPLIT_BYTES")]
+    split_bytes: Option<u64>,
+    /// Split a table or partition that keeps getting more requests a second than this; 0 never does.
+    #[arg(long, value_name = "N", env = "RINGLEADER_SPLIT_LOAD")]
+    split_load: Option<u64>,
+    /// Replace the replicas of a node that has been silent for this long.
+    #[arg(long, value_name = "SECONDS", env = "RINGLEADER_HEAL_AFTER")]
+    heal_after: Option<u64>,
+    /// Whether replicas and leaders of partitions move to even out the nodes.
+    #[arg(long, value_name = "true|false", env = "RINGLEADER_REBALANCE")]
+    rebalance: Option<bool>,
     /// Whether a leader serves strong reads under a lease, without a round of messages.
     #[arg(long, value_name = "true|false", env = "RINGLEADER_LEASE")]
     lease: Option<bool>,

@@ -15,6 +15,7 @@ use std::collections::BTreeMap;
 const SETTINGS: &str = "id data_dir api_address peer_address election_timeout_ms \
     heartbeat_interval_ms checkpoint_bytes cache_bytes memory_bytes engine region credentials lease members groups \
     peer_secret_file allowed_origins error_wording index_lag_ms \
+    join advertise_address zone weight split_bytes split_load heal_after rebalance \
     log_replicas api_tls peer_tls replicas";
 
 /// Every type of TOML, and numbers at the limits of the settings and of their types.

@@ -1,20 +1,26 @@
 //! The routes for operators and their tools.
 //!
-//! Health, status and metrics are open to everybody: they show no item. The flight recording and changes of
-//! members are administrative: they are served to clients on the node's own machine, never to a web page,
-//! and with `credentials` only if they are signed.
+//! Health, status, partitions and metrics are open to everybody: they name tables and show no item. The flight
+//! recording, drains and changes of members are administrative: they are served to clients on the node's own
+//! machine, never to a web page, and with `credentials` only if they are signed.
 
+mod drain;
 mod flight;
 mod health;
 mod members;
+mod page;
+mod partitions;
 mod status;
+mod table_metrics;
 
 use super::connections::Activity;
 use super::response::{HttpResponse, line, plain};
 use super::state::{Ends, Server};
+use crate::service::Service;
 use hyper::header::{HOST, ORIGIN};
 use hyper::http::request::Parts;
 use hyper::{Method, StatusCode};
+use ringleader_core::host::GroupId;
 
 impl Server {
     /// Answers a request for one of these routes; `None` for any other.
@@ -23,7 +29,7 @@ impl Server {
         request: &Parts,
         (ends, activity): (Ends, &Activity),
     ) -> Option<HttpResponse> {
-        let groups = &self.service.groups;
+        let service = &self.service;
         Some(match (&request.method, request.uri.path()) {
             (&Method::GET, "/ringleader/status") => plain(
                 StatusCode::OK,
@@ -32,13 +38,14 @@ impl Server {
             ),
             (&Method::GET, "/metrics") => {
                 let mut text =
-                    self.metrics.text(&groups.statuses()) + &self.service.router.metrics();
+                    self.metrics.text(&service.groups.statuses()) + &service.router.metrics();
+                text += &table_metrics::text(&service.node);
                 text.extend(
                     self.service.node.store().map(|it| crate::store::metrics::text(&it.stats())),
                 );
                 plain(StatusCode::OK, "text/plain; version=0.0.4", text)
             }
-            (&Method::GET, "/livez") => line(health::of_all(&groups.statuses(), health::live)),
+            (&Method::GET, "/livez") => line(health::of_life(service)),
             (&Method::GET, "/readyz") if self.service.node.is_client() => {
                 let node = &self.service.node;
                 line(if node.peers().into_iter().any(|peer| node.is_reachable(peer)) {
@@ -47,18 +54,31 @@ impl Server {
                     (StatusCode::SERVICE_UNAVAILABLE, "no node is reachable")
                 })
             }
-            (&Method::GET, "/readyz") => line(health::of_all(&groups.statuses(), health::ready)),
+            (&Method::GET, "/readyz") => line(health::of_readiness(service)),
             (&Method::GET, "/ringleader/flight") => match self.authorize(request, ends) {
-                Ok(()) => flight::answer(groups, request.uri.query()).await,
+                Ok(()) => flight::answer(service, request.uri.query()).await,
                 Err(reason) => line((StatusCode::FORBIDDEN, &reason)),
             },
             (&Method::POST, "/ringleader/members") => {
                 let authorized = self.authorize(request, ends);
                 activity.set_busy(authorized.is_ok());
-                let (status, text) = members::answer(groups, request.uri.query(), authorized).await;
+                let (status, text) =
+                    members::answer(service, request.uri.query(), authorized).await;
                 activity.set_busy(false);
                 plain(status, "application/json", text)
             }
+            (&Method::POST, "/ringleader/drain") => {
+                let authorized = self.authorize(request, ends);
+                let (status, text) =
+                    drain::answer(&service.registry, request.uri.query(), authorized).await;
+                plain(status, "application/json", text)
+            }
+            (&Method::GET, path @ ("/ringleader/partitions" | "/ringleader/cluster")) => {
+                let (status, text) =
+                    partitions::answer(&service.registry, path.ends_with("cluster")).await;
+                plain(status, "application/json", text)
+            }
+            (&Method::GET, path) => return page::file(path),
             _ => return None,
         })
     }
@@ -80,4 +100,8 @@ impl Server {
         }
         Ok(())
     }
+}
+
+fn homes(service: &Service) -> impl Iterator<Item = GroupId> {
+    service.router.homes()
 }

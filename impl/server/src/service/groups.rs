@@ -2,15 +2,13 @@
 
 use ring::digest::{SHA256, digest};
 use ringleader_item::TableName;
-use ringleader_node::{Handle, Hosted, Reader};
+use ringleader_node::{Handle, Hosted};
 use ringleader_replica::Status;
 use ringleader_state::NodeState;
 
 /// This node's part of a group.
 pub(crate) struct Part {
     pub(crate) node: Handle,
-    /// What the node's replica can say without being asked through its task.
-    pub(crate) reader: Reader<NodeState>,
 }
 
 /// All parts, by the numbers of their groups. There is at least one.
@@ -21,7 +19,7 @@ impl Groups {
     /// Without a replica: a node has one of each group.
     pub(crate) fn new(replicas: Vec<Hosted<NodeState>>) -> Self {
         assert!(!replicas.is_empty(), "a node takes part in a group");
-        let part = |Hosted { handle: node, reader }| Part { node, reader };
+        let part = |Hosted { handle: node, .. }| Part { node };
         Self(replicas.into_iter().map(part).collect())
     }
 

@@ -59,6 +59,9 @@ impl Planner {
         let Some(&Holding { ref extent, cut: Some(cut), .. }) = turn.map(|it| wishes[it]) else {
             return false;
         };
+        if !self.can_start_child(id, parent) {
+            return false;
+        }
         let (left, right) = match cut {
             Cut::Detach => (None, Descriptor::WHOLE),
             Cut::After(at) => match extent.descriptor.split(extent.descriptor.epoch, at) {
@@ -80,6 +83,19 @@ impl Planner {
         let (term, extent) = (leader.report.term, extent.clone());
         self.order(leader.node, Step::Fork { group: id, term, extent, cut, birth });
         true
+    }
+
+    /// Whether enough members would start a child. A member starts it only if the roster names its
+    /// store, which is unknown until its node has reported.
+    fn can_start_child(&self, id: GroupId, parent: &GroupRecord) -> bool {
+        let starts =
+            |it: &&Member| self.is_working(id, it) && self.fleet.held(it.node, id).is_some();
+        let storage = parent.members().filter(|it| !parent.is_log(it));
+        let is_known =
+            |it: &Member| self.state.nodes.contains_key(&it.node) || self.is_failed(id, it);
+        parent.members().all(is_known)
+            && parent.members().filter(starts).count() * 2 > parent.members().count()
+            && storage.clone().filter(starts).count() * 2 > storage.count()
     }
 
     /// Ends the parent's task when the child has a leader or can never be born (`CONTROL-6`).

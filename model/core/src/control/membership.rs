@@ -121,7 +121,8 @@ impl Planner {
 
     /// Sends the roster to the nodes that lack it, and creates the replicas that are missing.
     fn hand_out_roster(&mut self, id: GroupId, group: &GroupRecord) {
-        let assign = |create| Step::Assign { group: id, roster: group.roster.clone(), create };
+        let roster = || group.roster.clone();
+        let assign = |create, parent| Step::Assign { group: id, roster: roster(), create, parent };
         let missing_for = self.observed(id).missing_since.map(|since| elapsed(since, self.now).0);
         let patience = if group.phase == Phase::Running { 1 } else { LEADERLESS_PATIENCE };
         let is_overdue = missing_for.is_some_and(|it| it >= self.policy.create_after.0 * patience);
@@ -134,13 +135,19 @@ impl Planner {
             let is_new = group.joining() == Some(member.slot);
             match held {
                 Some(version) if version >= group.roster.version => {}
-                Some(_) => self.order(member.node, assign(is_new)),
+                Some(_) => self.order(member.node, assign(is_new, None)),
                 None if group.leaving() == Some(member.slot) => {}
                 // The fork starts a storage replica with its data, unless an empty one is there.
                 None if !is_new && !group.is_log(member) && !is_overdue => is_missing = true,
                 None => {
                     is_missing |= is_overdue;
-                    self.order(member.node, assign(true));
+                    let may_fork = |parent: &GroupId| {
+                        let record = self.state.groups.get(parent);
+                        record.is_none_or(|it| it.member_on(member.node).is_some())
+                    };
+                    let parent =
+                        group.parent.filter(|it| !is_new && !group.is_log(member) && may_fork(it));
+                    self.order(member.node, assign(true, parent));
                 }
             }
         }
@@ -149,7 +156,7 @@ impl Planner {
         observed.missing_since = is_missing.then(|| observed.missing_since.unwrap_or(now));
         for node in observed.strays.iter().copied().collect::<Vec<_>>() {
             if self.fleet.health(node) == Health::Live {
-                self.order(node, assign(false));
+                self.order(node, assign(false, None));
             }
         }
         if is_missing {

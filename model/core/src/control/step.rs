@@ -20,6 +20,9 @@ pub enum Step {
         roster: Roster,
         /// Whether to create an empty replica if the node has none.
         create: bool,
+        /// The group whose fork starts this replica. While the node has a storage replica of it that
+        /// has not applied the fork, the step is skipped: see [`crate::keyspace::awaits_fork`].
+        parent: Option<GroupId>,
     },
     /// Change the configuration.
     Change {

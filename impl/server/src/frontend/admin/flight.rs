@@ -2,17 +2,18 @@
 //! `?group=1` names another group than group 0. The recording holds what clients wrote.
 
 use crate::frontend::response::{HttpResponse, line, plain};
-use crate::service::groups::Groups;
+use crate::service::Service;
 use crate::workers;
 use hyper::StatusCode;
+use ringleader_core::host::GroupId;
 use ringleader_wire::recording;
 
-pub(super) async fn answer(groups: &Groups, query: Option<&str>) -> HttpResponse {
+pub(super) async fn answer(service: &Service, query: Option<&str>) -> HttpResponse {
     let group = query.map_or(Some(0), |query| {
-        query.strip_prefix("group=").and_then(|number| number.parse::<usize>().ok())
+        query.strip_prefix("group=").and_then(|number| number.parse().ok())
     });
-    let Some(part) = group.and_then(|group| groups.all().get(group)) else {
-        return line((StatusCode::NOT_FOUND, "there is no such group"));
+    let Some(part) = group.and_then(|group| service.node.replica(GroupId(group))) else {
+        return line((StatusCode::NOT_FOUND, "this node holds no replica of such a group"));
     };
     let Some(recording) = part.reader.flight() else {
         return line((StatusCode::SERVICE_UNAVAILABLE, "the node is stopping"));

@@ -5,27 +5,43 @@
 //! | `GET /livez` | the thread that serves requests runs, and the replica has not stopped | 503: look why it stopped |
 //! | `GET /readyz` | requests that come here have a leader to go to | 503: send clients elsewhere meanwhile |
 
+use crate::service::Service;
 use hyper::StatusCode;
 use ringleader_replica::{Role, Status};
 
 const STOPPED: (StatusCode, &str) =
     (StatusCode::SERVICE_UNAVAILABLE, "the replica has stopped: an invariant is broken");
 
-/// What is said of all replicas of a node: the first that is not well speaks for them.
-pub(super) fn of_all(
-    statuses: &[Status],
-    ask: fn(&Status) -> (StatusCode, &'static str),
-) -> (StatusCode, &'static str) {
-    let mut answers = statuses.iter().map(ask);
-    let first = answers.next().unwrap_or(STOPPED);
-    answers
-        .find(|(code, _)| *code != StatusCode::OK)
-        .filter(|_| first.0 == StatusCode::OK)
-        .unwrap_or(first)
+/// The liveness of the node: none of its replicas of home groups has stopped.
+pub(super) fn of_life(service: &Service) -> (StatusCode, &'static str) {
+    let reports = super::homes(service).filter_map(|home| service.node.report(home));
+    first_problem(reports.map(|it| live(&it.status))).unwrap_or((StatusCode::OK, "live"))
+}
+
+/// The readiness of the node. A node that is no member of a home group must reach most of its members.
+pub(super) fn of_readiness(service: &Service) -> (StatusCode, &'static str) {
+    let Service { node, registry, .. } = service;
+    let of_home = |home| {
+        let members = registry.group(home).map(|it| it.roster.members).unwrap_or_default();
+        let is_elsewhere = !members.is_empty() && members.iter().all(|it| it.node != node.id());
+        let reached = members.iter().filter(|it| node.is_reachable(it.node)).count();
+        match node.report(home) {
+            _ if is_elsewhere && reached * 2 > members.len() => (StatusCode::OK, "ready"),
+            Some(report) => ready(&report.status),
+            None => (StatusCode::SERVICE_UNAVAILABLE, "no majority of a home group is reachable"),
+        }
+    };
+    first_problem(super::homes(service).map(of_home)).unwrap_or((StatusCode::OK, "ready"))
+}
+
+fn first_problem(
+    mut answers: impl Iterator<Item = (StatusCode, &'static str)>,
+) -> Option<(StatusCode, &'static str)> {
+    answers.find(|(code, _)| *code != StatusCode::OK)
 }
 
 /// Whether the replica works at all.
-pub(super) fn live(status: &Status) -> (StatusCode, &'static str) {
+fn live(status: &Status) -> (StatusCode, &'static str) {
     match status.role {
         Role::Halted => STOPPED,
         Role::Leader | Role::Candidate | Role::Follower => (StatusCode::OK, "live"),
@@ -33,7 +49,7 @@ pub(super) fn live(status: &Status) -> (StatusCode, &'static str) {
 }
 
 /// Whether requests that come here have a leader to go to.
-pub(super) fn ready(status: &Status) -> (StatusCode, &'static str) {
+fn ready(status: &Status) -> (StatusCode, &'static str) {
     match (status.role, status.leader) {
         (Role::Halted, _) => STOPPED,
         _ if status.is_of_another_kind => (

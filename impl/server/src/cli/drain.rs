@@ -1,0 +1,117 @@
+//! `ringleader drain`: moves all replicas off a node, and waits until it may be switched off.
+
+use super::endpoint::{self, Trust};
+use super::key::Key;
+use crate::exit::Failure;
+use hyper::Method;
+use serde_json::{Value, json};
+use std::io::{self, Write as _};
+use std::thread;
+use std::time::{Duration, Instant};
+
+/// Longer than a node waits for the control plane.
+const TIMEOUT: Duration = Duration::from_secs(15);
+
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+
+/// Move all replicas off a node, so that it can be switched off.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Examples:
+  ringleader drain --endpoint http://127.0.0.1:8003             # the node at this endpoint
+  ringleader drain --node 2 --endpoint http://127.0.0.1:8000    # another node, which may be dead
+  ringleader drain --node 2 --cancel
+
+Each replica is copied to another node before it is removed. The drain goes on if this command ends;
+run it again to wait. A node takes this request only from its own machine, and with `credentials` only
+if it is signed, as for `ringleader members`.
+
+Exit codes: 0 the node is empty, 2 refused or bad arguments, 3 not done yet, or no answer.")]
+pub(crate) struct Arguments {
+    /// The id of the node; by default the node at the endpoint.
+    #[arg(long, value_name = "ID")]
+    node: Option<u64>,
+    /// The API address of a node on this machine.
+    #[arg(long, value_name = "URL", default_value = "http://127.0.0.1:8000")]
+    endpoint: String,
+    /// Make the node active again, so that it gets replicas.
+    #[arg(long)]
+    cancel: bool,
+    /// Stop waiting after this long; 0 only begins the drain.
+    #[arg(long, value_name = "SECONDS", conflicts_with = "cancel")]
+    timeout: Option<u64>,
+    /// Print the result as one JSON document.
+    #[arg(long)]
+    json: bool,
+    #[command(flatten)]
+    key: Key,
+    #[command(flatten)]
+    trust: Trust,
+}
+
+pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
+    let Arguments { endpoint: at, trust, cancel, .. } = arguments;
+    let silent = |error: io::Error| Failure::NoAnswer(format!("{at}: {error}"));
+    let status = endpoint::status(at, trust).map_err(silent)?;
+    let node = arguments.node.or(status["id"].as_u64());
+    let node = node.ok_or_else(|| Failure::Configuration("name a node with --node".to_owned()))?;
+    let signer = arguments.key.signer_for(&status)?;
+    let path = format!("/ringleader/drain?node={node}{}", if *cancel { "&cancel" } else { "" });
+    let answer = endpoint::exchange(at, (Method::POST, &path), TIMEOUT, trust, signer.as_ref());
+    let (code, answer) = answer.map_err(silent)?;
+    let reason = answer["reason"].as_str().unwrap_or("unknown").to_owned();
+    match code {
+        200 => {}
+        400..500 => return Err(Failure::Configuration(reason)),
+        _ => return Err(Failure::NoAnswer(reason)),
+    }
+    let state = if *cancel { "active" } else { wait(arguments, node)? };
+    if arguments.json {
+        say(&json!({ "version": 1, "node": node, "state": state }).to_string());
+    } else if state == "removed" {
+        say(&format!("node {node} is empty and may be switched off"));
+    } else if state == "active" {
+        say(&format!("node {node} is active"));
+    }
+    match state {
+        "draining" => Err(Failure::NoAnswer(format!("node {node} is still draining"))),
+        "active" if !cancel => Err(Failure::Configuration("the drain was cancelled".to_owned())),
+        _ => Ok(()),
+    }
+}
+
+/// The state of the node when the drain has ended or the time is up.
+fn wait(arguments: &Arguments, node: u64) -> Result<&'static str, Failure> {
+    let (started, mut answered, mut shown) = (Instant::now(), Instant::now(), Value::Null);
+    loop {
+        match endpoint::cluster(&arguments.endpoint, &arguments.trust) {
+            Ok(cluster) => {
+                answered = Instant::now();
+                let mut nodes = cluster["nodes"].as_array().into_iter().flatten();
+                let found = nodes.find(|it| it["id"] == node).unwrap_or(&Value::Null);
+                if let Some(state) =
+                    ["removed", "active"].into_iter().find(|it| found["state"] == *it)
+                {
+                    return Ok(state);
+                }
+                if found["replicas"] != shown && !arguments.json {
+                    shown = found["replicas"].clone();
+                    say(&format!("node {node} is draining; replicas left: {shown}"));
+                }
+            }
+            // The control group itself may be moving.
+            Err(_) if answered.elapsed() < TIMEOUT => {}
+            Err(error) => {
+                return Err(Failure::NoAnswer(format!("{}: {error}", arguments.endpoint)));
+            }
+        }
+        if arguments.timeout.is_some_and(|it| started.elapsed().as_secs() >= it) {
+            return Ok("draining");
+        }
+        thread::sleep(POLL_INTERVAL);
+    }
+}
+
+/// Prints a line. Whoever reads may have seen enough.
+fn say(line: &str) {
+    let _ = writeln!(io::stdout(), "{line}");
+}

@@ -1,0 +1,172 @@
+//! `serve --join`: a node that no configuration lists asks a running cluster for its id.
+//!
+//! The answer is kept in `DATA_DIR/joined.toml`, which is written before the store is made. A joined node's
+//! replicas are tied to the id of its store, so it may always begin again with an empty directory.
+
+use super::endpoint::{self, Trust};
+use crate::config::Config;
+use crate::config::placement::JOINED as FILE;
+use crate::config::tls::NodeTls;
+use crate::control::messages::{Request, Response};
+use crate::control::{self, Registry};
+use crate::exit::Failure;
+use crate::random::Random;
+use crate::store;
+use ringleader_core::control::Refusal;
+use ringleader_core::host::NodeId;
+use ringleader_node::{Cluster, Node};
+use ringleader_state::NodeState;
+use ringleader_wire::cluster::{FeatureLevel, Identity};
+use serde::{Deserialize, Serialize};
+use std::fs;
+use std::io::{self, Write as _};
+use std::path::Path;
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
+
+/// How long a node tries to join. The cluster may be starting too.
+const PATIENCE: Duration = Duration::from_secs(30);
+
+/// How long one attempt waits for a connection, and then for an answer.
+const ATTEMPT: Duration = Duration::from_secs(3);
+
+const RETRY_DELAY: Duration = Duration::from_millis(200);
+
+/// What the cluster told a node when it joined.
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Joined {
+    pub(super) node: u64,
+    /// The number of home groups.
+    pub(super) groups: u32,
+    cluster: String,
+    /// The other nodes at that time.
+    peers: Vec<(u64, String)>,
+}
+
+impl Joined {
+    /// The id that the data directory holds, or a new one if the configuration asks to join. `None` for a
+    /// node that the configuration lists.
+    pub(super) async fn obtain(config: &Config) -> Result<Option<Self>, Failure> {
+        let path = config.data_dir.join(FILE);
+        let unusable = |error: &dyn std::fmt::Display| {
+            Failure::Storage(format!("storage {}: {error}", path.display()))
+        };
+        match fs::read_to_string(&path) {
+            Ok(text) => {
+                return toml::from_str(&text).map(Some).map_err(|it| unusable(&it.message()));
+            }
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+            Err(error) if config.join.is_some() => return Err(unusable(&error)),
+            // Opening the store says what is wrong with the directory.
+            Err(_) => {}
+        }
+        let Some(seed) = &config.join else { return Ok(None) };
+        if store::exists(&config.data_dir) {
+            return Err(Failure::Configuration(format!(
+                "join: {} holds the store of a node that did not join; a new node needs an empty data_dir",
+                config.data_dir.display()
+            )));
+        }
+        // Before the cluster hears of a node that could not start.
+        fs::create_dir_all(&config.data_dir).map_err(|error| unusable(&error))?;
+        let joined = ask(config, seed).await?;
+        let text = toml::to_string(&joined).expect("numbers and names are TOML");
+        write_durably(&config.data_dir, &text).map_err(|error| unusable(&error))?;
+        tracing::info!(id = joined.node, "joined the cluster");
+        Ok(Some(joined))
+    }
+
+    /// Tells a node that has just started about its cluster.
+    pub(super) fn introduce(self, node: &Node<NodeState>) -> Result<(), Failure> {
+        let id = self.cluster.parse().ok();
+        if id.is_none() || !node.cluster().learn(Identity::new(id, FeatureLevel::THIRD)) {
+            return Err(Failure::Storage(format!("{FILE} and node.toml name different clusters")));
+        }
+        // The store's addresses are newer.
+        if node.peers().is_empty() {
+            for (peer, address) in self.peers {
+                node.set_address(NodeId(peer), address);
+            }
+        }
+        Ok(())
+    }
+}
+
+fn write_durably(directory: &Path, text: &str) -> io::Result<()> {
+    let draft = directory.join(format!("{FILE}.new"));
+    let mut file = fs::File::create(&draft)?;
+    file.write_all(text.as_bytes())?;
+    file.sync_all()?;
+    fs::rename(draft, directory.join(FILE))?;
+    fs::File::open(directory)?.sync_all()?;
+    fs::File::open(std::path::absolute(directory)?.parent().unwrap_or(directory))?.sync_all()
+}
+
+async fn ask(config: &Config, seed: &str) -> Result<Joined, Failure> {
+    let deadline = Instant::now() + PATIENCE;
+    // It stands in for the store's id until the node's first report, and makes the request repeatable.
+    let token = Random::seeded().next();
+    loop {
+        let unknown = Identity::new(None, FeatureLevel::FIRST);
+        let cluster = Cluster::new(unknown, config.peer_secret()?.as_deref());
+        let tls = config.peer_tls.as_ref().map(NodeTls::load).transpose()?;
+        let failure = match peer_address(seed) {
+            Ok(address) => {
+                let client = Node::client(vec![address], cluster, tls);
+                let answer = attempt(config, &client, token).await;
+                client.stop().await;
+                match answer {
+                    Ok(joined) => return Ok(joined),
+                    Err(failure) => failure,
+                }
+            }
+            Err(error) => Failure::NoAnswer(error.to_string()),
+        };
+        let is_late = Instant::now() >= deadline;
+        match failure {
+            Failure::NoAnswer(why) if is_late => {
+                return Err(Failure::NoAnswer(format!("cannot join {seed}: {why}")));
+            }
+            Failure::NoAnswer(why) => tracing::warn!(seed, why, "cannot join yet"),
+            failure @ (Failure::Configuration(_) | Failure::Storage(_)) => return Err(failure),
+        }
+        sleep(RETRY_DELAY).await;
+    }
+}
+
+/// The peer address of the node whose API or peer address this is.
+fn peer_address(seed: &str) -> io::Result<String> {
+    match endpoint::status(seed, &Trust::default()) {
+        Ok(status) => status["peer_address"].as_str().map(str::to_owned).ok_or_else(|| {
+            io::Error::other("it names no peer address: it is a router, or of an older release")
+        }),
+        Err(error) if seed.contains("://") => Err(error),
+        Err(_) => Ok(seed.to_owned()),
+    }
+}
+
+async fn attempt(config: &Config, client: &Node<NodeState>, token: u64) -> Result<Joined, Failure> {
+    client.connected(ATTEMPT).await.map_err(Failure::NoAnswer)?;
+    let registry = Registry::new(client.clone(), Vec::new());
+    let answer = registry.ask(&Request::Join(control::node_info(config, token)), ATTEMPT).await;
+    match (answer, client.cluster().identity().cluster) {
+        (Some(Response::Joined { node, home_groups, peers }), Some(cluster)) => Ok(Joined {
+            node: node.0,
+            groups: home_groups,
+            cluster: cluster.to_string(),
+            peers: peers.into_iter().map(|(id, address)| (id.0, address)).collect(),
+        }),
+        (Some(Response::Refused(refusal @ Refusal::AddressInUse(other))), _) => {
+            // A joined node that has just lost its store gets its id back once it counts as silent.
+            Err(if other.configured().is_some() {
+                Failure::Configuration(format!("join: {refusal}; drain it first, or use `repair`"))
+            } else {
+                Failure::NoAnswer(refusal.to_string())
+            })
+        }
+        _ => Err(Failure::NoAnswer(
+            "the control plane does not answer; it needs a majority and feature level 3".to_owned(),
+        )),
+    }
+}

@@ -1,0 +1,56 @@
+//! The access key with which a subcommand signs an administrative request.
+
+use super::endpoint::Signer;
+use crate::auth::credentials::{Credentials, Secret};
+use crate::exit::Failure;
+use serde_json::Value;
+use std::env;
+use std::path::PathBuf;
+
+/// Where to find the key.
+#[derive(Debug, clap::Args)]
+pub(super) struct Key {
+    /// Sign with a key of this credentials file.
+    #[arg(long, value_name = "FILE", env = "RINGLEADER_CREDENTIALS")]
+    credentials: Option<PathBuf>,
+    /// The profile of the credentials file; by default `default`, or else any.
+    #[arg(long, value_name = "NAME", env = "AWS_PROFILE")]
+    profile: Option<String>,
+}
+
+impl Key {
+    /// A signer, if the node with this status asks for signatures. No key is read otherwise.
+    pub(super) fn signer_for(&self, status: &Value) -> Result<Option<Signer>, Failure> {
+        let region = status["region"].as_str().unwrap_or_default();
+        (status["signatures"] == true).then(|| signer(self, region)).transpose()
+    }
+}
+
+/// The key to sign with, from where AWS's own tools would take it.
+fn signer(key: &Key, region: &str) -> Result<Signer, Failure> {
+    let variable = |name| env::var(name).ok().filter(|it| !it.is_empty());
+    let region = region.to_owned();
+    if let (None, Some(access_key), Some(secret_key)) =
+        (&key.credentials, variable("AWS_ACCESS_KEY_ID"), variable("AWS_SECRET_ACCESS_KEY"))
+    {
+        let secret = Secret { secret_key, session_token: variable("AWS_SESSION_TOKEN") };
+        return Ok(Signer { access_key, secret, region });
+    }
+    let path = (key.credentials.clone())
+        .or_else(|| variable("AWS_SHARED_CREDENTIALS_FILE").map(PathBuf::from))
+        .unwrap_or_else(|| env::home_dir().unwrap_or_default().join(".aws/credentials"));
+    let unusable = |why: String| {
+        Failure::Configuration(format!(
+            "the nodes take only signed requests: name a key with --credentials FILE ({}: {why})",
+            path.display()
+        ))
+    };
+    let text = std::fs::read_to_string(&path).map_err(|error| unusable(error.to_string()))?;
+    let credentials = Credentials::parse(&text).map_err(unusable)?;
+    let found = match &key.profile {
+        Some(profile) => credentials.profile(profile),
+        None => credentials.profile("default").or_else(|| credentials.first()),
+    };
+    let (access_key, secret) = found.ok_or_else(|| unusable("no such profile".to_owned()))?;
+    Ok(Signer { access_key: access_key.to_owned(), secret: secret.clone(), region })
+}

@@ -1,0 +1,260 @@
+//! The control plane's tasks on every node: one observes the local replicas and reports them, and the
+//! steps that the leader orders run beside it.
+
+use super::messages::{ORDERS, Request, Response, decode};
+use super::{Node, Registry};
+use crate::random::Random;
+use crate::service::unix_ms;
+use ringleader_core::control::{Agent, Holding, NodeInfo, Orders, ReplicaReport};
+use ringleader_core::host::GroupId;
+use ringleader_core::ids::{LogIndex, Term};
+use ringleader_core::load::SplitPolicy;
+use ringleader_node::Outcome;
+use ringleader_replica::host::Host;
+use ringleader_state::NodeState;
+use ringleader_state::control::{self, Call};
+use ringleader_wire::cluster::FeatureLevel;
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+use std::time::Duration;
+use tokio::sync::Notify;
+use tokio::task::spawn_local;
+use tokio::time::{Instant, sleep, timeout};
+
+/// How often all replicas are checked for changes.
+const SCAN_INTERVAL: Duration = Duration::from_millis(250);
+
+/// The least time between two reports. Changes within it share a report.
+const REPORT_GAP: Duration = Duration::from_millis(10);
+
+/// Request rates are averages over at least this long.
+const RATE_WINDOW: Duration = Duration::from_secs(1);
+
+/// A report that takes longer has gone to a leader that hangs.
+const REPORT_PATIENCE: Duration = Duration::from_millis(1500);
+
+/// What the reporting task shares with the steps.
+struct Shared {
+    node: Node,
+    agent: RefCell<Agent>,
+    /// The groups to observe before the next scan.
+    changed: RefCell<BTreeSet<GroupId>>,
+    wake: Notify,
+}
+
+/// What tells cheaply that an idle replica has not changed: term, commit, applied index, roster version.
+type Mark = (Term, LogIndex, LogIndex, u64);
+
+/// The request rates of one range.
+#[derive(Clone, Copy)]
+struct Meter {
+    since: Instant,
+    /// Reads and writes up to then.
+    counts: (u64, u64),
+    rates: (u32, u32),
+}
+
+/// What the reporting task remembers about a replica.
+#[derive(Default)]
+struct Seen {
+    /// `None` while it must be observed at every scan.
+    mark: Option<Mark>,
+    meters: BTreeMap<(u128, Option<String>), Meter>,
+}
+
+struct Observer {
+    shared: Rc<Shared>,
+    registry: Registry,
+    splits: SplitPolicy,
+    started: Instant,
+    seen: BTreeMap<GroupId, Seen>,
+}
+
+/// Takes steps, and reports at least every `interval`.
+pub(super) async fn run(
+    registry: Registry,
+    info: NodeInfo,
+    splits: SplitPolicy,
+    interval: Duration,
+) {
+    let node = registry.node().clone();
+    let agent = RefCell::new(Agent::new(node.id(), info, Random::seeded().next()));
+    let shared = Rc::new(Shared {
+        node: node.clone(),
+        agent,
+        changed: RefCell::default(),
+        wake: Notify::new(),
+    });
+    let (watcher, executor) = (Rc::clone(&shared), Rc::clone(&shared));
+    node.on_change(move |group| watcher.note_change(group));
+    node.listen(ORDERS, move |_, orders| {
+        decode(&orders).into_iter().for_each(|it| executor.obey(it))
+    });
+    let started = Instant::now();
+    let mut observer = Observer { shared, registry, splits, started, seen: BTreeMap::new() };
+    let (mut next_scan, mut next_report) = (started, started);
+    loop {
+        let scans = Instant::now() >= next_scan;
+        if scans {
+            next_scan = Instant::now() + SCAN_INTERVAL;
+        }
+        node.with_host(|host| observer.observe_changes(host, scans));
+        node.wake_store();
+        let is_due = Instant::now() >= next_report || observer.shared.agent.borrow().has_news();
+        if is_due && node.cluster().identity().level >= FeatureLevel::THIRD {
+            next_report = Instant::now() + interval;
+            observer.report().await;
+        }
+        sleep(REPORT_GAP).await;
+        if !observer.shared.agent.borrow().has_news() || observer.registry.revision() == 0 {
+            let _ = timeout(next_scan - Instant::now(), observer.shared.wake.notified()).await;
+        }
+    }
+}
+
+impl Shared {
+    fn note_change(&self, group: GroupId) {
+        self.changed.borrow_mut().insert(group);
+        self.wake.notify_one();
+    }
+
+    /// Begins the steps that are not fenced off. Tasks start in order, so the calls reach the replicas in
+    /// order. Their number is bounded by the node's limit of open requests and by the planner's retries.
+    fn obey(self: &Rc<Self>, orders: Orders) {
+        for step in orders.steps {
+            let (group, revision) = (step.group(), orders.revision);
+            let call = self.node.with_host(|host| {
+                control::call_for(&mut self.agent.borrow_mut(), host, revision, step, unix_ms())
+            });
+            let (Some(call), shared) = (call.flatten(), Rc::clone(self)) else { continue };
+            spawn_local(async move {
+                shared.make(group, revision, call).await;
+                shared.note_change(group);
+            });
+        }
+    }
+
+    async fn make(&self, group: GroupId, revision: u64, call: Call) {
+        let node = &self.node;
+        match call {
+            Call::Assign { roster, create } => {
+                if let Err(refusal) = node.assign(group, roster, create).await {
+                    tracing::warn!(group = group.0, %refusal, "roster refused");
+                }
+            }
+            Call::Change(change) => {
+                let outcome = node.change(group, change).await;
+                tracing::debug!(group = group.0, ?change, ?outcome, "membership change");
+            }
+            Call::Transfer(to) => drop(node.transfer(group, to).await),
+            Call::Write(command) => drop(node.write_here(group, command).await),
+            Call::Confirm(command) => {
+                if let Outcome::Done(_) = node.write_here(group, command).await {
+                    self.agent.borrow_mut().confirm(group, revision);
+                }
+            }
+            _ => {}
+        }
+    }
+}
+
+impl Observer {
+    async fn report(&self) {
+        let report = self.shared.agent.borrow_mut().report();
+        let request = Request::Report { report, known: self.registry.revision() };
+        let answer = self.registry.ask(&request, REPORT_PATIENCE).await;
+        let mut is_accepted = false;
+        if let Some(Response::Reported { is_in_sequence, changes }) = answer {
+            self.registry.learn(changes);
+            is_accepted = is_in_sequence;
+        }
+        if !is_accepted {
+            self.shared.agent.borrow_mut().start_afresh();
+        }
+    }
+
+    /// Observes the groups that are known to have changed, and with `scans` all that may have.
+    fn observe_changes(&mut self, host: &Host<NodeState>, scans: bool) {
+        let mut groups = self.shared.changed.take();
+        if scans {
+            let is_stale = |group: &GroupId| {
+                self.seen
+                    .get(group)
+                    .and_then(|it| it.mark)
+                    .is_none_or(|it| Some(it) != mark(host, *group))
+            };
+            groups.extend(host.groups().filter(is_stale));
+        }
+        let mut is_any_gone = false;
+        for group in groups {
+            if let Some(report) = self.observe(host, group) {
+                self.shared.agent.borrow_mut().observe(report);
+            } else {
+                self.seen.remove(&group);
+                is_any_gone = true;
+            }
+        }
+        if is_any_gone {
+            self.shared.agent.borrow_mut().retain(|group| host.replica(group).is_some());
+        }
+    }
+
+    fn observe(&mut self, host: &Host<NodeState>, group: GroupId) -> Option<ReplicaReport> {
+        let mut report = control::observe(host, group)?;
+        let seen = self.seen.entry(group).or_default();
+        let mut meters = std::mem::take(&mut seen.meters);
+        seen.mark = mark(host, group);
+        let Some(leader) = &mut report.leader else { return Some(report) };
+        let state = host.replica(group)?.state();
+        let now_ms = self.started.elapsed().as_millis().try_into().unwrap_or(u64::MAX);
+        for holding in &mut leader.holdings {
+            control::advise(state, holding, &self.splits, now_ms, false);
+            let key = (holding.extent.table, holding.extent.index.clone());
+            let meter = measure(meters.remove(&key), state, holding);
+            (holding.reads, holding.writes) = meter.rates;
+            seen.meters.insert(key, meter);
+        }
+        // Reads change no index, and an advice may have waited for the disk.
+        let is_active =
+            |it: &Holding| it.reads > 0 || it.writes > 0 || it.bytes > self.splits.bytes;
+        if !host.is_asleep(group) || leader.holdings.iter().any(is_active) {
+            seen.mark = None;
+        }
+        Some(report)
+    }
+}
+
+fn mark(host: &Host<NodeState>, group: GroupId) -> Option<Mark> {
+    let replica =
+        host.replica(group).filter(|it| !it.group().is_leader() || host.is_asleep(group))?;
+    let status = replica.status();
+    Some((
+        status.term,
+        status.commit,
+        status.applied,
+        host.roster(group).map_or(0, |it| it.version),
+    ))
+}
+
+/// The meter of a range, brought up to date.
+fn measure(meter: Option<Meter>, state: &NodeState, holding: &Holding) -> Meter {
+    let source = control::source_of(&holding.extent);
+    let counts = source.map(|it| state.tables().requests(&it)).unwrap_or_default();
+    let (now, rates) = (Instant::now(), (0, 0));
+    let Some(meter) = meter else { return Meter { since: now, counts, rates } };
+    let window = now - meter.since;
+    if window < RATE_WINDOW {
+        return meter;
+    }
+    let rate = |count: u64, before: u64| {
+        let per_second =
+            (u128::from(count.saturating_sub(before)) * 1000).div_ceil(window.as_millis());
+        per_second.try_into().unwrap_or(u32::MAX)
+    };
+    Meter {
+        since: now,
+        counts,
+        rates: (rate(counts.0, meter.counts.0), rate(counts.1, meter.counts.1)),
+    }
+}

@@ -1,0 +1,77 @@
+//! Creates the control group, by a fork of group 0, once the cluster has feature level 3.
+
+use super::messages::{ORDERS, STORE_ID, decode, encode};
+use super::{Node, Registry};
+use crate::service::unix_ms;
+use bytes::Bytes;
+use ringleader_core::control::{Orders, Step, child_roster};
+use ringleader_core::host::{Birth, GroupId, Member};
+use ringleader_core::quorum::ReplicaSet;
+use ringleader_replica::Role;
+use ringleader_wire::cluster::FeatureLevel;
+use std::time::Duration;
+use tokio::time::{Instant, sleep, timeout};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// The pause after a proposal, in which the store flushes the new group.
+const RETRY_DELAY: Duration = Duration::from_secs(1);
+
+/// How long the birth waits for members that do not answer. Those get their replica later.
+const ABSENCE_MAX: Duration = Duration::from_secs(3);
+
+/// Runs until this node has heard from the control plane.
+pub(super) async fn run(registry: Registry) {
+    let node = registry.node();
+    let store = encode(&node.store().map(ringleader_storage::store::Store::id));
+    node.serve(STORE_ID, move |_, _| Box::pin(std::future::ready(store.clone())));
+    let mut first_attempt = None;
+    while registry.revision() == 0 {
+        sleep(POLL_INTERVAL).await;
+        let identity = node.cluster().identity();
+        if identity.level < FeatureLevel::THIRD || identity.cluster.is_none() {
+            continue;
+        }
+        if node.report(GroupId::CONTROL).is_some() {
+            create_log_replicas(node);
+        } else if node.leader(GroupId(0)) == Some(node.id()) {
+            let is_overdue = first_attempt.get_or_insert_with(Instant::now).elapsed() > ABSENCE_MAX;
+            if propose(node, is_overdue).await.is_some() {
+                sleep(RETRY_DELAY).await;
+            }
+        }
+    }
+}
+
+/// Proposes the birth. It has no effect if the group was created before.
+async fn propose(node: &Node, is_overdue: bool) -> Option<()> {
+    let home = node.report(GroupId(0)).filter(|it| it.status.role == Role::Leader)?;
+    let expected = node.with_host(|host| Some(host.replica(GroupId(0))?.group().members()))??;
+    let mut members = Vec::new();
+    for slot in expected.voters.iter() {
+        let holder = home.roster.clone().unwrap_or_default().in_slot(slot)?.node;
+        let answer = timeout(RETRY_DELAY, node.call(holder, STORE_ID, Bytes::new())).await;
+        let store = answer.ok().and_then(Result::ok).and_then(|it| decode(&it)).flatten();
+        members.push(Member::new(slot, holder, store.or(is_overdue.then_some(0))?, 0));
+    }
+    // A member that is named with an unknown store does not start the group.
+    let known = members.iter().filter(|it| it.store != 0).map(|it| it.slot).collect::<ReplicaSet>();
+    known.is_majority_of(expected.voters).then_some(())?;
+    let birth =
+        Birth::new(GroupId::CONTROL, child_roster(&members, expected.log_replicas), expected);
+    let entry = ringleader_state::control::birth_entry(birth, unix_ms()).ok()?;
+    node.write_here(GroupId(0), entry).await;
+    Some(())
+}
+
+/// No fork starts a log replica, and the first leader may need their votes.
+fn create_log_replicas(node: &Node) {
+    let group = GroupId::CONTROL;
+    let report = node.report(group).filter(|it| it.leader.is_none());
+    let Some(roster) = report.and_then(|it| it.roster) else { return };
+    let step = Step::Assign { group, roster: roster.clone(), create: true, parent: None };
+    let orders = encode(&Orders::new(0, vec![step]));
+    for member in roster.members.iter().filter(|it| it.is_log_replica()) {
+        node.send(member.node, ORDERS, orders.clone());
+    }
+}

@@ -1,0 +1,261 @@
+//! The leader of the control group: it runs the planner, commits its updates and sends its orders.
+//!
+//! Reports and requests change the planner at once. A request is answered when the update that holds its
+//! effect is committed. If an update fails, the planner is dropped and made anew from the stored state.
+
+use super::Node;
+use super::messages::{LEADER, ORDERS, Request, Response, decode, encode};
+use ringleader_core::control::{
+    GroupRecord, NodeState, Overview, Plan, Planner, Policy, Record, Refusal, Task,
+};
+use ringleader_core::host::GroupId;
+use ringleader_core::ids::{Term, Tick};
+use ringleader_core::keyspace::range::Token;
+use ringleader_node::Outcome;
+use ringleader_replica::{ReplicatedState as _, Role};
+use ringleader_state::control;
+use std::cell::RefCell;
+use std::rc::Rc;
+use std::time::Duration;
+use tokio::sync::{Notify, watch};
+use tokio::time::{Instant, sleep, timeout};
+
+/// The most routes or partitions in one answer.
+const PAGE: usize = 2048;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// One planner, from its start to the first update that fails.
+struct Office {
+    node: Node,
+    home_groups: u32,
+    started: Instant,
+    planner: RefCell<Planner>,
+    /// The committed part of what nodes cache.
+    overview: RefCell<Overview>,
+    /// The committed revision. The sender is dropped when the office ends.
+    committed: watch::Receiver<u64>,
+    work: Notify,
+}
+
+/// Answers requests, and runs a planner whenever this node leads the control group.
+pub(super) async fn run(node: Node, policy: Policy) {
+    let current: Rc<RefCell<Option<Rc<Office>>>> = Rc::default();
+    let (serving, server) = (Rc::clone(&current), node.clone());
+    node.serve(LEADER, move |_, request| {
+        let office = serving.borrow().clone().filter(|_| leading_term(&server).is_some());
+        let leader = server.leader(GroupId::CONTROL);
+        Box::pin(async move {
+            encode(&match (office, decode(&request)) {
+                (Some(office), Some(request)) => office.answer(request).await,
+                (None, _) => Response::NotLeader(leader),
+                (_, None) => Response::Unknown,
+            })
+        })
+    });
+    loop {
+        if let Some(term) = leading_term(&node)
+            && let Some(planner) = start_planner(&node, policy).await
+        {
+            tracing::info!(term = term.0, "leading the control plane");
+            let committed = watch::Sender::new(planner.state().counters.revision);
+            let office = Rc::new(Office {
+                node: node.clone(),
+                home_groups: policy.home_groups,
+                started: Instant::now(),
+                overview: RefCell::new(planner.overview(0).unwrap_or_default()),
+                planner: RefCell::new(planner),
+                committed: committed.subscribe(),
+                work: Notify::new(),
+            });
+            current.replace(Some(Rc::clone(&office)));
+            office.govern(term, &committed).await;
+            current.replace(None);
+        }
+        sleep(POLL_INTERVAL).await;
+    }
+}
+
+fn leading_term(node: &Node) -> Option<Term> {
+    let status = node.with_host(|host| Some(host.replica(GroupId::CONTROL)?.status()))??;
+    (status.role == Role::Leader).then_some(status.term)
+}
+
+/// Commits an entry without an effect. Afterwards the local replica has applied all earlier ones.
+async fn barrier(node: &Node) -> Option<()> {
+    let no_op = ringleader_state::NodeState::no_op()?;
+    matches!(node.write_here(GroupId::CONTROL, no_op).await, Outcome::Done(_)).then_some(())
+}
+
+async fn start_planner(node: &Node, policy: Policy) -> Option<Planner> {
+    barrier(node).await?;
+    loop {
+        match node.reader(GroupId::CONTROL).read_eventual(control::load)? {
+            Ok(state) => return Some(Planner::new(state, policy, Tick(0))),
+            Err(error) if error.is_pending() => node.store_progress().await,
+            Err(error) => {
+                tracing::error!(%error, "cannot read the control plane's state");
+                return None;
+            }
+        }
+    }
+}
+
+impl Office {
+    fn now(&self) -> Tick {
+        Tick(self.started.elapsed().as_micros().try_into().unwrap_or(u64::MAX))
+    }
+
+    /// Plans until the term ends or an update fails.
+    async fn govern(&self, term: Term, committed: &watch::Sender<u64>) {
+        if let Some(roster) = self.node.report(GroupId::CONTROL).and_then(|it| it.roster) {
+            let mut record = GroupRecord::new(roster, None);
+            record.parent = Some(GroupId(0));
+            self.planner.borrow_mut().discover(GroupId::CONTROL, record);
+        }
+        while leading_term(&self.node) == Some(term) {
+            let plan = self.planner.borrow_mut().plan(self.now());
+            if let Some(plan) = plan {
+                let changes = self.planner.borrow().overview(self.overview.borrow().revision);
+                if !self.commit(&plan).await {
+                    return;
+                }
+                self.overview.borrow_mut().merge(changes.unwrap_or_default());
+                committed.send_replace(plan.update.expected + 1);
+                for (node, orders) in &plan.orders {
+                    self.node.send(*node, ORDERS, encode(orders));
+                }
+            }
+            if self.planner.borrow().has_work() {
+                tokio::task::yield_now().await;
+            } else {
+                // The timeout is for the planner's timers.
+                let _ = timeout(POLL_INTERVAL, self.work.notified()).await;
+            }
+        }
+    }
+
+    async fn commit(&self, plan: &Plan) -> bool {
+        let entry = control::entry(&plan.update);
+        let Ok(entry) = entry.inspect_err(|error| tracing::error!(%error, "control update")) else {
+            return false;
+        };
+        let outcome = self.node.write_here(GroupId::CONTROL, entry).await;
+        let took_effect = matches!(&outcome, Outcome::Done(answer) if control::took_effect(answer));
+        plan.update.records.iter().filter(|_| took_effect).for_each(log);
+        took_effect
+    }
+
+    /// Makes a change, and answers once it is committed.
+    async fn change<T>(
+        &self,
+        change: impl FnOnce(&mut Planner) -> Result<T, Refusal>,
+        answer: impl FnOnce(T) -> Response,
+    ) -> Response {
+        let result = change(&mut self.planner.borrow_mut());
+        let revision = self.planner.borrow().pending_revision();
+        self.work.notify_one();
+        // A refusal waits too: it may rest on an update that is not committed.
+        if self.committed.clone().wait_for(|&it| it >= revision).await.is_err() {
+            return Response::Unknown;
+        }
+        result.map_or_else(Response::Refused, answer)
+    }
+
+    async fn answer(&self, request: Request) -> Response {
+        let changes = |known| self.overview.borrow().since(known);
+        match request {
+            Request::Report { report, known } => {
+                // Orders and the overview must reach a node that has only just joined.
+                if let Some(info) = report.info.as_ref().filter(|_| report.node != self.node.id()) {
+                    self.node.set_address(report.node, info.peer_address.clone());
+                }
+                let is_in_sequence = self.planner.borrow_mut().report(self.now(), report);
+                self.work.notify_one();
+                Response::Reported { is_in_sequence, changes: changes(known) }
+            }
+            Request::Refresh { known } => match barrier(&self.node).await {
+                Some(()) => Response::Changes(changes(known)),
+                None => Response::NotLeader(None),
+            },
+            Request::Put { key, expected, bytes, known } => {
+                let stored = |version| Response::Stored { version, changes: changes(known) };
+                self.change(|it| it.put(key, expected, bytes), stored).await
+            }
+            Request::Join(info) => {
+                let joined = |node| {
+                    let overview = self.overview.borrow();
+                    let present =
+                        overview.nodes.values().filter(|it| it.state != NodeState::Removed);
+                    let others = present.filter(|it| it.id != node);
+                    let peers = others.map(|it| (it.id, it.info.peer_address.clone())).collect();
+                    Response::Joined { node, home_groups: self.home_groups, peers }
+                };
+                self.change(|it| it.join(info), joined).await
+            }
+            Request::Drain { node, cancel } => {
+                self.change(|it| it.drain(node, cancel), |()| Response::Done).await
+            }
+            Request::SetMember { group, node, is_member } => {
+                self.change(|it| it.set_member(group, node, is_member), |()| Response::Done).await
+            }
+            Request::Routes { table, from } => self.routes(table, &from),
+            Request::Nodes => Response::Nodes(self.planner.borrow().nodes().collect()),
+            Request::Partitions { from } => self.partitions(from),
+        }
+    }
+
+    fn routes(&self, table: u128, (first, from): &(Option<String>, Token)) -> Response {
+        let planner = self.planner.borrow();
+        let mut routes = Vec::new();
+        for index in planner.partitioned_indexes(table).filter(|index| index >= first) {
+            let from = if index == *first { *from } else { Token(0) };
+            for route in planner.routes(table, index.as_deref(), from) {
+                if routes.len() == PAGE {
+                    let next = Some((index.clone(), route.descriptor.range.first()));
+                    return Response::Routes { routes, next };
+                }
+                routes.push((index.clone(), route));
+            }
+        }
+        Response::Routes { routes, next: None }
+    }
+
+    fn partitions(&self, from: GroupId) -> Response {
+        let planner = self.planner.borrow();
+        if !planner.has_heard_homes() && self.started.elapsed() < super::REPORT_INTERVAL_MAX * 2 {
+            return Response::NotLeader(None);
+        }
+        let (mut partitions, mut last) = (Vec::new(), from);
+        for partition in planner.partitions(from) {
+            if partitions.len() >= PAGE && partition.group != last {
+                return Response::Partitions { partitions, next: Some(partition.group) };
+            }
+            last = partition.group;
+            partitions.push(partition);
+        }
+        Response::Partitions { partitions, next: None }
+    }
+}
+
+/// Logs a decision.
+fn log(record: &Record) {
+    if let Record::Node(node) = record {
+        let (id, state, info) = (node.id.0, node.state, &node.info);
+        tracing::info!(id, ?state, zone = info.zone, address = info.peer_address, "node");
+    } else if let Record::Group(id, Some(group)) = record {
+        let node = |slot| group.roster.in_slot(slot).map(|it| it.node.0);
+        match group.task {
+            Task::Add { slot, replaces } => {
+                let kind = if group.logs.contains(slot) { "log" } else { "storage" };
+                let replaces = replaces.and_then(node);
+                tracing::info!(group = id.0, node = node(slot), kind, replaces, "adding a replica");
+            }
+            Task::Remove { slot, .. } => {
+                tracing::info!(group = id.0, node = node(slot), "removing a replica");
+            }
+            Task::Fork { child, .. } => tracing::info!(group = id.0, child = child.0, "splitting"),
+            task => tracing::debug!(group = id.0, ?task, phase = ?group.phase, "group"),
+        }
+    }
+}

@@ -1,0 +1,109 @@
+//! What nodes and routers say to the leader of the control group, and its answers.
+//!
+//! The order of variants and fields is the wire form.
+
+use bytes::Bytes;
+use ringleader_core::control::{
+    NodeInfo, NodeReport, NodeView, Overview, PartitionView, Refusal, Route,
+};
+use ringleader_core::host::{GroupId, NodeId};
+use ringleader_core::keyspace::range::Token;
+use ringleader_wire::codec;
+use ringleader_wire::limits::COMMAND_LENGTH_MAX;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+/// The service that takes a [`Request`] and gives a [`Response`].
+pub(super) const LEADER: u8 = 1;
+
+/// The one-way service that takes [`ringleader_core::control::Orders`].
+pub(super) const ORDERS: u8 = 2;
+
+/// The service that answers with the id of the node's store.
+pub(super) const STORE_ID: u8 = 3;
+
+/// A request to the leader. `known` is the revision of the sender's cached overview.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) enum Request {
+    Report {
+        report: NodeReport,
+        known: u64,
+    },
+    /// Asks for every change that was committed before.
+    Refresh {
+        known: u64,
+    },
+    Put {
+        key: String,
+        expected: u64,
+        bytes: Option<Vec<u8>>,
+        known: u64,
+    },
+    Join(NodeInfo),
+    Drain {
+        node: NodeId,
+        cancel: bool,
+    },
+    SetMember {
+        group: GroupId,
+        node: NodeId,
+        is_member: bool,
+    },
+    /// Asks for a page of the routes of a table and its indexes.
+    Routes {
+        table: u128,
+        from: (Option<String>, Token),
+    },
+    Nodes,
+    /// Asks for a page of all partitions.
+    Partitions {
+        from: GroupId,
+    },
+}
+
+/// The leader's answer.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) enum Response {
+    /// The request had no effect. This node may lead.
+    NotLeader(Option<NodeId>),
+    /// The leader lost its office while it committed the request.
+    Unknown,
+    Refused(Refusal),
+    Done,
+    Reported {
+        is_in_sequence: bool,
+        changes: Option<Overview>,
+    },
+    Changes(Option<Overview>),
+    Stored {
+        version: u64,
+        changes: Option<Overview>,
+    },
+    Joined {
+        node: NodeId,
+        home_groups: u32,
+        peers: Vec<(NodeId, String)>,
+    },
+    Routes {
+        routes: Vec<(Option<String>, Route)>,
+        next: Option<(Option<String>, Token)>,
+    },
+    Nodes(Vec<NodeView>),
+    Partitions {
+        partitions: Vec<PartitionView>,
+        next: Option<GroupId>,
+    },
+}
+
+/// The wire form. One that would be too long is empty, which no receiver understands.
+pub(super) fn encode<T: Serialize>(message: &T) -> Bytes {
+    let encoded = codec::encode(message, COMMAND_LENGTH_MAX);
+    encoded
+        .inspect_err(|error| tracing::error!(%error, "control message"))
+        .unwrap_or_default()
+        .into()
+}
+
+pub(super) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Option<T> {
+    codec::decode(bytes, COMMAND_LENGTH_MAX).ok()
+}

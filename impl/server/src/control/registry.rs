@@ -1,0 +1,227 @@
+//! A node's cache of the control plane's nodes, home groups and values, and its way to the control leader.
+//!
+//! The cache is kept in the store, so a node that restarts while the control group is down still has it.
+
+use super::Node;
+use super::messages::{LEADER, Request, Response, decode, encode};
+use ringleader_core::control::{GroupRecord, NodeRecord, NodeState, Overview, Refusal};
+use ringleader_core::host::{GroupId, NodeId};
+use ringleader_node::CallError;
+use std::cell::{Cell, RefCell};
+use std::rc::Rc;
+use std::time::Duration;
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep, timeout};
+
+/// The store's record of the cache.
+const RECORD: &[u8] = b"coverview";
+
+/// How long a request looks for a leader: several elections.
+pub(crate) const PATIENCE: Duration = Duration::from_secs(5);
+
+const SEARCH_DELAY: Duration = Duration::from_millis(50);
+
+/// The most nodes that one search for the leader asks.
+const SEARCH_NODES_MAX: usize = 8;
+
+/// Why a value was not written.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum PutError {
+    #[error("the value has changed")]
+    Conflict,
+    #[error("the value is too long")]
+    TooLarge,
+    /// The value may have been written all the same.
+    #[error("the control plane does not answer")]
+    Unavailable,
+}
+
+/// Clones share the cache.
+#[derive(Clone)]
+pub(crate) struct Registry(Rc<Shared>);
+
+struct Shared {
+    node: Node,
+    presumed: Vec<NodeRecord>,
+    overview: RefCell<Overview>,
+    revision: watch::Sender<u64>,
+    /// The node that answered last.
+    leader: Cell<Option<NodeId>>,
+    /// Counts searches, so that each begins with another node.
+    searches: Cell<usize>,
+}
+
+impl Registry {
+    /// The registry of a node or router. `presumed` stands in for nodes of which it has no record.
+    pub(crate) fn new(node: Node, presumed: Vec<NodeRecord>) -> Self {
+        let stored = node.store().and_then(|it| it.record(RECORD));
+        let overview: Overview = stored.and_then(|it| decode(&it)).unwrap_or_default();
+        let registry = Self(Rc::new(Shared {
+            node,
+            presumed,
+            revision: watch::Sender::new(overview.revision),
+            overview: RefCell::new(overview),
+            leader: Cell::new(None),
+            searches: Cell::new(0),
+        }));
+        registry.connect(&registry.0.overview.borrow());
+        registry
+    }
+
+    pub(crate) fn node(&self) -> &Node {
+        &self.0.node
+    }
+
+    /// Every node, in the order of their ids.
+    pub(crate) fn nodes(&self) -> Vec<NodeRecord> {
+        let mut nodes = self.0.overview.borrow().nodes.clone();
+        for node in &self.0.presumed {
+            nodes.entry(node.id).or_insert_with(|| node.clone());
+        }
+        nodes.into_values().collect()
+    }
+
+    /// The record of a home group or of the control group.
+    pub(crate) fn group(&self, group: GroupId) -> Option<GroupRecord> {
+        self.0.overview.borrow().groups.get(&group).cloned()
+    }
+
+    /// The nodes with a storage replica of a home group or of the control group, if they are known.
+    pub(crate) fn nodes_of(&self, group: GroupId) -> Vec<NodeId> {
+        self.0
+            .overview
+            .borrow()
+            .groups
+            .get(&group)
+            .map(GroupRecord::storage_nodes)
+            .unwrap_or_default()
+    }
+
+    /// The revision of the cache. It is 0 until the control plane has answered once.
+    pub(crate) fn changes(&self) -> watch::Receiver<u64> {
+        self.0.revision.subscribe()
+    }
+
+    pub(crate) fn revision(&self) -> u64 {
+        *self.0.revision.borrow()
+    }
+
+    /// The version and the content of a value.
+    pub(crate) fn value(&self, key: &str) -> Option<(u64, Vec<u8>)> {
+        let overview = self.0.overview.borrow();
+        let value = overview.values.get(key)?;
+        Some((value.version, value.bytes.clone()?))
+    }
+
+    /// Brings the cache up to date with everything that was committed before. Returns false if the control
+    /// plane does not answer.
+    pub(crate) async fn refresh(&self) -> bool {
+        let answer = self.ask(&Request::Refresh { known: self.revision() }, PATIENCE).await;
+        let Some(Response::Changes(changes)) = answer else { return false };
+        self.learn(changes);
+        true
+    }
+
+    /// Writes or deletes a value that has the expected version, which is 0 for an absent one. Returns its
+    /// new version. After a success or a conflict the cache has the current value.
+    pub(crate) async fn put(
+        &self,
+        key: &str,
+        expected: u64,
+        bytes: Option<Vec<u8>>,
+    ) -> Result<u64, PutError> {
+        let request = Request::Put { key: key.to_owned(), expected, bytes, known: self.revision() };
+        match self.ask(&request, PATIENCE).await {
+            Some(Response::Stored { version, changes }) => {
+                self.learn(changes);
+                Ok(version)
+            }
+            Some(Response::Refused(Refusal::TooLarge)) => Err(PutError::TooLarge),
+            Some(Response::Refused(_)) if self.refresh().await => Err(PutError::Conflict),
+            _ => Err(PutError::Unavailable),
+        }
+    }
+
+    /// Takes in what the leader has sent.
+    pub(super) fn learn(&self, changes: Option<Overview>) {
+        let Some(changes) = changes.filter(|it| it.revision > self.revision()) else { return };
+        self.connect(&changes);
+        let revision = changes.revision;
+        self.0.overview.borrow_mut().merge(changes);
+        if let Some(store) = self.0.node.store() {
+            store.set_record(RECORD, Some(&encode(&*self.0.overview.borrow())));
+            store.request_flush();
+            self.0.node.wake_store();
+        }
+        self.0.revision.send_replace(revision);
+    }
+
+    fn connect(&self, overview: &Overview) {
+        let node = &self.0.node;
+        for other in overview.nodes.values().filter(|it| it.id != node.id()) {
+            // A removed node stays known while it is connected: it may be made active again.
+            if other.state == NodeState::Removed && !node.is_reachable(other.id) {
+                node.forget(other.id);
+            } else {
+                node.set_address(other.id, other.info.peer_address.clone());
+            }
+        }
+    }
+
+    /// The answer of the control leader, or `None` if none came in time. A request that a leader may have
+    /// seen is not sent again.
+    pub(crate) async fn ask(&self, request: &Request, patience: Duration) -> Option<Response> {
+        let (request, deadline) = (encode(request), Instant::now() + patience);
+        let mut candidates = Vec::new();
+        let mut hints_left = SEARCH_NODES_MAX;
+        loop {
+            if candidates.is_empty() {
+                (candidates, hints_left) = (self.candidates(), SEARCH_NODES_MAX);
+            }
+            if let Some(asked) = candidates.pop() {
+                let call = self.0.node.call(asked, LEADER, request.clone());
+                let answer = timeout(deadline - Instant::now(), call).await;
+                self.0.leader.set(None);
+                match answer.ok()?.map(|it| decode(&it)) {
+                    Ok(Some(Response::NotLeader(hint))) if hints_left > 0 => {
+                        hints_left -= 1;
+                        candidates.extend(hint.filter(|&it| it != asked));
+                    }
+                    Ok(Some(Response::NotLeader(_))) | Err(CallError::NotSent) => {}
+                    Ok(None) | Err(_) => return None,
+                    Ok(Some(response)) => {
+                        self.0.leader.set(Some(asked));
+                        return Some(response);
+                    }
+                }
+            }
+            if Instant::now() + SEARCH_DELAY >= deadline {
+                return None;
+            }
+            if candidates.is_empty() {
+                sleep(SEARCH_DELAY).await;
+            }
+        }
+    }
+
+    /// The nodes to ask for the leader, the likeliest last.
+    fn candidates(&self) -> Vec<NodeId> {
+        let node = &self.0.node;
+        let turn = self.0.searches.replace(self.0.searches.get().wrapping_add(1));
+        let rotated = |mut nodes: Vec<NodeId>| {
+            nodes.retain(|&it| node.is_reachable(it));
+            let first = turn.checked_rem(nodes.len()).unwrap_or(0);
+            nodes.rotate_left(first);
+            nodes
+        };
+        let likely = node.leader(GroupId::CONTROL).into_iter().chain(self.0.leader.get());
+        let members = rotated(self.nodes_of(GroupId::CONTROL));
+        let mut all = Vec::new();
+        for candidate in likely.chain(members).chain(rotated(node.peers())) {
+            if all.len() < SEARCH_NODES_MAX && !all.contains(&candidate) {
+                all.insert(0, candidate);
+            }
+        }
+        all
+    }
+}

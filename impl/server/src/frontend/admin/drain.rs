@@ -1,0 +1,54 @@
+//! `POST /ringleader/drain?node=3`: begins to move all replicas off a node. `&cancel` makes it active again.
+
+use super::partitions::no_control_plane;
+use crate::control::messages::{Request, Response};
+use crate::control::{PATIENCE, Registry};
+use hyper::StatusCode;
+use ringleader_core::host::NodeId;
+use serde_json::json;
+
+pub(super) async fn answer(
+    registry: &Registry,
+    query: Option<&str>,
+    authorized: Result<(), String>,
+) -> (StatusCode, String) {
+    let refused = |status, outcome: &str, reason: String| {
+        (status, json!({ "version": 1, "outcome": outcome, "reason": reason }).to_string())
+    };
+    if let Err(reason) = authorized {
+        return refused(StatusCode::FORBIDDEN, "refused", reason);
+    }
+    let Some((node, cancel)) = query.and_then(drain_in) else {
+        let reason = "a query of node=ID, and maybe &cancel".to_owned();
+        return refused(StatusCode::BAD_REQUEST, "not understood", reason);
+    };
+    match registry.ask(&Request::Drain { node, cancel }, PATIENCE).await {
+        Some(Response::Done) => {
+            let outcome = if cancel { "done" } else { "begun" };
+            (StatusCode::OK, json!({ "version": 1, "outcome": outcome }).to_string())
+        }
+        Some(Response::Refused(why)) => refused(StatusCode::CONFLICT, "refused", why.to_string()),
+        _ => (StatusCode::SERVICE_UNAVAILABLE, no_control_plane()),
+    }
+}
+
+/// The node that a query names, and whether it cancels the drain.
+fn drain_in(query: &str) -> Option<(NodeId, bool)> {
+    let node = query.strip_prefix("node=")?;
+    let (node, cancel) = node.strip_suffix("&cancel").map_or((node, false), |it| (it, true));
+    Some((NodeId(node.parse().ok()?), cancel))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_query_names_one_node() {
+        assert_eq!(drain_in("node=64"), Some((NodeId(64), false)));
+        assert_eq!(drain_in("node=0&cancel"), Some((NodeId(0), true)));
+        for query in ["", "node=", "node=-1", "node=1&node=2", "cancel"] {
+            assert_eq!(drain_in(query), None, "{query}");
+        }
+    }
+}

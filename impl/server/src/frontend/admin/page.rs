@@ -1,0 +1,27 @@
+//! `GET /ringleader/`: a read-only page that draws `/ringleader/cluster` every second.
+
+use crate::frontend::response::{HttpResponse, plain};
+use hyper::StatusCode;
+use hyper::header::{CACHE_CONTROL, CONTENT_SECURITY_POLICY, HeaderValue, LOCATION};
+
+/// The page loads only its own files, and no other page may frame it.
+const POLICY: &str = "default-src 'self'; img-src data:; frame-ancestors 'none'";
+
+/// The file of the page at this path, if there is one.
+pub(super) fn file(path: &str) -> Option<HttpResponse> {
+    let (content_type, content) = match path {
+        "/ringleader" => {
+            let mut response = plain(StatusCode::PERMANENT_REDIRECT, "text/plain", "");
+            response.headers_mut().insert(LOCATION, HeaderValue::from_static("ringleader/"));
+            return Some(response);
+        }
+        "/ringleader/" => ("text/html; charset=utf-8", include_str!("page/index.html")),
+        "/ringleader/page.js" => ("text/javascript; charset=utf-8", include_str!("page/page.js")),
+        "/ringleader/page.css" => ("text/css; charset=utf-8", include_str!("page/page.css")),
+        _ => return None,
+    };
+    let mut response = plain(StatusCode::OK, content_type, content);
+    response.headers_mut().insert(CONTENT_SECURITY_POLICY, HeaderValue::from_static(POLICY));
+    response.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static("no-cache"));
+    Some(response)
+}

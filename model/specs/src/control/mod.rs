@@ -1,0 +1,248 @@
+//! The control plane: the real planner, agents and registries around abstract replication groups.
+//!
+//! In a *round* the groups make progress, every running node reports, the planner plans, and its orders
+//! arrive. Between rounds anything in the model's budget of faults may happen. So the search covers every
+//! schedule that departs from the orderly one in a bounded number of places. A group is one atomic log;
+//! the models of Raft justify that.
+
+mod world;
+
+use crate::{Spec, Tier};
+use ringleader_core::control::Policy;
+use ringleader_core::host::{GroupId, NodeId};
+use ringleader_core::ids::Tick;
+use stateright::{Model, Property};
+use world::World;
+
+/// A run that takes more rounds than this has stopped making progress.
+const ROUNDS_MAX: u64 = 150;
+
+/// How often each fault may still happen.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+struct Budget {
+    delays: u8,
+    elections: u8,
+    failovers: u8,
+    kills: u8,
+    wipes: u8,
+    pauses: u8,
+    drains: u8,
+    stalls: u8,
+    drops: u8,
+}
+
+/// What the cluster holds at first, on nodes 0 to 2.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Start {
+    /// One partition.
+    Partition,
+    /// One partition that asks for a split.
+    Split,
+    /// A home group with a table that asks to be detached. A deposed leader does not know the table.
+    Home,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Action {
+    Round,
+    /// A round whose orders stay in the network. They may arrive at any later time, or never.
+    DelayedRound,
+    Deliver(usize),
+    /// Another member takes over, and the previous leader does not notice.
+    Elect(GroupId, NodeId),
+    /// A new planner starts, and the previous one does not notice.
+    Failover,
+    /// A round of the previous planner.
+    DeposedRound,
+    Kill(NodeId),
+    /// The node restarts with an empty store.
+    Wipe(NodeId),
+    Pause(NodeId),
+    Resume(NodeId),
+    Drain(NodeId),
+    /// New groups elect no leader until [`Action::Unstall`].
+    Stall,
+    Unstall,
+    DropTable,
+}
+
+struct Control {
+    start: Start,
+    nodes: u64,
+    /// Faults strike only these nodes; the others are like them.
+    victims: &'static [u64],
+    budget: Budget,
+    slots: u8,
+}
+
+impl Control {
+    fn policy(&self) -> Policy {
+        let mut policy = Policy::healing_after(Tick(3));
+        (policy.silent_after, policy.retry_after, policy.create_after) =
+            (Tick(2), Tick(1), Tick(2));
+        (policy.slots, policy.rebalance) = (self.slots, false);
+        policy.home_groups = u32::from(self.start == Start::Home);
+        policy
+    }
+}
+
+impl Model for Control {
+    type State = World;
+    type Action = Action;
+
+    fn init_states(&self) -> Vec<World> {
+        vec![World::new(self)]
+    }
+
+    fn actions(&self, world: &World, actions: &mut Vec<Action>) {
+        if world.now >= ROUNDS_MAX {
+            return;
+        }
+        let left = world.budget;
+        let mut offer = |is_possible: bool, action| actions.extend(is_possible.then_some(action));
+        offer(!world.is_idle, Action::Round);
+        offer(!world.is_idle && left.delays > 0, Action::DelayedRound);
+        (0..world.delayed.len()).for_each(|at| offer(true, Action::Deliver(at)));
+        offer(left.failovers > 0, Action::Failover);
+        offer(world.deposed.is_some(), Action::DeposedRound);
+        offer(left.stalls > 0 && world.groups.len() == 1, Action::Stall);
+        offer(world.is_stalled, Action::Unstall);
+        offer(left.drops > 0, Action::DropTable);
+        for node in self.victims.iter().copied().map(NodeId) {
+            let runs = world.runs(node);
+            offer(runs && left.kills > 0, Action::Kill(node));
+            offer(runs && left.wipes > 0, Action::Wipe(node));
+            offer(runs && left.pauses > 0, Action::Pause(node));
+            offer(world.paused == Some(node), Action::Resume(node));
+            offer(left.drains > 0, Action::Drain(node));
+            let group = world.first_group();
+            offer(
+                left.elections > 0 && world.may_take_over(group, node),
+                Action::Elect(group, node),
+            );
+        }
+    }
+
+    fn next_state(&self, world: &World, action: Action) -> Option<World> {
+        let mut world = world.clone();
+        world.act(action, self.policy()).then_some(world)
+    }
+
+    fn properties(&self) -> Vec<Property<Self>> {
+        let mut properties = vec![
+            Property::<Self>::always("CONTROL-1", |_, world| world.rosters_come_from_the_store()),
+            Property::always("CONTROL-3", |_, world: &World| world.voters_are_listed()),
+            Property::always("CONTROL-4", |_, world: &World| !world.seen.early_reuse),
+            Property::always("CONTROL-5", |_, world: &World| !world.seen.early_removal),
+            Property::always("CONTROL-6", |_, world: &World| world.children_are_kept()),
+            Property::always("CONTROL-7", |_, world: &World| {
+                world.only_dropped_tables_are_deleted()
+            }),
+            Property::always("CONTROL-PROGRESS", |_, world: &World| {
+                let is_calm = world.is_idle && world.paused.is_none() && !world.is_stalled;
+                world.now < ROUNDS_MAX && (!is_calm || world.is_as_desired())
+            }),
+        ];
+        if self.start != Start::Partition {
+            properties.push(Property::sometimes("a fork", |_, it: &World| it.groups.len() > 1));
+        }
+        if self.budget.kills > 0 {
+            properties.push(Property::sometimes("a log replica votes", |_, it: &World| {
+                it.groups.values().any(|it| it.log.members.log_replicas.size() > 0)
+            }));
+        }
+        if self.slots < 8 {
+            properties.push(Property::sometimes("a slot is reused", |_, it: &World| it.seen.reuse));
+        }
+        properties
+    }
+}
+
+pub(crate) fn specs() -> Vec<Spec> {
+    let none = Budget::default();
+    let spec = |name, question, bounds, states, model: Control| {
+        Spec::new(name, question, model).subject("control").bounds(bounds).states(states)
+    };
+    let model = |start, victims, budget| Control { start, nodes: 5, victims, budget, slots: 8 };
+    vec![
+        spec(
+            "control-heal",
+            "whether a dead node is replaced while a deposed planner keeps running",
+            "5 nodes, 1 partition, 1 node killed, 1 control failover",
+            0,
+            model(Start::Partition, &[0], Budget { kills: 1, failovers: 1, ..none }),
+        )
+        .build(),
+        spec(
+            "control-wipe",
+            "whether a replica is replaced on its own node after the node lost its store",
+            "3 nodes, 1 split, 1 store lost, 1 round of orders delayed",
+            0,
+            Control { nodes: 3, ..model(Start::Split, &[0], Budget { wipes: 1, delays: 1, ..none }) },
+        )
+        .build(),
+        spec(
+            "control-fork",
+            "whether a late or repeated fork leaves a partition that the map lacks",
+            "5 nodes, 1 split, 1 round of orders delayed, 2 elections",
+            0,
+            model(Start::Split, &[0, 1], Budget { delays: 1, elections: 2, ..none }),
+        )
+        .build(),
+        spec(
+            "control-drain",
+            "whether a parent keeps its members until its child has a leader",
+            "5 nodes, 1 split, 1 node drained, the child's election stalled",
+            0,
+            model(Start::Split, &[0, 1], Budget { drains: 1, stalls: 1, ..none }),
+        )
+        .build(),
+        spec(
+            "control-cancel",
+            "whether a late step adds a voter that the roster has dropped",
+            "5 nodes, 1 partition, a member and its replacement drained, 2 rounds of orders delayed",
+            0,
+            model(Start::Partition, &[1, 3], Budget { drains: 2, delays: 2, ..none }),
+        )
+        .tier(Tier::Standard)
+        .build(),
+        spec(
+            "control-slots",
+            "whether a slot is reused while a member still knows its previous holder",
+            "5 nodes, 1 partition of 4 slots, 2 nodes drained, 1 paused",
+            0,
+            Control {
+                slots: 4,
+                ..model(Start::Partition, &[1, 2], Budget { drains: 2, pauses: 1, ..none })
+            },
+        )
+        .build(),
+        spec(
+            "control-drop",
+            "whether a deposed leader of a home group can have a table's partitions deleted",
+            "5 nodes, 1 table detached and dropped, 1 control failover, 1 node paused",
+            0,
+            model(Start::Home, &[0], Budget { drops: 1, failovers: 1, pauses: 1, ..none }),
+        )
+        .tier(Tier::Standard)
+        .build(),
+        spec(
+            "control-home",
+            "whether a home group gets a roster and is healed",
+            "5 nodes, 1 table detached, 1 node killed, 1 control failover",
+            0,
+            model(Start::Home, &[0], Budget { kills: 1, failovers: 1, ..none }),
+        )
+        .build(),
+    ]
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_quick_models_hold() {
+        specs().iter().filter(|it| it.tier == Tier::Quick).for_each(Spec::assert);
+    }
+}

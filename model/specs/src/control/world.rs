@@ -1,0 +1,506 @@
+//! The state of the control plane's model, and what each action does to it.
+
+use super::{Action, Budget, Control, Start};
+use ringleader_core::control::{
+    Agent, Cut, Extent, GroupRecord, Holding, LeaderReport, NodeInfo, NodeState, Orders, Phase,
+    Planner, Policy, ReplicaReport, State, Step, Task,
+};
+use ringleader_core::group::{Change, Membership};
+use ringleader_core::host::{Birth, GroupId, Member, NodeId, Registry, Roster};
+use ringleader_core::ids::{LogIndex, ReplicaId, Term, Tick};
+use ringleader_core::keyspace::Descriptor;
+use ringleader_core::keyspace::range::Token;
+use ringleader_core::quorum::ReplicaSet;
+use std::collections::BTreeMap;
+
+const TABLE: u128 = 1;
+
+/// The cluster is idle after so many rounds without an event. No timer of the planner is longer.
+const QUIET_ROUNDS: u32 = 12;
+
+/// What the log of a group has decided.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(super) struct Log {
+    term: u64,
+    pub(super) members: Membership,
+    /// Counts the configurations.
+    index: u64,
+    owned: Option<Descriptor>,
+    defines_table: bool,
+    last_child: Option<GroupId>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(super) struct Group {
+    pub(super) log: Log,
+    leader: Option<NodeId>,
+    learner: Option<Change>,
+    /// A leader of an earlier term, with the log as it knew it. It commits nothing.
+    deposed: Option<(NodeId, Log)>,
+    /// The configuration that each node knows to be committed.
+    known: BTreeMap<NodeId, u64>,
+    /// The configuration that removed each slot.
+    removed: BTreeMap<ReplicaId, u64>,
+    /// Its parent and its birth.
+    origin: Option<(GroupId, Birth)>,
+    has_had_leader: bool,
+}
+
+impl Group {
+    fn new(members: Membership, owned: Descriptor) -> Self {
+        let owned = Some(owned);
+        Self {
+            log: Log { term: 1, members, index: 0, owned, defines_table: false, last_child: None },
+            leader: None,
+            learner: None,
+            deposed: None,
+            known: BTreeMap::new(),
+            removed: BTreeMap::new(),
+            origin: None,
+            has_had_leader: false,
+        }
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+struct Node {
+    agent: Agent,
+    registry: Registry,
+    store: u64,
+    is_dead: bool,
+}
+
+impl Node {
+    fn new(id: NodeId, store: u64, home_groups: u32) -> Self {
+        let agent = Agent::new(id, NodeInfo::new(store, ""), store);
+        Self {
+            agent,
+            registry: Registry::recover(id, store, home_groups, []),
+            store,
+            is_dead: false,
+        }
+    }
+}
+
+/// What has happened on the way to a state.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+#[expect(clippy::struct_excessive_bools, reason = "independent events")]
+pub(super) struct Seen {
+    pub(super) reuse: bool,
+    pub(super) early_reuse: bool,
+    pub(super) early_removal: bool,
+    removal_before_child_leads: bool,
+    drop: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(super) struct World {
+    pub(super) now: u64,
+    /// The state of the control group.
+    stored: State,
+    planner: Planner,
+    pub(super) deposed: Option<Planner>,
+    nodes: BTreeMap<NodeId, Node>,
+    pub(super) groups: BTreeMap<GroupId, Group>,
+    pub(super) delayed: Vec<(NodeId, Orders)>,
+    pub(super) paused: Option<NodeId>,
+    pub(super) is_stalled: bool,
+    /// Whether further rounds change nothing.
+    pub(super) is_idle: bool,
+    wants_fork: bool,
+    pub(super) budget: Budget,
+    pub(super) seen: Seen,
+}
+
+impl World {
+    pub(super) fn new(model: &Control) -> Self {
+        let policy = model.policy();
+        let node = |id| (NodeId(id), Node::new(NodeId(id), id + 1, policy.home_groups));
+        let mut nodes: BTreeMap<_, _> = (0..model.nodes).map(node).collect();
+        let mut planner = Planner::new(State::default(), policy, Tick(0));
+        let member = |id: u8| Member::new(ReplicaId(id), NodeId(id.into()), u64::from(id) + 1, 1);
+        let roster = Roster::new(1, (0..3).map(member).collect());
+        let mut group = Group::new(roster.membership(), Descriptor::WHOLE);
+        let mut id = GroupId::FIRST_PARTITION;
+        if model.start == Start::Home {
+            id = GroupId(0);
+            group.deposed = Some((NodeId(2), group.log));
+            group.log.defines_table = true;
+        } else {
+            let birth = Birth::new(id, roster.clone(), roster.membership());
+            for node in nodes.values_mut() {
+                node.registry.fork(&birth);
+            }
+            let extent = Extent::new(TABLE, None, Descriptor::WHOLE);
+            planner.discover(id, GroupRecord::new(roster, Some(extent)));
+        }
+        let mut world = Self {
+            now: 0,
+            stored: State::default(),
+            planner,
+            deposed: None,
+            nodes,
+            groups: BTreeMap::from([(id, group)]),
+            delayed: Vec::new(),
+            paused: None,
+            is_stalled: false,
+            is_idle: false,
+            wants_fork: false,
+            budget: model.budget,
+            seen: Seen::default(),
+        };
+        world.round(policy, false);
+        world.wants_fork = model.start != Start::Partition;
+        world
+    }
+
+    /// Returns false if the action is not possible after all.
+    pub(super) fn act(&mut self, action: Action, policy: Policy) -> bool {
+        self.is_idle = false;
+        let left = &mut self.budget;
+        match action {
+            Action::Round => self.is_idle = !(0..QUIET_ROUNDS).any(|_| self.round(policy, false)),
+            Action::DelayedRound => {
+                left.delays -= 1;
+                let before = self.delayed.len();
+                let _ = (0..QUIET_ROUNDS).any(|_| self.round(policy, true));
+                return self.delayed.len() > before;
+            }
+            Action::Deliver(at) => {
+                let (node, orders) = self.delayed.remove(at);
+                self.obey(node, orders);
+            }
+            Action::Elect(id, node) => {
+                left.elections -= 1;
+                let Some(group) = self.groups.get_mut(&id) else { return false };
+                group.deposed = group.leader.map(|it| (it, group.log));
+                (group.leader, group.learner) = (Some(node), None);
+                group.log.term += 1;
+            }
+            Action::Failover => {
+                left.failovers -= 1;
+                self.deposed = Some(self.restart_planner(policy));
+            }
+            Action::DeposedRound => return self.deposed_round(policy),
+            Action::Kill(node) => {
+                left.kills -= 1;
+                self.nodes.entry(node).and_modify(|it| it.is_dead = true);
+            }
+            Action::Wipe(node) => {
+                left.wipes -= 1;
+                self.nodes.entry(node).and_modify(|it| *it = Node::new(node, it.store + 100, 0));
+            }
+            Action::Pause(node) => (left.pauses, self.paused) = (left.pauses - 1, Some(node)),
+            Action::Resume(_) => self.paused = None,
+            Action::Drain(node) => {
+                left.drains -= 1;
+                let is_active = self.planner.state().nodes[&node].state == NodeState::Active;
+                return is_active && self.planner.drain(node, false).is_ok();
+            }
+            Action::Stall => (left.stalls, self.is_stalled) = (left.stalls - 1, true),
+            Action::Unstall => self.is_stalled = false,
+            Action::DropTable => {
+                (left.drops, self.seen.drop) = (left.drops - 1, true);
+                let home = self.groups.entry(GroupId(0));
+                home.and_modify(|it| (it.log.defines_table, it.log.owned) = (false, None));
+            }
+        }
+        true
+    }
+
+    pub(super) fn first_group(&self) -> GroupId {
+        self.groups.keys().next().copied().unwrap_or_default()
+    }
+
+    pub(super) fn runs(&self, node: NodeId) -> bool {
+        !self.nodes[&node].is_dead && self.paused != Some(node)
+    }
+
+    /// The slot of the replica that runs on a node.
+    fn slot(&self, group: GroupId, node: NodeId) -> Option<ReplicaId> {
+        self.nodes[&node].registry.record(group).filter(|_| self.runs(node)).map(|it| it.seat.slot)
+    }
+
+    fn running(&self, group: GroupId) -> ReplicaSet {
+        self.nodes.keys().filter_map(|&node| self.slot(group, node)).collect()
+    }
+
+    fn may_lead(&self, id: GroupId, node: NodeId) -> bool {
+        let members = self.groups[&id].log.members;
+        self.slot(id, node).is_some_and(|it| members.storage_voters().contains(it))
+            && self.running(id).is_majority_of(members.voters)
+    }
+
+    pub(super) fn may_take_over(&self, id: GroupId, node: NodeId) -> bool {
+        self.groups[&id].leader != Some(node) && self.may_lead(id, node)
+    }
+
+    /// Replaces the planner by one that knows only the stored state, and returns the old one.
+    fn restart_planner(&mut self, policy: Policy) -> Planner {
+        self.nodes.values_mut().for_each(|it| it.agent.start_afresh());
+        let planner = Planner::new(self.stored.clone(), policy, Tick(self.now));
+        std::mem::replace(&mut self.planner, planner)
+    }
+
+    /// Returns whether anything happened.
+    fn round(&mut self, policy: Policy, delays: bool) -> bool {
+        self.now += 1;
+        let before = self.groups.clone();
+        for &id in before.keys() {
+            self.replicate(id);
+        }
+        for node in self.observe() {
+            let Some(Node { agent, .. }) = self.nodes.get_mut(&node) else { continue };
+            if !self.planner.report(Tick(self.now), agent.report()) {
+                agent.start_afresh();
+            }
+        }
+        let Some(plan) = self.planner.plan(Tick(self.now)) else { return self.groups != before };
+        if !self.stored.apply(&plan.update) {
+            self.restart_planner(policy);
+        } else if delays {
+            self.delayed.extend(plan.orders);
+        } else {
+            for (node, orders) in plan.orders {
+                self.obey(node, orders);
+            }
+        }
+        true
+    }
+
+    /// The deposed planner hears from every running node and plans, until it has an update.
+    fn deposed_round(&mut self, policy: Policy) -> bool {
+        let Some(mut planner) = self.deposed.take() else { return false };
+        let mut agents: Vec<Agent> =
+            self.observe().iter().map(|node| self.nodes[node].agent.clone()).collect();
+        let plan = (self.now..self.now + u64::from(QUIET_ROUNDS)).find_map(|now| {
+            for agent in &mut agents {
+                agent.start_afresh();
+                planner.report(Tick(now), agent.report());
+            }
+            planner.plan(Tick(now))
+        });
+        let Some(plan) = plan else { return false };
+        if self.stored.apply(&plan.update) {
+            // Its write shows that the other planner has lost its term.
+            self.restart_planner(policy);
+            for (node, orders) in plan.orders {
+                self.obey(node, orders);
+            }
+        }
+        true
+    }
+
+    /// Lets a group start its replicas, elect, promote its learner and spread its commit index.
+    fn replicate(&mut self, id: GroupId) {
+        let mut group = self.groups[&id].clone();
+        let running: Vec<NodeId> = self.nodes.keys().copied().filter(|&it| self.runs(it)).collect();
+        if let Some((parent, birth)) = &group.origin {
+            for node in self.nodes.iter_mut().filter(|it| running.contains(it.0)).map(|it| it.1) {
+                let _ = node.registry.record(*parent).is_some() && node.registry.fork(birth);
+            }
+        }
+        if !group.leader.is_some_and(|it| self.may_lead(id, it)) {
+            let may_elect = group.has_had_leader || !self.is_stalled;
+            let leader = running.iter().copied().find(|&it| may_elect && self.may_lead(id, it));
+            group.log.term += u64::from(leader.is_some());
+            (group.leader, group.learner) = (leader, None);
+            group.has_had_leader |= leader.is_some();
+        }
+        group.deposed = group.deposed.filter(|it| group.leader != Some(it.0));
+        if group.leader.is_some() {
+            for &node in running.iter().filter(|&&it| self.slot(id, it).is_some()) {
+                group.known.insert(node, group.log.index);
+            }
+        }
+        let learner = group.learner.filter(|&it| self.running(id).contains(slot_of(it)));
+        self.groups.insert(id, group);
+        if let Some(add) = learner {
+            self.reconfigure(id, add);
+        }
+    }
+
+    fn reconfigure(&mut self, id: GroupId, change: Change) {
+        let (slot, running) = (slot_of(change), self.running(id));
+        let is_parent = |it: &&Group| it.origin.as_ref().is_some_and(|it| it.0 == id);
+        let children_lead = self.groups.values().filter(is_parent).all(|it| it.has_had_leader);
+        let others =
+            self.nodes.iter().filter_map(|(&node, it)| Some((node, it.registry.record(id)?)));
+        let others: Vec<_> = others.map(|(node, it)| (node, it.seat.slot)).collect();
+        let Some(group) = self.groups.get_mut(&id) else { return };
+        let before = group.log.members;
+        let Some(members) = change.applied_to(before) else { return };
+        (group.log.members, group.log.index, group.learner) = (members, group.log.index + 1, None);
+        group.known.extend(group.leader.map(|it| (it, group.log.index)));
+        if change == Change::Remove(slot) {
+            group.removed.insert(slot, group.log.index);
+            let was_copy = running.contains(slot) && before.storage_voters().contains(slot);
+            self.seen.early_removal |= was_copy && members.voters.size() < 3;
+            self.seen.removal_before_child_leads |= !children_lead;
+        } else if let Some(removal) = group.removed.get(&slot) {
+            let mut voters = others.iter().filter(|it| before.voters.contains(it.1));
+            self.seen.reuse = true;
+            self.seen.early_reuse |= voters.any(|it| group.known.get(&it.0) < Some(removal));
+        }
+    }
+
+    /// Has every running node observe its replicas, and returns those nodes.
+    fn observe(&mut self) -> Vec<NodeId> {
+        let running: Vec<NodeId> = self.nodes.keys().copied().filter(|&it| self.runs(it)).collect();
+        for &id in &running {
+            let records = self.nodes[&id].registry.records();
+            let reports: Vec<_> = records
+                .map(|(group, it)| self.replica_report(id, group, it.roster.version))
+                .collect();
+            let Some(Node { agent, registry, .. }) = self.nodes.get_mut(&id) else { continue };
+            agent.retain(|group| registry.record(group).is_some());
+            for report in reports {
+                agent.observe(report);
+            }
+        }
+        running
+    }
+
+    /// The log as a node knows it that takes itself for the leader.
+    fn led_log(&self, id: GroupId, node: NodeId) -> Option<Log> {
+        let group = self.groups.get(&id).filter(|_| self.slot(id, node).is_some())?;
+        let deposed = group.deposed.filter(|it| it.0 == node).map(|it| it.1);
+        (group.leader == Some(node)).then_some(group.log).or(deposed)
+    }
+
+    fn replica_report(&self, node: NodeId, id: GroupId, roster: u64) -> ReplicaReport {
+        let mut report = ReplicaReport::new(id, roster);
+        let Some(group) = self.groups.get(&id) else { return report };
+        report.committed_members = Some(LogIndex(group.known.get(&node).copied().unwrap_or(0)));
+        let Some(log) = self.led_log(id, node) else { return report };
+        let mut leader = LeaderReport::new(Term(log.term), log.members);
+        leader.founders = Membership { voters: ReplicaSet::first(3), ..Membership::default() };
+        leader.learner = group.learner.filter(|_| group.leader == Some(node)).map(slot_of);
+        leader.last_child = log.last_child;
+        leader.defined.extend(log.defines_table.then(|| (TABLE, None, String::new())));
+        if let Some(owned) = log.owned.filter(|_| log.defines_table || !id.is_home()) {
+            let mut holding = Holding::new(Extent::new(TABLE, None, owned), 0, 0);
+            let cut = if id.is_home() { Cut::Detach } else { Cut::After(Token(7)) };
+            let is_first = id == self.first_group() && log.last_child.is_none();
+            holding.cut = (self.wants_fork && is_first).then_some(cut);
+            leader.holdings.push(holding);
+        }
+        report.committed_members = Some(LogIndex(log.index));
+        report.leader = Some(leader);
+        report
+    }
+
+    fn obey(&mut self, node: NodeId, orders: Orders) {
+        for step in orders.steps {
+            let id = step.group();
+            let leads = self.led_log(id, node).map(|it| Term(it.term));
+            let may_commit =
+                leads.is_some() && self.groups[&id].leader == Some(node) && self.may_lead(id, node);
+            let runs = self.runs(node);
+            let Some(local) = self.nodes.get_mut(&node).filter(|_| runs) else { return };
+            match step {
+                _ if !local.agent.admits(orders.revision, &step, leads) => {}
+                Step::Assign { roster, create, .. } => {
+                    let _ = local.registry.assign(id, &roster, create);
+                }
+                // A leader that tries to commit learns that it is deposed.
+                _ if !may_commit => {
+                    self.groups
+                        .entry(id)
+                        .and_modify(|it| _ = it.deposed.take_if(|it| it.0 == node));
+                }
+                Step::Confirm { .. } => local.agent.confirm(id, orders.revision),
+                Step::Change { change, .. } => self.change(id, change),
+                Step::Transfer { to, .. } => {
+                    let target =
+                        self.nodes.keys().copied().find(|&it| self.slot(id, it) == Some(to));
+                    if let Some(target) = target.filter(|&it| self.may_lead(id, it)) {
+                        self.groups.entry(id).and_modify(|group| {
+                            (group.leader, group.learner) = (Some(target), None);
+                            group.log.term += 1;
+                        });
+                    }
+                }
+                Step::Fork { extent, cut, birth, .. } => self.fork(id, &extent, cut, birth),
+                _ => unreachable!("the model knows every step"),
+            }
+        }
+    }
+
+    fn change(&mut self, id: GroupId, change: Change) {
+        let Some(group) = self.groups.get_mut(&id) else { return };
+        let is_removal = change == Change::Remove(slot_of(change));
+        match group.learner {
+            Some(add) if change == Change::Remove(slot_of(add)) => group.learner = None,
+            None if is_removal => self.reconfigure(id, change),
+            None if change.applied_to(group.log.members).is_some() => group.learner = Some(change),
+            Some(_) | None => {}
+        }
+    }
+
+    fn fork(&mut self, id: GroupId, extent: &Extent, cut: Cut, birth: Birth) {
+        let Some(Group { log, .. }) = self.groups.get_mut(&id) else { return };
+        let Some(owned) = log.owned.filter(|_| birth.is_allowed_under(log.members)) else { return };
+        let (left, right) = if let Cut::After(at) = cut {
+            let Ok((left, right)) = owned.split(extent.descriptor.epoch, at) else { return };
+            (Some(left), right)
+        } else {
+            (None, owned)
+        };
+        (log.owned, log.last_child) = (left, Some(birth.group));
+        let (child, group) = (birth.group, Group::new(birth.roster.membership(), right));
+        self.groups.insert(child, Group { origin: Some((id, birth)), ..group });
+    }
+
+    /// No node holds a roster that the stored state does not know or has gone back from.
+    pub(super) fn rosters_come_from_the_store(&self) -> bool {
+        self.nodes.values().flat_map(|it| it.registry.records()).all(|(id, held)| {
+            let stored = self.stored.groups.get(&id).map(|it| &it.roster);
+            held.roster.version == 0
+                || stored.is_none_or(|it| it.version > held.roster.version || *it == held.roster)
+        })
+    }
+
+    pub(super) fn voters_are_listed(&self) -> bool {
+        self.groups.iter().all(|(id, group)| {
+            let record = self.stored.groups.get(id).filter(|it| it.phase != Phase::Deleted);
+            record.is_none_or(|it| {
+                group.log.members.voters.iter().all(|slot| it.roster.in_slot(slot).is_some())
+            })
+        })
+    }
+
+    pub(super) fn children_are_kept(&self) -> bool {
+        !self.seen.removal_before_child_leads
+            && self.groups.keys().all(|id| self.stored.groups.contains_key(id))
+    }
+
+    pub(super) fn only_dropped_tables_are_deleted(&self) -> bool {
+        self.seen.drop || self.stored.groups.values().all(|it| it.phase != Phase::Deleted)
+    }
+
+    /// Every group has three working storage replicas on active nodes and no other, the map is the truth,
+    /// the fork has happened, and the partitions of a dropped table are gone.
+    pub(super) fn is_as_desired(&self) -> bool {
+        let is_in_order = |(&id, group): (&GroupId, &Group)| {
+            let running = self.running(id);
+            let Some(record) = self.stored.groups.get(&id) else { return false };
+            if self.seen.drop && !id.is_home() {
+                return running.size() == 0;
+            }
+            let members = group.log.members;
+            let owned = record.extent.as_ref().map(|it| it.descriptor);
+            (members.voters.size(), members.storage_voters().and(running).size()) == (3, 3)
+                && (id.is_home() || running == members.voters && owned == group.log.owned)
+                && record.task == Task::Idle
+        };
+        self.groups.iter().all(is_in_order)
+            && self.stored.nodes.values().all(|it| it.state != NodeState::Draining)
+            && (self.seen.drop || self.wants_fork == (self.groups.len() == 2))
+    }
+}
+
+fn slot_of(change: Change) -> ReplicaId {
+    let (Change::Add(slot) | Change::AddLog(slot) | Change::Remove(slot)) = change;
+    slot
+}
