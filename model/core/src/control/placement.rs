@@ -170,12 +170,17 @@ impl Planner {
     /// Removes a member that the group does not need (`CONTROL-5`).
     fn trim_surplus(&mut self, id: GroupId, group: &GroupRecord) -> bool {
         let (storage, logs) = (self.lasting(id, group, false), self.lasting(id, group, true));
-        if storage.len() < group.shape.storage || logs.len() < group.shape.logs {
-            return false;
-        }
-        let surplus = group.members().find(|it| self.is_draining(it)).or_else(|| {
+        let is_replaced = |old: &&Member| {
+            let is_log = group.is_log(old);
+            let others = group.members().filter(|it| it != old && group.is_log(it) == is_log);
+            others.count() >= if is_log { group.shape.logs } else { group.shape.storage }
+        };
+        let mut draining = group.members().filter(|it| self.is_draining(it));
+        let surplus = draining.find(is_replaced).or_else(|| {
             let kind = if logs.len() > group.shape.logs { &logs } else { &storage };
-            let is_over = storage.len() + logs.len() > group.shape.storage + group.shape.logs;
+            let is_over = storage.len() >= group.shape.storage
+                && logs.len() >= group.shape.logs
+                && storage.len() + logs.len() > group.shape.storage + group.shape.logs;
             let burden =
                 |it: &&Member| (!self.is_working(id, it), self.burden(id, group, it), it.slot);
             kind.iter().copied().max_by_key(burden).filter(|_| is_over)

@@ -23,6 +23,9 @@ struct Budget {
     delays: u8,
     elections: u8,
     failovers: u8,
+    /// Whether a deposed planner may run once more.
+    revivals: u8,
+    mutes: u8,
     kills: u8,
     wipes: u8,
     pauses: u8,
@@ -45,8 +48,10 @@ enum Start {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Action {
     Round,
-    /// A round whose orders stay in the network. They may arrive at any later time, or never.
+    /// A round whose orders to leaders stay in the network. They may arrive at any later time, or never.
     DelayedRound,
+    /// A round in which the report of a node is late.
+    RoundWithout(NodeId),
     Deliver(usize),
     /// Another member takes over, and the previous leader does not notice.
     Elect(GroupId, NodeId),
@@ -110,6 +115,7 @@ impl Model for Control {
         offer(left.drops > 0, Action::DropTable);
         for node in self.victims.iter().copied().map(NodeId) {
             let runs = world.runs(node);
+            offer(runs && left.mutes > 0, Action::RoundWithout(node));
             offer(runs && left.kills > 0, Action::Kill(node));
             offer(runs && left.wipes > 0, Action::Wipe(node));
             offer(runs && left.pauses > 0, Action::Pause(node));
@@ -130,7 +136,7 @@ impl Model for Control {
 
     fn properties(&self) -> Vec<Property<Self>> {
         let mut properties = vec![
-            Property::<Self>::always("CONTROL-1", |_, world| world.rosters_come_from_the_store()),
+            Property::<Self>::always("CONTROL-1", |_, world| world.plans_follow_each_other()),
             Property::always("CONTROL-3", |_, world: &World| world.voters_are_listed()),
             Property::always("CONTROL-4", |_, world: &World| !world.seen.early_reuse),
             Property::always("CONTROL-5", |_, world: &World| !world.seen.early_removal),
@@ -170,7 +176,7 @@ pub(crate) fn specs() -> Vec<Spec> {
             "whether a dead node is replaced while a deposed planner keeps running",
             "5 nodes, 1 partition, 1 node killed, 1 control failover",
             0,
-            model(Start::Partition, &[0], Budget { kills: 1, failovers: 1, ..none }),
+            model(Start::Partition, &[0], Budget { kills: 1, failovers: 1, revivals: 1, ..none }),
         )
         .build(),
         spec(
@@ -220,9 +226,9 @@ pub(crate) fn specs() -> Vec<Spec> {
         spec(
             "control-drop",
             "whether a deposed leader of a home group can have a table's partitions deleted",
-            "5 nodes, 1 table detached and dropped, 1 control failover, 1 node paused",
+            "5 nodes, 1 table detached and dropped, 1 control failover, 1 late report",
             0,
-            model(Start::Home, &[0], Budget { drops: 1, failovers: 1, pauses: 1, ..none }),
+            model(Start::Home, &[0], Budget { drops: 1, failovers: 1, mutes: 1, ..none }),
         )
         .tier(Tier::Standard)
         .build(),
@@ -231,7 +237,7 @@ pub(crate) fn specs() -> Vec<Spec> {
             "whether a home group gets a roster and is healed",
             "5 nodes, 1 table detached, 1 node killed, 1 control failover",
             0,
-            model(Start::Home, &[0], Budget { kills: 1, failovers: 1, ..none }),
+            model(Start::Home, &[0], Budget { kills: 1, failovers: 1, revivals: 1, ..none }),
         )
         .build(),
     ]

@@ -90,6 +90,7 @@ pub(super) struct Seen {
     pub(super) early_reuse: bool,
     pub(super) early_removal: bool,
     removal_before_child_leads: bool,
+    revision_reused: bool,
     drop: bool,
 }
 
@@ -104,6 +105,7 @@ pub(super) struct World {
     pub(super) groups: BTreeMap<GroupId, Group>,
     pub(super) delayed: Vec<(NodeId, Orders)>,
     pub(super) paused: Option<NodeId>,
+    muted: Option<NodeId>,
     pub(super) is_stalled: bool,
     /// Whether further rounds change nothing.
     pub(super) is_idle: bool,
@@ -143,6 +145,7 @@ impl World {
             groups: BTreeMap::from([(id, group)]),
             delayed: Vec::new(),
             paused: None,
+            muted: None,
             is_stalled: false,
             is_idle: false,
             wants_fork: false,
@@ -166,6 +169,11 @@ impl World {
                 let _ = (0..QUIET_ROUNDS).any(|_| self.round(policy, true));
                 return self.delayed.len() > before;
             }
+            Action::RoundWithout(node) => {
+                (left.mutes, self.muted) = (left.mutes - 1, Some(node));
+                self.round(policy, false);
+                self.muted = None;
+            }
             Action::Deliver(at) => {
                 let (node, orders) = self.delayed.remove(at);
                 self.obey(node, orders);
@@ -179,7 +187,8 @@ impl World {
             }
             Action::Failover => {
                 left.failovers -= 1;
-                self.deposed = Some(self.restart_planner(policy));
+                let deposed = self.restart_planner(policy);
+                self.deposed = (self.budget.revivals > 0).then_some(deposed);
             }
             Action::DeposedRound => return self.deposed_round(policy),
             Action::Kill(node) => {
@@ -249,7 +258,8 @@ impl World {
         for &id in before.keys() {
             self.replicate(id);
         }
-        for node in self.observe() {
+        let muted = self.muted;
+        for node in self.observe().into_iter().filter(|&it| Some(it) != muted) {
             let Some(Node { agent, .. }) = self.nodes.get_mut(&node) else { continue };
             if !self.planner.report(Tick(self.now), agent.report()) {
                 agent.start_afresh();
@@ -258,11 +268,13 @@ impl World {
         let Some(plan) = self.planner.plan(Tick(self.now)) else { return self.groups != before };
         if !self.stored.apply(&plan.update) {
             self.restart_planner(policy);
-        } else if delays {
-            self.delayed.extend(plan.orders);
         } else {
             for (node, orders) in plan.orders {
-                self.obey(node, orders);
+                if delays && self.groups.values().any(|it| it.leader == Some(node)) {
+                    self.delayed.push((node, orders));
+                } else {
+                    self.obey(node, orders);
+                }
             }
         }
         true
@@ -281,7 +293,9 @@ impl World {
             planner.plan(Tick(now))
         });
         let Some(plan) = plan else { return false };
+        let revision = self.stored.counters.revision;
         if self.stored.apply(&plan.update) {
+            self.seen.revision_reused |= self.stored.counters.revision <= revision;
             // Its write shows that the other planner has lost its term.
             self.restart_planner(policy);
             for (node, orders) in plan.orders {
@@ -452,13 +466,15 @@ impl World {
         self.groups.insert(child, Group { origin: Some((id, birth)), ..group });
     }
 
-    /// No node holds a roster that the stored state does not know or has gone back from.
-    pub(super) fn rosters_come_from_the_store(&self) -> bool {
-        self.nodes.values().flat_map(|it| it.registry.records()).all(|(id, held)| {
-            let stored = self.stored.groups.get(&id).map(|it| &it.roster);
-            held.roster.version == 0
-                || stored.is_none_or(|it| it.version > held.roster.version || *it == held.roster)
-        })
+    /// No revision fences two plans, and no node holds a roster that the stored state has gone back from.
+    pub(super) fn plans_follow_each_other(&self) -> bool {
+        !self.seen.revision_reused
+            && self.nodes.values().flat_map(|it| it.registry.records()).all(|(id, held)| {
+                let stored = self.stored.groups.get(&id).map(|it| &it.roster);
+                held.roster.version == 0
+                    || stored
+                        .is_none_or(|it| it.version > held.roster.version || *it == held.roster)
+            })
     }
 
     pub(super) fn voters_are_listed(&self) -> bool {
