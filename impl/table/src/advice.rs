@@ -3,6 +3,7 @@
 //! Advice affects only what is proposed, never what a command does, so the samples stay in memory and
 //! differ between replicas.
 
+use crate::hooks::Access;
 use crate::partition::{Advice, NoSplit, Source, token_of};
 use crate::{TableError, Tables, layout};
 use ringleader_core::keyspace::range::Token;
@@ -10,37 +11,59 @@ use ringleader_core::load::{Sampler, SplitPoint, SplitPolicy, split_by_size};
 use ringleader_item::TableId;
 use ringleader_storage::engine::Engine;
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-/// The samplers of the sources that somebody has asked advice about. Reads record through `&self`.
+/// The load of each source that has had a request. Reads record through `&self`.
 #[derive(Debug, Default)]
-pub(crate) struct Samplers {
-    is_used: AtomicBool,
-    all: Mutex<BTreeMap<Source, Sampler>>,
+pub(crate) struct Samplers(Mutex<BTreeMap<Source, Load>>);
+
+#[derive(Debug, Default)]
+struct Load {
+    reads: u64,
+    writes: u64,
+    /// Present once somebody has asked for advice about load.
+    sampler: Option<Sampler>,
 }
 
 impl Samplers {
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<Source, Sampler>> {
-        self.all.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<Source, Load>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Notes a request for a key or place.
-    pub(crate) fn record(&self, source: &Source, key: &[u8]) {
-        if self.is_used.load(Ordering::Relaxed)
-            && let Some(sampler) = self.lock().get_mut(source)
-        {
+    pub(crate) fn record(&self, source: &Source, key: &[u8], access: Access) {
+        let mut all = self.lock();
+        let load = all.entry(source.clone()).or_default();
+        match access {
+            Access::Read => load.reads += 1,
+            Access::Write => load.writes += 1,
+        }
+        if let Some(sampler) = &mut load.sampler {
             sampler.record(token_of(key), key.get(size_of::<u128>()..).unwrap_or_default());
         }
     }
 
-    /// Forgets the load of a table that is gone, or whose range has changed.
+    /// Discards the samples of a table whose range may have changed.
+    pub(crate) fn restart(&self, table: TableId) {
+        for (_, load) in self.lock().iter_mut().filter(|(source, _)| source.table == table) {
+            load.sampler = None;
+        }
+    }
+
+    /// Forgets a table that is gone.
     pub(crate) fn forget(&self, table: TableId) {
         self.lock().retain(|source, _| source.table != table);
     }
 }
 
 impl<E: Engine> Tables<E> {
+    /// How many reads and writes of a source this replica has evaluated since it started or installed a
+    /// snapshot. Each item counts, and each page of a query or a scan.
+    #[must_use]
+    pub fn requests(&self, source: &Source) -> (u64, u64) {
+        self.samplers.lock().get(source).map_or((0, 0), |load| (load.reads, load.writes))
+    }
+
     /// Whether a source should leave its home group or split. The leader asks about once a second; load is
     /// sampled from the first call on. `is_throttled` counts as high load at any request rate.
     ///
@@ -57,16 +80,18 @@ impl<E: Engine> Tables<E> {
         let Some((table, owned)) = self.by_id(source.table).zip(self.owned(source)) else {
             return Ok(Advice::Stay);
         };
-        let by_load = (policy.requests_per_second < u64::MAX || is_throttled).then(|| {
-            self.samplers.is_used.store(true, Ordering::Relaxed);
-            let mut samplers = self.samplers.lock();
-            let sampler = samplers.entry(source.clone()).or_insert_with(|| Sampler::new(now_ms));
-            sampler.assess(now_ms, policy, is_throttled)
-        });
+        let by_load = {
+            let mut all = self.samplers.lock();
+            let sampler = &mut all.entry(source.clone()).or_default().sampler;
+            if policy.requests_per_second < u64::MAX || is_throttled {
+                sampler.get_or_insert_with(|| Sampler::new(now_ms));
+            }
+            sampler.as_mut().and_then(|sampler| sampler.assess(now_ms, policy, is_throttled))
+        };
         let info = self.info(&table.definition.name, source);
         let bytes = info.bytes + info.local_indexes.values().map(|(_, bytes)| bytes).sum::<u64>();
         let is_large = bytes > policy.bytes && !info.is_estimate;
-        let point = match by_load.flatten() {
+        let point = match by_load {
             Some(Ok(after)) => Ok(after),
             _ if is_large => self.middle(source)?,
             Some(refused) => refused,

@@ -9,6 +9,14 @@ use crate::stop::Stop;
 use ringleader_item::{Key, PackedItem};
 use ringleader_storage::engine::Engine;
 
+/// What a request does with an item.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Access {
+    Read,
+    /// Also a write whose condition fails, and the condition check of a transaction.
+    Write,
+}
+
 /// One write of an item that has passed its checks.
 pub(crate) struct ItemChanged<'c> {
     pub(crate) table: &'c Table,
@@ -30,10 +38,15 @@ pub(crate) fn has_derived_records(table: &Table) -> bool {
 
 impl<E: Engine> Tables<E> {
     /// Runs before a command or a read looks at one item.
-    pub(crate) fn before_access(&self, table: &Table, key: &Key) -> Result<(), Stop<E::Error>> {
+    pub(crate) fn before_access(
+        &self,
+        table: &Table,
+        key: &Key,
+        access: Access,
+    ) -> Result<(), Stop<E::Error>> {
         let source = Source::table(table.id);
         self.check_owner(table, &source, token_of(key.as_bytes()))?;
-        self.samplers.record(&source, key.as_bytes());
+        self.samplers.record(&source, key.as_bytes(), access);
         Ok(())
     }
 

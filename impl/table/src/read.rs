@@ -2,6 +2,7 @@
 //! one read sees one moment.
 
 use crate::catalogue::Table;
+use crate::hooks::Access;
 use crate::layout::{self, Range};
 use crate::limits::{ANSWER_ITEM_BYTES_MAX, PAGE_WORK_MAX, TRANSACTION_WORK_MAX};
 use crate::partition::{self, PageProgress, token_of};
@@ -170,7 +171,7 @@ impl<E: Engine> Tables<E> {
         };
         let (source, start) = (table.source(read.index), start_of(&read.plan.range));
         self.check_owner(table, &source, token_of(start))?;
-        self.samplers.record(&source, start);
+        self.samplers.record(&source, start, Access::Read);
         let (page, consumed, _) = self.page(&read, PageProgress::default())?;
         Ok(Found::Page { page, consumed })
     }
@@ -182,7 +183,7 @@ impl<E: Engine> Tables<E> {
         for token in [KeyRange::EVERYTHING.first(), KeyRange::EVERYTHING.last()] {
             self.check_owner(read.table, &source, token)?;
         }
-        self.samplers.record(&source, start_of(&read.plan.range));
+        self.samplers.record(&source, start_of(&read.plan.range), Access::Read);
         let (page, consumed, _) = self.page(&read, PageProgress::default())?;
         Ok(Found::Page { page, consumed })
     }
@@ -208,7 +209,7 @@ impl<E: Engine> Tables<E> {
         if let Some(next) = next {
             read.plan.range.1 = Bound::Excluded(next.0.to_be_bytes().to_vec());
         }
-        self.samplers.record(&source, start_of(&read.plan.range));
+        self.samplers.record(&source, start_of(&read.plan.range), Access::Read);
         let (page, consumed, progress) = self.page(&read, progress)?;
         let next = next.filter(|_| page.last.is_none()).map(|token| (token, progress));
         Ok(partition::Found::Page { page, consumed, next })
@@ -372,7 +373,7 @@ impl<E: Engine> Tables<E> {
             let table = self.find(&get.table)?;
             let key = table.definition.key_schema.key_of_attributes(&get.key);
             let key = key.map_err(|error| refusal_of_key(error, at, gets.gets.len()))?;
-            self.before_access(table, &key)?;
+            self.before_access(table, &key, Access::Read)?;
             let key = layout::item(table.id, &key);
             let stored = self.stored(&key)?;
             if !keys.insert(key) {
@@ -430,7 +431,7 @@ impl<E: Engine> Tables<E> {
     fn engine_key(&self, table: &TableName, key: &Item) -> Result<Vec<u8>, Stop<E::Error>> {
         let table = self.find(table)?;
         let key = table.definition.key_schema.key_of_attributes(key).map_err(Refusal::Key)?;
-        self.before_access(table, &key)?;
+        self.before_access(table, &key, Access::Read)?;
         Ok(layout::item(table.id, &key))
     }
 }

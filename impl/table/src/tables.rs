@@ -415,7 +415,7 @@ impl<E: Engine> Tables<E> {
         let due = if begins_work { Some(0) } else { draft.due_unix_ms };
         self.due_unix_ms = self.due_unix_ms.into_iter().chain(due).min();
         for (table, partitioning) in draft.partitionings {
-            self.samplers.forget(table);
+            self.samplers.restart(table);
             match partitioning {
                 Some(partitioning) => drop(self.partitionings.insert(table, partitioning)),
                 None => drop(self.partitionings.remove(&table)),

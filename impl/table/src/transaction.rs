@@ -7,6 +7,7 @@
 use crate::batch::Sums;
 use crate::catalogue::Table;
 use crate::draft::Draft;
+use crate::hooks::Access;
 use crate::limits::ANSWER_ITEM_BYTES_MAX;
 use crate::stop::Stop;
 use crate::write::{Intent, ItemWrite, charge};
@@ -132,7 +133,7 @@ impl<E: Engine> Tables<E> {
         let table = self.find(&check.table)?;
         let key =
             table.definition.key_schema.key_of_attributes(&check.key).map_err(Refusal::Key)?;
-        self.before_access(table, &key)?;
+        self.before_access(table, &key, Access::Write)?;
         let stored = self.stored(&layout::item(table.id, &key))?;
         charge(draft, stored.as_ref(), Some(&check.condition), false)?;
         if !check.condition.holds_packed_under(draft.context.semantics, stored.as_ref()) {

@@ -5,7 +5,7 @@ use crate::catalogue::Table;
 use crate::changes::Change;
 use crate::counts::{Change as CountChange, Counted};
 use crate::draft::Draft;
-use crate::hooks::{ItemChanged, has_derived_records};
+use crate::hooks::{Access, ItemChanged, has_derived_records};
 use crate::index_entry::{EntryChange, Version};
 use crate::limits::TRANSACTION_WORK_MAX;
 use crate::partition::Source;
@@ -128,7 +128,7 @@ impl<E: Engine> Tables<E> {
         if let Intent::Update { program, .. } = &write.intent {
             program.check_key(schema).map_err(Refusal::Update)?;
         }
-        self.before_access(table, &key)?;
+        self.before_access(table, &key, Access::Write)?;
         let engine_key = layout::item(table.id, &key);
         let has_derived_records = has_derived_records(table);
         let is_update = matches!(write.intent, Intent::Update { .. });

@@ -4,12 +4,14 @@ mod groups;
 mod http;
 mod native;
 mod operations;
+mod partitions;
 
 use super::*;
 use crate::auth::credentials;
 use crate::config::{Config, Replica};
 use crate::limits::*;
 use crate::random::Random;
+use crate::service::router::Router;
 use crate::store::{Start, Store};
 use bytes::BytesMut;
 use ringleader_api::header;
@@ -68,6 +70,17 @@ async fn start_groups(
     (tls, verifier): (Option<TlsAcceptor>, Option<Verifier>),
     stop: impl Future<Output = ()> + 'static,
 ) -> (SocketAddr, tokio::task::JoinHandle<()>) {
+    let (address, served, _) = start_node(directory, groups, (tls, verifier), stop).await;
+    (address, served)
+}
+
+/// Also returns the node's router.
+async fn start_node(
+    directory: &std::path::Path,
+    groups: u32,
+    (tls, verifier): (Option<TlsAcceptor>, Option<Verifier>),
+    stop: impl Future<Output = ()> + 'static,
+) -> (SocketAddr, tokio::task::JoinHandle<()>, Router) {
     let any = "127.0.0.1:0";
     let api = TcpListener::bind(any).await.unwrap();
     let peers = TcpListener::bind(any).await.unwrap();
@@ -87,7 +100,8 @@ async fn start_groups(
         crate::node::start(&config, config.tuning(), None, store, peers, None).unwrap();
     tokio::task::spawn_local(running);
     let settings = Settings { tls, verifier, ..Settings::of(&config, CONNECTIONS_MAX).unwrap() };
-    (address, tokio::task::spawn_local(run(api, settings, service, stop)))
+    let router = service.router.clone();
+    (address, tokio::task::spawn_local(run(api, settings, service, stop)), router)
 }
 
 /// Of a node with one user.

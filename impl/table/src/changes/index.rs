@@ -5,6 +5,7 @@ use super::{Answer, Delivery, IndexId};
 use crate::admin::set_table;
 use crate::catalogue::Table;
 use crate::draft::Draft;
+use crate::hooks::Access;
 use crate::index_entry::Entry;
 use crate::partition::Source;
 use crate::record::encode;
@@ -58,7 +59,7 @@ impl<E: Engine> Tables<E> {
         draft.put(key, encode(&watermark));
         for update in delivery.updates.iter().filter(|it| admission.admits(it.token(), it.sequence))
         {
-            self.samplers.record(&source, &update.place);
+            self.samplers.record(&source, &update.place, Access::Write);
             match &update.entry {
                 Some(entry) => {
                     let entry = Entry { place: update.place.clone(), packed: Cow::Borrowed(entry) };

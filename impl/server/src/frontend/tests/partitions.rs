@@ -1,0 +1,299 @@
+//! The router over a table that splits behind its back.
+
+use super::*;
+use ringleader_client::{Native, Outcome};
+use ringleader_core::host::{Birth, GroupId, Member, NodeId, Roster};
+use ringleader_core::ids::ReplicaId;
+use ringleader_core::keyspace::range::Token;
+use ringleader_item::{Get, Item, PackedItem, Put, TableName};
+use ringleader_table::partition::{self, Operation};
+use ringleader_table::{Command, v3};
+use ringleader_wire::cluster::FeatureLevel;
+use serde_json::{Value, json};
+use std::cell::Cell;
+
+/// A node with the table `orders`, and a second router on it that the API does not use.
+struct Shop {
+    address: SocketAddr,
+    other: Router,
+    last_group: Cell<u64>,
+    _directory: tempfile::TempDir,
+}
+
+fn orders() -> TableName {
+    TableName::new("orders").unwrap()
+}
+
+fn local(test: impl Future<Output = ()>) {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    LocalSet::new().block_on(&runtime, test);
+}
+
+async fn until(mut holds: impl AsyncFnMut() -> bool) {
+    let deadline = Instant::now() + Duration::from_mins(1);
+    while !holds().await {
+        assert!(Instant::now() < deadline, "it did not happen within a minute");
+        sleep(Duration::from_millis(10)).await;
+    }
+}
+
+impl Shop {
+    async fn start() -> Self {
+        let directory = tempfile::tempdir().unwrap();
+        let (address, _, router) =
+            start_node(directory.path(), 1, (None, None), std::future::pending()).await;
+        let node = router.node().clone();
+        until(async || node.cluster().identity().level >= FeatureLevel::THIRD).await;
+        let other = Router::new(node, 1, Duration::ZERO);
+        let shop = Self { address, other, last_group: Cell::new(10_000), _directory: directory };
+        shop.create("customer").await;
+        shop
+    }
+
+    async fn create(&self, partition_key: &str) {
+        let attribute = |name, kind| json!({"AttributeName": name, "AttributeType": kind});
+        let key = |sort| json!([{"AttributeName": partition_key, "KeyType": "HASH"}, {"AttributeName": sort, "KeyType": "RANGE"}]);
+        let table = json!({
+            "TableName": "orders", "BillingMode": "PAY_PER_REQUEST", "KeySchema": key("n"),
+            "AttributeDefinitions": [attribute(partition_key, "S"), attribute("n", "N"), attribute("price", "N")],
+            "LocalSecondaryIndexes": [
+                {"IndexName": "by-price", "KeySchema": key("price"), "Projection": {"ProjectionType": "KEYS_ONLY"}}
+            ],
+        });
+        let made = self.ask("CreateTable", &table).await;
+        assert!(made["TableDescription"].is_object(), "{made}");
+    }
+
+    async fn ask(&self, operation: &str, request: &Value) -> Value {
+        let (head, body) = call(self.address, operation, &request.to_string()).await;
+        assert!(!head.starts_with("HTTP/1.1 5"), "{operation}: {body}");
+        serde_json::from_str(if body.is_empty() { "null" } else { &body }).unwrap()
+    }
+
+    /// Detaches the table, or splits the owner of a token.
+    async fn fork(&self, after: u128) {
+        let (after, all) = (Token(after), self.other.partitions(&orders(), None).await.unwrap());
+        let owner = all.into_iter().find(|(_, it)| it.placement.owned.unwrap().owns(after));
+        let (group, info) = owner.unwrap();
+        let store = self.other.node().store().unwrap().id();
+        let roster = Roster::new(1, vec![Member::new(ReplicaId(0), NodeId(0), store, 1)]);
+        let child = GroupId(self.last_group.replace(self.last_group.get() + 1));
+        let birth = Birth::new(child, roster.clone(), roster.membership());
+        let (source, epoch) = (info.placement.source, info.placement.owned.unwrap().epoch);
+        let fork = if info.is_home {
+            Operation::Detach { source, birth }
+        } else {
+            Operation::Split { source, epoch, after, birth }
+        };
+        let answer = self.other.write_in(group, fork.into()).await;
+        let is_forked =
+            matches!(answer, Ok(Some(v3::Answer::Partition(partition::Answer::Forked(_)))));
+        assert!(is_forked, "{answer:?}");
+    }
+
+    async fn split_in_four(&self) {
+        for quarter in [0, 2, 1, 3] {
+            self.fork(u128::MAX / 4 * quarter).await;
+        }
+    }
+
+    async fn fill(&self, item: impl Fn(u64) -> Value) {
+        let puts: Vec<_> = (0..24).map(|at| json!({"PutRequest": {"Item": item(at)}})).collect();
+        let written = self.ask("BatchWriteItem", &json!({"RequestItems": {"orders": puts}})).await;
+        assert_eq!(written, json!({"UnprocessedItems": {}}));
+    }
+
+    async fn count(&self) -> Value {
+        self.ask("Scan", &json!({"TableName": "orders", "Select": "COUNT"})).await["Count"].take()
+    }
+
+    async fn describe(&self) -> Value {
+        self.ask("DescribeTable", &json!({"TableName": "orders"})).await
+    }
+}
+
+fn key(number: u64) -> Value {
+    json!({"customer": {"S": format!("c{}", number % 31)}, "n": {"N": (number % 3).to_string()}})
+}
+
+fn item(number: u64) -> Value {
+    let mut item = key(number);
+    item["price"] = json!({"N": (number % 7).to_string()});
+    item
+}
+
+fn request(number: u64) -> (&'static str, Value) {
+    let (kind, number) = (number % 12, number / 12);
+    let customer = json!({":c": key(number)["customer"]});
+    let some = (0..9).map(|at| number % 1_000 + at * 5);
+    let (operation, mut request) = match kind {
+        0 => ("PutItem", json!({"Item": item(number), "ReturnValues": "ALL_OLD"})),
+        1 => (
+            "DeleteItem",
+            json!({"Key": key(number), "ConditionExpression": "attribute_exists(price)"}),
+        ),
+        2 => (
+            "UpdateItem",
+            json!({"Key": key(number), "UpdateExpression": "ADD price :one",
+            "ExpressionAttributeValues": {":one": {"N": "1"}}, "ReturnValues": "ALL_NEW"}),
+        ),
+        3 => ("GetItem", json!({"Key": key(number), "ConsistentRead": number % 2 == 0})),
+        4 => (
+            "Query",
+            json!({"IndexName": "by-price", "KeyConditionExpression": "customer = :c",
+            "ExpressionAttributeValues": customer}),
+        ),
+        5 => ("Scan", json!({"Limit": 1 + number % 20, "ExclusiveStartKey": key(number)})),
+        6 => ("Scan", json!({"IndexName": "by-price", "Segment": number % 5, "TotalSegments": 5})),
+        7 => {
+            let puts: Vec<_> = some.map(|at| json!({"PutRequest": {"Item": item(at)}})).collect();
+            ("BatchWriteItem", json!({"RequestItems": {"orders": puts}}))
+        }
+        8 => (
+            "BatchGetItem",
+            json!({"RequestItems": {"orders": {"Keys": some.map(key).collect::<Vec<_>>()}}}),
+        ),
+        9 => (
+            "ExecuteStatement",
+            json!({"Statement": format!("SELECT * FROM orders WHERE price = {}", number % 7)}),
+        ),
+        10 => (
+            "TransactWriteItems",
+            json!({"TransactItems": [
+                {"Put": {"TableName": "orders", "Item": item(number)}},
+                {"Delete": {"TableName": "orders", "Key": key(number + 31)}},
+            ]}),
+        ),
+        // One bad key, so nothing is written.
+        _ => {
+            let items = some.map(item).chain([json!({"customer": {"N": "1"}, "n": {"N": "1"}})]);
+            let puts: Vec<_> = items.map(|item| json!({"PutRequest": {"Item": item}})).collect();
+            ("BatchWriteItem", json!({"RequestItems": {"orders": puts}}))
+        }
+    };
+    if kind < 7 {
+        request["TableName"] = json!("orders");
+    }
+    request["ReturnConsumedCapacity"] = json!("INDEXES");
+    (operation, request)
+}
+
+#[test]
+fn a_table_that_splits_answers_as_one_that_does_not() {
+    local(async {
+        let (whole, split) = (Shop::start().await, Shop::start().await);
+        let scattered = |step: u128| step.wrapping_mul(0x9e37_79b9_7f4a_7c15_f39c_c060_5ced_c835);
+        for step in 0..260_u64 {
+            // Twelve kinds of requests, so each is the first after some fork.
+            if step % 19 == 18 {
+                split.fork(scattered(step.into())).await;
+            }
+            let (operation, request) = request(step % 12 + 12 * (step * 7_919 % 1_009));
+            let mut answers =
+                [whole.ask(operation, &request).await, split.ask(operation, &request).await];
+            for answer in &mut answers {
+                // A batch returns its items in any order.
+                if let Some(Value::Array(items)) = answer.pointer_mut("/Responses/orders") {
+                    items.sort_by_key(Value::to_string);
+                }
+            }
+            assert_eq!(answers[0], answers[1], "{operation} {request}");
+            assert_eq!(answers[0].to_string().contains("ValidationException"), step % 12 == 11);
+        }
+        assert_eq!(split.other.partitions(&orders(), None).await.unwrap().len(), 13);
+        let counts = async |shop: &Shop| {
+            let table = &shop.describe().await["Table"];
+            let index = &table["LocalSecondaryIndexes"][0];
+            json!([
+                table["ItemCount"],
+                table["TableSizeBytes"],
+                index["ItemCount"],
+                index["IndexSizeBytes"]
+            ])
+        };
+        let expected = counts(&whole).await;
+        until(async || counts(&split).await == expected).await;
+    });
+}
+
+#[test]
+fn a_scan_sees_every_item_once_although_the_table_splits_between_its_pages() {
+    local(async {
+        let shop = Shop::start().await;
+        shop.fill(item).await;
+        let mut scan = json!({"TableName": "orders"});
+        let expected = shop.ask("Scan", &scan).await["Items"].take();
+        scan["Limit"] = json!(5);
+        let mut found = Vec::new();
+        for sixth in [0, 1, 4, 3, 5] {
+            let page = shop.ask("Scan", &scan).await;
+            found.extend(page["Items"].as_array().unwrap().clone());
+            scan["ExclusiveStartKey"] = page["LastEvaluatedKey"].clone();
+            shop.fork(u128::MAX / 6 * sixth).await;
+        }
+        assert_eq!((Value::Array(found), &scan["ExclusiveStartKey"]), (expected, &Value::Null));
+    });
+}
+
+#[test]
+fn native_requests_follow_redirects_and_then_hit_the_map() {
+    local(async {
+        let shop = Shop::start().await;
+        shop.split_in_four().await;
+        let node = Native::connect(shop.address, Duration::from_secs(20)).await.unwrap();
+        let mut misses = Vec::new();
+        for _ in 0..2 {
+            for customer in 0..24_u64 {
+                let customer = customer.to_string();
+                let key = Item::from([("customer", customer.as_str().into()), ("n", 1_u64.into())]);
+                let item = PackedItem::pack(&key);
+                assert!(matches!(node.put(Put::new(orders(), item.clone())).await, Outcome::Ok(_)));
+                let found = node.get(Get::new(orders(), key)).await;
+                assert!(matches!(&found, Outcome::Ok(Some(found)) if *found == item), "{found:?}");
+            }
+            let metrics = get(shop.address, "/metrics").await;
+            let prefix = "ringleader_router_map_misses_total ";
+            let line = metrics.lines().find_map(|line| line.strip_prefix(prefix));
+            misses.push(line.unwrap().parse::<u32>().unwrap());
+        }
+        assert!((1..=3).contains(&misses[0]) && misses[0] == misses[1], "{misses:?}");
+    });
+}
+
+#[test]
+fn items_expire_in_every_partition() {
+    local(async {
+        let shop = Shop::start().await;
+        let past = crate::service::unix_ms() / 1_000 - 60;
+        shop.fill(|at| {
+            let mut item = item(at);
+            item["until"] = json!({"N": (past + at % 2 * 86_400).to_string()});
+            item
+        })
+        .await;
+        shop.split_in_four().await;
+        let specification = json!({"Enabled": true, "AttributeName": "until"});
+        let request = json!({"TableName": "orders", "TimeToLiveSpecification": specification});
+        shop.ask("UpdateTimeToLive", &request).await;
+        until(async || shop.count().await == 12).await;
+    });
+}
+
+#[test]
+fn the_leader_finishes_a_deletion_and_a_stale_router_finds_the_new_table() {
+    local(async {
+        let shop = Shop::start().await;
+        shop.split_in_four().await;
+        shop.fill(item).await;
+        // Whoever asked for this has died before telling any partition.
+        shop.other.write_in(GroupId(0), Command::DeleteTable(orders()).into()).await.unwrap();
+        until(async || shop.describe().await.to_string().contains("ResourceNotFound")).await;
+        shop.create("buyer").await;
+        shop.fill(|at| json!({"buyer": {"S": format!("b{at}")}, "n": {"N": "0"}})).await;
+        shop.split_in_four().await;
+        assert_eq!(shop.count().await, 24);
+        shop.ask("DeleteTable", &json!({"TableName": "orders"})).await;
+        shop.create("customer").await;
+        assert_eq!(shop.count().await, 0);
+    });
+}
