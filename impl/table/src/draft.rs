@@ -8,8 +8,9 @@ use crate::fork::Fork;
 use crate::layout;
 use crate::maintenance::Work;
 use crate::ownership::Partitioning;
-use crate::session::SessionChange;
+use crate::session::Stored;
 use crate::task::Task;
+use crate::v3::Session;
 use ringleader_item::{PackedItem, Semantics, TableId, TableName};
 use ringleader_storage::engine::Change;
 use std::collections::BTreeMap;
@@ -60,7 +61,7 @@ pub(crate) struct Draft {
     pub(crate) log_changes: ChangesDraft,
     /// The group that this entry creates.
     pub(crate) fork: Option<Box<Fork>>,
-    pub(crate) session: Option<SessionChange>,
+    pub(crate) session: Option<(Session, Stored)>,
     /// The earliest time, in milliseconds since 1970, for which this entry leaves background work.
     pub(crate) due_unix_ms: Option<u64>,
 }

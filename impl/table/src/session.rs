@@ -1,102 +1,76 @@
-//! Client sessions, which let a router resend a command of unknown outcome.
-//!
-//! A group stores the last sequence number and answer of each session. It keeps at most [`SESSIONS_MAX`]
-//! sessions. When it forgets one, it raises its *floor* to that session's number, and refuses commands of
-//! unknown sessions at or below the floor. Sessions stay with their group at a fork.
-//!
-//! * `SESSION-1` a group evaluates a command with a given session and sequence number at most once.
-//!
-//! Source: Ongaro, "Consensus: Bridging Theory and Practice", section 6.3.
+//! Client sessions in the engine. They let a router resend a command of unknown outcome, by the rules of
+//! [`ringleader_core::resend`]. Memory holds each session's last number, and only the engine its answer.
 
 use crate::draft::Draft;
 use crate::v3::{Answer, Session};
 use crate::{TableError, Tables, layout, record};
+use ringleader_core::resend::{self, Verdict};
 use ringleader_storage::engine::Engine;
-use std::collections::BTreeMap;
 
 /// Sessions that a group remembers. Part of the semantics of version 3.
 const SESSIONS_MAX: usize = 4_096;
 
-/// A longer answer has a key of its own, so that opening a group reads little.
-const INLINE_ANSWER_BYTES_MAX: usize = 128;
+/// The answer of a longer record has a key of its own, so that opening a group reads little.
+const INLINE_BYTES_MAX: usize = 128;
 
-/// The last command of a session.
-#[derive(Clone, Copy, Debug)]
-struct Last {
-    sequence: u64,
-    has_long_answer: bool,
+/// Where the answer of a session is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Stored {
+    Inline,
+    Apart,
 }
 
-/// The sessions in the engine, without their answers.
-#[derive(Debug, Default)]
-pub(crate) struct Sessions {
-    last: BTreeMap<u128, Last>,
-    floor: u64,
-}
-
-/// What one log entry does to the sessions.
+/// The sessions in the engine.
 #[derive(Debug)]
-pub(crate) struct SessionChange {
-    id: u128,
-    last: Last,
-    forgotten: Option<u128>,
-    floor: u64,
+pub(crate) struct Sessions(resend::Sessions<Stored>);
+
+impl Default for Sessions {
+    fn default() -> Self {
+        Self(resend::Sessions::new(SESSIONS_MAX, 0))
+    }
 }
 
 impl Sessions {
-    /// Takes in a record under [`layout::sessions`]: the floor, or a sequence number and its answer.
+    /// Takes in the next record under [`layout::sessions`]. The floor sorts first.
     pub(crate) fn load(&mut self, key: &[u8], value: &[u8]) -> Option<()> {
         let (number, answer) = value.split_first_chunk()?;
-        let sequence = u64::from_be_bytes(*number);
+        let number = u64::from_be_bytes(*number);
         match key.get(1..)? {
-            [] => self.floor = sequence,
+            [] => self.0 = resend::Sessions::new(SESSIONS_MAX, number),
             id => {
-                let last = Last { sequence, has_long_answer: answer.is_empty() };
-                self.last.insert(u128::from_be_bytes(id.try_into().ok()?), last);
+                let stored = if answer.is_empty() { Stored::Apart } else { Stored::Inline };
+                self.0.record(u128::from_be_bytes(id.try_into().ok()?), number, stored);
             }
         }
         Some(())
     }
 
-    pub(crate) fn update(&mut self, change: &SessionChange) {
-        if let Some(id) = change.forgotten {
-            self.last.remove(&id);
-        }
-        self.last.insert(change.id, change.last);
-        self.floor = change.floor;
-        debug_assert!(self.last.len() <= SESSIONS_MAX);
+    /// Takes in what an applied entry has stored.
+    pub(crate) fn update(&mut self, (session, stored): (Session, Stored)) {
+        self.0.record(session.id, session.sequence, stored);
     }
 
     /// Adds the answer of a new command to its log entry.
     pub(crate) fn remember(&self, draft: &mut Draft, session: Session, answer: &Answer) {
-        let Session { id, sequence } = session;
-        let known = self.last.get(&id);
-        let answer = record::encode(answer);
-        let has_long_answer = answer.len() > INLINE_ANSWER_BYTES_MAX;
-        if has_long_answer {
-            draft.put(layout::session(id), sequence.to_be_bytes().to_vec());
-            draft.put(layout::session_answer(id), answer);
-        } else {
-            draft.put(layout::session(id), [&sequence.to_be_bytes()[..], &answer].concat());
-            if known.is_some_and(|last| last.has_long_answer) {
-                draft.delete(layout::session_answer(id));
-            }
+        let displaced = self.0.displaced_by(session.id);
+        if let Some((oldest, floor)) = displaced {
+            draft.delete(layout::session(oldest));
+            draft.put(layout::sessions(), floor.to_be_bytes().to_vec());
         }
-        let last = Last { sequence, has_long_answer };
-        let mut change = SessionChange { id, last, forgotten: None, floor: self.floor };
-        if known.is_none()
-            && self.last.len() >= SESSIONS_MAX
-            && let Some((oldest, last)) = self.last.iter().min_by_key(|(_, last)| last.sequence)
-        {
-            change.forgotten = Some(*oldest);
-            change.floor = self.floor.max(last.sequence);
-            draft.delete(layout::session(*oldest));
-            if last.has_long_answer {
-                draft.delete(layout::session_answer(*oldest));
-            }
-            draft.put(layout::sessions(), change.floor.to_be_bytes().to_vec());
+        let replaced = displaced.map_or(session.id, |(oldest, _)| oldest);
+        if self.0.answer(replaced) == Some(&Stored::Apart) {
+            draft.delete(layout::session_answer(replaced));
         }
-        draft.session = Some(change);
+        // The number, and then the answer.
+        let mut value = record::encode(&(session.sequence.to_be_bytes(), answer));
+        let mut stored = Stored::Inline;
+        if value.len() > INLINE_BYTES_MAX {
+            draft.put(layout::session_answer(session.id), value.split_off(size_of::<u64>()));
+            value.shrink_to_fit();
+            stored = Stored::Apart;
+        }
+        draft.put(layout::session(session.id), value);
+        draft.session = Some((session, stored));
     }
 }
 
@@ -106,18 +80,11 @@ impl<E: Engine> Tables<E> {
         &self,
         session: Session,
     ) -> Result<Option<Answer>, TableError<E::Error>> {
-        let last = self.sessions.last.get(&session.id);
-        let floor = last.map_or(self.sessions.floor, |last| last.sequence);
-        if session.sequence > floor {
-            return Ok(None);
-        }
-        let Some(last) = last.filter(|last| last.sequence == session.sequence) else {
-            return Ok(Some(Answer::SessionExpired { floor }));
-        };
-        let (key, offset) = if last.has_long_answer {
-            (layout::session_answer(session.id), 0)
-        } else {
-            (layout::session(session.id), size_of::<u64>())
+        let (key, offset) = match self.sessions.0.judge(session.id, session.sequence) {
+            Verdict::Repeat(Stored::Inline) => (layout::session(session.id), size_of::<u64>()),
+            Verdict::Repeat(Stored::Apart) => (layout::session_answer(session.id), 0),
+            Verdict::Expired(floor) => return Ok(Some(Answer::SessionExpired { floor })),
+            Verdict::Execute | _ => return Ok(None),
         };
         let answer = self.engine().look(&key, |value| record::decode(value?.get(offset..)?));
         match answer.map_err(TableError::Engine)? {

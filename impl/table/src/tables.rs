@@ -398,7 +398,7 @@ impl<E: Engine> Tables<E> {
         if let Some(work) = draft.background {
             self.turns.record(work);
         }
-        if let Some(change) = &draft.session {
+        if let Some(change) = draft.session {
             self.sessions.update(change);
         }
         for (name, table) in draft.catalogue {

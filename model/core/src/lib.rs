@@ -28,5 +28,9 @@ pub mod leaderless;
 
 pub mod control;
 
+pub mod load;
+
+pub mod resend;
+
 pub mod admission;
 pub mod load;

@@ -9,6 +9,7 @@ mod admission;
 mod changes;
 mod cluster;
 mod control;
+mod resend;
 mod sleep;
 pub mod spec;
 
@@ -21,6 +22,7 @@ pub fn all() -> Vec<Spec> {
         // One line per module.
         control::specs,
         changes::specs,
+        resend::specs,
         sleep::specs,
         admission::specs,
     ];

@@ -239,7 +239,7 @@ fn health_and_status_are_told() {
         let expected = serde_json::json!({
             "version": 1, "id": 0, "term": term, "role": "leader", "leader": 0, "commit": last,
             "applied": last, "last": last, "log_start": 0, "members": [0], "region": "local",
-            "cluster": status["cluster"], "feature_level": 2, "supported_feature_level": 2,
+            "cluster": status["cluster"], "feature_level": 3, "supported_feature_level": 3,
             "signatures": false,
         });
         assert_eq!(status, expected);

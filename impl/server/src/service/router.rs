@@ -6,12 +6,14 @@
 //! | module | holds |
 //! |---|---|
 //! | `map` | the cached owners of each partitioned table |
+//! | `directory` | filling that cache from the control plane |
 //! | `target` | which token a request is for |
 //! | `link` | the way to one group, and its client sessions |
 //! | `retry` | how long and how often to try again |
 //! | `write`, `read`, `eventual` | sending, and learning from the answer |
 //! | `walk` | visiting every partition of a table |
 
+mod directory;
 mod eventual;
 mod link;
 mod map;
@@ -34,12 +36,12 @@ use map::TableMap;
 use ringleader_core::host::{GroupId, NodeId};
 use ringleader_core::keyspace::Descriptor;
 use ringleader_core::keyspace::range::KeyRange;
-use ringleader_item::{IndexName, TableName};
+use ringleader_item::{IndexName, TableId, TableName};
 use ringleader_node::Node;
 use ringleader_state::NodeState;
 use ringleader_table::partition::{Redirect, Schema};
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::rc::Rc;
 use std::time::Duration;
@@ -55,6 +57,9 @@ struct State {
     homes: Vec<Rc<Link>>,
     partitions: RefCell<BTreeMap<GroupId, Rc<Link>>>,
     tables: RefCell<BTreeMap<TableName, TableMap>>,
+    directory: RefCell<Option<directory::LookUp>>,
+    /// The tables whose look-up is running or has just ended.
+    looking_up: RefCell<BTreeSet<TableId>>,
     /// Counts changes of `tables`.
     generation: Cell<u64>,
     /// The last sequence number of any session.
@@ -67,6 +72,7 @@ struct Counters {
     hits: Cell<u64>,
     misses: Cell<u64>,
     resends: Cell<u64>,
+    look_ups: Cell<u64>,
 }
 
 fn increment(counter: &Cell<u64>) {
@@ -85,6 +91,8 @@ impl Router {
             index_lag,
             partitions: RefCell::default(),
             tables: RefCell::default(),
+            directory: RefCell::default(),
+            looking_up: RefCell::default(),
             generation: Cell::new(0),
             sequence: Cell::new(0),
             counters: Counters::default(),
@@ -147,11 +155,12 @@ impl Router {
 
     /// The router's counters, in the text format of Prometheus.
     pub(crate) fn metrics(&self) -> String {
-        let Counters { hits, misses, resends } = &self.0.counters;
+        let Counters { hits, misses, resends, look_ups } = &self.0.counters;
         let all = [
             ("map_hits", "Commands and reads that reached the owner of their keys.", hits),
             ("map_misses", "Commands and reads that were redirected.", misses),
             ("resends", "Commands that were sent again after an unknown outcome.", resends),
+            ("look_ups", "Requests to the control plane for the map of a table.", look_ups),
         ];
         all.iter().fold(String::new(), |mut text, (name, help, counter)| {
             let (name, count) = (format!("ringleader_router_{name}_total"), counter.get());
@@ -204,10 +213,14 @@ impl Router {
     }
 
     /// Learns from a redirect.
-    async fn redirected(&self, from: GroupId, redirect: Redirect) {
+    fn redirected(&self, from: GroupId, redirect: Redirect) {
         increment(&self.0.counters.misses);
+        let table = redirect.schema.description.definition.name.clone();
         self.learn(from, redirect);
-        tokio::task::yield_now().await;
+        // The redirect of a partition says all that has changed. Only a cold cache needs the whole map.
+        if from.is_home() {
+            self.look_up(&table);
+        }
     }
 
     /// Forgets a table that its partition `from` no longer has, unless the cache has moved on.

@@ -19,7 +19,7 @@ use tokio::time::{sleep, timeout};
 const RECOVERY_MAX: Duration = Duration::from_secs(2);
 const RECOVERY_INTERVAL: Duration = Duration::from_millis(50);
 
-/// How long a request waits for a table's partitions: to take its change, or to report their counts.
+/// How long a request waits for a table's partitions to take its change.
 const PARTITIONS_MAX: Duration = Duration::from_secs(5);
 
 /// A UUID of version 4 made of random bits.
@@ -93,8 +93,7 @@ impl Service {
         let answer = self.change_schema(name, operation).await.map_err(ApiError::of_table)?;
         let v2::Answer::Table(mut table) = answer else { return Err(ApiError::outcome_unknown()) };
         if table.report.extent.status == TableStatus::Updating {
-            // The change is made, whatever becomes of its counts.
-            let _ = timeout(PARTITIONS_MAX, self.count_partitions(&mut table.report)).await;
+            self.count_partitions(&mut table.report).await;
         }
         Ok(encode_changed_table(&table, &self.place, unix_ms()))
     }
@@ -121,15 +120,15 @@ impl Service {
 
     pub(super) async fn describe_table(&self, name: &TableName) -> Result<Vec<u8>, ApiError> {
         let mut table = self.table(name, Consistency::Strong).await.map_err(ApiError::of_table)?;
-        // Counts are advisory: an unreachable partition must not hide the table's definition.
-        let _ = timeout(PARTITIONS_MAX, self.count_partitions(&mut table.report)).await;
+        self.count_partitions(&mut table.report).await;
         Ok(encode_table(&table, &self.place, unix_ms()))
     }
 
-    /// Replaces the home group's counts by the sums over the partitions, where all of them answer.
-    async fn count_partitions(&self, report: &mut TableReport) -> Result<(), ApiError> {
+    /// Replaces the home group's counts by the sums over the partitions, as far as they answer: counts
+    /// are advisory, and an unreachable partition must not hide the table's definition.
+    async fn count_partitions(&self, report: &mut TableReport) {
         if !self.router.encoder().has_version_3() {
-            return Ok(());
+            return;
         }
         let TableReport { description, extent, indexes } = report;
         let name = &description.definition.name;
@@ -137,9 +136,9 @@ impl Service {
         let sum = |all: &[(GroupId, PartitionInfo)]| {
             all.iter().map(|(_, it)| (it.items, it.bytes)).fold((0, 0), add)
         };
-        let all = self.router.partitions(name, None).await?;
-        if all.iter().any(|(_, it)| it.is_home) {
-            return Ok(());
+        let (all, _) = self.router.reachable_partitions(name, None).await;
+        if all.iter().all(|(_, it)| it.is_home) {
+            return;
         }
         (extent.items, extent.bytes) = sum(&all);
         for index in &description.definition.local_indexes {
@@ -151,11 +150,10 @@ impl Service {
         for index in &description.definition.global_indexes {
             let extent = indexes.entry(index.name.clone()).or_default();
             if extent.status != TableStatus::Deleting {
-                let all = self.router.partitions(name, Some(&index.name)).await?;
+                let (all, _) = self.router.reachable_partitions(name, Some(&index.name)).await;
                 (extent.items, extent.bytes) = sum(&all);
             }
         }
-        Ok(())
     }
 
     /// A table as its home group has it. The counts leave out what is detached.

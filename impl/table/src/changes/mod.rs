@@ -33,7 +33,9 @@ use crate::partition::{Source, token_of};
 use crate::stop::Stop;
 use ringleader_core::changes::{ChangeLog, Shard, ShardId};
 use ringleader_core::keyspace::range::{KeyRange, Token};
-use ringleader_item::{ChangeRecord, IndexName, PackedItem, Refusal, StreamDetails, TableId, TableName};
+use ringleader_item::{
+    ChangeRecord, IndexName, PackedItem, Refusal, StreamDetails, TableId, TableName,
+};
 use ringleader_storage::engine::Engine;
 use serde::{Deserialize, Serialize};
 

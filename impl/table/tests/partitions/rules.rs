@@ -243,7 +243,10 @@ fn load_splits_between_busy_keys_and_not_for_one_key() {
         advice(&groups, FIRST, 1_000, policy)
     };
     let refused = |reason| Advice::Refused(NoSplit::Keys(reason));
-    assert_eq!(loaded(|_| key("hot", 0)), refused(Unsplittable::HotKey));
+    assert_eq!(
+        loaded(|at| key(if at % 20 == 0 { "cold" } else { "hot" }, 0)),
+        refused(Unsplittable::HotKey)
+    );
     assert_eq!(loaded(|at| key("log", at)), refused(Unsplittable::SequentialKeys));
     let Advice::Split { after, .. } = loaded(|at| key(if at % 3 == 0 { "a" } else { "b" }, 0))
     else {

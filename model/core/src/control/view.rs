@@ -24,6 +24,14 @@ pub struct Route {
     pub nodes: Vec<NodeId>,
 }
 
+impl Route {
+    /// The route with these fields.
+    #[must_use]
+    pub fn new(descriptor: Descriptor, group: GroupId, nodes: Vec<NodeId>) -> Self {
+        Self { descriptor, group, nodes }
+    }
+}
+
 /// What every node caches, or the part of it that has changed since some revision.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]

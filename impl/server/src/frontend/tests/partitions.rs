@@ -1,7 +1,9 @@
 //! The router over a table that splits behind its back.
 
 use super::*;
+use crate::service::router::concurrently;
 use ringleader_client::{Native, Outcome};
+use ringleader_core::control::Route;
 use ringleader_core::host::{Birth, GroupId, Member, NodeId, Roster};
 use ringleader_core::ids::ReplicaId;
 use ringleader_core::keyspace::range::Token;
@@ -11,10 +13,12 @@ use ringleader_table::{Command, v3};
 use ringleader_wire::cluster::FeatureLevel;
 use serde_json::{Value, json};
 use std::cell::Cell;
+use std::future::{pending, ready};
 
 /// A node with the table `orders`, and a second router on it that the API does not use.
 struct Shop {
     address: SocketAddr,
+    router: Router,
     other: Router,
     last_group: Cell<u64>,
     _directory: tempfile::TempDir,
@@ -40,12 +44,12 @@ async fn until(mut holds: impl AsyncFnMut() -> bool) {
 impl Shop {
     async fn start() -> Self {
         let directory = tempfile::tempdir().unwrap();
-        let (address, _, router) =
-            start_node(directory.path(), 1, (None, None), std::future::pending()).await;
+        let (address, _, router) = start_node(directory.path(), 1, (None, None), pending()).await;
         let node = router.node().clone();
         until(async || node.cluster().identity().level >= FeatureLevel::THIRD).await;
         let other = Router::new(node, 1, Duration::ZERO);
-        let shop = Self { address, other, last_group: Cell::new(10_000), _directory: directory };
+        let shop =
+            Self { address, router, other, last_group: Cell::new(10_000), _directory: directory };
         shop.create("customer").await;
         shop
     }
@@ -257,6 +261,38 @@ fn native_requests_follow_redirects_and_then_hit_the_map() {
             misses.push(line.unwrap().parse::<u32>().unwrap());
         }
         assert!((1..=3).contains(&misses[0]) && misses[0] == misses[1], "{misses:?}");
+    });
+}
+
+#[test]
+fn a_cold_router_asks_the_control_plane_once_and_never_waits_for_it() {
+    local(async {
+        for is_up in [true, false] {
+            let shop = Shop::start().await;
+            shop.split_in_four().await;
+            let all = shop.other.partitions(&orders(), None).await.unwrap();
+            let route = |(group, info): (GroupId, partition::PartitionInfo)| {
+                (None, Route::new(info.placement.owned.unwrap(), group, vec![NodeId(0)]))
+            };
+            let (routes, asked): (Rc<[_]>, _) =
+                (all.into_iter().map(route).collect(), Rc::new(Cell::new(0)));
+            let count = Rc::clone(&asked);
+            shop.router.set_directory(move |_| {
+                count.set(count.get() + 1);
+                if is_up { Box::pin(ready(Rc::clone(&routes))) } else { Box::pin(pending()) }
+            });
+            // The first partition owns this segment, so no redirect tells of the others.
+            let query =
+                json!({"TableName": "orders", "Segment": 0, "TotalSegments": 8}).to_string();
+            let asking = (0..20).map(|_| {
+                let (address, query) = (shop.address, query.clone());
+                async move { call(address, "Scan", &query).await.0 }
+            });
+            let heads = concurrently(asking.collect()).await;
+            assert!(heads.iter().all(|head| head.starts_with("HTTP/1.1 200")), "{heads:?}");
+            let known = shop.router.cached_partitions(&orders()).len();
+            assert_eq!((asked.get(), known), (1, if is_up { 4 } else { 1 }));
+        }
     });
 }
 

@@ -64,7 +64,6 @@ impl Router {
                 return Ok(found);
             }
             retries.redirected(self).await?;
-            Box::pin(self.look_up(target)).await;
         }
     }
 
@@ -82,7 +81,7 @@ impl Router {
             Err(Unread::Failed(error)) => return Err(error),
         };
         if let Found::Base(v2::Found::Moved(redirect)) = found {
-            self.redirected(group, *redirect).await;
+            self.redirected(group, *redirect);
             return Ok(None);
         }
         let Found::Base(v2::Found::Rejected(rejection)) = found else {

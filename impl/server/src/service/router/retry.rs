@@ -88,6 +88,7 @@ impl Router {
         if let Some(table) = &link.table
             && retries.first_failure.is_some_and(|first| first.elapsed() >= MISSING_MAX)
         {
+            self.look_up(table);
             Box::pin(self.revalidate(table)).await;
         }
         !self.0.partitions.borrow().contains_key(&link.group)

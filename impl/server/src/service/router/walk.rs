@@ -3,8 +3,8 @@
 //! Each partition names its children in the same answer in which it reports or changes itself. So a walk
 //! covers every token exactly once, whatever splits meanwhile.
 
+use super::Router;
 use super::read::{Consistency, Unread};
-use super::{Router, Target};
 use crate::service::encoding::not_understood;
 use ringleader_api::{ApiError, ErrorKind};
 use ringleader_core::host::GroupId;
@@ -20,6 +20,9 @@ const FAN_OUT_MAX: usize = 32;
 
 /// A walk that only counts reads so many partitions at their leaders. Strong reads wake idle groups.
 const STRONG_READS_MAX: usize = 64;
+
+/// How long such a walk waits for one answer.
+const DESCRIBE_MAX: Duration = Duration::from_secs(2);
 
 /// How long the router waits for a home group that it only asks to check its map.
 const REVALIDATION_MAX: Duration = Duration::from_millis(500);
@@ -64,30 +67,60 @@ impl Router {
 
     /// The groups that hold a table or one of its global indexes, with what each holds: the home group
     /// alone if nothing was detached. Fills the cache on the way.
+    #[allow(dead_code, reason = "not called yet")]
     pub(crate) async fn partitions(
         &self,
         table: &TableName,
         index: Option<&IndexName>,
     ) -> Result<Vec<(GroupId, PartitionInfo)>, ApiError> {
-        let (mut left, mut all) = (vec![self.home(table)], Vec::new());
+        let (all, failure) = self.reachable_partitions(table, index).await;
+        failure.map_or(Ok(all), Err)
+    }
+
+    /// The same without the groups that do not answer and their descendants, and the first failure.
+    pub(crate) async fn reachable_partitions(
+        &self,
+        table: &TableName,
+        index: Option<&IndexName>,
+    ) -> (Vec<(GroupId, PartitionInfo)>, Option<ApiError>) {
+        let (mut left, mut all, mut failure) = (vec![self.home(table)], Vec::new(), None);
         while !left.is_empty() {
             let groups = left.split_off(left.len().saturating_sub(FAN_OUT_MAX));
-            let consistency = Consistency::of(all.len() < STRONG_READS_MAX);
+            let is_strong = all.len() < STRONG_READS_MAX;
             let asking = groups.iter().map(|&group| {
                 let (router, source) = (self.clone(), (table.clone(), index.cloned()));
-                async move { router.describe(group, source, consistency).await }
+                async move { router.describe_soon(group, source, is_strong).await }
             });
             for (group, described) in groups.iter().zip(concurrently(asking.collect()).await) {
-                let (schema, info) =
-                    described?.ok_or_else(|| Refusal::TableNotFound(table.clone()))?;
-                left.extend(info.placement.children.iter().map(|child| child.group));
-                self.learn(*group, Redirect::new(schema, info.placement.clone()));
-                if info.placement.owned.is_some() {
-                    all.push((*group, info));
+                match described {
+                    Ok((schema, info)) => {
+                        left.extend(info.placement.children.iter().map(|child| child.group));
+                        self.learn(*group, Redirect::new(schema, info.placement.clone()));
+                        all.extend(info.placement.owned.is_some().then_some((*group, info)));
+                    }
+                    Err(error) => drop(failure.get_or_insert(error)),
                 }
             }
         }
-        Ok(all)
+        (all, failure)
+    }
+
+    /// Asks the leader if that is wanted and it answers soon, and otherwise any replica.
+    async fn describe_soon(
+        &self,
+        group: GroupId,
+        source: (TableName, Option<IndexName>),
+        is_strong: bool,
+    ) -> Result<(Schema, PartitionInfo), ApiError> {
+        let ask =
+            |consistency| timeout(DESCRIBE_MAX, self.describe(group, source.clone(), consistency));
+        let mut answer = ask(Consistency::of(is_strong)).await;
+        if is_strong && !matches!(answer, Ok(Ok(_))) {
+            answer = ask(Consistency::Eventual).await;
+        }
+        let silent =
+            |_| ApiError::new(ErrorKind::ServiceUnavailable, "a partition does not answer");
+        Ok(answer.map_err(silent)??.ok_or(Refusal::TableNotFound(source.0))?)
     }
 
     /// Forgets a table if its home group says that the cached partitions are not its partitions any more.
@@ -151,8 +184,4 @@ impl Router {
         let confirm = partition::Operation::ConfirmSchema { table, version };
         self.write_in(home, confirm.into()).await.map(drop)
     }
-
-    /// Asks the control plane about a target after a redirect.
-    #[expect(clippy::unused_async, reason = "there is no control plane yet")]
-    pub(super) async fn look_up(&self, _target: &Target<'_>) {}
 }

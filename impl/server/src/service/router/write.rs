@@ -1,6 +1,6 @@
 //! Sending commands.
 //!
-//! At feature level 3 every command carries a session. After an unknown outcome the router resends the same
+//! The rules are those of [`ringleader_core::resend`]. At feature level 3 every command carries a session. After an unknown outcome the router resends the same
 //! bytes to the same group until that group answers. Only a definite redirect lets it choose another
 //! group, so a command takes effect once, across leader changes and splits.
 
@@ -10,10 +10,11 @@ use super::{Router, Target, increment};
 use crate::service::encoding::{self, Encoder};
 use crate::service::size;
 use crate::workers;
-use ringleader_api::ApiError;
+use ringleader_api::{ApiError, ErrorKind};
 use ringleader_core::host::GroupId;
+use ringleader_core::resend::{Delivery, Failure, Next};
 use ringleader_item::{Refusal, Rejection};
-use ringleader_node::{Handle, Outcome, RefusedBecause};
+use ringleader_node::{Handle, Outcome};
 use ringleader_table::v3::{Answer, Operation, Session};
 use ringleader_table::{self as table, v2};
 use ringleader_wire::Command;
@@ -88,7 +89,6 @@ impl Router {
             }
             retries.redirected(self).await?;
             let operation = operation_of(&sent).await?;
-            self.look_up(&item_of(&operation)).await;
             sent = self.prepare(self.group_of(&item_of(&operation)), operation).await?;
             outcome = sent.handle().write(sent.entry.clone()).await;
         }
@@ -106,7 +106,6 @@ impl Router {
                 return Ok(answer);
             }
             retries.redirected(self).await?;
-            self.look_up(target).await;
         }
     }
 
@@ -145,50 +144,54 @@ impl Router {
         mut outcome: Outcome,
     ) -> Result<Option<Answer>, ApiError> {
         let link = Rc::clone(&sent.lease.link);
-        let mut retries = Retries::default();
-        // Whether a copy that was sent may have had an effect.
-        let mut is_unknown = false;
+        let (mut retries, mut delivery) = (Retries::default(), Delivery::default());
         loop {
-            let error = match outcome {
+            let (failure, cause) = match outcome {
                 Outcome::Done(bytes) => {
                     let answer =
                         workers::run(bytes.len(), move || encoding::answer(&bytes)).await?;
                     let Answer::SessionExpired { floor } = answer else {
-                        return self.learn_from(link.group, answer).await;
+                        return self.learn_from(link.group, answer);
                     };
-                    if is_unknown {
-                        return Err(ApiError::outcome_unknown());
-                    }
                     self.0.sequence.set(self.0.sequence.get().max(floor));
-                    *sent = self.prepare(link.group, operation_of(sent).await?).await?;
-                    encoding::refused(RefusedBecause::LeaderBusy)
+                    (Failure::Expired, None)
                 }
                 Outcome::Unknown if sent.has_session => {
-                    is_unknown = true;
                     increment(&self.0.counters.resends);
-                    ApiError::outcome_unknown()
+                    (Failure::Unknown, None)
                 }
                 Outcome::Unknown => return Err(ApiError::outcome_unknown()),
+                Outcome::Refused(because) if !is_transient(because) => {
+                    (Failure::Overloaded, Some(because))
+                }
                 Outcome::Refused(because) => {
                     let is_gone = self.is_gone(&link, because, &retries).await;
-                    match (is_unknown, is_gone) {
-                        (true, _) => ApiError::outcome_unknown(),
-                        (false, true) => return Ok(None),
-                        (false, false) if is_transient(because) => encoding::refused(because),
-                        (false, false) => return Err(encoding::refused(because)),
-                    }
+                    (if is_gone { Failure::Gone } else { Failure::Unavailable }, Some(because))
                 }
             };
-            if !retries.wait().await {
-                return Err(error);
+            let next = delivery.after(failure);
+            if next == Next::Reroute && failure == Failure::Gone {
+                return Ok(None);
+            }
+            if next == Next::Fail || !retries.wait().await {
+                let busy =
+                    || ApiError::new(ErrorKind::ServiceUnavailable, "too many concurrent writes");
+                return Err(if delivery.is_unknown() {
+                    ApiError::outcome_unknown()
+                } else {
+                    cause.map_or_else(busy, encoding::refused)
+                });
+            }
+            if next == Next::Reroute {
+                *sent = self.prepare(link.group, operation_of(sent).await?).await?;
             }
             outcome = link.handle().write(sent.entry.clone()).await;
         }
     }
 
-    async fn learn_from(&self, group: GroupId, answer: Answer) -> Result<Option<Answer>, ApiError> {
+    fn learn_from(&self, group: GroupId, answer: Answer) -> Result<Option<Answer>, ApiError> {
         if let Answer::Base(v2::Answer::Moved(redirect)) = answer {
-            self.redirected(group, *redirect).await;
+            self.redirected(group, *redirect);
             return Ok(None);
         }
         if let Answer::Base(base) = &answer
