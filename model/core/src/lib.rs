@@ -33,4 +33,3 @@ pub mod load;
 pub mod resend;
 
 pub mod admission;
-pub mod load;
