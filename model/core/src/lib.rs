@@ -33,3 +33,6 @@ pub mod load;
 pub mod resend;
 
 pub mod admission;
+pub mod load;
+
+pub mod dynamo;

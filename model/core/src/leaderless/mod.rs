@@ -3,3 +3,6 @@
 //! Source: `DeCandia` et al., "Dynamo: Amazon's Highly Available Key-value Store", SOSP 2007.
 
 pub mod quorum;
+mod tally;
+
+pub(crate) use tally::Tally;

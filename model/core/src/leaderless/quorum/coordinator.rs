@@ -6,6 +6,7 @@ use super::{
     Request, RingEpoch, Stamp, Timer, Version, Write,
 };
 use crate::ids::{IoNumber, ReplicaId, RequestId};
+use crate::leaderless::Tally;
 use crate::machine::{Effect, Effects};
 use crate::quorum::ReplicaSet;
 use alloc::collections::BTreeMap;
@@ -162,7 +163,7 @@ impl<V: Clone + Debug + Eq + Ord + Hash> Quorum<V> {
     fn finish_stored(&mut self, effects: &mut Effects<Self>) {
         let is_done = |operation: &Operation<V>| match &operation.phase {
             Phase::Asking { .. } => false,
-            Phase::Storing { w, held, .. } => held.size() >= u32::from(*w),
+            Phase::Storing { w, held, .. } => Tally::new(*w, *held).is_met(),
         };
         let (done, open) =
             core::mem::take(&mut self.operations).into_iter().partition::<Vec<_>, _>(is_done);
@@ -213,7 +214,7 @@ impl<V: Clone + Debug + Eq + Ord + Hash> Quorum<V> {
         } else if version == *best {
             *at = at.with(from);
         }
-        if heard.size() >= u32::from(*r) {
+        if Tally::new(*r, *heard).is_met() {
             let operation = self.operations.remove(position);
             self.heard_enough(operation, effects);
         }

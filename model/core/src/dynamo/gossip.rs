@@ -1,0 +1,84 @@
+//! Push-pull gossip of heartbeats, and failure suspicion.
+//!
+//! Each round a node raises its own heartbeat and exchanges all heartbeats with one random peer. It
+//! suspects a peer whose heartbeat has not risen for some rounds. No clock crosses the network.
+//! Nodes are named by their position in the layout's list, which is the same within an epoch.
+//!
+//! Source: van Renesse, Minsky & Hayden, "A Gossip-Style Failure Detection Service", 1998.
+
+use super::blob::pick;
+use alloc::vec;
+use alloc::vec::Vec;
+
+/// One node's view of who is alive.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Gossip {
+    /// This node's position, if it is in the list.
+    own: Option<usize>,
+    beats: Vec<u64>,
+    /// For each node, the rounds since its heartbeat last rose. Stops at `patience`.
+    silent: Vec<u8>,
+    patience: u8,
+}
+
+impl Gossip {
+    /// The rounds within which news reaches all of `nodes` in 99 cases of 100: ceil(log2 N) + 4.
+    #[must_use]
+    pub fn convergence_rounds(nodes: usize) -> u8 {
+        u8::try_from(nodes.next_power_of_two().ilog2() + 4).unwrap_or(u8::MAX)
+    }
+
+    /// A view that suspects nobody, and will suspect a node after `patience` silent rounds.
+    #[must_use]
+    pub fn new(own: Option<usize>, nodes: usize, patience: u8) -> Self {
+        Self { own, beats: vec![0; nodes], silent: vec![0; nodes], patience }
+    }
+
+    /// Copies what an earlier view knew about the node that was at `from` and is now at `to`.
+    pub(super) fn inherit(&mut self, earlier: &Self, from: usize, to: usize) {
+        self.beats[to] = earlier.beats[from];
+        self.silent[to] = if earlier.suspects(from) { self.patience } else { earlier.silent[from] };
+    }
+
+    /// Starts a round and returns the peer to send [`Gossip::beats`] to. Suspected peers are chosen
+    /// like any other, which is how a healed network partition is noticed.
+    pub fn round(&mut self, random: u64) -> Option<usize> {
+        for silent in &mut self.silent {
+            *silent = silent.saturating_add(1).min(self.patience);
+        }
+        let Some(own) = self.own else {
+            return (!self.beats.is_empty()).then(|| pick(random, self.beats.len()));
+        };
+        self.beats[own] = self.beats[own].saturating_add(1);
+        self.silent[own] = 0;
+        let others = self.beats.len() - 1;
+        (others > 0).then(|| (own + 1 + pick(random, others)) % self.beats.len())
+    }
+
+    /// The highest known heartbeat of each node.
+    #[must_use]
+    pub fn beats(&self) -> &[u64] {
+        &self.beats
+    }
+
+    /// Takes the pointwise maximum. A node that restarted from 0 learns its old heartbeat this way,
+    /// and continues above it.
+    pub fn merge(&mut self, beats: &[u64]) {
+        for ((known, silent), beat) in self.beats.iter_mut().zip(&mut self.silent).zip(beats) {
+            if *beat > *known {
+                (*known, *silent) = (*beat, 0);
+            }
+        }
+    }
+
+    /// Notes a message that came directly from a node.
+    pub fn heard(&mut self, node: usize) {
+        self.silent[node] = 0;
+    }
+
+    /// Whether a node seems to be down or unreachable.
+    #[must_use]
+    pub fn suspects(&self, node: usize) -> bool {
+        self.silent[node] >= self.patience
+    }
+}

@@ -1,0 +1,201 @@
+//! The inputs and outputs of a peer, and the messages between peers.
+
+use super::blob::Blob;
+use super::clock::{Clock, Dot};
+use super::layout::Layout;
+use super::merkle::Span;
+use super::object::{Context, Object};
+use super::storage::Key;
+use super::table::Quorums;
+use crate::host::NodeId;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+
+/// What a client wants done to a key.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[non_exhaustive]
+pub enum Action {
+    /// Reads it.
+    Get,
+    /// Writes a whole value.
+    Put(Blob),
+    /// Writes some attributes, in a table that resolves conflicts per attribute.
+    Update(Vec<(Blob, Blob)>),
+    /// Deletes what the context has seen or, without a context, what a read finds.
+    Delete,
+}
+
+/// A client's request. Any node coordinates it.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[non_exhaustive]
+pub struct Request {
+    /// The key.
+    pub key: Key,
+    /// What to do.
+    pub action: Action,
+    /// R, W and whether the quorum is sloppy.
+    pub quorums: Quorums,
+    /// For a write, what it replaces. For a read, the session token.
+    pub context: Option<Context>,
+}
+
+impl Request {
+    /// A request from its parts.
+    #[must_use]
+    pub fn new(key: Key, action: Action, quorums: Quorums, context: Option<Context>) -> Self {
+        Self { key, action, quorums, context }
+    }
+}
+
+/// The result of a request that succeeded.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[non_exhaustive]
+pub struct Answer {
+    /// What a read found. Empty for a write.
+    pub object: Object,
+    /// What the client has seen now.
+    pub context: Context,
+    /// The owners that had replied.
+    pub owners: u8,
+    /// The fallback nodes that had replied.
+    pub fallbacks: u8,
+}
+
+/// Why a request failed. Only [`Failure::Unconfirmed`] can have had an effect.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[non_exhaustive]
+pub enum Failure {
+    /// The table does not exist.
+    NoSuchTable,
+    /// R or W is 0 or above N.
+    InvalidQuorum,
+    /// A strong table was asked for a sloppy quorum.
+    SloppyStrong,
+    /// A write to a strong table asked for a smaller quorum than the table's.
+    WeakWrite,
+    /// The key has as many siblings, attributes or bytes as it may have.
+    KeyFull,
+    /// Too few replicas replied.
+    Unavailable {
+        /// How many replied.
+        replied: u8,
+        /// How many had to.
+        needed: u8,
+    },
+    /// Too few replicas acknowledged the write. It may still take effect.
+    Unconfirmed {
+        /// How many acknowledged.
+        replied: u8,
+        /// How many had to.
+        needed: u8,
+    },
+    /// No replica that replied has caught up with the session token.
+    SessionBehind,
+}
+
+/// A message, and the epoch of its sender's layout.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[non_exhaustive]
+pub struct Envelope {
+    /// A peer acts only on messages of its own epoch.
+    pub epoch: u64,
+    /// The message.
+    pub message: Message,
+}
+
+/// What peers send each other. Messages may be lost, delayed, reordered and duplicated. A reply
+/// repeats the `id` of its request.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[non_exhaustive]
+#[expect(missing_docs, reason = "each variant describes its fields")]
+pub enum Message {
+    /// The sender's layout, for a peer that is behind.
+    Layout(Arc<Layout>),
+    /// The sender needs the receiver's layout.
+    Behind,
+    /// Heartbeats. The receiver replies with its own unless this `is_reply`.
+    Gossip { beats: Vec<u64>, is_reply: bool },
+    /// Asks for the object before a write. With `put`, the context and size of a new sibling, it
+    /// also asks for a dot.
+    Prepare { id: u64, key: Key, hint_for: Option<NodeId>, put: Option<(Clock, u64)> },
+    /// The object, and the dot unless the key is full.
+    Prepared { id: u64, object: Object, dot: Option<Dot> },
+    /// Asks for the object. A fallback node answers from its hints.
+    Fetch { id: u64, key: Key, is_fallback: bool },
+    /// The durable object, and the time of the latest tombstone that the sender collected.
+    Fetched { id: u64, object: Object, floor: u64 },
+    /// Asks to join an object into the replica or into a hint. Id 0 needs no reply.
+    Store { id: u64, key: Key, hint_for: Option<NodeId>, object: Object },
+    /// The object, or a later one, is durable.
+    Stored { id: u64 },
+    /// Hints for the receiver.
+    Deliver { id: u64, objects: Vec<(Key, Object)> },
+    /// The hints are durable.
+    Delivered { id: u64 },
+    /// Asks for the hashes of the children of `spans`, over the slots in `ranges`.
+    Compare { id: u64, table: u64, spans: Vec<Span>, ranges: Vec<(u16, u16)> },
+    /// The hashes, in order.
+    Hashes { id: u64, hashes: Vec<u64> },
+    /// Asks for the objects in `slots`, following `after`, whose digests are not in `have`.
+    Pull { id: u64, table: u64, slots: Vec<u16>, after: Option<Key>, have: Vec<u64> },
+    /// The objects, and the last key examined if there are more.
+    Pulled { id: u64, objects: Vec<(Key, Object)>, after: Option<Key> },
+    /// Asks to join tombstones into everything that the receiver holds for their keys.
+    Confirm { id: u64, tombstones: Vec<(Key, Object)> },
+    /// The sender durably holds nothing that those tombstones deleted.
+    Confirmed { id: u64 },
+    /// Tells an owner to forget each key that still has the given digest.
+    Purge { keys: Vec<(Key, u64)> },
+}
+
+/// The periodic work of a peer. Each may happen at any time without harm.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[non_exhaustive]
+pub enum Timer {
+    /// One tick for open requests: retries, fallback nodes and timeouts.
+    Retry,
+    /// One tick for background work: timeouts, and the bandwidth budget.
+    Refill,
+    /// Moves keys that the node no longer owns into hints, and delivers hints.
+    Handoff,
+    /// Continues a range transfer.
+    Transfer,
+    /// Starts anti-entropy with the table and peer that this random number selects.
+    Repair(u64),
+    /// Gossips with the peer that this random number selects.
+    Gossip(u64),
+    /// Continues the collection of tombstones.
+    Collect,
+}
+
+/// An input of a peer.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[non_exhaustive]
+pub enum Input {
+    /// A request, and the number that its answer will carry.
+    Request(u64, Request),
+    /// A message from a node, which may be this one.
+    Receive(NodeId, Envelope),
+    /// A timer.
+    Timer(Timer),
+    /// A layout from the control plane.
+    Layout(Arc<Layout>),
+}
+
+/// An output of a peer.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub enum Output {
+    /// Send a message. The receiver may be this node.
+    Send {
+        /// The receiver.
+        to: NodeId,
+        /// The message.
+        envelope: Envelope,
+        /// The message must wait until every write so far, including those of this step, is durable.
+        when_durable: bool,
+    },
+    /// Answer the request with this number.
+    Answer(u64, Result<Answer, Failure>),
+}

@@ -1,0 +1,56 @@
+//! Dynamo mode: leaderless replication of many keys. Every node runs one [`Peer`].
+//!
+//! | Module | Part |
+//! |---|---|
+//! | `clock`, `object` | dotted version vectors, last-write-wins, contexts and session tokens |
+//! | `ring`, `layout` | who owns a key, and the epochs of a ring change |
+//! | `coordinator`, `replica` | reads and writes with N, R and W; read repair; ABD |
+//! | `handoff` | hinted handoff |
+//! | `merkle`, `repair` | anti-entropy and range transfer |
+//! | `collect` | tombstone collection |
+//! | `gossip` | heartbeats and suspicion |
+//!
+//! Source: `DeCandia` et al., "Dynamo", SOSP 2007; Attiya, Bar-Noy & Dolev 1995.
+//!
+//! Invariants, checked by the `dynamo` models:
+//! * `KV-1` an acknowledged write stays on some disk until a write that saw it replaces it.
+//! * `KV-2` an acknowledged write is durable on W distinct nodes.
+//! * `KV-3` once the faults end, the owners of a key converge and no hints remain.
+//! * `KV-4` a deleted or replaced value does not return.
+//! * `KV-5` a read keeps the [`Guarantee`] of its settings, also across a ring change.
+//! * `KV-6` a read with a session token returns nothing older than the token.
+//! * `KV-7` the Merkle leaves equal those computed from the replicas.
+//! * `KV-8` hints stay within their bound.
+
+mod blob;
+mod clock;
+mod collect;
+mod coordinator;
+mod gossip;
+mod handoff;
+mod layout;
+mod merkle;
+mod message;
+mod object;
+mod peer;
+mod repair;
+mod replica;
+mod ring;
+mod storage;
+mod table;
+#[cfg(test)]
+mod tests;
+
+pub use blob::{Blob, mix};
+pub use clock::{Actor, Clock, Dot};
+pub use gossip::Gossip;
+pub use layout::{Layout, Progress};
+pub use merkle::Span;
+pub use message::{Action, Answer, Envelope, Failure, Input, Message, Output, Request, Timer};
+pub use object::{Context, Object, Stamp};
+pub use peer::{Config, Peer};
+pub use ring::{Member, Ring, SLOTS};
+pub use storage::{
+    Area, Counters, Durable, Key, MemoryStorage, Pending, Place, Record, Storage, Write,
+};
+pub use table::{Conflicts, Guarantee, Quorums, REPLICAS_MAX, Table};
