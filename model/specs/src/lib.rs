@@ -11,6 +11,7 @@ mod cluster;
 mod control;
 mod resend;
 mod sleep;
+mod dynamo;
 pub mod spec;
 
 pub use spec::{Spec, Tier};
@@ -25,6 +26,7 @@ pub fn all() -> Vec<Spec> {
         resend::specs,
         sleep::specs,
         admission::specs,
+        dynamo::specs,
     ];
     modules.iter().flat_map(|specs| specs()).collect()
 }

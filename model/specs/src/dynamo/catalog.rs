@@ -1,0 +1,315 @@
+//! The scenarios in which peers are checked.
+
+use super::scenario::Kind::{Delete, Get, Put};
+use super::scenario::{Change, Recovery, Scenario, Setting, call, setting};
+use crate::{Spec, Tier};
+use ringleader_core::dynamo::Conflicts::{self, LastWriteWins, Siblings, Strong};
+use ringleader_core::dynamo::Guarantee;
+use ringleader_core::dynamo::Timer::{Collect, Handoff, Repair, Retry, Transfer};
+
+/// Every setting that the API accepts with up to `n_max` replicas. A strong table accepts a smaller R
+/// for a read, so its settings with R + W <= N are included.
+pub(super) fn settings(conflicts: Conflicts, n_max: u8) -> Vec<Setting> {
+    let quorums =
+        (1..=n_max).flat_map(|n| (1..=n).flat_map(move |r| (1..=n).map(move |w| (n, r, w))));
+    let modes = if conflicts == Strong { &[false][..] } else { &[false, true] };
+    quorums
+        .flat_map(|nrw| modes.iter().map(move |sloppy| setting(nrw, conflicts, *sloppy)))
+        .collect()
+}
+
+/// One client writes and then reads, through a node that owns nothing.
+pub(super) fn write_then_read(settings: Vec<Setting>) -> Scenario {
+    let calls = vec![call(0, Put, 3), call(0, Get, 4)];
+    let timers = if settings.iter().any(|it| it.1.sloppy) { vec![(4, Retry)] } else { Vec::new() };
+    Scenario { nodes: 6, settings, calls, timers, ..Scenario::default() }
+}
+
+/// The settings that claim more than eventual consistency.
+fn claiming(conflicts: Conflicts, n_max: u8) -> Vec<Setting> {
+    let mut settings = settings(conflicts, n_max);
+    settings.retain(|(table, quorums)| table.guarantee(*quorums) != Guarantee::Eventual);
+    settings
+}
+
+fn guarantees() -> Vec<Spec> {
+    let all = [claiming(Siblings, 3), claiming(Strong, 3)].concat();
+    let overwrite = [call(0, Put, 0), call(0, Put, 1).with_context(), call(1, Get, 2)];
+    let two_reads = [call(0, Put, 0), call(1, Get, 1), call(1, Get, 2)];
+    let two_writers = [call(0, Put, 1), call(0, Put, 0), call(0, Get, 2)];
+    let racing = [call(0, Put, 0), call(0, Get, 0), call(1, Put, 1), call(1, Get, 1)];
+    let majority = setting((3, 2, 2), Strong, false);
+    let every = |conflicts, calls: &[_]| Scenario {
+        settings: claiming(conflicts, 3),
+        ..Scenario::new(3, majority.clone(), calls)
+    };
+    let stale = Scenario {
+        timers: vec![(1, Retry)],
+        promise: Some(Guarantee::Causal),
+        ..Scenario::new(2, setting((1, 1, 1), Siblings, true), &[call(0, Put, 0), call(0, Get, 1)])
+    };
+    vec![
+        write_then_read(all)
+            .spec("dynamo-guarantee", "whether each setting keeps the guarantee that the API names")
+            .states(13_921)
+            .build(),
+        every(Siblings, &overwrite)
+            .spec("dynamo-guarantee-causal", "whether each causal setting reflects an overwrite")
+            .tier(Tier::Standard)
+            .states(0)
+            .build(),
+        every(Strong, &two_reads)
+            .spec(
+                "dynamo-guarantee-strong",
+                "whether each strong setting is linearizable for two reads",
+            )
+            .tier(Tier::Standard)
+            .states(0)
+            .build(),
+        Scenario::new(3, majority.clone(), &two_reads)
+            .spec("dynamo-abd", "whether reads that overlap a strong write are linearizable")
+            .states(72_767)
+            .build(),
+        Scenario::new(3, setting((2, 1, 2), Strong, false), &two_writers)
+            .spec(
+                "dynamo-abd-writers",
+                "whether a strong write outranks an earlier one from another node",
+            )
+            .states(104)
+            .build(),
+        Scenario::new(3, majority, &racing)
+            .spec("dynamo-abd-racing", "whether two clients that write and read are linearizable")
+            .tier(Tier::Standard)
+            .states(0)
+            .build(),
+        stale
+            .spec(
+                "dynamo-sloppy-stale",
+                "how a sloppy quorum serves a stale read although R + W > N",
+            )
+            .expect("KV-5")
+            .build(),
+    ]
+}
+
+fn conflicts() -> Vec<Spec> {
+    let carts = [
+        call(0, Put, 0),
+        call(0, Put, 0).with_context(),
+        call(1, Get, 0),
+        call(1, Put, 1).with_context(),
+    ];
+    let siblings = Scenario::new(2, setting((2, 1, 1), Siblings, false), &carts);
+    let crash = Scenario {
+        crashes: 1,
+        ..Scenario::new(2, setting((2, 1, 1), Siblings, false), &[call(0, Put, 0), call(0, Put, 0)])
+    };
+    let remote = Scenario {
+        crashes: 1,
+        ..Scenario::new(2, setting((1, 1, 1), Siblings, false), &[call(0, Put, 1), call(1, Put, 1)])
+    };
+    let twice = Scenario {
+        crashes: 1,
+        duplicates: 1,
+        ..Scenario::new(3, setting((2, 1, 2), Siblings, false), &[call(0, Put, 2)])
+    };
+    let adds = [
+        call(0, Put, 0).before(&[0, 1]),
+        call(1, Get, 1).before(&[0, 1]),
+        call(0, Put, 0).with_context(),
+        call(1, Put, 1).with_context(),
+    ];
+    let cart = Scenario {
+        promises_no_loss: true,
+        ..Scenario::new(2, setting((2, 1, 2), LastWriteWins, false), &adds)
+    };
+    let skewed =
+        [call(0, Put, 0), call(0, Put, 1).with_context(), call(0, Delete, 2).with_context()];
+    let mut no_hints = setting((2, 1, 1), LastWriteWins, false);
+    no_hints.0.hints = false;
+    let ordered =
+        Scenario { recovery: Some(Recovery::ReadRepair), ..Scenario::new(3, no_hints, &skewed) };
+    let session = |token: bool| {
+        let read = |via| if token { call(0, Get, via).with_context() } else { call(0, Get, via) };
+        let calls = [call(1, Put, 0), read(0), read(1), call(0, Put, 0).with_context(), read(1)];
+        Scenario {
+            promises_sessions: true,
+            ..Scenario::new(2, setting((2, 1, 1), Siblings, false), &calls)
+        }
+    };
+    let shown = Scenario {
+        crashes: 1,
+        ..Scenario::new(
+            2,
+            setting((1, 1, 1), Strong, false),
+            &[call(0, Put, 1), call(1, Get, 1), call(1, Get, 1)],
+        )
+    };
+    vec![
+        siblings.spec("dynamo-siblings", "whether concurrent writes survive as siblings, and only those").states(2_022).build(),
+        crash.spec("dynamo-crash", "whether a coordinator that crashes can reuse a dot").states(91).build(),
+        remote.spec("dynamo-crash-issuer", "whether an owner that crashes can issue a dot twice").states(783).build(),
+        twice.spec("dynamo-durable", "whether W counts distinct nodes and durable copies").states(747).build(),
+        shown.spec("dynamo-crash-read", "whether a read can return what a crash then undoes").states(978).build(),
+        cart.spec("dynamo-lww-cart", "how last-write-wins loses an item that was added to a cart").expect("KV-1").build(),
+        ordered.spec("dynamo-lww", "whether a write outranks its context despite clock skew, and read repair converges").states(119).build(),
+        session(true).spec("dynamo-session", "whether a session token gives monotonic reads and read-your-writes").states(8_311).build(),
+        session(false).spec("dynamo-no-session", "how a read without a token goes back in time").expect("KV-6").build(),
+    ]
+}
+
+fn handoffs() -> Vec<Spec> {
+    let hinted = [call(0, Put, 1).before(&[1]), call(1, Put, 1)];
+    let hints = Scenario {
+        timers: vec![(1, Handoff), (1, Retry), (1, Retry)],
+        recovery: Some(Recovery::Handoff),
+        ..Scenario::new(2, setting((1, 1, 1), Siblings, true), &hinted)
+    };
+    let durable = Scenario {
+        timers: vec![(1, Handoff)],
+        crashes: 1,
+        calls: hinted[..1].to_vec(),
+        ..hints.clone()
+    };
+    let full = Scenario {
+        hint_bytes_max: Some(80),
+        timers: vec![(0, Retry)],
+        ..Scenario::new(
+            2,
+            setting((2, 1, 1), Siblings, true),
+            &[call(0, Put, 0).before(&[0]), call(1, Put, 0)],
+        )
+    };
+    let left = Scenario {
+        recovery: Some(Recovery::Handoff),
+        ..Scenario::new(2, setting((2, 1, 1), Siblings, false), &[call(0, Put, 0), call(1, Put, 1)])
+    };
+    let sloppy = Scenario {
+        timers: vec![(2, Retry), (2, Handoff)],
+        ..Scenario::new(3, setting((2, 1, 2), Siblings, true), &[call(0, Put, 2)])
+    };
+
+    vec![
+        hints.spec("dynamo-hints", "whether hinted writes reach their owner").states(391).build(),
+        durable
+            .spec(
+                "dynamo-hints-crash",
+                "whether a hint survives a crash of its holder or its owner",
+            )
+            .states(32)
+            .build(),
+        full.spec("dynamo-hints-full", "whether hints stay within their bound").states(6).build(),
+        left.spec(
+            "dynamo-hints-coordinator",
+            "whether a coordinator's hints repair the owners that it did not wait for",
+        )
+        .states(45)
+        .build(),
+        sloppy.spec("dynamo-sloppy", "whether a sloppy write has W copies").states(478).build(),
+    ]
+}
+
+fn repairs() -> Vec<Spec> {
+    let mut no_hints = setting((2, 1, 1), Siblings, false);
+    no_hints.0.hints = false;
+    let diverged = [
+        call(0, Put, 0).before(&[0, 1]),
+        call(0, Delete, 1).with_context().before(&[1]),
+        call(1, Put, 0),
+    ];
+    let merkle = Scenario {
+        timers: vec![(0, Repair(0)), (1, Repair(0))],
+        recovery: Some(Recovery::AntiEntropy),
+        ..Scenario::new(2, no_hints, &diverged)
+    };
+
+    let deleted =
+        [call(0, Put, 2).before(&[0, 2]), call(0, Delete, 0).with_context().before(&[0, 1])];
+    let collect = Scenario {
+        timers: vec![(0, Collect), (0, Collect), (0, Collect), (2, Handoff)],
+        waits: 1,
+        ..Scenario::new(3, setting((2, 1, 1), Siblings, true), &deleted)
+    };
+    let removed = Scenario { change: Some(Change::Remove), ..collect.clone() };
+    let again = [
+        call(0, Put, 0).before(&[0, 1]),
+        call(0, Delete, 0).before(&[0, 1]),
+        call(0, Put, 0),
+        call(0, Get, 1),
+    ];
+    let floor = Scenario {
+        timers: vec![(0, Collect); 3],
+        waits: 1,
+        ..Scenario::new(2, setting((2, 1, 2), Strong, false), &again)
+    };
+
+    vec![
+        merkle
+            .spec("dynamo-merkle", "whether anti-entropy alone converges, deletions included")
+            .states(3_374)
+            .build(),
+        collect
+            .spec(
+                "dynamo-tombstones",
+                "whether a hint can revive a value after its tombstone is collected",
+            )
+            .states(752)
+            .build(),
+        removed
+            .spec("dynamo-removed", "whether a removed node can revive a deleted value")
+            .states(360)
+            .build(),
+        floor
+            .spec(
+                "dynamo-tombstones-strong",
+                "whether a strong write outranks a partly collected tombstone",
+            )
+            .states(1_059)
+            .build(),
+    ]
+}
+
+fn transfers() -> Vec<Spec> {
+    let join = |nodes, setting, calls: &[_], timers: &[_]| Scenario {
+        change: Some(Change::Join),
+        timers: timers.to_vec(),
+        ..Scenario::new(nodes, setting, calls)
+    };
+    let moved = [call(0, Put, 0), call(0, Get, 1)];
+    let transfer =
+        join(2, setting((1, 1, 1), Strong, false), &moved, &[(0, Transfer), (1, Transfer)]);
+    let swept = Scenario {
+        recovery: Some(Recovery::Handoff),
+        ..join(2, setting((1, 1, 1), Siblings, false), &moved[..1], &[(1, Transfer), (0, Handoff)])
+    };
+    let wide = join(
+        3,
+        setting((2, 1, 2), Strong, false),
+        &[call(0, Put, 1), call(0, Get, 2)],
+        &[(0, Transfer), (2, Transfer), (2, Transfer)],
+    );
+    vec![
+        transfer
+            .spec(
+                "dynamo-transfer",
+                "whether a strong table stays linearizable while its key moves",
+            )
+            .states(7_332)
+            .build(),
+        swept
+            .spec("dynamo-transfer-cleanup", "whether the old owner hands off its copy")
+            .states(4_540)
+            .build(),
+        wide.spec(
+            "dynamo-transfer-two",
+            "whether a key with two replicas stays linearizable while one moves",
+        )
+        .tier(Tier::Standard)
+        .states(0)
+        .build(),
+    ]
+}
+
+pub(super) fn specs() -> Vec<Spec> {
+    [guarantees(), conflicts(), handoffs(), repairs(), transfers()].concat()
+}

@@ -1,0 +1,45 @@
+//! Models of Dynamo mode. They run [`Peer`](ringleader_core::dynamo::Peer), as the server does.
+
+mod catalog;
+mod counters;
+mod gossip;
+mod history;
+mod scenario;
+mod world;
+
+use crate::Spec;
+
+pub(crate) fn specs() -> Vec<Spec> {
+    let mut specs = catalog::specs();
+    specs.extend([counters::spec(), gossip::spec()]);
+    specs
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Tier;
+    use ringleader_core::dynamo::{Conflicts, Guarantee};
+
+    #[test]
+    fn the_quick_models_give_their_expected_results() {
+        specs().iter().filter(|spec| spec.tier == Tier::Quick).for_each(Spec::assert);
+    }
+
+    /// The `dynamo-guarantee` models show that each named guarantee holds. This shows that no setting
+    /// that is named `eventual` deserves the table's stronger name.
+    #[test]
+    fn every_eventual_setting_has_a_counterexample() {
+        for (conflicts, promise) in
+            [(Conflicts::Siblings, Guarantee::Causal), (Conflicts::Strong, Guarantee::Strong)]
+        {
+            for setting in catalog::settings(conflicts, 3) {
+                if setting.0.guarantee(setting.1) == Guarantee::Eventual {
+                    let mut scenario = catalog::write_then_read(vec![setting]);
+                    scenario.promise = Some(promise);
+                    scenario.spec("eventual", "").expect("KV-5").build().assert();
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,137 @@
+//! The bounds of a model: the cluster, what its clients do, and which timers and faults may occur.
+
+use super::world::Step;
+use crate::Spec;
+use crate::spec::Builder;
+use ringleader_core::dynamo::{Conflicts, Guarantee, Member, Quorums, Ring, Table, Timer};
+use ringleader_core::host::NodeId;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Kind {
+    Get,
+    Put,
+    Delete,
+}
+
+/// One request of one client. All requests are for one key.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Call {
+    pub(super) client: usize,
+    pub(super) kind: Kind,
+    pub(super) via: u8,
+    /// It passes the client's last context.
+    pub(super) with_context: bool,
+    /// It belongs to the setup: it runs before the search, and reaches only these nodes.
+    pub(super) reaching: Option<&'static [u8]>,
+}
+
+pub(super) fn call(client: usize, kind: Kind, via: u8) -> Call {
+    Call { client, kind, via, with_context: false, reaching: None }
+}
+
+impl Call {
+    pub(super) fn with_context(self) -> Self {
+        Self { with_context: true, ..self }
+    }
+
+    pub(super) fn before(self, reaching: &'static [u8]) -> Self {
+        Self { reaching: Some(reaching), ..self }
+    }
+}
+
+/// What alone must make the owners converge once the clients are done.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Recovery {
+    Handoff,
+    AntiEntropy,
+    ReadRepair,
+}
+
+/// A change of the ring, which the nodes learn in any order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Change {
+    /// The last node joins as first owner of the key.
+    Join,
+    /// The last node is declared lost.
+    Remove,
+}
+
+pub(super) type Setting = (Table, Quorums);
+
+pub(super) fn setting(nrw: (u8, u8, u8), conflicts: Conflicts, sloppy: bool) -> Setting {
+    let table = Table::new("t", nrw, conflicts);
+    let mut quorums = table.quorums();
+    quorums.sloppy = sloppy;
+    (table, quorums)
+}
+
+/// The owners of the key are the nodes 0 to N-1, and the others are fallback nodes in order.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Scenario {
+    pub(super) nodes: u8,
+    /// Each is one initial state.
+    pub(super) settings: Vec<Setting>,
+    /// A client makes its calls in this order. At most eight.
+    pub(super) calls: Vec<Call>,
+    /// Each may fire once, at its node. Those of one node fire in this order.
+    pub(super) timers: Vec<(u8, Timer)>,
+    /// With crashes, a write becomes durable in a step of its own.
+    pub(super) crashes: u8,
+    pub(super) duplicates: u8,
+    /// How often the grace period of tombstones may pass, ending every message in transit.
+    pub(super) waits: u8,
+    pub(super) change: Option<Change>,
+    pub(super) recovery: Option<Recovery>,
+    /// Check this guarantee instead of the one that the setting claims.
+    pub(super) promise: Option<Guarantee>,
+    /// Check the session guarantees even for reads without a token.
+    pub(super) promises_sessions: bool,
+    /// Check that no write is lost even in a table without siblings.
+    pub(super) promises_no_loss: bool,
+    pub(super) hint_bytes_max: Option<u64>,
+}
+
+impl Scenario {
+    pub(super) fn new(nodes: u8, setting: Setting, calls: &[Call]) -> Self {
+        Self { nodes, settings: vec![setting], calls: calls.to_vec(), ..Self::default() }
+    }
+
+    pub(super) fn member(node: u8) -> Member {
+        Member::new(NodeId(node.into()), u64::from(node) + 1, "", 100)
+    }
+
+    pub(super) fn ring(&self, with_joiner: bool) -> Ring {
+        let mut ring = Ring::default();
+        for node in 0..self.nodes {
+            if self.change != Some(Change::Join) || node + 1 < self.nodes {
+                ring.insert(Self::member(node), [u16::from(node) + 1]);
+            } else if with_joiner {
+                ring.insert(Self::member(node), [0]);
+            }
+        }
+        ring
+    }
+
+    pub(super) fn spec(self, name: &'static str, question: &'static str) -> Builder<Self> {
+        let setting = match &self.settings[..] {
+            [(table, it)] => {
+                let sloppy = if it.sloppy { " sloppy" } else { "" };
+                format!("N={} R={} W={}{sloppy}", table.n, it.r, it.w)
+            }
+            settings => format!("{} settings of N, R, W and sloppy", settings.len()),
+        };
+        let counts = [
+            (self.calls.len(), "requests"),
+            (self.timers.len(), "timers"),
+            (self.crashes.into(), "crashes"),
+            (self.duplicates.into(), "duplicates"),
+            (self.change.iter().count(), "ring changes"),
+        ];
+        let counts =
+            counts.iter().filter(|it| it.0 > 0).map(|(count, what)| format!("{what}: {count}"));
+        let bounds =
+            format!("nodes: {}, {setting}, {}", self.nodes, counts.collect::<Vec<_>>().join(", "));
+        let nodes = self.nodes;
+        Spec::new(name, question, self).subject("dynamo").bounds(bounds).nodes(nodes, Step::place)
+    }
+}
