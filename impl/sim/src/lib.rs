@@ -71,6 +71,7 @@ pub mod hosts;
 pub mod machine;
 
 pub mod admission;
+pub mod dynamo;
 
 pub use fault::{FaultCounts, FaultKind};
 pub use oracle::Violation;

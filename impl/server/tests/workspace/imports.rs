@@ -24,6 +24,7 @@ const ITEM: &str = "ringleader-item";
 const TABLE: &str = "ringleader-table";
 const REPLICA: &str = "ringleader-replica";
 const STATE: &str = "ringleader-state";
+const DYNAMO: &str = "ringleader-dynamo";
 const SIM: &str = "ringleader-sim";
 const MAELSTROM: &str = "ringleader-maelstrom";
 const HANDOFF: &str = "ringleader-handoff";
@@ -34,7 +35,7 @@ const SERVER: &str = "ringleader";
 const LINCHECK: &str = "lincheck";
 const HARNESS: &str = "jepsen-harness";
 
-const RULES: [Rule; 19] = [
+const RULES: [Rule; 20] = [
     Rule { package: CORE, imports: &[], never: &["tokio", "rand", "getrandom"] },
     // An oracle that shares code with the accused proves little.
     Rule { package: LINCHECK, imports: &[], never: &["tokio"] },
@@ -51,9 +52,10 @@ const RULES: [Rule; 19] = [
         imports: &[CORE, WIRE, STORAGE, ITEM, TABLE, REPLICA],
         never: &["tokio"],
     },
+    Rule { package: DYNAMO, imports: &[CORE, STORAGE], never: &["tokio"] },
     Rule {
         package: SIM,
-        imports: &[CORE, TRACE, WIRE, STORAGE, REPLICA, STATE, TABLE, ITEM, LINCHECK],
+        imports: &[CORE, TRACE, WIRE, STORAGE, REPLICA, STATE, TABLE, ITEM, DYNAMO, LINCHECK],
         never: &["tokio"],
     },
     // Shows that the core needs nothing else.
@@ -70,6 +72,7 @@ const RULES: [Rule; 19] = [
         package: SERVER,
         imports: &[
             CORE, TRACE, WIRE, STORAGE, ITEM, TABLE, REPLICA, STATE, HANDOFF, NODE, API, CLIENT,
+            DYNAMO,
         ],
         never: &[CHECKER, LINCHECK, SIM, "stateright"],
     },
