@@ -18,7 +18,7 @@ struct Time {
 
 impl Time {
     fn count(&self, node: u64) -> u64 {
-        (1..)
+        (1..=self.lamport)
             .take_while(|counter| self.vector.contains(Dot::new(node, 0, *counter)))
             .last()
             .unwrap_or(0)

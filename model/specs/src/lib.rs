@@ -12,6 +12,7 @@ mod control;
 mod resend;
 mod sleep;
 mod dynamo;
+mod sleep;
 pub mod spec;
 
 pub use spec::{Spec, Tier};

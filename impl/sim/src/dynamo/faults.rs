@@ -112,7 +112,9 @@ impl Run {
                 }
                 4..40 => cluster.start(node),
                 40..42 => {
-                    cluster.nodes.iter_mut().for_each(|it| it.side = cluster.random.chance(400_000))
+                    for node in &mut cluster.nodes {
+                        node.side = cluster.random.chance(400_000);
+                    }
                 }
                 42..46 => cluster.nodes.iter_mut().for_each(|it| it.side = false),
                 46..400 => {

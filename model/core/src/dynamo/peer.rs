@@ -167,6 +167,7 @@ impl Peer {
                     io.send(self.nodes[peer], Message::Gossip { beats, is_reply: false });
                 }
             }
+            // A node that was removed may hold values whose tombstones are gone.
             Input::Timer(_) if !self.is_member => {}
             Input::Timer(Timer::Refill) => {
                 let refill = self.config.bytes_per_tick;
@@ -188,8 +189,7 @@ impl Peer {
     }
 
     fn receive(&mut self, from: NodeId, envelope: &Envelope, io: &mut Io) -> Result<(), Pending> {
-        let position = self.nodes.binary_search(&from).ok();
-        if let Some(position) = position {
+        if let Ok(position) = self.nodes.binary_search(&from) {
             self.gossip.heard(position);
         }
         if let Message::Layout(layout) = &envelope.message {
@@ -225,8 +225,6 @@ impl Peer {
             Message::Store { id, key, hint_for, object } => {
                 self.on_store(from, *id, (key, *hint_for), object, io)?;
             }
-            // A node that was removed may hold values whose tombstones are gone.
-            _ if position.is_none() => {}
             Message::Deliver { id, objects } => {
                 self.join_all(objects, io)?;
                 io.send_when_durable(from, Message::Delivered { id: *id });

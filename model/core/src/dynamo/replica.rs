@@ -117,8 +117,10 @@ impl Peer {
         Ok(())
     }
 
-    pub(super) fn has_room_for_hint(&self, bytes: u64) -> bool {
-        self.counters.hint_bytes + bytes <= self.config.hint_bytes_max
+    /// A leaving node takes no new hint, because it may already have reported that it holds none.
+    fn has_room_for_hint(&self, bytes: u64) -> bool {
+        !self.layout.leaving.contains(&self.config.node)
+            && self.counters.hint_bytes + bytes <= self.config.hint_bytes_max
     }
 
     /// The owners of a key. A table that was deleted has none.

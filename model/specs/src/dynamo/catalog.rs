@@ -35,7 +35,7 @@ fn claiming(conflicts: Conflicts, n_max: u8) -> Vec<Setting> {
 fn guarantees() -> Vec<Spec> {
     let all = [claiming(Siblings, 3), claiming(Strong, 3)].concat();
     let overwrite = [call(0, Put, 0), call(0, Put, 1).with_context(), call(1, Get, 2)];
-    let two_reads = [call(0, Put, 0), call(1, Get, 1), call(1, Get, 2)];
+    let two_reads = [call(0, Put, 0), call(1, Get, 0), call(1, Get, 2)];
     let two_writers = [call(0, Put, 1), call(0, Put, 0), call(0, Get, 2)];
     let racing = [call(0, Put, 0), call(0, Get, 0), call(1, Put, 1), call(1, Get, 1)];
     let majority = setting((3, 2, 2), Strong, false);
@@ -68,7 +68,7 @@ fn guarantees() -> Vec<Spec> {
             .build(),
         Scenario::new(3, majority.clone(), &two_reads)
             .spec("dynamo-abd", "whether reads that overlap a strong write are linearizable")
-            .states(72_767)
+            .states(0)
             .build(),
         Scenario::new(3, setting((2, 1, 2), Strong, false), &two_writers)
             .spec(
@@ -172,7 +172,7 @@ fn handoffs() -> Vec<Spec> {
         ..hints.clone()
     };
     let full = Scenario {
-        hint_bytes_max: Some(80),
+        hint_bytes_max: Some(70),
         timers: vec![(0, Retry)],
         ..Scenario::new(
             2,
@@ -198,7 +198,7 @@ fn handoffs() -> Vec<Spec> {
             )
             .states(32)
             .build(),
-        full.spec("dynamo-hints-full", "whether hints stay within their bound").states(6).build(),
+        full.spec("dynamo-hints-full", "whether hints stay within their bound").states(0).build(),
         left.spec(
             "dynamo-hints-coordinator",
             "whether a coordinator's hints repair the owners that it did not wait for",
@@ -230,6 +230,12 @@ fn repairs() -> Vec<Spec> {
         waits: 1,
         ..Scenario::new(3, setting((2, 1, 1), Siblings, true), &deleted)
     };
+    let delayed = [call(0, Put, 0), call(0, Delete, 0).with_context()];
+    let late = Scenario {
+        timers: vec![(0, Collect); 3],
+        waits: 1,
+        ..Scenario::new(2, setting((2, 1, 1), Siblings, false), &delayed)
+    };
     let removed = Scenario { change: Some(Change::Remove), ..collect.clone() };
     let again = [
         call(0, Put, 0).before(&[0, 1]),
@@ -254,6 +260,9 @@ fn repairs() -> Vec<Spec> {
                 "whether a hint can revive a value after its tombstone is collected",
             )
             .states(752)
+            .build(),
+        late.spec("dynamo-tombstones-late", "whether a delayed write can revive a deleted value")
+            .states(0)
             .build(),
         removed
             .spec("dynamo-removed", "whether a removed node can revive a deleted value")
