@@ -9,9 +9,9 @@ mod admission;
 mod changes;
 mod cluster;
 mod control;
+mod dynamo;
 mod resend;
 mod sleep;
-mod dynamo;
 mod sleep;
 pub mod spec;
 
