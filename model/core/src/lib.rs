@@ -33,6 +33,5 @@ pub mod load;
 pub mod resend;
 
 pub mod admission;
-pub mod load;
 
 pub mod dynamo;

@@ -12,7 +12,6 @@ mod control;
 mod dynamo;
 mod resend;
 mod sleep;
-mod sleep;
 pub mod spec;
 
 pub use spec::{Spec, Tier};
