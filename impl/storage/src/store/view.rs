@@ -12,7 +12,7 @@ use super::layout::{Layout, Space};
 use super::snapshot::ViewSnapshot;
 use super::span::{Direction, End, Span, SpanSet};
 use super::{State, Store};
-use crate::engine::{Change, Engine, StageError, snapshot};
+use crate::engine::{Change, Engine, PartError, StageError, snapshot};
 
 /// One replica's part of a [`Store`]. Clones share their state.
 ///
@@ -229,8 +229,11 @@ impl Engine for View {
                 }
             }
             state.catalog.view_changed(self.id, view);
-            let staged = view.staged.as_mut().filter(|staged| staged.finished.is_none());
+            let staged = view.staged.as_mut();
             let staged = staged.ok_or(StageError::Engine(StoreError::NotStaged { index: 0 }))?;
+            if staged.finished.is_some() {
+                return Err(PartError::Order { at: 0 }.into());
+            }
             let entries = snapshot::entries(bytes, staged.last_key.as_deref())?;
             for &(key, value) in &entries {
                 state.layers.set(staged.space, key, Some(value));
