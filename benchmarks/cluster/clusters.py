@@ -197,7 +197,7 @@ class Ringleader(Cluster):
         config.write_text("\n".join(lines))
         self.spawn(
             [self.server, "serve", "--config", config, "--bootstrap"],
-            RINGLEADER_LOG="info,ringleader_node::driver::membership=debug",
+            RINGLEADER_LOG="info,lsm_tree=warn,ringleader_node::driver::membership=debug",
         )
 
     def leads(self, address: str) -> bool:

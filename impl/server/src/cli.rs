@@ -85,7 +85,9 @@ pub(crate) fn run() -> Result<(), Failure> {
 fn start_log(level: &str) {
     let filter = EnvFilter::try_from_env("RINGLEADER_LOG");
     tracing_subscriber::fmt()
-        .with_env_filter(filter.unwrap_or_else(|_| EnvFilter::new(level)))
+        .with_env_filter(
+            filter.unwrap_or_else(|_| EnvFilter::new(format!("{level},lsm_tree=warn"))),
+        )
         .with_writer(io::stderr)
         .with_ansi(io::stderr().is_terminal())
         .init();
