@@ -10,14 +10,12 @@
 
 mod agent;
 mod birth;
-#[allow(dead_code, reason = "the router does not call it yet")]
 mod directory;
 mod leader;
 pub(crate) mod messages;
 #[allow(dead_code, reason = "no subsystem keeps values yet")]
 mod registry;
 
-#[allow(unused_imports, reason = "the router does not call it yet")]
 pub(crate) use directory::Directory;
 pub(crate) use registry::{PATIENCE, Registry};
 

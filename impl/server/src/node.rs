@@ -70,9 +70,12 @@ pub(crate) fn service(
     faults: Option<Arc<Injected>>,
 ) -> Service {
     let index_lag = Duration::from_millis(config.index_lag_ms);
+    let registry = control::start(&node, config);
+    let router = Router::new(node.clone(), config.groups, index_lag);
+    router.set_directory(control::Directory::new(registry.clone()));
     Service {
-        registry: control::start(&node, config),
-        router: Router::new(node.clone(), config.groups, index_lag),
+        registry,
+        router,
         groups: Groups::new(homes(config, &node)),
         cluster: node.cluster().clone(),
         node,

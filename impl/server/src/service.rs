@@ -259,13 +259,7 @@ impl partiql::Backend for Service {
     async fn table(&self, name: &TableName, consistent: bool) -> Result<TableDetails, ApiError> {
         // A follower may not know yet of an index that the client has been told about.
         let consistency = if consistent { Consistency::Strong } else { Consistency::Fresh };
-        let found = Service::table(self, name, consistency).await;
-        // The partitions of a table can answer while its home group is down.
-        found.or_else(|error| {
-            let schema = self.router.cached_schema(name).filter(|_| error.status() >= 500);
-            let schema = schema.ok_or(error)?;
-            Ok(TableDetails::new(schema.description.clone().into(), schema.options.clone()))
-        })
+        self.table_or_cached(name, consistency).await
     }
 
     async fn execute(&self, request: Request) -> Result<Answer, ApiError> {

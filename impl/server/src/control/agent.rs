@@ -240,7 +240,7 @@ fn mark(host: &Host<NodeState>, group: GroupId) -> Option<Mark> {
 /// The meter of a range, brought up to date.
 fn measure(meter: Option<Meter>, state: &NodeState, holding: &Holding) -> Meter {
     let source = control::source_of(&holding.extent);
-    let counts = source.map(|_| (0, state.tables().applied().0)).unwrap_or_default();
+    let counts = source.map(|it| state.tables().requests(&it)).unwrap_or_default();
     let (now, rates) = (Instant::now(), (0, 0));
     let Some(meter) = meter else { return Meter { since: now, counts, rates } };
     let window = now - meter.since;

@@ -16,8 +16,9 @@ use ringleader_table::{partition, v2, v3};
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::rc::Rc;
+use std::time::Duration;
 use tokio::task::{spawn_local, yield_now};
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 /// Groups whose background work runs at the same time.
 const BUSY_GROUPS_MAX: usize = 64;
@@ -27,6 +28,9 @@ const STEPS_MAX: usize = 256;
 
 /// Groups that one tick looks at. After a start every group is due.
 const TICK_GROUPS_MAX: usize = 1_024;
+
+/// How long a schema change is left to its requester, and the pause between attempts to finish it.
+const RECONCILE_DELAY: Duration = Duration::from_millis(500);
 
 /// Proposes what is due in the groups that this node leads, for ever.
 pub(crate) async fn run(router: Router, agenda: Agenda) {
@@ -94,6 +98,7 @@ fn has_unconfirmed_schema(node: &Node<NodeState>, group: GroupId) -> bool {
 }
 
 async fn reconcile(router: Router, home: GroupId) {
+    sleep(RECONCILE_DELAY).await;
     if let Err(error) = router.propagate_schemas(home, None).await {
         let cause = error.message();
         tracing::warn!(group = home.0, cause, "a schema change has not reached every partition");

@@ -13,7 +13,7 @@
 //! | `write`, `read`, `eventual` | sending, and learning from the answer |
 //! | `walk` | visiting every partition of a table |
 
-mod directory;
+pub(crate) mod directory;
 mod eventual;
 mod link;
 mod map;
@@ -57,7 +57,7 @@ struct State {
     homes: Vec<Rc<Link>>,
     partitions: RefCell<BTreeMap<GroupId, Rc<Link>>>,
     tables: RefCell<BTreeMap<TableName, TableMap>>,
-    directory: RefCell<Option<directory::LookUp>>,
+    directory: RefCell<Option<Box<dyn directory::Directory>>>,
     /// The tables whose look-up is running or has just ended.
     looking_up: RefCell<BTreeSet<TableId>>,
     /// Counts changes of `tables`.

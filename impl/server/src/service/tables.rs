@@ -22,6 +22,9 @@ const RECOVERY_INTERVAL: Duration = Duration::from_millis(50);
 /// How long a request waits for a table's partitions to take its change.
 const PARTITIONS_MAX: Duration = Duration::from_secs(5);
 
+/// How long a request waits for the home group if a cached schema would do.
+const CACHED_TABLE_MAX: Duration = Duration::from_secs(1);
+
 /// A UUID of version 4 made of random bits.
 fn table_id(random: u128) -> TableId {
     TableId(random & !(0xF << 76 | 0b11 << 62) | 4 << 76 | 0b10 << 62)
@@ -166,6 +169,25 @@ impl Service {
         match self.router.read_in(self.router.home(name), &read, consistency).await? {
             Some(v3::Found::Base(v2::Found::Table(table))) => Ok(*table),
             Some(_) | None => Err(not_understood()),
+        }
+    }
+
+    /// The same, or the router's cached schema if the home group does not answer soon. The partitions of a
+    /// table can serve its items without that group.
+    pub(super) async fn table_or_cached(
+        &self,
+        name: &TableName,
+        consistency: Consistency,
+    ) -> Result<TableDetails, ApiError> {
+        let Some(cached) = self.router.cached_schema(name) else {
+            return self.table(name, consistency).await;
+        };
+        match timeout(CACHED_TABLE_MAX, self.table(name, consistency)).await {
+            Ok(Ok(table)) => Ok(table),
+            Ok(Err(error)) if error.status() < 500 => Err(error),
+            Ok(Err(_)) | Err(_) => {
+                Ok(TableDetails::new(cached.description.clone().into(), cached.options.clone()))
+            }
         }
     }
 

@@ -26,7 +26,7 @@ pub(super) fn text(node: &Node<NodeState>) -> String {
                 let index = source.index.as_ref().map_or("", |it| it.as_str());
                 let table = info.name.as_str();
                 let labels = format!("table=\"{table}\",index=\"{index}\",partition=\"{group}\"");
-                let (reads, writes) = (0, state.tables().applied().0);
+                let (reads, writes) = state.tables().requests(source);
                 rows.push((labels, [info.bytes, info.items, reads, writes]));
             }
         }

@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::service::router::concurrently;
+use crate::service::router::directory::{Directory, Routes};
 use ringleader_client::{Native, Outcome};
 use ringleader_core::control::Route;
 use ringleader_core::host::{Birth, GroupId, Member, NodeId, Roster};
@@ -264,6 +265,26 @@ fn native_requests_follow_redirects_and_then_hit_the_map() {
     });
 }
 
+/// A control plane that counts its look-ups, and never answers without routes.
+struct Listing {
+    routes: Option<Routes>,
+    asked: Rc<Cell<u32>>,
+}
+
+impl Directory for Listing {
+    fn routes(&self, _: ringleader_item::TableId) -> ringleader_node::LocalBoxFuture<Routes> {
+        self.asked.set(self.asked.get() + 1);
+        match self.routes.clone() {
+            Some(routes) => Box::pin(ready(routes)),
+            None => Box::pin(pending()),
+        }
+    }
+
+    fn home_nodes(&self, _: GroupId) -> Vec<NodeId> {
+        Vec::new()
+    }
+}
+
 #[test]
 fn a_cold_router_asks_the_control_plane_once_and_never_waits_for_it() {
     local(async {
@@ -274,13 +295,9 @@ fn a_cold_router_asks_the_control_plane_once_and_never_waits_for_it() {
             let route = |(group, info): (GroupId, partition::PartitionInfo)| {
                 (None, Route::new(info.placement.owned.unwrap(), group, vec![NodeId(0)]))
             };
-            let (routes, asked): (Rc<[_]>, _) =
-                (all.into_iter().map(route).collect(), Rc::new(Cell::new(0)));
-            let count = Rc::clone(&asked);
-            shop.router.set_directory(move |_| {
-                count.set(count.get() + 1);
-                if is_up { Box::pin(ready(Rc::clone(&routes))) } else { Box::pin(pending()) }
-            });
+            let routes = is_up.then(|| all.into_iter().map(route).collect());
+            let asked = Rc::new(Cell::new(0));
+            shop.router.set_directory(Listing { routes, asked: Rc::clone(&asked) });
             // The first partition owns this segment, so no redirect tells of the others.
             let query =
                 json!({"TableName": "orders", "Segment": 0, "TotalSegments": 8}).to_string();

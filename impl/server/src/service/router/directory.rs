@@ -3,8 +3,10 @@
 //! No request waits for this: redirects alone lead to every owner. A look-up runs beside the first requests
 //! for a table and saves later ones the walk. It also tells where moved partitions are.
 
+use super::link::Link;
 use super::{Router, increment};
 use ringleader_core::control::Route;
+use ringleader_core::host::{GroupId, NodeId};
 use ringleader_item::{IndexName, TableId, TableName};
 use ringleader_node::LocalBoxFuture;
 use std::rc::Rc;
@@ -18,23 +20,47 @@ const PAUSE: Duration = Duration::from_secs(1);
 /// The routes of a table, with `None`, and of its global indexes. Any may be missing or stale.
 pub(crate) type Routes = Rc<[(Option<String>, Route)]>;
 
-/// Asks the control plane.
-pub(super) type LookUp = Box<dyn Fn(TableId) -> LocalBoxFuture<Routes>>;
+/// What the router asks of the control plane.
+pub(crate) trait Directory {
+    /// The partitions of a table; none if the control plane does not answer.
+    fn routes(&self, table: TableId) -> LocalBoxFuture<Routes>;
+
+    /// The nodes with a storage replica of a home group, as last heard.
+    fn home_nodes(&self, group: GroupId) -> Vec<NodeId>;
+}
+
+impl Directory for crate::control::Directory {
+    fn routes(&self, table: TableId) -> LocalBoxFuture<Routes> {
+        let directory = self.clone();
+        Box::pin(async move { directory.lookup(table).await })
+    }
+
+    fn home_nodes(&self, group: GroupId) -> Vec<NodeId> {
+        self.nodes_of(group)
+    }
+}
 
 impl Router {
-    /// Lets the router ask the control plane for the partitions of a table.
-    #[allow(dead_code, reason = "not called yet")]
-    pub(crate) fn set_directory(
-        &self,
-        look_up: impl Fn(TableId) -> LocalBoxFuture<Routes> + 'static,
-    ) {
-        self.0.directory.replace(Some(Box::new(look_up)));
+    /// Lets the router ask the control plane.
+    pub(crate) fn set_directory(&self, directory: impl Directory + 'static) {
+        self.0.directory.replace(Some(Box::new(directory)));
+    }
+
+    /// Changes where the node searches for a group that it has not reached. Hints may be stale and a search
+    /// among all peers may be long, so the two take turns for a home group.
+    pub(super) fn search_elsewhere(&self, link: &Link) {
+        let directory = self.0.directory.borrow();
+        let directory = directory.as_ref().filter(|_| link.group.is_home() && !link.has_hints());
+        link.set_hints(
+            self.node(),
+            &directory.map_or_else(Vec::new, |it| it.home_nodes(link.group)),
+        );
     }
 
     /// Begins a look-up of a cached table, unless one is running or has just ended.
     pub(super) fn look_up(&self, table: &TableName) {
         let directory = self.0.directory.borrow();
-        let Some((look_up, schema)) = directory.as_ref().zip(self.cached_schema(table)) else {
+        let Some((directory, schema)) = directory.as_ref().zip(self.cached_schema(table)) else {
             return;
         };
         let id = schema.description.id;
@@ -42,7 +68,7 @@ impl Router {
             return;
         }
         increment(&self.0.counters.look_ups);
-        let (router, table, answer) = (self.clone(), table.clone(), look_up(id));
+        let (router, table, answer) = (self.clone(), table.clone(), directory.routes(id));
         spawn_local(async move {
             router.learn_routes(&table, id, &answer.await);
             sleep(PAUSE).await;

@@ -17,6 +17,7 @@ pub(super) struct Link {
     pub(super) table: Option<TableName>,
     pub(super) reader: Reader<NodeState>,
     handle: RefCell<Rc<Handle>>,
+    has_hints: Cell<bool>,
     free_sessions: RefCell<Vec<u128>>,
     /// The id of the newest session, once there is one.
     last_session: Cell<Option<u128>>,
@@ -42,6 +43,7 @@ impl Link {
             table,
             reader: hosted.reader,
             handle: RefCell::new(Rc::new(hosted.handle)),
+            has_hints: Cell::new(!hints.is_empty()),
             free_sessions: RefCell::default(),
             last_session: Cell::new(None),
         }
@@ -51,7 +53,12 @@ impl Link {
         Rc::clone(&self.handle.borrow())
     }
 
+    pub(super) fn has_hints(&self) -> bool {
+        self.has_hints.get()
+    }
+
     pub(super) fn set_hints(&self, node: &Node<NodeState>, hints: &[NodeId]) {
+        self.has_hints.set(!hints.is_empty());
         self.handle.replace(Rc::new(node.group(self.group, hints).handle));
     }
 

@@ -78,19 +78,17 @@ impl Router {
         because: RefusedBecause,
         retries: &Retries,
     ) -> bool {
-        if link.group.is_home()
-            || !matches!(because, RefusedBecause::NoReplica | RefusedBecause::NoLeader)
-        {
+        if !matches!(because, RefusedBecause::NoReplica | RefusedBecause::NoLeader) {
             return false;
         }
         // Its replicas may have moved.
-        link.set_hints(self.node(), &[]);
+        self.search_elsewhere(link);
         if let Some(table) = &link.table
             && retries.first_failure.is_some_and(|first| first.elapsed() >= MISSING_MAX)
         {
             self.look_up(table);
             Box::pin(self.revalidate(table)).await;
         }
-        !self.0.partitions.borrow().contains_key(&link.group)
+        !link.group.is_home() && !self.0.partitions.borrow().contains_key(&link.group)
     }
 }
