@@ -10,7 +10,8 @@ use ringleader_core::ids::LogIndex;
 use ringleader_item::{PackedItem, Put, TableDescription, TableId};
 use ringleader_storage::disk::{DirectoryDisk, Disk};
 use ringleader_storage::engine::{MemoryEngine, TreeEngine, TreeOptions};
-use ringleader_table::{Answer, Command, Found, Read, Tables};
+use ringleader_storage::store::{Store, StoreOptions};
+use ringleader_table::{Answer, Command, Found, Read, Tables, v3};
 use rustix::time::{ClockId, clock_gettime};
 use std::hint::black_box;
 use std::sync::Arc;
@@ -88,8 +89,37 @@ fn follow() {
     });
 }
 
+/// What a client session adds to a put on each replica, with 256 concurrent writers.
+fn sessions() {
+    println!("put of 100 bytes, applied to the node's store");
+    for (what, has_session) in [("  without a session", false), ("  with a session", true)] {
+        let directory = tempfile::tempdir().expect("a directory");
+        let disk: Arc<dyn Disk> =
+            Arc::new(DirectoryDisk::open(directory.path()).expect("a directory"));
+        let store = Store::open_on(&disk, StoreOptions::default()).expect("a new store");
+        let text = "x".repeat(100);
+        let command = |id: u64| {
+            let put = put(&format!(
+                r#"{{"TableName":"orders","Item":{{"id":{{"S":"user-{id}"}},"text":{{"S":"{text}"}}}}}}"#
+            ));
+            v3::Command::new(Command::Put(put), 0)
+        };
+        let mut commands: Vec<_> = (0..KEYS).map(command).collect();
+        store.blocking(|| {
+            let mut tables = Tables::open(store.view(0)).expect("a new view");
+            tables.apply(LogIndex(1), &Command::CreateTable(table())).expect("a table");
+            measure(what, |at| {
+                let command = &mut commands[usize::try_from(at * 7_919 % KEYS).expect("small")];
+                command.session = has_session.then(|| v3::Session::new((at % 256).into(), at + 1));
+                tables.apply_v3(LogIndex(at + 2), command).expect("the disk works");
+            });
+        });
+    }
+}
+
 fn main() {
     follow();
+    sessions();
     let place = Place::default();
     let wire = bincode::config::legacy();
     let condition = r#","ConditionExpression":"attribute_exists(id)""#;

@@ -17,12 +17,15 @@ use std::io::{self, Write as _};
 use std::mem::ManuallyDrop;
 use std::path::PathBuf;
 use std::time::Duration;
-use tokio::task::LocalSet;
+use tokio::task::{LocalSet, spawn_local};
 use tokio::time::{Instant, sleep};
 
 /// How long a router waits for its cluster at the start.
 const CONNECT_MAX: Duration = Duration::from_secs(10);
 const CONNECT_INTERVAL: Duration = Duration::from_millis(100);
+
+/// How often a router asks the control plane for changes to the list of nodes.
+const REFRESH_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Serve the API in front of a cluster, without storing anything.
 #[derive(Debug, clap::Args)]
@@ -138,6 +141,14 @@ async fn route(
     shared.apply_to(&mut config)?;
     let settings = frontend::Settings::of(&config, connections)?;
     let service = node::service(&config, node, Agenda::default(), None);
+    let registry = service.registry.clone();
+    spawn_local(async move {
+        // Nodes hear of new nodes when they report. A router has to ask.
+        loop {
+            registry.refresh().await;
+            sleep(REFRESH_INTERVAL).await;
+        }
+    });
     let told = told_to_stop(arguments.stop_with_stdin)?;
     let address =
         api.local_addr().map_or_else(|_| config.api_address.to_string(), |it| it.to_string());

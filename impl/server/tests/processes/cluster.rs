@@ -152,6 +152,23 @@ impl Cluster {
         node
     }
 
+    /// Starts a stand-alone router that joins a peer address. Returns the id under which to ask it.
+    pub(crate) fn start_router(&mut self, join: &str) -> (usize, Node) {
+        let id = self.api_ports.len();
+        self.api_ports.push(port::free());
+        let mut command = self.command();
+        command.args(["router", "--stop-with-stdin", "--join", join]);
+        command
+            .args(["--api-address", &self.endpoint(id)])
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped());
+        command.stderr(std::fs::File::create(self.path(format!("{id}.log"))).unwrap());
+        let (mut router, mut line) = (Node(command.spawn().unwrap()), String::new());
+        BufReader::new(router.0.stdout.take().unwrap()).read_line(&mut line).unwrap();
+        assert!(line.contains("ready"), "the router did not start: {}", self.log(id));
+        (id, router)
+    }
+
     /// What the node's last process wrote to standard error.
     pub(crate) fn log(&self, id: usize) -> String {
         std::fs::read_to_string(self.path(format!("{id}.log"))).unwrap()

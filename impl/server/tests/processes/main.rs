@@ -14,3 +14,4 @@ mod port;
 mod rebuild;
 mod released;
 mod replacement;
+mod routing;
