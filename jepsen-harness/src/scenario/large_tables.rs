@@ -101,6 +101,11 @@ fn put(kind: Kind, number: usize) -> Value {
     let letter = |_| char::from(b'a' + random.below(26).to_le_bytes()[0]);
     let mut item = key(kind, number);
     item["padding"] = json!({"S": (0..ITEM_BYTES).map(letter).collect::<String>()});
+    if kind == Kind::Index {
+        // Every item of this table is in every index.
+        item["g"] = item["k"].clone();
+        item["v"] = json!({"N": "-1"});
+    }
     json!({"TableName": format!("jepsen-{kind}"), "Item": item})
 }
 
