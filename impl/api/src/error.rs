@@ -538,6 +538,7 @@ impl From<Rejection> for ApiError {
     fn from(rejection: Rejection) -> Self {
         match rejection {
             Rejection::Refused(refusal) => refusal.into(),
+            Rejection::Locked => Self::new(ErrorKind::TransactionConflict, rejection.to_string()),
             Rejection::IndexBacklog => Self::new(
                 ErrorKind::ProvisionedThroughputExceeded,
                 "Too many updates of global secondary indexes are pending. Try again shortly.",

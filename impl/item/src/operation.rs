@@ -247,6 +247,9 @@ pub enum Rejection {
     /// Global indexes are so far behind that writes must wait for them.
     #[error("too many global index updates are pending")]
     IndexBacklog,
+    /// A transaction over several groups has locked the item.
+    #[error("Transaction is ongoing for the item")]
+    Locked,
 }
 
 impl From<Refusal> for Rejection {

@@ -143,6 +143,14 @@ pub enum Cause {
     Expiry,
     /// The item did not change: this global index is new and needs its entry, which is the new image.
     Backfill(IndexName),
+    /// A transaction over several groups wrote the item. All its records carry the same id and commit
+    /// time, so a restore can take all of them or none.
+    Transaction {
+        /// The transaction.
+        id: u128,
+        /// The time of its commit, in milliseconds since 1970.
+        unix_ms: u64,
+    },
 }
 
 /// One change of one item. It holds whole items, so applying it needs no expression and no earlier record.

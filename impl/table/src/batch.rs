@@ -39,9 +39,13 @@ impl Sums {
         }
     }
 
+    pub(crate) fn into_parts(self) -> (Vec<Consumed>, BTreeMap<TableName, Vec<ItemCollection>>) {
+        (self.consumed.into_values().collect(), self.collections)
+    }
+
     pub(crate) fn answer(self) -> Answer {
-        let Self { consumed, collections } = self;
-        Answer::AllWritten { consumed: consumed.into_values().collect(), collections }
+        let (consumed, collections) = self.into_parts();
+        Answer::AllWritten { consumed, collections }
     }
 }
 

@@ -96,6 +96,9 @@ impl<E: Engine> Tables<E> {
                 break;
             }
             let engine_key = [&layout::items(table.id)[..], key].concat();
+            if self.check_writable(&engine_key).is_err() {
+                continue;
+            }
             let is_own = self.owns(&source, token_of(key));
             let stored = if is_own { self.stored(&engine_key)? } else { None };
             // A partition may have records of items that it gave away, or of an earlier attribute.

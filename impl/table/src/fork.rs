@@ -1,7 +1,7 @@
 //! Forks: the log entries that detach a table, split a partition, or create an empty group.
 //!
 //! A fork names the key ranges that the new group takes over and the records that it begins with. The
-//! engine hands both over atomically with the parent's own changes. Sessions and request tokens stay.
+//! engine hands both over atomically with the parent's own changes. Sessions stay.
 
 use crate::catalogue::{Table, table_key};
 use crate::counts::{Change as CountChange, Count};
@@ -178,6 +178,7 @@ impl<E: Engine> Tables<E> {
         let prefixes = layout::by_token(table, source);
         fork.moved.extend(prefixes.iter().map(|prefix| layout::token_range(prefix, given.range)));
         fork.initial.put(table_key(name), table.encode());
+        self.fork_transactions(&mut fork, source);
         let own = Placement { source: source.clone(), owned: Some(given), children: Vec::new() };
         let placements = BTreeMap::from([(source.index.clone(), own)]);
         let child = Partitioning { is_home: false, placements, ..parent.clone() };

@@ -101,6 +101,7 @@ pub(crate) fn by_token(table: &Table, source: &Source) -> Vec<Vec<u8>> {
     if source.index.is_none() {
         prefixes.extend(table.definition.local_indexes.iter().map(|it| index(table.id, &it.name)));
         prefixes.push(of_table(COLLECTIONS, table.id));
+        prefixes.extend(crate::two_phase::prefixes(table.id));
     }
     prefixes
 }
@@ -128,8 +129,15 @@ fn of_table(kind: u8, table: TableId) -> Vec<u8> {
 }
 
 /// Everything that a table has beside its record: items, indexes, expiries, collections.
-pub(crate) fn everything(table: TableId) -> [Vec<u8>; 4] {
-    [ITEMS, INDEXES, EXPIRIES, COLLECTIONS].map(|kind| of_table(kind, table))
+pub(crate) fn everything(table: TableId) -> Vec<Vec<u8>> {
+    // Commit records stay: parts in other tables may need them.
+    let [locks, tokens, _] = crate::two_phase::prefixes(table);
+    let own = [ITEMS, INDEXES, EXPIRIES, COLLECTIONS].map(|kind| of_table(kind, table));
+    own.into_iter().chain([locks, tokens]).collect()
+}
+
+pub(crate) fn is_item(engine_key: &[u8]) -> bool {
+    engine_key.first() == Some(&ITEMS)
 }
 
 pub(crate) fn items(table: TableId) -> Vec<u8> {

@@ -28,6 +28,7 @@
 //! | `global_index` | maintenance of global indexes, and their outbox |
 //! | `batch`, `transaction`, `token` | batches, transactions and their request tokens |
 //! | [`changes`] | change records: streams, and the global indexes of partitioned tables |
+//! | [`two_phase`] | transactions that span groups |
 //! | `expiry` | time to live |
 //! | `counts` | how much tables and indexes hold |
 //! | `task` | backfills and deletions that take many commands |
@@ -74,6 +75,7 @@ pub mod tables;
 mod task;
 mod token;
 mod transaction;
+pub mod two_phase;
 mod update_table;
 pub mod v2;
 pub mod v3;

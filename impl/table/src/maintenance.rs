@@ -75,7 +75,9 @@ impl<E: Engine> Tables<E> {
         let expiry =
             self.next_expiry(now_unix_ms / 1_000).or_else(|it| it.found().map(|_| None))?;
         let expiry = expiry.map(|seconds| seconds.saturating_mul(1_000));
-        Ok(expiry.into_iter().chain(self.trim_due_unix_ms()).min())
+        // The leader watches unfinished transactions.
+        let watch = self.has_unfinished_transactions().then(|| now_unix_ms.saturating_add(500));
+        Ok(expiry.into_iter().chain(watch).chain(self.trim_due_unix_ms()).min())
     }
 
     /// The next background operation that is due.

@@ -85,6 +85,14 @@ pub struct Schema {
     pub options: TableOptions,
 }
 
+impl Schema {
+    /// The schema with these fields.
+    #[must_use]
+    pub const fn new(description: TableDescription, options: TableOptions) -> Self {
+        Self { description, options }
+    }
+}
+
 /// The answer to a request for a token that the group does not own. The request had no effect.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]

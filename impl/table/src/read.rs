@@ -96,13 +96,14 @@ impl<E: Engine> Tables<E> {
         self.check_loaded()?;
         let found = match read {
             v3::Read::Base(read) => return self.read_v2(read).map(v3::Found::Base),
+            v3::Read::TwoPhase(read) => self.read_two_phase(read).map(v3::Found::TwoPhase),
             v3::Read::Changes(read) => self.read_changes(read).map(v3::Found::Changes),
             v3::Read::Partition(read) => self.read_partition(read).map(v3::Found::Partition),
         };
         found.or_else(|stop| stop.found().map(v3::Found::Base))
     }
 
-    fn evaluate_read(&self, read: &Read) -> Result<Found, Stop<E::Error>> {
+    pub(crate) fn evaluate_read(&self, read: &Read) -> Result<Found, Stop<E::Error>> {
         let found = match read {
             Read::Item(get) => self.item(get),
             Read::Table(name) => Ok(Found::Table(Box::new(self.details(self.find(name)?).report))),
@@ -125,14 +126,15 @@ impl<E: Engine> Tables<E> {
     /// When the engine fails.
     pub fn stored_item(&self, get: &Get) -> Result<StoredItem, TableError<E::Error>> {
         self.check_loaded()?;
-        match self.engine_key(&get.table, &get.key) {
+        match self.readable_key(&get.table, &get.key, get.consistent_read) {
             Ok(key) => self.engine().get(&key).map(Ok).map_err(TableError::Engine),
             Err(stop) => stop.refusal().map(Err),
         }
     }
 
     fn item(&self, get: &Get) -> Result<Found, Stop<E::Error>> {
-        let stored = self.stored(&self.engine_key(&get.table, &get.key)?)?;
+        let stored =
+            self.stored(&self.readable_key(&get.table, &get.key, get.consistent_read)?)?;
         // Whoever does not ask what it costs does not pay for the sum.
         let consumed = match get.capacity {
             ReturnCapacity::None => None,
@@ -338,7 +340,8 @@ impl<E: Engine> Tables<E> {
                     left.push(key.clone());
                     continue;
                 }
-                let stored = self.stored(&self.engine_key(name, key)?)?;
+                let stored =
+                    self.stored(&self.readable_key(name, key, wanted.consistent_read)?)?;
                 let item_bytes = stored.as_ref().map_or(0, |item| item.as_bytes().len());
                 if bytes > 0 && bytes + item_bytes > size_max {
                     bytes = size_max;
@@ -375,6 +378,7 @@ impl<E: Engine> Tables<E> {
             let key = key.map_err(|error| refusal_of_key(error, at, gets.gets.len()))?;
             self.before_access(table, &key, Access::Read)?;
             let key = layout::item(table.id, &key);
+            self.check_readable(&key)?;
             let stored = self.stored(&key)?;
             if !keys.insert(key) {
                 return Err(Refusal::DuplicateParts.into());
@@ -428,7 +432,25 @@ impl<E: Engine> Tables<E> {
     }
 
     /// The engine key of an item that is about to be read.
-    fn engine_key(&self, table: &TableName, key: &Item) -> Result<Vec<u8>, Stop<E::Error>> {
+    /// The engine key of an item that may be read now.
+    fn readable_key(
+        &self,
+        table: &TableName,
+        key: &Item,
+        is_strong: bool,
+    ) -> Result<Vec<u8>, Stop<E::Error>> {
+        let key = self.engine_key(table, key)?;
+        if is_strong {
+            self.check_readable(&key)?;
+        }
+        Ok(key)
+    }
+
+    pub(crate) fn engine_key(
+        &self,
+        table: &TableName,
+        key: &Item,
+    ) -> Result<Vec<u8>, Stop<E::Error>> {
         let table = self.find(table)?;
         let key = table.definition.key_schema.key_of_attributes(key).map_err(Refusal::Key)?;
         self.before_access(table, &key, Access::Read)?;

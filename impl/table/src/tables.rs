@@ -52,6 +52,8 @@ pub struct Tables<E> {
     /// The records of tables of which anything was detached: as in the engine.
     pub(crate) partitionings: BTreeMap<TableId, Partitioning>,
     pub(crate) sessions: Sessions,
+    /// The locks and commit records of transactions: as in the engine.
+    pub(crate) open: crate::two_phase::Open,
     pub(crate) samplers: Samplers,
     /// The group's members at the entry that is applied next.
     pub(crate) members: Option<Membership>,
@@ -107,6 +109,7 @@ impl<E: Engine> Tables<E> {
             counts: BTreeMap::new(),
             partitionings: BTreeMap::new(),
             sessions: Sessions::default(),
+            open: crate::two_phase::Open::default(),
             samplers: Samplers::default(),
             members: None,
             can_fork: true,
@@ -249,6 +252,7 @@ impl<E: Engine> Tables<E> {
                 return self.apply_with(context, evaluate);
             };
             self.last_child = Some(fork.birth.group);
+            self.open.hand_over(&fork.moved);
             self.forked = Some((fork.birth, child));
         } else {
             self.engine.apply(index.0, &draft.changes).map_err(TableError::Engine)?;
@@ -330,6 +334,16 @@ impl<E: Engine> Tables<E> {
         operation: &v3::Operation,
     ) -> Result<v3::Answer, Stop<E::Error>> {
         match operation {
+            v3::Operation::Base(v2::Operation::Base(Command::Transact {
+                write,
+                fingerprint,
+                now_unix_ms,
+            })) => Ok(v3::Answer::Base(
+                self.transact_v3(draft, write, *fingerprint, *now_unix_ms)?.into(),
+            )),
+            v3::Operation::TwoPhase(it) => {
+                self.evaluate_two_phase(draft, it).map(v3::Answer::TwoPhase)
+            }
             v3::Operation::Base(it) => self.evaluate_v2(draft, it).map(v3::Answer::Base),
             v3::Operation::Changes(it) => self.evaluate_changes(draft, it).map(v3::Answer::Changes),
             v3::Operation::Partition(it) => {
@@ -395,6 +409,7 @@ impl<E: Engine> Tables<E> {
     /// Keeps in memory what the engine now holds.
     fn take_over(&mut self, draft: Draft) {
         self.floors.update(draft.floors, &draft.changes);
+        self.open.update(draft.context.log_index, &draft.changes);
         if let Some(work) = draft.background {
             self.turns.record(work);
         }

@@ -41,6 +41,8 @@ pub(crate) enum TaskKind {
     Recount(Option<IndexName>),
     /// The partition has split: forget the expiries of the items that it gave away.
     PruneExpiries,
+    /// The partition is new: let the request tokens that it has inherited expire.
+    QueueTokens,
 }
 
 impl Task {
@@ -53,6 +55,7 @@ impl Task {
             TaskKind::EmptyExpiries => (4, ""),
             TaskKind::Recount(index) => (5, index.as_ref().map_or("", IndexName::as_str)),
             TaskKind::PruneExpiries => (6, ""),
+            TaskKind::QueueTokens => (7, ""),
         };
         let mut bytes = layout::tasks();
         bytes.extend_from_slice(&self.table.0.to_be_bytes());
@@ -73,6 +76,7 @@ impl Task {
             4 => TaskKind::EmptyExpiries,
             5 => TaskKind::Recount(name()),
             6 => TaskKind::PruneExpiries,
+            7 => TaskKind::QueueTokens,
             _ => return None,
         };
         Some(Self { table: TableId(u128::from_be_bytes(*table)), kind })
@@ -128,6 +132,7 @@ impl<E: Engine> Tables<E> {
             (TaskKind::Recount(index), Some(table)) => {
                 self.recount(draft, table, &Source::new(id, index.clone()), (cursor, limit))?
             }
+            (TaskKind::QueueTokens, _) => self.queue_tokens(draft, id, cursor, limit)?,
             (TaskKind::PruneExpiries, _) => self.prune_expiries(draft, id, cursor, limit)?,
             // The table was removed, and its tasks with it.
             (TaskKind::FillIndex(_) | TaskKind::FillExpiries | TaskKind::Recount(_), None) => None,
@@ -214,7 +219,7 @@ impl<E: Engine> Tables<E> {
     }
 }
 
-fn after_cursor(prefix: &[u8], cursor: &[u8]) -> layout::Range {
+pub(crate) fn after_cursor(prefix: &[u8], cursor: &[u8]) -> layout::Range {
     let low = if cursor.is_empty() {
         Bound::Included(prefix.to_vec())
     } else {

@@ -8,7 +8,7 @@ use ringleader_item::{AttributeValue, Item, PackedItem};
 use ringleader_storage::engine::Engine;
 
 /// How long a token names its request: ten minutes.
-const TOKEN_LIFETIME_MS: u64 = 600_000;
+pub(crate) const TOKEN_LIFETIME_MS: u64 = 600_000;
 
 /// Tokens that one transaction forgets, at most: more than one, so that they do not pile up.
 const FORGOTTEN_TOKENS_MAX: usize = 8;
@@ -47,19 +47,23 @@ impl<E: Engine> Tables<E> {
         fingerprint: u128,
         now_unix_ms: u64,
     ) -> Result<(), Stop<E::Error>> {
-        let mut old = Vec::new();
+        let (mut old, mut copies) = (Vec::new(), Vec::new());
         self.visit(
             &self.floors.under(&Queue::TokenTimes, &layout::token_times()),
-            &mut |key, _| {
+            &mut |key, copy| {
                 let time = layout::token_time_of(key);
                 let is_old = time.is_some_and(|(at, _)| at + TOKEN_LIFETIME_MS <= now_unix_ms);
                 if is_old {
                     old.push(key.to_vec());
+                    copies.extend((!copy.is_empty()).then(|| copy.to_vec()));
                 }
                 Ok(is_old && old.len() < FORGOTTEN_TOKENS_MAX)
             },
         )?;
         draft.floors.extend(old.last().map(|key| (Queue::TokenTimes, key.clone())));
+        for copy in copies {
+            draft.delete(copy);
+        }
         for key in old {
             if let Some((_, token)) = layout::token_time_of(&key) {
                 draft.delete(layout::token(&String::from_utf8_lossy(token)));

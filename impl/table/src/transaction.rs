@@ -17,7 +17,7 @@ use ringleader_item::key::KeyError;
 use ringleader_item::limits::TRANSACTION_SIZE_MAX;
 use ringleader_item::{
     CancellationReason, ConditionCheck, Consumed, ConsumedKind, Item, Key, PackedItem, Refusal,
-    Rejection, ReturnCapacity, TransactPart, TransactWrite, Units,
+    Rejection, ReturnCapacity, TableName, TransactPart, TransactWrite, Units,
 };
 use ringleader_storage::engine::Engine;
 use std::collections::BTreeSet;
@@ -30,7 +30,7 @@ impl<E: Engine> Tables<E> {
         fingerprint: u128,
         now_unix_ms: u64,
     ) -> Result<Answer, Stop<E::Error>> {
-        self.check_parts(transaction)?;
+        check_parts(transaction, |name| self.find(name))?;
         if let Some(token) = &transaction.token
             && let Some(known) = self.fingerprint_of(token, now_unix_ms)?
         {
@@ -40,8 +40,21 @@ impl<E: Engine> Tables<E> {
             return self.repeated(transaction);
         }
         if !draft.is_v1() {
-            self.check_keys(transaction)?;
+            check_keys(transaction, |name| self.find(name))?;
         }
+        let sums = self.do_parts(draft, transaction)?;
+        if let Some(token) = &transaction.token {
+            self.remember(draft, token, fingerprint, now_unix_ms)?;
+        }
+        Ok(sums.answer())
+    }
+
+    /// Does every part, or cancels the transaction with a reason for each.
+    pub(crate) fn do_parts(
+        &self,
+        draft: &mut Draft,
+        transaction: &TransactWrite,
+    ) -> Result<Sums, Stop<E::Error>> {
         let mut sums = Sums::default();
         let (mut reasons, mut cancelled, mut room) = (Vec::new(), false, ANSWER_ITEM_BYTES_MAX);
         for part in &transaction.parts {
@@ -54,6 +67,10 @@ impl<E: Engine> Tables<E> {
                     cancelled = true;
                     within(&mut room, reason_of(refusal))
                 }
+                Err(Stop::Rejected(Rejection::Locked)) => {
+                    cancelled = true;
+                    CancellationReason::TransactionConflict
+                }
                 Err(stop) => return Err(stop),
             };
             reasons.push(reason);
@@ -61,49 +78,7 @@ impl<E: Engine> Tables<E> {
         if cancelled {
             return Err(Refusal::TransactionCancelled(reasons).into());
         }
-        if let Some(token) = &transaction.token {
-            self.remember(draft, token, fingerprint, now_unix_ms)?;
-        }
-        Ok(sums.answer())
-    }
-
-    /// What is wrong with a transaction as a whole.
-    fn check_parts(&self, transaction: &TransactWrite) -> Result<(), Stop<E::Error>> {
-        let (mut keys, mut size) = (BTreeSet::new(), 0);
-        for part in &transaction.parts {
-            let table = self.find(part.table())?;
-            if let TransactPart::Put(put) = part {
-                size += put.item.size();
-            }
-            // A part without a valid key is reported later.
-            if let Ok(key) = key_of(table, part)
-                && !keys.insert(layout::item(table.id, &key))
-            {
-                return Err(Refusal::DuplicateParts.into());
-            }
-        }
-        if size > TRANSACTION_SIZE_MAX {
-            return Err(Refusal::TransactionTooLarge.into());
-        }
-        Ok(())
-    }
-
-    /// Checks the keys of all parts before any condition is evaluated.
-    fn check_keys(&self, transaction: &TransactWrite) -> Result<(), Refusal> {
-        let mut cancellation = None;
-        for (at, part) in transaction.parts.iter().enumerate() {
-            let table = self.find(part.table())?;
-            let mut checked = key_of(table, part).map(drop);
-            if let TransactPart::Put(put) = part {
-                checked = checked.and_then(|()| table.check_index_keys(&put.item));
-            }
-            match checked.map_err(|error| refusal_of_key(error, at, transaction.parts.len())) {
-                Ok(()) => {}
-                Err(refusal @ Refusal::Key(_)) => return Err(refusal),
-                Err(refusal) => drop(cancellation.get_or_insert(refusal)),
-            }
-        }
-        cancellation.map_or(Ok(()), Err)
+        Ok(sums)
     }
 
     fn do_part(
@@ -134,6 +109,7 @@ impl<E: Engine> Tables<E> {
         let key =
             table.definition.key_schema.key_of_attributes(&check.key).map_err(Refusal::Key)?;
         self.before_access(table, &key, Access::Write)?;
+        self.check_writable(&layout::item(table.id, &key))?;
         let stored = self.stored(&layout::item(table.id, &key))?;
         charge(draft, stored.as_ref(), Some(&check.condition), false)?;
         if !check.condition.holds_packed_under(draft.context.semantics, stored.as_ref()) {
@@ -149,7 +125,7 @@ impl<E: Engine> Tables<E> {
 
     /// A request whose transaction is done already: it has no second effect, and costs what reading
     /// its items costs.
-    fn repeated(&self, transaction: &TransactWrite) -> Result<Answer, Stop<E::Error>> {
+    pub(crate) fn repeated(&self, transaction: &TransactWrite) -> Result<Answer, Stop<E::Error>> {
         let mut sums = Sums::default();
         if transaction.capacity != ReturnCapacity::None {
             for part in &transaction.parts {
@@ -168,8 +144,53 @@ impl<E: Engine> Tables<E> {
     }
 }
 
+/// What is wrong with a transaction as a whole.
+pub(crate) fn check_parts<'t>(
+    transaction: &TransactWrite,
+    find: impl Fn(&TableName) -> Result<&'t Table, Refusal>,
+) -> Result<(), Refusal> {
+    let (mut keys, mut size) = (BTreeSet::new(), 0);
+    for part in &transaction.parts {
+        let table = find(part.table())?;
+        if let TransactPart::Put(put) = part {
+            size += put.item.size();
+        }
+        // A part without a valid key is reported later.
+        if let Ok(key) = key_of(table, part)
+            && !keys.insert(layout::item(table.id, &key))
+        {
+            return Err(Refusal::DuplicateParts);
+        }
+    }
+    if size > TRANSACTION_SIZE_MAX {
+        return Err(Refusal::TransactionTooLarge);
+    }
+    Ok(())
+}
+
+/// Checks the keys of all parts before any condition is evaluated.
+pub(crate) fn check_keys<'t>(
+    transaction: &TransactWrite,
+    find: impl Fn(&TableName) -> Result<&'t Table, Refusal>,
+) -> Result<(), Refusal> {
+    let mut cancellation = None;
+    for (at, part) in transaction.parts.iter().enumerate() {
+        let table = find(part.table())?;
+        let mut checked = key_of(table, part).map(drop);
+        if let TransactPart::Put(put) = part {
+            checked = checked.and_then(|()| table.check_index_keys(&put.item));
+        }
+        match checked.map_err(|error| refusal_of_key(error, at, transaction.parts.len())) {
+            Ok(()) => {}
+            Err(refusal @ Refusal::Key(_)) => return Err(refusal),
+            Err(refusal) => drop(cancellation.get_or_insert(refusal)),
+        }
+    }
+    cancellation.map_or(Ok(()), Err)
+}
+
 /// The key of the item that a part works on.
-fn key_of(table: &Table, part: &TransactPart) -> Result<Key, KeyError> {
+pub(crate) fn key_of(table: &Table, part: &TransactPart) -> Result<Key, KeyError> {
     let schema = &table.definition.key_schema;
     match part {
         TransactPart::Put(put) => schema.key_of_item(&put.item),

@@ -62,6 +62,8 @@ pub enum Operation {
     Partition(partition::Operation),
     /// Work on change records and on the global indexes of a partitioned table.
     Changes(changes::Operation),
+    /// A step of a transaction that spans groups.
+    TwoPhase(crate::two_phase::Operation),
 }
 
 /// What applying a command yields, on every replica the same.
@@ -79,6 +81,8 @@ pub enum Answer {
     Partition(partition::Answer),
     /// The answer to an [`Operation::Changes`].
     Changes(changes::Answer),
+    /// The answer to an [`Operation::TwoPhase`].
+    TwoPhase(crate::two_phase::Answer),
 }
 
 /// What can be read.
@@ -91,6 +95,8 @@ pub enum Read {
     Partition(partition::Read),
     /// A read of streams or change records.
     Changes(changes::Read),
+    /// A round of a read transaction that spans groups.
+    TwoPhase(crate::two_phase::Read),
 }
 
 /// What a read yields.
@@ -103,6 +109,8 @@ pub enum Found {
     Partition(partition::Found),
     /// The result of a [`Read::Changes`].
     Changes(changes::Found),
+    /// The result of a [`Read::TwoPhase`].
+    TwoPhase(crate::two_phase::Found),
 }
 
 impl From<v2::Operation> for Operation {

@@ -130,6 +130,7 @@ impl<E: Engine> Tables<E> {
         }
         self.before_access(table, &key, Access::Write)?;
         let engine_key = layout::item(table.id, &key);
+        self.check_writable(&engine_key)?;
         let has_derived_records = has_derived_records(table);
         let is_update = matches!(write.intent, Intent::Update { .. });
         // Most writes only need to know how large the item was.
@@ -192,6 +193,23 @@ impl<E: Engine> Tables<E> {
         }
         written.attributes = attributes(write, before, after);
         Ok(written)
+    }
+
+    /// Stores what a committed transaction has prepared, with its derived records. Its limits were checked then.
+    pub(crate) fn commit_item(
+        &self,
+        draft: &mut Draft,
+        table: &Table,
+        cause: Cause,
+        (old, new): (Option<&PackedItem>, Option<&PackedItem>),
+    ) -> Result<(), Stop<E::Error>> {
+        let Some(item) = new.or(old) else { return Ok(()) };
+        let key = &table.definition.key_schema.key_of_item(item).map_err(Refusal::Key)?;
+        let old_size = old.map(PackedItem::size);
+        self.write_item(draft, &ItemChanged { table, key, old, old_size, new });
+        let [before, after] = [old, new].map(|item| item.map(|item| Version::new(table, item)));
+        let change = ItemChange { table, key, cause, before, after };
+        self.update_derived(draft, &change, Price::Plain, None).map(drop)
     }
 
     /// Removes an item that has expired, with its derived records.
@@ -287,7 +305,7 @@ impl<E: Engine> Tables<E> {
             None => self.number(&key)?,
         };
         let bytes = (present + added).saturating_sub(removed);
-        if bytes > COLLECTION_SIZE_MAX && added > removed {
+        if bytes > COLLECTION_SIZE_MAX && added > removed && write.cause == Cause::Client {
             return Err(Refusal::ItemCollectionTooLarge.into());
         }
         draft.set_collection(key, bytes);

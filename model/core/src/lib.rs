@@ -26,6 +26,8 @@ pub mod changes;
 
 pub mod leaderless;
 
+pub mod transaction;
+
 pub mod control;
 
 pub mod load;

@@ -13,6 +13,7 @@ mod dynamo;
 mod resend;
 mod sleep;
 pub mod spec;
+mod transaction;
 
 pub use spec::{Spec, Tier};
 
@@ -25,6 +26,7 @@ pub fn all() -> Vec<Spec> {
         changes::specs,
         resend::specs,
         sleep::specs,
+        transaction::specs,
         admission::specs,
         dynamo::specs,
     ];

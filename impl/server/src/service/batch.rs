@@ -253,7 +253,7 @@ impl WrittenSoFar {
     }
 }
 
-fn add_up(sums: &mut BTreeMap<TableName, Consumed>, consumed: Vec<Consumed>) {
+pub(super) fn add_up(sums: &mut BTreeMap<TableName, Consumed>, consumed: Vec<Consumed>) {
     for consumed in consumed {
         match sums.get_mut(&consumed.table) {
             Some(sum) => sum.add(&consumed),

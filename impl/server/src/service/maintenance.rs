@@ -39,11 +39,16 @@ pub(crate) async fn run(router: Router, agenda: Agenda) {
     let notes = agenda.clone();
     node.on_change(move |group| notes.note(group, 0));
     let (busy, reconciling, feeding) = (Busy::default(), Busy::default(), Busy::default());
+    let recovering = Busy::default();
     loop {
         let now_ms = unix_ms();
         for group in std::iter::from_fn(|| agenda.take_due(now_ms)).take(TICK_GROUPS_MAX) {
             if !leads(&node, group) {
                 continue;
+            }
+            let is_open = |state: &NodeState| state.tables().has_unfinished_transactions();
+            if node.reader(group).read_eventual(is_open) == Some(true) {
+                recovering.spawn(group, super::transactions::recovery::run(router.clone(), group));
             }
             let look = |state: &NodeState| state.tables().next_maintenance(now_ms);
             match node.reader(group).read_eventual(look) {

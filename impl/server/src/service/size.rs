@@ -13,6 +13,12 @@ fn of_items<'i>(items: impl IntoIterator<Item = &'i PackedItem>) -> usize {
 }
 
 pub(super) fn of_operation(operation: &v3::Operation) -> usize {
+    if let v3::Operation::TwoPhase(ringleader_table::two_phase::Operation::Prepare {
+        write, ..
+    }) = operation
+    {
+        return of_transaction(write);
+    }
     if let v3::Operation::Base(v2::Operation::Base(it)) = operation { of_command(it) } else { 0 }
 }
 

@@ -1,4 +1,10 @@
-//! Transactions whose items lie in one group: one log entry, or one read.
+//! Transactions. If all items lie in one group, a transaction is one log entry or one read. Otherwise it takes
+//! two-phase commit, or two rounds of reads.
+
+mod commit;
+mod read;
+pub(super) mod recovery;
+mod write;
 
 use super::encoding::{self, not_understood};
 use super::router::{Consistency, Key, Retries, Target};
@@ -6,17 +12,17 @@ use super::{Service, all_written, fingerprint, size, unix_ms};
 use crate::workers;
 use ringleader_api::{Answer, ApiError};
 use ringleader_core::host::GroupId;
-use ringleader_item::{ReturnCapacity, TransactGet, TransactPart, TransactWrite};
+use ringleader_item::{Get, ReturnCapacity, TableName, TransactGet, TransactPart, TransactWrite};
+use ringleader_table::partition::Schema;
 use ringleader_table::{Command, Found, Read, v2, v3};
 use std::collections::BTreeSet;
 
 impl Service {
     pub(super) async fn transact_get(&self, gets: TransactGet) -> Result<Answer, ApiError> {
-        let targets = gets.gets.iter().map(|it| Target::new(&it.table, Key::Attributes(&it.key)));
-        let (targets, read): (Vec<_>, _) = (targets.collect(), Read::Moment(gets.clone()).into());
+        let targets: Vec<_> = gets.gets.iter().map(target_of_get).collect();
         let mut retries = Retries::default();
-        loop {
-            let group = self.only_group(&targets).await?;
+        while let Some(group) = self.only_group(&targets) {
+            let read = Read::Moment(gets.clone()).into();
             match self.router.read_in(group, &read, Consistency::Strong).await? {
                 Some(v3::Found::Base(v2::Found::Base(Found::Moment { items, consumed }))) => {
                     return Ok(Answer::TransactGetItems { items, consumed });
@@ -25,52 +31,51 @@ impl Service {
                 None => retries.redirected(&self.router).await?,
             }
         }
+        let (items, consumed) = Box::pin(self.read_in_two_rounds(&gets)).await?;
+        Ok(Answer::TransactGetItems { items, consumed })
     }
 
     pub(super) async fn transact_write(&self, write: TransactWrite) -> Result<Answer, ApiError> {
         let bytes = size::of_transaction(&write);
-        let (write, mut command) = workers::run(bytes, move || {
-            let command = transaction(write.clone());
-            (write, command)
-        })
-        .await;
+        let (write, fingerprint) = workers::run(bytes, move || with_fingerprint(write)).await?;
         let targets: Vec<_> = write.parts.iter().map(target_of).collect();
         let mut retries = Retries::default();
-        loop {
-            let group = self.only_group(&targets).await?;
-            if let Some(answer) = self.router.write_in(group, command?.into()).await? {
+        while let Some(group) = self.only_group(&targets) {
+            let command =
+                Command::Transact { write: write.clone(), fingerprint, now_unix_ms: unix_ms() };
+            if let Some(answer) = self.router.write_in(group, command.into()).await? {
                 let (consumed, collections) = all_written(answer)?;
                 return Ok(Answer::TransactWriteItems { collections, consumed });
             }
             retries.redirected(&self.router).await?;
-            let write = write.clone();
-            command = workers::run(bytes, move || transaction(write)).await;
         }
+        Box::pin(self.write_in_two_phases(write, fingerprint)).await
     }
 
-    /// The group that owns all items of a transaction. Refuses one that spans groups.
-    async fn only_group(&self, targets: &[Target<'_>]) -> Result<GroupId, ApiError> {
-        let only = || {
-            let mut groups = targets.iter().map(|target| self.router.group_of(target));
-            let first = groups.next().unwrap_or_default();
-            groups.all(|group| group == first).then_some(first)
-        };
-        if let Some(group) = only() {
-            return Ok(group);
-        }
-        // Partitions never merge, but a table may have been deleted and created again.
-        let tables: BTreeSet<_> = targets.iter().map(|target| target.table).collect();
-        for table in &tables {
-            self.router.revalidate(table).await;
-        }
-        only().ok_or_else(|| {
-            let is_split = tables.iter().any(|table| self.router.cached_schema(table).is_some());
-            ApiError::not_supported(if is_split {
-                "A transaction over several partitions"
+    /// The group that owns all items of a transaction, if the cached map has one.
+    fn only_group(&self, targets: &[Target<'_>]) -> Option<GroupId> {
+        let mut groups = targets.iter().map(|target| self.router.group_of(target));
+        let first = groups.next().unwrap_or_default();
+        groups.all(|group| group == first).then_some(first)
+    }
+
+    /// The schemas of some tables. Unless `is_fresh`, that of a partitioned table comes from the cache: its keys
+    /// never change, and its groups check the rest.
+    async fn schemas(
+        &self,
+        names: impl Iterator<Item = &TableName>,
+        is_fresh: bool,
+    ) -> Result<Vec<Schema>, ApiError> {
+        let mut schemas = Vec::new();
+        for name in names.collect::<BTreeSet<_>>() {
+            if let Some(cached) = self.router.cached_schema(name).filter(|_| !is_fresh) {
+                schemas.push(Schema::clone(&cached));
             } else {
-                "A transaction over tables of several groups"
-            })
-        })
+                let table = self.table(name, Consistency::of(is_fresh)).await?;
+                schemas.push(Schema::new(table.report.description, table.options));
+            }
+        }
+        Ok(schemas)
     }
 }
 
@@ -85,11 +90,15 @@ fn target_of(part: &TransactPart) -> Target<'_> {
     Target::new(part.table(), key)
 }
 
-/// A transaction with its time and the fingerprint of what it asks. What it wants returned is not part of
-/// that. Stored tokens hold fingerprints, so their computation never changes.
-fn transaction(mut write: TransactWrite) -> Result<Command, ApiError> {
+fn target_of_get(get: &Get) -> Target<'_> {
+    Target::new(&get.table, Key::Attributes(&get.key))
+}
+
+/// A transaction and the fingerprint of what it asks. What it wants returned is not part of that. Stored tokens
+/// hold fingerprints, so their computation never changes.
+fn with_fingerprint(mut write: TransactWrite) -> Result<(TransactWrite, u128), ApiError> {
     let capacity = std::mem::replace(&mut write.capacity, ReturnCapacity::None);
     let fingerprint = fingerprint(&encoding::bytes(&write)?);
     write.capacity = capacity;
-    Ok(Command::Transact { write, fingerprint, now_unix_ms: unix_ms() })
+    Ok((write, fingerprint))
 }

@@ -5,6 +5,7 @@
 mod groups;
 #[path = "../shop/mod.rs"]
 mod shop;
+mod two_phase;
 
 use groups::{Groups, HOME, source, with_shop};
 use proptest::prelude::*;

@@ -45,7 +45,7 @@ fn tables_of_all_groups_are_one_list() {
 }
 
 #[test]
-fn a_batch_reaches_every_group_and_a_transaction_only_one() {
+fn batches_and_transactions_reach_every_group() {
     with_groups(async |address| {
         make_tables(address).await;
         let all = |what: &str| {
@@ -76,7 +76,12 @@ fn a_batch_reaches_every_group_and_a_transaction_only_one() {
         assert!(head.starts_with("HTTP/1.1 200"), "{body}");
         let (head, body) =
             call(address, "TransactWriteItems", &transact(["events", "orders"])).await;
-        assert!(head.starts_with("HTTP/1.1 400") && body.contains("not supported yet"), "{body}");
+        assert!(head.starts_with("HTTP/1.1 200"), "{body}");
+        let gets = ["orders", "events"]
+            .map(|it| format!(r#"{{"Get":{{"TableName":"{it}","Key":{{"id":{{"S":"b"}}}}}}}}"#));
+        let gets = format!(r#"{{"TransactItems":[{}]}}"#, gets.join(","));
+        let (_, body) = call(address, "TransactGetItems", &gets).await;
+        assert_eq!(body.matches(r#""S":"b""#).count(), 2, "{body}");
     });
 }
 

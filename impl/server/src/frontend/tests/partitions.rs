@@ -154,6 +154,10 @@ fn request(number: u64) -> (&'static str, Value) {
             let puts: Vec<_> = some.map(|at| json!({"PutRequest": {"Item": item(at)}})).collect();
             ("BatchWriteItem", json!({"RequestItems": {"orders": puts}}))
         }
+        8 if number % 5 < 2 => {
+            let get = |at| json!({"Get": {"TableName": "orders", "Key": key(at)}});
+            ("TransactGetItems", json!({"TransactItems": some.map(get).collect::<Vec<_>>()}))
+        }
         8 => (
             "BatchGetItem",
             json!({"RequestItems": {"orders": {"Keys": some.map(key).collect::<Vec<_>>()}}}),
@@ -167,7 +171,11 @@ fn request(number: u64) -> (&'static str, Value) {
             json!({"TransactItems": [
                 {"Put": {"TableName": "orders", "Item": item(number)}},
                 {"Delete": {"TableName": "orders", "Key": key(number + 31)}},
-            ]}),
+                {"Put": {"TableName": "orders", "Item": item(number + 1)}},
+                {"ConditionCheck": {"TableName": "orders", "Key": key(number + 2),
+                    "ConditionExpression": "attribute_exists(price)",
+                    "ReturnValuesOnConditionCheckFailure": "ALL_OLD"}},
+            ], "ClientRequestToken": format!("token-{number}")}),
         ),
         // One bad key, so nothing is written.
         _ => {

@@ -124,7 +124,18 @@ impl Router {
             }
             consistency = Consistency::Eventual;
         }
-        let found = self.ask(link, read, consistency).await?;
+        let mut found = self.ask(link, read, consistency).await?;
+        // A strong read waits for the transaction that has locked its item.
+        let mut retries = Retries::default();
+        while matches!(found, Found::Base(v2::Found::Rejected(Rejection::Locked))) {
+            if !retries.wait().await {
+                let message = "a transaction has locked the item, and cannot be finished yet";
+                return Err(
+                    ApiError::new(ringleader_api::ErrorKind::ServiceUnavailable, message).into()
+                );
+            }
+            found = self.ask(link, read, consistency).await?;
+        }
         if consistency == Consistency::Strong || !eventual::is_rejection(&found) {
             return Ok(found);
         }

@@ -1,0 +1,288 @@
+//! Two-phase commit, for a transaction whose items lie in several replication groups.
+//!
+//! Each *part* of a transaction is one item. *Preparing* a part checks its condition and locks the item. The
+//! first part is the *primary*: the group that owns its item decides the outcome, in one log entry, and keeps a
+//! commit record. *Finishing* a part applies or discards its write, and unlocks the item. Locks and records are
+//! stored under their item's token, so they follow a split.
+//!
+//! ```text
+//! coordinator   Prepare all  ->  Decide at the primary  ->  Finish the others  ->  Forget the record
+//! recovery                       Decide (proposes abort) -> Finish what it knows -> Forget, if it knows all
+//! ```
+//!
+//! The coordinator stores nothing. Whoever finds an old lock or record runs [`Coordinator::recover`]. Nobody
+//! waits for a lock while holding one, so there are no deadlocks.
+//!
+//! The driver guarantees that a group evaluates each prepare, and the coordinator's decision, at most once.
+//! Any step may be lost or delayed.
+//!
+//! Invariants:
+//! * `TXN-1` atomicity: all parts of a transaction are finished with the same decision.
+//! * `TXN-2` isolation: transactions, writes and strong reads are strictly serializable.
+//! * `TXN-3` recovery can always release every lock and record, without the coordinator.
+//!
+//! Source: Idziorek et al., "Distributed Transactions at Scale in Amazon `DynamoDB`", USENIX ATC 2023.
+//! Differences from the source: there is no ledger, because the primary's group holds the decision as in
+//! Percolator (OSDI 2010); and conflicts are decided by locks alone, so no clock affects the order.
+
+/// Names one attempt of a transaction.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[non_exhaustive]
+pub struct TransactionId {
+    /// Roughly the time at which it began. It must be above the floor of the primary's group.
+    pub number: u64,
+    /// Random.
+    pub nonce: u64,
+}
+
+impl TransactionId {
+    /// The id with these fields.
+    #[must_use]
+    pub const fn new(number: u64, nonce: u64) -> Self {
+        Self { number, nonce }
+    }
+}
+
+/// The outcome of a transaction.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[non_exhaustive]
+pub enum Decision {
+    /// Every part takes effect.
+    Commit,
+    /// No part takes effect.
+    Abort,
+}
+
+/// What a request does with an item.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Access {
+    /// It writes or prepares the item.
+    Write,
+    /// It reads the item, and must see every committed transaction.
+    StrongRead,
+}
+
+/// A prepared part, as the item's group sees it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[non_exhaustive]
+pub struct Lock {
+    /// The holder.
+    pub transaction: TransactionId,
+    /// False for a part that only checks a condition.
+    pub writes: bool,
+}
+
+impl Lock {
+    /// The lock with these fields.
+    #[must_use]
+    pub const fn new(transaction: TransactionId, writes: bool) -> Self {
+        Self { transaction, writes }
+    }
+
+    /// Whether the lock refuses an access. A prepared write may be committed already, and visible in another
+    /// group, so a strong read must not return the old item.
+    #[must_use]
+    pub fn blocks(self, access: Access) -> bool {
+        match access {
+            Access::Write => true,
+            Access::StrongRead => self.writes,
+        }
+    }
+
+    /// Whether finishing this transaction releases the lock. A late step must not touch a later lock.
+    #[must_use]
+    pub fn is_held_by(self, transaction: TransactionId) -> bool {
+        self.transaction == transaction
+    }
+}
+
+/// The highest number of a transaction that a group has aborted before its primary was prepared. It stands for
+/// abort records, which could never be deleted. Both halves of a split keep it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+pub struct Floor(pub u64);
+
+impl Floor {
+    /// Whether the primary of a transaction may be prepared.
+    #[must_use]
+    pub fn admits(self, transaction: TransactionId) -> bool {
+        transaction.number > self.0
+    }
+
+    /// Decides a transaction in its primary's group, and returns the group's new floor too. `lock` is the lock
+    /// on the primary's item, and `is_committed` says whether the group has a commit record. The group must
+    /// finish the primary in the same log entry, and store a commit record for a commit.
+    #[must_use]
+    pub fn decide(
+        self,
+        transaction: TransactionId,
+        proposal: Decision,
+        lock: Option<Lock>,
+        is_committed: bool,
+    ) -> (Decision, Self) {
+        if is_committed {
+            return (Decision::Commit, self);
+        }
+        if lock.is_some_and(|lock| lock.is_held_by(transaction)) {
+            return (proposal, self);
+        }
+        // The primary's prepare may still be on its way.
+        (Decision::Abort, self.max(Self(transaction.number)))
+    }
+}
+
+/// A set of parts, by their positions in the transaction.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+pub struct Parts(u128);
+
+impl Parts {
+    /// The most parts that a transaction can have.
+    pub const MAX: usize = 128;
+
+    /// Whether the part at a position is in the set.
+    #[must_use]
+    pub fn contains(self, part: usize) -> bool {
+        part < Self::MAX && self.0 >> part & 1 == 1
+    }
+
+    /// The positions, in ascending order.
+    pub fn iter(self) -> impl Iterator<Item = usize> + Clone {
+        (0..Self::MAX - self.0.leading_zeros() as usize).filter(move |&part| self.contains(part))
+    }
+
+    fn without(self, other: Self) -> Self {
+        Self(self.0 & !other.0)
+    }
+}
+
+impl FromIterator<usize> for Parts {
+    /// Positions from [`Parts::MAX`] on are left out.
+    fn from_iter<I: IntoIterator<Item = usize>>(parts: I) -> Self {
+        Self(
+            parts.into_iter().filter(|&part| part < Self::MAX).fold(0, |set, part| set | 1 << part),
+        )
+    }
+}
+
+/// What a coordinator needs next. The driver sends it to the groups that own the parts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[non_exhaustive]
+pub enum Step {
+    /// Prepare these parts, and report by [`Coordinator::prepared`].
+    Prepare(Parts),
+    /// Propose a decision to the primary's group, and report by [`Coordinator::decided`].
+    Decide(Decision),
+    /// Finish these parts, and report by [`Coordinator::finished`].
+    Finish(Parts, Decision),
+    /// Delete the commit record. The client need not wait for this.
+    Forget,
+    /// Nothing is left to do.
+    Done,
+}
+
+/// The volatile state of whoever drives one transaction.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Coordinator {
+    /// The parts that it knows.
+    parts: Parts,
+    /// Whether those are all.
+    knows_all: bool,
+    /// Whether a prepare has failed, or has an unknown outcome.
+    has_failed: bool,
+    step: Step,
+    decision: Option<Decision>,
+}
+
+impl Coordinator {
+    /// The coordinator of a new transaction with so many parts.
+    #[must_use]
+    pub fn begin(count: usize) -> Self {
+        let parts = (0..count).collect();
+        Self {
+            parts,
+            knows_all: true,
+            has_failed: false,
+            step: Step::Prepare(parts),
+            decision: None,
+        }
+    }
+
+    /// Takes over a transaction of which it knows so many parts, beginning with the primary. `knows_all` is true
+    /// if they come from a commit record, and false if they come from locks.
+    #[must_use]
+    pub fn recover(count: usize, knows_all: bool) -> Self {
+        Self { knows_all, step: Step::Decide(Decision::Abort), ..Self::begin(count) }
+    }
+
+    /// The parts that it knows.
+    #[must_use]
+    pub fn parts(&self) -> Parts {
+        self.parts
+    }
+
+    /// What it needs next.
+    #[must_use]
+    pub fn step(&self) -> Step {
+        self.step
+    }
+
+    /// The outcome, once it is certain.
+    #[must_use]
+    pub fn decision(&self) -> Option<Decision> {
+        self.decision
+    }
+
+    /// A group has answered a prepare of these parts. `holds` is false if it refused, or if nobody knows.
+    pub fn prepared(&mut self, parts: Parts, holds: bool) {
+        let Step::Prepare(waiting) = self.step else { return };
+        self.has_failed |= !holds;
+        let waiting = waiting.without(parts);
+        if waiting != Parts::default() {
+            self.step = Step::Prepare(waiting);
+        } else if self.has_failed {
+            // Nobody else proposes a commit, so this needs no log entry.
+            self.finish(self.parts, Decision::Abort);
+        } else {
+            self.step = Step::Decide(Decision::Commit);
+        }
+    }
+
+    /// The primary's group has decided, and has finished these parts.
+    pub fn decided(&mut self, decision: Decision, finished: Parts) {
+        if let Step::Decide(_) = self.step {
+            self.finish(self.parts.without(finished), decision);
+        }
+    }
+
+    /// A group has finished these parts.
+    pub fn finished(&mut self, parts: Parts) {
+        if let Step::Finish(waiting, decision) = self.step {
+            self.finish(waiting.without(parts), decision);
+        }
+    }
+
+    fn finish(&mut self, waiting: Parts, decision: Decision) {
+        debug_assert!(self.decision.is_none_or(|it| it == decision), "TXN-1: the decision changes");
+        self.decision = Some(decision);
+        self.step = if waiting != Parts::default() {
+            Step::Finish(waiting, decision)
+        } else if decision == Decision::Commit && self.knows_all {
+            Step::Forget
+        } else {
+            Step::Done
+        };
+    }
+}
+
+/// Whether the second round of a read transaction confirms what the first read from one group, at the log index
+/// `read_at`. `written_at` is the latest index at which one of the items may have been written. Neither round
+/// reads an item that [`Lock::blocks`]. If every group confirms, all items were current between the rounds.
+#[must_use]
+pub fn confirms_read(read_at: u64, written_at: u64) -> bool {
+    written_at <= read_at
+}

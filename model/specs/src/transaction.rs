@@ -1,0 +1,419 @@
+//! Two-phase commit over two items: [`Coordinator`], [`Lock`] and [`Floor`], with each replication group reduced
+//! to one log.
+//!
+//! Both items begin in one group, and a split may move either at any moment. Each transaction adds its own
+//! amount to both items. A coordinator may crash before any step, a prepare may time out and arrive later, and
+//! recovery may take over at any moment, also from a coordinator that is alive.
+//!
+//! The *logical* values change atomically when a commit is decided. Every read must agree with them, which makes
+//! the history strictly serializable.
+
+use crate::{Spec, Tier};
+use ringleader_core::transaction::{
+    Access, Coordinator, Decision, Floor, Lock, Parts, Step, TransactionId, confirms_read,
+};
+use stateright::{Model, Property};
+use std::collections::BTreeSet;
+
+const ITEMS: usize = 2;
+/// What the single write adds. Transaction `n` adds `1 << n`.
+const SINGLE_AMOUNT: u8 = 4;
+
+/// What runs beside the transactions.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Bystander {
+    Nobody,
+    SingleWrite,
+    ReadTransaction,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct TwoPhase {
+    transactions: usize,
+    splits: bool,
+    bystander: Bystander,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+struct Item {
+    group: usize,
+    value: u8,
+    /// The lock, and the value after a commit.
+    prepared: Option<(Lock, u8)>,
+    /// Counts its writes, and stands for the log index of the last.
+    writes: u64,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+struct Transaction {
+    /// `None` after its crash or its end.
+    coordinator: Option<Coordinator>,
+    /// The parts whose prepare has timed out and is still on its way.
+    late: BTreeSet<usize>,
+    has_commit_record: bool,
+    /// Every decision that a part was finished with, or that a client was told.
+    outcomes: BTreeSet<Decision>,
+}
+
+/// A read transaction.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+struct Reader {
+    /// The value of each item, and its count of writes.
+    observed: [Option<(u8, u64)>; ITEMS],
+    confirmed: [bool; ITEMS],
+    /// The logical states since it began.
+    valid: BTreeSet<[u8; ITEMS]>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+struct State {
+    items: [Item; ITEMS],
+    floors: [Floor; 2],
+    transactions: Vec<Transaction>,
+    /// The transaction that is being recovered.
+    recovery: Option<(usize, Coordinator)>,
+    has_written: bool,
+    reader: Reader,
+    logical: [u8; ITEMS],
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Action {
+    /// The coordinator's next step reaches the group of this part.
+    Step {
+        transaction: usize,
+        part: usize,
+    },
+    TimeOut {
+        transaction: usize,
+        part: usize,
+    },
+    LatePrepare {
+        transaction: usize,
+        part: usize,
+    },
+    Crash {
+        transaction: usize,
+    },
+    /// The leader of this part's group takes over.
+    Recover {
+        transaction: usize,
+        part: usize,
+    },
+    RecoveryStep {
+        part: usize,
+    },
+    Split {
+        moved: usize,
+    },
+    SingleWrite,
+    Read {
+        item: usize,
+    },
+}
+
+fn id(transaction: usize) -> TransactionId {
+    TransactionId::new(transaction as u64 + 1, 0)
+}
+
+/// The two transactions have different primaries.
+fn item_of(transaction: usize, part: usize) -> usize {
+    (transaction + part) % ITEMS
+}
+
+fn only(part: usize) -> Parts {
+    Parts::from_iter([part])
+}
+
+impl Item {
+    fn refuses(self, access: Access) -> bool {
+        self.prepared.is_some_and(|(lock, _)| lock.blocks(access))
+    }
+
+    fn write(&mut self, value: u8) {
+        (self.value, self.writes) = (value, self.writes + 1);
+    }
+}
+
+impl State {
+    fn change_logically(&mut self, change: impl FnOnce(&mut [u8; ITEMS])) {
+        change(&mut self.logical);
+        if !self.reader.valid.is_empty() {
+            self.reader.valid.insert(self.logical);
+        }
+    }
+
+    fn prepare(&mut self, transaction: usize, part: usize) -> bool {
+        let item = &mut self.items[item_of(transaction, part)];
+        let is_admitted = part > 0 || self.floors[item.group].admits(id(transaction));
+        let holds = is_admitted && !item.refuses(Access::Write);
+        if holds {
+            item.prepared =
+                Some((Lock::new(id(transaction), true), item.value + (1 << transaction)));
+        }
+        holds
+    }
+
+    fn finish(&mut self, transaction: usize, part: usize, decision: Decision) {
+        let item = &mut self.items[item_of(transaction, part)];
+        if let Some((_, new)) = item.prepared.take_if(|(lock, _)| lock.is_held_by(id(transaction)))
+        {
+            self.transactions[transaction].outcomes.insert(decision);
+            if decision == Decision::Commit {
+                item.write(new);
+            }
+        }
+    }
+
+    /// Decides in the primary's group, which finishes those of the `known` parts that it owns.
+    fn decide(
+        &mut self,
+        transaction: usize,
+        proposal: Decision,
+        known: usize,
+    ) -> (Decision, Parts) {
+        let primary = self.items[item_of(transaction, 0)];
+        let (lock, floor) =
+            (primary.prepared.map(|(lock, _)| lock), &mut self.floors[primary.group]);
+        let record = &mut self.transactions[transaction].has_commit_record;
+        let decision;
+        (decision, *floor) = floor.decide(id(transaction), proposal, lock, *record);
+        if decision == Decision::Commit && !std::mem::replace(record, true) {
+            self.change_logically(|values| {
+                *values = values.map(|it| it + (1 << transaction));
+            });
+        }
+        let is_here = |&part: &usize| self.items[item_of(transaction, part)].group == primary.group;
+        let finished: Parts = (0..known).filter(is_here).collect();
+        finished.iter().for_each(|part| self.finish(transaction, part, decision));
+        (decision, finished)
+    }
+
+    /// Takes a coordinator's next step for one part. Returns the coordinator, or `None` inside if it has ended.
+    #[expect(clippy::option_option, reason = "the outer one says whether there is such a step")]
+    fn step(
+        &mut self,
+        transaction: usize,
+        mut coordinator: Coordinator,
+        part: usize,
+    ) -> Option<Option<Coordinator>> {
+        match coordinator.step() {
+            Step::Prepare(parts) if parts.contains(part) => {
+                coordinator.prepared(only(part), self.prepare(transaction, part));
+            }
+            Step::Decide(proposal) if part == 0 => {
+                let (decision, finished) =
+                    self.decide(transaction, proposal, coordinator.parts().iter().count());
+                coordinator.decided(decision, finished);
+            }
+            Step::Finish(parts, decision) if parts.contains(part) => {
+                self.finish(transaction, part, decision);
+                coordinator.finished(only(part));
+            }
+            Step::Forget if part == 0 => {
+                self.transactions[transaction].has_commit_record = false;
+                return Some(None);
+            }
+            Step::Prepare(_)
+            | Step::Decide(_)
+            | Step::Finish(..)
+            | Step::Forget
+            | Step::Done
+            | _ => return None,
+        }
+        Some(Some(coordinator).filter(|it| it.step() != Step::Done))
+    }
+
+    fn recover(&mut self, transaction: usize, part: usize) -> Option<()> {
+        let lock = self.items[item_of(transaction, part)].prepared.map(|(lock, _)| lock);
+        let coordinator = if part == 0 && self.transactions[transaction].has_commit_record {
+            Coordinator::recover(ITEMS, true)
+        } else {
+            lock.filter(|lock| lock.transaction == id(transaction))?;
+            Coordinator::recover(part + 1, false)
+        };
+        self.recovery.replace((transaction, coordinator)).is_none().then_some(())
+    }
+
+    fn read(&mut self, at: usize) -> Option<()> {
+        let (item, reader) = (self.items[at], &mut self.reader);
+        if item.refuses(Access::StrongRead) || reader.confirmed[at] {
+            return None;
+        }
+        reader.valid.insert(self.logical);
+        match reader.observed[at] {
+            None => reader.observed[at] = Some((item.value, item.writes)),
+            Some(_) if reader.observed.contains(&None) => return None,
+            Some((_, read_at)) => reader.confirmed[at] = confirms_read(read_at, item.writes),
+        }
+        Some(())
+    }
+
+    fn is_clean(&self) -> bool {
+        let has_lock = self.items.iter().any(|item| item.prepared.is_some());
+        let is_over = |it: &Transaction| {
+            it.coordinator.is_none() && it.late.is_empty() && !it.has_commit_record
+        };
+        !has_lock && self.transactions.iter().all(is_over)
+    }
+}
+
+impl Model for TwoPhase {
+    type State = State;
+    type Action = Action;
+
+    fn init_states(&self) -> Vec<State> {
+        let new =
+            Transaction { coordinator: Some(Coordinator::begin(ITEMS)), ..Transaction::default() };
+        let mut state = State { transactions: vec![new; self.transactions], ..State::default() };
+        state.items[1].group = usize::from(!self.splits);
+        vec![state]
+    }
+
+    fn actions(&self, state: &State, actions: &mut Vec<Action>) {
+        for part in 0..ITEMS {
+            for transaction in 0..self.transactions {
+                actions.extend([
+                    Action::Step { transaction, part },
+                    Action::TimeOut { transaction, part },
+                    Action::LatePrepare { transaction, part },
+                    Action::Recover { transaction, part },
+                ]);
+            }
+            actions.push(Action::RecoveryStep { part });
+            if state.items.iter().all(|item| item.group == 0) {
+                actions.push(Action::Split { moved: part });
+            }
+            if self.bystander == Bystander::ReadTransaction {
+                actions.push(Action::Read { item: part });
+            }
+        }
+        actions.extend((0..self.transactions).map(|transaction| Action::Crash { transaction }));
+        if self.bystander == Bystander::SingleWrite && !state.has_written {
+            actions.push(Action::SingleWrite);
+        }
+    }
+
+    fn next_state(&self, state: &State, action: Action) -> Option<State> {
+        let mut next = state.clone();
+        match action {
+            Action::Step { transaction, part } => {
+                let coordinator =
+                    next.step(transaction, state.transactions[transaction].coordinator?, part)?;
+                let own = &mut next.transactions[transaction];
+                own.outcomes.extend(coordinator.and_then(|it| it.decision()));
+                own.coordinator = coordinator;
+            }
+            Action::TimeOut { transaction, part } => {
+                let own = &mut next.transactions[transaction];
+                let is_awaited = |it: &&mut Coordinator| matches!(it.step(), Step::Prepare(parts) if parts.contains(part));
+                own.coordinator.as_mut().filter(is_awaited)?.prepared(only(part), false);
+                own.late.insert(part);
+            }
+            Action::LatePrepare { transaction, part } => {
+                next.transactions[transaction].late.take(&part)?;
+                next.prepare(transaction, part);
+            }
+            Action::Crash { transaction } => {
+                next.transactions[transaction].coordinator.take()?;
+            }
+            Action::Recover { transaction, part } => next.recover(transaction, part)?,
+            Action::RecoveryStep { part } => {
+                let (transaction, coordinator) = state.recovery?;
+                next.recovery =
+                    next.step(transaction, coordinator, part)?.map(|it| (transaction, it));
+            }
+            Action::Split { moved } => {
+                (next.items[moved].group, next.floors[1]) = (1, state.floors[0]);
+            }
+            Action::SingleWrite if state.items[1].refuses(Access::Write) => return None,
+            Action::SingleWrite => {
+                next.has_written = true;
+                next.items[1].write(state.items[1].value + SINGLE_AMOUNT);
+                next.change_logically(|values| values[1] += SINGLE_AMOUNT);
+            }
+            Action::Read { item } => next.read(item)?,
+        }
+        Some(next)
+    }
+
+    fn properties(&self) -> Vec<Property<Self>> {
+        vec![
+            Property::always("TXN-1", |_, state: &State| {
+                state.transactions.iter().all(|it| it.outcomes.len() <= 1)
+            }),
+            // A strong read of any item, at any moment, and the read transaction.
+            Property::always("TXN-2", |_, state: &State| {
+                let mut items = state.items.iter().zip(state.logical);
+                let Reader { observed, confirmed, valid } = &state.reader;
+                let seen = observed.map(|it| it.unwrap_or_default().0);
+                items.all(|(item, logical)| {
+                    item.refuses(Access::StrongRead) || item.value == logical
+                }) && (confirmed.contains(&false) || valid.contains(&seen))
+            }),
+            Property::sometimes("every transaction commits", |model: &Self, state: &State| {
+                state.is_clean() && state.items[0].value == (1 << model.transactions) - 1
+            }),
+            Property::sometimes("recovery finishes a commit", |_, state: &State| {
+                state.recovery.is_some_and(|(_, it)| it.decision() == Some(Decision::Commit))
+            }),
+        ]
+    }
+}
+
+pub(crate) fn specs() -> Vec<Spec> {
+    let spec = |name, question, (transactions, splits, bystander), bounds: &str, states| {
+        Spec::new(name, question, TwoPhase { transactions, splits, bystander })
+            .subject("transaction")
+            .bounds(format!("2 items, {bounds}; crashes, timeouts and recovery at every step"))
+            .goal("TXN-3", |_, state: &State| state.is_clean())
+            .states(states)
+    };
+    vec![
+        spec(
+            "txn-write",
+            "whether a transaction is atomic and isolated across a split, beside a single write",
+            (1, true, Bystander::SingleWrite),
+            "1 transaction, 1 split, 1 single write",
+            0,
+        )
+        .build(),
+        spec(
+            "txn-compete",
+            "whether two transactions on the same items are serializable",
+            (2, false, Bystander::Nobody),
+            "2 transactions",
+            0,
+        )
+        .build(),
+        spec(
+            "txn-read",
+            "whether a read transaction sees all of a transaction or nothing",
+            (1, true, Bystander::ReadTransaction),
+            "1 transaction, 1 split, 1 read transaction",
+            0,
+        )
+        .build(),
+        spec(
+            "txn-all",
+            "whether two transactions and a single write are serializable across a split",
+            (2, true, Bystander::SingleWrite),
+            "2 transactions, 1 split, 1 single write",
+            0,
+        )
+        .tier(Tier::Standard)
+        .build(),
+    ]
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_quick_models_hold() {
+        for spec in specs() {
+            spec.assert();
+        }
+    }
+}
