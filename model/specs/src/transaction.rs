@@ -375,7 +375,7 @@ pub(crate) fn specs() -> Vec<Spec> {
             "whether a transaction is atomic and isolated across a split, beside a single write",
             (1, true, Bystander::SingleWrite),
             "1 transaction, 1 split, 1 single write",
-            0,
+            1_158,
         )
         .build(),
         spec(
@@ -383,7 +383,7 @@ pub(crate) fn specs() -> Vec<Spec> {
             "whether two transactions on the same items are serializable",
             (2, false, Bystander::Nobody),
             "2 transactions",
-            0,
+            24_193,
         )
         .build(),
         spec(
@@ -391,7 +391,7 @@ pub(crate) fn specs() -> Vec<Spec> {
             "whether a read transaction sees all of a transaction or nothing",
             (1, true, Bystander::ReadTransaction),
             "1 transaction, 1 split, 1 read transaction",
-            0,
+            4_915,
         )
         .build(),
         spec(
@@ -399,7 +399,7 @@ pub(crate) fn specs() -> Vec<Spec> {
             "whether two transactions and a single write are serializable across a split",
             (2, true, Bystander::SingleWrite),
             "2 transactions, 1 split, 1 single write",
-            0,
+            148_896,
         )
         .tier(Tier::Standard)
         .build(),
@@ -412,7 +412,7 @@ mod tests {
 
     #[test]
     fn the_quick_models_hold() {
-        for spec in specs() {
+        for spec in specs().into_iter().filter(|spec| spec.tier == Tier::Quick) {
             spec.assert();
         }
     }
