@@ -23,7 +23,7 @@ const HEAL_AFTER_MAX: u64 = 365 * 24 * 3600;
 
 /// The size at which tables split unless a setting says otherwise. 0 turns splits by size off.
 pub(crate) fn split_bytes() -> u64 {
-    0
+    10_000_000_000
 }
 
 /// Long enough for a reboot.
