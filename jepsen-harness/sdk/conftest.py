@@ -8,7 +8,8 @@ import boto3
 import pytest
 from botocore.config import Config
 from cluster import Cluster, Killer
-from wire import Wire
+from splitting import split
+from wire import INDEX_WAIT, Wire
 
 ROUNDS = 6
 STREAMS = "dynamodbstreams"
@@ -27,6 +28,7 @@ os.environ["AWS_EC2_METADATA_DISABLED"] = "true"
 
 def pytest_addoption(parser):
     parser.addoption("--kill-every", type=float, help="kill a node every so many seconds")
+    parser.addoption("--split-bytes", type=int, help="split tables at this size, and before use")
     parser.addoption("--thorough", action="store_true", help="let Terraform change tables, too")
 
 
@@ -34,6 +36,9 @@ def pytest_configure(config):
     config.addinivalue_line(
         "markers", "calm: an SDK that repeats a call may change its result, so no node is killed"
     )
+    config.addinivalue_line("markers", "unsplit: --split-bytes does not split its tables before use")
+    if config.getoption("--split-bytes"):
+        INDEX_WAIT.seconds = 0.5
 
 
 def pytest_collection_modifyitems(config, items):
@@ -70,7 +75,9 @@ def pytest_generate_tests(metafunc):
 
 @pytest.fixture(scope="session")
 def cluster(server, tmp_path_factory, request):
-    cluster = Cluster(server, tmp_path_factory.mktemp("cluster") / "data")
+    size = request.config.getoption("--split-bytes")
+    arguments = ["--split-bytes", str(size)] if size else []
+    cluster = Cluster(server, tmp_path_factory.mktemp("cluster") / "data", *arguments)
     seconds = request.config.getoption("--kill-every")
     killer = Killer(cluster, seconds) if seconds else None
     try:
@@ -87,7 +94,7 @@ def cluster(server, tmp_path_factory, request):
 
 def client_of(endpoint, service="dynamodb", **options):
     """A client with the retries that an application would have."""
-    return boto3.client(
+    client = boto3.client(
         service,
         endpoint_url=endpoint,
         region_name=options.get("region", "local"),
@@ -95,6 +102,10 @@ def client_of(endpoint, service="dynamodb", **options):
         aws_secret_access_key=options.get("secret", "any"),
         config=RETRIES,
     )
+    client.meta.events.register(
+        "before-call", lambda model, params, **_: INDEX_WAIT.before(model.name, params["body"])
+    )
+    return client
 
 
 @pytest.fixture(scope="session")
@@ -122,7 +133,7 @@ NAMES = itertools.count(1)
 
 
 @pytest.fixture
-def make(db):
+def make(db, request):
     """Makes tables and returns their names: make("id") or make("id", "n:N", more options)."""
 
     def make(*keys, **options):
@@ -144,6 +155,9 @@ def make(db):
         }
         db.create_table(**definition)
         db.get_waiter("table_exists").wait(TableName=name, WaiterConfig={"Delay": 1})
+        size = request.config.getoption("--split-bytes")
+        if size and "unsplit" not in request.keywords:
+            split(db, name, size)
         return name
 
     return make

@@ -18,6 +18,7 @@ def by_writer(wire, table, writer):
     return wire.Query(TableName=table, **query)["Count"]
 
 
+@pytest.mark.unsplit
 def test_a_query_through_any_node_sees_the_put_before_it(cluster, make):
     table = make(
         "isbn", attributes={"writer": "S"}, GlobalSecondaryIndexes=[index("by_writer", "writer")]

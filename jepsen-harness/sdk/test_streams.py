@@ -10,7 +10,8 @@ from cluster import Cluster
 from conftest import STREAMS, client_of, installed
 from wire import assert_contains, definitions, index, item, key_schema, values
 
-pytestmark = pytest.mark.calm
+# The writes that split a table would show in its stream.
+pytestmark = [pytest.mark.calm, pytest.mark.unsplit]
 
 BOTH = "NEW_AND_OLD_IMAGES"
 

@@ -16,6 +16,27 @@ class RefusalError(Exception):
         super().__init__(f"{self.code}: {self.message}")
 
 
+class IndexWait:
+    """Delays a read of an index after a write, because the indexes of a partitioned table lag."""
+
+    WRITES = ("Put", "Update", "Delete", "BatchWrite", "TransactWrite", "Execute", "BatchExecute")
+
+    def __init__(self):
+        self.seconds = 0
+        self.last_write = 0
+
+    def before(self, operation, request):
+        text = request if isinstance(request, bytes) else json.dumps(request).encode()
+        reads_index = b"IndexName" in text or (b"SELECT" in text.upper() and b"." in text)
+        if self.seconds and reads_index:
+            time.sleep(max(0, self.last_write + self.seconds - time.monotonic()))
+        if operation.startswith(self.WRITES):
+            self.last_write = time.monotonic()
+
+
+INDEX_WAIT = IndexWait()
+
+
 class Wire:
     """One node. `wire.PutItem(TableName=...)` returns the answer or raises RefusalError."""
 
@@ -23,6 +44,7 @@ class Wire:
         self.address = urllib.parse.urlsplit(endpoint).netloc
 
     def send(self, operation, body, headers=None):
+        INDEX_WAIT.before(operation, body)
         connection = http.client.HTTPConnection(self.address, timeout=30)
         sent = {
             "Content-Type": "application/x-amz-json-1.0",

@@ -4,7 +4,7 @@
 //! is strong, so an iterator never goes back, whichever node it is sent to.
 
 use super::encoding::not_understood;
-use super::router::{Consistency, Key, Router, Target};
+use super::router::{Consistency, Key, Router, Target, concurrently};
 use super::{Service, unix_ms};
 use crate::workers;
 use ringleader_api::ApiError;
@@ -14,10 +14,13 @@ use ringleader_api::streams::{
 };
 use ringleader_core::changes::ShardId;
 use ringleader_core::host::GroupId;
-use ringleader_core::keyspace::range::Token;
+use ringleader_core::keyspace::range::{KeyRange, Token};
 use ringleader_item::{StreamDetails, TableId, TableName};
 use ringleader_table::changes::{Found, Read, Shards};
 use ringleader_table::v3;
+
+/// Partitions that `DescribeStream` asks at the same time.
+const FAN_OUT_MAX: usize = 32;
 
 /// Reads from the group that holds the change records of a token. The table may be deleted, and another
 /// table may have its name now.
@@ -41,6 +44,30 @@ pub(super) async fn read_log(
         }
     };
     if let v3::Found::Changes(found) = found { Ok(found) } else { Err(not_understood()) }
+}
+
+/// The shards of a stream in the partition that owns a token.
+async fn shards(router: &Router, stream: &StreamDetails, token: Token) -> Result<Shards, ApiError> {
+    let read = Read::Shards { table: stream.table_id, label: stream.stream.label, token };
+    let found = read_log(router, (&stream.table, stream.table_id), token, read).await?;
+    if let Found::Shards(shards) = found { Ok(shards) } else { Err(not_understood()) }
+}
+
+/// Asks the partitions of a range that once was one partition, in the order of their tokens. A shard's
+/// parent is in the same partition or an earlier one, and was closed when the shard began, so no concurrent
+/// split can hide it.
+async fn walk(
+    router: Router,
+    stream: StreamDetails,
+    range: KeyRange,
+) -> Result<Vec<Shards>, ApiError> {
+    let (mut all, mut rest) = (Vec::new(), Some(range));
+    while let Some(range) = rest {
+        let found = shards(&router, &stream, range.first()).await?;
+        rest = range.without(found.range).1;
+        all.push(found);
+    }
+    Ok(all)
 }
 
 impl Service {
@@ -110,30 +137,33 @@ impl Service {
         first.filter(|it| StreamName::from(it) == *name).ok_or_else(|| name.not_found(&self.place))
     }
 
-    /// The shards of a stream in the partition that owns a token.
-    async fn shards(&self, stream: &StreamDetails, token: Token) -> Result<Shards, ApiError> {
-        let read = Read::Shards { table: stream.table_id, label: stream.stream.label, token };
-        let found = read_log(&self.router, (&stream.table, stream.table_id), token, read).await?;
-        if let Found::Shards(shards) = found { Ok(shards) } else { Err(not_understood()) }
-    }
-
-    /// Asks the partitions in the order of their tokens. A shard's parent is in the same partition or an
-    /// earlier one, and was closed before the shard began, so no split can hide it.
     async fn describe_stream(
         &self,
         name: &StreamName,
         page: ShardPage,
     ) -> Result<Vec<u8>, ApiError> {
         let stream = self.stream(name).await?;
-        let (mut shards, mut next) = (Vec::new(), Some(Token(0)));
-        let (mut any_is_open, mut all_are_open) = (false, true);
-        while let Some(token) = next {
-            let found = self.shards(&stream, token).await?;
-            let is_open = found.shards.last().is_some_and(|shard| shard.end.is_none());
-            (any_is_open, all_are_open) = (any_is_open || is_open, all_are_open && is_open);
-            next = found.range.last().0.checked_add(1).map(Token);
-            shards.extend(found.shards);
+        let is_cached = self
+            .router
+            .cached_schema(&stream.table)
+            .is_some_and(|it| it.description.id == stream.table_id);
+        let ranges = if is_cached {
+            self.router.cached_ranges(&stream.table, None)
+        } else {
+            vec![KeyRange::EVERYTHING]
+        };
+        let mut partitions = Vec::new();
+        for ranges in ranges.chunks(FAN_OUT_MAX) {
+            let walks =
+                ranges.iter().map(|range| walk(self.router.clone(), stream.clone(), *range));
+            for found in concurrently(walks.collect()).await {
+                partitions.extend(found?);
+            }
         }
+        let is_open = |it: &Shards| it.shards.last().is_some_and(|shard| shard.end.is_none());
+        let (any_is_open, all_are_open) =
+            (partitions.iter().any(is_open), partitions.iter().all(is_open));
+        let shards = partitions.into_iter().flat_map(|partition| partition.shards).collect();
         let status = match stream.stream.is_enabled() {
             true if all_are_open => StreamStatus::Enabled,
             true => StreamStatus::Enabling,
@@ -150,7 +180,7 @@ impl Service {
         start: Start,
     ) -> Result<Vec<u8>, ApiError> {
         let stream = self.stream(name).await?;
-        let found = self.shards(&stream, id.first).await?;
+        let found = shards(&self.router, &stream, id.first).await?;
         let shard =
             found.shards.iter().find(|it| it.id == id).ok_or_else(ApiError::shard_not_found)?;
         let end = shard.end.unwrap_or(found.next);

@@ -57,6 +57,11 @@ impl<E: Engine> Tables<E> {
             return Ok(Answer::NotDelivered);
         };
         draft.put(key, encode(&watermark));
+        // Each update reads the size of its entry. One pending read at a time would repeat the command for each.
+        let prefix = layout::index(table, name);
+        for update in delivery.updates.iter().filter(|update| owned.contains(update.token())) {
+            self.engine().prefetch(&[&prefix[..], &update.place].concat());
+        }
         for update in delivery.updates.iter().filter(|it| admission.admits(it.token(), it.sequence))
         {
             self.samplers.record(&source, &update.place, Access::Write);
