@@ -2,6 +2,7 @@
 //! one; programs compare them.
 
 use crate::Place;
+use crate::throttling::Throttled;
 use crate::value::{push_item, push_list, push_text};
 use ringleader_item::allowance::Exceeded;
 use ringleader_item::{
@@ -31,6 +32,8 @@ enum Detail {
     IfExists(TableName),
     /// The table that does not exist. Some operations name it, in words of their own.
     NoTable(TableName),
+    /// The limits that a throttled request exceeded.
+    Throttled(Vec<Throttled>),
 }
 
 /// What one part of a transaction or one statement of a batch failed with.
@@ -103,6 +106,8 @@ pub enum ErrorKind {
     ImportNotFound,
     /// There is no such global table.
     GlobalTableNotFound,
+    /// More than the quota of a table.
+    RequestLimitExceeded,
     /// The shard iterator is older than 15 minutes.
     ExpiredIterator,
     /// The stream record is past its retention.
@@ -141,6 +146,7 @@ impl ErrorKind {
             Self::ProvisionedThroughputExceeded => {
                 "com.amazonaws.dynamodb.v20120810#ProvisionedThroughputExceededException"
             }
+            Self::RequestLimitExceeded => "com.amazonaws.dynamodb.v20120810#RequestLimitExceeded",
             Self::Throttling => "com.amazon.coral.availability#ThrottlingException",
             Self::MissingAuthenticationToken => {
                 "com.amazon.coral.service#MissingAuthenticationTokenException"
@@ -189,6 +195,7 @@ impl ErrorKind {
             | Self::IdempotentParameterMismatch
             | Self::ProvisionedThroughputExceeded
             | Self::Throttling
+            | Self::RequestLimitExceeded
             | Self::MissingAuthenticationToken
             | Self::IncompleteSignature
             | Self::UnrecognizedClient
@@ -242,6 +249,10 @@ impl ApiError {
         Self { detail: Detail::IfExists(table.clone()), ..self }
     }
 
+    pub(crate) fn with_throttling_reasons(self, reasons: Vec<Throttled>) -> Self {
+        Self { detail: Detail::Throttled(reasons), ..self }
+    }
+
     /// The table that must be looked up before this error is answered.
     pub(crate) fn awaited_table(&self) -> Option<&TableName> {
         if let Detail::IfExists(table) = &self.detail { Some(table) } else { None }
@@ -289,13 +300,15 @@ impl ApiError {
 
     /// The error as that of one statement of a batch.
     pub(crate) fn into_reason(self) -> Reason {
-        const CODES: [(ErrorKind, &str); 8] = [
+        const CODES: [(ErrorKind, &str); 10] = [
             (ErrorKind::Validation, "ValidationError"),
             (ErrorKind::ConditionalCheckFailed, "ConditionalCheckFailed"),
             (ErrorKind::DuplicateItem, "DuplicateItem"),
             (ErrorKind::ResourceNotFound, "ResourceNotFound"),
             (ErrorKind::ItemCollectionSizeLimitExceeded, "ItemCollectionSizeLimitExceeded"),
             (ErrorKind::ProvisionedThroughputExceeded, "ProvisionedThroughputExceeded"),
+            (ErrorKind::Throttling, "ThrottlingError"),
+            (ErrorKind::RequestLimitExceeded, "RequestLimitExceeded"),
             (ErrorKind::TransactionConflict, "TransactionConflict"),
             // The one code that says: it had no effect, send it again.
             (ErrorKind::ServiceUnavailable, "ThrottlingError"),
@@ -370,7 +383,11 @@ impl ApiError {
         let items = match &self.detail {
             Detail::Item(item) => size(item),
             Detail::Reasons(reasons) => reasons.iter().flat_map(|it| &it.item).map(size).sum(),
-            Detail::Nothing | Detail::Bare | Detail::IfExists(_) | Detail::NoTable(_) => 0,
+            Detail::Nothing
+            | Detail::Bare
+            | Detail::IfExists(_)
+            | Detail::NoTable(_)
+            | Detail::Throttled(_) => 0,
         };
         self.message.len() + items
     }
@@ -387,6 +404,9 @@ impl ApiError {
         if let Detail::Reasons(reasons) = &self.detail {
             out.push_str(r#","CancellationReasons":"#);
             push_list(&mut out, reasons, push_reason);
+        }
+        if let Detail::Throttled(reasons) = &self.detail {
+            Throttled::push_member(&mut out, self.kind, reasons);
         }
         // Capital M in the services' common layer, small m in DynamoDB's own answers.
         let capital =
@@ -523,7 +543,7 @@ impl From<Refusal> for ApiError {
 }
 
 impl ApiError {
-    fn cancelled(reasons: Vec<Reason>) -> Self {
+    pub(crate) fn cancelled(reasons: Vec<Reason>) -> Self {
         let codes: Vec<_> = reasons.iter().map(|reason| reason.code).collect();
         let message = format!(
             "Transaction cancelled, please refer cancellation reasons for specific reasons [{}]",

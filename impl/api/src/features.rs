@@ -6,6 +6,7 @@
 
 use crate::answer::push_object;
 use crate::fields::Fields;
+use crate::insights::{InsightsAction, InsightsRequest};
 use crate::request::parameters::table_name;
 use crate::request::table::on_resource;
 use crate::{ApiError, Call, ErrorKind};
@@ -43,6 +44,7 @@ pub struct FeatureRequest {
     index: Option<String>,
     /// The answer if they do.
     answer: Result<String, ApiError>,
+    insights: Option<InsightsAction>,
 }
 
 impl FeatureRequest {
@@ -56,6 +58,13 @@ impl FeatureRequest {
     #[must_use]
     pub fn table(&self) -> Option<&TableName> {
         self.table.as_ref()
+    }
+
+    /// The request, if it is about Contributor Insights. A server that has the feature answers it itself.
+    #[must_use]
+    pub fn insights(&self) -> Option<InsightsRequest> {
+        let action = self.insights.clone()?;
+        Some(InsightsRequest { table: self.table.clone(), index: self.index.clone(), action })
     }
 
     /// The body of the answer, given the result of looking up [`FeatureRequest::table`].
@@ -100,6 +109,7 @@ pub(crate) fn read(operation: &'static str, fields: &mut Fields<'_>) -> Result<C
     if let Some(mut recovery) = fields.structure(RECOVERY, RECOVERY)? {
         enables |= recovery.boolean("PointInTimeRecoveryEnabled")? == Some(true);
     }
+    let insights = InsightsAction::read(operation, enables, fields)?;
     fields.check_constraints()?;
 
     let table = table.as_deref().map(table_name).transpose()?;
@@ -139,7 +149,7 @@ pub(crate) fn read(operation: &'static str, fields: &mut Fields<'_>) -> Result<C
         }
         _ => missing(ErrorKind::GlobalTableNotFound, "Global table"),
     };
-    let call = |table| Call::Feature(FeatureRequest { operation, table, index, answer });
+    let call = |table| Call::Feature(FeatureRequest { operation, table, index, answer, insights });
     if operation.ends_with("ResourcePolicy") {
         return on_resource(Some(&subject), |table| Ok(call(Some(table))));
     }

@@ -23,6 +23,7 @@
 //! | [`partiql`] | statements, compiled to the operations above |
 //! | [`streams`] | the operations of `DynamoDB` Streams |
 //! | `features` | true answers about features that this server does not have |
+//! | [`insights`], [`throttling`] | the requests and errors of admission control |
 //! | [`answer`] | what is said in return |
 //! | [`header`] | request id and checksum of an answer |
 //! | [`native`] | the same without JSON, for the native protocol |
@@ -38,12 +39,14 @@ mod expression;
 mod features;
 mod fields;
 pub mod header;
+pub mod insights;
 mod json;
 pub mod native;
 pub mod partiql;
 pub mod request;
 mod shape;
 pub mod streams;
+pub mod throttling;
 mod value;
 
 pub use answer::{Answer, Place, Written};

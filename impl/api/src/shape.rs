@@ -504,6 +504,10 @@ const UPDATE_CONTRIBUTOR_INSIGHTS: &[Member] = &[
     TABLE_NAME,
     READ_INDEX,
     required("ContributorInsightsAction", &Shape::Word(&["ENABLE", "DISABLE"])),
+    optional(
+        "ContributorInsightsMode",
+        &Shape::Word(&["ACCESSED_AND_THROTTLED_KEYS", "THROTTLED_KEYS"]),
+    ),
 ];
 const LIST_CONTRIBUTOR_INSIGHTS: &[Member] = &[
     optional("TableName", &TABLE),

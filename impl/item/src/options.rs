@@ -1,7 +1,7 @@
 //! Table settings that a [`TableDescription`] has no field for: index keys of
 //! several attributes, warm and on-demand throughput, and when billing last changed.
 //!
-//! Throughput is recorded and reported. No request is throttled because of it.
+//! Throughput is only recorded here. The server's admission control enforces it.
 
 mod wire;
 

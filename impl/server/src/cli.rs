@@ -1,5 +1,6 @@
 //! The command line: one module for each subcommand.
 
+mod advise;
 mod config;
 mod dev;
 mod drain;
@@ -38,6 +39,8 @@ enum Command {
     Config(config::Arguments),
     /// Show the state of some nodes, and the nodes and partitions of their cluster.
     Status(status::Arguments),
+    /// Name problems in the design of tables, and compare the cost of the two billing modes.
+    Advise(advise::Arguments),
     /// Add a replica to the cluster, or remove one.
     Members(members::Arguments),
     /// Move all replicas off a node, so that it can be switched off.
@@ -67,6 +70,7 @@ pub(crate) fn run() -> Result<(), Failure> {
         Command::Dev(arguments) => dev::run(&arguments),
         Command::Config(arguments) => config::run(&arguments),
         Command::Status(arguments) => status::run(&arguments),
+        Command::Advise(arguments) => advise::run(&arguments),
         Command::Members(arguments) => members::run(&arguments),
         Command::Drain(arguments) => drain::run(&arguments),
         Command::Repair(arguments) => repair::run(&arguments),

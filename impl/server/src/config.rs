@@ -5,6 +5,7 @@ pub(crate) mod flags;
 pub(crate) mod placement;
 pub(crate) mod tls;
 
+use crate::admission::settings::{AdmissionMode, Settings};
 use crate::auth::credentials::Credentials;
 use crate::auth::signature::Verifier;
 use crate::config::flags::Flags;
@@ -100,6 +101,12 @@ pub(crate) struct Config {
     /// How long global indexes lag behind their tables on purpose, to test applications.
     #[serde(default)]
     pub(crate) index_lag_ms: u64,
+    /// Which generation of admission control throttles requests. All nodes have the same.
+    #[serde(default)]
+    pub(crate) admission: AdmissionMode,
+    /// Its limits and periods.
+    #[serde(default, skip_serializing_if = "Settings::is_default")]
+    pub(crate) admission_settings: Settings,
     /// Whether a confirmed leader answers strong reads alone for a while, which rests on the rates of
     /// clocks. Otherwise a majority confirms it for each, and no clock matters.
     #[serde(default = "lease")]
@@ -243,6 +250,8 @@ impl Config {
             allowed_origins: Vec::new(),
             error_wording: ErrorWording::default(),
             index_lag_ms: 0,
+            admission: AdmissionMode::Off,
+            admission_settings: Settings::default(),
             lease: lease(),
             members: None,
             log_replicas: BTreeSet::new(),
@@ -386,6 +395,7 @@ impl Config {
         if self.region.is_empty() || !self.region.chars().all(is_plain) {
             return Err(format!("region: {:?} is no name such as \"us-east-1\"", self.region));
         }
+        self.admission_settings.check()?;
         self.check_origins()?;
         self.check_placement()?;
         self.check_ports()?;

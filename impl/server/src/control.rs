@@ -19,12 +19,14 @@ mod registry;
 pub(crate) use directory::Directory;
 pub(crate) use registry::{PATIENCE, Registry};
 
+use crate::admission::Admission;
 use crate::config::Config;
 use ringleader_core::control::{NodeInfo, NodeRecord, Policy};
 use ringleader_core::host::NodeId;
 use ringleader_core::ids::{ReplicaId, Tick};
 use ringleader_core::load::SplitPolicy;
 use ringleader_state::NodeState;
+use std::rc::Rc;
 use std::time::Duration;
 use tokio::task::spawn_local;
 
@@ -37,7 +39,7 @@ const REPORT_INTERVAL_MAX: Duration = Duration::from_secs(1);
 const SUSTAIN_MS: u64 = 10_000;
 
 /// Starts the control plane's tasks on a node. A stand-alone router runs none.
-pub(crate) fn start(node: &Node, config: &Config) -> Registry {
+pub(crate) fn start(node: &Node, config: &Config, admission: Option<Rc<Admission>>) -> Registry {
     let Some(store) = node.store() else { return Registry::new(node.clone(), Vec::new()) };
     let info = node_info(config, store.id());
     let registry = Registry::new(node.clone(), presumed_nodes(node.id(), config, &info));
@@ -51,7 +53,7 @@ pub(crate) fn start(node: &Node, config: &Config) -> Registry {
     policy.configured = configured.map(ReplicaId).collect();
     run(node, birth::run(registry.clone()));
     run(node, leader::run(node.clone(), policy));
-    run(node, agent::run(registry.clone(), info, splits, interval));
+    run(node, agent::run(registry.clone(), info, splits, interval, admission));
     registry
 }
 

@@ -76,6 +76,7 @@ pub(crate) async fn run(
         pacer: Pacer::default(),
         metrics,
     });
+    crate::admission::run(&server);
     let paced = Rc::clone(&server);
     spawn_local(async move { paced.pacer.run().await });
     let (open, shutdown) = (Rc::new(Connections::default()), Shutdown::default());

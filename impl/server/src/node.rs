@@ -1,5 +1,6 @@
 //! Puts a node together from its configuration and its store.
 
+use crate::admission::Admission;
 use crate::cluster;
 use crate::config::Config;
 use crate::config::tls::NodeTls;
@@ -70,12 +71,14 @@ pub(crate) fn service(
     faults: Option<Arc<Injected>>,
 ) -> Service {
     let index_lag = Duration::from_millis(config.index_lag_ms);
-    let registry = control::start(&node, config);
+    let admission = Admission::new(config.admission, &config.admission_settings, &node);
+    let registry = control::start(&node, config, admission.clone());
     let router = Router::new(node.clone(), config.groups, index_lag);
     router.set_directory(control::Directory::new(registry.clone()));
     Service {
         registry,
         router,
+        admission,
         groups: Groups::new(homes(config, &node)),
         cluster: node.cluster().clone(),
         node,

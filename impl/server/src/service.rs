@@ -1,6 +1,7 @@
 //! One API request: from its typed form to commands and reads, and from their results to bytes.
 
 mod batch;
+mod capacity;
 mod changes;
 pub(crate) mod encoding;
 pub(crate) mod groups;
@@ -13,6 +14,7 @@ mod streams;
 mod tables;
 mod transactions;
 
+use crate::admission::Admission;
 use crate::config::ErrorWording;
 use crate::control::Registry;
 use crate::faults::{Injected, wall_offset_ms};
@@ -29,6 +31,7 @@ use ringleader_state::{Agenda, NodeState};
 use ringleader_table::{Answer as TableAnswer, Command, Found, Read, v2, v3};
 use router::{Consistency, Key, Router, Target};
 use std::collections::BTreeMap;
+use std::rc::Rc;
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -40,6 +43,8 @@ pub(crate) struct Service {
     pub(crate) router: Router,
     /// What the control plane has said about nodes and home groups.
     pub(crate) registry: Registry,
+    /// `None` unless requests are throttled.
+    pub(crate) admission: Option<Rc<Admission>>,
     /// The home groups.
     pub(crate) groups: Groups,
     /// The cluster id and the feature level.
@@ -112,6 +117,10 @@ impl Service {
             Call::Statements(statements) => statements.execute(self).await,
             Call::Streams(request) => self.answer_streams(*request).await,
             Call::Feature(request) => {
+                if let Some((admission, request)) = self.admission.as_ref().zip(request.insights())
+                {
+                    return admission.insights(self, &request).await;
+                }
                 let table = match request.table() {
                     Some(name) => self.table(name, Consistency::Strong).await.map(Some),
                     None => Ok(None),
@@ -140,7 +149,15 @@ impl Service {
     }
 
     /// Executes a request whose answer is no description of a table.
-    async fn execute(&self, request: Request) -> Result<Answer, ApiError> {
+    pub(crate) async fn execute(&self, request: Request) -> Result<Answer, ApiError> {
+        match &self.admission {
+            Some(admission) => Box::pin(admission.execute(self, request)).await,
+            None => self.execute_admitted(request).await,
+        }
+    }
+
+    /// [`Service::execute`] without admission control.
+    pub(crate) async fn execute_admitted(&self, request: Request) -> Result<Answer, ApiError> {
         let of_resource = |error: ApiError| error.of_resource(&self.place);
         Ok(match request {
             Request::PutItem(put) => Answer::PutItem(self.write_item(Command::Put(put)).await?),
@@ -211,6 +228,13 @@ impl Service {
         if get.projection.is_some() || get.capacity != ReturnCapacity::None {
             return None;
         }
+        match &self.admission {
+            Some(admission) => admission.read_at_once(get, || self.stored_here(get)),
+            None => self.stored_here(get),
+        }
+    }
+
+    fn stored_here(&self, get: &Get) -> Option<Stored> {
         let look = |state: &NodeState| state.tables().stored_item(get);
         let target = Target::new(&get.table, Key::Attributes(&get.key));
         let looked = self.router.read_here(&target, Consistency::of(get.consistent_read), look);
@@ -219,7 +243,7 @@ impl Service {
         Some(Stored(stored))
     }
 
-    pub(crate) async fn get(&self, get: Get) -> Result<Answer, ApiError> {
+    async fn get(&self, get: Get) -> Result<Answer, ApiError> {
         let read = Read::Item(get).into();
         let v3::Read::Base(v2::Read::Base(Read::Item(get))) = &read else { unreachable!() };
         let target = Target::new(&get.table, Key::Attributes(&get.key));

@@ -119,9 +119,14 @@ async fn page(
     let position = next_token.map(|token| Position::decode(&token, checksum, plan.len()));
     let mut position = position.transpose()?.unwrap_or_default();
     let (mut items, mut sums, mut bytes) = (Vec::new(), Vec::new(), 0);
+    let first_read = position.read;
     while position.read < plan.len() && limit != Some(0) && bytes < PAGE_SIZE_MAX {
-        let answer =
-            backend.execute(plan.request(position.read, position.start.take(), limit)).await?;
+        let request = plan.request(position.read, position.start.take(), limit);
+        let answer = match backend.execute(request).await {
+            // This read is not the first of the page, so it began at its start.
+            Err(error) if error.is_throttling() && position.read > first_read => break,
+            answer => answer?,
+        };
         let (Answer::Query { page, consumed } | Answer::Scan { page, consumed }) = answer else {
             return Err(ApiError::outcome_unknown());
         };

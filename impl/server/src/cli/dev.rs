@@ -1,6 +1,7 @@
 //! `ringleader dev`: a cluster on this machine, each node a process of this very binary.
 
 use super::endpoint::{self, Trust};
+use crate::admission::settings::{AdmissionMode, Settings};
 use crate::config::{Config, ErrorWording, Replica, placement};
 use crate::exit::Failure;
 use crate::limits::REPLICAS_MAX;
@@ -93,6 +94,12 @@ pub(crate) struct Arguments {
     /// Delay global indexes on purpose, to test an application.
     #[arg(long, value_name = "MS", default_value_t = 0)]
     index_lag_ms: u64,
+    /// Throttle requests that exceed the capacity of their tables.
+    #[arg(long, value_name = "MODE", default_value = "off")]
+    admission: AdmissionMode,
+    /// Change a limit of admission control, such as `burst_seconds=10`; may be given several times.
+    #[arg(long, value_name = "NAME=VALUE")]
+    admission_setting: Vec<String>,
 }
 
 /// Where Linux has a file system without a disk.
@@ -262,6 +269,9 @@ fn configurations(data: &Path, arguments: &Arguments, nodes: u8) -> Result<Vec<C
             allowed_origins: arguments.allowed_origins.clone(),
             error_wording: arguments.error_wording,
             index_lag_ms: arguments.index_lag_ms,
+            admission: arguments.admission,
+            admission_settings: Settings::of_flags(&arguments.admission_setting)
+                .map_err(Failure::Configuration)?,
             groups: arguments.groups,
             ..Config::new(id, data_dir, addresses, replicas.clone())
         };

@@ -3,6 +3,7 @@
 
 use super::address::Address;
 use super::{Engine, ErrorWording};
+use crate::admission::settings::AdmissionMode;
 use serde::Serialize;
 use std::path::PathBuf;
 
@@ -68,6 +69,9 @@ pub(crate) struct Flags {
     /// Delay global indexes on purpose, to test an application.
     #[arg(long, value_name = "MS", env = "RINGLEADER_INDEX_LAG_MS")]
     index_lag_ms: Option<u64>,
+    /// Throttle requests that exceed the capacity of their tables.
+    #[arg(long, value_name = "MODE", env = "RINGLEADER_ADMISSION")]
+    admission: Option<AdmissionMode>,
     /// Over how many replication groups the tables are spread.
     #[arg(long, value_name = "N", env = "RINGLEADER_GROUPS")]
     groups: Option<u32>,

@@ -3,6 +3,7 @@
 
 use super::messages::{ORDERS, Request, Response, decode};
 use super::{Node, Registry};
+use crate::admission::Admission;
 use crate::random::Random;
 use crate::service::unix_ms;
 use ringleader_core::control::{Agent, Holding, NodeInfo, Orders, ReplicaReport};
@@ -67,6 +68,7 @@ struct Observer {
     shared: Rc<Shared>,
     registry: Registry,
     splits: SplitPolicy,
+    admission: Option<Rc<Admission>>,
     started: Instant,
     seen: BTreeMap<GroupId, Seen>,
 }
@@ -77,6 +79,7 @@ pub(super) async fn run(
     info: NodeInfo,
     splits: SplitPolicy,
     interval: Duration,
+    admission: Option<Rc<Admission>>,
 ) {
     let node = registry.node().clone();
     let agent = RefCell::new(Agent::new(node.id(), info, Random::seeded().next()));
@@ -92,7 +95,8 @@ pub(super) async fn run(
         decode(&orders).into_iter().for_each(|it| executor.obey(it))
     });
     let started = Instant::now();
-    let mut observer = Observer { shared, registry, splits, started, seen: BTreeMap::new() };
+    let mut observer =
+        Observer { shared, registry, splits, admission, started, seen: BTreeMap::new() };
     let (mut next_scan, mut next_report) = (started, started);
     loop {
         let scans = Instant::now() >= next_scan;
@@ -161,6 +165,9 @@ impl Shared {
 
 impl Observer {
     async fn report(&self) {
+        if let Some(admission) = &self.admission {
+            self.shared.agent.borrow_mut().set_load(admission.load_percent());
+        }
         let report = self.shared.agent.borrow_mut().report();
         let request = Request::Report { report, known: self.registry.revision() };
         let answer = self.registry.ask(&request, REPORT_PATIENCE).await;
@@ -209,7 +216,11 @@ impl Observer {
         let state = host.replica(group)?.state();
         let now_ms = self.started.elapsed().as_millis().try_into().unwrap_or(u64::MAX);
         for holding in &mut leader.holdings {
-            control::advise(state, holding, &self.splits, now_ms, false);
+            let admission = self.admission.as_ref();
+            let is_hot = admission.is_some_and(|it| it.is_hot(group, &holding.extent));
+            control::advise(state, holding, &self.splits, now_ms, is_hot);
+            holding.cut =
+                admission.and_then(|it| it.planned_cut(group, &holding.extent)).or(holding.cut);
             let key = (holding.extent.table, holding.extent.index.clone());
             let meter = measure(meters.remove(&key), state, holding);
             (holding.reads, holding.writes) = meter.rates;

@@ -4,6 +4,7 @@
 //! recording, drains and changes of members are administrative: they are served to clients on the node's own
 //! machine, never to a web page, and with `credentials` only if they are signed.
 
+mod capacity;
 mod drain;
 mod flight;
 mod health;
@@ -43,9 +44,19 @@ impl Server {
                 text.extend(
                     self.service.node.store().map(|it| crate::store::metrics::text(&it.stats())),
                 );
+                let capacity = self.service.admission.as_ref().map(|it| it.metrics());
+                let text = text + &capacity.unwrap_or_default();
                 plain(StatusCode::OK, "text/plain; version=0.0.4", text)
             }
             (&Method::GET, "/livez") => line(health::of_life(service)),
+            (&Method::GET, "/ringleader/capacity") => {
+                let shows_keys = self.authorize(request, ends).is_ok();
+                plain(
+                    StatusCode::OK,
+                    "application/json",
+                    capacity::document(&self.service, shows_keys).await,
+                )
+            }
             (&Method::GET, "/readyz") if self.service.node.is_client() => {
                 let node = &self.service.node;
                 line(if node.peers().into_iter().any(|peer| node.is_reachable(peer)) {

@@ -17,7 +17,7 @@ use bytes::{Bytes, BytesMut};
 use hyper::StatusCode;
 use ring::rand::{SecureRandom as _, SystemRandom};
 use ringleader_api::native::{self, Challenge, NativeAnswer, NativeRequest, StoredItem};
-use ringleader_api::{Answer, ApiError, ErrorKind};
+use ringleader_api::{Answer, ApiError, ErrorKind, Request};
 use ringleader_item::{Get, PackedItem};
 use ringleader_node::{Outcome, Pipe};
 use ringleader_replica::Role;
@@ -280,6 +280,12 @@ impl<'a> Conversation<'a> {
                 };
                 return self.tell(number, &answer);
             }
+            NativeRequest::Put(put) if self.server.service.admission.is_some() => {
+                return self.execute(number, Request::PutItem(put));
+            }
+            NativeRequest::Delete(delete) if self.server.service.admission.is_some() => {
+                return self.execute(number, Request::DeleteItem(delete));
+            }
             NativeRequest::Put(put) => Command::Put(put),
             NativeRequest::Delete(delete) => Command::Delete(delete),
         };
@@ -327,10 +333,18 @@ impl<'a> Conversation<'a> {
         if let Some(Stored(stored)) = self.server.service.stored(&get) {
             return self.tell(number, &NativeAnswer::Item(stored.as_deref().map(StoredItem)));
         }
+        self.execute(number, Request::GetItem(get));
+    }
+
+    /// Answers a request on one item by the general path, which includes admission control.
+    fn execute(&mut self, number: u64, request: Request) {
         let server = Rc::clone(self.server);
         self.spawn(number, async move {
-            match server.service.get(get).await {
+            match server.service.execute(request).await {
                 Ok(Answer::GetItem { item, .. }) => NativeAnswer::Item(item),
+                Ok(Answer::PutItem(it) | Answer::DeleteItem(it)) => {
+                    NativeAnswer::Item(it.attributes)
+                }
                 Ok(_) => NativeAnswer::from(&encoding::not_understood()),
                 Err(error) => NativeAnswer::from(&error),
             }

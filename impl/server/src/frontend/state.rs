@@ -34,6 +34,12 @@ pub(super) struct Server {
     pub(super) metrics: Metrics,
 }
 
+impl AsRef<Service> for Server {
+    fn as_ref(&self) -> &Service {
+        &self.service
+    }
+}
+
 /// The two ends of a client's connection.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Ends {

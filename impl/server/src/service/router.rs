@@ -128,10 +128,18 @@ impl Router {
         self.0.tables.borrow().get(table).map(|map| Rc::clone(&map.schema))
     }
 
-    /// The ranges of a table and their groups, as far as the cache knows.
-    #[allow(dead_code, reason = "not called yet")]
-    pub(crate) fn cached_partitions(&self, table: &TableName) -> Vec<(KeyRange, GroupId)> {
-        let cached = self.0.tables.borrow().get(table).and_then(|map| map.ranges(None));
+    /// The nodes that were last said to hold a group's replicas.
+    pub(crate) fn hints(&self, group: GroupId) -> Vec<NodeId> {
+        self.link(group).hints.borrow().clone()
+    }
+
+    /// The ranges of a table or a global index and their groups, as far as the cache knows.
+    pub(crate) fn cached_partitions(
+        &self,
+        table: &TableName,
+        index: Option<&IndexName>,
+    ) -> Vec<(KeyRange, GroupId)> {
+        let cached = self.0.tables.borrow().get(table).and_then(|map| map.ranges(index));
         cached.unwrap_or_else(|| vec![(Descriptor::WHOLE.range, self.home(table))])
     }
 

@@ -1,5 +1,6 @@
 //! The settings that a stand-alone router takes from the cluster, so that it cannot disagree with the nodes.
 
+use crate::admission::settings::{AdmissionMode, Settings};
 use crate::config::Config;
 use crate::exit::Failure;
 use bytes::Bytes;
@@ -16,6 +17,7 @@ pub(crate) struct SharedSettings {
     groups: std::num::NonZeroU32,
     region: String,
     index_lag_ms: u64,
+    admission: (AdmissionMode, Settings),
     requires_signatures: bool,
 }
 
@@ -25,6 +27,7 @@ pub(crate) fn serve(node: &Node<NodeState>, config: &Config) {
         groups: config.groups.try_into().expect("a checked configuration has a group"),
         region: config.region.clone(),
         index_lag_ms: config.index_lag_ms,
+        admission: (config.admission, config.admission_settings.clone()),
         requires_signatures: config.credentials.is_some(),
     };
     let answer = Bytes::from(serde_json::to_vec(&settings).expect("numbers and names are JSON"));
@@ -46,6 +49,7 @@ impl SharedSettings {
         }
         (config.groups, config.region) = (self.groups.get(), self.region);
         config.index_lag_ms = self.index_lag_ms;
+        (config.admission, config.admission_settings) = self.admission;
         Ok(())
     }
 }

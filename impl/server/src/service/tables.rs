@@ -37,6 +37,9 @@ impl Service {
         (definition, mut options): (TableDefinition, TableOptions),
         invocation: Option<&str>,
     ) -> Result<Vec<u8>, ApiError> {
+        if let Some(admission) = &self.admission {
+            admission.check_creation(&definition)?;
+        }
         if let Some(invocation) = invocation.filter(|it| !it.is_empty()) {
             let call = encoding::bytes(&(invocation, &definition, &options))?;
             options.creation_token = Some(fingerprint(&call));
@@ -80,6 +83,9 @@ impl Service {
                 return Err(Refusal::Change(TableChangeError::ThroughputOnDemand).into());
             }
         }
+        if let Some(admission) = &self.admission {
+            admission.check_change(self, &change).await?;
+        }
         self.change(&name, v2::Operation::UpdateTable(Box::new(change))).await
     }
 
@@ -111,8 +117,11 @@ impl Service {
     ) -> Result<v2::Answer, ApiError> {
         let (home, is_new) =
             (self.router.home(name), matches!(operation, v2::Operation::CreateTable(_)));
-        let Some(v3::Answer::Base(answer)) = self.router.write_in(home, operation.into()).await?
-        else {
+        let written = self.router.write_in(home, operation.into()).await;
+        if let Some(admission) = &self.admission {
+            admission.announce_change(name);
+        }
+        let Some(v3::Answer::Base(answer)) = written? else {
             return Err(ApiError::outcome_unknown());
         };
         if !is_new && self.router.encoder().has_version_3() {

@@ -1,6 +1,7 @@
 //! The `ringleader` program as real processes: its command line, its clusters, and their data directories.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+mod admission;
 mod cluster;
 mod command_line;
 mod damage;

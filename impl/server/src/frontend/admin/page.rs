@@ -17,6 +17,9 @@ pub(super) fn file(path: &str) -> Option<HttpResponse> {
         }
         "/ringleader/" => ("text/html; charset=utf-8", include_str!("page/index.html")),
         "/ringleader/page.js" => ("text/javascript; charset=utf-8", include_str!("page/page.js")),
+        "/ringleader/capacity.js" => {
+            ("text/javascript; charset=utf-8", include_str!("page/capacity.js"))
+        }
         "/ringleader/page.css" => ("text/css; charset=utf-8", include_str!("page/page.css")),
         _ => return None,
     };

@@ -315,7 +315,7 @@ fn a_cold_router_asks_the_control_plane_once_and_never_waits_for_it() {
             });
             let heads = concurrently(asking.collect()).await;
             assert!(heads.iter().all(|head| head.starts_with("HTTP/1.1 200")), "{heads:?}");
-            let known = shop.router.cached_partitions(&orders()).len();
+            let known = shop.router.cached_partitions(&orders(), None).len();
             assert_eq!((asked.get(), known), (1, if is_up { 4 } else { 1 }));
         }
     });

@@ -16,8 +16,8 @@ pub(super) struct Link {
     /// The table, if the group is a partition.
     pub(super) table: Option<TableName>,
     pub(super) reader: Reader<NodeState>,
+    pub(super) hints: RefCell<Vec<NodeId>>,
     handle: RefCell<Rc<Handle>>,
-    has_hints: Cell<bool>,
     free_sessions: RefCell<Vec<u128>>,
     /// The id of the newest session, once there is one.
     last_session: Cell<Option<u128>>,
@@ -42,8 +42,8 @@ impl Link {
             group,
             table,
             reader: hosted.reader,
+            hints: RefCell::new(hints.to_vec()),
             handle: RefCell::new(Rc::new(hosted.handle)),
-            has_hints: Cell::new(!hints.is_empty()),
             free_sessions: RefCell::default(),
             last_session: Cell::new(None),
         }
@@ -54,11 +54,11 @@ impl Link {
     }
 
     pub(super) fn has_hints(&self) -> bool {
-        self.has_hints.get()
+        !self.hints.borrow().is_empty()
     }
 
     pub(super) fn set_hints(&self, node: &Node<NodeState>, hints: &[NodeId]) {
-        self.has_hints.set(!hints.is_empty());
+        self.hints.replace(hints.to_vec());
         self.handle.replace(Rc::new(node.group(self.group, hints).handle));
     }
 

@@ -1,0 +1,38 @@
+//! Admission control over the native protocol. `jepsen-harness/sdk/test_admission.py` covers HTTP.
+
+use crate::cluster::Cluster;
+use ringleader_client::{Native, Outcome};
+use ringleader_item::{Get, Item, PackedItem, Put, TableName};
+use serde_json::json;
+use std::time::Duration;
+
+#[test]
+fn native_writes_and_reads_are_throttled_and_a_throttled_write_has_no_effect() {
+    let settings = "admission = \"uniform\"\nadmission_settings.failover_ms = 60000";
+    let cluster = Cluster::configure(tempfile::tempdir().unwrap(), 1, settings);
+    let _node = cluster.start(0, &["--bootstrap"]);
+    let table = json!({
+        "TableName": "tight",
+        "ProvisionedThroughput": {"ReadCapacityUnits": 2, "WriteCapacityUnits": 1},
+        "AttributeDefinitions": [{"AttributeName": "id", "AttributeType": "S"}],
+        "KeySchema": [{"AttributeName": "id", "KeyType": "HASH"}],
+    });
+    cluster.call(0, "CreateTable", &table);
+    let name = TableName::new("tight").unwrap();
+    let put = |id: &str| {
+        let item = Item::from([("id", id.into()), ("text", "x".repeat(300_000).as_str().into())]);
+        Put::new(name.clone(), PackedItem::pack(&item))
+    };
+    let get = |id: &str| Get::new(name.clone(), Item::from([("id", id.into())]));
+    let is_throttled = |outcome| matches!(outcome, Outcome::Refused(it) if it.code == "ProvisionedThroughputExceededException");
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    runtime.block_on(async {
+        let address = cluster.endpoint(0).trim_start_matches("http://").parse().unwrap();
+        let client = Native::connect(address, Duration::from_secs(20)).await.unwrap();
+        assert_eq!(client.put(put("first")).await, Outcome::Ok(None));
+        assert!(is_throttled(client.put(put("second")).await));
+        assert_eq!(client.get(get("second")).await, Outcome::Ok(None));
+        assert!(matches!(client.get(get("first")).await, Outcome::Ok(Some(_))));
+        assert!(is_throttled(client.get(get("first")).await));
+    });
+}
