@@ -19,6 +19,7 @@
 //! | `0e`, table id, maybe index name | as `09`, for the keys that a recount has passed |
 //! | `0f` | the group that the latest fork created (8) |
 //! | `0f`, group id (8) | nothing: this group has created that empty group |
+//! | `10` to `14` | change records, shards, streams and watermarks, see [`crate::changes`] |
 //! | `fd`, any key | a record of the control plane |
 //! | `fe` | the cluster id and the feature level |
 //!

@@ -138,8 +138,14 @@ impl Nodes {
                 "the index {name} is {}",
                 index["IndexStatus"]
             );
+            // An index holds the items that have its key.
+            let attribute = index["KeySchema"][0]["AttributeName"].as_str().unwrap_or_default();
+            let mut expected = table.clone();
+            expected.retain(|_, item| item.get(attribute).is_some());
             let entries = self.scan(Some(name)).await;
-            entries.and_then(|it| compare(&table, &it)).with_context(|| format!("index {name}"))?;
+            entries
+                .and_then(|it| compare(&expected, &it))
+                .with_context(|| format!("index {name}"))?;
         }
         Ok(format!("{} indexes of {} items, one of them backfilled", indexes.len(), table.len()))
     }

@@ -151,11 +151,12 @@ impl<E: Engine> Tables<E> {
                 draft.log_changes.streams.insert(key.clone(), None);
             }
         }
-        // One command reads the records of one table.
-        let mut has_read = false;
+        // One command reads the records of one table: the one that has waited longest.
+        let waiting = self.changes.heads.iter().filter(|(_, head)| is_over(head.oldest_unix_ms));
+        let chosen = waiting.min_by_key(|(_, head)| head.oldest_unix_ms).map(|(table, _)| *table);
         for (&table, head) in &self.changes.heads {
             let mut head = *head;
-            if is_over(head.oldest_unix_ms) && !std::mem::replace(&mut has_read, true) {
+            if chosen == Some(table) {
                 self.trim_records(draft, table, &mut head, horizon)?;
                 draft.log_changes.heads.insert(table, Some(head));
             }
