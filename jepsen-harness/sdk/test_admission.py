@@ -1,9 +1,11 @@
 """Throttling as boto3 sees it. These tests run clusters of their own, with admission control on."""
 
+import contextlib
 import itertools
 import json
 import subprocess
 import time
+import tomllib
 import urllib.request
 import uuid
 
@@ -205,6 +207,36 @@ def test_an_on_demand_table_has_a_maximum_and_a_limit_per_partition(db):
     count, answer = until_refused(lambda _: db.put_item(TableName=table, Item=item(0, 390)))
     assert count >= 2
     assert cause(answer)[:2] == ("ThrottlingException", "TableWriteKeyRangeThroughputExceeded")
+
+
+def test_an_on_demand_table_grows_with_its_peak(db):
+    table, numbers = create(db), itertools.count()
+
+    def has_grown():
+        for _ in range(4):
+            with contextlib.suppress(ClientError):
+                db.put_item(TableName=table, Item=item(next(numbers) % 40, 390))
+        warm = db.describe_table(TableName=table)["Table"]["WarmThroughput"]
+        assert warm["ReadUnitsPerSecond"] == 12_000 and warm["WriteUnitsPerSecond"] <= 8000
+        return warm["WriteUnitsPerSecond"] > 4000
+
+    eventually(has_grown)
+
+
+def test_a_stand_alone_router_shares_the_capacity_of_the_nodes(server, cluster, db, fails):
+    table = create(db, 5, 1)
+    peer = tomllib.loads((cluster.directory / "node-0.toml").read_text())["peer_address"]
+    address = f"127.0.0.1:{cluster.port + 5}"
+    command = [server, "router", "--join", peer, "--api-address", address]
+    with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as router:
+        try:
+            assert "ready" in router.stdout.readline()
+            routed = connect(boto3.client, f"http://{address}")
+            routed.put_item(TableName=table, Item=item(0, 60))
+            for client in [routed, db]:
+                fails(PROVISIONED, client.put_item, TableName=table, Item=item(1))
+        finally:
+            router.terminate()
 
 
 def test_changes_of_capacity_are_rationed(db, fails):

@@ -1,10 +1,14 @@
-//! What admission control asks of the control plane: splits for heat and for provisioned throughput.
+//! What admission control asks of the control plane: splits for heat and for provisioned throughput, and
+//! relief for an overloaded node.
 
 use super::catalog::pieces_of;
 use super::{Admission, HEAT_LIFETIME};
-use ringleader_core::control::{Cut, Extent};
+use ringleader_core::control::{Cut, Extent, Holding};
 use ringleader_core::host::GroupId;
 use ringleader_state::control::source_of;
+
+/// The load from which the control plane takes leaders away from a node.
+const OVERLOADED_PERCENT: u32 = 80;
 
 impl Admission {
     /// The load of the partitions that this node leads, in percent of its capacity.
@@ -18,6 +22,20 @@ impl Admission {
         source_of(extent)
             .and_then(|it| heat.get(&(group, it)))
             .is_some_and(|at| at.elapsed() < HEAT_LIFETIME)
+    }
+
+    /// On an overloaded node, asks to detach the busiest table of a home group, because the control plane
+    /// moves only partitions.
+    pub(crate) fn relieve(&self, group: GroupId, holdings: &mut [Holding]) {
+        let is_overloaded = group.is_home() && self.load_percent() >= OVERLOADED_PERCENT;
+        if !is_overloaded || self.node.peers().is_empty() {
+            return;
+        }
+        let rate = |holding: &Holding| u64::from(holding.reads) + u64::from(holding.writes);
+        let tables = holdings.iter_mut().filter(|it| it.extent.index.is_none() && rate(it) > 0);
+        if let Some(busiest) = tables.max_by_key(|it| rate(it)) {
+            busiest.cut = Some(Cut::Detach);
+        }
     }
 
     /// The next cut of a partition that is wider than its table's provisioned throughput allows.

@@ -226,6 +226,9 @@ impl Observer {
             (holding.reads, holding.writes) = meter.rates;
             seen.meters.insert(key, meter);
         }
+        if let Some(admission) = &self.admission {
+            admission.relieve(group, &mut leader.holdings);
+        }
         // Reads change no index, and an advice may have waited for the disk.
         let is_active =
             |it: &Holding| it.reads > 0 || it.writes > 0 || it.bytes > self.splits.bytes;
