@@ -47,7 +47,7 @@ pub(crate) struct Answer {
 }
 
 /// Why there is no answer.
-enum NoAnswer {
+pub(crate) enum NoAnswer {
     /// The request certainly did not leave.
     NotSent(Reason),
     /// The request left, wholly or in part.
@@ -172,7 +172,12 @@ impl Client {
         }
     }
 
-    fn request(&self, method: Method, path: &str, body: Full<Bytes>) -> Request<Full<Bytes>> {
+    pub(crate) fn request(
+        &self,
+        method: Method,
+        path: &str,
+        body: Full<Bytes>,
+    ) -> Request<Full<Bytes>> {
         let builder = Request::builder().method(method).uri(path);
         let mut builder = builder.header(HOST, self.node.to_string());
         if let Some(authorization) = &self.authorization {
@@ -183,7 +188,10 @@ impl Client {
 
     /// Sends one request and waits for its answer. Whatever goes wrong, the connection is given
     /// up: a late answer to this request must never be taken for the answer to the next one.
-    async fn exchange(&mut self, request: Request<Full<Bytes>>) -> Result<Answer, NoAnswer> {
+    pub(crate) async fn exchange(
+        &mut self,
+        request: Request<Full<Bytes>>,
+    ) -> Result<Answer, NoAnswer> {
         let deadline = Instant::now() + self.timeout;
         let mut connection = self.connected(deadline).await?;
         let sent = tokio::time::timeout_at(deadline, send(&mut connection, request)).await;

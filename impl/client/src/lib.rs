@@ -6,7 +6,7 @@
 //! Items and keys are DynamoDB JSON (`{"k": {"S": "k1"}}`), as an SDK sends them.
 //!
 //! [`Native`] uses the binary protocol, with pipelining. [`Cluster`] uses it with all nodes of a group,
-//! and retries when that is safe.
+//! and retries when that is safe. [`kv`] has the calls of Dynamo mode.
 
 mod outcome;
 mod request;
@@ -16,6 +16,8 @@ mod connection;
 mod native;
 
 mod cluster;
+
+pub mod kv;
 
 pub use access::Access;
 pub use cluster::Cluster;

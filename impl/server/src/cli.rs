@@ -10,6 +10,7 @@ mod join;
 mod key;
 mod members;
 mod repair;
+mod ring;
 mod router;
 mod serve;
 mod status;
@@ -47,6 +48,8 @@ enum Command {
     Drain(drain::Arguments),
     /// Rebuild a node's damaged or lost store from its peers.
     Repair(repair::Arguments),
+    /// Show how evenly keys are spread, and how many move when a node joins.
+    Ring(ring::Arguments),
     /// Replay a replica's flight recording.
     Flight(flight::Arguments),
     /// Print a completion script for a shell.
@@ -74,6 +77,10 @@ pub(crate) fn run() -> Result<(), Failure> {
         Command::Members(arguments) => members::run(&arguments),
         Command::Drain(arguments) => drain::run(&arguments),
         Command::Repair(arguments) => repair::run(&arguments),
+        Command::Ring(arguments) => {
+            ring::run(&arguments);
+            Ok(())
+        }
         Command::Flight(arguments) => flight::run(&arguments),
         Command::Completions { shell } => {
             let mut script = Vec::new();

@@ -2,6 +2,7 @@
 
 pub(crate) mod address;
 pub(crate) mod flags;
+mod kv;
 pub(crate) mod placement;
 pub(crate) mod tls;
 
@@ -148,6 +149,21 @@ pub(crate) struct Config {
     /// Whether replicas and leaders of partitions move to even out the nodes.
     #[serde(default = "placement::rebalance")]
     pub(crate) rebalance: bool,
+    /// How long a request of Dynamo mode waits for its quorum.
+    #[serde(default = "kv::timeout_ms")]
+    pub(crate) kv_timeout_ms: u64,
+    /// The bound on the hints that a node keeps for others.
+    #[serde(default = "kv::hint_bytes")]
+    pub(crate) kv_hint_bytes: u64,
+    /// The bytes a second that a node may move for anti-entropy, range transfer and hints.
+    #[serde(default = "kv::repair_rate")]
+    pub(crate) kv_repair_rate: u64,
+    /// How long a tombstone is kept after every node has confirmed it.
+    #[serde(default = "kv::tombstone_grace")]
+    pub(crate) kv_tombstone_grace: u64,
+    /// How long a node that is being drained may be silent before the ring gives it up.
+    #[serde(default = "kv::abandon_after")]
+    pub(crate) kv_abandon_after: u64,
     /// Encrypts what clients say: they use `https`. Without it they are heard by everybody on the way.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) api_tls: Option<ApiTls>,
@@ -264,6 +280,11 @@ impl Config {
             split_load: 0,
             heal_after: placement::heal_after(),
             rebalance: placement::rebalance(),
+            kv_timeout_ms: kv::timeout_ms(),
+            kv_hint_bytes: kv::hint_bytes(),
+            kv_repair_rate: kv::repair_rate(),
+            kv_tombstone_grace: kv::tombstone_grace(),
+            kv_abandon_after: kv::abandon_after(),
             api_tls: None,
             peer_tls: None,
             replicas,
@@ -335,6 +356,7 @@ impl Config {
     }
 
     pub(crate) fn check(&self) -> Result<(), String> {
+        kv::check(self)?;
         let ids: BTreeMap<u8, &str> =
             self.replicas.iter().map(|it| (it.id, it.address.as_str())).collect();
         if ids.len() != self.replicas.len() {
@@ -597,7 +619,7 @@ mod tests {
         check(
             "id = 1\n        data",
             "id = 1\n        dat = 3\n        data",
-            "dat: unknown field: found `dat`, expected `one of `id`, `data_dir`, `api_address`, `peer_address`, `election_timeout_ms`, `heartbeat_interval_ms`, `checkpoint_bytes`, `cache_bytes`, `memory_bytes`, `engine`, `compaction_percent`, `region`, `credentials`, `peer_secret_file`, `allowed_origins`, `error_wording`, `index_lag_ms`, `lease`, `members`, `log_replicas`, `groups`, `join`, `advertise_address`, `zone`, `weight`, `split_bytes`, `split_load`, `heal_after`, `rebalance`, `api_tls`, `peer_tls`, `replicas``",
+            "dat: unknown field: found `dat`, expected `one of `id`, `data_dir`, `api_address`, `peer_address`, `election_timeout_ms`, `heartbeat_interval_ms`, `checkpoint_bytes`, `cache_bytes`, `memory_bytes`, `engine`, `compaction_percent`, `region`, `credentials`, `peer_secret_file`, `allowed_origins`, `error_wording`, `index_lag_ms`, `lease`, `members`, `log_replicas`, `groups`, `join`, `advertise_address`, `zone`, `weight`, `split_bytes`, `split_load`, `heal_after`, `rebalance`, `kv_timeout_ms`, `kv_hint_bytes`, `kv_repair_rate`, `kv_tombstone_grace`, `kv_abandon_after`, `api_tls`, `peer_tls`, `replicas``",
         );
         let with = |line: &str| load(&format!("{line}\n{GOOD}")).unwrap_err();
         assert!(with("memory_bytes = 512").starts_with("memory_bytes: 512 is below"));

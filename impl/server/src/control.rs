@@ -13,11 +13,10 @@ mod birth;
 mod directory;
 mod leader;
 pub(crate) mod messages;
-#[allow(dead_code, reason = "no subsystem keeps values yet")]
 mod registry;
 
 pub(crate) use directory::Directory;
-pub(crate) use registry::{PATIENCE, Registry};
+pub(crate) use registry::{PATIENCE, PutError, Registry};
 
 use crate::admission::Admission;
 use crate::config::Config;

@@ -14,6 +14,7 @@ mod control;
 mod exit;
 mod faults;
 mod frontend;
+mod kv;
 mod limits;
 mod metrics;
 mod node;

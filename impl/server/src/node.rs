@@ -7,6 +7,7 @@ use crate::config::tls::NodeTls;
 use crate::control;
 use crate::exit::Failure;
 use crate::faults::Injected;
+use crate::kv::Kv;
 use crate::limits::SNAPSHOT_PART_BYTES;
 use crate::random::Random;
 use crate::service::groups::Groups;
@@ -58,7 +59,8 @@ pub(crate) fn start(
     spawn_local(cluster::store_changes(cluster.clone(), identity, config.data_dir.clone()));
     spawn_local(cluster::settle(node.clone(), homes(config, &node)));
     shared::serve(&node, config);
-    let service = service(config, node, agenda, faults);
+    let mut service = service(config, node, agenda, faults);
+    service.kv = Kv::start(&service.node, &service.registry, config)?;
     spawn_tasks(&service);
     Ok((service, running))
 }
@@ -76,6 +78,7 @@ pub(crate) fn service(
     let router = Router::new(node.clone(), config.groups, index_lag);
     router.set_directory(control::Directory::new(registry.clone()));
     Service {
+        kv: Kv::forwarding(&node, &registry),
         registry,
         router,
         admission,

@@ -49,6 +49,8 @@ pub(crate) struct Service {
     pub(crate) groups: Groups,
     /// The cluster id and the feature level.
     pub(crate) cluster: Cluster,
+    /// Dynamo mode.
+    pub(crate) kv: crate::kv::Kv,
     pub(crate) place: Place,
     pub(crate) random: Random,
     /// Where this node says that requests should go: host and port.

@@ -99,6 +99,21 @@ pub(crate) struct Flags {
     /// Whether replicas and leaders of partitions move to even out the nodes.
     #[arg(long, value_name = "true|false", env = "RINGLEADER_REBALANCE")]
     rebalance: Option<bool>,
+    /// How long a request of Dynamo mode waits for its quorum.
+    #[arg(long, value_name = "MS", env = "RINGLEADER_KV_TIMEOUT_MS")]
+    kv_timeout_ms: Option<u64>,
+    /// The bound on the hints that a node keeps for others.
+    #[arg(long, value_name = "BYTES", env = "RINGLEADER_KV_HINT_BYTES")]
+    kv_hint_bytes: Option<u64>,
+    /// The bytes a second that a node may move for anti-entropy, range transfer and hints.
+    #[arg(long, value_name = "BYTES", env = "RINGLEADER_KV_REPAIR_RATE")]
+    kv_repair_rate: Option<u64>,
+    /// How long a tombstone is kept after every node has confirmed it.
+    #[arg(long, value_name = "SECONDS", env = "RINGLEADER_KV_TOMBSTONE_GRACE")]
+    kv_tombstone_grace: Option<u64>,
+    /// How long a node that is being drained may be silent before the ring gives it up.
+    #[arg(long, value_name = "SECONDS", env = "RINGLEADER_KV_ABANDON_AFTER")]
+    kv_abandon_after: Option<u64>,
     /// Whether a leader serves strong reads under a lease, without a round of messages.
     #[arg(long, value_name = "true|false", env = "RINGLEADER_LEASE")]
     lease: Option<bool>,

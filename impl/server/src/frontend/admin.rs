@@ -37,6 +37,9 @@ impl Server {
                 "application/json",
                 status::of(&self.service, self.verifier.is_some()),
             ),
+            (&Method::GET, "/ringleader/kv") => {
+                plain(StatusCode::OK, "application/json", self.service.kv.status()?.to_string())
+            }
             (&Method::GET, "/metrics") => {
                 let mut text =
                     self.metrics.text(&service.groups.statuses()) + &service.router.metrics();

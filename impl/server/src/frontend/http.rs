@@ -3,6 +3,7 @@
 mod api;
 pub(super) mod body;
 pub(super) mod coding;
+mod kv;
 pub(super) mod origin;
 
 use super::connections::Activity;
@@ -60,7 +61,7 @@ impl Server {
         client.1.touch();
         let is_api = request.uri().path() == "/";
         let is_allowed = request.headers().get(ORIGIN).map(|origin| {
-            is_api && self.verifier.is_some()
+            (is_api || kv::is_route(request.uri().path())) && self.verifier.is_some()
                 || origin.to_str().is_ok_and(|it| self.origins.allows(it))
         });
         let refusal =
@@ -69,6 +70,13 @@ impl Server {
         let mut response = match content_type {
             Some(of) if refusal.is_none() && is_api && request.method() == Method::POST => {
                 self.answer_api(request, of, client).await
+            }
+            _ if refusal.is_none() && kv::is_route(request.uri().path()) => {
+                if request.method() == Method::OPTIONS && is_allowed.is_some() {
+                    preflight(request.headers())
+                } else {
+                    Box::pin(self.answer_kv(request, client.1)).await
+                }
             }
             // On the heap, so that the future of every request is not as large as the largest.
             _ => Box::pin(self.answer_other(request, refusal, client)).await,

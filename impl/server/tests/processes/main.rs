@@ -8,6 +8,7 @@ mod damage;
 mod dev;
 mod encrypted;
 mod identity;
+mod kv;
 mod machine;
 mod members;
 #[path = "../port/mod.rs"]

@@ -179,6 +179,16 @@ async fn respond(
     response
 }
 
+/// A body that, if it is long, counts towards the bound on unsent answers.
+pub(super) fn accounted(body: Vec<u8>, activity: &Activity) -> Bytes {
+    activity.touch();
+    if body.len() > BODY_UNIT_LENGTH {
+        Bytes::from_owner(LongBody { _unsent: activity.hold(body.len()), body })
+    } else {
+        body.into()
+    }
+}
+
 /// A body that counts as unsent until the HTTP library drops it.
 struct LongBody {
     body: Vec<u8>,

@@ -1,0 +1,187 @@
+//! Executes the calls of the `/kv` API.
+
+use super::answer::{self, Problem, Reply};
+use super::local::Local;
+use super::parse::{self, Options, Resource, VALUE_BYTES_MAX};
+use super::{FORWARD, Kv, now};
+use ringleader_core::dynamo::{Action, Blob, Context, Guarantee, Key, Object, Request, Table};
+use ringleader_dynamo::{codec, token};
+use ringleader_node::CallError;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+/// An authenticated HTTP request.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Call {
+    pub(crate) method: String,
+    pub(crate) path: String,
+    pub(crate) query: String,
+    /// The `X-Ringleader-Context` header.
+    pub(crate) context: Option<Blob>,
+    pub(crate) body: Blob,
+}
+
+impl Call {
+    /// The longest body.
+    pub(crate) const BODY_BYTES_MAX: usize = VALUE_BYTES_MAX;
+}
+
+impl Kv {
+    pub(crate) async fn answer(&self, call: Call) -> Reply {
+        match &self.local {
+            Some(local) => self.route(local, &call).await.unwrap_or_else(Reply::from),
+            None => Box::pin(self.forward(&call)).await,
+        }
+    }
+
+    /// Passes a call to a node, preferably one that owns the key.
+    async fn forward(&self, call: &Call) -> Reply {
+        let mut nodes = self.node.peers();
+        if let (Ok(Resource::Key(name, key)), (_, Some(layout))) =
+            (parse::resource(&call.path), self.stored_layout())
+            && let Some(table) = layout.table_named(name)
+        {
+            nodes.splice(..0, layout.owners(ringleader_dynamo::key(table.id, &key).slot, table.n));
+        }
+        for node in nodes.into_iter().filter(|node| self.node.is_reachable(*node)) {
+            match self.node.call(node, FORWARD, codec::encode(call).into()).await {
+                Err(CallError::NotSent) => {}
+                answer => {
+                    let reply = answer.ok().and_then(|bytes| codec::decode(&bytes));
+                    let message =
+                        "the coordinator did not answer the router; a write may still take effect";
+                    return reply.unwrap_or_else(|| Reply::error(503, "no-answer", message));
+                }
+            }
+        }
+        Reply::error(
+            503,
+            "too-few-replicas",
+            "too few replicas: the router reaches no node; nothing was written",
+        )
+    }
+
+    async fn route(&self, local: &Local, call: &Call) -> Result<Reply, Problem> {
+        let described = match (&*call.method, parse::resource(&call.path)?) {
+            ("GET" | "HEAD" | "PUT" | "DELETE", Resource::Key(name, key)) => {
+                let table = self.table(local, name).await?;
+                return match execute(local, &table, &key, call).await {
+                    // This node has just learned that the table was deleted. It may have been created again.
+                    Err(problem) if problem.code == "no-such-table" => {
+                        Box::pin(execute(local, &self.table(local, name).await?, &key, call)).await
+                    }
+                    result => result,
+                };
+            }
+            ("GET" | "HEAD", Resource::Tables) => {
+                self.refresh(local).await;
+                json!({"tables": local.layout().tables.iter().map(answer::describe).collect::<Value>()})
+            }
+            ("GET" | "HEAD", Resource::Table(name)) => {
+                answer::describe(&self.table(local, name).await?)
+            }
+            ("PUT", Resource::Table(name)) => {
+                Box::pin(self.create(local, &parse::table(name, &call.body)?)).await?;
+                answer::describe(&self.table(local, name).await?)
+            }
+            ("DELETE", Resource::Table(name)) => {
+                self.refresh(local).await;
+                let table = self.table(local, name).await?;
+                Box::pin(self.delete(local, &table)).await?;
+                answer::describe(&table)
+            }
+            _ => {
+                let message = "tables and keys take GET, PUT and DELETE, and /kv takes GET";
+                return Err(Problem::new(405, "method-not-allowed", message));
+            }
+        };
+        Ok(Reply::new(200, &described))
+    }
+}
+
+/// The context of a call. A read ignores one that is older than `lifetime`, because the tombstones
+/// that would satisfy it may have been collected.
+fn context(
+    call: &Call,
+    key: &Key,
+    is_read: bool,
+    lifetime: u64,
+) -> Result<Option<Context>, Problem> {
+    let Some(text) = call.context.as_ref().filter(|text| !text.is_empty()) else { return Ok(None) };
+    let (context, issued) = token::decode(key, text).ok_or_else(|| {
+        let message =
+            "the context is damaged, or belongs to another key or table; nothing was written";
+        Problem::new(400, "damaged-context", message)
+    })?;
+    Ok((!is_read || now() < issued.saturating_add(lifetime)).then_some(context))
+}
+
+async fn execute(local: &Local, table: &Table, key: &[u8], call: &Call) -> Result<Reply, Problem> {
+    let options = Options::parse(&call.query)?;
+    let action = match &*call.method {
+        "PUT" => parse::put(table, &call.body)?,
+        "DELETE" => Action::Delete,
+        _ => Action::Get,
+    };
+    let is_read = action == Action::Get;
+    let key = ringleader_dynamo::key(table.id, key);
+    let limits = local.driver.borrow().peer().config().clone();
+    let context = context(call, &key, is_read, limits.tombstone_grace)?;
+    let reply = |object: &Object, context: &Context, guarantee: Guarantee, replicas: Value| {
+        let context = token::encode(&key, context, now());
+        let mut body =
+            json!({"context": context, "guarantee": guarantee.name(), "replicas": replicas});
+        let values = answer::values(table, object);
+        let is_missing = is_read && values.is_empty();
+        if is_read {
+            body["values"] = values.into();
+        }
+        if is_missing {
+            (body["error"], body["message"]) =
+                ("no-such-key".into(), "the key has no value".into());
+        }
+        Reply::new(if is_missing { 404 } else { 200 }, &body)
+    };
+    if options.local {
+        if !is_read || context.is_some() {
+            return Err(Problem::invalid("local applies only to a get without a context"));
+        }
+        let object = local.replica(key.clone()).await.ok_or_else(Problem::stopped)?;
+        let owners = u8::from(local.layout().owners(key.slot, table.n).contains(&limits.node));
+        return Ok(reply(
+            &object,
+            &object.context(),
+            Guarantee::Eventual,
+            json!({"owners": owners, "fallbacks": 0}),
+        ));
+    }
+    if local.is_overloaded(!is_read) {
+        return Err(Problem::new(
+            503,
+            "overloaded",
+            "this node has too much work waiting; nothing was written",
+        ));
+    }
+
+    let quorums = options.quorums(table, &action);
+    // A read is judged against writes with the table's W, and a write against reads with its R.
+    let mut pair = quorums;
+    if is_read {
+        pair.w = table.w;
+    } else {
+        pair.r = table.r;
+    }
+    let guarantee = table.guarantee(pair);
+    match local.request(Request::new(key.clone(), action, quorums, context)).await {
+        Some(Ok(answer)) => {
+            let replicas = json!({"owners": answer.owners, "fallbacks": answer.fallbacks});
+            Ok(reply(&answer.object, &answer.context, guarantee, replicas))
+        }
+        Some(Err(failure)) => {
+            let mut problem = Problem::of(failure, table, &limits);
+            problem.guarantee = (problem.status != 400).then_some(guarantee.name());
+            Err(problem)
+        }
+        None => Err(Problem::stopped()),
+    }
+}

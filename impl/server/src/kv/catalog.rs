@@ -1,0 +1,215 @@
+//! The layout in the control plane: finding, creating and deleting tables.
+
+use super::answer::Problem;
+use super::local::Local;
+use super::{Kv, PROGRESS};
+use crate::control::PutError;
+use bytes::Bytes;
+use ringleader_core::control::NodeState;
+use ringleader_core::dynamo::{Layout, Member, Progress, Ring, Table};
+use ringleader_core::host::NodeId;
+use ringleader_dynamo::codec;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::task::{JoinSet, spawn_blocking};
+use tokio::time::{Instant, sleep, timeout};
+
+/// The name of the layout among the control plane's values.
+const LAYOUT: &str = "kv/layout";
+
+const TABLES_MAX: usize = 256;
+
+/// How long the creation or deletion of a table waits for the control plane.
+const PATIENCE: Duration = Duration::from_secs(10);
+
+/// How long a node waits for another's answer, or for the control plane's when it looks for a table.
+const LOOKUP: Duration = Duration::from_secs(2);
+
+/// While this value exists, the control plane does not finish draining a node.
+pub(super) fn hold(node: NodeId) -> String {
+    format!("hold/{}/ring", node.0)
+}
+
+fn no_control_plane() -> Problem {
+    let message = "the control plane does not answer; it is needed to create, delete and first look up a table";
+    Problem::new(503, "control-plane-unavailable", message)
+}
+
+pub(super) fn no_such_table(name: &str) -> Problem {
+    Problem::new(404, "no-such-table", format!("the table {name} does not exist"))
+}
+
+impl Kv {
+    /// The layout in the cache of the control plane's state, and its version there.
+    pub(super) fn stored_layout(&self) -> (u64, Option<Arc<Layout>>) {
+        self.registry
+            .value(LAYOUT)
+            .map_or((0, None), |(version, bytes)| (version, codec::decode(&bytes)))
+    }
+
+    /// The nodes that should own data, and those that are being drained.
+    pub(super) fn wanted_nodes(&self, layout: &Layout) -> (Vec<Member>, Vec<NodeId>) {
+        let (mut active, mut draining) = (Vec::new(), Vec::new());
+        let known = layout.nodes();
+        for record in self.registry.nodes() {
+            let (id, info) = (record.id, &record.info);
+            // The configuration may name nodes that have never run.
+            let exists = info.store != 0 || known.contains(&id) || self.node.is_reachable(id);
+            if record.state == NodeState::Active && info.weight > 0 && exists {
+                // A node without a zone fails independently of all others.
+                let zone =
+                    if info.zone.is_empty() { format!("#{}", id.0) } else { info.zone.clone() };
+                active.push(Member::new(id, info.store, &zone, info.weight));
+            } else if record.state != NodeState::Removed {
+                draining.push(id);
+            }
+        }
+        (active, draining)
+    }
+
+    /// Replaces the layout that has `version`, and tells the nodes.
+    pub(super) async fn publish(
+        &self,
+        local: &Local,
+        version: u64,
+        layout: Layout,
+    ) -> Result<(), PutError> {
+        let nodes = layout.nodes();
+        for name in nodes.iter().map(|node| hold(*node)) {
+            if self.registry.value(&name).is_none() {
+                self.registry.put(&name, 0, Some(Vec::new())).await?;
+            }
+        }
+        let bytes = codec::encode(&layout);
+        self.registry.put(LAYOUT, version, Some(bytes.clone())).await?;
+        local.adopt(Arc::new(layout));
+        self.poll(&nodes, bytes.into()).await;
+        Ok(())
+    }
+
+    /// Offers an encoded layout, which may be empty, to the nodes that answer in time, and returns their
+    /// progress.
+    pub(super) async fn poll(&self, nodes: &[NodeId], layout: Bytes) -> BTreeMap<NodeId, Progress> {
+        let mut calls = JoinSet::new();
+        for &to in nodes {
+            let (node, layout) = (self.node.clone(), layout.clone());
+            calls.spawn_local(async move {
+                let answer = timeout(LOOKUP, node.call(to, PROGRESS, layout)).await.ok()?.ok()?;
+                Some((to, codec::decode(&answer)?))
+            });
+        }
+        calls.join_all().await.into_iter().flatten().collect()
+    }
+
+    /// Brings this node's layout up to date. Returns false if the control plane does not answer.
+    pub(super) async fn refresh(&self, local: &Local) -> bool {
+        let is_fresh = timeout(LOOKUP, self.registry.refresh()).await.unwrap_or(false);
+        if let (_, Some(layout)) = self.stored_layout() {
+            local.adopt(layout);
+        }
+        is_fresh
+    }
+
+    /// A table by its name. Only a table that this node has never heard of needs the control plane.
+    pub(super) async fn table(&self, local: &Local, name: &str) -> Result<Table, Problem> {
+        if let Some(table) = local.layout().table_named(name) {
+            return Ok(table.clone());
+        }
+        let is_fresh = Box::pin(self.refresh(local)).await;
+        let table = local.layout().table_named(name).cloned();
+        table.ok_or_else(|| if is_fresh { no_such_table(name) } else { no_control_plane() })
+    }
+
+    /// Applies `change` to the current layout until it needs no further change.
+    async fn update(
+        &self,
+        local: &Local,
+        mut change: impl FnMut(&Layout) -> Result<Option<Layout>, Problem>,
+    ) -> Result<(), Problem> {
+        let deadline = Instant::now() + PATIENCE;
+        while Instant::now() < deadline {
+            if self.refresh(local).await {
+                let (version, stored) = self.stored_layout();
+                let layout = match stored {
+                    Some(layout) => layout,
+                    None if version == 0 => self.first_layout().await,
+                    None => {
+                        return Err(Problem::new(
+                            500,
+                            "internal",
+                            "the layout was written by a later version",
+                        ));
+                    }
+                };
+                let Some(next) = change(&layout)? else { return Ok(()) };
+                match self.publish(local, version, next).await {
+                    Ok(()) => return Ok(()),
+                    Err(PutError::TooLarge) => {
+                        return Err(Problem::new(
+                            409,
+                            "too-many-tables",
+                            "the ring and the tables exceed 256 KiB",
+                        ));
+                    }
+                    Err(PutError::Conflict) => continue,
+                    Err(PutError::Unavailable) => {}
+                }
+            }
+            sleep(Duration::from_millis(100)).await;
+        }
+        Err(no_control_plane())
+    }
+
+    async fn first_layout(&self) -> Arc<Layout> {
+        let (members, _) = self.wanted_nodes(&Layout::default());
+        let allocate = move || {
+            let mut ring = Ring::default();
+            for member in members {
+                ring.allocate(member);
+            }
+            Arc::new(Layout::new(ring))
+        };
+        spawn_blocking(allocate).await.unwrap_or_default()
+    }
+
+    /// Creates a table. It is no error if the same table exists.
+    pub(super) async fn create(&self, local: &Local, table: &Table) -> Result<(), Problem> {
+        self.update(local, |layout| {
+            let nodes = layout.next.as_ref().unwrap_or(&layout.ring).members().len();
+            if let Some(existing) = layout.table_named(&table.name) {
+                let mut wanted = table.clone();
+                wanted.id = existing.id;
+                let message = format!("the table {} exists with other settings", table.name);
+                if *existing == wanted {
+                    Ok(None)
+                } else {
+                    Err(Problem::new(409, "table-exists", message))
+                }
+            } else if usize::from(table.n) > nodes {
+                let message = format!(
+                    "too few replicas: n is {}, but the nodes that hold data number {nodes}",
+                    table.n
+                );
+                Err(Problem::new(400, "too-few-nodes", message))
+            } else if layout.tables.len() >= TABLES_MAX {
+                Err(Problem::new(
+                    409,
+                    "too-many-tables",
+                    format!("a cluster has at most {TABLES_MAX} of these tables"),
+                ))
+            } else {
+                Ok(Some(layout.with_table(table.clone())))
+            }
+        })
+        .await
+    }
+
+    /// Deletes a table. The nodes delete its keys in the background.
+    pub(super) async fn delete(&self, local: &Local, table: &Table) -> Result<(), Problem> {
+        self.update(local, |layout| {
+            Ok(layout.table(table.id).map(|_| layout.without_table(table.id)))
+        })
+        .await
+    }
+}
