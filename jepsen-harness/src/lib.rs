@@ -33,6 +33,7 @@ pub mod workload;
 pub mod judge;
 pub mod verdict;
 
+pub mod kv;
 pub mod run;
 pub mod scenario;
 

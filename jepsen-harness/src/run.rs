@@ -292,7 +292,7 @@ fn setup(plan: &Plan) -> Setup {
 
 /// Makes the directory, and removes what an earlier run left in it: only what a run makes, because
 /// the directory may be anybody's.
-fn prepare(directory: &Path) -> Result<()> {
+pub(crate) fn prepare(directory: &Path) -> Result<()> {
     fs::create_dir_all(directory)
         .with_context(|| format!("cannot make {}", directory.display()))?;
     for id in 0..NODES {
@@ -370,7 +370,7 @@ async fn heal(
 }
 
 /// The nodes did nothing odd, and stop when asked.
-async fn nodes_row(mut cluster: Cluster, surprises: &[String]) -> Option<Row> {
+pub(crate) async fn nodes_row(mut cluster: Cluster, surprises: &[String]) -> Option<Row> {
     const PART: &str = "nodes behave";
     let mut anomalies = cluster.unexpected_exits();
     anomalies.extend_from_slice(surprises);

@@ -53,6 +53,8 @@ enum Command {
     List,
     /// Run workloads under faults, and keep the history, the logs and report.html.
     Run(Box<RunArguments>),
+    /// Run the workloads of Dynamo mode under faults, with a network partition and a long outage.
+    Kv(jepsen_harness::kv::Arguments),
     /// Repeat a recorded run with the same operations and fault schedule. Timing still varies.
     Replay {
         /// Its number in `jepsen list`, or its directory.
@@ -160,6 +162,7 @@ fn main() -> ExitCode {
     match Arguments::parse().command {
         Command::List => command::main(async { command::print(&list(), 0).map(|()| 0) }),
         Command::Run(arguments) => command::main(run_all(*arguments)),
+        Command::Kv(arguments) => command::main(arguments.run()),
         Command::Replay { run } => command::main(replay(run)),
         Command::Completions { shell } => {
             command::main(async { command::completions(shell, Arguments::command()) })

@@ -3,9 +3,10 @@
 
 use std::time::Duration;
 
+use jepsen_harness::kv;
 use jepsen_harness::run::{Plan, run_scenario};
 use jepsen_harness::scenario::Scenario;
-use jepsen_harness::verdict::{Row, Verdict, grouped};
+use jepsen_harness::verdict::{Row, Verdict, grouped, overall};
 
 use crate::{Arguments, Findings, SECONDS_PER_FAULT, faults};
 
@@ -53,5 +54,27 @@ pub(crate) async fn run_all(
             "see below".to_owned()
         };
         findings.scenarios.push(Row::new(name, verdict, detail));
+    }
+    dynamo_mode(main, log, findings).await;
+}
+
+/// Every workload of Dynamo mode, through a network partition and an outage.
+async fn dynamo_mode(main: &Plan, log: &dyn Fn(&str), findings: &mut Findings) {
+    const NAME: &str = "dynamo-mode";
+    let mut plan = kv::Plan::new(main.server.clone(), main.directory.join(NAME), main.seed);
+    if !plan.is_supported() {
+        return findings.unsupported.push(format!("the scenario {NAME}: the server lacks it"));
+    }
+    plan.outage = plan.outage.min(main.load_time / 3);
+    match kv::run(&plan, log).await {
+        Ok(rows) => {
+            let verdict = overall(&rows);
+            let held = "five workloads through a network partition and an outage";
+            let detail = if verdict == Verdict::Holds { held } else { "see below" };
+            findings.scenarios.push(Row::new(NAME, verdict, detail));
+            let named = |row: Row| Row { part: format!("{NAME}: {}", row.part), ..row };
+            findings.rows.extend(rows.into_iter().map(named));
+        }
+        Err(error) => findings.void(NAME, &error),
     }
 }

@@ -1,0 +1,283 @@
+//! Runs against Dynamo mode. Every run has a network partition and a long outage of one node, and ends
+//! by comparing the replicas of every key, without reads that would repair them.
+
+mod client;
+mod command;
+mod ledger;
+
+use std::fs;
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use anyhow::{Context, Result, bail};
+use ringleader_client::Outcome;
+use ringleader_client::kv::{KvClient, Options, Settings};
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep};
+
+use crate::cluster::{Access, Cluster, Injection, Make, NODES, Network, Reads, Setup};
+use crate::generator::Random;
+use crate::judge::{Judgement, judge};
+use crate::nemesis::{Effect, Fault, FaultReport, catalogue, inject_faults};
+use crate::recorder::Histories;
+use crate::schedule::{self, PlannedFault};
+use crate::verdict::{Row, Verdict, grouped};
+use crate::workload::Question;
+use client::Client;
+pub use command::Arguments;
+use ledger::Ledger;
+
+/// Tombstones are collected this soon, so that a run sees it happen and an outage can outlast it.
+const TOMBSTONE_GRACE: Duration = Duration::from_secs(6);
+const PARTITION: Duration = Duration::from_secs(2);
+const CONVERGENCE_MAX: Duration = Duration::from_mins(1);
+const TIMEOUT: Duration = Duration::from_secs(4);
+
+/// What the clients do. Each workload has a table of its own.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+#[non_exhaustive]
+pub enum Workload {
+    /// Sloppy puts and deletes with last-write-wins and no hints: anti-entropy must make the replicas agree.
+    Convergence,
+    /// Sloppy puts and deletes with W=1: no acknowledged write is lost, and no deleted value returns.
+    Siblings,
+    /// Clients change nodes and pass their session token: no read goes back in time.
+    Sessions,
+    /// Clients add items to carts and merge siblings by union: every acknowledged item stays.
+    Cart,
+    /// Gets, puts and deletes in a strong table: the history is linearizable.
+    Strong,
+}
+
+impl Workload {
+    fn name(self) -> String {
+        format!("{self:?}").to_lowercase()
+    }
+
+    fn settings(self) -> Settings {
+        let mut settings = match self {
+            Self::Convergence => Settings::new("last-write-wins", 3, 1, 1),
+            Self::Siblings | Self::Sessions | Self::Cart => Settings::new("siblings", 3, 1, 1),
+            Self::Strong => Settings::new("strong", 3, 2, 2),
+        };
+        settings.hints = self != Self::Convergence;
+        settings
+    }
+}
+
+/// Everything that decides a run.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Plan {
+    /// The program of the node.
+    pub server: PathBuf,
+    /// Where histories, logs and data go.
+    pub directory: PathBuf,
+    /// The random seed.
+    pub seed: u64,
+    /// What the clients do.
+    pub workloads: Vec<Workload>,
+    /// Further faults, each injected once.
+    pub faults: Vec<Fault>,
+    /// How long one node stays down. The default outlasts its suspicion and the tombstones' grace period.
+    pub outage: Duration,
+}
+
+impl Plan {
+    /// Every workload, and no further faults.
+    #[must_use]
+    pub fn new(server: PathBuf, directory: PathBuf, seed: u64) -> Self {
+        let workloads = <Workload as clap::ValueEnum>::value_variants().to_vec();
+        Self {
+            server,
+            directory,
+            seed,
+            workloads,
+            faults: Vec::new(),
+            outage: Duration::from_secs(8),
+        }
+    }
+
+    /// Whether the server has Dynamo mode. An earlier release does not.
+    #[must_use]
+    pub fn is_supported(&self) -> bool {
+        let help = std::process::Command::new(&self.server).args(["serve", "--help"]).output();
+        help.is_ok_and(|help| String::from_utf8_lossy(&help.stdout).contains("--kv-timeout-ms"))
+    }
+
+    /// Starts a fresh cluster of three nodes with a table for each workload.
+    async fn start(&self) -> Result<Cluster> {
+        let any = |test: fn(&Fault) -> bool| self.faults.iter().any(test);
+        crate::run::prepare(&self.directory)?;
+        let setup = Setup {
+            network: if any(Fault::needs_plugs) { Network::Namespaces } else { Network::Loopback },
+            make: Make::Ringleader,
+            server: self.server.clone(),
+            directory: self.directory.clone(),
+            access: if any(Fault::concerns_clients) { Access::Links } else { Access::Direct },
+            injection: if any(Fault::is_injected) { Injection::On } else { Injection::Off },
+            reads: Reads::Lease,
+        };
+        let settings =
+            format!("kv_tombstone_grace = {}\nkv_timeout_ms = 1500\n", TOMBSTONE_GRACE.as_secs());
+        let cluster = Cluster::start_with(&setup, &settings).await?;
+        let mut client = KvClient::new(cluster.apis()[0], Duration::from_secs(30));
+        for workload in &self.workloads {
+            let created = client.create_table(&workload.name(), &workload.settings()).await;
+            if created != Outcome::Ok(()) {
+                bail!("cannot create the table {}: {created:?}", workload.name());
+            }
+        }
+        Ok(cluster)
+    }
+
+    fn schedule(&self, random: &mut Random) -> Result<Vec<PlannedFault>> {
+        let further = Duration::from_secs(schedule::seconds_min(self.faults.len()));
+        let mut planned = schedule::plan(&self.faults, further, NODES, random);
+        let mut at = further;
+        for (name, hold) in [("isolate", PARTITION), ("kill", self.outage)] {
+            let fault = catalogue::faults(name).map_err(anyhow::Error::msg)?.remove(0);
+            at += Duration::from_secs(1);
+            planned.push(PlannedFault { at, fault, hold, node: random.index(NODES) });
+            at += hold;
+        }
+        Ok(planned)
+    }
+}
+
+/// Runs a plan and returns the verdict of each part.
+///
+/// # Errors
+///
+/// If the run cannot be set up.
+pub async fn run(plan: &Plan, progress: &dyn Fn(&str)) -> Result<Vec<Row>> {
+    progress("starting three nodes for Dynamo mode");
+    let mut cluster = plan.start().await?;
+    let history = plan.directory.join("history-strong.jsonl");
+    let histories =
+        Histories::create(std::slice::from_ref(&history)).context("cannot write the history")?;
+    let (mut random, apis) = (Random::new(plan.seed), cluster.apis());
+    let planned = plan.schedule(&mut random)?;
+    let (stop, mut clients) = (watch::Sender::new(false), JoinSet::new());
+    let ledgers: Vec<Arc<Mutex<Ledger>>> = plan.workloads.iter().map(|_| Arc::default()).collect();
+    for (workload, ledger) in plan.workloads.iter().zip(&ledgers) {
+        for node in (0..2 * NODES).map(|client| client % NODES) {
+            let client = Client::new(
+                *workload,
+                &apis,
+                node,
+                Arc::clone(ledger),
+                histories.of(0),
+                random.draw(),
+            );
+            clients.spawn(client.run(stop.subscribe()));
+        }
+    }
+    let mut faults = Vec::new();
+    let survived =
+        inject_faults(&mut cluster, &histories, &planned, Instant::now(), progress, &mut faults)
+            .await;
+    sleep(Duration::from_millis(500)).await;
+    stop.send_replace(true);
+    clients.join_all().await;
+    cluster.heal_links();
+
+    let mut rows = vec![faults_row(&survived, &faults)];
+    let deadline = Instant::now() + CONVERGENCE_MAX;
+    for (workload, ledger) in plan.workloads.iter().zip(&ledgers) {
+        let name = workload.name();
+        progress(&format!("comparing the replicas of {name}"));
+        let ledger = std::mem::take(&mut *ledger.lock().unwrap_or_else(PoisonError::into_inner));
+        let replicas = converged(&name, &ledger.keys(), &apis, deadline).await;
+        let agreed = replicas
+            .as_ref()
+            .map(|it| format!("{} keys on {NODES} nodes", it.len()))
+            .map_err(String::clone);
+        let mut findings = vec![("all replicas agree", agreed)];
+        if let Ok(replicas) = &replicas {
+            findings.extend(ledger.check(*workload, replicas));
+        }
+        if let (Workload::Siblings, Some(partition)) = (workload, faults.get(plan.faults.len())) {
+            findings.push((
+                "writes succeed on both sides of a partition",
+                ledger.writes_during(partition),
+            ));
+        }
+        rows.push(ledger.operations_row(&name));
+        rows.extend(findings.into_iter().map(|(part, finding)| match finding {
+            Ok(detail) => Row::new(format!("{name}: {part}"), Verdict::Holds, detail),
+            Err(detail) => Row::new(format!("{name}: {part}"), Verdict::Violated, detail),
+        }));
+        fs::write(
+            plan.directory.join(format!("writes-{name}.json")),
+            serde_json::to_vec(&ledger)?,
+        )?;
+    }
+    histories.of(0).finish().context("cannot write the history")?;
+    if plan.workloads.contains(&Workload::Strong) {
+        let (verdict, detail) = match judge(&history, Question::Items)? {
+            Judgement::Legal { operations, .. } => {
+                (Verdict::Holds, format!("{} operations", grouped(operations as u64)))
+            }
+            Judgement::Illegal { summary, .. } => (Verdict::Violated, summary),
+            Judgement::Undecided { reason } => (Verdict::Void, reason),
+        };
+        rows.push(Row::new("strong: history is linearizable", verdict, detail));
+    }
+    rows.extend(crate::run::nodes_row(cluster, &[]).await);
+    Ok(rows)
+}
+
+fn faults_row(survived: &Result<()>, faults: &[FaultReport]) -> Row {
+    let titles = faults
+        .iter()
+        .map(|it| format!("{} for {} ms", it.title(), (it.end_ns - it.struck_ns) / 1_000_000));
+    let idle = faults.iter().find(|fault| matches!(fault.effect, Effect::None(_)));
+    let (verdict, detail) = match (survived, idle) {
+        (Err(error), _) => (Verdict::Violated, format!("{error:#}")),
+        (Ok(()), Some(fault)) => (Verdict::Void, format!("without effect: {}", fault.title())),
+        (Ok(()), None) => (Verdict::Holds, titles.collect::<Vec<_>>().join(", ")),
+    };
+    Row::new("faults had an effect", verdict, detail)
+}
+
+/// The values of each key, once every node holds the same.
+async fn converged(
+    table: &str,
+    keys: &[String],
+    apis: &[SocketAddr],
+    deadline: Instant,
+) -> Result<Vec<(String, Vec<u64>)>, String> {
+    let mut clients: Vec<_> = apis.iter().map(|api| KvClient::new(*api, TIMEOUT)).collect();
+    let mut replicas = Vec::new();
+    for key in keys {
+        loop {
+            let mut held = Vec::new();
+            for client in &mut clients {
+                held.push(
+                    client
+                        .get(table, key.as_bytes(), &Options::default().local())
+                        .await
+                        .map(|it| client::numbers(&it)),
+                );
+            }
+            if let Outcome::Ok(values) = &held[0]
+                && held.iter().all(|it| *it == held[0])
+            {
+                replicas.push((key.clone(), values.clone()));
+                break;
+            }
+            if Instant::now() > deadline {
+                return Err(format!(
+                    "{} s after the heal, the nodes hold for {key}: {held:?}",
+                    CONVERGENCE_MAX.as_secs()
+                ));
+            }
+            sleep(Duration::from_millis(100)).await;
+        }
+    }
+    Ok(replicas)
+}
