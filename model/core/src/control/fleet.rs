@@ -54,6 +54,8 @@ pub(super) struct Watch {
     pub(super) load_percent: u32,
     /// It gives away no further leader for its load before this.
     pub(super) sheds_after: Tick,
+    /// It gets no leader for the sake of balance before this.
+    pub(super) leads_after: Tick,
     /// Its entry in the index of candidates.
     ranked: Option<(String, u64)>,
 }
@@ -85,6 +87,11 @@ impl Fleet {
 
     pub(super) fn health(&self, node: NodeId) -> Health {
         self.get(node).map_or(Health::Silent, |it| it.health)
+    }
+
+    /// Whether some node may not get leaders yet.
+    pub(super) fn is_warming_up(&self, now: Tick) -> bool {
+        self.watches.values().any(|it| now < it.leads_after)
     }
 
     pub(super) fn held(&self, node: NodeId, group: GroupId) -> Option<&Held> {

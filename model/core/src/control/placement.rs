@@ -57,6 +57,9 @@ impl Planner {
                 || self.trim_surplus(id, group)
         };
         let rest_until = self.observed(id).rest_until;
+        if self.now < rest_until && self.policy.rebalance {
+            self.wait(id);
+        }
         if is_busy || self.now < rest_until || self.begin_fork(id, group, leader) {
             return;
         }
@@ -70,7 +73,7 @@ impl Planner {
         self.observed(id).rest_until = self.end_of_rest();
     }
 
-    fn end_of_rest(&self) -> Tick {
+    pub(super) fn end_of_rest(&self) -> Tick {
         Tick(self.now.0 + self.policy.retry_after.0 * REST)
     }
 
@@ -210,6 +213,11 @@ impl Planner {
     }
 
     fn move_leader(&mut self, id: GroupId, group: &GroupRecord, leader: &Leader) -> bool {
+        let keep_until = self.observed(id).keep_leader_until;
+        if self.now < keep_until {
+            self.wait(id);
+            return false;
+        }
         let Some(to) = self.successor(id, group, leader.node) else { return false };
         let (Some(from), Some(onto)) = (self.fleet.get(leader.node), self.fleet.get(to.node))
         else {
@@ -218,7 +226,8 @@ impl Planner {
         let is_active = leader.report.holdings.iter().any(|it| it.reads > 0 || it.writes > 0);
         let sheds = from.load_percent >= OVERLOADED && is_active && self.now >= from.sheds_after;
         let evens_out = onto.share(onto.leaders + 1) < from.share(from.leaders);
-        let is_better = onto.load_percent < BUSY && (sheds || evens_out);
+        let is_better =
+            self.now >= onto.leads_after && onto.load_percent < BUSY && (sheds || evens_out);
         if is_better && sheds {
             self.fleet.watch(leader.node, self.now).sheds_after = self.end_of_rest();
         }
@@ -232,9 +241,11 @@ impl Planner {
         is_better
     }
 
-    /// The working storage replica on another node that leads the fewest groups.
+    /// The working storage replica on another node that is not busy and leads the fewest groups.
     pub(super) fn successor(&self, id: GroupId, group: &GroupRecord, of: NodeId) -> Option<Member> {
-        let load = |it: &&Member| self.fleet.get(it.node).map(|it| it.share(it.leaders + 1));
+        let load = |it: &&Member| {
+            self.fleet.get(it.node).map(|it| (it.load_percent >= BUSY, it.share(it.leaders + 1)))
+        };
         let may_lead = |it: &&Member| {
             let has_replica = self.fleet.held(it.node, id).is_some();
             it.node != of && !group.is_log(it) && self.is_working(id, it) && has_replica

@@ -20,8 +20,12 @@ use core::ops::Bound;
 /// The most groups that one plan looks at. It bounds the size of an update.
 const GROUPS_PER_PLAN: usize = 2048;
 
-/// How many groups the sweep looks at in each [`Policy::retry_after`].
+/// How many groups the sweep looks at in each [`Policy::retry_after`], until it has seen all of them since
+/// the last change.
 const GROUPS_PER_SWEEP: usize = 1024;
+
+/// The same afterwards.
+const GROUPS_PER_IDLE_SWEEP: usize = 64;
 
 /// The last report of a group's leader.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -48,6 +52,8 @@ pub(super) struct Observed {
     pub(super) missing_since: Option<Tick>,
     /// No fork and no transfer for balance begins before this.
     pub(super) rest_until: Tick,
+    /// Its leader stays where it is until then.
+    pub(super) keep_leader_until: Tick,
     /// Tables and indexes that this home group no longer reports, with the revision that noticed it.
     pub(super) vanished: BTreeMap<(u128, Option<String>), u64>,
 }
@@ -85,6 +91,8 @@ pub struct Planner {
     waiting: BTreeSet<GroupId>,
     last_tick: Tick,
     swept: GroupId,
+    /// How many groups the sweep has not seen since a change that may affect the balance.
+    unswept: usize,
 }
 
 impl Planner {
@@ -106,6 +114,7 @@ impl Planner {
             waiting: BTreeSet::new(),
             last_tick: now,
             swept: GroupId(0),
+            unswept: 0,
         };
         for node in planner.state.nodes.values() {
             planner.fleet.watch(node.id, now);
@@ -167,6 +176,10 @@ impl Planner {
             }
         }
         if was_silent || is_afresh {
+            if self.policy.rebalance {
+                // A node that has just started is still catching up.
+                self.fleet.watch(node, now).leads_after = self.end_of_rest();
+            }
             self.node_changed(node);
         }
         for group in gone {
@@ -224,10 +237,15 @@ impl Planner {
             self.node_changed(node);
         }
         self.finish_drains();
+        if self.fleet.is_warming_up(self.now) {
+            self.sweep_all();
+        }
         self.due.append(&mut self.waiting);
         let after = self.state.groups.range((Bound::Excluded(self.swept), Bound::Unbounded));
         let around = after.chain(self.state.groups.range(..=self.swept));
-        for (&group, _) in around.take(GROUPS_PER_SWEEP) {
+        let count = self.unswept.clamp(GROUPS_PER_IDLE_SWEEP, GROUPS_PER_SWEEP);
+        self.unswept = self.unswept.saturating_sub(count);
+        for (&group, _) in around.take(count) {
             self.due.insert(group);
             self.swept = group;
         }
@@ -298,6 +316,11 @@ impl Planner {
         }
         match leader {
             Some(report) if self.leader(group).is_none_or(|it| it.report.term <= report.term) => {
+                if self.policy.rebalance && self.leader(group).is_some_and(|it| it.node != node) {
+                    // The previous leader may have died or be stopping, and still counts as live.
+                    self.observed(group).keep_leader_until = self.end_of_rest();
+                    self.sweep_all();
+                }
                 let leader = Leader { node, roster, committed_members, report };
                 self.observed(group).leader = Some(leader);
                 self.count_leader(group, Some(node));
@@ -341,7 +364,15 @@ impl Planner {
         }
     }
 
+    /// Has every group looked at again for its balance.
+    fn sweep_all(&mut self) {
+        if self.policy.rebalance {
+            self.unswept = self.state.groups.len();
+        }
+    }
+
     fn node_changed(&mut self, node: NodeId) {
+        self.sweep_all();
         if let Some(record) = self.state.nodes.get(&node) {
             self.fleet.rank(record);
         }
@@ -386,6 +417,7 @@ impl Planner {
             self.wake(GroupId::CONTROL);
         }
         self.write(Record::Group(id, group));
+        self.sweep_all();
         self.wake(id);
     }
 

@@ -172,11 +172,15 @@ impl Planner {
         self.partitioned(table).take_while(move |it| it.0 == table).map(|it| it.1)
     }
 
-    /// Whether a leader of every home group has reported. Until then tables may be missing from
-    /// [`Self::partitions`].
+    /// Whether the leader and the members of every home group have reported. Until then tables and zones
+    /// may be missing from [`Self::partitions`].
     #[must_use]
     pub fn has_heard_homes(&self) -> bool {
-        (0..self.policy.home_groups).all(|home| self.leader(GroupId(home.into())).is_some())
+        (0..self.policy.home_groups).map(|home| GroupId(home.into())).all(|home| {
+            let is_known =
+                |it: &GroupRecord| it.members().all(|it| self.state.nodes.contains_key(&it.node));
+            self.leader(home).is_some() && self.state.groups.get(&home).is_some_and(is_known)
+        })
     }
 
     /// Every node.
