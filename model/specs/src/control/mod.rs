@@ -175,7 +175,7 @@ pub(crate) fn specs() -> Vec<Spec> {
             "control-heal",
             "whether a dead node is replaced while a deposed planner keeps running",
             "5 nodes, 1 partition, 1 node killed, 1 control failover",
-            0,
+            756,
             model(Start::Partition, &[0], Budget { kills: 1, failovers: 1, revivals: 1, ..none }),
         )
         .build(),
@@ -183,7 +183,7 @@ pub(crate) fn specs() -> Vec<Spec> {
             "control-wipe",
             "whether a replica is replaced on its own node after the node lost its store",
             "3 nodes, 1 split, 1 store lost, 1 round of orders delayed",
-            0,
+            547,
             Control { nodes: 3, ..model(Start::Split, &[0], Budget { wipes: 1, delays: 1, ..none }) },
         )
         .build(),
@@ -191,7 +191,7 @@ pub(crate) fn specs() -> Vec<Spec> {
             "control-fork",
             "whether a late or repeated fork leaves a partition that the map lacks",
             "5 nodes, 1 split, 1 round of orders delayed, 2 elections",
-            0,
+            375,
             model(Start::Split, &[0, 1], Budget { delays: 1, elections: 2, ..none }),
         )
         .build(),
@@ -199,7 +199,7 @@ pub(crate) fn specs() -> Vec<Spec> {
             "control-drain",
             "whether a parent keeps its members until its child has a leader",
             "5 nodes, 1 split, 1 node drained, the child's election stalled",
-            0,
+            329,
             model(Start::Split, &[0, 1], Budget { drains: 1, stalls: 1, ..none }),
         )
         .build(),
@@ -207,7 +207,7 @@ pub(crate) fn specs() -> Vec<Spec> {
             "control-cancel",
             "whether a late step adds a voter that the roster has dropped",
             "5 nodes, 1 partition, a member and its replacement drained, 2 rounds of orders delayed",
-            0,
+            15_080,
             model(Start::Partition, &[1, 3], Budget { drains: 2, delays: 2, ..none }),
         )
         .tier(Tier::Standard)
@@ -216,27 +216,28 @@ pub(crate) fn specs() -> Vec<Spec> {
             "control-slots",
             "whether a slot is reused while a member still knows its previous holder",
             "5 nodes, 1 partition of 4 slots, 2 nodes drained, 1 paused",
-            0,
+            84_291,
             Control {
                 slots: 4,
                 ..model(Start::Partition, &[1, 2], Budget { drains: 2, pauses: 1, ..none })
             },
         )
-        .build(),
+        .tier(Tier::Standard)
+.build(),
         spec(
             "control-drop",
             "whether a deposed leader of a home group can have a table's partitions deleted",
             "5 nodes, 1 table detached and dropped, 1 control failover, 1 late report",
-            0,
+            579,
             model(Start::Home, &[0], Budget { drops: 1, failovers: 1, mutes: 1, ..none }),
         )
-        .tier(Tier::Standard)
+
         .build(),
         spec(
             "control-home",
             "whether a home group gets a roster and is healed",
             "5 nodes, 1 table detached, 1 node killed, 1 control failover",
-            0,
+            2_151,
             model(Start::Home, &[0], Budget { kills: 1, failovers: 1, revivals: 1, ..none }),
         )
         .build(),

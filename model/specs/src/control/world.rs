@@ -481,7 +481,13 @@ impl World {
         self.groups.iter().all(|(id, group)| {
             let record = self.stored.groups.get(id).filter(|it| it.phase != Phase::Deleted);
             record.is_none_or(|it| {
-                group.log.members.voters.iter().all(|slot| it.roster.in_slot(slot).is_some())
+                group
+                    .log
+                    .members
+                    .voters
+                    .iter()
+                    .chain(group.learner.map(slot_of))
+                    .all(|slot| it.roster.in_slot(slot).is_some())
             })
         })
     }
