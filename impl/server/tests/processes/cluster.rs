@@ -78,6 +78,19 @@ impl Cluster {
         Self { directory, api_ports, peer_ports }
     }
 
+    /// Configures a node that knows no other, and returns the number by which tests name it.
+    pub(crate) fn configure_joining(&mut self, settings: &str) -> usize {
+        let (place, api, peer) = (self.api_ports.len(), port::free(), port::free());
+        let text = format!(
+            "data_dir = \"data-{place}\"\napi_address = \"127.0.0.1:{api}\"\n\
+             peer_address = \"127.0.0.1:{peer}\"\n{settings}"
+        );
+        std::fs::write(self.path(format!("{place}.toml")), text).unwrap();
+        self.api_ports.push(api);
+        self.peer_ports.push(peer);
+        place
+    }
+
     pub(crate) fn path(&self, name: impl AsRef<Path>) -> PathBuf {
         self.directory.path().join(name)
     }

@@ -17,3 +17,4 @@ mod rebuild;
 mod released;
 mod replacement;
 mod routing;
+mod scaling;

@@ -1,0 +1,173 @@
+//! The control plane in real processes: tables split, and nodes join, drain, die and lose their disks.
+
+use crate::cluster::{Cluster, Node, eventually};
+use serde_json::{Value, json};
+use std::collections::BTreeSet;
+
+/// The long timeouts are for a loaded machine.
+const SETTINGS: &str = "election_timeout_ms = 1000\nsplit_bytes = 4096\nheal_after = 4";
+
+const ITEMS: usize = 40;
+
+fn item(number: usize) -> Value {
+    json!({"id": {"S": format!("song-{number}")}, "text": {"S": "x".repeat(400)}})
+}
+
+/// Three nodes in three zones, with a table of at least four partitions.
+fn split_cluster() -> (Cluster, Vec<Node>) {
+    let cluster = Cluster::configure(tempfile::tempdir().unwrap(), 3, SETTINGS);
+    let start = |(id, zone)| cluster.start(id, &["--bootstrap", "--zone", zone]);
+    let nodes = ["a", "b", "c"].into_iter().enumerate().map(start).collect();
+    cluster.create_table("songs");
+    let at_home = partitions_when(&cluster, 0, |all| {
+        all.len() == 1 && !json!(all).to_string().contains("\"\"")
+    });
+    let replica = |node, zone| json!({"node": node, "zone": zone, "kind": "storage"});
+    assert_eq!(
+        at_home[0],
+        json!({
+            "id": 0, "table": "songs", "index": null, "start": "0".repeat(32), "end": "f".repeat(32),
+            "epoch": 0, "leader": at_home[0]["leader"].as_u64().unwrap(), "bytes": 0,
+            "replicas": [replica(0, "a"), replica(1, "b"), replica(2, "c")],
+        })
+    );
+    for number in 0..ITEMS {
+        cluster.call(number % 3, "PutItem", &json!({"TableName": "songs", "Item": item(number)}));
+    }
+    partitions_when(&cluster, 1, |all| all.len() >= 4);
+    (cluster, nodes)
+}
+
+/// Waits until every partition has a leader and three copies, and they pass a test.
+fn partitions_when(cluster: &Cluster, at: usize, test: impl Fn(&[Value]) -> bool) -> Vec<Value> {
+    eventually(|| {
+        let document = cluster.route(at, "GET /ringleader/partitions")?;
+        let all = document["partitions"].as_array().unwrap();
+        let is_whole = |it: &Value| {
+            let kinds = it["replicas"].as_array().unwrap().iter().map(|it| &it["kind"]);
+            it["leader"].is_u64() && kinds.eq([&json!("storage"); 3])
+        };
+        (all.iter().all(is_whole) && test(all)).then(|| all.clone()).ok_or(document.to_string())
+    })
+}
+
+fn holders(partitions: &[Value]) -> BTreeSet<u64> {
+    let replicas = partitions.iter().flat_map(|it| it["replicas"].as_array().unwrap());
+    replicas.map(|it| it["node"].as_u64().unwrap()).collect()
+}
+
+/// Waits until a node is a member of so many groups.
+fn await_replicas(cluster: &Cluster, at: usize, node: u64, test: impl Fn(u64) -> bool) {
+    eventually(|| {
+        let nodes = cluster.route(at, "GET /ringleader/cluster")?["nodes"].take();
+        let found = nodes.as_array().unwrap().iter().find(|it| it["id"] == node);
+        found.filter(|it| test(it["replicas"].as_u64().unwrap())).map(drop).ok_or(nodes.to_string())
+    });
+}
+
+fn assert_items(cluster: &Cluster, at: usize) {
+    let scan = json!({"TableName": "songs", "ConsistentRead": true});
+    let found = cluster.call(at, "Scan", &scan)["Items"].take();
+    assert_eq!(found.as_array().unwrap().len(), ITEMS);
+    assert!((0..ITEMS).all(|number| found.as_array().unwrap().contains(&item(number))));
+}
+
+#[test]
+fn every_founder_can_be_replaced_by_a_node_that_joins() {
+    let (mut cluster, mut founders) = split_cluster();
+    let at = cluster.endpoint(0);
+    cluster.expect(&format!("drain --endpoint {at}"), 2, "too few nodes would be left");
+    cluster.expect(&format!("drain --node 9 --endpoint {at}"), 2, "the cluster has no node 9");
+    let seeds = [format!("http://{at}"), cluster.endpoint(1), cluster.peer_address(2)];
+    let mut joined = Vec::new();
+    for (seed, zone) in seeds.iter().zip(["a", "b", "c"]) {
+        let place = cluster.configure_joining(SETTINGS);
+        joined.push(cluster.start(place, &["--join", seed, "--zone", zone]));
+        assert_eq!(cluster.status(place)["id"], place - 3 + 64);
+    }
+    let balanced = partitions_when(&cluster, 3, |all| holders(all).len() == 6);
+    for partition in &balanced {
+        let zones = partition["replicas"].as_array().unwrap().iter().map(|it| it["zone"].as_str());
+        assert_eq!(zones.collect::<BTreeSet<_>>().len(), 3, "{partition}");
+    }
+
+    // Node 2 dies, and the others are drained.
+    drop(founders.pop());
+    await_replicas(&cluster, 3, 2, |count| count == 0);
+    for id in [1, 0] {
+        cluster.expect(
+            &format!("drain --endpoint {}", cluster.endpoint(id)),
+            0,
+            "may be switched off",
+        );
+        founders.pop().unwrap().stop();
+    }
+    partitions_when(&cluster, 4, |all| holders(all) == BTreeSet::from([64, 65, 66]));
+
+    // They come back without being told of any peer.
+    drop(joined);
+    let _joined = [3, 4, 5].map(|place| cluster.start(place, &[]));
+    assert_items(&cluster, 5);
+    let at = cluster.endpoint(3);
+    cluster.expect(&format!("status --endpoint {at}"), 0, "64@a");
+    cluster.call(3, "DeleteTable", &json!({"TableName": "songs"}));
+    await_replicas(&cluster, 3, 64, |count| count == 2);
+}
+
+#[test]
+fn a_repaired_node_gets_its_partitions_back_and_requests_need_no_control_plane() {
+    let (mut cluster, mut nodes) = split_cluster();
+    drop(nodes.pop());
+    std::fs::remove_dir_all(cluster.path("data-2")).unwrap();
+    eventually(|| {
+        Some(cluster.run("repair --config 2.toml")).filter(|it| it.0 == 0).ok_or(String::new())
+    });
+    nodes.push(cluster.start(2, &["--zone", "c"]));
+    // Its replicas are gone, so the other two have a majority only if it has got new ones.
+    eventually(|| {
+        let all = partitions_when(&cluster, 2, |_| true);
+        all.iter().any(|it| it["leader"] == 2).then_some(()).ok_or(format!("{all:?}"))
+    });
+
+    let mut joined = Vec::new();
+    for zone in ["a", "b"] {
+        let place = cluster.configure_joining(SETTINGS);
+        joined.push(cluster.start(place, &["--join", &cluster.endpoint(0), "--zone", zone]));
+    }
+    let all = partitions_when(&cluster, 3, |all| holders(all).len() == 5);
+    assert_items(&cluster, 2);
+    // Without nodes 0 and 1 the control group has no majority, but a partition that has moved has.
+    drop(nodes.drain(..2));
+    let error = cluster.route(2, "GET /ringleader/partitions").unwrap_err();
+    assert!(error.contains("503") && error.contains("control plane does not answer"), "{error}");
+    let has_majority =
+        |it: &&Value| holders(&[(*it).clone()]).iter().filter(|&&it| it >= 2).count() >= 2;
+    assert!(all.iter().any(|it| has_majority(&it)));
+    let served = std::thread::scope(|scope| {
+        let put = |number| {
+            let (cluster, put) = (&cluster, json!({"TableName": "songs", "Item": item(number)}));
+            scope.spawn(move || cluster.ask(2, "PutItem", &put).is_ok())
+        };
+        let puts: Vec<_> = (0..ITEMS).map(put).collect();
+        puts.into_iter().filter_map(|it| it.join().unwrap().then_some(())).count()
+    });
+    assert!(served > 0);
+}
+
+#[test]
+fn a_wrong_join_is_refused_with_its_cause() {
+    let mut cluster = Cluster::configure(tempfile::tempdir().unwrap(), 1, "");
+    cluster.start(0, &["--bootstrap"]).stop();
+    let place = cluster.configure_joining("");
+    let (seed, own) = (cluster.endpoint(0), cluster.endpoint(place));
+    for (arguments, cause) in [
+        ("--join nowhere".to_owned(), "join: \"nowhere\" is not HOST:PORT"),
+        (format!("--join {own}"), "is this node itself"),
+        (format!("--join {seed} --peer-address 0.0.0.0:1"), "advertise_address"),
+        (format!("--join {seed} --data-dir data-0"), "a new node needs an empty data_dir"),
+        (format!("--join {seed} --heal-after 0"), "heal_after: 0 is not between"),
+        (format!("--join {seed} --split-bytes 7"), "split_bytes: 7 is neither"),
+    ] {
+        cluster.expect(&format!("serve --config 1.toml {arguments}"), 2, cause);
+    }
+}
