@@ -1,9 +1,10 @@
-//! A cluster of three local processes that can be started, killed, paused, partitioned and healed.
+//! A cluster of local processes that can be started, killed, paused, partitioned and healed.
 
 mod etcd;
 mod namespaces;
 pub mod node;
 mod ports;
+pub(crate) mod view;
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -22,6 +23,15 @@ use node::Node;
 
 /// How many nodes a cluster has: one replication group of three.
 pub const NODES: usize = 3;
+
+/// How many nodes a cluster with partitions has. The first [`NODES`] begin with the home groups.
+pub(crate) const NODES_WITH_PARTITIONS: usize = 5;
+
+/// The zones into which those nodes are put in turn.
+pub(crate) const ZONES: [&str; 3] = ["a", "b", "c"];
+
+/// How many stand-alone routers such a cluster has.
+const ROUTERS: usize = 2;
 
 /// How long a leader may take to appear once nothing is broken. Elections take a few timeouts of
 /// 300 ms; the rest is for a loaded machine.
@@ -104,6 +114,10 @@ pub enum Reads {
 /// A running cluster. Dropping it kills its processes.
 pub struct Cluster {
     nodes: Vec<Node>,
+    /// Clients use them as they use nodes. Only a cluster with partitions has any.
+    routers: Vec<Node>,
+    /// What a node that joins is started with, in a cluster with partitions.
+    joining: Option<(Setup, String)>,
     links: Links,
     /// Which process is which node, for links that have to know.
     dialers: Dialers,
@@ -122,47 +136,73 @@ impl Cluster {
     ///
     /// If the directory is not writable, a node does not start, or no leader appears.
     pub async fn start(setup: &Setup) -> Result<Self> {
-        Self::start_with(setup, "").await
+        Self::start_with(setup, "", NODES).await
     }
 
-    /// As [`Self::start`], with further lines of TOML in each node's configuration.
-    pub(crate) async fn start_with(setup: &Setup, settings: &str) -> Result<Self> {
+    /// As [`Self::start`], with further lines of TOML in each node's configuration. More than [`NODES`]
+    /// nodes make a cluster with partitions: it has zones and routers.
+    pub(crate) async fn start_with(setup: &Setup, settings: &str, count: usize) -> Result<Self> {
         let namespaces = match setup.network {
             Network::Loopback => None,
-            Network::Namespaces => Some(Namespaces::make(NODES)?),
+            Network::Namespaces => Some(Namespaces::make(count)?),
         };
         let addresses = match &namespaces {
-            None => ports::free(2 * NODES)?,
+            None => ports::free(2 * count)?,
             Some(own) => {
-                (0..NODES).map(|id| own.api(id)).chain((0..NODES).map(|id| own.peer(id))).collect()
+                (0..count).map(|id| own.api(id)).chain((0..count).map(|id| own.peer(id))).collect()
             }
         };
-        let (apis, peers) = addresses.split_at(NODES);
-        let dialers: Dialers = Arc::new((0..NODES).map(|_| AtomicU32::new(0)).collect());
+        let (apis, peers) = addresses.split_at(count);
+        let dialers: Dialers = Arc::new((0..count).map(|_| AtomicU32::new(0)).collect());
         let links = match setup.make {
             Make::Ringleader => Links::open(peers).await,
             Make::Etcd => Links::open_shared(peers, &dialers).await,
         };
         let links = links.context("cannot open a port for the links")?;
         let mut nodes = Vec::new();
-        for id in 0..NODES {
+        for id in 0..count {
             // Where this node dials the others: its own links, which only it uses. Members of etcd
             // also have to know what the others call them.
             let own = match setup.make {
                 Make::Ringleader => None,
-                Make::Etcd => links.get((id + 1) % NODES, id),
+                Make::Etcd => links.get((id + 1) % count, id),
             };
             let dial = |to: usize| links.get(id, to).or(own).map_or(peers[to], Link::address);
-            let group: Vec<SocketAddr> = (0..NODES).map(dial).collect();
+            let group: Vec<SocketAddr> = (0..count).map(dial).collect();
             let runner = namespaces.as_ref().map(|own| own.runner(id)).unwrap_or_default();
-            let node = Node::prepare((setup, settings), id, (apis[id], peers[id]), &group, runner)?;
+            let mut settings = settings.to_owned();
+            if count > NODES {
+                settings.extend([
+                    "members = [0, 1, 2]\nzone = \"",
+                    ZONES[id % ZONES.len()],
+                    "\"\n",
+                ]);
+            }
+            let node =
+                Node::prepare((setup, &settings), id, (apis[id], peers[id]), &group, runner)?;
             nodes.push(node);
         }
         let client_links = client_links(setup.access, apis).await?;
         let foreign = Vec::new();
-        let mut cluster = Self { nodes, links, dialers, client_links, foreign, namespaces };
+        let (routers, joining) =
+            (Vec::new(), (count > NODES).then(|| (setup.clone(), settings.to_owned())));
+        let mut cluster =
+            Self { nodes, routers, joining, links, dialers, client_links, foreign, namespaces };
         cluster.start_stopped().await.context(NotANode(setup.server.clone()))?;
         cluster.leader(RECOVERY_MAX).await?;
+        if cluster.has_partitions() && setup.network == Network::Loopback {
+            let seeds: Vec<String> = peers.iter().map(ToString::to_string).collect();
+            for (number, api) in ports::free(ROUTERS)?.into_iter().enumerate() {
+                let arguments = ["router", "--join", &seeds.join(",")];
+                cluster.routers.push(Node::other(
+                    setup,
+                    &format!("router-{number}"),
+                    api,
+                    &arguments,
+                ));
+            }
+            cluster.start_stopped().await?;
+        }
         Ok(cluster)
     }
 
@@ -175,7 +215,16 @@ impl Cluster {
         let links = Links::open(&[]).await?;
         let client_links = client_links(access, endpoints).await?;
         let (nodes, dialers, foreign) = (Vec::new(), Arc::default(), endpoints.to_vec());
-        Ok(Self { nodes, links, dialers, client_links, foreign, namespaces: None })
+        Ok(Self {
+            nodes,
+            routers: Vec::new(),
+            joining: None,
+            links,
+            dialers,
+            client_links,
+            foreign,
+            namespaces: None,
+        })
     }
 
     /// Starts every node that does not run, all at once, and waits until each is ready.
@@ -192,16 +241,64 @@ impl Cluster {
         for node in &mut self.nodes {
             node.ready().await?;
         }
+        for router in self.routers.iter_mut().filter(|it| !it.runs()) {
+            router.spawn()?;
+            router.ready().await?;
+        }
         Ok(())
     }
 
-    /// Where clients connect, by node.
+    pub(crate) fn has_partitions(&self) -> bool {
+        self.joining.is_some()
+    }
+
+    /// Where the nodes themselves listen for clients.
+    pub(crate) fn node_apis(&self) -> Vec<SocketAddr> {
+        self.nodes.iter().map(Node::api).collect()
+    }
+
+    /// Kills the routers. Returns their numbers, and how many still answer.
+    pub(crate) async fn kill_routers(&mut self) -> Result<(Vec<usize>, usize)> {
+        anyhow::ensure!(!self.routers.is_empty(), "a cluster in network namespaces has no routers");
+        let mut answering = 0;
+        for router in &mut self.routers {
+            router.kill()?;
+            router.killed().await?;
+            answering += usize::from(router.status().await.is_some());
+        }
+        Ok(((0..self.routers.len()).collect(), answering))
+    }
+
+    /// Starts a node that joins the cluster. Its traffic passes no link, and the caller stops it.
+    pub(crate) async fn join(&mut self) -> Result<Node> {
+        let (setup, settings) = self.joining.as_ref().context("the cluster has no partitions")?;
+        let (addresses, seed) = (ports::free(2)?, self.nodes[0].api());
+        let (config, data) =
+            (setup.directory.join("joined.toml"), setup.directory.join("data-joined"));
+        let data_dir = toml::Value::from(data.to_string_lossy().into_owned());
+        let lease = setup.reads == Reads::Lease;
+        // It is alone in its zone, so it takes replicas from nodes of every other.
+        let own =
+            format!("join = \"{seed}\"\nzone = \"d\"\nlease = {lease}\ndata_dir = {data_dir}");
+        std::fs::write(&config, format!("{own}\npeer_address = \"{}\"\n{settings}", addresses[1]))?;
+        if data.exists() {
+            std::fs::remove_dir_all(data)?;
+        }
+        let arguments = ["serve", "--config", &config.to_string_lossy()];
+        let mut node = Node::other(setup, "joined", addresses[0], &arguments);
+        node.spawn()?;
+        node.ready().await?;
+        Ok(node)
+    }
+
+    /// Where clients connect: by node, and then the routers.
     #[must_use]
     pub fn apis(&self) -> Vec<SocketAddr> {
         let link = |id| self.client_links.as_ref().and_then(|links| links.get(id, id));
         let own = self.nodes.iter().map(Node::api);
         let all = own.chain(self.foreign.iter().copied()).enumerate();
-        all.map(|(id, api)| link(id).map_or(api, Link::address)).collect()
+        let nodes = all.map(|(id, api)| link(id).map_or(api, Link::address));
+        nodes.chain(self.routers.iter().map(Node::api)).collect()
     }
 
     /// How many nodes there are.
@@ -267,7 +364,7 @@ impl Cluster {
         self.agreed(time_limit, NODES / 2 + 1).await
     }
 
-    /// Waits until all nodes agree on a leader.
+    /// Waits until all three members of the first group agree on a leader.
     ///
     /// # Errors
     ///
@@ -300,7 +397,7 @@ impl Cluster {
 
     /// Nodes that ended although nobody killed them, and how.
     pub fn unexpected_exits(&mut self) -> Vec<String> {
-        self.nodes.iter_mut().filter_map(Node::deserted).collect()
+        self.nodes.iter_mut().chain(&mut self.routers).filter_map(Node::deserted).collect()
     }
 
     /// The former name of [`Self::unexpected_exits`].
@@ -321,6 +418,7 @@ impl Cluster {
     ///
     /// If a node had to be killed or ended badly.
     pub async fn stop(mut self) -> Result<()> {
+        self.nodes.append(&mut self.routers);
         for node in &mut self.nodes {
             node.terminate()?;
         }

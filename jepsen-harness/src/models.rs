@@ -188,9 +188,17 @@ pub struct MutantFile {
 pub struct InCluster {
     workload: String,
     faults: String,
+    #[serde(default)]
+    partitions: usize,
 }
 
 impl InCluster {
+    /// The scenario of the run.
+    #[must_use]
+    pub fn scenario(&self) -> crate::scenario::Scenario {
+        crate::scenario::Scenario { partitions: self.partitions, ..Default::default() }
+    }
+
     /// What the clients do, and which faults take turns.
     ///
     /// # Errors

@@ -11,6 +11,7 @@ mod lifecycle;
 mod packet_faults;
 mod partition;
 mod process;
+pub mod scaling;
 
 use anyhow::{Context, Result};
 use serde::Serialize;

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
 use crate::cluster::{
-    Access, Cluster, Injection, Make, NODES, Network, RECOVERY_MAX, Reads, Setup,
+    Access, Cluster, Injection, Make, NODES_WITH_PARTITIONS, Network, RECOVERY_MAX, Reads, Setup,
 };
 use crate::flight;
 use crate::generator::Random;
@@ -21,6 +21,7 @@ use crate::nemesis::{Effect, Fault, FaultReport, inject_faults};
 use crate::recorder::Histories;
 use crate::scenario::Scenario;
 use crate::scenario::large_tables::Padding;
+use crate::scenario::partitions::{Goal, Growth};
 use crate::schedule::{self, PlannedFault};
 use crate::verdict::{Row, Verdict, grouped, overall};
 use crate::workload::{Counts, Job, Kind, Load, Size, Target, Workload};
@@ -142,8 +143,8 @@ pub async fn run_scenario(
         .with_context(|| format!("cannot write histories to {}", plan.directory.display()))?;
 
     let mut cluster = if plan.endpoints.is_empty() {
-        progress("starting three nodes");
-        Cluster::start_with(&setup(plan), &scenario.settings()).await?
+        progress(&format!("starting {} nodes", scenario.nodes()));
+        Cluster::start_with(&setup(plan), &scenario.settings(), scenario.nodes()).await?
     } else {
         Cluster::attach(&plan.endpoints, setup(plan).access).await?
     };
@@ -158,10 +159,11 @@ pub async fn run_scenario(
         progress("filling the tables beyond the nodes' memory");
         padding = Some(Padding::start(&plan.workloads, &apis, plan.seed).await?);
     }
+    let growth = start_growth(plan, scenario, &apis, progress).await;
     progress(&format!("node {leader} leads; load begins"));
 
     let mut random = Random::new(plan.seed);
-    let planned = schedule::plan(&plan.faults, plan.load_time, apis.len(), &mut random);
+    let planned = schedule::plan(&plan.faults, plan.load_time, cluster.size(), &mut random);
     let mut workloads = start(plan, &prefix, &apis, &histories, &mut random);
 
     let mut faults = Vec::new();
@@ -183,6 +185,9 @@ pub async fn run_scenario(
     }
     if let Some(padding) = padding {
         findings.push(padding.check().await);
+    }
+    if let Some(growth) = growth {
+        findings.push(growth.check().await);
     }
     let surprises: Vec<String> = workloads.iter().flat_map(Workload::surprises).collect();
     let logs = cluster.logs();
@@ -214,6 +219,26 @@ pub async fn run_scenario(
     }
     outcome.lines.sort_by_key(Line::time);
     Ok(outcome)
+}
+
+/// Lets the tables split during the first two thirds of the load, or before it if the partitions are large.
+async fn start_growth(
+    plan: &Plan,
+    scenario: &Scenario,
+    apis: &[SocketAddr],
+    progress: &dyn Fn(&str),
+) -> Option<Growth> {
+    let partitions = Some(scenario.partitions).filter(|&it| it > 0)?;
+    let is_ahead = scenario.partition_bytes.is_some();
+    let within = if is_ahead { Duration::ZERO } else { plan.load_time * 2 / 3 };
+    let goal =
+        Goal { apis: apis.to_vec(), partitions, partition_bytes: scenario.split_bytes(), within };
+    let mut growth = Growth::start(&plan.workloads, goal);
+    if is_ahead {
+        progress(&format!("filling the tables until each has {partitions} partitions"));
+        growth.finish().await;
+    }
+    Some(growth)
 }
 
 /// What a foreign server may hold from an earlier run is told apart by the moment of this one; ours
@@ -295,7 +320,7 @@ fn setup(plan: &Plan) -> Setup {
 pub(crate) fn prepare(directory: &Path) -> Result<()> {
     fs::create_dir_all(directory)
         .with_context(|| format!("cannot make {}", directory.display()))?;
-    for id in 0..NODES {
+    for id in 0..NODES_WITH_PARTITIONS {
         let removed = [
             fs::remove_dir_all(directory.join(format!("data-{id}"))),
             fs::remove_file(directory.join(format!("node-{id}.log"))),

@@ -1,9 +1,12 @@
 //! Scenarios: how a run's cluster is configured, and what it holds beside the data of the workloads.
 
 pub(crate) mod large_tables;
+pub(crate) mod partitions;
 
 use std::path::Path;
 use std::process::{Command, Stdio};
+
+use crate::cluster::{NODES, NODES_WITH_PARTITIONS};
 
 /// What a run adds to its [`crate::run::Plan`]. The default adds nothing: one group, and default settings.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -11,12 +14,27 @@ use std::process::{Command, Stdio};
 pub struct Scenario {
     /// Each node runs several groups, and each table is larger than the node's memory budget.
     pub large_tables: bool,
+    /// If not 0, the cluster has five nodes in three zones and two routers, and each table grows to so many
+    /// partitions during the load.
+    pub partitions: usize,
+    /// The size at which those partitions split. If it is given, the tables grow before the load.
+    pub partition_bytes: Option<u64>,
 }
 
 impl Scenario {
     /// The lines that it adds to each node's configuration.
     pub(crate) fn settings(&self) -> String {
-        if self.large_tables { large_tables::settings() } else { String::new() }
+        let large = self.large_tables.then(large_tables::settings);
+        let split = (self.partitions > 0).then(|| partitions::settings(self.split_bytes()));
+        large.into_iter().chain(split).collect()
+    }
+
+    pub(crate) fn split_bytes(&self) -> u64 {
+        self.partition_bytes.unwrap_or(partitions::PARTITION_BYTES)
+    }
+
+    pub(crate) fn nodes(&self) -> usize {
+        if self.partitions > 0 { NODES_WITH_PARTITIONS } else { NODES }
     }
 
     /// Whether a server knows the settings that it needs. An earlier release does not.
@@ -24,6 +42,8 @@ impl Scenario {
     pub fn is_supported_by(&self, server: &Path) -> bool {
         let help = Command::new(server).args(["serve", "--help"]).stdin(Stdio::null()).output();
         let help = help.map(|it| String::from_utf8_lossy(&it.stdout).into_owned());
-        !self.large_tables || help.is_ok_and(|help| help.contains("--memory-bytes"))
+        let knows = |flag| help.as_ref().is_ok_and(|help| help.contains(flag));
+        (!self.large_tables || knows("--memory-bytes"))
+            && (self.partitions == 0 || knows("--split-bytes"))
     }
 }

@@ -12,6 +12,7 @@ use jepsen_harness::archive::{Archive, Record, remove_disks};
 use jepsen_harness::binaries::{invocation, results_directory};
 use jepsen_harness::cluster::{NotANode, Reads};
 use jepsen_harness::command::{self, Failure, UNUSABLE, VOID};
+use jepsen_harness::nemesis::scaling;
 use jepsen_harness::nemesis::{Fault, catalogue};
 use jepsen_harness::output;
 use jepsen_harness::progress::Progress;
@@ -36,6 +37,7 @@ use serde_json::json;
   jepsen run --faults kill,partition-leader --seconds 30 --seed 7
   jepsen run --faults kill-all --seconds 10 --repeat 20
   jepsen run --faults pause-leader+delay,bridge+lose --seconds 30
+  jepsen run --partitions 64 --faults kill,kill-for-good,join,kill-zone --seconds 60
   jepsen run --target etcd --workload register --faults kill-leader,isolate-leader
   jepsen replay 7
 
@@ -143,6 +145,14 @@ struct RunArguments {
     /// Run four groups on each node, with tables that are larger than its memory budget.
     #[arg(long)]
     large_tables: bool,
+    /// Run five nodes in three zones and two routers, and grow each table to so many partitions
+    /// during the load.
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(2..))]
+    partitions: Option<u16>,
+    /// Split at this size, and grow the tables before the load instead of during it.
+    #[arg(long, value_name = "BYTES", requires = "partitions")]
+    #[arg(value_parser = clap::value_parser!(u64).range(1024..))]
+    partition_bytes: Option<u64>,
     /// The expected result. Expect a violation when the faults exceed what the system tolerates.
     #[arg(long, value_enum, default_value_t = Expected::Holds)]
     expect: Expected,
@@ -198,7 +208,10 @@ fn list() -> String {
         text.extend([format!("  {name:21}  {}\n{:25}{promise}: {arguments}\n", kind.does(), "")]);
     }
     text += "faults:\n";
-    for nemesis in &catalogue::ALL {
+    for (number, nemesis) in catalogue::ALL.iter().chain(scaling::ALL).enumerate() {
+        if number == catalogue::ALL.len() {
+            text += "faults with --partitions:\n";
+        }
         let catalogue::Nemesis { name, does, measured, .. } = nemesis;
         text.extend([format!("  {name:21}  {does}\n{:25}effect: {measured}\n", "")]);
         let aliases = catalogue::ALIASES.iter().filter(|(_, of)| of == name);
@@ -239,7 +252,7 @@ async fn run_all(arguments: RunArguments) -> Result<u8, Failure> {
         }
         TargetName::Dynamodb | TargetName::Etcd => PathBuf::new(),
     };
-    let scenario = scenario(&arguments, &server)?;
+    let scenario = scenario(&arguments, &faults, &server)?;
     let mut runs = Vec::new();
     let mut rows: Vec<Row> = Vec::new();
     let mut summary = Summary::default();
@@ -371,15 +384,24 @@ fn target(
     Ok((target, endpoints?))
 }
 
-fn scenario(arguments: &RunArguments, server: &Path) -> Result<Scenario, Failure> {
+fn scenario(
+    arguments: &RunArguments,
+    faults: &[Fault],
+    server: &Path,
+) -> Result<Scenario, Failure> {
     let mut scenario = Scenario::default();
     scenario.large_tables = arguments.large_tables;
+    scenario.partitions = arguments.partitions.unwrap_or(0).into();
+    scenario.partition_bytes = arguments.partition_bytes;
+    if let Some(fault) = faults.iter().find(|it| it.needs_partitions() && scenario.partitions == 0)
+    {
+        return Err(Failure::unusable(format!("the fault {fault} needs --partitions")));
+    }
     let is_ours = arguments.target == TargetName::Ringleader;
     if scenario == Scenario::default() || (is_ours && scenario.is_supported_by(server)) {
         return Ok(scenario);
     }
-    let text =
-        "--large-tables needs --target ringleader, and a server with the setting memory_bytes";
+    let text = "--large-tables and --partitions need --target ringleader, and a server with the settings memory_bytes and split_bytes";
     Err(Failure::unusable(text.into()))
 }
 
@@ -476,6 +498,11 @@ fn words(arguments: &RunArguments, seed: u64) -> Vec<String> {
         (arguments.large_tables, "--large-tables"),
     ];
     words.extend(flags.iter().filter(|(given, _)| *given).map(|(_, flag)| (*flag).to_owned()));
+    let numbers = [
+        ("--partitions", arguments.partitions.map(u64::from)),
+        ("--partition-bytes", arguments.partition_bytes),
+    ];
+    words.extend(numbers.iter().filter_map(|(flag, given)| Some(format!("{flag}={}", (*given)?))));
     words
 }
 

@@ -139,6 +139,33 @@ impl Node {
         Ok(node)
     }
 
+    /// A process of the server's program that no configuration lists: a router, or a node that joins. Its
+    /// log has this name. Nothing is started.
+    pub(super) fn other(setup: &Setup, name: &str, api: SocketAddr, arguments: &[&str]) -> Self {
+        let own = ["--api-address", &api.to_string(), "--stop-with-stdin"];
+        Self {
+            id: usize::from(api.port()),
+            make: setup.make,
+            server: setup.server.clone(),
+            runner: Vec::new(),
+            arguments: arguments.iter().chain(&own).map(|&it| it.to_owned()).collect(),
+            log: setup.directory.join(format!("{name}.log")),
+            api,
+            data: PathBuf::new(),
+            orders: None,
+            born: true,
+            process: None,
+            stdin: None,
+            starting: None,
+        }
+    }
+
+    /// Deletes the store of a node that does not run, so that its next start makes a new one.
+    pub(crate) fn wipe(&mut self) -> Result<()> {
+        self.born = false;
+        fs::remove_dir_all(&self.data).with_context(|| format!("cannot wipe node {}", self.id))
+    }
+
     /// Where its clients connect.
     #[must_use]
     pub fn api(&self) -> SocketAddr {

@@ -5,6 +5,7 @@ use std::str::FromStr;
 
 use super::packet_faults::{DELAYED, DUPLICATING, LOSSY, REORDERING, THROTTLED};
 pub use super::partition::Reach;
+use super::scaling;
 use crate::proxy::Condition;
 
 /// One kind of fault. Several compose into a [`Fault`].
@@ -431,7 +432,7 @@ pub const ALIASES: [(&str, &str); 9] = [
 #[must_use]
 pub fn named(name: &str) -> Option<&'static Nemesis> {
     let name = ALIASES.iter().find(|(alias, _)| *alias == name).map_or(name, |(_, name)| name);
-    ALL.iter().find(|nemesis| nemesis.name == name)
+    ALL.iter().chain(scaling::ALL).find(|nemesis| nemesis.name == name)
 }
 
 /// What is injected at one time: one nemesis or several together, written `kill-leader+delay`.
@@ -479,6 +480,12 @@ impl Fault {
         })
     }
 
+    /// Whether it needs a cluster with partitions.
+    #[must_use]
+    pub fn needs_partitions(&self) -> bool {
+        self.0.iter().any(|nemesis| scaling::ALL.contains(nemesis))
+    }
+
     /// Whether the nodes themselves have to do something wrong.
     #[must_use]
     pub fn is_injected(&self) -> bool {
@@ -508,13 +515,21 @@ impl FromStr for Fault {
         for name in text.split('+') {
             let name = name.trim();
             let Some(nemesis) = named(name) else {
-                let names: Vec<_> = ALL.iter().map(|nemesis| nemesis.name).collect();
+                let names: Vec<_> =
+                    ALL.iter().chain(scaling::ALL).map(|nemesis| nemesis.name).collect();
                 return Err(format!("no fault is called {name:?}; there are {}", names.join(", ")));
             };
             if parts.contains(&nemesis) {
                 return Err(format!("the fault {text} names {name} twice"));
             }
             parts.push(nemesis);
+        }
+        let is_process_fault =
+            |nemesis: &&&Nemesis| nemesis.stops() || nemesis.harm == Harm::Unplug;
+        if parts.iter().any(|it| scaling::ALL.contains(it))
+            && parts.iter().filter(is_process_fault).count() > 1
+        {
+            return Err(format!("the fault {text} changes the cluster while other nodes are down"));
         }
         let stopping: Vec<_> = parts.iter().filter(|nemesis| nemesis.stops()).collect();
         if stopping.len() > 1 && stopping.iter().any(|nemesis| nemesis.victim == Victim::All) {

@@ -5,7 +5,7 @@ use anyhow::{Context, Result};
 use super::catalogue::{Harm, Nemesis, Reach, Victim};
 use super::clock_and_disk::{self, Injected};
 use super::corruption::{self, Damaged};
-use super::{Effect, packet_faults, partition, process};
+use super::{Effect, packet_faults, partition, process, scaling};
 use crate::cluster::{Cluster, RECOVERY_MAX};
 use crate::proxy::{Condition, Imposed, Traffic};
 
@@ -62,6 +62,9 @@ pub(super) async fn begin(
     cluster: &mut Cluster,
     victim: Option<usize>,
 ) -> Result<Held> {
+    if scaling::ALL.contains(nemesis) {
+        return scaling::begin(nemesis.name, cluster, victim).await;
+    }
     let nodes = cluster.size();
     let victims: Vec<usize> = victim.map_or((0..nodes).collect(), |node| vec![node]);
     match nemesis.harm {

@@ -122,7 +122,7 @@ async fn rewrite(items: Vec<(Kind, usize)>, apis: Vec<SocketAddr>, mut random: R
 }
 
 /// Repeats a request until it succeeds.
-async fn insist(client: &mut Client, operation: &str, body: &Value) -> Result<Value> {
+pub(super) async fn insist(client: &mut Client, operation: &str, body: &Value) -> Result<Value> {
     let deadline = Instant::now() + RECOVERY_MAX;
     loop {
         match client.call(operation, body).await {

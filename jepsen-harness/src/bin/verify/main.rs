@@ -20,7 +20,7 @@ use jepsen_harness::nemesis::catalogue;
 use jepsen_harness::output;
 use jepsen_harness::progress::Progress;
 use jepsen_harness::report::{self, Report};
-use jepsen_harness::run::{Outcome, Plan, run};
+use jepsen_harness::run::{Outcome, Plan, run, run_scenario};
 use jepsen_harness::verdict::{Row, Verdict, junit, overall, table};
 use jepsen_harness::workload::{Kind, Load, Size, Target};
 use serde_json::{Value, json};
@@ -224,7 +224,8 @@ async fn mutated(
     let server = models::build_mutant(model, name).await.map_err(Failure::with(VOID))?;
     for seed in arguments.seed..=command::last_seed(arguments.seed, MUTANT_ATTEMPTS)? {
         let plan = plan(arguments, seed, &server, out, (&[kind], &faults));
-        let outcome = run(&plan, &|text| progress.say(text)).await.map_err(Failure::with(VOID))?;
+        let outcome = run_scenario(&plan, &cluster.scenario(), &|text| progress.say(text)).await;
+        let outcome = outcome.map_err(Failure::with(VOID))?;
         let counterexamples = outcome.counterexamples();
         let violated = outcome.rows.iter().rfind(|row| row.verdict == Verdict::Violated).cloned();
         findings.outcome = Some(outcome);

@@ -14,7 +14,12 @@ use crate::{Arguments, Findings, SECONDS_PER_FAULT, faults};
 fn all() -> Vec<(&'static str, Scenario, &'static str)> {
     let mut large_tables = Scenario::default();
     large_tables.large_tables = true;
-    vec![("large-tables", large_tables, "kill-leader,power-loss,isolate-leader+slow-disk")]
+    let mut splits = Scenario::default();
+    splits.partitions = 8;
+    vec![
+        ("large-tables", large_tables, "kill-leader,power-loss,isolate-leader+slow-disk"),
+        ("splits", splits, "kill-for-good,kill-control,kill-routers,isolate+lose"),
+    ]
 }
 
 /// Runs the workloads of the main plan in each scenario, for half of its time.

@@ -1,0 +1,119 @@
+//! The control plane's view of a cluster, as `GET /ringleader/cluster` gives it.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use anyhow::{Result, bail};
+use serde::Deserialize;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
+use tokio::time::{Instant, sleep, timeout};
+
+const REQUEST_MAX: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+#[derive(Clone, Debug, Deserialize)]
+pub(crate) struct View {
+    /// The nodes of the control group.
+    pub(crate) control: Vec<u64>,
+    pub(crate) nodes: Vec<NodeView>,
+    pub(crate) partitions: Vec<Partition>,
+}
+
+#[derive(Clone, Debug, Deserialize)]
+pub(crate) struct NodeView {
+    pub(crate) id: u64,
+    pub(crate) state: String,
+    pub(crate) health: String,
+    pub(crate) api_address: String,
+    /// In how many groups it is a member.
+    pub(crate) replicas: usize,
+}
+
+#[derive(Clone, Debug, Deserialize)]
+pub(crate) struct Partition {
+    pub(crate) table: String,
+    pub(crate) index: Option<String>,
+    pub(crate) start: String,
+    pub(crate) end: String,
+    pub(crate) bytes: u64,
+    pub(crate) leader: Option<u64>,
+    /// Its voters.
+    pub(crate) replicas: Vec<Replica>,
+}
+
+#[derive(Clone, Debug, Deserialize)]
+pub(crate) struct Replica {
+    pub(crate) node: u64,
+    pub(crate) kind: String,
+}
+
+impl Partition {
+    /// Whether it has a leader and exactly three voters, all with a full copy.
+    pub(crate) fn is_whole(&self) -> bool {
+        let is_storage = |it: &Replica| it.kind == "storage";
+        self.leader.is_some() && self.replicas.len() == 3 && self.replicas.iter().all(is_storage)
+    }
+}
+
+impl View {
+    /// The answer of the first of these nodes that gives one.
+    pub(crate) async fn fetch(apis: &[SocketAddr]) -> Option<Self> {
+        for &api in apis {
+            let ask = async {
+                let (mut stream, mut text) = (TcpStream::connect(api).await?, String::new());
+                let head = format!("host: {api}\r\nconnection: close");
+                let request = format!("GET /ringleader/cluster HTTP/1.1\r\n{head}\r\n\r\n");
+                stream.write_all(request.as_bytes()).await?;
+                stream.read_to_string(&mut text).await.map(|_| text)
+            };
+            let text =
+                timeout(REQUEST_MAX, ask).await.ok().and_then(Result::ok).unwrap_or_default();
+            let body = text.split_once("\r\n\r\n").map_or("", |it| it.1);
+            if let Ok(view) = serde_json::from_str(body) {
+                return Some(view);
+            }
+        }
+        None
+    }
+
+    /// Waits for a view that passes a test. `wanted` says what that means.
+    pub(crate) async fn until(
+        apis: &[SocketAddr],
+        (wanted, time_limit): (&str, Duration),
+        test: impl Fn(&Self) -> bool,
+    ) -> Result<Self> {
+        let deadline = Instant::now() + time_limit;
+        loop {
+            match Self::fetch(apis).await {
+                Some(view) if test(&view) => return Ok(view),
+                last if Instant::now() >= deadline => {
+                    let last = last.map_or("no answer".to_owned(), |it| it.summary());
+                    bail!("not within {} s: {wanted}; last seen: {last}", time_limit.as_secs());
+                }
+                Some(_) | None => sleep(POLL_INTERVAL).await,
+            }
+        }
+    }
+
+    pub(crate) fn node(&self, id: u64) -> Option<&NodeView> {
+        self.nodes.iter().find(|it| it.id == id)
+    }
+
+    /// The partitions of a table without those of its indexes, in token order.
+    pub(crate) fn of_table(&self, table: &str) -> impl Iterator<Item = &Partition> {
+        self.partitions.iter().filter(move |it| it.table == table && it.index.is_none())
+    }
+
+    fn summary(&self) -> String {
+        let node =
+            |it: &NodeView| format!("{} {} {} with {}", it.id, it.state, it.health, it.replicas);
+        let nodes: Vec<String> = self.nodes.iter().map(node).collect();
+        let odd: Vec<_> = self.partitions.iter().filter(|it| !it.is_whole()).take(2).collect();
+        format!(
+            "nodes {}; {} partitions, among them {odd:?}",
+            nodes.join(", "),
+            self.partitions.len()
+        )
+    }
+}
