@@ -195,6 +195,7 @@ fn start_node<S: ReplicatedState + 'static>(
         States::Stored { store, home_groups, .. } => (Some(store.clone()), *home_groups),
         _ => unreachable!("the host of this release has no other kind of states"),
     };
+    assert!(u64::from(home_groups) <= GroupId::CONTROL.0, "a node has at most 64 home groups");
     let founders = config.voters;
     let clocks = Clocks { leases: Clock::start(skew), started: Instant::now() };
     let config = HostConfig::new(id, config, tuning, seed);
