@@ -273,7 +273,7 @@ fn configurations(data: &Path, arguments: &Arguments, nodes: u8) -> Result<Vec<C
             admission_settings: Settings::of_flags(&arguments.admission_setting)
                 .map_err(Failure::Configuration)?,
             groups: arguments.groups,
-            ..Config::new(id, data_dir, addresses, replicas.clone())
+            ..Config::new(if joins { 0 } else { id }, data_dir, addresses, replicas.clone())
         };
         config.check().map_err(Failure::Configuration)?;
         let path = config_path(data, id);

@@ -48,6 +48,12 @@ pub(crate) struct Arguments {
 
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let config = Config::load(&arguments.config, &arguments.flags)?;
+    if crate::config::placement::has_joined(&config.data_dir) {
+        return Err(Failure::Configuration(format!(
+            "a node that has joined needs no repair: empty {} and start it with --join, and it gets new replicas",
+            config.data_dir.display()
+        )));
+    }
     let tls = config.peer_tls.as_ref().map(NodeTls::load).transpose()?;
     crate::process::create_private_files();
     let secret = config.peer_secret()?;

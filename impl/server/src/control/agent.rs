@@ -61,6 +61,8 @@ struct Meter {
 struct Seen {
     /// `None` while it must be observed at every scan.
     mark: Option<Mark>,
+    /// The last reason for not splitting that was logged.
+    refusal: Option<String>,
     meters: BTreeMap<(u128, Option<String>), Meter>,
 }
 
@@ -228,6 +230,11 @@ impl Observer {
         }
         if let Some(admission) = &self.admission {
             admission.relieve(group, &mut leader.holdings);
+        }
+        let refusal = leader.holdings.iter().find_map(|it| it.not_split.as_ref());
+        if refusal.is_some() && refusal != seen.refusal.as_ref() {
+            seen.refusal = refusal.cloned();
+            tracing::warn!(group = group.0, reason = seen.refusal.as_deref(), "not splitting");
         }
         // Reads change no index, and an advice may have waited for the disk.
         let is_active =

@@ -97,7 +97,12 @@ impl Planner {
     fn follow_first_home(&mut self, control: &GroupRecord) -> bool {
         let id = GroupId::CONTROL;
         let Some(home) = self.state.groups.get(&GroupId(0)) else { return false };
-        let voters = home.members().filter(|it| Some(it.slot) != home.joining());
+        // An add on a draining node would be cancelled.
+        let is_wanted = |it: &&Member| {
+            Some(it.slot) != home.joining()
+                && (!self.is_draining(it) || control.member_on(it.node).is_some())
+        };
+        let voters = home.members().filter(is_wanted);
         let wanted: Vec<(NodeId, bool)> = voters.map(|it| (it.node, home.is_log(it))).collect();
         let missing = wanted.iter().find(|(node, _)| {
             control.member_on(*node).is_none() && self.fleet.health(*node) == Health::Live
