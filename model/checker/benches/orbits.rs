@@ -10,7 +10,7 @@ mod orbits;
 
 use ringleader_checker::catalog::{self, Entry};
 use ringleader_checker::protocol::Bounded;
-use ringleader_checker::{keyspace_catalog, ladder, models, quorum_catalog, store_catalog};
+use ringleader_checker::{ladder, models, quorum_catalog};
 
 /// How many models were compared.
 fn add_up_each<P: Bounded>(entries: &[Entry<P>]) -> usize {
@@ -21,11 +21,11 @@ fn add_up_each<P: Bounded>(entries: &[Entry<P>]) -> usize {
 
 fn main() {
     let compared = add_up_each(&quorum_catalog::quick())
-        + add_up_each(&keyspace_catalog::quick())
-        + add_up_each(&store_catalog::quick())
         + add_up_each(&catalog::quick())
         + add_up_each(&ladder::quick());
     let holding = models::quick().into_iter().filter(|it| it.expected().is_none());
-    assert_eq!(compared, holding.count(), "a catalogue is left out");
+    let specs = ringleader_specs::all();
+    let worlds = holding.filter(|it| specs.iter().all(|spec| spec.name != it.name()));
+    assert_eq!(compared, worlds.count(), "a catalogue is left out");
     println!("{compared} models: all three agree");
 }

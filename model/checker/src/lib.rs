@@ -34,8 +34,10 @@ pub use check::{liveness as trap, safety as search, walk};
 pub use engine::packed;
 pub use mutation as mutant;
 pub use protocols::group::{self, catalog, catalog::ladder};
+#[allow(deprecated, reason = "the paths of deprecated modules")]
 pub use protocols::keyspace::{self, catalog as keyspace_catalog};
 pub use protocols::quorum::{self, catalog as quorum_catalog, table as quorum_table};
+#[allow(deprecated, reason = "the paths of deprecated modules")]
 pub use protocols::split::{self as store, catalog as store_catalog};
 pub use report::{counterexample as narrate, explorer};
 pub use world::{clock, either as several, guarantees as quorum_history, history, node, protocol};

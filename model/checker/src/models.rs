@@ -4,7 +4,7 @@ use crate::check::safety::{self, Options, Progress, Report};
 use crate::check::specs;
 use crate::engine::{RandomWalk, WalkReport};
 use crate::protocols::group::catalog::ladder;
-use crate::protocols::{Entry, group, keyspace, quorum, split};
+use crate::protocols::{Entry, group, quorum};
 use crate::report::counterexample::{ReplayError, Replayed, replay};
 use crate::report::explorer::Explorer;
 use crate::world::protocol::Bounded;
@@ -199,8 +199,6 @@ pub fn all() -> Vec<Box<dyn Listed>> {
 #[must_use]
 pub fn quick() -> Vec<Box<dyn Listed>> {
     let holding = listed(group::catalog::quick()).chain(listed(quorum::catalog::quick()));
-    let holding = holding.chain(listed(keyspace::catalog::quick()));
-    let holding = holding.chain(listed(split::catalog::quick()));
     let holding = holding.chain(listed(ladder::quick())).chain(hand_written(Tier::Quick));
     holding.chain(listed(quorum::catalog::refuted())).collect()
 }
@@ -208,9 +206,7 @@ pub fn quick() -> Vec<Box<dyn Listed>> {
 /// The models of the `standard` tier: minutes.
 #[must_use]
 pub fn standard() -> Vec<Box<dyn Listed>> {
-    let others = listed(quorum::catalog::standard()).chain(listed(keyspace::catalog::standard()));
-    let others = others.chain(listed(split::catalog::standard()));
-    let others = others.chain(listed(group::catalog::standard()));
+    let others = listed(quorum::catalog::standard()).chain(listed(group::catalog::standard()));
     others.chain(listed(ladder::standard())).chain(hand_written(Tier::Standard)).collect()
 }
 

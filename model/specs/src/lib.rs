@@ -10,6 +10,7 @@ mod changes;
 mod cluster;
 mod control;
 mod dynamo;
+mod partition;
 mod resend;
 mod sleep;
 pub mod spec;
@@ -25,6 +26,7 @@ pub fn all() -> Vec<Spec> {
         control::specs,
         changes::specs,
         resend::specs,
+        partition::specs,
         sleep::specs,
         transaction::specs,
         admission::specs,

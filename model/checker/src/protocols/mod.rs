@@ -5,13 +5,18 @@
 //! |---|---|
 //! | [`group`] | Raft: leader election, log replication, membership, snapshots and leases. |
 //! | [`quorum`] | A leaderless quorum register. |
-//! | [`keyspace`] | Request routing while partitions split and move. |
-//! | [`split`] | The split of a partition that a Raft group replicates. |
+//!
+//! The models of splits and moves are in [`ringleader_specs`]. The two deprecated modules check an earlier
+//! design, and are not in the catalog.
 
 mod entry;
 pub mod group;
+#[deprecated(note = "`ringleader_specs` checks the splits that the server runs")]
+#[allow(deprecated, reason = "it checks a deprecated machine")]
 pub mod keyspace;
 pub mod quorum;
+#[deprecated(note = "`ringleader_specs` checks the splits that the server runs")]
+#[allow(deprecated, reason = "it checks a deprecated machine")]
 pub mod split;
 mod wording;
 

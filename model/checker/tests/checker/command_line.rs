@@ -222,7 +222,7 @@ fn bounds_name_a_fixed_order_of_leaders_only_where_there_is_one() {
         let mut lines = listed.lines().skip_while(|line| !line.starts_with(&format!("{name} ")));
         lines.nth(1).expect("its bounds").contains("fixed order of leaders")
     };
-    assert!(is_fixed("lease-full") && is_fixed("composition-split"));
+    assert!(is_fixed("lease-full") && is_fixed("log-joins"));
     assert!(!is_fixed("lease-full-any") && !is_fixed("replication"));
 }
 

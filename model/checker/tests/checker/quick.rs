@@ -165,3 +165,11 @@ fn a_step_that_cannot_happen_is_named() {
     let expected = "step 1: \"1 to 0: Vote t1\" cannot happen here; possible: node 0: crashes";
     assert!(error.starts_with(expected), "{error}");
 }
+
+#[test]
+fn no_two_models_have_the_same_name() {
+    let mut names = HashSet::new();
+    for model in models::all() {
+        assert!(names.insert(model.name()), "{} is listed twice", model.name());
+    }
+}

@@ -9,9 +9,8 @@ use ringleader_checker::engine::{Explore, Found};
 use ringleader_checker::group::{GroupProtocol, Members, Timed};
 use ringleader_checker::node::Node;
 use ringleader_checker::protocol::{Bounded, Protocol};
-use ringleader_checker::store::StoreProtocol;
 use ringleader_checker::world::{Bounds, World};
-use ringleader_checker::{keyspace_catalog, ladder, quorum_catalog, store_catalog};
+use ringleader_checker::{ladder, quorum_catalog};
 use rustc_hash::FxHashSet;
 use std::collections::{BTreeSet, HashMap};
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -136,17 +135,4 @@ fn the_register_with_n_copies() {
     for name in names {
         compare_whole(name, model(&quorum_catalog::quick(), name));
     }
-}
-
-#[test]
-fn routers_and_owners_of_partitions() {
-    for name in ["promises", "move", "move-writers"] {
-        compare_whole(name, model(&keyspace_catalog::quick(), name));
-    }
-}
-
-#[test]
-fn a_split_across_replicas() {
-    let (protocol, bounds) = model(&store_catalog::quick(), "split-crash");
-    compare_whole("split-crash", (StoreProtocol { replicas: 2, ..protocol }, bounds));
 }

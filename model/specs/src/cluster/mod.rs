@@ -9,9 +9,11 @@
 
 mod network;
 mod raft;
+mod shared;
 
 pub(crate) use network::{Letter, Network};
 pub(crate) use raft::{Raft, config};
+pub(crate) use shared::Shared;
 
 use crate::spec::{Builder, Spec};
 use stateright::{Model, Property};
@@ -92,16 +94,6 @@ impl<N, P> World<N, P> {
     }
 }
 
-/// A property that steps check with [`World::require`].
-macro_rules! required {
-    ($name:literal) => {
-        stateright::Property::<$crate::cluster::Bounded<Self>>::always($name, |_, state| {
-            state.upholds($name)
-        })
-    };
-}
-pub(crate) use required;
-
 #[derive(Clone, Debug)]
 pub(crate) enum Action<E, P> {
     Happen(Kind, u8, E),
@@ -111,10 +103,20 @@ pub(crate) enum Action<E, P> {
     DeliverLate(Letter<P>),
 }
 
+/// How far a run may be from a calm one.
+#[derive(Clone, Copy)]
+pub(crate) enum Bound {
+    /// So many deviations of any kind.
+    Deviations(u8),
+    /// So many faults of nodes, at any moment, and no other deviation.
+    Faults(u8),
+}
+
 /// A cluster with a bound on deviations.
 pub(crate) struct Bounded<C> {
-    pub(crate) cluster: C,
+    cluster: C,
     deviations: u8,
+    allows_only_faults: bool,
 }
 
 impl<C: Cluster> Bounded<C> {
@@ -123,11 +125,16 @@ impl<C: Cluster> Bounded<C> {
         (name, question): (&'static str, &'static str),
         (nodes, bounds): (u8, &str),
         cluster: C,
-        deviations: u8,
+        bound: Bound,
     ) -> Builder<Self> {
+        let (deviations, allows_only_faults) = match bound {
+            Bound::Deviations(count) => (count, false),
+            Bound::Faults(count) => (count, true),
+        };
+        let noun = if allows_only_faults { "fault" } else { "deviation" };
         let plural = if deviations == 1 { "" } else { "s" };
-        Spec::new(name, question, Self { cluster, deviations })
-            .bounds(format!("{bounds}, {deviations} deviation{plural}, instant log fsync"))
+        Spec::new(name, question, Self { cluster, deviations, allows_only_faults })
+            .bounds(format!("{bounds}, {deviations} {noun}{plural}, instant log fsync"))
             .nodes(nodes, |action| match action {
                 Action::Happen(_, node, _) => (*node, None),
                 Action::Lose(letter) | Action::Delay(letter) => (letter.from, None),
@@ -150,6 +157,7 @@ impl<C: Cluster> Model for Bounded<C> {
     fn actions(&self, state: &State<C>, actions: &mut Vec<Self::Action>) {
         let may_deviate = state.deviations < self.deviations;
         match state.network.next().cloned() {
+            Some(letter) if self.allows_only_faults => actions.push(Action::Deliver(letter)),
             Some(letter) => {
                 let fates = [Action::Deliver, Action::Lose, Action::Delay];
                 actions.extend(fates.map(|fate| fate(letter.clone())));
@@ -157,7 +165,9 @@ impl<C: Cluster> Model for Bounded<C> {
             None => actions.extend(state.network.late().cloned().map(Action::DeliverLate)),
         }
         let events = self.cluster.events(state).into_iter();
-        let allowed = events.filter(|(kind, ..)| may_deviate || *kind != Kind::Fault);
+        let is_in_time = !self.allows_only_faults || state.network.next().is_none();
+        let allowed =
+            events.filter(|it| if it.0 == Kind::Fault { may_deviate } else { is_in_time });
         actions.extend(allowed.map(|(kind, node, event)| Action::Happen(kind, node, event)));
     }
 

@@ -1,5 +1,6 @@
 //! A real [`Group`] on a disk that syncs at once. The checker's own models cover slow disks.
 
+use super::Shared;
 use ringleader_core::group::{AnnounceCommit, AtElection, Config, Durable, Group, Timing, Trim};
 use ringleader_core::ids::{IoNumber, LogIndex, ReplicaId, Tick};
 use ringleader_core::machine::{Effect, Effects, Input, Machine, Recovered};
@@ -28,13 +29,21 @@ pub(crate) fn config(id: u8) -> Config {
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Raft<C> {
     pub(crate) group: Group<C>,
-    pub(crate) disk: Durable<C>,
+    pub(crate) disk: Shared<Durable<C>>,
 }
 
 impl<C: Clone + Debug + Eq + Ord + Hash> Raft<C> {
     pub(crate) fn recover(config: &Config, disk: Durable<C>, checkpointed: LogIndex) -> Self {
         let recovered = Recovered { durable: disk.clone(), checkpointed, wiped: false };
-        Self { group: Group::recover(config, recovered, Tick(0), &mut Effects::new()), disk }
+        Self {
+            group: Group::recover(config, recovered, Tick(0), &mut Effects::new()),
+            disk: disk.into(),
+        }
+    }
+
+    /// The replica after a crash.
+    pub(crate) fn restarted(&self, config: &Config, checkpointed: LogIndex) -> Self {
+        Self::recover(config, Durable::clone(&self.disk), checkpointed)
     }
 
     /// Lets the pre-vote window expire.

@@ -2,7 +2,7 @@
 //!
 //! A timer fires only where it would in real time, so a trap cannot be left by a timer that fires early.
 
-use crate::cluster::{self, Bounded, Cluster, Kind, Letter, Raft, State, World, required};
+use crate::cluster::{self, Bounded, Cluster, Kind, Letter, Raft, Shared, State, World};
 use ringleader_core::group::{Config, Durable, Group, Message, Request, Timer};
 use ringleader_core::host::sleep::{self, Local, Notice, Output, Sleep};
 use ringleader_core::host::{GroupId, NodeId, Roster};
@@ -14,29 +14,35 @@ use stateright::Property;
 const GROUP: GroupId = GroupId(0);
 const NODES: [u8; 3] = [0, 1, 2];
 
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Faults {
-    All,
-    FollowerRestarts,
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Fault {
+    Restart,
+    RestartFollower,
+    /// The replica stops for good, but its node goes on.
+    Halt,
+    /// The node may return, or not.
+    Isolate,
+    /// The beats of the next node are lost until it counts as silent.
+    MissBeats,
 }
 
 #[derive(Clone, Copy)]
 pub(super) struct Sleepers {
     /// Whether node 2 holds a log replica.
     pub(super) has_log_replica: bool,
-    pub(super) faults: Faults,
-    pub(super) requests: u8,
+    pub(super) faults: &'static [Fault],
+    /// A run has at most one of these requests.
+    pub(super) requests: &'static [Request<()>],
     /// How many resignations a beat lists.
     pub(super) listed: usize,
 }
 
 #[derive(Clone, Debug, Hash)]
 struct Node {
-    raft: Raft<()>,
-    sleep: Sleep,
+    raft: Shared<Raft<()>>,
+    sleep: Shared<Sleep>,
     /// The host withholds the timers. Only [`Output`]s change this.
     is_paused: bool,
-    /// The replica has stopped for good, but its node goes on.
     is_halted: bool,
     starts: u64,
 }
@@ -44,7 +50,7 @@ struct Node {
 #[derive(Clone, Debug, Hash)]
 pub(super) struct Nodes {
     all: [Node; 3],
-    requests: u8,
+    has_had_request: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -57,13 +63,9 @@ pub(super) enum Packet {
 pub(super) enum Event {
     /// A heartbeat interval passes, and the beats of the connected nodes arrive.
     Tick,
-    /// The beats of this other node are lost until it counts as silent.
-    MissBeats(u8),
     Timer(Timer),
     Request(Request<()>),
-    Restart,
-    Halt,
-    Isolate,
+    Fault(Fault),
     Reconnect,
 }
 
@@ -109,7 +111,13 @@ impl Sleepers {
         (limits.silence_ticks, limits.idle_heartbeats, limits.attempts) = (1, 1, 1);
         limits.resignations_listed = self.listed;
         let raft = Raft::recover(&self.config(id), disk, LogIndex::ZERO);
-        Node { raft, sleep: Sleep::new(limits, starts), is_paused: false, is_halted: false, starts }
+        Node {
+            raft: raft.into(),
+            sleep: Sleep::new(limits, starts).into(),
+            is_paused: false,
+            is_halted: false,
+            starts,
+        }
     }
 
     /// Calls the node's [`Sleep`], and does what it says.
@@ -187,19 +195,14 @@ impl Sleepers {
         armed.into_iter().filter(|it| it.1).map(|it| it.0).collect()
     }
 
-    fn faults(self, state: &State<Self>, id: u8) -> Vec<Event> {
+    fn faults(self, state: &State<Self>, id: u8) -> impl Iterator<Item = Fault> {
         let node = &state.nodes.all[usize::from(id)];
-        if node.is_halted || (self.faults == Faults::FollowerRestarts && node.leads()) {
-            return Vec::new();
-        }
-        let mut faults = vec![Event::Restart];
-        if self.faults == Faults::All {
-            faults.extend(NODES.into_iter().filter(|it| *it != id).map(Event::MissBeats));
-            if working(state).count() == NODES.len() {
-                faults.extend([Event::Halt, Event::Isolate]);
-            }
-        }
-        faults
+        let is_whole = working(state).count() == NODES.len();
+        self.faults.iter().copied().filter(move |fault| match fault {
+            Fault::Restart | Fault::MissBeats => !node.is_halted,
+            Fault::RestartFollower => !node.leads(),
+            Fault::Halt | Fault::Isolate => is_whole,
+        })
     }
 }
 
@@ -210,7 +213,7 @@ impl Cluster for Sleepers {
 
     fn start(&self) -> State<Self> {
         let all = NODES.map(|id| self.boot(id, Durable::default(), 0));
-        let mut state = World::new(Nodes { all, requests: self.requests });
+        let mut state = World::new(Nodes { all, has_had_request: false });
         for id in NODES {
             self.play(&mut state, id, Event::Tick);
         }
@@ -226,14 +229,12 @@ impl Cluster for Sleepers {
             events.push((Kind::Fair, id, Event::Tick));
             let timers = Self::timers(state, id).into_iter();
             events.extend(timers.map(|timer| (Kind::Fair, id, Event::Timer(timer))));
-            events.extend(self.faults(state, id).into_iter().map(|it| (Kind::Fault, id, it)));
+            events.extend(self.faults(state, id).map(|it| (Kind::Fault, id, Event::Fault(it))));
             if !state.network.is_connected(id) {
                 events.push((Kind::Optional, id, Event::Reconnect));
             }
-            if node.leads() && state.nodes.requests > 0 {
-                let to = ReplicaId(u8::from(id == 0));
-                let transfer = (self.faults == Faults::All).then_some(Request::Transfer { to });
-                let requests = [Request::Write(()), Request::Read].into_iter().chain(transfer);
+            if node.leads() && !state.nodes.has_had_request {
+                let requests = self.requests.iter().cloned();
                 events.extend(requests.map(|it| (Kind::Optional, id, Event::Request(it))));
             }
         }
@@ -244,19 +245,23 @@ impl Cluster for Sleepers {
         let node = &mut state.nodes.all[usize::from(id)];
         match event {
             Event::Tick => Self::tick(state, id, None),
-            Event::MissBeats(from) => (0..2).for_each(|_| Self::tick(state, id, Some(from))),
+            Event::Fault(Fault::MissBeats) => {
+                (0..2).for_each(|_| Self::tick(state, id, Some((id + 1) % 3)));
+            }
             Event::Timer(timer) => Self::fire(state, id, timer),
             Event::Request(request) => {
-                state.nodes.requests -= 1;
+                state.nodes.has_had_request = true;
                 Self::consult(state, id, Sleep::on_request);
                 Self::step(state, id, Input::Request { id: RequestId(0), request });
             }
-            Event::Restart => *node = self.boot(id, node.raft.disk.clone(), node.starts + 1),
-            Event::Halt => {
+            Event::Fault(Fault::Restart | Fault::RestartFollower) => {
+                *node = self.boot(id, Durable::clone(&node.raft.disk), node.starts + 1);
+            }
+            Event::Fault(Fault::Halt) => {
                 node.is_halted = true;
                 node.sleep.on_resigned(GROUP);
             }
-            Event::Isolate => state.network.isolated = Some(id),
+            Event::Fault(Fault::Isolate) => state.network.isolated = Some(id),
             Event::Reconnect => state.network.isolated = None,
         }
     }
@@ -293,22 +298,22 @@ impl Cluster for Sleepers {
             state.nodes.all.iter().map(|it| it.raft.group.term()).max().unwrap_or_default()
         }
         let mut properties = vec![
-            required!("SLEEP-2"),
+            Of::always("SLEEP-2", |_, state| state.upholds("SLEEP-2")),
             Of::always("ELECTION-1", |_, state| {
                 state.nodes.all.iter().all(|it| !it.raft.group.is_halted())
             }),
             Of::sometimes("all sleep after a request", |_, state| {
-                state.nodes.requests == 0 && state.nodes.all.iter().all(|it| it.is_paused)
+                state.nodes.has_had_request && state.nodes.all.iter().all(|it| it.is_paused)
             }),
         ];
-        properties.push(match self.faults {
-            Faults::FollowerRestarts => {
-                Of::always("SLEEP-3", |_, state| latest_term(state) == Term(1))
-            }
-            Faults::All => Of::sometimes("a new leader sleeps beside a dead member", |_, state| {
-                state.network.isolated == Some(0) && is_at_rest(state)
-            }),
-        });
+        if self.faults == [Fault::RestartFollower] {
+            properties.push(Of::always("SLEEP-3", |_, state| latest_term(state) == Term(1)));
+        }
+        if self.faults.contains(&Fault::Isolate) {
+            properties.push(Of::sometimes("a new leader is elected", |_, state| {
+                state.network.isolated == Some(0) && latest_term(state) > Term(1)
+            }));
+        }
         properties
     }
 }

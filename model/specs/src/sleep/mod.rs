@@ -3,53 +3,63 @@
 mod group;
 mod pacing;
 
+use crate::Tier::{Quick, Standard};
+use crate::cluster::Bound::{self, Deviations, Faults};
 use crate::cluster::Bounded;
 use crate::{Spec, Tier};
-use group::{Faults, Sleepers};
+use group::Fault::{Halt, Isolate, MissBeats, Restart, RestartFollower};
+use group::Sleepers;
+use ringleader_core::group::Request::{Read, Transfer, Write};
+use ringleader_core::ids::ReplicaId;
+
+const PLAIN: Sleepers = Sleepers {
+    has_log_replica: false,
+    faults: &[Restart, Halt, Isolate, MissBeats],
+    requests: &[Write(())],
+    listed: 1,
+};
 
 pub(crate) fn specs() -> Vec<Spec> {
-    let plain = Sleepers { has_log_replica: false, faults: Faults::All, requests: 1, listed: 1 };
-    let logged = Sleepers { has_log_replica: true, listed: 0, ..plain };
-    let mild = Sleepers { faults: Faults::FollowerRestarts, ..plain };
+    let logged = Sleepers { has_log_replica: true, listed: 0, ..PLAIN };
+    let mild = Sleepers { faults: &[RestartFollower], requests: &[Write(()), Read], ..PLAIN };
+    let halting = Sleepers { faults: &[Halt], listed: 1, ..logged };
+    let any = Sleepers { requests: &[Write(()), Read, Transfer { to: ReplicaId(1) }], ..PLAIN };
     let traps = "whether a sleeping group can always wake, catch up and sleep again";
-    let only = "the same with a log replica, so that only one follower can be elected";
+    let only = "whether the only electable follower wakes, beside a log replica";
     let calm = "whether a lost message or a follower's restart deposes a sleeping leader";
+    let late = "whether a late notice puts a follower to sleep after its leader has halted";
     vec![
-        spec(("sleep", traps), plain, 1, Tier::Quick, 0),
-        spec(("sleep-log-replica", only), logged, 1, Tier::Quick, 0),
-        spec(("sleep-calm", calm), mild, 1, Tier::Quick, 709),
-        spec(("sleep-2", traps), plain, 2, Tier::Standard, 0),
-        spec(("sleep-log-replica-2", only), logged, 2, Tier::Standard, 0),
+        spec(("sleep", traps), PLAIN, Faults(1), Quick, 19_522),
+        spec(("sleep-log-replica", only), logged, Faults(1), Quick, 14_562),
+        spec(("sleep-calm", calm), mild, Deviations(1), Quick, 709),
         pacing::spec(),
+        spec(("sleep-late", late), halting, Deviations(2), Quick, 3_909),
+        spec(("sleep-1", traps), any, Deviations(1), Standard, 74_540),
     ]
 }
 
 fn spec(
     title: (&'static str, &'static str),
     cluster: Sleepers,
-    deviations: u8,
+    bound: Bound,
     tier: Tier,
     states: usize,
 ) -> Spec {
     let kinds = if cluster.has_log_replica { "2 replicas and a log replica" } else { "3 replicas" };
-    Bounded::spec(
-        title,
-        (3, &format!("{kinds}, {} request", cluster.requests)),
-        cluster,
-        deviations,
-    )
-    .subject("sleep")
-    .goal("SLEEP-1", |_, state| group::is_at_rest(state))
-    .tier(tier)
-    .states(states)
-    .build()
+    let bounds = format!("{kinds}, 1 request, faults: {:?}", cluster.faults);
+    Bounded::spec(title, (3, &bounds), cluster, bound)
+        .subject("sleep")
+        .goal("SLEEP-1", |_, state| group::is_at_rest(state))
+        .tier(tier)
+        .states(states)
+        .build()
 }
 
 #[cfg(test)]
 mod tests {
     #[test]
     fn the_small_models_hold() {
-        let small = super::specs().into_iter().filter(|spec| (1..20_000).contains(&spec.states));
+        let small = super::specs().into_iter().filter(|spec| (1..1_000).contains(&spec.states));
         assert!(small.inspect(crate::Spec::assert).count() >= 2);
     }
 }

@@ -85,10 +85,8 @@ impl<M: Model> Typed<M> {
 
 impl<M: Model<State: Hash + Debug + Send + Sync + 'static>> Typed<M> {
     fn erase(&self, state: M::State) -> Option<State> {
-        let mut hasher = Fingerprinter(0);
-        state.hash(&mut hasher);
         let is_within = self.model.within_boundary(&state);
-        is_within.then(|| State { fingerprint: hasher.0, value: Arc::new(state) })
+        is_within.then(|| State { fingerprint: fingerprint(&state), value: Arc::new(state) })
     }
 
     fn typed(state: &State) -> &M::State {
@@ -209,6 +207,13 @@ impl Model for Erased {
         let property = |((name, expectation), condition)| Property { expectation, name, condition };
         properties.map(property).collect()
     }
+}
+
+/// The 64-bit hash by which states are told apart.
+pub(crate) fn fingerprint(value: &impl Hash) -> u64 {
+    let mut hasher = Fingerprinter(0);
+    value.hash(&mut hasher);
+    hasher.0
 }
 
 /// A 64-bit hash whose step is a bijection of its state: the finalizer of `SplitMix64`.

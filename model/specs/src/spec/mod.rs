@@ -30,6 +30,7 @@ mod search;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use erased::fingerprint;
 pub use erased::{Action, Erased, State};
 pub use search::{Ending, Outcome};
 

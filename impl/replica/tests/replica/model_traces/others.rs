@@ -1,15 +1,13 @@
-//! The same for the machines that no server runs yet: with values of bytes, and with messages and disks
+//! The same for the quorum register: with values of bytes, and with messages and disks
 //! through their encoded forms.
 
 use super::{RUNS, STEPS, bytes};
 use ringleader_checker::catalog::Entry;
 use ringleader_checker::node::Call;
 use ringleader_checker::protocol::Bounded;
-use ringleader_checker::several::Either;
+use ringleader_checker::quorum_catalog;
 use ringleader_checker::walk::walk;
-use ringleader_checker::{keyspace_catalog, quorum_catalog, store_catalog};
 use ringleader_core::ids::Tick;
-use ringleader_core::keyspace::{routing, split, store};
 use ringleader_core::leaderless::quorum::{self, Quorum};
 use ringleader_core::machine::{Effect, Effects, Input, Machine, Recovered};
 use ringleader_wire::{Command, codec};
@@ -93,33 +91,6 @@ fn the_register_with_n_copies() {
         again::<_, Quorum<Value>>(entry, |request| match request {
             Write { value, w, order } => Write { value: value.into(), w, order },
             Read { r, repair } => Read { r, repair },
-        });
-    }
-}
-
-#[test]
-fn routers_and_owners_of_partitions() {
-    for entry in [keyspace_catalog::quick(), keyspace_catalog::standard()].iter().flatten() {
-        again::<_, Either<routing::Router<Value>, split::Host<Value>>>(entry, |it| match it {
-            Either::First(routing::Request { token, access }) => {
-                Either::First(routing::Request { token, access: recoded(&access) })
-            }
-            Either::Second(change) => Either::Second(change),
-        });
-    }
-}
-
-#[test]
-fn a_split_across_replicas() {
-    use store::Access::{Change, Read, Write};
-    for entry in [store_catalog::quick(), store_catalog::standard()].iter().flatten() {
-        again::<_, store::Store<Value>>(entry, |store::Request { partition, access }| {
-            let access = match access {
-                Write(command) => Write(recoded(&command)),
-                Change(change) => Change(change),
-                Read(token) => Read(token),
-            };
-            store::Request { partition, access }
         });
     }
 }

@@ -17,7 +17,7 @@ use ringleader_checker::protocol::Bounded;
 use ringleader_checker::quorum::QuorumProtocol;
 use ringleader_checker::search::{Engine, Options, Verdict};
 use ringleader_checker::world::World;
-use ringleader_checker::{keyspace_catalog, models, quorum_catalog, store_catalog};
+use ringleader_checker::{models, quorum_catalog};
 use stateright::{Expectation, Model, Property};
 use std::collections::HashSet;
 use std::path::Path;
@@ -44,7 +44,10 @@ fn entry(name: &str) -> Entry {
 #[test]
 fn counts_what_stateright_counts() {
     let mut beside = 0;
-    for entry in models::quick() {
+    // The hand-written models have their own search, which their crate compares with stateright.
+    let specs = ringleader_specs::all();
+    let is_world = |name: &str| specs.iter().all(|spec| spec.name != name);
+    for entry in models::quick().into_iter().filter(|it| is_world(it.name())) {
         // A search for traps has its own count, and one that must fail ends early.
         let searches_traps = entry.properties().iter().all(|name| name.starts_with("PROGRESS"));
         if searches_traps || entry.expected().is_some() || entry.pinned() > PINNED_MAX {
@@ -83,8 +86,6 @@ fn a_worker_takes_the_steps_that_the_world_defines() {
         compare_steps(&entry(name));
     }
     quorum_catalog::quick().iter().for_each(compare_steps);
-    keyspace_catalog::quick().iter().for_each(compare_steps);
-    store_catalog::quick().iter().for_each(compare_steps);
 }
 
 /// Depth first, so that late messages are met early, and for so many states.
@@ -131,9 +132,6 @@ fn orbits_add_up_to_the_states_without_symmetry() {
     let has_more = |entry: &&Entry<QuorumProtocol>| add_up(entry) > entry.pinned;
     let count = quorum_catalog::quick().iter().filter(has_more).count();
     assert!(count >= 2, "only {count} models of the register have interchangeable nodes");
-    keyspace_catalog::quick().iter().filter(|it| it.pinned < NAMED_MAX).for_each(|it| {
-        add_up(it);
-    });
 }
 
 /// The numbers that everybody gets: 288, 8,832 and 296,448 states.

@@ -1,0 +1,164 @@
+//! The control plane, as plans of steps that keep the rules of [`Roster`]. Its orders travel like any
+//! packet, so they are lost, late and repeated. The planner itself has its own models.
+
+use super::content::Command;
+use super::node::Node;
+use super::world::{CONTROL, Packet, Partitions, STORE, leader};
+use crate::cluster::State;
+use ringleader_core::group::{Change, Group};
+use ringleader_core::host::{Birth, GroupId, Member, NodeId, Roster};
+use ringleader_core::ids::ReplicaId;
+use ringleader_core::keyspace::range::Token;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+#[derive(Clone, Copy, Debug, Hash)]
+pub(super) enum Step {
+    /// Splits a group after a token. Ends when the child has a leader.
+    Split(GroupId, u128, GroupId),
+    /// Puts a node into a slot of the roster, and creates its replica.
+    List(GroupId, u8, ReplicaId),
+    /// Ends when the change is committed.
+    Change(GroupId, Change),
+    /// Takes a slot out of the roster.
+    Unlist(GroupId, ReplicaId),
+}
+
+#[derive(Clone, Debug, Default, Hash)]
+pub(super) struct Control {
+    pub(super) rosters: BTreeMap<GroupId, Roster>,
+    /// The parent of each forked group.
+    pub(super) parents: BTreeMap<GroupId, GroupId>,
+    /// What is left of each plan. Plans run side by side.
+    pub(super) plans: Vec<&'static [Step]>,
+    /// Whether the current split has been ordered before.
+    is_retry: bool,
+}
+
+/// The members of a first roster have serial numbers below this.
+const FIRST_ADDED: u64 = 10;
+
+type World = State<Partitions>;
+
+impl Step {
+    const fn group(self) -> GroupId {
+        let (Self::Split(group, ..)
+        | Self::List(group, ..)
+        | Self::Change(group, _)
+        | Self::Unlist(group, _)) = self;
+        group
+    }
+}
+
+/// The leader of a group, if it has committed its whole log.
+fn settled_leader(state: &World, group: GroupId) -> Option<(u8, &Group<Command>)> {
+    leader(state, group).filter(|(_, raft)| raft.commit() == raft.log().last())
+}
+
+/// Drops the steps that have ended.
+pub(super) fn observe(state: &mut World) {
+    for plan in 0..state.nodes.control.plans.len() {
+        let has_ended = match state.nodes.control.plans[plan].first() {
+            Some(&Step::Split(_, _, child)) => leader(state, child).is_some(),
+            Some(&Step::Change(group, change)) => settled_leader(state, group)
+                .is_some_and(|(_, raft)| change.applied_to(raft.members()).is_none()),
+            Some(Step::List(..) | Step::Unlist(..)) | None => false,
+        };
+        if has_ended {
+            let steps = &mut state.nodes.control.plans[plan];
+            *steps = &steps[1..];
+        }
+    }
+}
+
+/// Whether the control plane would take this step now.
+pub(super) fn is_due(state: &World, step: Step) -> bool {
+    let Some((_, raft)) = settled_leader(state, step.group()) else { return false };
+    let roster = &state.nodes.control.rosters[&step.group()];
+    match step {
+        Step::Split(_, _, child) => !state.nodes.control.rosters.contains_key(&child),
+        Step::Change(..) => raft.learner().is_none(),
+        // `ROSTER-2`, which matters once a member has left.
+        Step::List(group, ..) => {
+            roster.version == 1
+                || roster.members.iter().all(|member| {
+                    state.nodes.on(member.node).replicas.get(&group).is_some_and(|it| {
+                        it.record.roster == *roster
+                            && it.raft.group.commit() >= raft.members_index()
+                    })
+                })
+        }
+        Step::Unlist(..) => true,
+    }
+}
+
+/// Takes the first step of a plan.
+pub(super) fn advance(state: &mut World, plan: usize, step: Step) {
+    let group = step.group();
+    let (to, raft) = leader(state, group).expect("the step is due");
+    let (term, members) = (raft.term(), raft.members());
+    let before = state.nodes.control.rosters[&group].clone();
+    let mut roster = Roster::new(before.version + 1, before.members.clone());
+    match step {
+        Step::Split(_, last, child) => {
+            let descriptor = state.nodes.all[usize::from(to)].live.views[&group].1.descriptor;
+            let epoch = descriptor.expect("a leader has a state").epoch;
+            let voters = before.members.iter().filter(|it| members.voters.contains(it.slot));
+            let founders =
+                voters.zip(1..).map(|(it, serial)| Member::new(it.slot, it.node, it.store, serial));
+            let birth = Birth::new(child, Roster::new(1, founders.collect()), members);
+            // The load, and so the split point, has moved by the second attempt.
+            let last =
+                last + u128::from(std::mem::replace(&mut state.nodes.control.is_retry, true));
+            let split = Command::Split(epoch, Token(last), Arc::new(birth));
+            return state.network.send(CONTROL, to, Packet::Propose(group, split));
+        }
+        Step::Change(_, change) => {
+            return state.network.send(CONTROL, to, Packet::Change(group, term, change));
+        }
+        Step::List(_, node, slot) => {
+            let serial = FIRST_ADDED + roster.version;
+            roster.members.push(Member::new(slot, NodeId(node.into()), STORE, serial));
+        }
+        Step::Unlist(_, slot) => roster.members.retain(|member| member.slot != slot),
+    }
+    state.nodes.control.rosters.insert(group, roster);
+    let steps = &mut state.nodes.control.plans[plan];
+    *steps = &steps[1..];
+    for node in state.nodes.ids() {
+        if lacks_roster(state, node, group) {
+            send_roster(state, node, group);
+        }
+    }
+}
+
+/// Whether a node lacks the replica that the latest roster gives it, or has one with an older roster.
+pub(super) fn lacks_roster(state: &World, id: u8, group: GroupId) -> bool {
+    let (roster, node) = (&state.nodes.control.rosters[&group], &state.nodes.all[usize::from(id)]);
+    match node.replicas.get(&group) {
+        Some(replica) => replica.record.roster.version < roster.version,
+        None => roster.on_node(NodeId(id.into())).is_some(),
+    }
+}
+
+/// Orders a node to take the latest roster, and to create its replica. No timeout protects a slow fork.
+pub(super) fn send_roster(state: &mut World, id: u8, group: GroupId) {
+    let control = &*state.nodes.control;
+    let roster = control.rosters[&group].clone();
+    let member = roster.on_node(NodeId(id.into()));
+    let is_forked = member.is_some_and(|it| it.serial < FIRST_ADDED && !it.is_log_replica());
+    let parent = control.parents.get(&group).copied().filter(|_| is_forked);
+    state.network.send(
+        CONTROL,
+        id,
+        Packet::Assign { group, roster, create: member.is_some(), parent },
+    );
+}
+
+/// Whether a node declines to create a replica, because its replica of the parent will fork it.
+pub(super) fn awaits_fork(node: &Node, child: GroupId, parent: Option<GroupId>) -> bool {
+    let view = parent.filter(|it| node.replicas.contains_key(it)).map(|it| &node.live.views[&it]);
+    view.is_some_and(|(_, content)| {
+        ringleader_core::keyspace::awaits_fork(child, content.last_child())
+    })
+}

@@ -1,0 +1,267 @@
+//! One node: the core's [`Registry`], its replicas and their states, driven as the server's host drives them.
+//!
+//! The store holds the registry and every state. A flush makes all of that durable at once, and a crash
+//! goes back to the last flush. A forked replica starts only after a flush. A roster and a snapshot take
+//! effect with a flush of their own.
+
+use super::content::{Applied, Command, Content};
+use crate::cluster::{self, Raft, Shared};
+use ringleader_core::group::{Ask, Group, Membership, Message, Payload, Told};
+use ringleader_core::host::{Birth, GroupId, NodeId, Record, Registry, Roster, Seat};
+use ringleader_core::ids::{LogIndex, ReplicaId, RequestId};
+use ringleader_core::machine::{Effect, Input};
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+
+/// A state, and the last entry in it.
+pub(super) type View = (LogIndex, Arc<Content>);
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(super) struct Store {
+    pub(super) registry: Registry,
+    pub(super) views: BTreeMap<GroupId, View>,
+}
+
+#[derive(Clone, Debug, Hash)]
+pub(super) struct Replica {
+    pub(super) raft: Raft<Command>,
+    /// Its durable record.
+    pub(super) record: Shared<Record>,
+}
+
+#[derive(Clone, Debug, Hash)]
+pub(super) struct Node {
+    pub(super) live: Shared<Store>,
+    pub(super) durable: Shared<Store>,
+    pub(super) replicas: BTreeMap<GroupId, Shared<Replica>>,
+}
+
+/// The addresses of a Raft message, and the version of its sender's roster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(super) struct Envelope(pub(super) GroupId, pub(super) Seat, pub(super) Seat, pub(super) u64);
+
+/// What a node does, or what the properties need to know about it.
+pub(super) enum Output {
+    Send(NodeId, Envelope, Message<Command>),
+    Started(GroupId, Seat),
+    Removed(GroupId),
+    /// The state after an entry, what the entry did, and the configuration in effect.
+    Applied(GroupId, View, Option<(Applied, Membership)>),
+    /// A client's request is answered from this state; `false` if it is a write that was refused.
+    Answered(GroupId, RequestId, Arc<Content>, bool),
+    /// A request has ended without an answer of the state, and whether it may have taken effect.
+    Failed(GroupId, RequestId, bool),
+    Halted,
+}
+
+impl Node {
+    pub(super) fn new(id: u8, store: u64) -> Self {
+        let registry = Registry::recover(NodeId(id.into()), store, 0, []);
+        let live = Shared::from(Store { registry, views: BTreeMap::new() });
+        Self { durable: live.clone(), live, replicas: BTreeMap::new() }
+    }
+
+    pub(super) fn raft(&self, group: GroupId) -> Option<&Group<Command>> {
+        self.replicas.get(&group).map(|replica| &replica.raft.group)
+    }
+
+    /// Whether a forked replica waits for a flush.
+    pub(super) fn has_unstarted(&self) -> bool {
+        self.live.registry.records().any(|(group, _)| !self.replicas.contains_key(&group))
+    }
+
+    pub(super) fn restart(&mut self) {
+        self.live = self.durable.clone();
+        for (group, replica) in &mut self.replicas {
+            let config = replica.record.config(&cluster::config(0));
+            replica.raft = replica.raft.restarted(&config, self.durable.views[group].0);
+        }
+    }
+
+    pub(super) fn flush(&mut self, out: &mut Vec<Output>) {
+        let before = std::mem::replace(&mut self.durable, self.live.clone());
+        for (group, record) in self.durable.registry.clone().records() {
+            let applied = self.durable.views[&group].0;
+            if let Some(replica) = self.replicas.get_mut(&group) {
+                replica.record = record.clone().into();
+                if before.views[&group].0 < applied {
+                    self.step(group, Input::Told(Told::Checkpointed(applied)), out);
+                }
+            } else {
+                let config = record.config(&cluster::config(0));
+                let raft = Raft::recover(&config, record.first_log(), applied);
+                self.replicas.insert(group, Replica { raft, record: record.clone().into() }.into());
+                out.push(Output::Started(group, record.seat));
+            }
+        }
+    }
+
+    pub(super) fn fork(&mut self, birth: &Birth, content: Content) {
+        if self.live.registry.fork(birth) {
+            let first_log =
+                self.live.registry.record(birth.group).map(Record::first_log::<Command>);
+            let applied = first_log.unwrap_or_default().log.last();
+            self.replicas.remove(&birth.group);
+            self.live.views.insert(birth.group, (applied, Arc::new(content)));
+        }
+    }
+
+    pub(super) fn assign(
+        &mut self,
+        group: GroupId,
+        roster: &Roster,
+        create: bool,
+        out: &mut Vec<Output>,
+    ) {
+        let assigned = self.live.registry.assign(group, roster, create).unwrap_or_default();
+        if assigned.removes {
+            self.replicas.remove(&group);
+            self.live.views.remove(&group);
+            out.push(Output::Removed(group));
+        }
+        if assigned.creates {
+            self.live.views.insert(group, View::default());
+        }
+        if assigned.changes {
+            self.flush(out);
+        }
+    }
+
+    /// Gives a replica an input, and carries out all that follows on this node.
+    pub(super) fn step(
+        &mut self,
+        group: GroupId,
+        input: Input<Group<Command>>,
+        out: &mut Vec<Output>,
+    ) {
+        let mut inputs = VecDeque::from([input]);
+        let (mut answers, mut staged, mut is_installed) = (BTreeMap::new(), None, false);
+        while let Some(input) = inputs.pop_front() {
+            let Some(replica) = self.replicas.get_mut(&group) else { return };
+            for effect in replica.raft.step(input) {
+                let told = match effect {
+                    Effect::Send { to, message, .. } => self.send(group, to, message, out),
+                    Effect::Answer { id, answer, .. } => {
+                        let is_unknown = answer == ringleader_core::group::Answer::Unknown;
+                        out.push(Output::Failed(group, id, is_unknown));
+                        None
+                    }
+                    Effect::Halt { .. } => return out.push(Output::Halted),
+                    Effect::Ask(Ask::AnswerFrom { id, index }) => {
+                        answers.insert(index, id);
+                        None
+                    }
+                    Effect::Ask(Ask::Apply { upto }) => {
+                        self.apply(group, upto, &answers, out);
+                        Some(Told::Applied(upto))
+                    }
+                    Effect::Ask(Ask::Stage { mark, content, .. }) => {
+                        staged = content.into_iter().next();
+                        Some(Told::Staged(mark))
+                    }
+                    Effect::Ask(Ask::Install { mark }) => {
+                        let Some(Command::Snapshot(content)) = staged.take() else {
+                            panic!("SNAPSHOT-1: nothing is staged")
+                        };
+                        let view = (mark.end.index, content);
+                        self.live.views.insert(group, view.clone());
+                        out.push(Output::Applied(group, view, None));
+                        is_installed = true;
+                        Some(Told::Installed(mark.end.index))
+                    }
+                    Effect::Ask(ask) => self.read(group, &ask, out),
+                    Effect::Write { .. } | Effect::Arm { .. } | Effect::Disarm { .. } => None,
+                };
+                inputs.extend(told.map(Input::Told));
+            }
+        }
+        if is_installed {
+            self.flush(out);
+        }
+    }
+
+    fn send(
+        &self,
+        group: GroupId,
+        to: ReplicaId,
+        message: Message<Command>,
+        out: &mut Vec<Output>,
+    ) -> Option<Told> {
+        let Record { seat, roster, .. } = &*self.replicas[&group].record;
+        let holder = roster.in_slot(to)?;
+        let envelope = Envelope(group, *seat, holder.seat(), roster.version);
+        out.push(Output::Send(holder.node, envelope, message));
+        None
+    }
+
+    /// Serves a request that only reads the state, the checkpoint or the log.
+    fn read(&self, group: GroupId, ask: &Ask<Command>, out: &mut Vec<Output>) -> Option<Told> {
+        let log = &self.replicas[&group].raft.disk.log;
+        match *ask {
+            Ask::ReadReady { id, index } => {
+                let (applied, content) = &self.live.views[&group];
+                assert!(*applied >= index, "entries are applied at once");
+                out.push(Output::Answered(group, id, Arc::clone(content), true));
+                None
+            }
+            Ask::SendRange { to, term, prev, last, commit } => {
+                log.term_at(prev.index)?;
+                let entries = log.entries_after(prev.index, last.index.0 - prev.index.0);
+                self.send(group, to, Message::Append { term, prev, entries, commit }, out)
+            }
+            Ask::SendSnapshot { to, term, mark, part } => {
+                let (stored, content) = &self.durable.views[&group];
+                if *stored != mark.end.index {
+                    return Some(Told::Gone(to));
+                }
+                let content = vec![Command::Snapshot(Arc::clone(content))];
+                self.send(
+                    group,
+                    to,
+                    Message::SnapshotPart { term, mark, part, last: true, content },
+                    out,
+                )
+            }
+            Ask::SendPulled { .. } => unreachable!("a log replica keeps its entries in memory"),
+            Ask::Apply { .. }
+            | Ask::AnswerFrom { .. }
+            | Ask::Stage { .. }
+            | Ask::Install { .. } => {
+                unreachable!("these change the state")
+            }
+        }
+    }
+
+    fn apply(
+        &mut self,
+        group: GroupId,
+        upto: LogIndex,
+        answers: &BTreeMap<LogIndex, RequestId>,
+        out: &mut Vec<Output>,
+    ) {
+        let (applied, mut content) = self.live.views[&group].clone();
+        for index in (applied.0 + 1..=upto.0).map(LogIndex) {
+            let Raft { group: raft, disk } = &self.replicas[&group].raft;
+            let members = disk.log.members_at(index).map_or(raft.first_members(), |it| it.1);
+            let effect = match disk.log.payload(index) {
+                Some(Payload::Command(command)) => {
+                    Arc::make_mut(&mut content).apply(command, members)
+                }
+                Some(Payload::NoOp | Payload::Members(_)) | None => Applied::Refused,
+            };
+            if let Applied::Forked(birth, child) = &effect {
+                self.fork(birth, child.clone());
+            }
+            let is_written = matches!(effect, Applied::Written(..));
+            out.push(Output::Applied(
+                group,
+                (index, Arc::clone(&content)),
+                Some((effect, members)),
+            ));
+            let answer =
+                |id: &RequestId| Output::Answered(group, *id, Arc::clone(&content), is_written);
+            out.extend(answers.get(&index).map(answer));
+        }
+        self.live.views.insert(group, (upto, content));
+    }
+}

@@ -1,0 +1,189 @@
+//! What must hold in every model of partitions, and the record of the past that it takes to tell.
+
+use super::content::{Applied, Content, Value};
+use super::node::View;
+use super::world::{Partitions, ROOT, TERM_MAX, column, leader};
+use crate::cluster::{Bounded, State};
+use ringleader_core::group::Membership;
+use ringleader_core::host::{GroupId, Origin, Seat};
+use ringleader_core::ids::{LogIndex, Term};
+use ringleader_core::keyspace::range::Token;
+use ringleader_core::quorum::ReplicaSet;
+use stateright::Property;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+type World = State<Partitions>;
+type Of = Property<Bounded<Partitions>>;
+
+/// Something that must happen in some run, or the model does not test what it claims to.
+pub(super) type Witness = (&'static str, fn(&Bounded<Partitions>, &World) -> bool);
+
+/// The tokens that are checked. They include both sides of every split point.
+const TOKENS: [u128; 10] = [0, 10, 11, 12, 20, 21, 22, 30, 31, u128::MAX];
+
+#[derive(Clone, Debug, Hash)]
+pub(super) struct History {
+    /// The state of each group after each entry from 1 on, as the first replica to get there had it.
+    states: BTreeMap<GroupId, Vec<Arc<Content>>>,
+    values: BTreeMap<Token, Value>,
+    written: BTreeSet<Value>,
+    /// Every replica that has ever started.
+    started: BTreeSet<(GroupId, u64)>,
+}
+
+impl History {
+    pub(super) fn new(root: &Content) -> Self {
+        let states = BTreeMap::from([(ROOT, vec![Arc::new(root.clone())])]);
+        Self {
+            states,
+            values: root.items.clone(),
+            written: BTreeSet::new(),
+            started: BTreeSet::new(),
+        }
+    }
+
+    pub(super) fn value(&self, token: Token) -> Option<Value> {
+        self.values.get(&token).copied()
+    }
+
+    /// The latest state of each group.
+    fn latest(&self) -> impl Iterator<Item = (GroupId, &Content)> {
+        self.states.iter().filter_map(|(group, states)| Some((*group, &**states.last()?)))
+    }
+
+    fn owners(&self, token: u128) -> impl Iterator<Item = &Content> {
+        self.latest().map(|it| it.1).filter(move |content| content.owns(Token(token)))
+    }
+}
+
+pub(super) fn on_started(state: &mut World, group: GroupId, seat: Seat) {
+    let is_first = state.nodes.history.started.insert((group, seat.serial));
+    state.require("REGISTRY-1", is_first);
+}
+
+pub(super) fn on_applied(
+    state: &mut World,
+    group: GroupId,
+    (index, content): View,
+    effect: Option<(Applied, Membership)>,
+) {
+    let states = &state.nodes.history.states[&group];
+    let position = usize::try_from(index.0 - 1).expect("a short log");
+    if position != states.len() {
+        let agrees = states.get(position) == Some(&content);
+        return state.require("SPLIT-1", agrees);
+    }
+    state.nodes.history.states.entry(group).or_default().push(content);
+    match effect {
+        Some((Applied::Written(token, value), _)) => {
+            state.nodes.history.values.insert(token, value);
+            state.nodes.clients.iter_mut().for_each(|client| client.on_written(token, value));
+            let is_first = state.nodes.history.written.insert(value);
+            state.require("LINEARIZABLE", is_first);
+        }
+        Some((Applied::Forked(birth, child), members)) => {
+            let control = &mut *state.nodes.control;
+            let parents = control.rosters[&group].members.iter();
+            let parents = parents.filter(|it| members.voters.contains(it.slot)).map(|it| it.node);
+            let has_same_nodes = parents.eq(birth.roster.members.iter().map(|it| it.node));
+            control.rosters.entry(birth.group).or_insert_with(|| birth.roster.clone());
+            control.parents.insert(birth.group, group);
+            state.nodes.history.states.entry(birth.group).or_insert_with(|| vec![Arc::new(child)]);
+            state.require("SPLIT-2", has_same_nodes);
+        }
+        Some((Applied::Refused, _)) | None => {}
+    }
+}
+
+/// `MATCH-1`: the holder of a slot has durably what its leader counts on.
+fn leaders_count_real_copies(state: &World) -> bool {
+    let replicas = state.nodes.all.iter().flat_map(|node| &node.replicas);
+    replicas.filter(|(_, it)| it.raft.group.is_leader()).all(|(group, leader)| {
+        leader.record.roster.members.iter().all(|member| {
+            let matched = leader.raft.group.progress(member.slot).map(|it| it.matched);
+            let holder = state.nodes.on(member.node).replicas.get(group);
+            let holder = holder.filter(|it| it.record.seat == member.seat());
+            // A later leader may have truncated the holder's log.
+            let holder = holder.filter(|it| it.raft.disk.term <= leader.raft.disk.term);
+            holder.is_none_or(|it| matched <= Some(it.raft.disk.log.last()))
+        })
+    })
+}
+
+/// `SNAPSHOT-8` for the first partition.
+fn every_majority_has_what_is_trimmed(state: &World) -> bool {
+    let replicas = || state.nodes.all.iter().filter_map(|it| Some((it, it.replicas.get(&ROOT)?)));
+    let trimmed = replicas().map(|(_, it)| it.raft.disk.log.start().index).max();
+    let lacking = replicas().filter(|(node, _)| Some(node.durable.views[&ROOT].0) < trimmed);
+    let lacking: ReplicaSet = lacking.map(|(_, it)| it.record.seat.slot).collect();
+    !lacking.is_majority_of(state.nodes.control.rosters[&ROOT].membership().voters)
+}
+
+/// The goal of `PROGRESS-3`: every client has finished, and every partition has a leader whose voters on
+/// working nodes have its whole log.
+pub(super) fn is_served(state: &World) -> bool {
+    let works = |id: u8| state.network.is_connected(id) && state.nodes.wiped != Some(id);
+    let is_whole = |group: GroupId| {
+        let Some((_, leader)) = leader(state, group) else { return false };
+        let members = state.nodes.control.rosters[&group].members.iter();
+        let mut voters =
+            members.filter(|it| leader.voters().contains(it.slot) && works(column(it.node)));
+        let is_current =
+            |it: &ringleader_core::group::Group<_>| it.releasable() == leader.log().last();
+        voters.all(|member| state.nodes.on(member.node).raft(group).is_some_and(is_current))
+    };
+    state.nodes.clients.iter().all(|client| client.script.is_empty())
+        && state.nodes.history.latest().all(|(group, _)| is_whole(group))
+}
+
+/// Whether two terms are left for the way to the goal.
+pub(super) fn has_terms_left(state: &World) -> bool {
+    let mut replicas = state.nodes.all.iter().flat_map(|node| node.replicas.values());
+    replicas.all(|it| it.raft.group.term() <= Term(TERM_MAX.0 - 2))
+}
+
+pub(super) const TRIMS_PAST_THE_ABSENT: Witness = ("a log is trimmed past node 2", |_, state| {
+    let log = |id: usize| &state.nodes.all[id].replicas[&ROOT].raft.disk.log;
+    log(0).start().index > log(2).last()
+});
+
+pub(super) const SKIPS_THE_SPLIT: Witness =
+    ("node 2 skips the split, and joins the child", |_, state| {
+        let node = &state.nodes.all[2];
+        node.replicas.iter().any(|(group, it)| {
+            matches!(it.record.origin, Origin::Empty(_))
+                && node.live.views[group].0 > LogIndex::ZERO
+        })
+    });
+
+pub(super) fn all(model: &Partitions) -> Vec<Of> {
+    let mut properties = vec![
+        Of::always("OWNER-1", |_, state| {
+            TOKENS.iter().all(|it| state.nodes.history.owners(*it).count() <= 1)
+        }),
+        Of::always("OWNER-2", |_, state| {
+            let history = &state.nodes.history;
+            TOKENS.iter().all(|&token| {
+                let value = history.value(Token(token));
+                history.owners(token).any(|it| it.items.get(&Token(token)).copied() == value)
+            })
+        }),
+        Of::always("LINEARIZABLE", |_, state| state.upholds("LINEARIZABLE")),
+        Of::always("REDIRECT-1", |_, state| state.upholds("REDIRECT-1")),
+        Of::always("SPLIT-1", |_, state| state.upholds("SPLIT-1")),
+        Of::always("SPLIT-2", |_, state| state.upholds("SPLIT-2")),
+        Of::always("REGISTRY-1", |_, state| state.upholds("REGISTRY-1")),
+        Of::always("COMMIT-3", |_, state| state.upholds("COMMIT-3")),
+        Of::always("MATCH-1", |_, state| leaders_count_real_copies(state)),
+        Of::sometimes("every plan and every client finishes", |_, state| {
+            state.nodes.control.plans.iter().all(|plan| plan.is_empty()) && is_served(state)
+        }),
+    ];
+    if model.has_absent_node {
+        properties
+            .push(Of::always("SNAPSHOT-8", |_, state| every_majority_has_what_is_trimmed(state)));
+    }
+    properties.extend(model.witnesses.iter().map(|&(name, holds)| Of::sometimes(name, holds)));
+    properties
+}

@@ -1,0 +1,414 @@
+//! Nodes, clients and the control plane together: what may happen next, and what each event does.
+
+use super::client::{Client, Operation};
+use super::content::{Command, Content};
+use super::control::{self, Control, Step};
+use super::node::{Envelope, Node, Output};
+use super::properties::{self, History, Witness};
+use crate::cluster::{Bounded, Cluster, Kind, Letter, Shared, State, World};
+use ringleader_core::group::{Change, Group, Membership, Message, Request, Timer, Told};
+use ringleader_core::host::{Birth, GroupId, Member, NodeId, Roster};
+use ringleader_core::ids::{ReplicaId, RequestId, Term};
+use ringleader_core::keyspace::range::Token;
+use ringleader_core::keyspace::{Descriptor, Owners};
+use ringleader_core::machine::Input;
+use stateright::Property;
+use std::collections::BTreeSet;
+
+/// The first partition, on nodes 0 to 2. Node 0 leads it.
+pub(super) const ROOT: GroupId = GroupId::FIRST_PARTITION;
+/// The control plane's column in a trace, after those of the nodes.
+pub(super) const CONTROL: u8 = 4;
+/// The id of every node's first store.
+pub(super) const STORE: u64 = 1;
+/// No replica campaigns beyond this term.
+pub(super) const TERM_MAX: Term = Term(6);
+/// The control plane ignores the answers to its requests.
+const UNHEARD: RequestId = RequestId(u64::MAX - 1);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Fault {
+    Restart,
+    /// The node may return, or not.
+    Isolate,
+    /// Node 0, the first leader, is isolated for good.
+    Depose,
+    /// The node comes back with a new, empty store.
+    Wipe,
+}
+
+/// The bounds of one model.
+#[derive(Clone, Copy)]
+pub(super) struct Partitions {
+    pub(super) nodes: u8,
+    /// Whether node 1 holds a log replica of the first partition.
+    pub(super) has_log_replica: bool,
+    /// Whether node 2 is isolated at the start. Leaders may then give up on it.
+    pub(super) has_absent_node: bool,
+    /// Whether the first step of the first plan, a split, has ended at the start.
+    pub(super) begins_split: bool,
+    pub(super) faults: &'static [Fault],
+    pub(super) plans: &'static [&'static [Step]],
+    /// One client runs after another, each with a router that knows only the first partition.
+    pub(super) clients: &'static [&'static [Operation]],
+    pub(super) witnesses: &'static [Witness],
+}
+
+#[derive(Clone, Debug, Hash)]
+pub(super) struct Nodes {
+    pub(super) all: Vec<Shared<Node>>,
+    pub(super) wiped: Option<u8>,
+    pub(super) control: Shared<Control>,
+    pub(super) clients: Shared<Vec<Client>>,
+    pub(super) history: Shared<History>,
+}
+
+impl Nodes {
+    pub(super) fn ids(&self) -> std::ops::Range<u8> {
+        0..u8::try_from(self.all.len()).expect("a few nodes")
+    }
+
+    pub(super) fn on(&self, node: NodeId) -> &Node {
+        &self.all[usize::from(column(node))]
+    }
+}
+
+pub(super) fn column(node: NodeId) -> u8 {
+    u8::try_from(node.0).expect("a few nodes")
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(super) enum Packet {
+    Raft(Message<Command>, Envelope),
+    Roster(GroupId, Roster),
+    Assign { group: GroupId, create: bool, parent: Option<GroupId>, roster: Roster },
+    Propose(GroupId, Command),
+    Change(GroupId, Term, Change),
+}
+
+#[derive(Clone, Debug)]
+pub(super) enum Event {
+    Timer(GroupId, Timer),
+    Flush,
+    GiveUpOn(GroupId, ReplicaId),
+    Fault(Fault),
+    Reconnect,
+    /// A client sends its operation to this node.
+    Request(usize, Operation),
+    ClientTimeout(usize),
+    /// The control plane takes a step of one plan.
+    Plan(usize, Step),
+    /// The control plane sends a node the roster of a group.
+    Remind(u8, GroupId),
+}
+
+/// The connected leader of a group with the highest term, and its node.
+pub(super) fn leader(state: &State<Partitions>, group: GroupId) -> Option<(u8, &Group<Command>)> {
+    let connected = state.nodes.ids().filter(|id| state.network.is_connected(*id));
+    let replicas =
+        connected.filter_map(|id| Some((id, state.nodes.all[usize::from(id)].raft(group)?)));
+    replicas.filter(|(_, raft)| raft.is_leader()).max_by_key(|(_, raft)| raft.term())
+}
+
+/// The node whose election timer fires first in a calm run: the last of those with the latest log. So a
+/// child's leader is seldom on the node of its parent's.
+fn favourite(state: &State<Partitions>, group: GroupId) -> Option<u8> {
+    let connected = state.nodes.ids().filter(|id| state.network.is_connected(*id));
+    let replicas =
+        connected.filter_map(|id| Some((id, state.nodes.all[usize::from(id)].raft(group)?)));
+    let candidates = replicas.filter(|(_, raft)| raft.may_campaign());
+    candidates.max_by_key(|(_, raft)| raft.log().end()).map(|(id, _)| id)
+}
+
+impl Partitions {
+    /// Changes a node, and carries out its outputs.
+    fn on_node(state: &mut State<Self>, id: u8, change: impl FnOnce(&mut Node, &mut Vec<Output>)) {
+        let mut outputs = Vec::new();
+        change(&mut state.nodes.all[usize::from(id)], &mut outputs);
+        for output in outputs {
+            match output {
+                Output::Send(to, envelope, message) => {
+                    state.network.send(id, column(to), Packet::Raft(message, envelope));
+                }
+                Output::Started(group, seat) => properties::on_started(state, group, seat),
+                Output::Removed(group) => Self::fail_requests(state, |it| it == (id, group)),
+                Output::Applied(group, view, effect) => {
+                    properties::on_applied(state, group, view, effect);
+                }
+                Output::Answered(group, request, content, is_written) => {
+                    let Some(client) = Self::asker(state, (id, group), request) else { continue };
+                    let token = client.script[0].token();
+                    let holds = client.on_answer(group, &content, is_written);
+                    state.require(
+                        if content.owns(token) { "LINEARIZABLE" } else { "REDIRECT-1" },
+                        holds,
+                    );
+                }
+                Output::Failed(group, request, is_unknown) => {
+                    if let Some(client) = Self::asker(state, (id, group), request) {
+                        client.on_failure(is_unknown);
+                    }
+                }
+                Output::Halted => state.require("COMMIT-3", false),
+            }
+        }
+        control::observe(state);
+    }
+
+    /// The id of a client's current request.
+    fn request_id(number: usize, client: &Client) -> RequestId {
+        RequestId((100 * number + client.script.len()) as u64)
+    }
+
+    /// The client that still waits for this request.
+    fn asker(
+        state: &mut State<Self>,
+        at: (u8, GroupId),
+        request: RequestId,
+    ) -> Option<&mut Client> {
+        let mut clients = state.nodes.clients.iter_mut().enumerate();
+        let asks = |(number, it): &(usize, &mut Client)| {
+            it.waits_for == Some(at) && Self::request_id(*number, it) == request
+        };
+        clients.find(asks).map(|(_, client)| client)
+    }
+
+    fn fail_requests(state: &mut State<Self>, at: impl Fn((u8, GroupId)) -> bool) {
+        let waiting = state.nodes.clients.iter_mut().filter(|it| it.waits_for.is_some_and(&at));
+        waiting.for_each(|client| client.on_failure(true));
+    }
+
+    fn step(state: &mut State<Self>, id: u8, group: GroupId, input: Input<Group<Command>>) {
+        Self::on_node(state, id, |node, out| node.step(group, input, out));
+    }
+
+    fn replica_events(&self, state: &State<Self>, id: u8, group: GroupId) -> Vec<(Kind, Event)> {
+        let node = &state.nodes.all[usize::from(id)];
+        let (replica, mut events) = (&node.replicas[&group], Vec::new());
+        let (raft, is_connected) = (&replica.raft.group, state.network.is_connected(id));
+        if !raft.is_leader() {
+            let is_led = leader(state, group).is_some_and(|(_, it)| it.term() >= raft.term());
+            if is_connected && !is_led && raft.may_campaign() && raft.term() < TERM_MAX {
+                let kind =
+                    if favourite(state, group) == Some(id) { Kind::Fair } else { Kind::Fault };
+                events.push((kind, Event::Timer(group, Timer::Election)));
+            }
+            return events;
+        }
+        events.extend(is_connected.then_some((Kind::Fair, Event::Timer(group, Timer::Heartbeat))));
+        let current = state.nodes.clients.iter().enumerate().find(|it| !it.1.script.is_empty());
+        if let Some((number, client)) = current.filter(|it| it.1.target() == Some(group))
+            && (is_connected || !client.has_timed_out)
+        {
+            let kind = if is_connected { Kind::Fair } else { Kind::Optional };
+            events.push((kind, Event::Request(number, client.script[0])));
+        }
+        let absent = state.network.isolated.filter(|it| self.has_absent_node && *it != id);
+        if let Some(member) = absent.and_then(|it| replica.record.roster.on_node(NodeId(it.into())))
+            && raft.log().start().index < node.durable.views[&group].0
+        {
+            events.push((Kind::Optional, Event::GiveUpOn(group, member.slot)));
+        }
+        events
+    }
+
+    fn node_events(&self, state: &State<Self>, id: u8) -> Vec<(Kind, Event)> {
+        let node = &state.nodes.all[usize::from(id)];
+        let replicas = node.replicas.keys();
+        let mut events: Vec<_> =
+            replicas.flat_map(|it| self.replica_events(state, id, *it)).collect();
+        if node.has_unstarted() {
+            events.push((Kind::Fair, Event::Flush));
+        } else if self.has_absent_node && *node.live != *node.durable {
+            events.push((Kind::Optional, Event::Flush));
+        }
+        let is_whole = state.network.isolated.is_none() && state.nodes.wiped.is_none();
+        let faults = self.faults.iter().filter(|fault| match fault {
+            Fault::Restart => true,
+            Fault::Isolate | Fault::Wipe => is_whole,
+            Fault::Depose => is_whole && id == 0,
+        });
+        events.extend(faults.map(|fault| (Kind::Fault, Event::Fault(*fault))));
+        if !state.network.is_connected(id) {
+            let may_return = !self.faults.contains(&Fault::Depose);
+            events.extend(may_return.then_some((Kind::Optional, Event::Reconnect)));
+            let clients = state.nodes.clients.iter().enumerate();
+            let waiting = clients.filter(|(_, it)| it.waits_for.is_some_and(|at| at.0 == id));
+            events.extend(waiting.map(|(number, _)| (Kind::Fair, Event::ClientTimeout(number))));
+        }
+        events
+    }
+
+    fn on_message(
+        state: &mut State<Self>,
+        (from, to): (u8, u8),
+        Envelope(group, sender, receiver, version): Envelope,
+        message: Message<Command>,
+    ) {
+        let Some(replica) = state.nodes.all[usize::from(to)].replicas.get(&group) else { return };
+        let admission = replica.record.admit(NodeId(from.into()), sender, receiver, version);
+        if admission.sends_roster {
+            let roster = replica.record.roster.clone();
+            state.network.send(to, from, Packet::Roster(group, roster));
+        }
+        if admission.delivers {
+            Self::step(state, to, group, Input::Receive { from: sender.slot, message });
+        }
+    }
+}
+
+impl Cluster for Partitions {
+    type Nodes = Nodes;
+    type Packet = Packet;
+    type Event = Event;
+
+    fn start(&self) -> State<Self> {
+        let member = |node: u8| {
+            let is_log = self.has_log_replica && node == 1;
+            let slot = if is_log { Member::FIRST_LOG_SLOT } else { ReplicaId(node) };
+            Member::new(slot, NodeId(node.into()), STORE, u64::from(node) + 1)
+        };
+        let roster = Roster::new(1, (0..3).map(member).collect());
+        let items = [10, 20, 30].map(|token| (Token(token), 0)).into();
+        let content = Content { descriptor: Some(Descriptor::WHOLE), items, children: Vec::new() };
+        let client = |script: &&'static [Operation]| Client {
+            owners: Owners::new(ROOT),
+            script,
+            waits_for: None,
+            has_timed_out: false,
+            possible: BTreeSet::new(),
+        };
+        let mut state = World::new(Nodes {
+            all: (0..self.nodes).map(|id| Node::new(id, STORE).into()).collect(),
+            wiped: None,
+            control: Control::default().into(),
+            clients: self.clients.iter().map(client).collect::<Vec<_>>().into(),
+            history: History::new(&content).into(),
+        });
+        state.nodes.control.rosters.insert(ROOT, roster.clone());
+        let birth = Birth::new(ROOT, roster, Membership::default());
+        for id in 0..3 {
+            Self::on_node(&mut state, id, |node, out| {
+                node.fork(&birth, content.clone());
+                node.assign(ROOT, &birth.roster, true, out);
+                node.flush(out);
+            });
+        }
+        self.play(&mut state, 0, Event::Timer(ROOT, Timer::Election));
+        self.play(&mut state, 0, Event::Timer(ROOT, Timer::Heartbeat));
+        (0..3).for_each(|id| self.play(&mut state, id, Event::Flush));
+        state.network.isolated = self.has_absent_node.then_some(2);
+        state.nodes.control.plans = self.plans.to_vec();
+        if self.begins_split
+            && let step @ Step::Split(parent, _, child) = self.plans[0][0]
+        {
+            self.play(&mut state, CONTROL, Event::Plan(0, step));
+            self.play(&mut state, 0, Event::Timer(parent, Timer::Heartbeat));
+            (0..3).for_each(|id| self.play(&mut state, id, Event::Flush));
+            self.play(&mut state, 1, Event::Timer(child, Timer::Election));
+            self.play(&mut state, 1, Event::Timer(child, Timer::Heartbeat));
+        }
+        state
+    }
+
+    fn events(&self, state: &State<Self>) -> Vec<(Kind, u8, Event)> {
+        let mut events = Vec::new();
+        for id in state.nodes.ids() {
+            events.extend(self.node_events(state, id).into_iter().map(|(kind, it)| (kind, id, it)));
+            let groups = state.nodes.control.rosters.keys().copied();
+            let lacking = groups.filter(|group| control::lacks_roster(state, id, *group));
+            events.extend(lacking.map(|group| (Kind::Fair, CONTROL, Event::Remind(id, group))));
+        }
+        for (plan, steps) in state.nodes.control.plans.iter().enumerate() {
+            let step = steps.first().filter(|step| control::is_due(state, **step));
+            // A replica that was removed hears nothing more, and waits for a roster without it.
+            let kind =
+                if matches!(step, Some(Step::Unlist(..))) { Kind::Fair } else { Kind::Optional };
+            events.extend(step.map(|step| (kind, CONTROL, Event::Plan(plan, *step))));
+        }
+        events
+    }
+
+    fn happen(&self, state: &mut State<Self>, id: u8, event: Event) {
+        match event {
+            Event::Timer(group, timer) => {
+                if timer == Timer::Election {
+                    let nodes = state.nodes.all.iter_mut();
+                    for replica in nodes.filter_map(|node| node.replicas.get_mut(&group)) {
+                        replica.raft.forget_leader();
+                        replica.raft.group.reset_polls();
+                    }
+                }
+                Self::step(state, id, group, Input::Timer(timer));
+            }
+            Event::Flush => Self::on_node(state, id, Node::flush),
+            Event::GiveUpOn(group, slot) => {
+                Self::step(state, id, group, Input::Told(Told::Gone(slot)));
+            }
+            Event::Fault(Fault::Isolate | Fault::Depose) => state.network.isolated = Some(id),
+            Event::Fault(Fault::Restart) => {
+                Self::on_node(state, id, |node, _| node.restart());
+                Self::fail_requests(state, |at| at.0 == id);
+            }
+            Event::Fault(Fault::Wipe) => {
+                state.nodes.wiped = Some(id);
+                Self::on_node(state, id, |node, _| *node = Node::new(id, STORE + 1));
+                Self::fail_requests(state, |at| at.0 == id);
+            }
+            Event::Reconnect => state.network.isolated = None,
+            Event::Request(number, operation) => {
+                let value = state.nodes.history.value(operation.token());
+                let client = &mut state.nodes.clients[number];
+                let group = client.owners.at(operation.token()).1;
+                client.waits_for = Some((id, group));
+                client.possible.insert(value);
+                let (request, operation) = (Self::request_id(number, client), operation.request());
+                Self::step(state, id, group, Input::Request { id: request, request: operation });
+            }
+            Event::ClientTimeout(number) => {
+                state.nodes.clients[number].on_failure(true);
+                state.nodes.clients[number].has_timed_out = true;
+            }
+            Event::Plan(plan, step) => control::advance(state, plan, step),
+            Event::Remind(node, group) => control::send_roster(state, node, group),
+        }
+    }
+
+    fn receive(&self, state: &mut State<Self>, Letter { from, to, packet }: Letter<Packet>) {
+        let node = &state.nodes.all[usize::from(to)];
+        match packet {
+            Packet::Raft(message, envelope) => {
+                Self::on_message(state, (from, to), envelope, message);
+            }
+            Packet::Roster(group, roster) => {
+                let ours = node.replicas.get(&group).map(|it| it.record.roster.clone());
+                if let Some(ours) = ours.filter(|ours| ours.version > roster.version) {
+                    state.network.send(to, from, Packet::Roster(group, ours));
+                }
+                Self::on_node(state, to, |node, out| node.assign(group, &roster, false, out));
+            }
+            Packet::Assign { group, roster, create, parent } => {
+                let create = create && !control::awaits_fork(node, group, parent);
+                Self::on_node(state, to, |node, out| node.assign(group, &roster, create, out));
+            }
+            Packet::Propose(group, command) => {
+                Self::step(
+                    state,
+                    to,
+                    group,
+                    Input::Request { id: UNHEARD, request: Request::Write(command) },
+                );
+            }
+            Packet::Change(group, term, change) => {
+                if node.raft(group).is_some_and(|raft| raft.term() == term) {
+                    let request = Request::Change(change);
+                    Self::step(state, to, group, Input::Request { id: UNHEARD, request });
+                }
+            }
+        }
+    }
+
+    fn properties(&self) -> Vec<Property<Bounded<Self>>> {
+        properties::all(self)
+    }
+}
