@@ -43,9 +43,9 @@ pub struct Mutant {
     pub cluster: Option<InCluster>,
 }
 
-/// What `verify --mutant` does to a cluster so that a mutant shows in the client history.
+/// What `verify --mutant` does to a cluster so that a mutant shows in the client history. The fault
+/// harness reads the same table, and also its key `partitions`.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
-#[serde(deny_unknown_fields)]
 pub struct InCluster {
     /// What the clients do, as `jepsen list` names it.
     pub workload: String,
