@@ -37,8 +37,11 @@ def pytest_configure(config):
         "markers", "calm: an SDK that repeats a call may change its result, so no node is killed"
     )
     config.addinivalue_line("markers", "unsplit: --split-bytes does not split its tables before use")
-    if config.getoption("--split-bytes"):
-        INDEX_WAIT.seconds = 0.5
+
+
+def pytest_runtest_setup(item):
+    is_split = item.config.getoption("--split-bytes") and "unsplit" not in item.keywords
+    INDEX_WAIT.seconds = 0.5 if is_split else 0
 
 
 def pytest_collection_modifyitems(config, items):

@@ -15,7 +15,7 @@ use lincheck::format::{
 };
 use lincheck::judge::Finding;
 use lincheck::levels::session::{self, Guarantee};
-use lincheck::levels::transactions::{RealTime, VersionedOperation, judgement};
+use lincheck::levels::transactions::{ListOperation, RealTime, VersionedOperation, judgement};
 use lincheck::models::counter::Counter;
 use lincheck::models::set::Set;
 use lincheck::{Budget, Cell, Patience};
@@ -65,6 +65,19 @@ pub fn judge(history: &Path, question: Question) -> Result<Judgement> {
         }
         judged => judged.with_context(name),
     }
+}
+
+/// Judges the list-append transactions in a file, as `lincheck check --model list-append` does.
+pub(crate) fn judge_lists(history: &Path) -> Result<Judgement> {
+    let name = || format!("history {}", history.display());
+    let text = fs::read_to_string(history).with_context(name)?;
+    let document = transactions::read_with::<ListOperation>(|each| json_lines::read(&text, each));
+    let (document, patience) =
+        (document.with_context(name)?, Patience::new(Some(SEARCH_MAX), None));
+    Ok(match judgement::judge(&document, RealTime::Respected, &patience) {
+        Ok(judgement) => told(judgement),
+        Err(ambiguous) => Judgement::Undecided { reason: ambiguous.to_string() },
+    })
 }
 
 fn judged(text: &str, question: Question) -> Result<Judgement, FormatError> {

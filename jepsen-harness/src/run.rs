@@ -24,6 +24,7 @@ use crate::scenario::large_tables::Padding;
 use crate::scenario::partitions::{Goal, Growth};
 use crate::schedule::{self, PlannedFault};
 use crate::verdict::{Row, Verdict, grouped, overall};
+use crate::workload::lists::Lists;
 use crate::workload::{Counts, Job, Kind, Load, Size, Target, Workload};
 
 /// Everything that decides a run; the same plan with the same seed does the same.
@@ -165,6 +166,7 @@ pub async fn run_scenario(
     let mut random = Random::new(plan.seed);
     let planned = schedule::plan(&plan.faults, plan.load_time, cluster.size(), &mut random);
     let mut workloads = start(plan, &prefix, &apis, &histories, &mut random);
+    let lists = start_lists(plan, scenario, &apis)?;
 
     let mut faults = Vec::new();
     let mut findings = Vec::new();
@@ -177,6 +179,9 @@ pub async fn run_scenario(
     match survived {
         Ok(()) => {
             findings.extend(heal(&cluster, &mut workloads, progress).await);
+            if let Some(lists) = lists {
+                findings.extend(lists.finish(&cluster.apis()).await?);
+            }
             for workload in &mut workloads {
                 findings.extend(workload.compare_copies(&cluster.apis()).await?);
             }
@@ -219,6 +224,14 @@ pub async fn run_scenario(
     }
     outcome.lines.sort_by_key(Line::time);
     Ok(outcome)
+}
+
+/// Starts list-append transactions on the table of `bank`, if that splits.
+fn start_lists(plan: &Plan, scenario: &Scenario, apis: &[SocketAddr]) -> Result<Option<Lists>> {
+    if scenario.partitions == 0 || !plan.workloads.contains(&Kind::Bank) {
+        return Ok(None);
+    }
+    Lists::start(plan.directory.join("history-list-append.jsonl"), apis, plan.seed).map(Some)
 }
 
 /// Lets the tables split during the first two thirds of the load, or before it if the partitions are large.

@@ -8,6 +8,7 @@ mod changes;
 mod dynamo;
 mod etcd;
 pub mod kind;
+pub(crate) mod lists;
 pub mod script;
 
 use std::collections::BTreeMap;
