@@ -94,7 +94,9 @@ pub(super) async fn run(
     let (watcher, executor) = (Rc::clone(&shared), Rc::clone(&shared));
     node.on_change(move |group| watcher.note_change(group));
     node.listen(ORDERS, move |_, orders| {
-        decode(&orders).into_iter().for_each(|it| executor.obey(it))
+        if let Some(orders) = decode(&orders) {
+            executor.obey(orders);
+        }
     });
     let started = Instant::now();
     let mut observer =
@@ -153,7 +155,7 @@ impl Shared {
                 let outcome = node.change(group, change).await;
                 tracing::debug!(group = group.0, ?change, ?outcome, "membership change");
             }
-            Call::Transfer(to) => drop(node.transfer(group, to).await),
+            Call::Transfer(to) => _ = node.transfer(group, to).await,
             Call::Write(command) => drop(node.write_here(group, command).await),
             Call::Confirm(command) => {
                 if let Outcome::Done(_) = node.write_here(group, command).await {

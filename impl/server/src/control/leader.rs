@@ -255,7 +255,9 @@ fn log(record: &Record) {
                 tracing::info!(group = id.0, node = node(slot), "removing a replica");
             }
             Task::Fork { child, .. } => tracing::info!(group = id.0, child = child.0, "splitting"),
-            task => tracing::debug!(group = id.0, ?task, phase = ?group.phase, "group"),
+            task @ (Task::Idle | Task::Adopt { .. } | _) => {
+                tracing::debug!(group = id.0, ?task, phase = ?group.phase, "group")
+            }
         }
     }
 }

@@ -84,7 +84,7 @@ impl Local {
 
         let receiver = Rc::clone(&local);
         node.listen(PACKETS, move |from, packet| {
-            receiver.with(|driver| driver.receive(now(), from, &packet))
+            receiver.with(|driver| driver.receive(now(), from, &packet));
         });
         let reporter = Rc::clone(&local);
         node.serve(PROGRESS, move |_, layout| {

@@ -178,6 +178,7 @@ fn attributes(body: &[u8]) -> Option<BTreeMap<String, &[u8]>> {
         (text, *rest) = start.split_at(values.byte_offset());
         Some((value, text.trim_ascii()))
     }
+    #[expect(clippy::zero_sized_map_values, reason = "it only checks that the body is an object")]
     serde_json::from_str::<BTreeMap<String, IgnoredAny>>(str::from_utf8(body).ok()?).ok()?;
     let mut rest = body;
     Some(

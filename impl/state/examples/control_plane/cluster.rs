@@ -310,7 +310,7 @@ impl Cluster {
                     self.timers.insert((self.now + SPLIT_AGE, id, None));
                     self.start(birth.group, child);
                 }
-                _ => {}
+                Step::Change { .. } | Step::Fork { .. } | _ => {}
             }
         }
     }

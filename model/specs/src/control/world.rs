@@ -266,9 +266,7 @@ impl World {
             }
         }
         let Some(plan) = self.planner.plan(Tick(self.now)) else { return self.groups != before };
-        if !self.stored.apply(&plan.update) {
-            self.restart_planner(policy);
-        } else {
+        if self.stored.apply(&plan.update) {
             for (node, orders) in plan.orders {
                 if delays && self.groups.values().any(|it| it.leader == Some(node)) {
                     self.delayed.push((node, orders));
@@ -276,6 +274,8 @@ impl World {
                     self.obey(node, orders);
                 }
             }
+        } else {
+            self.restart_planner(policy);
         }
         true
     }
