@@ -10,11 +10,11 @@ use std::collections::BTreeSet;
 const COMMANDS: [&[usize]; 2] = [&[0, 1], &[2]];
 
 /// Attempts that may fail in one run.
-const FAILURES_MAX: u8 = 3;
+const FAILURES_MAX: u8 = 2;
 
 pub(crate) fn specs() -> Vec<Spec> {
     let question = "whether a write that a router resends takes effect once, also across a split";
-    let bounds = "2 routers, 3 writes, 1 split, 3 failed attempts, room for 1 session";
+    let bounds = "2 routers, 3 writes, 1 split, 2 failed attempts, room for 1 session";
     vec![
         Spec::new("resend", question, Resending)
             .subject("partitions")

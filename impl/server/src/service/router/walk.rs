@@ -67,7 +67,6 @@ impl Router {
 
     /// The groups that hold a table or one of its global indexes, with what each holds: the home group
     /// alone if nothing was detached. Fills the cache on the way.
-    #[allow(dead_code, reason = "not called yet")]
     pub(crate) async fn partitions(
         &self,
         table: &TableName,
