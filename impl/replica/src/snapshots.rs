@@ -290,11 +290,15 @@ impl<S: ReplicatedState> Replica<S> {
                 || (behind.contains(peer) && self.group.log().start().index < told);
             let is_stalled =
                 self.snapshots.is_stalled(peer, position, self.tuning.held_back_bytes as u64);
-            // Giving up frees nothing unless there is a later checkpoint.
+            // Giving up frees no log unless there is a later checkpoint.
             if is_stalled && holds_back {
                 self.snapshots.last_progress.remove(&peer);
                 self.snapshots.sending.remove(&peer);
                 self.feed(now, Input::Told(Told::Gone(peer)))?;
+            } else if is_stalled && self.snapshots.sending.remove(&peer).is_some() {
+                // The group is idle, but its snapshot pins a checkpoint of the whole store. The next
+                // request for a part opens the snapshot again.
+                self.snapshots.last_progress.remove(&peer);
             }
         }
         Ok(())
