@@ -385,7 +385,8 @@ impl Sleep {
                 // With an older stamp the leader may have resigned since, and no beat would say so again.
                 let is_fresh = self.peers.stamp(from) == Some(stamp);
                 if follows && is_current && is_fresh && !raft.is_halted() {
-                    if self.phases.insert(group, Phase::Following { leader: from }).is_none() {
+                    let before = self.phases.insert(group, Phase::Following { leader: from });
+                    if !before.is_some_and(|phase| phase.is_asleep()) {
                         out.push(Output::Pause(group));
                     }
                     out.push(Output::Send(from, group, Notice::Asleep(end)));
