@@ -102,8 +102,10 @@ impl Growth {
     async fn verify(&self) -> Result<View> {
         let apis = &self.goal.apis;
         let wanted = ("every partition has a leader and three copies", STALL_MAX);
-        let view =
-            View::until(apis, wanted, |it| it.partitions.iter().all(|it| it.is_whole())).await?;
+        let view = View::until(apis, wanted, |it| {
+            it.partitions.iter().all(crate::cluster::view::Partition::is_whole)
+        })
+        .await?;
         let mut clients: Vec<_> = apis.iter().map(|&api| Client::new(api, REQUEST_MAX)).collect();
         for &Grown { kind, items, .. } in &self.grown {
             let mut next = Some(0);

@@ -256,7 +256,7 @@ fn log(record: &Record) {
             }
             Task::Fork { child, .. } => tracing::info!(group = id.0, child = child.0, "splitting"),
             task @ (Task::Idle | Task::Adopt { .. } | _) => {
-                tracing::debug!(group = id.0, ?task, phase = ?group.phase, "group")
+                tracing::debug!(group = id.0, ?task, phase = ?group.phase, "group");
             }
         }
     }
