@@ -261,5 +261,7 @@ def test_javascript_reads_a_stream_across_a_split(splitting):
     directory = installed("sdk-javascript")
     shutil.copy(pathlib.Path(__file__).parent / "javascript" / "streams.mjs", directory)
     command = ["node", "streams.mjs", splitting.endpoint(2)]
-    done = subprocess.run(command, cwd=directory, capture_output=True, text=True, timeout=120)
+    done = subprocess.run(
+        command, check=False, cwd=directory, capture_output=True, text=True, timeout=120
+    )
     assert done.stdout == "ok\n", done.stdout + done.stderr
