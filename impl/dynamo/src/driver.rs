@@ -189,7 +189,13 @@ impl Driver {
     }
 
     fn defer(&mut self, input: Input, bytes: usize) {
-        let Input::Receive(_, envelope) = &input else { return }; // A timer will fire again.
+        // Background work continues after the next fetch, or it would make one fetch per tick.
+        if let Some(timer) = continuation(&input).map(Input::Timer)
+            && !self.deferred.iter().any(|deferred| deferred.0 == timer)
+        {
+            self.deferred.push((timer, 0));
+        }
+        let Input::Receive(_, envelope) = &input else { return };
         let bytes = if let Message::Store { object, .. } = &envelope.message {
             object.size()
         } else {
@@ -290,4 +296,20 @@ fn writes(input: &Input) -> bool {
             | Message::Deliver { .. }
             | Message::Pulled { .. }
     )
+}
+
+/// The timer that continues the background work of an input that had to wait.
+fn continuation(input: &Input) -> Option<Timer> {
+    match input {
+        Input::Timer(timer @ (Timer::Handoff | Timer::Collect)) => Some(*timer),
+        Input::Receive(_, Envelope { message: Message::Delivered { .. }, .. }) => {
+            Some(Timer::Handoff)
+        }
+        Input::Timer(Timer::Refill | Timer::Repair(_) | Timer::Transfer)
+        | Input::Receive(
+            _,
+            Envelope { message: Message::Hashes { .. } | Message::Pulled { .. }, .. },
+        ) => Some(Timer::Transfer),
+        Input::Request(..) | Input::Receive(..) | Input::Timer(_) | Input::Layout(_) | _ => None,
+    }
 }

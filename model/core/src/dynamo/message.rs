@@ -160,7 +160,7 @@ pub enum Timer {
     Refill,
     /// Moves keys that the node no longer owns into hints, and delivers hints.
     Handoff,
-    /// Continues a range transfer.
+    /// Continues the current pull, or starts the next one of a range transfer.
     Transfer,
     /// Starts anti-entropy with the table and peer that this random number selects.
     Repair(u64),

@@ -178,8 +178,9 @@ impl Peer {
                 self.continue_repair(io)?;
             }
             Input::Timer(Timer::Handoff) => {
-                self.sweep(io)?;
+                let swept = self.sweep(io);
                 self.deliver_hints(io)?;
+                swept?;
             }
             Input::Timer(Timer::Transfer) => self.start_transfer(io)?,
             Input::Timer(Timer::Repair(random)) => self.start_repair(*random, io)?,

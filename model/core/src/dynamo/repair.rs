@@ -152,7 +152,7 @@ impl Peer {
 
     pub(super) fn start_transfer(&mut self, io: &mut Io) -> Result<(), Pending> {
         if self.repair.session.is_some() {
-            return Ok(());
+            return self.continue_repair(io);
         }
         let next = self.repair.transfers.iter().position(|(source, _)| !self.suspects(*source));
         let Some((source, table)) = next.and_then(|at| self.repair.transfers.remove(at)) else {
