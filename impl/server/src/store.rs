@@ -421,7 +421,7 @@ mod tests {
             let text = damaged.to_string();
             let advice = "; the log is whole: move it away and start again to rebuild it";
             assert!(
-                text.contains(&format!(": {name} is damaged: ")) && text.ends_with(advice),
+                text.contains(&format!(": {name} is damaged: ")) && text.contains(advice),
                 "{text}"
             );
             assert!(!text.contains('\n'), "{text}");

@@ -21,7 +21,8 @@ const DEFAULT_ENGINE: Engine = Engine::Lsm;
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
 
 /// What to do about a damaged store if the log can replace it.
-const REBUILD_ADVICE: &str = "the log is whole: move it away and start again to rebuild it";
+const REBUILD_ADVICE: &str = "the log is whole: move it away and start again to rebuild it, except \
+                              for partitions and Dynamo-mode tables, which only peers can restore";
 
 impl Engine {
     pub(super) const ALL: [Self; 2] = [Self::Lsm, Self::Btree];
@@ -98,7 +99,7 @@ pub(super) fn open(
         let imported = store.view(group.into()).import_tree(disk, &tree, &mut progress);
         imported.map_err(|it| failure(config, &tree, it, (log, group..group + 1)))?;
         if file_bytes.is_some() {
-            tracing::info!(tree, "imported and removed the tree");
+            tracing::info!(tree, "removed the tree: the store is at least as new");
         }
     }
     Ok(store)
