@@ -29,6 +29,7 @@ impl Service {
             .map(|(name, it)| (name.clone(), std::mem::take(&mut it.written)));
         let mut texts: BTreeMap<_, _> = texts.collect();
         let (mut left, mut retries) = (batch.tables, Retries::default());
+        let (mut unavailable, mut failure) = (Keys::new(), None);
         while !left.is_empty() && read.bytes < BATCH_GET_SIZE_MAX {
             let mut parts = self.reads_by_group(std::mem::take(&mut left));
             // Each part may answer one item beyond its share, so the last bytes are read by one part.
@@ -49,7 +50,15 @@ impl Service {
             });
             let mut is_redirected = false;
             for (found, tables) in concurrently(reading.collect()).await {
-                match found? {
+                let found = match found {
+                    Err(error) if error.kind() == ErrorKind::ServiceUnavailable => {
+                        failure = Some(error);
+                        merge_keys(&mut unavailable, tables);
+                        continue;
+                    }
+                    found => found?,
+                };
+                match found {
                     Some(v3::Found::Base(v2::Found::Base(Found::Items {
                         found,
                         unprocessed,
@@ -71,6 +80,11 @@ impl Service {
                 tokio::task::yield_now().await;
             }
         }
+        // The keys of an unavailable group are unprocessed, unless no group has answered.
+        if let Some(error) = failure.filter(|_| read.found.is_empty()) {
+            return Err(error);
+        }
+        merge_keys(&mut left, unavailable);
         for (name, keys) in &mut left {
             keys.written = texts.remove(name).unwrap_or_default();
         }

@@ -17,6 +17,7 @@ use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
+use tokio::sync::Semaphore;
 use tokio::task::{spawn_local, yield_now};
 use tokio::time::{sleep, timeout};
 
@@ -29,8 +30,11 @@ const STEPS_MAX: usize = 256;
 /// Groups that one tick looks at. After a start every group is due.
 const TICK_GROUPS_MAX: usize = 1_024;
 
-/// How long a schema change is left to its requester, and the pause between attempts to finish it.
+/// How long a schema change is left to its requester.
 const RECONCILE_DELAY: Duration = Duration::from_millis(500);
+
+/// The pause after a failed attempt to finish a schema change. Each attempt writes to every partition.
+const RECONCILE_PAUSE: Duration = Duration::from_secs(3);
 
 /// Proposes what is due in the groups that this node leads, for ever.
 pub(crate) async fn run(router: Router, agenda: Agenda) {
@@ -40,9 +44,15 @@ pub(crate) async fn run(router: Router, agenda: Agenda) {
     node.on_change(move |group| notes.note(group, 0));
     let (busy, reconciling, feeding) = (Busy::default(), Busy::default(), Busy::default());
     let recovering = Busy::default();
+    let mut previous_ms = 0_u64;
     loop {
         let now_ms = unix_ms();
-        for group in std::iter::from_fn(|| agenda.take_due(now_ms)).take(TICK_GROUPS_MAX) {
+        // What the last tick put off is due also if the clock has been set back since.
+        let until_ms = if now_ms < previous_ms { previous_ms + 1 } else { now_ms };
+        previous_ms = now_ms;
+        let due = std::iter::from_fn(|| agenda.take_due(until_ms)).take(TICK_GROUPS_MAX);
+        let due: Vec<_> = due.collect();
+        for group in due {
             if !leads(&node, group) {
                 continue;
             }
@@ -74,17 +84,25 @@ pub(crate) async fn run(router: Router, agenda: Agenda) {
     }
 }
 
-/// The groups for which a task runs.
-#[derive(Default)]
-struct Busy(Rc<RefCell<BTreeSet<GroupId>>>);
+/// The groups whose task runs or waits. Tasks get their turn in the order in which they came.
+struct Busy {
+    groups: Rc<RefCell<BTreeSet<GroupId>>>,
+    turns: Rc<Semaphore>,
+}
+
+impl Default for Busy {
+    fn default() -> Self {
+        Self { groups: Rc::default(), turns: Rc::new(Semaphore::new(BUSY_GROUPS_MAX)) }
+    }
+}
 
 impl Busy {
-    /// Starts a task, unless the group has one or too many run.
+    /// Queues a task, unless the group has one.
     fn spawn(&self, group: GroupId, task: impl Future<Output = ()> + 'static) {
-        let mut groups = self.0.borrow_mut();
-        if groups.len() < BUSY_GROUPS_MAX && groups.insert(group) {
-            let groups = Rc::clone(&self.0);
+        if self.groups.borrow_mut().insert(group) {
+            let (groups, turns) = (Rc::clone(&self.groups), Rc::clone(&self.turns));
             spawn_local(async move {
+                let _turn = turns.acquire().await;
                 task.await;
                 groups.borrow_mut().remove(&group);
             });
@@ -107,6 +125,7 @@ async fn reconcile(router: Router, home: GroupId) {
     if let Err(error) = router.propagate_schemas(home, None).await {
         let cause = error.message();
         tracing::warn!(group = home.0, cause, "a schema change has not reached every partition");
+        sleep(RECONCILE_PAUSE).await;
     }
 }
 

@@ -163,6 +163,8 @@ impl Router {
         change: &SchemaChange,
         mut left: Vec<Child>,
     ) -> Result<(), ApiError> {
+        // A partition that is down holds back only its own descendants, and the confirmation.
+        let mut failure = None;
         while !left.is_empty() {
             let children = left.split_off(left.len().saturating_sub(FAN_OUT_MAX));
             let sending = children.into_iter().map(|child| {
@@ -171,13 +173,18 @@ impl Router {
                 async move { router.write_in(child.group, set.into()).await }
             });
             for answer in concurrently(sending.collect()).await {
-                let Some(v3::Answer::Partition(partition::Answer::SchemaSet(children))) = answer?
-                else {
+                if let Ok(Some(v3::Answer::Partition(partition::Answer::SchemaSet(more)))) = answer
+                {
+                    left.extend(more);
+                } else {
                     let message = "a partition of the table was not reached";
-                    return Err(ApiError::new(ErrorKind::ServiceUnavailable, message));
-                };
-                left.extend(children);
+                    let unreached = || ApiError::new(ErrorKind::ServiceUnavailable, message);
+                    failure = Some(answer.err().unwrap_or_else(unreached));
+                }
             }
+        }
+        if let Some(error) = failure {
+            return Err(error);
         }
         let SchemaChange { table, version, .. } = *change;
         let confirm = partition::Operation::ConfirmSchema { table, version };
