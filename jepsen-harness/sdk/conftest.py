@@ -36,7 +36,7 @@ def pytest_configure(config):
     config.addinivalue_line(
         "markers", "calm: an SDK that repeats a call may change its result, so no node is killed"
     )
-    config.addinivalue_line("markers", "unsplit: --split-bytes does not split its tables before use")
+    config.addinivalue_line("markers", "unsplit: its tables are not split before use")
 
 
 def pytest_runtest_setup(item):
