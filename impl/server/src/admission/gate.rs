@@ -217,7 +217,7 @@ impl Admission {
             }
             Err(error) => {
                 for claim in claims {
-                    // A failed condition costs the table what the write would have, as on AWS.
+                    // A refusal reports no size, so a failed condition costs the table its estimate.
                     let was_evaluated = matches!(
                         error.kind(),
                         ErrorKind::ConditionalCheckFailed | ErrorKind::TransactionCanceled
@@ -273,6 +273,11 @@ impl Admission {
     ) -> Vec<T> {
         let mut throttled = Vec::new();
         for operation in std::mem::take(operations) {
+            // Without an admission server, each further operation would wait as long again.
+            if denials.last().is_some_and(|it| it.reason.is_none()) {
+                throttled.push(operation);
+                continue;
+            }
             let claims = claims_of(&operation);
             if let Err(denial) = self.admit(service, &claims).await {
                 denials.push(denial);
