@@ -11,6 +11,7 @@ use crate::control::messages::{Request, Response};
 use crate::control::{self, Registry};
 use crate::exit::Failure;
 use crate::random::Random;
+use crate::service::shared;
 use crate::store;
 use ringleader_core::control::Refusal;
 use ringleader_core::host::NodeId;
@@ -42,6 +43,8 @@ pub(super) struct Joined {
     cluster: String,
     /// The other nodes at that time.
     peers: Vec<(u64, String)>,
+    /// The cluster's settings at that time. They are this node's defaults.
+    settings: toml::Table,
 }
 
 impl Joined {
@@ -147,7 +150,16 @@ fn peer_address(seed: &str) -> io::Result<String> {
 }
 
 async fn attempt(config: &Config, client: &Node<NodeState>, token: u64) -> Result<Joined, Failure> {
-    client.connected(ATTEMPT).await.map_err(Failure::NoAnswer)?;
+    let peer = client.connected(ATTEMPT).await.map_err(Failure::NoAnswer)?;
+    let Some(shared) = shared::ask(client, peer).await else {
+        return Err(Failure::NoAnswer("the node does not tell its settings".to_owned()));
+    };
+    if shared.requires_signatures && config.credentials.is_none() {
+        return Err(Failure::Configuration(
+            "credentials: the cluster requires signed requests, so this node needs the setting too"
+                .to_owned(),
+        ));
+    }
     let registry = Registry::new(client.clone(), Vec::new());
     let answer = registry.ask(&Request::Join(control::node_info(config, token)), ATTEMPT).await;
     match (answer, client.cluster().identity().cluster) {
@@ -156,6 +168,7 @@ async fn attempt(config: &Config, client: &Node<NodeState>, token: u64) -> Resul
             groups: home_groups,
             cluster: cluster.to_string(),
             peers: peers.into_iter().map(|(id, address)| (id.0, address)).collect(),
+            settings: shared.inherited,
         }),
         (Some(Response::Refused(refusal @ Refusal::AddressInUse(other))), _) => {
             // A joined node that has just lost its store gets its id back once it counts as silent.

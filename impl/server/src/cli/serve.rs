@@ -82,8 +82,14 @@ async fn serve(arguments: &Arguments, config: &Config) -> Result<(), Failure> {
     let api = bind("api_address", &config.api_address).await?;
     let peers = bind("peer_address", &config.peer_address).await?;
     let joined = Joined::obtain(config).await?;
-    let config =
-        &Config { groups: joined.as_ref().map_or(config.groups, |it| it.groups), ..config.clone() };
+    let config = &match &joined {
+        // Once more, because a node that has just joined has inherited settings.
+        Some(joined) => Config {
+            groups: joined.groups,
+            ..Config::load_optional(arguments.config.as_deref(), &arguments.flags)?
+        },
+        None => config.clone(),
+    };
     let is_first =
         if joined.is_some() { !store::exists(&config.data_dir) } else { arguments.bootstrap };
     let start = if is_first { Start::First } else { Start::Again };

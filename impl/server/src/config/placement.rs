@@ -89,14 +89,22 @@ impl Config {
     /// The configuration in these settings. The cluster decides the id and the replicas of a node that
     /// joins or has joined, so those settings then get neutral values.
     pub(super) fn extract(settings: Figment) -> Result<Self, Box<figment::Error>> {
-        let data_dir = settings.extract_inner::<PathBuf>("data_dir");
-        if !(settings.contains("join") || data_dir.is_ok_and(|it| has_joined(&it))) {
+        let data_dir = settings.extract_inner::<PathBuf>("data_dir").ok();
+        if !(settings.contains("join") || data_dir.as_deref().is_some_and(has_joined)) {
             return Ok(settings.extract()?);
         }
         let neutral = "id = 0\nreplicas = []\nmembers = [0]\nlog_replicas = []";
+        let defaults = data_dir.as_deref().and_then(inherited).unwrap_or_default();
+        let settings = settings.join(Toml::string(&defaults));
         let config: Self = settings.merge(Toml::string(neutral)).extract()?;
         Ok(Self { replicas: vec![Replica { id: 0, address: config.advertised() }], ..config })
     }
+}
+
+/// The settings that a node took from its cluster when it joined, as TOML.
+fn inherited(data_dir: &Path) -> Option<String> {
+    let joined: toml::Table = std::fs::read_to_string(data_dir.join(JOINED)).ok()?.parse().ok()?;
+    toml::to_string(joined.get("settings")?.as_table()?).ok()
 }
 
 /// Whether this is the data directory of a node that has joined its cluster.

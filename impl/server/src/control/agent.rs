@@ -106,6 +106,7 @@ pub(super) async fn run(
         let scans = Instant::now() >= next_scan;
         if scans {
             next_scan = Instant::now() + SCAN_INTERVAL;
+            observer.registry.forget_removed();
         }
         node.with_host(|host| observer.observe_changes(host, scans));
         node.wake_store();

@@ -156,6 +156,16 @@ impl Registry {
         self.0.revision.send_replace(revision);
     }
 
+    /// Stops dialling the nodes that were drained and have been switched off since.
+    pub(super) fn forget_removed(&self) {
+        let node = &self.0.node;
+        for other in self.0.overview.borrow().nodes.values() {
+            if other.state == NodeState::Removed && !node.is_reachable(other.id) {
+                node.forget(other.id);
+            }
+        }
+    }
+
     fn connect(&self, overview: &Overview) {
         let node = &self.0.node;
         for other in overview.nodes.values().filter(|it| it.id != node.id()) {

@@ -1,4 +1,5 @@
-//! The settings that a stand-alone router takes from the cluster, so that it cannot disagree with the nodes.
+//! The settings that a stand-alone router takes from the cluster, so that it cannot disagree with the nodes,
+//! and those that a node which joins takes as its defaults.
 
 use crate::admission::settings::{AdmissionMode, Settings};
 use crate::config::Config;
@@ -12,18 +13,37 @@ use serde::{Deserialize, Serialize};
 /// The node service that answers with these settings, as JSON.
 const SERVICE: u8 = 30;
 
+/// How the names of the settings begin that a node inherits when it joins.
+const INHERITED: [&str; 10] = [
+    "admission",
+    "election_timeout_ms",
+    "error_wording",
+    "heal_after",
+    "heartbeat_interval_ms",
+    "index_lag_ms",
+    "lease",
+    "rebalance",
+    "region",
+    "split_",
+];
+
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct SharedSettings {
     groups: std::num::NonZeroU32,
     region: String,
     index_lag_ms: u64,
     admission: (AdmissionMode, Settings),
-    requires_signatures: bool,
+    pub(crate) requires_signatures: bool,
+    /// The defaults of a node that joins.
+    pub(crate) inherited: toml::Table,
 }
 
 /// Lets routers ask this node for its settings.
 pub(crate) fn serve(node: &Node<NodeState>, config: &Config) {
+    let mut inherited = toml::Table::try_from(config).unwrap_or_default();
+    inherited.retain(|name, _| INHERITED.iter().any(|start| name.starts_with(*start)));
     let settings = SharedSettings {
+        inherited,
         groups: config.groups.try_into().expect("a checked configuration has a group"),
         region: config.region.clone(),
         index_lag_ms: config.index_lag_ms,

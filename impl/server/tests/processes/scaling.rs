@@ -81,7 +81,7 @@ fn every_founder_can_be_replaced_by_a_node_that_joins() {
     let seeds = [format!("http://{at}"), cluster.endpoint(1), cluster.peer_address(2)];
     let mut joined = Vec::new();
     for (seed, zone) in seeds.iter().zip(["a", "b", "c"]) {
-        let place = cluster.configure_joining(SETTINGS);
+        let place = cluster.configure_joining("");
         joined.push(cluster.start(place, &["--join", seed, "--zone", zone]));
         assert_eq!(cluster.status(place)["id"], place - 3 + 64);
     }
@@ -108,6 +108,11 @@ fn every_founder_can_be_replaced_by_a_node_that_joins() {
     drop(joined);
     let _joined = [3, 4, 5].map(|place| cluster.start(place, &[]));
     assert_items(&cluster, 5);
+    assert!(
+        std::fs::read_to_string(cluster.path("data-3/joined.toml"))
+            .unwrap()
+            .contains("heal_after = 4")
+    );
     let at = cluster.endpoint(3);
     cluster.expect(&format!("status --endpoint {at}"), 0, "64@a");
     cluster.call(3, "DeleteTable", &json!({"TableName": "songs"}));

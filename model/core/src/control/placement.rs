@@ -77,10 +77,12 @@ impl Planner {
         Tick(self.now.0 + self.policy.retry_after.0 * REST)
     }
 
-    /// Takes over a home group if a member is dead or draining and another node can replace it.
+    /// Takes over a home group if a member is dead, halted or draining, and another node can replace it.
     fn begin_adoption(&mut self, id: GroupId, group: &GroupRecord) -> bool {
-        let is_leaving =
-            |it: &&Member| self.fleet.health(it.node) == Health::Dead || self.is_draining(it);
+        let is_leaving = |it: &&Member| {
+            let is_halted = self.fleet.held(it.node, id).is_some_and(|held| held.is_halted);
+            is_halted || self.fleet.health(it.node) == Health::Dead || self.is_draining(it)
+        };
         let is_replaceable = |it: &Member| {
             let need = Need { copies: u32::MAX, ..self.need(group.is_log(it), Some(it.slot)) };
             self.choose(id, group, need) != Choice::None
