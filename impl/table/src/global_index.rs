@@ -76,13 +76,15 @@ impl OutboxEntry {
 type Oldest = Vec<(Vec<u8>, OutboxEntry)>;
 
 impl<E: Engine> Tables<E> {
-    /// Applies to global indexes what a write changes in them, now or through the outbox.
+    /// Applies to global indexes what a write changes in them, now or through the outbox. A full outbox
+    /// refuses the write, unless it `is_committed` already.
     pub(crate) fn update_global_indexes(
         &self,
         draft: &mut Draft,
         table: TableId,
         key: &Key,
         changes: Vec<(&IndexName, EntryChange<'_>)>,
+        is_committed: bool,
     ) -> Result<(), Stop<E::Error>> {
         if changes.is_empty() {
             return Ok(());
@@ -101,7 +103,7 @@ impl<E: Engine> Tables<E> {
             }
             return Ok(());
         }
-        if !draft.is_v1() && self.outbox_length >= OUTBOX_ENTRIES_MAX {
+        if !is_committed && !draft.is_v1() && self.outbox_length >= OUTBOX_ENTRIES_MAX {
             return Err(Rejection::IndexBacklog.into());
         }
         let old_place =

@@ -431,7 +431,6 @@ impl<E: Engine> Tables<E> {
         stop.map_or(Ok(()), Err)
     }
 
-    /// The engine key of an item that is about to be read.
     /// The engine key of an item that may be read now.
     fn readable_key(
         &self,

@@ -278,7 +278,8 @@ impl<E: Engine> Tables<E> {
         }
         let is_for_indexes = !global.is_empty() && self.is_partitioned(table.id);
         if !is_for_indexes {
-            self.update_global_indexes(draft, table.id, key, global)?;
+            let is_committed = matches!(write.cause, Cause::Transaction { .. });
+            self.update_global_indexes(draft, table.id, key, global, is_committed)?;
         } else if write.cause == Cause::Client {
             self.check_backlog(table.id)?;
         }
