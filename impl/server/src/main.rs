@@ -26,6 +26,10 @@ mod workers;
 
 use std::process::ExitCode;
 
+/// With the system's allocator, allocating takes an eighth of a put's processor time.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 fn main() -> ExitCode {
     match cli::run() {
         Ok(()) => ExitCode::SUCCESS,

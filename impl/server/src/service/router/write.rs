@@ -1,6 +1,7 @@
 //! Sending commands.
 //!
-//! The rules are those of [`ringleader_core::resend`]. At feature level 3 every command carries a session. After an unknown outcome the router resends the same
+//! The rules are those of [`ringleader_core::resend`]. At feature level 3 a command carries a session, unless it writes one item of a group that this node leads.
+//! After an unknown outcome the router resends the same
 //! bytes to the same group until that group answers. Only a definite redirect lets it choose another
 //! group, so a command takes effect once, across leader changes and splits.
 
@@ -45,7 +46,8 @@ impl Router {
     /// Applies a put, an update or a delete in the group that owns its item.
     pub(crate) async fn write_item(&self, command: table::Command) -> Result<Answer, ApiError> {
         let operation = command.into();
-        let sent = self.prepare(self.group_of(&item_of(&operation)), operation).await?;
+        let leased = self.lease_for_item(self.group_of(&item_of(&operation)));
+        let sent = encode(leased, operation).await?;
         let outcome = sent.handle().write(sent.entry.clone()).await;
         match self.settle(outcome) {
             Settled::Done(answer) => answer,
@@ -56,8 +58,7 @@ impl Router {
     /// Encodes a put or a delete that was just decoded, for a caller that sends it itself.
     pub(crate) fn begin_item(&self, command: table::Command) -> Result<Sent, ApiError> {
         let operation = command.into();
-        let link = self.link(self.group_of(&item_of(&operation)));
-        let (lease, encoder) = self.lease(link);
+        let (lease, encoder) = self.lease_for_item(self.group_of(&item_of(&operation)));
         Ok(Sent { lease, has_session: encoder.has_session(), entry: encoder.command(operation)? })
     }
 
@@ -131,10 +132,17 @@ impl Router {
     }
 
     async fn prepare(&self, group: GroupId, operation: Operation) -> Result<Sent, ApiError> {
-        let (lease, encoder) = self.lease(self.link(group));
-        let bytes = size::of_operation(&operation);
-        let entry = workers::run(bytes, move || encoder.checked_command(operation)).await?;
-        Ok(Sent { lease, entry, has_session: encoder.has_session() })
+        encode(self.lease(self.link(group)), operation).await
+    }
+
+    /// A write of one item gets no session if this node leads its group. The router would die with that
+    /// leader, so nobody could resend the write, and every replica saves storing its answer.
+    fn lease_for_item(&self, group: GroupId) -> (Lease, Encoder) {
+        let (link, node) = (self.link(group), self.node());
+        if node.leader(group) == Some(node.id()) {
+            return (link.lease(), self.encoder());
+        }
+        self.lease(link)
     }
 
     /// Resends a command to its group until the group answers. Returns as [`Router::write_in`].
@@ -203,6 +211,15 @@ impl Router {
         self.count_hit();
         unless_rejected(answer).map(Some)
     }
+}
+
+async fn encode(
+    (lease, encoder): (Lease, Encoder),
+    operation: Operation,
+) -> Result<Sent, ApiError> {
+    let bytes = size::of_operation(&operation);
+    let entry = workers::run(bytes, move || encoder.checked_command(operation)).await?;
+    Ok(Sent { lease, entry, has_session: encoder.has_session() })
 }
 
 fn item_of(operation: &Operation) -> Target<'_> {
