@@ -232,7 +232,9 @@ impl Planner {
         };
         let is_active = leader.report.holdings.iter().any(|it| it.reads > 0 || it.writes > 0);
         let sheds = from.load_percent >= OVERLOADED && is_active && self.now >= from.sheds_after;
-        let evens_out = onto.share(onto.leaders + 1) < from.share(from.leaders);
+        // Evening out the counts must not return load to a node that has shed it.
+        let has_room = !is_active || onto.load_percent <= from.load_percent;
+        let evens_out = has_room && onto.share(onto.leaders + 1) < from.share(from.leaders);
         let is_better =
             self.now >= onto.leads_after && onto.load_percent < BUSY && (sheds || evens_out);
         if is_better && sheds {
