@@ -33,7 +33,9 @@ fn judge(logs: &[String]) -> Row {
     }
     let count = |line: &str| line.split_once(EQUAL)?.1.parse::<u64>().ok();
     let inputs: Vec<u64> = logs.iter().map(|log| log.lines().filter_map(count).sum()).collect();
-    if let Some(node) = inputs.iter().position(|&inputs| inputs == 0) {
+    // A replica drops its recording when it falls asleep, so an idle node may have no inputs.
+    let is_all_idle = inputs.iter().all(|&inputs| inputs == 0);
+    if let Some(node) = logs.iter().position(|log| is_all_idle || !log.contains(EQUAL)) {
         return Row::new(PART, Verdict::Void, format!("node {node} replayed nothing"));
     }
     let (nodes, inputs) = (logs.len(), grouped(inputs.iter().sum()));

@@ -112,6 +112,7 @@ pub(crate) struct Cluster {
     pub(crate) costs: Costs,
     /// The most snapshots that a node has received at a time.
     pub(crate) incoming_max: usize,
+    pub(crate) copy_time: u64,
     last_plan: u64,
 }
 
@@ -131,6 +132,7 @@ impl Cluster {
             timers: BTreeSet::new(),
             costs: Costs::default(),
             incoming_max: 0,
+            copy_time: COPY_TIME,
             last_plan: 0,
         };
         for &weight in weights {
@@ -286,7 +288,7 @@ impl Cluster {
                     group.learner = Some(change);
                     self.costs.copies += usize::from(is_copy);
                     self.timers.insert((
-                        self.now + u64::from(is_copy) * COPY_TIME,
+                        self.now + u64::from(is_copy) * self.copy_time,
                         id,
                         Some(change),
                     ));

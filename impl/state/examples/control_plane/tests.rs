@@ -97,3 +97,15 @@ fn the_traffic_of_an_idle_cluster_does_not_depend_on_its_partitions() {
     });
     assert_eq!(costs, [(costs[0].0, 0); 2]);
 }
+
+#[test]
+fn a_long_copy_does_not_delay_the_log_replica() {
+    let mut cluster = settled(&[100; 6], 1);
+    let voters: Vec<_> = cluster.groups[&GroupId::FIRST_PARTITION].voters().collect();
+    cluster.copy_time = 100 * HEAL_AFTER;
+    cluster.planner.drain(voters[0].0, false).unwrap();
+    cluster.run_for(2 * SECOND);
+    cluster.kill(voters[1].0);
+    cluster.run_for(HEAL_AFTER + 5 * SECOND);
+    assert_eq!(cluster.short_of_three(false), 0);
+}

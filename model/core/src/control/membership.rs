@@ -241,6 +241,7 @@ impl Planner {
         } else if self.is_lost(id, member)
             || !matches!(self.fleet.health(member.node), Health::Live | Health::Silent)
             || self.is_draining(member)
+            || self.delays_healing(id, group, member)
         {
             self.begin_remove(id, slot);
         } else if report.learner != Some(slot) && self.fleet.held(member.node, id).is_some() {

@@ -148,6 +148,15 @@ impl Planner {
         starts_anew
     }
 
+    /// Whether the copy to a new member keeps a log replica from standing in for a failed one. A group
+    /// adds one member at a time, so the copy is then cancelled.
+    pub(super) fn delays_healing(&self, id: GroupId, group: &GroupRecord, new: &Member) -> bool {
+        id != GroupId::CONTROL
+            && !group.is_log(new)
+            && group.members().any(|it| self.is_failed(id, it))
+            && self.choose(id, group, self.need(true, None)) != Choice::None
+    }
+
     /// The members of one kind that are neither failed nor draining.
     fn lasting<'a>(&self, id: GroupId, group: &'a GroupRecord, is_log: bool) -> Vec<&'a Member> {
         let lasts = |it: &&Member| !self.is_failed(id, it) && !self.is_draining(it);

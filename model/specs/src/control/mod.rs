@@ -216,7 +216,7 @@ pub(crate) fn specs() -> Vec<Spec> {
             "control-slots",
             "whether a slot is reused while a member still knows its previous holder",
             "5 nodes, 1 partition of 4 slots, 2 nodes drained, 1 paused",
-            84_291,
+            0,
             Control {
                 slots: 4,
                 ..model(Start::Partition, &[1, 2], Budget { drains: 2, pauses: 1, ..none })
