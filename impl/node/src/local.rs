@@ -7,8 +7,8 @@ use ringleader_core::host::GroupId;
 use ringleader_core::ids::{LogIndex, ReplicaId};
 use ringleader_replica::host::Host;
 use ringleader_replica::{Replica, ReplicatedState, Status};
-use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use tokio::sync::Notify;
 use tokio::sync::futures::Notified;
@@ -20,8 +20,10 @@ pub(crate) type Observer = Rc<dyn Fn(GroupId)>;
 pub(crate) struct Local<S: ReplicatedState> {
     /// `None` on a client, and once the node has stopped.
     host: RefCell<Option<Host<S>>>,
-    /// One bit for each home group whose replica was stopped before the node.
-    stopped: Cell<u64>,
+    /// The groups below this one are home groups. A node with fixed states may have any number of them.
+    homes_end: GroupId,
+    /// The home groups whose replicas were stopped before the node.
+    stopped: RefCell<BTreeSet<GroupId>>,
     /// For each replica that a peer has told of its removal, the index of that configuration.
     removed: RefCell<BTreeMap<GroupId, LogIndex>>,
     observers: RefCell<Vec<Observer>>,
@@ -44,9 +46,10 @@ impl<S: ReplicatedState> Statuses for Local<S> {
 }
 
 impl<S: ReplicatedState> Local<S> {
-    pub(crate) fn new(host: Option<Host<S>>) -> Self {
+    pub(crate) fn new(host: Option<Host<S>>, home_groups: u32) -> Self {
+        let homes_end = GroupId(home_groups.into()).max(GroupId::CONTROL);
         let (stopped, removed, observers, woken, progress) = Default::default();
-        Self { host: RefCell::new(host), stopped, removed, observers, woken, progress }
+        Self { host: RefCell::new(host), homes_end, stopped, removed, observers, woken, progress }
     }
 
     pub(crate) fn with_host<T>(&self, look: impl FnOnce(&Host<S>) -> T) -> Option<T> {
@@ -93,14 +96,18 @@ impl<S: ReplicatedState> Local<S> {
         };
     }
 
+    pub(crate) fn is_home(&self, group: GroupId) -> bool {
+        group < self.homes_end
+    }
+
     /// Silences the replica of a home group: it gets no requests, and its messages are dropped.
     pub(crate) fn stop(&self, group: GroupId) {
-        assert!(group.is_home());
-        self.stopped.set(self.stopped.get() | 1 << group.0);
+        assert!(self.is_home(group));
+        self.stopped.borrow_mut().insert(group);
     }
 
     pub(crate) fn is_stopped(&self, group: GroupId) -> bool {
-        group.is_home() && self.stopped.get() & 1 << group.0 != 0
+        self.stopped.borrow().contains(&group)
     }
 
     /// Drops the host with its states, and the observers, which may hold the node.

@@ -101,7 +101,7 @@ pub struct Started<S: ReplicatedState> {
 /// When the disk does not hold the state of a replica, or no thread can be started.
 ///
 /// # Panics
-/// Outside of a `LocalSet` of a tokio runtime with I/O and time, and with more than 64 states.
+/// Outside of a `LocalSet` of a tokio runtime with I/O and time.
 pub fn start<S: ReplicatedState + 'static>(
     options: Options,
     wal: Wal,
@@ -171,7 +171,7 @@ impl<S: ReplicatedState + 'static> Node<S> {
         let (tasks, (inputs, receiver)) = (Tasks::default(), mpsc::channel(INPUTS_MAX));
         let peers = Peers { id, incarnation, addresses, tls, cluster };
         let clocks = Clocks { leases: Clock::start(None), started: Instant::now() };
-        let node = Self(Rc::new(parts(peers, None, inputs, &tasks, &clocks)));
+        let node = Self(Rc::new(parts(peers, Local::new(None, 0), inputs, &tasks, &clocks)));
         tasks.spawner().spawn(Rc::clone(&node.0.network).discover(seeds));
         // Without a disk nothing can fail.
         tokio::task::spawn_local(run(&node, None, clocks, receiver, tasks));
@@ -195,7 +195,10 @@ fn start_node<S: ReplicatedState + 'static>(
         States::Stored { store, home_groups, .. } => (Some(store.clone()), *home_groups),
         _ => unreachable!("the host of this release has no other kind of states"),
     };
-    assert!(u64::from(home_groups) <= GroupId::CONTROL.0, "a node has at most 64 home groups");
+    assert!(
+        store.is_none() || u64::from(home_groups) <= GroupId::CONTROL.0,
+        "a node with a store has at most 64 home groups"
+    );
     let founders = config.voters;
     let clocks = Clocks { leases: Clock::start(skew), started: Instant::now() };
     let config = HostConfig::new(id, config, tuning, seed);
@@ -219,7 +222,7 @@ fn start_node<S: ReplicatedState + 'static>(
     }
 
     let peers = Peers { id, incarnation: Incarnation(seed), addresses, tls, cluster };
-    let parts = parts(peers, Some(host), inputs, &tasks, &clocks);
+    let parts = parts(peers, Local::new(Some(host), home_groups), inputs, &tasks, &clocks);
     let node = Node(Rc::new(Parts { journals: Some(Rc::clone(&journals)), store, ..parts }));
     let (askers, asked) = mpsc::channel(REPAIRS_MAX);
     let homes = (0..home_groups).map(|group| node.group(GroupId(group.into()), &[])).collect();
@@ -235,14 +238,14 @@ fn start_node<S: ReplicatedState + 'static>(
 /// What a node and a client have alike.
 fn parts<S: ReplicatedState>(
     peers: Peers,
-    host: Option<Host<S>>,
+    local: Local<S>,
     inputs: mpsc::Sender<Input>,
     tasks: &Tasks,
     clocks: &Clocks,
 ) -> Parts<S> {
     let network = Network::start(peers, inputs.clone(), tasks.spawner());
     let services = Rc::new(Services::new(Rc::clone(&network), inputs.clone(), tasks.spawner()));
-    let (local, clock) = (Rc::new(Local::new(host)), clocks.leases.clone());
+    let (local, clock) = (Rc::new(local), clocks.leases.clone());
     Parts { local, inputs, network, services, journals: None, store: None, clock }
 }
 

@@ -103,9 +103,8 @@ impl Handle {
     /// Stops the replica of a home group. When all of them are stopped, the node stops and
     /// [`crate::Running`] ends. For any other group this stops the node at once.
     pub async fn stop(&self) {
-        let group = Some(self.route.group).filter(|group| group.is_home());
         // A closed channel means that it has stopped.
-        let _ = self.route.inputs.send(Input::Stop(group)).await;
+        let _ = self.route.inputs.send(Input::Stop(Some(self.route.group))).await;
     }
 }
 

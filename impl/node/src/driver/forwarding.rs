@@ -170,7 +170,8 @@ impl<S: ReplicatedState> Driver<S> {
                 if asked.is_write() { ForwardRequest::Write } else { ForwardRequest::Read }(
                     command,
                 );
-            link.push_legacy(group, &Frame::Forward(Forward { incarnation, id: number, request }))
+            let frame = Frame::Forward(Forward { incarnation, id: number, request });
+            self.local.is_home(group) && link.push_legacy(group, &frame)
         };
         if is_sent {
             client.stage = Stage::Sent(to);

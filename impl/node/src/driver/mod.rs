@@ -276,11 +276,14 @@ impl<S: ReplicatedState> Driver<S> {
             disk.stalls_at = None;
         }
         // Journals first: the host may release the log up to any of these records.
+        let local = Rc::clone(&self.local);
+        let is_journal =
+            |stream| JOURNAL_STREAMS.contains(&stream) && !local.is_home(GroupId(stream));
         for (stream, written) in &durable {
-            disk.journals.durable(*stream, &written.positions);
+            disk.journals.durable(is_journal(*stream).then_some(*stream), &written.positions);
         }
         for (stream, written) in durable {
-            if !JOURNAL_STREAMS.contains(&stream) {
+            if !is_journal(stream) {
                 self.step(|host, now| host.durable(now, stream, written))?;
             } else if let Some(&last) = written.positions.last() {
                 self.local.change_host(|host| host.log_reaches(last));
@@ -295,10 +298,11 @@ impl<S: ReplicatedState> Driver<S> {
 
     /// Stops one home replica, or all replicas. Returns whether the node is to stop.
     fn stop(&self, group: Option<GroupId>) -> bool {
-        let Some(group) = group else { return true };
+        let Some(group) = group.filter(|&it| self.local.is_home(it)) else { return true };
         self.local.stop(group);
         let runs = |host: &Host<S>| {
-            host.groups().take_while(|it| it.is_home()).any(|it| !self.local.is_stopped(it))
+            let mut homes = host.groups().take_while(|&it| self.local.is_home(it));
+            homes.any(|it| !self.local.is_stopped(it))
         };
         self.local.with_host(runs) != Some(true)
     }
@@ -344,7 +348,8 @@ impl<S: ReplicatedState> Driver<S> {
     ) -> Result<(), NodeError> {
         match frame {
             Arrived::Packet(packet) => self.on_packet(from, packet)?,
-            Arrived::Legacy(group, _) if !group.is_home() || self.local.is_stopped(group) => {}
+            Arrived::Legacy(group, _)
+                if !self.local.is_home(group) || self.local.is_stopped(group) => {}
             Arrived::Legacy(group, Frame::Message(message)) => {
                 if let (Some(sender), Some(own)) =
                     (from.configured(), self.network.id().configured())

@@ -45,12 +45,10 @@ impl Link {
         self.0.supported.get() >= Some(FeatureLevel::THIRD)
     }
 
-    /// Buffers a frame that every release knows. Only home groups have such frames.
+    /// Buffers a frame that every release knows. A peer takes them only for home groups.
     pub(crate) fn push_legacy(&self, group: GroupId, frame: &Frame) -> bool {
         let is_short = matches!(frame, Frame::Message(message) if is_short(message));
-        let Some(group) = u32::try_from(group.0).ok().filter(|_| group.is_home()) else {
-            return false;
-        };
+        let Ok(group) = u32::try_from(group.0) else { return false };
         self.append(is_short, |buffer| {
             if self.0.last.replace(GroupNumber(group)).0 != group {
                 frame::encode_into(&Frame::Group(GroupNumber(group)), buffer);

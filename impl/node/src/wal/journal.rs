@@ -152,12 +152,10 @@ impl Journals {
         self.trim_below.subscribe()
     }
 
-    /// Records of a stream are durable.
-    pub(crate) fn durable(&self, stream: u64, positions: &[Lsn]) {
+    /// Records are durable: those of the journal with this stream, or else those of a replica.
+    pub(crate) fn durable(&self, journal: Option<u64>, positions: &[Lsn]) {
         self.end.set(self.end.get().max(positions.last().copied().unwrap_or_default()));
-        if !JOURNAL_STREAMS.contains(&stream) {
-            return;
-        }
+        let Some(stream) = journal else { return };
         let mut streams = self.streams.borrow_mut();
         let stream = streams.entry(stream).or_default();
         for &lsn in positions {

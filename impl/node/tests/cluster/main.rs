@@ -406,6 +406,34 @@ fn groups_of_the_same_nodes_share_a_log_and_nothing_else() {
     });
 }
 
+/// A node with a store keeps the numbers from 64 for its control plane and its journals.
+#[test]
+fn a_node_with_fixed_states_runs_more_than_64_groups() {
+    on_one_thread(Clock::Real, async {
+        let mut group = Group::new(Duration::from_millis(500)).await;
+        let mut nodes = Vec::new();
+        for id in (0..REPLICAS).map(ReplicaId) {
+            let (replicas, running) = group.start_several(id, 130).await;
+            nodes.push((replicas, tokio::task::spawn_local(running)));
+        }
+        for number in [64, 65, 129] {
+            for (replicas, _) in &nodes {
+                while !matches!(replicas[number].0.write(append(7)).await, Outcome::Done(_)) {}
+            }
+        }
+        for (replicas, running) in nodes {
+            replicas[64].0.stop().await;
+            let refused = replicas[64].0.write(append(7)).await;
+            assert_eq!(refused, Outcome::Refused(RefusedBecause::Stopping));
+            assert!(!running.is_finished());
+            for (handle, _) in replicas {
+                handle.stop().await;
+            }
+            running.await.unwrap().unwrap();
+        }
+    });
+}
+
 #[test]
 fn the_shared_log_is_trimmed_although_one_group_hardly_writes() {
     on_one_thread(Clock::Real, async {
