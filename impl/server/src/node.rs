@@ -12,7 +12,7 @@ use crate::limits::SNAPSHOT_PART_BYTES;
 use crate::random::Random;
 use crate::service::groups::Groups;
 use crate::service::router::Router;
-use crate::service::{Service, maintenance, shared};
+use crate::service::{Service, cluster_settings, maintenance};
 use crate::store::{REPAIR_ADVICE, Store};
 use ringleader_api::Place;
 use ringleader_core::host::{GroupId, NodeId};
@@ -58,7 +58,7 @@ pub(crate) fn start(
         .map_err(|error| failure(config, &error))?;
     spawn_local(cluster::store_changes(cluster.clone(), identity, config.data_dir.clone()));
     spawn_local(cluster::settle(node.clone(), homes(config, &node)));
-    shared::serve(&node, config);
+    cluster_settings::serve(&node, config);
     let mut service = service(config, node, agenda, faults);
     service.kv = Kv::start(&service.node, &service.registry, config)?;
     spawn_tasks(&service);

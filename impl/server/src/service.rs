@@ -3,12 +3,12 @@
 mod batch;
 mod capacity;
 mod changes;
+pub(crate) mod cluster_settings;
 pub(crate) mod encoding;
 pub(crate) mod groups;
 pub(crate) mod maintenance;
 mod pages;
 pub(crate) mod router;
-pub(crate) mod shared;
 mod size;
 mod streams;
 mod tables;

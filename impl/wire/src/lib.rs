@@ -1,7 +1,7 @@
 //! The wire format between nodes, and the format of log records.
 //!
-//! This is the only crate that serializes messages and writes of the core, and the only one that
-//! knows `bincode`. Whatever it decodes is treated as hostile: every length is checked against a
+//! This is the only crate that serializes messages and writes of the Raft core.
+//! Whatever it decodes is treated as hostile: every length is checked against a
 //! limit before anything is allocated, and no input panics.
 //!
 //! Modules in reading order:

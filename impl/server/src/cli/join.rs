@@ -11,7 +11,7 @@ use crate::control::messages::{Request, Response};
 use crate::control::{self, Registry};
 use crate::exit::Failure;
 use crate::random::Random;
-use crate::service::shared;
+use crate::service::cluster_settings;
 use crate::store;
 use ringleader_core::control::Refusal;
 use ringleader_core::host::NodeId;
@@ -151,7 +151,7 @@ fn peer_address(seed: &str) -> io::Result<String> {
 
 async fn attempt(config: &Config, client: &Node<NodeState>, token: u64) -> Result<Joined, Failure> {
     let peer = client.connected(ATTEMPT).await.map_err(Failure::NoAnswer)?;
-    let Some(shared) = shared::ask(client, peer).await else {
+    let Some(shared) = cluster_settings::ask(client, peer).await else {
         return Err(Failure::NoAnswer("the node does not tell its settings".to_owned()));
     };
     if shared.requires_signatures && config.credentials.is_none() {

@@ -5,7 +5,7 @@ use crate::config::address::Address;
 use crate::config::tls::{ApiTls, NodeTls};
 use crate::config::{Config, ErrorWording};
 use crate::exit::Failure;
-use crate::service::shared::{self, SharedSettings};
+use crate::service::cluster_settings::{self, SharedSettings};
 use crate::{frontend, node, process};
 use figment::Figment;
 use figment::providers::{Format, Toml};
@@ -167,7 +167,7 @@ async fn connect(node: &Node<NodeState>) -> Result<SharedSettings, String> {
     let deadline = Instant::now() + CONNECT_MAX;
     loop {
         let peer = node.connected(deadline.saturating_duration_since(Instant::now())).await?;
-        let cause = match shared::ask(node, peer).await {
+        let cause = match cluster_settings::ask(node, peer).await {
             Some(settings) if node.cluster().identity().level >= FeatureLevel::THIRD => {
                 return Ok(settings);
             }

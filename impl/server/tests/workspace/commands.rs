@@ -6,9 +6,10 @@ use cargo_metadata::Metadata;
 use std::collections::BTreeMap;
 
 /// Every alias that the documentation names, and the program behind it.
-const PROMISED: [(&str, &str, &str); 6] = [
+const PROMISED: [(&str, &str, &str); 7] = [
     ("model", "ringleader-checker", "model"),
     ("sim", "ringleader-sim", "simulate"),
+    ("sim-dynamo", "ringleader-sim", "simulate-dynamo"),
     ("lincheck", "lincheck", "lincheck"),
     ("ringleader", "ringleader", "ringleader"),
     ("jepsen", "jepsen-harness", "jepsen"),

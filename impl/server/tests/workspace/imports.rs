@@ -140,10 +140,12 @@ fn complaints_about_pure_packages(metadata: &Metadata) -> Vec<String> {
     found
 }
 
-/// bincode is a detail of the wire format: no other package names it.
+/// bincode is a detail of a format. Only the packages that define one name it: the wire format, the
+/// records of partitions, and the messages and records of Dynamo mode.
 fn complaints_about_bincode(graph: &Graph) -> Vec<String> {
+    const OWNERS: [&str; 3] = [WIRE, "ringleader-table", "ringleader-dynamo"];
     let names = |it: &&String| graph.needs.get(*it).is_some_and(|needs| needs.contains("bincode"));
-    let others = graph.ours.iter().filter(names).filter(|it| *it != WIRE);
+    let others = graph.ours.iter().filter(names).filter(|it| !OWNERS.contains(&it.as_str()));
     others.map(|it| format!("{it} must leave bincode to {WIRE}")).collect()
 }
 
@@ -158,7 +160,7 @@ fn core_and_lincheck_stand_alone() {
 }
 
 #[test]
-fn only_wire_knows_bincode() {
+fn only_the_owners_of_formats_know_bincode() {
     assert_none(&complaints_about_bincode(&Graph::of(&metadata())));
 }
 

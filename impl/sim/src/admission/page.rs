@@ -40,7 +40,7 @@ const GENERATIONS: [(&str, &str); 5] = [
     ),
 ];
 
-const STYLE: &str = "\
+const CSS: &str = "\
 :root{color-scheme:light dark;--line:#8885;--admitted:#1a7fbf;--offered:#d9730d}\
 body{font:16px/1.5 system-ui,sans-serif;max-width:58rem;margin:2rem auto;padding:0 1rem}\
 h2{margin-bottom:0}svg{width:100%}text{font-size:12px;fill:currentColor}\
@@ -92,7 +92,7 @@ impl Story {
             out,
             "<!doctype html>\n<html lang=en><meta charset=utf-8>\
              <meta name=viewport content=\"width=device-width\">\
-             <title>The hot partition</title><style>{STYLE}</style>\n<h1>The hot partition</h1>\
+             <title>The hot partition</title><style>{CSS}</style>\n<h1>The hot partition</h1>\
              <p>A table has ten partitions. Nine get 10 writes a second each, and one gets far more. \
              The charts show <b class=offered>offered</b> and <b class=admitted>admitted</b> writes \
              per second under five generations of admission control (simulated, seed {}).</p>\n\

@@ -7,13 +7,13 @@
 //!
 //! Source: delay-bounded scheduling (Emmi, Qadeer and Rakamarić, POPL 2011).
 
+mod copy_on_write;
 mod network;
 mod raft;
-mod shared;
 
+pub(crate) use copy_on_write::Shared;
 pub(crate) use network::{Letter, Network};
 pub(crate) use raft::{Raft, config};
-pub(crate) use shared::Shared;
 
 use crate::spec::{Builder, Spec};
 use stateright::{Model, Property};
