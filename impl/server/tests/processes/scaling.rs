@@ -106,7 +106,8 @@ fn every_founder_can_be_replaced_by_a_node_that_joins() {
 
     // They come back without being told of any peer.
     drop(joined);
-    let _joined = [3, 4, 5].map(|place| cluster.start(place, &[]));
+    let _joined =
+        [(3, "a"), (4, "b"), (5, "c")].map(|(place, zone)| cluster.start(place, &["--zone", zone]));
     assert_items(&cluster, 5);
     assert!(
         std::fs::read_to_string(cluster.path("data-3/joined.toml"))
