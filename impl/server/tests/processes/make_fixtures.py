@@ -472,7 +472,7 @@ def make(binary: Path, archive: Path, groups: int) -> None:
             cluster.kill()
         (directory / "recorded.json").write_text(json.dumps(recorded, indent=1))
         # Most of a segment is zeros, which tar leaves out once they are holes.
-        for path in directory.glob("data-*/**/*.*"):
+        for path in filter(Path.is_file, directory.glob("data-*/**/*.*")):
             subprocess.run(["fallocate", "--dig-holes", path], check=True)
         names = ["recorded.json", *(f"data-{node}" for node in NODES)]
         tar = [

@@ -1,7 +1,7 @@
 //! Today's server opens the data directories of earlier releases and returns everything that they held.
 //!
 //! `make_fixtures.py` describes the archives in `fixtures/`. `v1` was written by commit 099a685, `v2` at
-//! feature level 2.
+//! feature level 2, and `v3` with the shared store on the LSM engine.
 
 use crate::cluster::{Cluster, Node, eventually};
 use ringleader_storage::disk::{DirectoryDisk, Disk};
@@ -185,6 +185,16 @@ fn version_2_with_one_group_opens_with_everything() {
 #[test]
 fn version_2_with_four_groups_opens_with_everything() {
     opens_with_everything("v2-groups-4", "lsm");
+}
+
+#[test]
+fn version_3_with_one_group_opens_with_everything() {
+    opens_with_everything("v3-groups-1", "lsm");
+}
+
+#[test]
+fn version_3_with_four_groups_opens_with_everything() {
+    opens_with_everything("v3-groups-4", "lsm");
 }
 
 #[test]
