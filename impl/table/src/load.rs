@@ -60,7 +60,7 @@ impl<E: Engine> Tables<E> {
         self.open = self.load_open()?;
         let last_child = self.number(&layout::last_child())?;
         self.last_child = (last_child > 0).then_some(GroupId(last_child));
-        self.outbox_length = self.tally(loading, layout::outbox())?.items;
+        self.outbox_length = self.tally(loading, layout::outbox(), |_| Some(0))?.items;
         // An early release kept no counts.
         let unpartitioned = self.descriptions().filter(|table| !self.is_partitioned(table.id));
         let all: Vec<Counted> = unpartitioned.flat_map(Counted::all).collect();
@@ -70,7 +70,7 @@ impl<E: Engine> Tables<E> {
                     Some(name) => layout::index(counted.table, name),
                     None => layout::items(counted.table),
                 };
-                let count = self.tally(loading, prefix)?;
+                let count = self.tally(loading, prefix, |it| PackedItem::size_of(it).ok())?;
                 self.set_count(counted, Some(count));
             }
         }
@@ -92,8 +92,13 @@ impl<E: Engine> Tables<E> {
         Ok(())
     }
 
-    /// Counts the packed items under a prefix.
-    fn tally(&self, loading: &mut Loading, prefix: Vec<u8>) -> Result<Count, TableError<E::Error>> {
+    /// Counts the records under a prefix. One without a size is damaged.
+    fn tally(
+        &self,
+        loading: &mut Loading,
+        prefix: Vec<u8>,
+        size_of: fn(&[u8]) -> Option<usize>,
+    ) -> Result<Count, TableError<E::Error>> {
         let mut range = layout::under(&prefix);
         let (last, count) = loading.0.entry(prefix).or_default();
         if let Some(last) = last {
@@ -101,7 +106,7 @@ impl<E: Engine> Tables<E> {
         }
         let mut damaged = None;
         let mut look = |key: &[u8], value: &[u8]| {
-            if let Ok(size) = PackedItem::size_of(value) {
+            if let Some(size) = size_of(value) {
                 (count.items, count.bytes) = (count.items + 1, count.bytes + size as u64);
                 key.clone_into(last.get_or_insert_default());
             } else {
