@@ -157,7 +157,8 @@ fn a_deleted_table_keeps_its_name_until_every_partition_knows() {
         let not_found = rejected(Refusal::TableNotFound(name("orders")));
         assert_eq!(groups.run(group, put(&key("c0", 0))), not_found);
         let stored = groups.store.blocking(|| contents(groups.all[&group].engine()));
-        assert!(stored.keys().all(|key| [0x0a, 0x0f].contains(&key[0])), "{stored:?}");
+        // The partition's record, the last child's id and the floor of transaction timestamps remain.
+        assert!(stored.keys().all(|key| [0x0a, 0x0f, 0x1b].contains(&key[0])), "{stored:?}");
     }
     assert_ne!(groups.run(HOME, Command::CreateTable(again)), exists);
     assert!(matches!(groups.run(HOME, put(&key("c0", 0))), v3::Answer::Base(v2::Answer::Base(_))));
