@@ -83,11 +83,14 @@ impl Planner {
         self.state.nodes.get(&member.node).is_some_and(|it| it.state != NodeState::Active)
     }
 
-    /// Whether the group can commit and elect without this member.
+    /// Whether the group can commit and elect without this member. Raft also refuses a removal unless most
+    /// of the remaining storage replicas are up to date.
     pub(super) fn works_without(&self, id: GroupId, group: &GroupRecord, slot: ReplicaId) -> bool {
         let others = group.members().filter(|it| it.slot != slot);
-        let mut working = others.clone().filter(|it| self.is_working(id, it));
-        working.clone().count() * 2 > others.count() && working.any(|it| !group.is_log(it))
+        let storage = others.clone().filter(|it| !group.is_log(it));
+        let works = |it: &&Member| self.is_working(id, it);
+        others.clone().filter(works).count() * 2 > others.count()
+            && storage.clone().filter(works).count() * 2 > storage.count()
     }
 
     /// Records the members of a home group that the operator manages.

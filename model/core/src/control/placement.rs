@@ -126,7 +126,8 @@ impl Planner {
         let replaces = Some(failed.slot);
         let sound = group.members().filter(|it| !self.is_failed(id, it)).count();
         let may_remove = self.works_without(id, group, failed.slot);
-        if sound >= group.shape.storage + group.shape.logs && may_remove {
+        let lacks_voters = sound < group.shape.storage + group.shape.logs;
+        if !lacks_voters && may_remove {
             self.begin_remove(id, failed.slot);
             return true;
         }
@@ -135,7 +136,8 @@ impl Planner {
             Choice::Node(node) if !group.is_log(failed) => Some(node),
             Choice::Node(_) | Choice::Busy | Choice::None => None,
         };
-        if self.place(id, group, leader, Need { except, ..self.need(true, replaces) })
+        if (lacks_voters
+            && self.place(id, group, leader, Need { except, ..self.need(true, replaces) }))
             || self.place(id, group, leader, storage)
         {
             return true;
@@ -151,8 +153,10 @@ impl Planner {
     /// Whether the copy to a new member keeps a log replica from standing in for a failed one. A group
     /// adds one member at a time, so the copy is then cancelled.
     pub(super) fn delays_healing(&self, id: GroupId, group: &GroupRecord, new: &Member) -> bool {
+        let sound = group.members().filter(|it| *it != new && !self.is_failed(id, it)).count();
         id != GroupId::CONTROL
             && !group.is_log(new)
+            && sound < group.shape.storage + group.shape.logs
             && group.members().any(|it| self.is_failed(id, it))
             && self.choose(id, group, self.need(true, None)) != Choice::None
     }
