@@ -19,7 +19,7 @@ pub(crate) fn specs() -> Vec<Spec> {
         Spec::new("resend", question, Resending)
             .subject("partitions")
             .bounds(bounds)
-            .states(0)
+            .states(16_165)
             .build(),
     ]
 }

@@ -68,7 +68,8 @@ fn guarantees() -> Vec<Spec> {
             .build(),
         Scenario::new(3, majority.clone(), &two_reads)
             .spec("dynamo-abd", "whether reads that overlap a strong write are linearizable")
-            .states(0)
+            .tier(Tier::Standard)
+            .states(208_694)
             .build(),
         Scenario::new(3, setting((2, 1, 2), Strong, false), &two_writers)
             .spec(
@@ -198,7 +199,7 @@ fn handoffs() -> Vec<Spec> {
             )
             .states(32)
             .build(),
-        full.spec("dynamo-hints-full", "whether hints stay within their bound").states(0).build(),
+        full.spec("dynamo-hints-full", "whether hints stay within their bound").states(6).build(),
         left.spec(
             "dynamo-hints-coordinator",
             "whether a coordinator's hints repair the owners that it did not wait for",
@@ -262,7 +263,7 @@ fn repairs() -> Vec<Spec> {
             .states(752)
             .build(),
         late.spec("dynamo-tombstones-late", "whether a delayed write can revive a deleted value")
-            .states(0)
+            .states(470)
             .build(),
         removed
             .spec("dynamo-removed", "whether a removed node can revive a deleted value")

@@ -182,7 +182,7 @@ const FAMILIES: &[Family] = &[
         },
     },
     Family {
-        names: &[("absent", Deviations(1), Quick, 4_358)],
+        names: &[("absent", Deviations(1), Quick, 4_418)],
         question: "whether a voter that the leader has trimmed past returns by snapshot",
         model: Partitions {
             has_absent_node: true,
@@ -194,7 +194,7 @@ const FAMILIES: &[Family] = &[
         },
     },
     Family {
-        names: &[("absent-log-replica", Deviations(1), Quick, 1_073)],
+        names: &[("absent-log-replica", Deviations(1), Quick, 1_103)],
         question: "whether a leader keeps the log that an absent voter and a log replica would need",
         model: Partitions {
             has_log_replica: true,
