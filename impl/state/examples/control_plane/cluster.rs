@@ -114,6 +114,7 @@ pub(crate) struct Cluster {
     pub(crate) incoming_max: usize,
     pub(crate) copy_time: u64,
     last_plan: u64,
+    last_kill: u64,
 }
 
 impl Cluster {
@@ -123,6 +124,7 @@ impl Cluster {
         policy.home_groups = 0;
         let mut cluster = Self {
             now: 0,
+            last_kill: 0,
             planner: Planner::new(State::default(), policy, Tick(0)),
             zones: Vec::new(),
             agents: Vec::new(),
@@ -163,6 +165,7 @@ impl Cluster {
     /// Stops a node. Its groups elect other leaders at once.
     pub(crate) fn kill(&mut self, node: NodeId) {
         self.down.insert(node);
+        self.last_kill = self.now;
         for (&id, group) in self.groups.iter_mut().filter(|it| it.1.leader == node) {
             let next =
                 group.voters().find(|&(node, is_copy)| is_copy && !self.down.contains(&node));
@@ -296,11 +299,13 @@ impl Cluster {
                 Step::Transfer { to, .. } => {
                     let target = group.replicas.iter().find(|it| it.1.0 == to).map(|it| *it.0);
                     let target = target.expect("the planner names a member");
-                    assert!(
-                        !self.down.contains(&target),
-                        "a transfer to a dead node stalls writes"
-                    );
-                    group.elect(target);
+                    // The planner cannot know of a death before the node has been silent for 3 s.
+                    if self.down.contains(&target) {
+                        let is_recent = self.now <= self.last_kill + 4 * SECOND;
+                        assert!(is_recent, "a transfer to a dead node stalls writes");
+                    } else {
+                        group.elect(target);
+                    }
                 }
                 Step::Confirm { .. } => agent.confirm(id, orders.revision),
                 Step::Fork { extent, cut: Cut::After(at), birth, .. } => {
