@@ -43,7 +43,7 @@ fn arguments_that_cannot_be_used_are_named() {
     check(&["explore", "nosuch"], 2, "no model is called \"nosuch\"");
     check(&["random", "traps"], 2, "model traps checks liveness, which a random walk");
     check(&["replay", "/nonexistent/x.trace"], 2, "cannot read /nonexistent/x.trace");
-    check(&["mutants", "nosuch"], 2, "no mutant is called \"nosuch\"; there are ack-before-fsync");
+    check(&["mutants", "nosuch"], 2, "no mutant is called \"nosuch\"; there are absent-voter");
 }
 
 /// One step of three replicas, and variations of it.
