@@ -205,11 +205,11 @@ def test_indexes(db, make, fails):
         answer = by_state("new")
         assert numbers(answer) == [2, 1]
         assert "note" in answer["Items"][1] and "text" not in answer["Items"][1]
+        page = by_state("new", Limit=1)
+        assert set(page.get("LastEvaluatedKey", ())) == {"id", "n", "state", "price"}
+        assert numbers(by_state("new", ExclusiveStartKey=page["LastEvaluatedKey"])) == [1]
 
     eventually(shown)
-    page = by_state("new", Limit=1)
-    assert set(page["LastEvaluatedKey"]) == {"id", "n", "state", "price"}
-    assert numbers(by_state("new", ExclusiveStartKey=page["LastEvaluatedKey"])) == [1]
     fails("ValidationException", by_state, "new", ConsistentRead=True)
     fails("ValidationException", by_state, "new", Select="ALL_ATTRIBUTES")
     db.delete_item(TableName=table, Key={"id": {"S": "a"}, "n": {"N": "1"}})
