@@ -1,4 +1,4 @@
-//! Dynamo mode on a node: the `/kv` API, the task that runs the driver, and the upkeep of the ring.
+//! Dynamo mode on a node: the `/kv` API, the task that runs the driver, and ring maintenance.
 //!
 //! Until the cluster has its first such table, the tasks here sleep and nothing is sent or stored.
 

@@ -265,7 +265,7 @@ impl<S: ReplicatedState> Host<S> {
         Some(resident.record.roster.in_slot(resident.replica.leader()?)?.node)
     }
 
-    /// Whether this node leads a group and refuses its writes for now, because the store or the state machine
+    /// Whether this node leads a group and throttles its writes because the store or the state machine
     /// does not keep up. The control group's few writes are always taken.
     #[must_use]
     pub fn is_behind(&self, group: GroupId) -> bool {
