@@ -34,6 +34,8 @@ pub(crate) struct Group {
     shares: u128,
     is_ripe: bool,
     last_child: Option<GroupId>,
+    /// Writes per second. Each takes one percent of its leader's node.
+    writes: u32,
     /// The slot and the roster version of each replica.
     pub(crate) replicas: BTreeMap<NodeId, (ReplicaId, u64)>,
 }
@@ -50,6 +52,7 @@ impl Group {
             shares,
             is_ripe: false,
             last_child: None,
+            writes: 0,
             replicas: roster.members.iter().map(|it| (it.node, (it.slot, 1))).collect(),
         }
     }
@@ -69,11 +72,20 @@ impl Group {
             let (first, last) = (self.descriptor.range.first().0, self.descriptor.range.last().0);
             let at = Token(first + (last - first) / self.shares * (self.shares / 2));
             holding.cut = (self.is_ripe && self.shares > 1).then_some(Cut::After(at));
+            holding.writes = self.writes;
             (leader.learner, leader.last_child) = (self.learner.map(slot_of), self.last_child);
             leader.holdings.push(holding);
             leader
         });
         report
+    }
+
+    /// Whether most of the voters run, and most of those that hold a full copy.
+    fn works_with(&self, members: Membership, down: &BTreeSet<NodeId>) -> bool {
+        [members.voters, members.storage_voters()].into_iter().all(|voters| {
+            let running = self.replicas.iter().filter(|it| !down.contains(it.0));
+            running.filter(|it| voters.contains(it.1.0)).count() * 2 > voters.size() as usize
+        })
     }
 
     fn apply(&mut self, change: Change) {
@@ -95,6 +107,9 @@ pub(crate) struct Costs {
     pub(crate) order_bytes: usize,
     pub(crate) log_bytes: usize,
     pub(crate) copies: usize,
+    pub(crate) transfers: usize,
+    /// Transfers of leadership to a dead node. Each pauses its group's writes.
+    pub(crate) lost_transfers: usize,
     /// The real time that the planner has taken.
     pub(crate) planning: Duration,
 }
@@ -113,8 +128,8 @@ pub(crate) struct Cluster {
     /// The most snapshots that a node has received at a time.
     pub(crate) incoming_max: usize,
     pub(crate) copy_time: u64,
+    has_writes: bool,
     last_plan: u64,
-    last_kill: u64,
 }
 
 impl Cluster {
@@ -124,7 +139,6 @@ impl Cluster {
         policy.home_groups = 0;
         let mut cluster = Self {
             now: 0,
-            last_kill: 0,
             planner: Planner::new(State::default(), policy, Tick(0)),
             zones: Vec::new(),
             agents: Vec::new(),
@@ -135,6 +149,7 @@ impl Cluster {
             costs: Costs::default(),
             incoming_max: 0,
             copy_time: COPY_TIME,
+            has_writes: false,
             last_plan: 0,
         };
         for &weight in weights {
@@ -165,13 +180,41 @@ impl Cluster {
     /// Stops a node. Its groups elect other leaders at once.
     pub(crate) fn kill(&mut self, node: NodeId) {
         self.down.insert(node);
-        self.last_kill = self.now;
         for (&id, group) in self.groups.iter_mut().filter(|it| it.1.leader == node) {
             let next =
                 group.voters().find(|&(node, is_copy)| is_copy && !self.down.contains(&node));
             group.elect(next.expect("a majority is left").0);
             self.changed.insert(id);
         }
+    }
+
+    /// Whether every group would still work without a node.
+    #[cfg(test)]
+    pub(crate) fn can_lose(&self, node: NodeId) -> bool {
+        let down = &self.down | &BTreeSet::from([node]);
+        self.groups.values().all(|it| it.works_with(it.members, &down))
+    }
+
+    /// Starts a node again, with its data.
+    #[cfg(test)]
+    pub(crate) fn revive(&mut self, node: NodeId) {
+        self.down.remove(&node);
+        self.agents[place(node)].start_afresh();
+    }
+
+    /// Sets a partition's writes per second.
+    #[cfg(test)]
+    pub(crate) fn set_writes(&mut self, id: GroupId, writes: u32) {
+        self.groups.entry(id).and_modify(|it| it.writes = writes);
+        self.changed.insert(id);
+        self.has_writes = true;
+    }
+
+    /// The load of each node, in percent.
+    pub(crate) fn percents(&self) -> Vec<u32> {
+        let mut percents = vec![0; self.agents.len()];
+        self.groups.values().for_each(|it| percents[place(it.leader)] += it.writes);
+        percents
     }
 
     /// Runs until a condition holds, which is tested once a second. Returns the seconds that it took.
@@ -208,7 +251,7 @@ impl Cluster {
         self.last_plan.saturating_sub(started) / SECOND
     }
 
-    fn round(&mut self) {
+    pub(crate) fn round(&mut self) {
         self.now += ROUND;
         self.fire_timers();
         for id in std::mem::take(&mut self.changed) {
@@ -216,6 +259,9 @@ impl Cluster {
             for (&node, &(_, roster)) in &group.replicas {
                 self.agents[place(node)].observe(group.report(id, node, roster));
             }
+        }
+        if self.has_writes {
+            self.percents().into_iter().zip(&mut self.agents).for_each(|it| it.1.set_load(it.0));
         }
         let mut reports = Vec::new();
         for (node, agent) in (0..).zip(&mut self.agents) {
@@ -259,11 +305,16 @@ impl Cluster {
         while let Some(&(at, id, add)) = self.timers.first().filter(|it| it.0 <= self.now) {
             self.timers.remove(&(at, id, add));
             self.changed.insert(id);
-            self.groups.entry(id).and_modify(|group| match add {
+            let group = self.groups.get_mut(&id).expect("no group is deleted");
+            let is_down = |add| {
+                group.replicas.iter().any(|it| it.1.0 == slot_of(add) && self.down.contains(it.0))
+            };
+            match add {
                 None => group.is_ripe = true,
-                Some(add) if group.learner == Some(add) => group.apply(add),
-                Some(_) => {}
-            });
+                Some(_) if group.learner != add => {}
+                Some(add) if is_down(add) => drop(self.timers.insert((at + SECOND, id, Some(add)))),
+                Some(add) => group.apply(add),
+            }
         }
     }
 
@@ -285,7 +336,13 @@ impl Cluster {
                         agent.retain(|it| it != id);
                     }
                 }
-                Step::Change { change: change @ Change::Remove(_), .. } => group.apply(change),
+                Step::Change { change: change @ Change::Remove(_), .. } => {
+                    // Raft refuses a removal that would leave too few copies.
+                    let next = change.applied_to(group.members);
+                    if next.is_none_or(|it| group.works_with(it, &self.down)) {
+                        group.apply(change);
+                    }
+                }
                 Step::Change { change, .. } if group.learner.is_none() => {
                     let is_copy = matches!(change, Change::Add(_));
                     group.learner = Some(change);
@@ -299,11 +356,10 @@ impl Cluster {
                 Step::Transfer { to, .. } => {
                     let target = group.replicas.iter().find(|it| it.1.0 == to).map(|it| *it.0);
                     let target = target.expect("the planner names a member");
-                    // The planner cannot know of a death before the node has been silent for 3 s.
                     if self.down.contains(&target) {
-                        let is_recent = self.now <= self.last_kill + 4 * SECOND;
-                        assert!(is_recent, "a transfer to a dead node stalls writes");
+                        self.costs.lost_transfers += 1;
                     } else {
+                        self.costs.transfers += 1;
                         group.elect(target);
                     }
                 }

@@ -60,9 +60,11 @@ fn phase(cluster: &mut Cluster, name: &str, run: impl FnOnce(&mut Cluster) -> St
     let (copies, leaders, misplaced) = (span(&copies), span(&leaders), cluster.misplaced());
     let rate = |bytes: usize| bytes as u64 / seconds;
     println!(
-        "{name}: {outcome}; {} partitions, {} copies made",
+        "{name}: {outcome}; {} partitions, {} copies made, {} leaders moved, {} to a dead node",
         cluster.groups.len(),
-        costs.copies
+        costs.copies,
+        costs.transfers,
+        costs.lost_transfers
     );
     println!(
         "  per node: {} to {} replicas, {} to {} leaders; {misplaced} partitions not in three zones",

@@ -1,6 +1,6 @@
 //! The planner's policies, on small clusters.
 
-use crate::cluster::{Cluster, HEAL_AFTER, SECOND, TABLE};
+use crate::cluster::{Cluster, Costs, HEAL_AFTER, SECOND, TABLE};
 use ringleader_core::control::{NodeState, Refusal};
 use ringleader_core::host::{GroupId, NodeId};
 use ringleader_core::keyspace::range::Token;
@@ -46,7 +46,7 @@ fn log_replicas_restore_three_voters_before_copies_are_made_a_few_at_a_time() {
     assert_eq!(cluster.short_of_three(true), 16);
     cluster.settle();
     assert_eq!((cluster.short_of_three(true), cluster.misplaced()), (0, 0));
-    assert_eq!(cluster.incoming_max, 4);
+    assert_eq!((cluster.incoming_max, cluster.costs.lost_transfers), (4, 0));
 }
 
 #[test]
@@ -91,7 +91,7 @@ fn a_value_changes_only_from_its_version_and_can_hold_up_a_drain() {
 fn the_traffic_of_an_idle_cluster_does_not_depend_on_its_partitions() {
     let costs = [1, 32].map(|partitions| {
         let mut cluster = settled(&[100; 6], partitions);
-        cluster.costs = crate::cluster::Costs::default();
+        cluster.costs = Costs::default();
         cluster.run_for(10 * SECOND);
         (cluster.costs.report_bytes, cluster.costs.order_bytes + cluster.costs.log_bytes)
     });
@@ -108,4 +108,75 @@ fn a_long_copy_does_not_delay_the_log_replica() {
     cluster.kill(voters[1].0);
     cluster.run_for(HEAL_AFTER + 5 * SECOND);
     assert_eq!(cluster.short_of_three(false), 0);
+}
+
+/// Nodes die and return at random moments of healing, but never so many that a group loses its majority.
+#[test]
+fn healing_ends_whatever_the_order_of_deaths_and_returns() {
+    for seed in 0..60_u64 {
+        let mut state = seed;
+        let mut below = |bound: u64| {
+            state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
+            (state >> 33) % bound
+        };
+        let nodes = 5 + below(2);
+        let mut cluster = settled(&[100; 6][..usize::try_from(nodes).unwrap()], 4);
+        for _ in 0..12 {
+            let node = NodeId(below(nodes));
+            if let Some(&dead) = cluster.down.first().filter(|_| below(3) > 0) {
+                cluster.revive(dead);
+            }
+            if cluster.down.len() < 2 && cluster.can_lose(node) {
+                cluster.kill(node);
+            }
+            cluster.run_for(below(2) * (HEAL_AFTER - SECOND));
+            (0..below(24)).for_each(|_| cluster.round());
+        }
+        println!("seed {seed}");
+        cluster.run_until(|it| it.short_of_three(true) == 0);
+        cluster.settle();
+        assert!(cluster.groups.values().all(|it| it.members.voters.size() == 3));
+    }
+}
+
+/// The partitions that a node leads.
+fn led_by(cluster: &Cluster, node: u64) -> Vec<GroupId> {
+    cluster.groups.iter().filter(|it| it.1.leader == NodeId(node)).map(|it| *it.0).collect()
+}
+
+#[test]
+fn leaders_leave_an_overloaded_node_without_a_copy_while_other_members_have_room() {
+    let mut cluster = settled(&[100; 6], 24);
+    led_by(&cluster, 0).into_iter().for_each(|id| cluster.set_writes(id, 30));
+    assert!(cluster.percents()[0] >= 90);
+    cluster.costs = Costs::default();
+    cluster.settle();
+    assert!(cluster.percents().iter().all(|&it| it < 80), "{:?}", cluster.percents());
+    assert_eq!(cluster.costs.copies, 0);
+}
+
+#[test]
+fn replicas_leave_an_overloaded_node_when_all_other_members_are_busy() {
+    // Node 3 is the only other node in the zone of node 0.
+    let mut cluster = settled(&[100; 4], 16);
+    for (node, total) in [(0, 96), (1, 72), (2, 72)] {
+        let led = led_by(&cluster, node);
+        let each = total / u32::try_from(led.len()).unwrap();
+        led.into_iter().for_each(|id| cluster.set_writes(id, each));
+    }
+    let hot = led_by(&cluster, 0);
+    cluster.settle();
+    assert!(cluster.percents().iter().all(|&it| it < 80), "{:?}", cluster.percents());
+    let has_moved = |id: &GroupId| cluster.groups[id].voters().any(|it| it.0 == NodeId(3));
+    assert!(hot.iter().any(has_moved));
+    assert_eq!(cluster.misplaced(), 0);
+}
+
+#[test]
+fn a_partition_that_would_overload_any_node_stays_where_it_is() {
+    let mut cluster = settled(&[100; 6], 12);
+    cluster.set_writes(led_by(&cluster, 0)[0], 95);
+    cluster.costs = Costs::default();
+    cluster.run_for(120 * SECOND);
+    assert_eq!((cluster.costs.copies, cluster.costs.transfers), (0, 0));
 }

@@ -78,7 +78,7 @@ pub enum Check {
 pub struct Test {
     /// The package.
     pub package: String,
-    /// The file in its `tests` without its ending; `lib` or `bins` for those beside the code.
+    /// The file in its `tests` without its ending; `lib`, `bins` or `examples` for those beside the code.
     pub target: String,
     /// The test's path, as `cargo test` prints it.
     pub name: String,
@@ -298,6 +298,7 @@ impl Workshop {
         match test.target.as_str() {
             "lib" => arguments.push("--lib"),
             "bins" => arguments.push("--bins"),
+            "examples" => arguments.push("--examples"),
             target => arguments.extend(["--test", target]),
         }
         let mut build = arguments.clone();

@@ -37,6 +37,7 @@ fn every_mutant_applies_to_the_sources_as_they_are() {
                 let folder = folder.unwrap_or_else(|| panic!("{name}: no package {package}"));
                 let place = match wanted.target.as_str() {
                     "lib" | "bins" => folder.join("src"),
+                    "examples" => folder.join("examples"),
                     // A file, or a folder with its `main.rs`.
                     target => {
                         let tests = folder.join("tests");

@@ -52,7 +52,9 @@ pub(super) struct Watch {
     pub(super) leaders: u32,
     pub(super) weight: u32,
     pub(super) load_percent: u32,
-    /// It gives away no further leader for its load before this.
+    /// The requests per second of the groups that it leads.
+    pub(super) requests: u64,
+    /// It gives away no further partition for its load before this.
     pub(super) sheds_after: Tick,
     /// It gets no leader for the sake of balance before this.
     pub(super) leads_after: Tick,

@@ -29,6 +29,7 @@
 //! Source: Elhemali et al., USENIX ATC 2022, sections 5.1 and 6.1 (log replicas, automatic healing).
 
 mod agent;
+mod balance;
 mod fleet;
 mod fork;
 mod membership;

@@ -1,12 +1,11 @@
 //! Which task an idle group takes up, and which nodes get its replicas.
 //!
 //! In order of urgency: replace a failed member, restore the number of copies, leave draining nodes,
-//! remove surplus members, fork, spread over zones, even out replicas, even out leaders.
+//! remove surplus members, fork, and [balance](super::balance).
 
 use super::fleet::{Health, Watch};
 use super::planner::{Leader, Planner};
 use super::state::{GroupRecord, Task};
-use super::step::Step;
 use crate::host::{GroupId, Member, NodeId};
 use crate::ids::{ReplicaId, Tick};
 use alloc::vec::Vec;
@@ -17,15 +16,9 @@ const CANDIDATES_PER_ZONE: usize = 32;
 /// After a transfer for balance or a failed fork, a group rests for this many retry intervals.
 const REST: u64 = 10;
 
-/// From this load on, in percent, a node gets no replica and no leader for the sake of balance.
-const BUSY: u32 = 60;
-
-/// From this load on, a node gives away its leaders, one at a time.
-const OVERLOADED: u32 = 80;
-
 /// The result of the search for a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Choice {
+pub(super) enum Choice {
     Node(NodeId),
     /// The suitable nodes are at their limit of concurrent copies.
     Busy,
@@ -34,14 +27,16 @@ enum Choice {
 
 /// What a node is needed for.
 #[derive(Clone, Copy)]
-struct Need {
-    is_log: bool,
+pub(super) struct Need {
+    pub(super) is_log: bool,
     /// The member whose zone becomes free.
-    replaces: Option<ReplicaId>,
+    pub(super) replaces: Option<ReplicaId>,
     /// A node that is kept for another purpose.
-    except: Option<NodeId>,
+    pub(super) except: Option<NodeId>,
     /// The node must receive fewer snapshots than this.
-    copies: u32,
+    pub(super) copies: u32,
+    /// The node's load must be at most this, in percent.
+    pub(super) load_max: u32,
 }
 
 impl Planner {
@@ -65,7 +60,7 @@ impl Planner {
         }
         let is_well = group.members().all(|it| self.is_working(id, it));
         if self.policy.rebalance && id >= GroupId::FIRST_PARTITION && is_well {
-            let _ = self.move_replica(id, group, leader) || self.move_leader(id, group, leader);
+            self.balance(id, group, leader);
         }
     }
 
@@ -162,7 +157,12 @@ impl Planner {
     }
 
     /// The members of one kind that are neither failed nor draining.
-    fn lasting<'a>(&self, id: GroupId, group: &'a GroupRecord, is_log: bool) -> Vec<&'a Member> {
+    pub(super) fn lasting<'a>(
+        &self,
+        id: GroupId,
+        group: &'a GroupRecord,
+        is_log: bool,
+    ) -> Vec<&'a Member> {
         let lasts = |it: &&Member| !self.is_failed(id, it) && !self.is_draining(it);
         group.members().filter(|it| group.is_log(it) == is_log).filter(lasts).collect()
     }
@@ -213,71 +213,9 @@ impl Planner {
         surplus.filter(others_work).inspect(|it| self.begin_remove(id, it.slot)).is_some()
     }
 
-    /// Moves a storage replica to a zone that has fewer of the group's, or to a less loaded node.
-    fn move_replica(&mut self, id: GroupId, group: &GroupRecord, leader: &Leader) -> bool {
-        let copies = self.policy.copies_per_node.div_ceil(2);
-        if self.fleet.get(leader.node).is_none_or(|it| it.sending >= copies) {
-            return false;
-        }
-        let mut members = self.lasting(id, group, false);
-        members.sort_by_key(|it| core::cmp::Reverse(self.burden(id, group, it)));
-        let better = members.into_iter().find_map(|member| {
-            let need = Need { copies, ..self.need(false, Some(member.slot)) };
-            let Choice::Node(node) = self.choose(id, group, need) else { return None };
-            let watch = self.fleet.get(node).filter(|it| it.load_percent < BUSY)?;
-            let crowding = self.crowding(id, group, self.zone_of(node), need.replaces);
-            let after = (crowding, watch.share(watch.planned + 1));
-            (after < self.burden(id, group, member)).then_some((node, member.slot))
-        });
-        better.is_some_and(|(node, old)| self.begin_add(id, (node, false), Some(old)))
-    }
-
-    fn move_leader(&mut self, id: GroupId, group: &GroupRecord, leader: &Leader) -> bool {
-        let keep_until = self.observed(id).keep_leader_until;
-        if self.now < keep_until {
-            self.wait(id);
-            return false;
-        }
-        let Some(to) = self.successor(id, group, leader.node) else { return false };
-        let (Some(from), Some(onto)) = (self.fleet.get(leader.node), self.fleet.get(to.node))
-        else {
-            return false;
-        };
-        let is_active = leader.report.holdings.iter().any(|it| it.reads > 0 || it.writes > 0);
-        let sheds = from.load_percent >= OVERLOADED && is_active && self.now >= from.sheds_after;
-        // Evening out the counts must not return load to a node that has shed it.
-        let has_room = !is_active || onto.load_percent <= from.load_percent;
-        let evens_out = has_room && onto.share(onto.leaders + 1) < from.share(from.leaders);
-        let is_better =
-            self.now >= onto.leads_after && onto.load_percent < BUSY && (sheds || evens_out);
-        if is_better && sheds {
-            self.fleet.watch(leader.node, self.now).sheds_after = self.end_of_rest();
-        }
-        // This also corrects the count after a transfer that was ordered and did not happen.
-        self.count_leader(id, Some(if is_better { to.node } else { leader.node }));
-        if is_better {
-            let term = leader.report.term;
-            self.order(leader.node, Step::Transfer { group: id, term, to: to.slot });
-            self.rest(id);
-        }
-        is_better
-    }
-
-    /// The working storage replica on another node that is not busy and leads the fewest groups.
-    pub(super) fn successor(&self, id: GroupId, group: &GroupRecord, of: NodeId) -> Option<Member> {
-        let load = |it: &&Member| {
-            self.fleet.get(it.node).map(|it| (it.load_percent >= BUSY, it.share(it.leaders + 1)))
-        };
-        let may_lead = |it: &&Member| {
-            let has_replica = self.fleet.held(it.node, id).is_some();
-            it.node != of && !group.is_log(it) && self.is_working(id, it) && has_replica
-        };
-        group.members().filter(may_lead).min_by_key(|it| (self.is_draining(it), load(it))).copied()
-    }
-
-    fn need(&self, is_log: bool, replaces: Option<ReplicaId>) -> Need {
+    pub(super) fn need(&self, is_log: bool, replaces: Option<ReplicaId>) -> Need {
         let copies = if is_log { u32::MAX } else { self.policy.copies_per_node };
-        Need { is_log, replaces, except: None, copies }
+        Need { is_log, replaces, except: None, copies, load_max: u32::MAX }
     }
 
     /// Begins to add a replica. Returns false if no node can take it, and true also if it must wait.
@@ -295,12 +233,12 @@ impl Planner {
         }
     }
 
-    fn zone_of(&self, node: NodeId) -> &str {
+    pub(super) fn zone_of(&self, node: NodeId) -> &str {
         self.state.nodes.get(&node).map_or("", |it| &it.info.zone)
     }
 
     /// How many lasting members of the group, other than `except`, are in a zone.
-    fn crowding(
+    pub(super) fn crowding(
         &self,
         id: GroupId,
         group: &GroupRecord,
@@ -313,20 +251,22 @@ impl Planner {
     }
 
     /// How badly a member is placed: the others in its zone, and then the load of its node.
-    fn burden(&self, id: GroupId, group: &GroupRecord, member: &Member) -> (usize, u64) {
+    pub(super) fn burden(&self, id: GroupId, group: &GroupRecord, member: &Member) -> (usize, u64) {
         let crowding = self.crowding(id, group, self.zone_of(member.node), Some(member.slot));
         (crowding, self.fleet.get(member.node).map_or(0, |it| it.share(it.planned)))
     }
 
     /// The least loaded node of the zones that hold the fewest of the group's replicas.
-    fn choose(&self, id: GroupId, group: &GroupRecord, need: Need) -> Choice {
+    pub(super) fn choose(&self, id: GroupId, group: &GroupRecord, need: Need) -> Choice {
         let has =
             |node: NodeId, test: &dyn Fn(&Watch) -> bool| self.fleet.get(node).is_some_and(test);
         let best = self.fleet.candidates.iter().filter_map(|(zone, nodes)| {
             let mut suitable = nodes.iter().take(CANDIDATES_PER_ZONE).filter(|&&(_, node)| {
                 group.member_on(node).is_none()
                     && need.except != Some(node)
-                    && (need.is_log || has(node, &|it| it.weight > 0))
+                    && has(node, &|it| {
+                        (need.is_log || it.weight > 0) && it.load_percent <= need.load_max
+                    })
             });
             suitable.clone().next()?;
             let free = suitable.find(|&&(_, node)| has(node, &|it| it.receiving < need.copies));

@@ -42,6 +42,8 @@ pub(super) struct Observed {
     pub(super) leader: Option<Leader>,
     /// The node whose count of leaders includes this group.
     counted_leader: Option<NodeId>,
+    /// The node whose sum of requests includes this group's, and how many those are.
+    counted_requests: Option<(NodeId, u64)>,
     /// The node whose count of outgoing snapshots includes this group.
     pub(super) sender: Option<NodeId>,
     /// The steps that were sent recently, and when.
@@ -52,8 +54,6 @@ pub(super) struct Observed {
     pub(super) missing_since: Option<Tick>,
     /// No fork and no transfer for balance begins before this.
     pub(super) rest_until: Tick,
-    /// Its leader stays where it is until then.
-    pub(super) keep_leader_until: Tick,
     /// Tables and indexes that this home group no longer reports, with the revision that noticed it.
     pub(super) vanished: BTreeMap<(u128, Option<String>), u64>,
 }
@@ -316,11 +316,10 @@ impl Planner {
         }
         match leader {
             Some(report) if self.leader(group).is_none_or(|it| it.report.term <= report.term) => {
-                if self.policy.rebalance && self.leader(group).is_some_and(|it| it.node != node) {
-                    // The previous leader may have died or be stopping, and still counts as live.
-                    self.observed(group).keep_leader_until = self.end_of_rest();
-                    self.sweep_all();
+                if self.policy.rebalance {
+                    self.note_new_leader(group, node);
                 }
+                self.count_requests(group, node, report.requests());
                 let leader = Leader { node, roster, committed_members, report };
                 self.observed(group).leader = Some(leader);
                 self.count_leader(group, Some(node));
@@ -328,6 +327,20 @@ impl Planner {
             Some(_) | None => self.forget_leader(node, group),
         }
         self.wake(group);
+    }
+
+    /// A leader that was replaced without an order may have died or be stopping, and still counts as live.
+    fn note_new_leader(&mut self, group: GroupId, node: NodeId) {
+        let Some(previous) = self.leader(group).map(|it| it.node).filter(|&it| it != node) else {
+            return;
+        };
+        let is_leaving = self.state.groups.get(&group).is_some_and(|it| {
+            it.leaving().is_some_and(|slot| it.member(slot).is_some_and(|it| it.node == previous))
+        });
+        if !is_leaving && self.observed(group).counted_leader != Some(node) {
+            self.fleet.watch(previous, self.now).leads_after = self.end_of_rest();
+        }
+        self.sweep_all();
     }
 
     fn forget_replica(&mut self, node: NodeId, group: GroupId) {
@@ -341,7 +354,17 @@ impl Planner {
     fn forget_leader(&mut self, node: NodeId, group: GroupId) {
         if let Some(leader) = self.observed(group).leader.as_mut().filter(|it| it.node == node) {
             leader.report.is_settled = false;
+            self.count_requests(group, node, 0);
         }
+    }
+
+    /// Counts the group's requests per second against this node, instead of the previous figure.
+    fn count_requests(&mut self, group: GroupId, node: NodeId, requests: u64) {
+        let counted = (requests > 0).then_some((node, requests));
+        if let Some(old) = core::mem::replace(&mut self.observed(group).counted_requests, counted) {
+            self.fleet.watch(old.0, self.now).requests -= old.1;
+        }
+        self.fleet.watch(node, self.now).requests += requests;
     }
 
     /// Counts the group among the leaders of this node instead of the previous one.

@@ -92,6 +92,11 @@ impl LeaderReport {
             defined: Vec::new(),
         }
     }
+
+    /// The group's reads and writes per second.
+    pub(super) fn requests(&self) -> u64 {
+        self.holdings.iter().map(|it| u64::from(it.reads) + u64::from(it.writes)).sum()
+    }
 }
 
 /// One replica on a node.
