@@ -1,5 +1,6 @@
 //! The state machine adapter: it decodes log entries and queries, hands them to the tables, and encodes
-//! the answers. The server and the simulator both run it.
+//! the answers. The server and the simulator both run it. They also share [`control`], and the work that
+//! spans groups in [`routed`].
 //!
 //! The first byte of an entry says what the entry holds:
 //!
@@ -24,6 +25,7 @@ pub mod cluster;
 pub mod control;
 mod entry;
 mod replicated;
+pub mod routed;
 mod tables;
 
 pub use agenda::Agenda;

@@ -24,7 +24,8 @@ pub(crate) struct Partitioning {
     pub(crate) version: u64,
     /// In the home group: the version that every partition has.
     pub(crate) confirmed: u64,
-    /// In the home group: the deletion is not confirmed yet. In a partition: it holds nothing any more.
+    /// In the home group: the deletion is not confirmed yet, or the table's streams are still kept. In a partition:
+    /// it holds no items any more.
     pub(crate) is_deleted: bool,
     /// By global index, and `None` for the table. A home group owns whatever has no placement.
     pub(crate) placements: BTreeMap<Option<IndexName>, Placement>,
@@ -121,6 +122,13 @@ impl<E: Engine> Tables<E> {
         self.partitionings.contains_key(&table)
     }
 
+    /// The deleted tables of this home group whose partitions are kept for the records of their streams.
+    pub(crate) fn deleted_with_streams(&self) -> impl Iterator<Item = (TableId, &TableName)> {
+        let all = self.partitionings.iter();
+        let deleted = all.filter(|(_, it)| it.is_home && it.is_deleted && !it.is_unconfirmed());
+        deleted.map(|(table, it)| (*table, &it.name))
+    }
+
     /// Every table and global index that this group holds, has held, or is the home of. Reads only memory.
     #[must_use]
     pub fn partitions(&self) -> Vec<PartitionInfo> {
@@ -136,6 +144,9 @@ impl<E: Engine> Tables<E> {
                 all.extend(sources.map(|source| self.info(&table.definition.name, &source)));
             }
         }
+        all.extend(
+            self.deleted_with_streams().map(|(id, name)| self.info(name, &Source::table(id))),
+        );
         for partitioning in self.partitionings.values().filter(|it| !it.is_home) {
             let placements = partitioning.placements.values();
             all.extend(placements.map(|it| self.info(&partitioning.name, &it.source)));

@@ -173,6 +173,9 @@ pub enum Answer {
     SchemaSet(Vec<Child>),
     /// The group is created, or the schema is confirmed.
     Done,
+    /// As [`Answer::SchemaSet`], but the deletion must not be confirmed yet: the partition holds the commit
+    /// record of a transaction that may have unfinished parts in other tables.
+    Finishing(Vec<Child>),
 }
 
 /// Why a group does not fork.

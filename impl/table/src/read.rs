@@ -8,8 +8,9 @@ use crate::limits::{ANSWER_ITEM_BYTES_MAX, PAGE_WORK_MAX, TRANSACTION_WORK_MAX};
 use crate::partition::{self, PageProgress, token_of};
 use crate::stop::Stop;
 use crate::transaction::refusal_of_key;
-use crate::{Found, Read, TableError, Tables, v2, v3};
+use crate::{Found, Read, TableError, Tables, two_phase, v2, v3};
 use ringleader_core::keyspace::range::{KeyRange, Token};
+use ringleader_core::transaction::TransactionId;
 use ringleader_item::capacity::{Price, READ_UNIT_BYTES};
 use ringleader_item::limits::{PAGE_SIZE_MAX, TRANSACTION_SIZE_MAX};
 use ringleader_item::read::PagePlan;
@@ -31,6 +32,9 @@ fn page_share(size: usize) -> usize {
 
 /// An item's bytes, if there is one, or why the table refuses to look.
 pub type StoredItem = Result<Option<Vec<u8>>, Refusal>;
+
+/// The transactions that a strong read waits for. `None` means all.
+type Holders<'r> = Option<&'r [TransactionId]>;
 
 /// What a query and a scan have in common.
 struct PageRead<'r> {
@@ -96,6 +100,10 @@ impl<E: Engine> Tables<E> {
         self.check_loaded()?;
         let found = match read {
             v3::Read::Base(read) => return self.read_v2(read).map(v3::Found::Base),
+            v3::Read::TwoPhase(two_phase::Read::After(read, holders)) => self
+                .validate(read)
+                .and_then(|()| self.read_after(read, Some(holders)))
+                .map(|found| v3::Found::Base(found.into())),
             v3::Read::TwoPhase(read) => self.read_two_phase(read).map(v3::Found::TwoPhase),
             v3::Read::Changes(read) => self.read_changes(read).map(v3::Found::Changes),
             v3::Read::Partition(read) => self.read_partition(read).map(v3::Found::Partition),
@@ -104,13 +112,18 @@ impl<E: Engine> Tables<E> {
     }
 
     pub(crate) fn evaluate_read(&self, read: &Read) -> Result<Found, Stop<E::Error>> {
+        self.read_after(read, None)
+    }
+
+    /// With `holders`, only the locks of those transactions refuse a read of single items.
+    fn read_after(&self, read: &Read, holders: Holders<'_>) -> Result<Found, Stop<E::Error>> {
         let found = match read {
-            Read::Item(get) => self.item(get),
+            Read::Item(get) => self.item(get, holders),
             Read::Table(name) => Ok(Found::Table(Box::new(self.details(self.find(name)?).report))),
             Read::Tables(list) => Ok(self.list(list)),
             Read::Query(query) => self.query(query),
             Read::Scan(scan) => self.scan(scan),
-            Read::Items { batch, size_max } => self.items(batch, *size_max),
+            Read::Items { batch, size_max } => self.items(batch, *size_max, holders),
             Read::Moment(gets) => self.moment(gets),
             Read::Upkeep { now_unix_s } => self.maintenance_v1(*now_unix_s).map(Found::Upkeep),
         };
@@ -126,15 +139,15 @@ impl<E: Engine> Tables<E> {
     /// When the engine fails.
     pub fn stored_item(&self, get: &Get) -> Result<StoredItem, TableError<E::Error>> {
         self.check_loaded()?;
-        match self.readable_key(&get.table, &get.key, get.consistent_read) {
+        match self.readable_key(&get.table, &get.key, get.consistent_read, None) {
             Ok(key) => self.engine().get(&key).map(Ok).map_err(TableError::Engine),
             Err(stop) => stop.refusal().map(Err),
         }
     }
 
-    fn item(&self, get: &Get) -> Result<Found, Stop<E::Error>> {
+    fn item(&self, get: &Get, holders: Holders<'_>) -> Result<Found, Stop<E::Error>> {
         let stored =
-            self.stored(&self.readable_key(&get.table, &get.key, get.consistent_read)?)?;
+            self.stored(&self.readable_key(&get.table, &get.key, get.consistent_read, holders)?)?;
         // Whoever does not ask what it costs does not pay for the sum.
         let consumed = match get.capacity {
             ReturnCapacity::None => None,
@@ -319,7 +332,12 @@ impl<E: Engine> Tables<E> {
         Ok(!ends)
     }
 
-    fn items(&self, batch: &BatchGet, size_max: usize) -> Result<Found, Stop<E::Error>> {
+    fn items(
+        &self,
+        batch: &BatchGet,
+        size_max: usize,
+        holders: Holders<'_>,
+    ) -> Result<Found, Stop<E::Error>> {
         let (mut found, mut unprocessed) = (BTreeMap::new(), BTreeMap::new());
         let mut accounts = Vec::new();
         let (mut bytes, mut work) = (0, 0);
@@ -341,7 +359,7 @@ impl<E: Engine> Tables<E> {
                     continue;
                 }
                 let stored =
-                    self.stored(&self.readable_key(name, key, wanted.consistent_read)?)?;
+                    self.stored(&self.readable_key(name, key, wanted.consistent_read, holders)?)?;
                 let item_bytes = stored.as_ref().map_or(0, |item| item.as_bytes().len());
                 if bytes > 0 && bytes + item_bytes > size_max {
                     bytes = size_max;
@@ -437,9 +455,11 @@ impl<E: Engine> Tables<E> {
         table: &TableName,
         key: &Item,
         is_strong: bool,
+        holders: Holders<'_>,
     ) -> Result<Vec<u8>, Stop<E::Error>> {
         let key = self.engine_key(table, key)?;
-        if is_strong {
+        let is_awaited = |all: &[_]| self.writer_of(&key).is_some_and(|it| all.contains(&it));
+        if is_strong && holders.is_none_or(is_awaited) {
             self.check_readable(&key)?;
         }
         Ok(key)

@@ -91,6 +91,10 @@ impl<E: Engine> Tables<E> {
             }
             draft.set_partitioning(change.table, Some(partitioning));
         }
+        // The group is removed once the deletion is confirmed.
+        if change.schema.is_none() && self.open.has_commits(change.table) {
+            return Ok(Answer::Finishing(known.children()));
+        }
         Ok(Answer::SchemaSet(known.children()))
     }
 
@@ -119,7 +123,10 @@ impl<E: Engine> Tables<E> {
         }
         if known.is_deleted {
             self.drop_table(draft, table);
-            draft.set_partitioning(id, None);
+            // The partitions hold the records of its streams, so the way to them lasts as long as those.
+            let mut kept = Partitioning { confirmed: version, ..known.clone() };
+            kept.placements.retain(|index, _| index.is_none());
+            draft.set_partitioning(id, self.streams_of(id).next().map(|_| kept));
             return;
         }
         let mut confirmed = Partitioning { confirmed: version, ..known.clone() };

@@ -126,10 +126,12 @@ async fn get(address: SocketAddr, path: &str) -> String {
 }
 
 async fn call(address: SocketAddr, operation: &str, body: &str) -> (String, String) {
-    let length = body.len();
+    let is_of_streams = matches!(operation, "DescribeStream" | "GetShardIterator" | "GetRecords");
+    let (length, service) =
+        (body.len(), if is_of_streams { "DynamoDBStreams" } else { "DynamoDB" });
     let request = format!(
         "POST / HTTP/1.1\r\nhost: test\r\nconnection: close\r\ncontent-length: {length}\r\n\
-         x-amz-target: DynamoDB_20120810.{operation}\r\n\r\n{body}"
+         x-amz-target: {service}_20120810.{operation}\r\n\r\n{body}"
     );
     let answer = exchange(address, request.as_bytes()).await;
     let (head, body) = answer.split_once("\r\n\r\n").unwrap();

@@ -1,26 +1,20 @@
 //! A leader's work on change records: delivering them to global indexes, and trimming old ones.
-//!
-//! Nothing here is remembered between steps. Each step reads what the group has committed, and every command
-//! may be repeated, so a step can end anywhere and a deposed leader does no harm.
 
-use super::encoding::{self, not_understood};
-use super::router::{Key, Router, Target, concurrently};
+use super::encoding;
+use super::router::Router;
 use super::streams::read_log;
 use crate::workers;
-use ringleader_api::{ApiError, ErrorKind};
-use ringleader_core::changes::Handover;
+use ringleader_api::ApiError;
 use ringleader_core::host::GroupId;
-use ringleader_item::TableName;
+use ringleader_core::keyspace::range::Token;
+use ringleader_item::{TableId, TableName};
 use ringleader_node::Outcome;
-use ringleader_state::NodeState;
-use ringleader_table::changes::{Answer, Batch, Delivery, Found, IndexId, Operation, Read, Work};
+use ringleader_state::{NodeState, routed};
+use ringleader_table::changes::{Batch, Delivery, Found, Operation, Read};
 use ringleader_table::v3;
 
 /// Steps after which a group goes to the back of the queue.
 const STEPS_MAX: usize = 256;
-
-/// Index partitions that one group writes to at the same time.
-const FAN_OUT_MAX: usize = 32;
 
 fn is_trim_due(state: &NodeState, now_unix_ms: u64) -> bool {
     state.tables().trim_due_unix_ms().is_some_and(|due| due <= now_unix_ms)
@@ -64,24 +58,9 @@ async fn step(router: &Router, group: GroupId) -> Result<bool, ApiError> {
     let Outcome::Done(found) = node.read_eventual(group, &[], read).await else { return Ok(false) };
     let length = found.len();
     let found = workers::run(length, move || encoding::found(&found)).await?;
-    let v3::Found::Changes(Found::Work(Some(mut work))) = found else { return Ok(trims) };
-
-    let takes_over = match work.handover {
-        Some(handover) => take_over(router, group, &work, handover).await?,
-        None => false,
-    };
-    let advances = work.batch.is_some() || work.can_backfill;
-    if advances {
-        let delivered = match work.batch.take() {
-            Some(batch) => deliver(router, &work.name, batch, length).await?,
-            None => 0,
-        };
-        propose(router, group, Operation::Advance { table: work.table, delivered }).await?;
-    }
-    for index in &work.filled {
-        report(router, group, &work, index).await?;
-    }
-    Ok(trims || takes_over || advances)
+    let v3::Found::Changes(Found::Work(Some(work))) = found else { return Ok(trims) };
+    let feeds = routed::feed_indexes(router, &Leader { router, group, length }, *work).await?;
+    Ok(trims || feeds)
 }
 
 async fn propose(router: &Router, group: GroupId, operation: Operation) -> Result<(), ApiError> {
@@ -93,82 +72,28 @@ async fn propose(router: &Router, group: GroupId, operation: Operation) -> Resul
     }
 }
 
-/// Lets the right half of a split begin to deliver, if its parent has delivered all that came before.
-async fn take_over(
-    router: &Router,
+/// This node as the leader of a group, whose work has about `length` bytes.
+struct Leader<'r> {
+    router: &'r Router,
     group: GroupId,
-    work: &Work,
-    handover: Handover,
-) -> Result<bool, ApiError> {
-    let (table, token) = (work.table, handover.parent);
-    let found = read_log(router, (&work.name, table), token, Read::Log { table, token }).await?;
-    let Found::Log(parent) = found else { return Err(not_understood()) };
-    if !parent.has_delivered(handover.end) {
-        return Ok(false);
-    }
-    propose(router, group, Operation::TakeOver { table, parent }).await.map(|()| true)
+    length: usize,
 }
 
-/// Has a batch of about `bytes` applied in every index partition that it concerns. Returns its end.
-async fn deliver(
-    router: &Router,
-    table: &TableName,
-    batch: Batch,
-    bytes: usize,
-) -> Result<u64, ApiError> {
-    let end = batch.end();
-    let mut parts = Vec::new();
-    for delivery in workers::run(bytes, move || batch.into_deliveries()).await {
-        let ranges = router.cached_ranges(table, Some(&delivery.index.name));
-        parts.extend(
-            ranges
-                .into_iter()
-                .map(|range| delivery.part(range))
-                .filter(|it| !it.updates.is_empty()),
-        );
+impl routed::Leader<Router> for Leader<'_> {
+    async fn propose(&self, operation: Operation) -> Result<(), ApiError> {
+        propose(self.router, self.group, operation).await
     }
-    while !parts.is_empty() {
-        let some = parts.drain(parts.len().saturating_sub(FAN_OUT_MAX)..);
-        let sending = some.map(|part| deliver_part(router.clone(), table.clone(), part));
-        concurrently(sending.collect()).await.into_iter().collect::<Result<(), _>>()?;
-    }
-    Ok(end)
-}
 
-/// Delivers to what was one index partition when the map was cached.
-async fn deliver_part(
-    router: Router,
-    table: TableName,
-    mut part: Delivery,
-) -> Result<(), ApiError> {
-    while !part.updates.is_empty() {
-        let key = Key::Token(part.covered.first());
-        let target = Target { table: &table, index: Some(&part.index.name), key };
-        let operation = v3::Operation::Changes(Operation::Deliver(part.clone()));
-        let v3::Answer::Changes(Answer::Delivered(owned)) =
-            router.write_at(&target, &operation).await?
-        else {
-            // The index is deleted and this partition will hear of it, or the map is that of an earlier index.
-            router.revalidate(&table).await;
-            let message = format!("no partition of the index {} took the updates", part.index.name);
-            return Err(ApiError::new(ErrorKind::ServiceUnavailable, message));
-        };
-        let (_, rest) = part.covered.without(owned);
-        let Some(rest) = rest else { break };
-        part = part.part(rest);
+    async fn read_log(
+        &self,
+        table: (&TableName, TableId),
+        token: Token,
+        read: Read,
+    ) -> Result<Found, ApiError> {
+        read_log(self.router, table, token, read).await
     }
-    Ok(())
-}
 
-/// Tells the home group that this partition has backfilled an index.
-async fn report(
-    router: &Router,
-    group: GroupId,
-    work: &Work,
-    index: &IndexId,
-) -> Result<(), ApiError> {
-    let filled =
-        v3::Operation::Changes(Operation::Filled { index: index.clone(), range: work.range });
-    router.write_in(router.home(&work.name), filled).await?.ok_or_else(not_understood)?;
-    propose(router, group, Operation::Reported(index.clone())).await
+    async fn deliveries(&self, batch: Batch) -> Vec<Delivery> {
+        workers::run(self.length, move || batch.into_deliveries()).await
+    }
 }

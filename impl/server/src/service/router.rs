@@ -12,6 +12,7 @@
 //! | `retry` | how long and how often to try again |
 //! | `write`, `read`, `eventual` | sending, and learning from the answer |
 //! | `walk` | visiting every partition of a table |
+//! | `routed` | the interface for transactions and index feeds |
 
 pub(crate) mod directory;
 mod eventual;
@@ -19,6 +20,7 @@ mod link;
 mod map;
 mod read;
 mod retry;
+mod routed;
 mod target;
 mod walk;
 mod write;

@@ -35,7 +35,7 @@ pub(super) async fn read_log(
     if router.cached_schema(name).is_some_and(|schema| schema.description.id != id) {
         found = router.read_in(router.home(name), &read, Consistency::Strong).await?;
     }
-    let found = match found {
+    let mut found = match found {
         Some(found) => found,
         None => {
             router
@@ -43,6 +43,9 @@ pub(super) async fn read_log(
                 .await?
         }
     };
+    if let v3::Found::Changes(Found::Moved(child)) = found {
+        found = router.read_deleted(child, token, &read).await?;
+    }
     if let v3::Found::Changes(found) = found { Ok(found) } else { Err(not_understood()) }
 }
 
@@ -207,7 +210,12 @@ impl Service {
             Found::Records(page) => page,
             Found::NoShard => return Err(ApiError::shard_not_found()),
             Found::Trimmed => return Err(ApiError::trimmed()),
-            Found::Streams(_) | Found::Shards(_) | Found::Log(_) | Found::Work(_) | _ => {
+            Found::Streams(_)
+            | Found::Shards(_)
+            | Found::Log(_)
+            | Found::Work(_)
+            | Found::Moved(_)
+            | _ => {
                 return Err(not_understood());
             }
         };

@@ -1,21 +1,23 @@
 //! Transactions. If all items lie in one group, a transaction is one log entry or one read. Otherwise it takes
-//! two-phase commit, or two rounds of reads.
+//! two-phase commit, or two rounds of reads, which are in [`routed`].
 
-mod commit;
-mod read;
 pub(super) mod recovery;
 mod write;
 
+use super::batch::add_up;
 use super::encoding::{self, not_understood};
 use super::router::{Consistency, Key, Retries, Target};
 use super::{Service, all_written, fingerprint, size, unix_ms};
 use crate::workers;
 use ringleader_api::{Answer, ApiError};
 use ringleader_core::host::GroupId;
-use ringleader_item::{Get, ReturnCapacity, TableName, TransactGet, TransactPart, TransactWrite};
+use ringleader_item::{
+    Consumed, Get, PackedItem, ReturnCapacity, TableName, TransactGet, TransactPart, TransactWrite,
+};
+use ringleader_state::routed;
 use ringleader_table::partition::Schema;
-use ringleader_table::{Command, Found, Read, v2, v3};
-use std::collections::BTreeSet;
+use ringleader_table::{Command, Found, Read, two_phase, v2, v3};
+use std::collections::{BTreeMap, BTreeSet};
 
 impl Service {
     pub(super) async fn transact_get(&self, gets: TransactGet) -> Result<Answer, ApiError> {
@@ -52,6 +54,16 @@ impl Service {
         Box::pin(self.write_in_two_phases(write, fingerprint)).await
     }
 
+    async fn read_in_two_rounds(
+        &self,
+        gets: &TransactGet,
+    ) -> Result<(Vec<Option<PackedItem>>, Vec<Consumed>), ApiError> {
+        let schemas = self.schemas(gets.gets.iter().map(|get| &get.table), false).await?;
+        two_phase::check_reads(gets, &schemas)?;
+        let (items, consumed) = routed::read_in_two_rounds(&self.router, gets).await?;
+        Ok((items, by_table(consumed)))
+    }
+
     /// The group that owns all items of a transaction, if the cached map has one.
     fn only_group(&self, targets: &[Target<'_>]) -> Option<GroupId> {
         let mut groups = targets.iter().map(|target| self.router.group_of(target));
@@ -77,6 +89,13 @@ impl Service {
         }
         Ok(schemas)
     }
+}
+
+/// Adds up what a transaction cost in each group.
+fn by_table(consumed: Vec<Consumed>) -> Vec<Consumed> {
+    let mut sums = BTreeMap::new();
+    add_up(&mut sums, consumed);
+    sums.into_values().collect()
 }
 
 /// The item that a part of a transaction works on.

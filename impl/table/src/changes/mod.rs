@@ -29,7 +29,7 @@ pub(crate) use state::{Changes, ChangesDraft};
 
 use crate::Tables;
 use crate::draft::Draft;
-use crate::partition::{Source, token_of};
+use crate::partition::{Child, Source, token_of};
 use crate::stop::Stop;
 use ringleader_core::changes::{ChangeLog, Shard, ShardId};
 use ringleader_core::keyspace::range::{KeyRange, Token};
@@ -230,6 +230,8 @@ pub enum Found {
     Log(ChangeLog),
     /// For [`Read::Work`].
     Work(Option<Box<Work>>),
+    /// The table is deleted, and this group or one forked from it holds the shards of the token.
+    Moved(Child),
 }
 
 impl<E: Engine> Tables<E> {
@@ -258,22 +260,41 @@ impl<E: Engine> Tables<E> {
         deleted.map_or(Ok(()), |it| Err(Refusal::TableNotFound(it.name.clone())))
     }
 
-    /// Redirects a read for a token of another group. A deleted table's records stay where they were.
+    /// Redirects a read for a token of another group.
     fn check_log_owner(&self, table: TableId, token: Token) -> Result<(), Stop<E::Error>> {
         self.check_not_deleted(table)?;
         self.by_id(table).map_or(Ok(()), |it| self.check_owner(it, &Source::table(table), token))
     }
 
+    /// The same for a read of a stream. A deleted table's records stay where they were, and without a schema
+    /// the redirect is only the child that was given the token.
+    fn check_shard_owner(
+        &self,
+        table: TableId,
+        token: Token,
+    ) -> Result<Option<Child>, Stop<E::Error>> {
+        if self.check_not_deleted(table).is_err() {
+            let placement = self.placement(&Source::table(table));
+            let child = placement.children.into_iter().find(|it| it.descriptor.owns(token));
+            if child.is_some() || placement.owned.is_some_and(|owned| owned.owns(token)) {
+                return Ok(child);
+            }
+        }
+        self.check_log_owner(table, token).map(|()| None)
+    }
+
     pub(crate) fn read_changes(&self, read: &Read) -> Result<Found, Stop<E::Error>> {
         Ok(match *read {
             Read::Streams { ref from, limit } => Found::Streams(self.streams(from.as_ref(), limit)),
-            Read::Shards { table, label, token } => {
-                self.check_log_owner(table, token)?;
-                Found::Shards(self.shards(table, label))
-            }
+            Read::Shards { table, label, token } => match self.check_shard_owner(table, token)? {
+                Some(child) => Found::Moved(child),
+                None => Found::Shards(self.shards(table, label)),
+            },
             Read::Records { table, shard, position, limit } => {
-                self.check_log_owner(table, shard.first)?;
-                self.stream_records(table, shard, position, limit)?
+                match self.check_shard_owner(table, shard.first)? {
+                    Some(child) => Found::Moved(child),
+                    None => self.stream_records(table, shard, position, limit)?,
+                }
             }
             Read::Log { table, token } => {
                 self.check_log_owner(table, token)?;

@@ -151,6 +151,11 @@ impl<E: Engine> Tables<E> {
                 draft.log_changes.streams.insert(key.clone(), None);
             }
         }
+        for (table, _) in self.deleted_with_streams() {
+            if self.streams_of(table).all(|details| is_over(details.stream.disabled_unix_ms)) {
+                draft.set_partitioning(table, None);
+            }
+        }
         // One command reads the records of one table: the one that has waited longest.
         let waiting = self.changes.heads.iter().filter(|(_, head)| is_over(head.oldest_unix_ms));
         let chosen = waiting.min_by_key(|(_, head)| head.oldest_unix_ms).map(|(table, _)| *table);

@@ -103,12 +103,6 @@ impl<E: Engine> Tables<E> {
         let Some(mut stream) = table.options.stream else { return };
         let now_unix_ms = draft.context.now_unix_ms;
         let streams = &mut draft.log_changes.streams;
-        if is_deleted && self.owned_range(table.id, None).is_none() {
-            // The records go with the table's partitions.
-            let gone = self.changes.streams.iter().filter(|(_, it)| it.table_id == table.id);
-            streams.extend(gone.map(|(key, _)| (key.clone(), None)));
-            return;
-        }
         let key = (table.definition.name.clone(), stream.label);
         let listed = self.changes.streams.get(&key).map(|details| details.stream);
         // A disabled stream that is not listed is past its retention.

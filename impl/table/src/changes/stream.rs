@@ -38,6 +38,11 @@ impl<E: Engine> Tables<E> {
         streams.take(limit as usize).map(|(_, details)| details.clone()).collect()
     }
 
+    /// The streams of a table that its home group lists.
+    pub(crate) fn streams_of(&self, table: TableId) -> impl Iterator<Item = &StreamDetails> {
+        self.changes.streams.values().filter(move |details| details.table_id == table)
+    }
+
     pub(super) fn shards(&self, table: TableId, label: u64) -> Shards {
         let all = self.changes.readers.get(&table).into_iter().flat_map(|it| &it.shards);
         let head = self.changes.head(table);

@@ -14,13 +14,16 @@
 //! | `participant` | preparing, deciding and finishing |
 //! | `reads` | the two rounds of a read transaction |
 //! | `tokens` | request tokens that follow a split |
+//! | `waiting` | how a strong read waits for a lock |
 
 mod open;
 mod participant;
 mod reads;
 mod tokens;
+mod waiting;
 
 pub(crate) use open::{Open, prefixes};
+pub use waiting::read_again;
 
 use crate::catalogue::Table;
 use crate::partition::Schema;
@@ -108,7 +111,8 @@ pub enum Answer {
     Repeated,
     /// Nothing is locked. The transaction must begin again with a number above this floor.
     BelowFloor(Floor),
-    /// Nothing is locked, or nothing is decided: a table is not the one that the location names.
+    /// Nothing is locked, or nothing is decided: a table is not the one that the location names. If the primary's
+    /// home group answers a decision with this, its table is gone and has left no commit record.
     OtherTable,
     /// The outcome, the parts that are finished, and the time of a commit.
     Decided(Decision, Parts, u64),
@@ -116,7 +120,7 @@ pub enum Answer {
     Done,
 }
 
-/// One round of a read transaction, for the group that owns its items.
+/// One round of a read transaction, or a strong read that has met a lock, for the group that owns its items.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Read {
@@ -124,6 +128,10 @@ pub enum Read {
     Observe(TransactGet),
     /// Check that none was written after this log index.
     Confirm(TransactGet, u64),
+    /// Name the transactions whose locks refuse a strong read of an item or a batch.
+    Holders(Box<crate::Read>),
+    /// Do that read, unless one of these transactions still holds its lock. It is answered like the plain read.
+    After(Box<crate::Read>, Vec<TransactionId>),
 }
 
 /// What a [`Read`] yields.
@@ -134,6 +142,8 @@ pub enum Found {
     Observed(Vec<Option<PackedItem>>, Vec<Consumed>, u64),
     /// Whether the items are certainly unchanged.
     Confirmed(bool),
+    /// For [`Read::Holders`].
+    Holders(Vec<TransactionId>),
 }
 
 /// A transaction that has left a lock or a commit record in a group.

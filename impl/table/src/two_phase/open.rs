@@ -82,6 +82,12 @@ impl Open {
         self.commits.get(engine_key).map(|(committed, _)| committed.unix_ms)
     }
 
+    /// Whether a transaction whose primary is in this table has a commit record.
+    pub(crate) fn has_commits(&self, table: TableId) -> bool {
+        let prefix = key(COMMITS, table, &[]);
+        self.commits.range(prefix.clone()..).next().is_some_and(|(key, _)| key.starts_with(&prefix))
+    }
+
     /// Takes in a record of the engine, or its deletion. `None` if it is damaged.
     fn set(&mut self, key: &[u8], value: Option<&[u8]>) -> Option<()> {
         let length = value.map_or(0, <[u8]>::len);
@@ -144,6 +150,12 @@ impl<E: Engine> Tables<E> {
     /// Refuses a strong read of the item if a transaction has prepared a write of it.
     pub(crate) fn check_readable(&self, engine_key: &[u8]) -> Result<(), Stop<E::Error>> {
         self.check_unlocked(engine_key, Access::StrongRead)
+    }
+
+    /// The transaction whose lock refuses a strong read of the item.
+    pub(crate) fn writer_of(&self, engine_key: &[u8]) -> Option<TransactionId> {
+        let lock = self.open.prepared(engine_key)?.lock;
+        lock.blocks(Access::StrongRead).then_some(lock.transaction)
     }
 
     fn check_unlocked(&self, engine_key: &[u8], access: Access) -> Result<(), Stop<E::Error>> {

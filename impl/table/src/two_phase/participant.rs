@@ -142,7 +142,10 @@ impl<E: Engine> Tables<E> {
         let committed_at = self.open.commit_time(&commit_key);
         let (is_committed, unix_ms) =
             (committed_at.is_some(), committed_at.unwrap_or(draft.context.now_unix_ms));
-        if !is_committed && self.owner_of(primary)?.is_none() {
+        // A home group forgets a table only when no partition has a commit record.
+        let is_home = || self.partitionings.values().all(|it| it.is_home);
+        let is_gone = self.by_id(primary.id).is_none() && is_home();
+        if !is_committed && (is_gone || self.owner_of(primary)?.is_none()) {
             return Ok(Answer::OtherTable);
         }
         let lock = self.open.prepared(&primary.lock_key()).map(|prepared| prepared.lock);

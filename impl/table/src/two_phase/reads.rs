@@ -62,6 +62,8 @@ impl<E: Engine> Tables<E> {
                 }
                 Ok(Found::Confirmed(confirms_read(*read_at, written_at)))
             }
+            Read::Holders(read) => self.holders(read).map(Found::Holders),
+            Read::After(..) => unreachable!("it is answered like a plain read"),
         }
     }
 }

@@ -7,7 +7,7 @@ mod groups;
 mod shop;
 mod two_phase;
 
-use groups::{Groups, HOME, source, with_shop};
+use groups::{Groups, HOME, TABLE, source, with_shop};
 use proptest::prelude::*;
 use ringleader_core::keyspace::range::Token;
 use ringleader_item::stream::RETENTION_MS;
@@ -15,7 +15,7 @@ use ringleader_item::{
     AttributeValue, Cause, IndexProjection, IndexUpdate, Item, PackedItem, Rejection, StreamChange,
     StreamView, TableStatus, UpdateTimeToLive,
 };
-use ringleader_table::changes::{Found, Operation};
+use ringleader_table::changes::{Found, Operation, Read};
 use ringleader_table::{Command, partition, v2, v3};
 use shop::{delete, key, number, order, put};
 use std::collections::BTreeMap;
@@ -130,6 +130,45 @@ fn records_are_kept_for_a_day_and_outlive_their_table() {
         trim(groups);
         assert_eq!(groups.page(shard.id, None, 1), Found::NoShard);
         assert_eq!(shop::contents(groups.all[HOME].engine()), BTreeMap::new());
+    });
+}
+
+#[test]
+fn the_partitions_of_a_deleted_table_are_kept_as_long_as_its_stream() {
+    with_shop(BOTH, |groups| {
+        groups.fork(source(None), MIDDLE);
+        groups.fork(source(None), MIDDLE);
+        for at in 0..20 {
+            store(groups, &key(&format!("c{at}"), 1));
+        }
+        let shards = groups.shards(label(groups));
+        groups.apply(HOME, Command::DeleteTable(shop::name("orders")));
+        groups.settle();
+        groups.now_unix_ms += RETENTION_MS;
+        groups.change(HOME, Operation::Trim);
+        groups.reopen(HOME);
+        let listed = groups.all[HOME].partitions();
+        assert!(
+            matches!(&listed[..], [it] if it.is_deleted && it.placement.source == source(None))
+        );
+        assert!(!groups.streams()[0].stream.is_enabled());
+
+        let mut count = 0;
+        for shard in shards {
+            let read = Read::Records { table: TABLE, shard: shard.id, position: None, limit: 99 };
+            let mut found = groups.read(HOME, read.clone());
+            while let Found::Moved(child) = found {
+                found = groups.read(usize::try_from(child.group.0 - 128).unwrap(), read.clone());
+            }
+            let Found::Records(page) = found else { panic!("{found:?}") };
+            assert_eq!(page.next, None, "the shard is closed");
+            count += page.records.len();
+        }
+        assert_eq!(count, 20);
+
+        groups.now_unix_ms += RETENTION_MS;
+        trim(groups);
+        assert_eq!((groups.all[HOME].partitions(), groups.streams()), (Vec::new(), Vec::new()));
     });
 }
 

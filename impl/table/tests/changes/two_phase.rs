@@ -5,8 +5,9 @@ use crate::shop::{self, key, name, order, put};
 use ringleader_core::keyspace::range::Token;
 use ringleader_core::transaction::{Decision, Floor, TransactionId};
 use ringleader_item::{
-    CancellationReason, Get, Item, PackedItem, Put, Refusal, Rejection, ReturnCapacity,
-    ReturnMetrics, TableOptions, TransactGet, TransactPart, TransactWrite,
+    BatchGet, CancellationReason, Get, Item, KeysAndAttributes, PackedItem, Put, Refusal,
+    Rejection, ReturnCapacity, ReturnMetrics, TableOptions, TransactGet, TransactPart,
+    TransactWrite, WrittenProjection,
 };
 use ringleader_table::partition::Schema;
 use ringleader_table::two_phase::{self, Answer, Found, Location, Operation, Read};
@@ -205,5 +206,36 @@ fn the_second_round_of_a_read_notices_a_write_and_a_lock() {
         let confirm = observe(groups);
         groups.prepare(ID, 1);
         assert_eq!(read(groups, confirm), v3::Found::Base(v2::Found::Rejected(Rejection::Locked)));
+    });
+}
+
+#[test]
+fn a_strong_read_waits_only_for_the_transaction_that_it_met_first() {
+    with_partition(|groups| {
+        let keys = KeysAndAttributes {
+            keys: vec![get(0, true).key, get(1, true).key],
+            consistent_read: true,
+            projection: None,
+            written: WrittenProjection::default(),
+        };
+        let tables = [(name("orders"), keys)].into();
+        let batch = BatchGet { tables, capacity: ReturnCapacity::None, called: [].into() };
+        let reads: [v3::Read; 2] = [
+            ringleader_table::Read::Item(get(1, true)).into(),
+            ringleader_table::Read::Items { batch, size_max: 1 << 20 }.into(),
+        ];
+        let find = |groups: &Groups, read: &v3::Read| groups.all[1].read_v3(read).unwrap();
+        groups.prepare(ID, 1);
+        let mut waiting = reads.clone();
+        for read in (0..4).flat_map(|_| [0, 1]) {
+            let found = find(groups, &waiting[read]);
+            waiting[read] = *two_phase::read_again(&waiting[read], &found).unwrap();
+        }
+        groups.finish(Decision::Commit);
+        let unlocked = reads.each_ref().map(|read| find(groups, read));
+        assert!(matches!(groups.prepare(TransactionId::new(11, 1), 1), Answer::Prepared(..)));
+        assert_eq!(groups.has(1, true), None, "a new read waits for the new transaction");
+        assert_eq!(waiting.each_ref().map(|read| find(groups, read)), unlocked);
+        assert_eq!(two_phase::read_again(&waiting[0], &unlocked[0]), None);
     });
 }

@@ -1,5 +1,7 @@
 //! The router over a table that splits behind its back.
 
+mod deletion;
+
 use super::*;
 use crate::service::router::concurrently;
 use crate::service::router::directory::{Directory, Routes};

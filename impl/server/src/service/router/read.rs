@@ -11,8 +11,8 @@ use ringleader_item::{Refusal, Rejection};
 use ringleader_node::Outcome;
 use ringleader_replica::Role;
 use ringleader_state::NodeState;
-use ringleader_table::v2;
 use ringleader_table::v3::{Found, Read};
+use ringleader_table::{two_phase, v2};
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
@@ -126,15 +126,16 @@ impl Router {
         }
         let mut found = self.ask(link, read, consistency).await?;
         // A strong read waits for the transaction that has locked its item.
-        let mut retries = Retries::default();
-        while matches!(found, Found::Base(v2::Found::Rejected(Rejection::Locked))) {
+        let (mut retries, mut again) = (Retries::default(), two_phase::read_again(read, &found));
+        while let Some(read) = again {
             if !retries.wait().await {
                 let message = "a transaction has locked the item, and cannot be finished yet";
                 return Err(
                     ApiError::new(ringleader_api::ErrorKind::ServiceUnavailable, message).into()
                 );
             }
-            found = self.ask(link, read, consistency).await?;
+            found = self.ask(link, &read, consistency).await?;
+            again = two_phase::read_again(&read, &found);
         }
         if consistency == Consistency::Strong || !eventual::is_rejection(&found) {
             return Ok(found);

@@ -3,14 +3,16 @@
 //! Each partition names its children in the same answer in which it reports or changes itself. So a walk
 //! covers every token exactly once, whatever splits meanwhile.
 
-use super::Router;
+use super::link::Link;
 use super::read::{Consistency, Unread};
+use super::{Retries, Router};
 use crate::service::encoding::not_understood;
 use ringleader_api::{ApiError, ErrorKind};
 use ringleader_core::host::GroupId;
+use ringleader_core::keyspace::range::Token;
 use ringleader_item::{IndexName, Refusal, Rejection, TableName};
 use ringleader_table::partition::{self, Child, PartitionInfo, Redirect, Schema, SchemaChange};
-use ringleader_table::{v2, v3};
+use ringleader_table::{changes, v2, v3};
 use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
@@ -122,6 +124,45 @@ impl Router {
         Ok(answer.map_err(silent)??.ok_or(Refusal::TableNotFound(source.0))?)
     }
 
+    /// A strong read of a deleted table's stream, which follows the forks from `child` to the owner of a token.
+    /// It caches nothing, because another table may have the name.
+    pub(crate) async fn read_deleted(
+        &self,
+        mut child: Child,
+        token: Token,
+        read: &v3::Read,
+    ) -> Result<v3::Found, ApiError> {
+        loop {
+            let found = self.read_child(&child, read).await?;
+            if let v3::Found::Changes(changes::Found::Moved(next)) = found {
+                child = next;
+            } else if let v3::Found::Base(v2::Found::Moved(redirect)) = found {
+                // This partition has not heard of the deletion yet.
+                let mut children = redirect.placement.children.into_iter();
+                child = children.find(|it| it.descriptor.owns(token)).ok_or_else(not_understood)?;
+            } else {
+                return Ok(found);
+            }
+        }
+    }
+
+    async fn read_child(&self, child: &Child, read: &v3::Read) -> Result<v3::Found, ApiError> {
+        let link = Link::new(self.node(), child.group, None, &child.nodes);
+        let mut retries = Retries::default();
+        loop {
+            match self.find(&link, read, Consistency::Strong).await {
+                Ok(found) => return Ok(found),
+                Err(Unread::Failed(error)) => return Err(error),
+                // A group that is not in the map counts as gone whenever it has moved or has no leader.
+                Err(Unread::Gone) => {}
+            }
+            if !retries.wait().await {
+                let message = "a partition of the deleted table does not answer";
+                return Err(ApiError::new(ErrorKind::ServiceUnavailable, message));
+            }
+        }
+    }
+
     /// Forgets a table if its home group says that the cached partitions are not its partitions any more.
     pub(crate) async fn revalidate(&self, table: &TableName) {
         let roots = self.0.tables.borrow().get(table).map(super::TableMap::roots);
@@ -173,13 +214,17 @@ impl Router {
                 async move { router.write_in(child.group, set.into()).await }
             });
             for answer in concurrently(sending.collect()).await {
-                if let Ok(Some(v3::Answer::Partition(partition::Answer::SchemaSet(more)))) = answer
-                {
-                    left.extend(more);
-                } else {
-                    let message = "a partition of the table was not reached";
-                    let unreached = || ApiError::new(ErrorKind::ServiceUnavailable, message);
-                    failure = Some(answer.err().unwrap_or_else(unreached));
+                let unfinished = |message| ApiError::new(ErrorKind::ServiceUnavailable, message);
+                match answer {
+                    Ok(Some(v3::Answer::Partition(partition::Answer::SchemaSet(more)))) => {
+                        left.extend(more);
+                    }
+                    Ok(Some(v3::Answer::Partition(partition::Answer::Finishing(more)))) => {
+                        left.extend(more);
+                        failure = Some(unfinished("a transaction of the table is not finished"));
+                    }
+                    Ok(_) => failure = Some(unfinished("a partition of the table was not reached")),
+                    Err(error) => failure = Some(error),
                 }
             }
         }

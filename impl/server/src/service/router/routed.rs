@@ -1,0 +1,73 @@
+//! The router as transactions and index feeds see it.
+
+use super::{Consistency, Key, Retries, Router, Target};
+use crate::service::encoding::not_understood;
+use ringleader_api::{ApiError, ErrorKind};
+use ringleader_core::host::GroupId;
+use ringleader_core::keyspace::range::{KeyRange, Token};
+use ringleader_item::{Get, IndexName, TableName};
+use ringleader_state::routed::{self, Failure};
+use ringleader_table::v3;
+
+impl routed::Router for Router {
+    type Error = ApiError;
+    type Retries = Retries;
+
+    fn error(failure: Failure) -> ApiError {
+        match failure {
+            Failure::NotUnderstood => not_understood(),
+            Failure::OutcomeUnknown => ApiError::outcome_unknown(),
+            Failure::StaleMap(_) | _ => {
+                ApiError::new(ErrorKind::ServiceUnavailable, failure.to_string())
+            }
+        }
+    }
+
+    fn is_table_missing(error: &ApiError) -> bool {
+        error.kind() == ErrorKind::ResourceNotFound
+    }
+
+    fn home(&self, table: &TableName) -> GroupId {
+        Router::home(self, table)
+    }
+
+    fn owner(&self, table: &TableName, index: Option<&IndexName>, token: Token) -> GroupId {
+        self.group_of(&Target { table, index, key: Key::Token(token) })
+    }
+
+    fn owner_of_get(&self, get: &Get) -> GroupId {
+        self.group_of(&Target::new(&get.table, Key::Attributes(&get.key)))
+    }
+
+    fn index_ranges(&self, table: &TableName, index: &IndexName) -> Vec<KeyRange> {
+        self.cached_ranges(table, Some(index))
+    }
+
+    async fn write(
+        &self,
+        group: GroupId,
+        operation: v3::Operation,
+    ) -> Result<Option<v3::Answer>, ApiError> {
+        self.write_in(group, operation).await
+    }
+
+    async fn write_at(
+        &self,
+        (table, index, token): (&TableName, Option<&IndexName>, Token),
+        operation: &v3::Operation,
+    ) -> Result<v3::Answer, ApiError> {
+        Router::write_at(self, &Target { table, index, key: Key::Token(token) }, operation).await
+    }
+
+    async fn read(&self, group: GroupId, read: &v3::Read) -> Result<Option<v3::Found>, ApiError> {
+        self.read_in(group, read, Consistency::Strong).await
+    }
+
+    async fn back_off(&self, retries: &mut Retries) -> Result<(), ApiError> {
+        retries.redirected(self).await
+    }
+
+    async fn check_map(&self, table: &TableName) {
+        self.revalidate(table).await;
+    }
+}

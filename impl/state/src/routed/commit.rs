@@ -1,0 +1,148 @@
+//! Drives a [`Coordinator`]: sends each of its steps to the groups that own the parts.
+
+use super::join::join_all;
+use super::{Failure, Router};
+use ringleader_core::host::GroupId;
+use ringleader_core::transaction::{Coordinator, Decision, Parts, Step, TransactionId};
+use ringleader_table::partition::token_of;
+use ringleader_table::two_phase::{Answer, Location, Operation, RequestToken};
+use ringleader_table::v3;
+use std::collections::BTreeMap;
+
+/// One attempt of a write transaction, as its coordinator or its recovery sees it.
+#[derive(Debug)]
+pub struct Transaction {
+    pub(super) id: TransactionId,
+    /// The primary comes first.
+    pub(super) items: Vec<Location>,
+    pub(super) token: Option<RequestToken>,
+    pub(super) coordinator: Coordinator,
+    /// The group in which recovery has found the commit record.
+    pub(super) holder: Option<GroupId>,
+}
+
+fn own_answer<R: Router>(answer: v3::Answer) -> Result<Answer, R::Error> {
+    let v3::Answer::TwoPhase(answer) = answer else {
+        return Err(R::error(Failure::NotUnderstood));
+    };
+    Ok(answer)
+}
+
+impl Transaction {
+    pub(super) fn items_of(&self, parts: Parts) -> Vec<Location> {
+        parts.iter().map(|part| self.items[part].clone()).collect()
+    }
+
+    /// Sends each group the operation for its parts, all at once, and follows redirects. Returns the answer for
+    /// each part.
+    pub(super) async fn send<R: Router>(
+        &self,
+        router: &R,
+        mut waiting: Parts,
+        operation: impl Fn(Parts) -> Operation,
+    ) -> Vec<(Parts, Result<Answer, R::Error>)> {
+        let (mut answers, mut retries) = (Vec::new(), R::Retries::default());
+        loop {
+            let mut groups: BTreeMap<GroupId, Vec<usize>> = BTreeMap::new();
+            for part in waiting.iter() {
+                let Location { table, key, .. } = &self.items[part];
+                groups.entry(router.owner(table, None, token_of(key))).or_default().push(part);
+            }
+            let writes = groups.into_iter().map(|(group, parts)| {
+                let parts = Parts::from_iter(parts);
+                let operation = v3::Operation::TwoPhase(operation(parts));
+                async move { (parts, router.write(group, operation).await) }
+            });
+            let mut moved = Vec::new();
+            for (parts, answer) in join_all(writes).await {
+                match answer.transpose() {
+                    Some(answer) => answers.push((parts, answer.and_then(own_answer::<R>))),
+                    None => moved.extend(parts.iter()),
+                }
+            }
+            waiting = moved.into_iter().collect();
+            if waiting == Parts::default() {
+                return answers;
+            }
+            if let Err(error) = router.back_off(&mut retries).await {
+                answers.push((waiting, Err(error)));
+                return answers;
+            }
+        }
+    }
+
+    /// Takes the steps that follow the prepares, up to the deletion of the commit record.
+    pub(super) async fn decide_and_finish<R: Router>(
+        &mut self,
+        router: &R,
+    ) -> Result<(), R::Error> {
+        let mut unix_ms = 0;
+        if let Step::Decide(proposal) = self.coordinator.step() {
+            let (decision, finished);
+            (decision, finished, unix_ms) = self.decide(router, proposal).await?;
+            self.coordinator.decided(decision, finished);
+        }
+        if let Step::Finish(parts, decision) = self.coordinator.step() {
+            let finish = |parts| Operation::Finish {
+                transaction: self.id,
+                decision,
+                unix_ms,
+                items: self.items_of(parts),
+            };
+            for (parts, answer) in self.send(router, parts, finish).await {
+                answer?;
+                self.coordinator.finished(parts);
+            }
+        }
+        Ok(())
+    }
+
+    /// The outcome, the parts that are finished, and the time of a commit. While the primary's table is being
+    /// deleted the error is that it is missing, and a partition that cannot be routed to may hold a commit record.
+    async fn decide<R: Router>(
+        &self,
+        router: &R,
+        proposal: Decision,
+    ) -> Result<(Decision, Parts, u64), R::Error> {
+        let (transaction, items, token) = (self.id, self.items.clone(), self.token.clone());
+        let decide = Operation::Decide { transaction, proposal, items, token };
+        let mut answer = self.ask_primary(router, decide.clone()).await?;
+        if answer == Answer::OtherTable {
+            // A later table of that name may have answered. Only the home group knows about the primary's.
+            let table = &self.items[0].table;
+            let of_home = router.write(router.home(table), v3::Operation::TwoPhase(decide)).await?;
+            let stale = || R::error(Failure::StaleMap(format!("the table {table}")));
+            answer = own_answer::<R>(of_home.ok_or_else(stale)?)?;
+        }
+        if let Answer::Decided(decision, finished, unix_ms) = answer {
+            Ok((decision, finished, unix_ms))
+        } else if answer == Answer::OtherTable {
+            Ok((Decision::Abort, Parts::from_iter([0]), 0))
+        } else {
+            Err(R::error(Failure::NotUnderstood))
+        }
+    }
+
+    /// Deletes the commit record, if that is the next step. After a failure, recovery deletes it.
+    pub async fn forget(&self, router: &impl Router) {
+        if self.coordinator.step() == Step::Forget {
+            let forget = Operation::Forget { transaction: self.id, primary: self.items[0].clone() };
+            let _ = self.ask_primary(router, forget).await;
+        }
+    }
+
+    async fn ask_primary<R: Router>(
+        &self,
+        router: &R,
+        operation: Operation,
+    ) -> Result<Answer, R::Error> {
+        let operation = v3::Operation::TwoPhase(operation);
+        if let Some(holder) = self.holder
+            && let Some(answer) = router.write(holder, operation.clone()).await?
+        {
+            return own_answer::<R>(answer);
+        }
+        let Location { table, key, .. } = &self.items[0];
+        own_answer::<R>(router.write_at((table, None, token_of(key)), &operation).await?)
+    }
+}

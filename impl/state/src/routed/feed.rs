@@ -1,0 +1,121 @@
+//! Delivers the change records of a table partition to its global indexes.
+//!
+//! Nothing here is remembered between steps. Each step starts from what the group has committed, and every
+//! command may be repeated, so a step can end anywhere and a deposed leader does no harm.
+
+use super::join::join_all;
+use super::{Failure, Router};
+use ringleader_core::changes::Handover;
+use ringleader_core::keyspace::range::Token;
+use ringleader_item::{TableId, TableName};
+use ringleader_table::changes::{Answer, Batch, Delivery, Found, Operation, Read, Work};
+use ringleader_table::v3;
+
+/// Index partitions that one group writes to at the same time.
+const FAN_OUT_MAX: usize = 32;
+
+/// What the leader of a table partition needs beside a router of type `R`.
+pub trait Leader<R: Router> {
+    /// Has an operation committed in the partition.
+    fn propose(&self, operation: Operation) -> impl Future<Output = Result<(), R::Error>>;
+
+    /// A strong read at the group that holds the change records of a token.
+    fn read_log(
+        &self,
+        table: (&TableName, TableId),
+        token: Token,
+        read: Read,
+    ) -> impl Future<Output = Result<Found, R::Error>>;
+
+    /// [`Batch::into_deliveries`], which may take long.
+    fn deliveries(&self, batch: Batch) -> impl Future<Output = Vec<Delivery>>;
+}
+
+/// Does what [`Read::Work`] has found. False if the partition has to wait for something.
+///
+/// # Errors
+/// When a group fails. The step may be repeated.
+pub async fn feed_indexes<R: Router>(
+    router: &R,
+    leader: &impl Leader<R>,
+    mut work: Work,
+) -> Result<bool, R::Error> {
+    let takes_over = match work.handover {
+        Some(handover) => take_over(leader, &work, handover).await?,
+        None => false,
+    };
+    let advances = work.batch.is_some() || work.can_backfill;
+    if advances {
+        let mut delivered = 0;
+        if let Some(batch) = work.batch.take() {
+            delivered = batch.end();
+            deliver(router, &work.name, leader.deliveries(batch).await).await?;
+        }
+        leader.propose(Operation::Advance { table: work.table, delivered }).await?;
+    }
+    // The home group learns which indexes this partition has backfilled.
+    for index in work.filled {
+        let filled = Operation::Filled { index: index.clone(), range: work.range };
+        let answer = router.write(router.home(&work.name), v3::Operation::Changes(filled)).await?;
+        answer.ok_or_else(|| R::error(Failure::NotUnderstood))?;
+        leader.propose(Operation::Reported(index)).await?;
+    }
+    Ok(takes_over || advances)
+}
+
+/// Lets the right half of a split begin to deliver, if its parent has delivered all that came before.
+async fn take_over<R: Router>(
+    leader: &impl Leader<R>,
+    work: &Work,
+    handover: Handover,
+) -> Result<bool, R::Error> {
+    let (table, token) = (work.table, handover.parent);
+    let found = leader.read_log((&work.name, table), token, Read::Log { table, token }).await?;
+    let Found::Log(parent) = found else { return Err(R::error(Failure::NotUnderstood)) };
+    if !parent.has_delivered(handover.end) {
+        return Ok(false);
+    }
+    leader.propose(Operation::TakeOver { table, parent }).await.map(|()| true)
+}
+
+/// Has deliveries applied in every index partition that they concern.
+async fn deliver<R: Router>(
+    router: &R,
+    table: &TableName,
+    deliveries: Vec<Delivery>,
+) -> Result<(), R::Error> {
+    let mut parts = Vec::new();
+    for delivery in deliveries {
+        let ranges = router.index_ranges(table, &delivery.index.name).into_iter();
+        parts.extend(ranges.map(|range| delivery.part(range)).filter(|it| !it.updates.is_empty()));
+    }
+    while !parts.is_empty() {
+        let some = parts.drain(parts.len().saturating_sub(FAN_OUT_MAX)..);
+        let sent = join_all(some.map(|part| deliver_part(router, table, part))).await;
+        sent.into_iter().collect::<Result<(), _>>()?;
+    }
+    Ok(())
+}
+
+/// Delivers to what was one index partition when the map was cached.
+async fn deliver_part<R: Router>(
+    router: &R,
+    table: &TableName,
+    mut part: Delivery,
+) -> Result<(), R::Error> {
+    while !part.updates.is_empty() {
+        let target = (table, Some(&part.index.name), part.covered.first());
+        let operation = v3::Operation::Changes(Operation::Deliver(part.clone()));
+        let v3::Answer::Changes(Answer::Delivered(owned)) =
+            router.write_at(target, &operation).await?
+        else {
+            // The index is deleted and this partition will hear of it, or the map is that of an earlier index.
+            router.check_map(table).await;
+            return Err(R::error(Failure::StaleMap(format!("the index {}", part.index.name))));
+        };
+        let (_, rest) = part.covered.without(owned);
+        let Some(rest) = rest else { break };
+        part = part.part(rest);
+    }
+    Ok(())
+}

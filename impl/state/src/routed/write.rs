@@ -1,0 +1,138 @@
+//! One attempt of a write transaction over several groups: the prepares, and what its client is told.
+
+use super::{Failure, Router, Transaction};
+use ringleader_core::transaction::{Coordinator, Decision, Parts, Step, TransactionId};
+use ringleader_item::{
+    CancellationReason, Consumed, ItemCollection, Refusal, TableName, TransactWrite,
+};
+use ringleader_table::partition::Schema;
+use ringleader_table::two_phase::{self, Answer, Operation};
+use std::collections::BTreeMap;
+
+/// How an attempt has ended, unless it is cancelled or has failed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Ended {
+    /// It has committed. This is what it cost in each group, and its item collections.
+    Committed(Vec<Consumed>, BTreeMap<TableName, Vec<ItemCollection>>),
+    /// A request with its token has committed before.
+    Repeated,
+    /// It had no effect. The next attempt needs fresh schemas, and a number above this one.
+    Again(u64),
+}
+
+/// The answers to the prepares of one attempt.
+struct Votes<R: Router> {
+    consumed: Vec<Consumed>,
+    collections: BTreeMap<TableName, Vec<ItemCollection>>,
+    /// By part. Empty unless a part is cancelled.
+    reasons: BTreeMap<usize, CancellationReason>,
+    is_repeated: bool,
+    /// The next attempt needs a number above this.
+    again: Option<u64>,
+    error: Option<R::Error>,
+}
+
+impl<R: Router> Votes<R> {
+    fn new() -> Self {
+        let (consumed, collections, reasons) = Default::default();
+        Self { consumed, collections, reasons, is_repeated: false, again: None, error: None }
+    }
+
+    /// Returns whether the parts are locked.
+    fn add(&mut self, parts: Parts, answer: Result<Answer, R::Error>) -> bool {
+        match answer {
+            Ok(Answer::Prepared(consumed, collections)) => {
+                self.consumed.extend(consumed);
+                for (table, some) in collections {
+                    self.collections.entry(table).or_default().extend(some);
+                }
+                return true;
+            }
+            Ok(Answer::Cancelled(reasons)) => self.reasons.extend(parts.iter().zip(reasons)),
+            Ok(Answer::Repeated) => self.is_repeated = true,
+            Ok(Answer::BelowFloor(floor)) => self.again = Some(floor.0),
+            Ok(Answer::OtherTable) => self.again = self.again.or(Some(0)),
+            Ok(_) => self.error = Some(R::error(Failure::NotUnderstood)),
+            // The primary's group knows the request token, so its error comes first.
+            Err(error) if self.error.is_none() || parts.contains(0) => self.error = Some(error),
+            Err(_) => {}
+        }
+        false
+    }
+
+    /// What the abort of a transaction with so many parts means.
+    fn aborted(mut self, count: usize) -> Result<Ended, R::Error> {
+        if self.is_repeated {
+            return Ok(Ended::Repeated);
+        }
+        if let Some(error) = self.error {
+            return Err(error);
+        }
+        if self.again.is_some() || self.reasons.is_empty() {
+            // Without a refusal, recovery has aborted a slow attempt, or the primary's table is gone.
+            return Ok(Ended::Again(self.again.unwrap_or(0)));
+        }
+        let reason = |part| self.reasons.remove(&part).unwrap_or(CancellationReason::None);
+        Err(Refusal::TransactionCancelled((0..count).map(reason).collect()).into())
+    }
+}
+
+impl Transaction {
+    /// A new attempt of a request with this fingerprint. `schemas` are those of its tables.
+    ///
+    /// # Errors
+    /// When the request is invalid.
+    pub fn begin(
+        id: TransactionId,
+        write: &TransactWrite,
+        fingerprint: u128,
+        schemas: &[Schema],
+    ) -> Result<Self, Refusal> {
+        Ok(Self {
+            id,
+            items: two_phase::locate(write, schemas)?,
+            token: write.token.clone().map(|token| (token, fingerprint)),
+            coordinator: Coordinator::begin(write.parts.len()),
+            holder: None,
+        })
+    }
+
+    /// Runs the attempt of `write` until its client can be answered. Call [`Transaction::forget`] afterwards.
+    ///
+    /// # Errors
+    /// When it is cancelled or refused, or its outcome is unknown.
+    pub async fn run<R: Router>(
+        &mut self,
+        router: &R,
+        write: &TransactWrite,
+    ) -> Result<Ended, R::Error> {
+        let mut votes = Votes::<R>::new();
+        if let Step::Prepare(all) = self.coordinator.step() {
+            let prepare = |parts: Parts| Operation::Prepare {
+                transaction: self.id,
+                primary: self.items[0].clone(),
+                write: TransactWrite {
+                    parts: parts.iter().map(|part| write.parts[part].clone()).collect(),
+                    token: None,
+                    capacity: write.capacity,
+                    metrics: write.metrics,
+                },
+                items: self.items_of(parts),
+                token: self.token.clone(),
+            };
+            for (parts, answer) in self.send(router, all, prepare).await {
+                self.coordinator.prepared(parts, votes.add(parts, answer));
+            }
+        }
+        let ended = self.decide_and_finish(router).await;
+        match (self.coordinator.decision(), ended) {
+            // Recovery releases the locks that are left.
+            (Some(Decision::Abort), _) => votes.aborted(self.items.len()),
+            // A client that hears of a commit must find it in every query and scan, so all parts must be finished.
+            (Some(_), Ok(())) => Ok(Ended::Committed(votes.consumed, votes.collections)),
+            (None, Err(error)) if R::is_table_missing(&error) => Err(error),
+            _ => Err(R::error(Failure::OutcomeUnknown)),
+        }
+    }
+}
