@@ -1,14 +1,15 @@
 //! The checks of a run: one leader per term throughout; and once faults have ended, a healed cluster, equal
-//! replicas, one owner for each token, bounded logs and a linearizable history.
+//! replicas, one owner for each token, bounded logs, no locks and no undelivered change records.
 
-use super::client::TABLE;
+use super::audit::audit;
 use super::node::storage_failed;
-use super::setup::SEGMENT_BYTES;
+use super::setup::{CLIENTS, SEGMENT_BYTES};
+use super::table::TABLE;
+use super::tasks::Owner;
 use super::world::World;
 use crate::digest;
 use crate::oracle::Violation;
 use crate::plan::MS;
-use lincheck::{Budget, Cell, Verdict};
 use ringleader_core::host::GroupId;
 use ringleader_core::keyspace::range::KeyRange;
 use ringleader_replica::Replica;
@@ -62,22 +63,37 @@ impl World {
         }
     }
 
-    /// Whether the run is over: the cluster has healed, and every key has been read since.
+    /// Whether the run is over: the cluster has settled, and has passed the audit since.
     pub(super) fn has_settled(&mut self) -> Result<bool, Violation> {
-        let unsettled = self.groups().into_iter().find_map(|group| self.unsettled(group));
-        let waits = unsettled.or((!self.clients.are_idle()).then(|| "a client waits".to_owned()));
-        match waits {
-            Some(why) if self.now - self.calm_since.unwrap_or(self.now) > SETTLING_MAX => {
-                Err(Violation::new("LIVENESS", format!("long after the last fault, {why}")))
+        let groups = self.groups();
+        let unhealed = groups.iter().find_map(|&group| self.unsettled(group));
+        let client = self.tasks.has_task_of(Owner::Client).then(|| "a client waits".to_owned());
+        let waits = unhealed.map(|why| ("LIVENESS", why));
+        let waits = waits.or_else(|| groups.iter().find_map(|&group| self.unfinished(group)));
+        match waits.or(client.map(|why| ("LIVENESS", why))) {
+            Some((check, why)) if self.now - self.calm_since.unwrap_or(self.now) > SETTLING_MAX => {
+                Err(Violation::new(check, format!("long after the last fault, {why}")))
             }
             Some(_) => Ok(false),
             None if self.counts.contains_key(FINAL_READS) => Ok(true),
             None => {
                 self.count(FINAL_READS);
-                self.read_every_key();
-                Ok(false)
+                self.spawn(Owner::Client, audit(self.client(CLIENTS))).map(|()| false)
             }
         }
+    }
+
+    /// The work that a replica of a group has left, and the property that requires its end.
+    fn unfinished(&self, group: GroupId) -> Option<(&'static str, String)> {
+        self.replicas(group).find_map(|(_, replica)| {
+            let tables = replica.state().tables();
+            if tables.has_unfinished_transactions() {
+                let all = tables.unfinished_transactions();
+                return Some(("TXN-3", format!("group {group} has not finished {all:?}")));
+            }
+            let why = || ("INDEX-4", format!("group {group} has undelivered change records"));
+            tables.has_index_work().then(why)
+        })
     }
 
     /// Why a group has not healed: it must have three storage replicas, equally far, and no others.
@@ -93,23 +109,27 @@ impl World {
     }
 
     pub(super) fn check_end(&mut self) -> Result<(), Violation> {
-        let mut owned: Vec<KeyRange> = Vec::new();
+        let mut owned: BTreeMap<_, Vec<KeyRange>> = BTreeMap::from([(None, Vec::new())]);
         for group in self.groups() {
             self.check_replicas_agree(group)?;
             let Some((_, replica)) = self.replicas(group).next() else { continue };
             let partitions = replica.state().tables().partitions();
-            let placements = partitions.iter().map(|it| &it.placement);
-            let of_table = placements.filter(|it| it.source.table == TABLE);
-            owned.extend(of_table.filter_map(|it| Some(it.owned?.range)));
+            let placements = partitions.into_iter().map(|it| it.placement);
+            for it in placements.filter(|it| it.source.table == TABLE) {
+                owned.entry(it.source.index).or_default().extend(it.owned.map(|it| it.range));
+            }
         }
-        owned.sort_unstable();
-        let ends = owned.first().zip(owned.last());
-        let whole = ends.and_then(|(first, last)| KeyRange::new(first.first(), last.last()));
-        let are_adjacent = owned.windows(2).all(|pair| pair[0].is_followed_by(pair[1]));
-        if whole != Some(KeyRange::EVERYTHING) || !are_adjacent {
-            return Err(Violation::new("OWNER-1", format!("the groups own {owned:?}")));
+        for (index, mut owned) in owned {
+            owned.sort_unstable();
+            let ends = owned.first().zip(owned.last());
+            let whole = ends.and_then(|(first, last)| KeyRange::new(first.first(), last.last()));
+            let are_adjacent = owned.windows(2).all(|pair| pair[0].is_followed_by(pair[1]));
+            if whole != Some(KeyRange::EVERYTHING) || !are_adjacent {
+                return Err(Violation::new("OWNER-1", format!("the groups own {owned:?}")));
+            }
+            let name = if index.is_some() { "index partitions" } else { "partitions" };
+            self.counts.insert(name, owned.len() as u64);
         }
-        self.counts.insert("partitions", owned.len() as u64);
         for node in &self.nodes {
             let bytes = node.log_bytes();
             if bytes > LOG_BYTES_MAX {
@@ -117,7 +137,7 @@ impl World {
                 return Err(Violation::new("LOG-SPACE", detail));
             }
         }
-        self.check_history()
+        Ok(())
     }
 
     fn check_replicas_agree(&self, group: GroupId) -> Result<(), Violation> {
@@ -140,19 +160,5 @@ impl World {
             return Err(Violation::new("TABLE-1", detail));
         }
         Ok(())
-    }
-
-    fn check_history(&self) -> Result<(), Violation> {
-        let history = &self.clients.history;
-        match lincheck::check(history, &Cell, &Budget::steps(20_000_000)) {
-            Verdict::Legal(_) => Ok(()),
-            Verdict::Illegal(illegal) => {
-                let detail = format!("no order explains {:?}", history[illegal.position]);
-                Err(Violation::new("LINEARIZABLE", detail))
-            }
-            Verdict::Undecided(undecided) => {
-                Err(Violation::new(crate::check::UNDECIDED, undecided.reason.to_string()))
-            }
-        }
     }
 }

@@ -1,305 +1,227 @@
-//! Clients: they write and read one table, route by what refusals tell them, and record a history.
+//! Clients: they write and read single items, coordinate transactions, and record what took effect.
 
-use super::node::storage_failed;
-use super::setup::{KEYS, PADDING_BYTES};
-use super::world::{Event, Input, Mail, World};
+use super::history::Accesses;
+use super::router::{Error, Router, wrong};
+use super::setup::KEYS;
+use super::table::{self, Access, HOME};
+use super::tasks::Handle;
 use crate::oracle::Violation;
 use crate::plan::MS;
-use lincheck::{CellAction, CellCall, Operation};
 use ringleader_core::host::GroupId;
-use ringleader_core::ids::RequestId;
-use ringleader_core::keyspace::range::Token;
+use ringleader_core::transaction::TransactionId;
 use ringleader_item::{
-    AttributeValue, BillingMode, Get, Item, KeyAttribute, KeyKind, KeySchema, PackedItem, Put,
-    ReturnCapacity, TableDefinition, TableDescription, TableId, TableName,
+    PackedItem, Refusal, Rejection, ReturnCapacity, ReturnMetrics, TransactGet, TransactWrite,
 };
-use ringleader_replica::{Event as Request, Outcome};
-use ringleader_state::{CommandAnswer, ReadAnswer, encode_v3, encode_v3_read};
-use ringleader_table::partition::{Redirect, token_of};
+use ringleader_state::routed::{Ended, Router as _, Transaction, read_in_two_rounds};
+use ringleader_table::partition::Schema;
 use ringleader_table::{Command, Found, Read, v2, v3};
-use ringleader_wire::codec;
-use ringleader_wire::limits::ANSWER_LENGTH_MAX;
-use std::collections::BTreeMap;
+use std::rc::Rc;
 
-pub(super) const TABLE: TableId = TableId(1);
-pub(super) const HOME: GroupId = GroupId(0);
-/// A client's request ids have this bit, and a node's own do not.
-const CLIENT_BIT: u64 = 1 << 63;
-const TIMEOUT: u64 = 500 * MS;
-
-/// A client's request on its way to a node.
-#[derive(Clone, Debug)]
-pub(super) struct Ask {
-    group: GroupId,
-    id: RequestId,
-    request: Request,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Call {
-    CreateTable,
-    Put { key: u64, value: i64 },
-    Get { key: u64 },
-}
-
-#[derive(Debug)]
 pub(super) struct Client {
-    number: usize,
-    /// The open call, and the moment of its invocation in the history.
-    current: Option<(Call, u64)>,
-    attempt: u64,
-    /// The number of the open call in the client's session.
-    sequence: u64,
-    /// The group that last owned each key, as far as this client knows.
-    owners: BTreeMap<u64, GroupId>,
-    /// The position of the node that last led each group.
-    leaders: BTreeMap<GroupId, usize>,
+    number: u64,
+    pub(super) schema: Schema,
+    pub(super) router: Router,
+    world: Handle,
+}
+
+fn is_cancelled(error: &Error) -> bool {
+    matches!(error, Error::Rejected(Rejection::Refused(Refusal::TransactionCancelled(_))))
+}
+
+fn value_of(item: Option<&PackedItem>) -> Option<i64> {
+    item.map(|item| table::content(item).1)
 }
 
 impl Client {
-    pub(super) fn new(number: usize) -> Self {
-        let (owners, leaders) = Default::default();
-        Self { number, current: None, attempt: 0, sequence: 0, owners, leaders }
+    pub(super) fn new(number: u64, schema: Schema, world: Handle) -> Self {
+        Self { number, schema, router: Router::new(world.clone(), Rc::default()), world }
     }
 
-    fn group(&self) -> GroupId {
-        let key = self.current.and_then(|(call, _)| call.key());
-        key.and_then(|key| self.owners.get(&key)).copied().unwrap_or(HOME)
-    }
-}
-
-impl Call {
-    fn key(self) -> Option<u64> {
-        match self {
-            Self::CreateTable => None,
-            Self::Put { key, .. } | Self::Get { key } => Some(key),
+    /// Performs operations until none are left.
+    pub(super) async fn run(self) -> Result<(), Violation> {
+        let table = Box::new((self.schema.description.clone(), self.schema.options.clone()));
+        let created = self.router.write(HOME, v2::Operation::CreateTable(table).into()).await;
+        if created != Err(Refusal::TableExists(table::name()).into()) {
+            created?;
         }
-    }
-
-    fn request(self, id: RequestId, session: v3::Session) -> Request {
-        let command = match self {
-            Self::CreateTable => Command::CreateTable(TableDescription {
-                definition: TableDefinition::new(name(), schema(), BillingMode::PayPerRequest),
-                id: TABLE,
-                created_unix_ms: 0,
-                expiry_attribute: None,
-            }),
-            Self::Put { key, value } => {
-                let mut item = key_item(key);
-                item.insert("value".to_owned(), AttributeValue::B(value.to_be_bytes().into()));
-                item.insert("padding".to_owned(), AttributeValue::B(vec![0; PADDING_BYTES]));
-                Command::Put(Put::new(name(), PackedItem::pack(&item)))
+        while let Some(left) = self.world.with(|it| it.operations_left.checked_sub(1)) {
+            self.world.with(|it| it.operations_left = left);
+            match self.world.below(20) {
+                0..9 => self.put(self.key()).await?,
+                9..14 => drop(self.get(self.key()).await?),
+                14..16 => drop(self.read_all(&self.keys()).await?),
+                16..18 => self.write_all().await?,
+                _ => self.read_and_write().await?,
             }
-            Self::Get { key } => {
-                let read = Read::Item(Get {
-                    table: name(),
-                    key: key_item(key),
-                    consistent_read: true,
-                    projection: None,
-                    capacity: ReturnCapacity::None,
-                });
-                let query = encode_v3_read(&read.into()).expect("a key is short");
-                return Request::Read { id, query };
-            }
-        };
-        let mut command = v3::Command::new(command, 0);
-        command.session = Some(session);
-        Request::Write { id, command: encode_v3(&command).expect("an item is short") }
-    }
-}
-
-fn name() -> TableName {
-    TableName::new("items").expect("a valid name")
-}
-
-fn schema() -> KeySchema {
-    KeySchema { partition: KeyAttribute { name: "id".to_owned(), kind: KeyKind::S }, sort: None }
-}
-
-fn key_item(key: u64) -> Item {
-    Item::from([("id", AttributeValue::S(format!("item-{key}")))])
-}
-
-fn token(key: u64) -> Token {
-    token_of(schema().key_of_attributes(&key_item(key)).expect("a valid key").as_bytes())
-}
-
-fn value_of(item: &PackedItem) -> Option<i64> {
-    let AttributeValue::B(bytes) = item.get("value")? else { return None };
-    Some(i64::from_be_bytes(bytes.try_into().ok()?))
-}
-
-/// What an answer means to a client.
-enum Heard {
-    Done(Option<i64>),
-    Moved(Box<Redirect>),
-}
-
-fn understand(call: Call, answer: &[u8]) -> Result<Heard, String> {
-    if let Call::Get { .. } = call {
-        let answer = codec::decode(answer, ANSWER_LENGTH_MAX).map_err(|it| it.to_string())?;
-        let ReadAnswer::FoundV3(found) = answer else { return Err(format!("{answer:?}")) };
-        let v3::Found::Base(found) = *found else { return Err(format!("{found:?}")) };
-        if let v2::Found::Base(Found::Item { item, .. }) = &found {
-            return Ok(Heard::Done(item.as_ref().and_then(value_of)));
-        }
-        let v2::Found::Moved(redirect) = found else { return Err(format!("{found:?}")) };
-        return Ok(Heard::Moved(redirect));
-    }
-    let answer = codec::decode(answer, ANSWER_LENGTH_MAX).map_err(|it| it.to_string())?;
-    let CommandAnswer::AppliedV3(v3::Answer::Base(answer)) = answer else {
-        return Err(format!("{answer:?}"));
-    };
-    if matches!(answer, v2::Answer::Base(_) | v2::Answer::Table(_)) {
-        return Ok(Heard::Done(None));
-    }
-    let v2::Answer::Moved(redirect) = answer else { return Err(format!("{answer:?}")) };
-    Ok(Heard::Moved(redirect))
-}
-
-/// All clients and their history.
-pub(super) struct Clients {
-    all: Vec<Client>,
-    has_table: bool,
-    operations_left: u32,
-    /// The keys that are still to be read once the cluster has settled.
-    final_reads: Vec<u64>,
-    /// Counts invocations and returns.
-    moment: u64,
-    pub(super) history: Vec<Operation<CellAction>>,
-}
-
-impl Clients {
-    pub(super) fn new(all: Vec<Client>, operations_left: u32) -> Self {
-        let (final_reads, history) = Default::default();
-        Self { all, has_table: false, operations_left, final_reads, moment: 0, history }
-    }
-
-    /// Whether every operation has been invoked.
-    pub(super) fn have_finished(&self) -> bool {
-        self.operations_left == 0
-    }
-
-    /// Whether every operation has returned.
-    pub(super) fn are_idle(&self) -> bool {
-        let are_done = self.all.iter().all(|client| client.current.is_none());
-        self.have_finished() && self.final_reads.is_empty() && are_done
-    }
-}
-
-impl World {
-    /// Has the first client read every key.
-    pub(super) fn read_every_key(&mut self) {
-        self.clients.final_reads = (0..KEYS).collect();
-        self.after((0, 0), Event::Client(0, self.clients.all[0].attempt));
-    }
-
-    fn next_call(&mut self, number: usize) -> Option<Call> {
-        let clients = &mut self.clients;
-        if !clients.has_table {
-            return (number == 0).then_some(Call::CreateTable);
-        }
-        if clients.operations_left == 0 {
-            return clients.final_reads.pop().map(|key| Call::Get { key });
-        }
-        clients.operations_left -= 1;
-        // A few hot keys make operations overlap.
-        let keys = if self.random.chance(300_000) { 3 } else { KEYS };
-        let (key, value) = (self.random.below(keys), i64::from(clients.operations_left));
-        Some(if self.random.chance(650_000) { Call::Put { key, value } } else { Call::Get { key } })
-    }
-
-    /// A client begins its next call, or repeats the open one at another node.
-    pub(super) fn client_sends(&mut self, number: usize, attempt: u64) {
-        if self.clients.all[number].attempt != attempt {
-            return;
-        }
-        if self.clients.all[number].current.is_none() {
-            let Some(call) = self.next_call(number) else {
-                if !self.clients.has_table {
-                    self.after((TIMEOUT, TIMEOUT), Event::Client(number, attempt));
-                }
-                return;
-            };
-            self.clients.moment += 1;
-            let client = &mut self.clients.all[number];
-            (client.current, client.sequence) =
-                (Some((call, self.clients.moment)), client.sequence + 1);
-        }
-        let client = &mut self.clients.all[number];
-        let Some((call, _)) = client.current else { return };
-        client.attempt += 1;
-        let (group, attempt) = (client.group(), client.attempt);
-        let id = RequestId(CLIENT_BIT | attempt << 8 | client.number as u64);
-        let request = call.request(id, v3::Session::new(number as u128, client.sequence));
-        let at = client.leaders.remove(&group);
-        let at = at.unwrap_or_else(|| self.random.index(self.nodes.len()));
-        self.input((100, 300), at, Input::Mail(Mail::Client(Ask { group, id, request })));
-        self.after((TIMEOUT, TIMEOUT), Event::Client(number, attempt));
-    }
-
-    pub(super) fn on_ask(&mut self, at: usize, ask: Ask) -> Result<(), Violation> {
-        let Ask { group, id, request } = ask;
-        let now = self.nodes[at].clocks(self.now);
-        let Some(process) = &mut self.nodes[at].process else { return Ok(()) };
-        if process.host.replica(group).is_some_and(|replica| replica.group().is_leader()) {
-            self.clients.all[usize::from(id.0.to_le_bytes()[0])].leaders.insert(group, at);
-        }
-        if process.host.request(now, group, request).map_err(storage_failed)? {
-            return Ok(());
-        }
-        self.on_reply(id, Outcome::NotLeader { leader: None })
-    }
-
-    pub(super) fn on_reply(&mut self, id: RequestId, outcome: Outcome) -> Result<(), Violation> {
-        let (number, attempt) = (usize::from(id.0.to_le_bytes()[0]), (id.0 & !CLIENT_BIT) >> 8);
-        let client = self.clients.all.get_mut(number).filter(|_| id.0 & CLIENT_BIT != 0);
-        let Some(client) = client.filter(|client| client.attempt == attempt) else { return Ok(()) };
-        let Some((call, invoked)) = client.current else { return Ok(()) };
-        client.attempt += 1;
-        let next = Event::Client(number, client.attempt);
-        let Outcome::Done(answer) = outcome else {
-            // A write goes to the same group again, which knows whether it has applied it.
-            self.count(if outcome == Outcome::Unknown { "unknown outcomes" } else { "retries" });
-            self.after((MS, 30 * MS), next);
-            return Ok(());
-        };
-        let wrong = |detail| Violation::new("ANSWER", format!("{call:?} is answered by {detail}"));
-        match understand(call, answer.as_bytes()).map_err(wrong)? {
-            Heard::Moved(redirect) => {
-                let key = call.key().unwrap_or_default();
-                let mut children = redirect.placement.children.iter();
-                let owner = children.find(|child| child.descriptor.owns(token(key)));
-                let detail = || format!("{call:?} has no owner: {:?}", redirect.placement);
-                let owner = owner.ok_or_else(|| Violation::new("OWNER-2", detail()))?;
-                client.owners.insert(key, owner.group);
-                self.count("redirects");
-                self.after((0, MS), next);
-            }
-            Heard::Done(seen) => {
-                client.current = None;
-                self.record(number, call, invoked, seen);
-                self.after((0, 120 * MS), next);
-            }
+            self.world.count("operations");
+            self.world.sleep(0, 200 * MS).await;
         }
         Ok(())
     }
 
-    fn record(&mut self, number: usize, call: Call, invoked: u64, seen: Option<i64>) {
-        let clients = &mut self.clients;
-        let (key, call) = match call {
-            Call::CreateTable => return clients.has_table = true,
-            Call::Put { key, value } => (key, CellCall::Put { value: value.into() }),
-            Call::Get { key } => (key, CellCall::Get { seen: seen.map(Into::into) }),
+    fn key(&self) -> u64 {
+        // A few hot keys make operations overlap.
+        self.world.below(if self.world.chance(300_000) { 3 } else { KEYS })
+    }
+
+    /// Two to four different keys.
+    fn keys(&self) -> Vec<u64> {
+        let (mut keys, count) = (Vec::new(), 2 + self.world.below(3));
+        while (keys.len() as u64) < count {
+            let key = self.key();
+            keys.extend((!keys.contains(&key)).then_some(key));
+        }
+        keys
+    }
+
+    fn new_value(&self) -> i64 {
+        self.world.next_number().cast_signed()
+    }
+
+    fn invoke(&self) -> u64 {
+        self.world.with(|it| it.history.next_moment())
+    }
+
+    fn record(&self, invoked: u64, accesses: Accesses) {
+        self.world.with(|it| it.history.record(self.number, invoked, accesses));
+    }
+
+    /// The group that owns all keys, if the cached map has one.
+    fn only_group(&self, keys: impl Iterator<Item = u64>) -> Option<GroupId> {
+        let mut groups = keys.map(|key| self.router.owner(&table::name(), None, table::token(key)));
+        groups.next().filter(|first| groups.all(|group| group == *first))
+    }
+
+    async fn put(&self, key: u64) -> Result<(), Error> {
+        let (invoked, value) = (self.invoke(), self.new_value());
+        let put = Command::Put(table::put(key, value)).into();
+        match self.router.write_at((&table::name(), None, table::token(key)), &put).await {
+            Ok(_) => self.record(invoked, vec![(key, Access::Write(value))]),
+            Err(Error::Rejected(Rejection::Locked)) => self.world.count("writes of locked items"),
+            Err(error) => return Err(error),
+        }
+        Ok(())
+    }
+
+    pub(super) async fn get(&self, key: u64) -> Result<Option<i64>, Error> {
+        let (invoked, read) = (self.invoke(), Read::Item(table::get(key)).into());
+        let found = self.router.read_at((None, table::token(key)), &read).await?;
+        let v3::Found::Base(v2::Found::Base(Found::Item { item, .. })) = found else {
+            return Err(wrong(found));
         };
-        clients.moment += 1;
-        clients.history.push(Operation {
-            process: number as u64,
-            action: CellAction { key: key.cast_signed().into(), call },
-            invoked,
-            returned: Some(clients.moment),
-            index: clients.history.len(),
-        });
-        self.count("operations");
+        let value = value_of(item.as_ref());
+        self.record(invoked, vec![(key, Access::Read(value))]);
+        Ok(value)
+    }
+
+    /// A read transaction. `None` if it is cancelled.
+    async fn read_all(&self, keys: &[u64]) -> Result<Option<Vec<Option<i64>>>, Error> {
+        let (invoked, gets) = (self.invoke(), keys.iter().copied().map(table::get).collect());
+        let gets = TransactGet { gets, capacity: ReturnCapacity::None };
+        let items = loop {
+            let Some(group) = self.only_group(keys.iter().copied()) else {
+                self.world.count("read transactions across groups");
+                match read_in_two_rounds(&self.router, &gets).await {
+                    Err(error) if is_cancelled(&error) => return Ok(None),
+                    read => break read?.0,
+                }
+            };
+            match self.router.read(group, &Read::Moment(gets.clone()).into()).await? {
+                Some(v3::Found::Base(v2::Found::Base(Found::Moment { items, .. }))) => break items,
+                Some(found) => return Err(wrong(found)),
+                None => {}
+            }
+        };
+        let values: Vec<_> = items.iter().map(|item| value_of(item.as_ref())).collect();
+        let reads = values.iter().copied().map(Access::Read);
+        self.record(invoked, keys.iter().copied().zip(reads).collect());
+        Ok(Some(values))
+    }
+
+    async fn write_all(&self) -> Result<(), Error> {
+        let write = |key| (key, Access::Write(self.new_value()));
+        self.transact(self.keys().into_iter().map(write).collect()).await
+    }
+
+    /// Reads some items, and then writes most of them on the condition that none has changed.
+    async fn read_and_write(&self) -> Result<(), Error> {
+        let keys = self.keys();
+        let Some(values) = self.read_all(&keys).await? else { return Ok(()) };
+        let access = |value| {
+            let only_checks = self.world.chance(300_000);
+            if only_checks { Access::Read(value) } else { Access::Swap(value, self.new_value()) }
+        };
+        self.transact(keys.into_iter().zip(values.into_iter().map(access)).collect()).await
+    }
+
+    /// A write transaction. After its coordinator's crash it is repeated with its request token, as an SDK
+    /// repeats it, so the client always learns the outcome.
+    async fn transact(&self, accesses: Accesses) -> Result<(), Error> {
+        let (invoked, request) = (self.invoke(), self.world.next_number());
+        let write = TransactWrite {
+            parts: accesses.iter().map(|&(key, access)| table::part(key, access)).collect(),
+            token: Some(request.to_string()),
+            capacity: ReturnCapacity::None,
+            metrics: ReturnMetrics::None,
+        };
+        let fingerprint = request.into();
+        while let Some(group) = self.only_group(accesses.iter().map(|(key, _)| *key)) {
+            let now_unix_ms = self.world.now() / MS;
+            let command = Command::Transact { write: write.clone(), fingerprint, now_unix_ms };
+            match self.router.write(group, command.into()).await {
+                Ok(None) => continue,
+                Ok(Some(_)) => self.record(invoked, accesses),
+                Err(error) if is_cancelled(&error) => {}
+                Err(error) => return Err(error),
+            }
+            self.world.count("transactions in one group");
+            return Ok(());
+        }
+        let Some(transaction) = self.in_two_phases(&write, fingerprint).await? else {
+            self.world.count("transactions cancelled");
+            return Ok(());
+        };
+        self.record(invoked, accesses);
+        self.world.count("transactions committed");
+        if self.router.unreliably(3, transaction.forget(&self.router)).await.is_none() {
+            self.world.count("coordinator crashes");
+        }
+        Ok(())
+    }
+
+    /// Makes attempts until one commits, and returns that one. `None` if the request is cancelled.
+    async fn in_two_phases(
+        &self,
+        write: &TransactWrite,
+        fingerprint: u128,
+    ) -> Result<Option<Transaction>, Error> {
+        let (mut floor, schemas) = (0, std::slice::from_ref(&self.schema));
+        loop {
+            let id = TransactionId::new(self.world.now().max(floor + 1), self.world.next_number());
+            let mut transaction = Transaction::begin(id, write, fingerprint, schemas)?;
+            let steps = 2 * write.parts.len() as u64;
+            let ended = self.router.unreliably(steps, transaction.run(&self.router, write)).await;
+            match ended {
+                None => self.world.count("coordinator crashes"),
+                // It dies before it answers.
+                Some(Ok(Ended::Committed(..))) if self.world.chance(50_000) => {
+                    self.world.count("coordinator crashes");
+                }
+                Some(Ok(Ended::Again(number))) => floor = number,
+                Some(Ok(ended)) => {
+                    if ended == Ended::Repeated {
+                        self.world.count("transactions recognised by their token");
+                    }
+                    return Ok(Some(transaction));
+                }
+                Some(Err(error)) if is_cancelled(&error) => return Ok(None),
+                Some(Err(
+                    Error::Unknown
+                    | Error::Rejected(Rejection::Refused(Refusal::TransactionInProgress)),
+                )) => {}
+                Some(Err(error)) => return Err(error),
+            }
+            self.world.sleep(MS, 400 * MS).await;
+        }
     }
 }

@@ -1,8 +1,8 @@
 //! The control plane of a simulated node: its agent, and the planner if it leads the control group.
 
-use super::client::HOME;
 use super::node::storage_failed;
 use super::setup::{FOUNDERS, HEAL_AFTER, ZONES};
+use super::table::HOME;
 use super::world::{Input, Mail, World};
 use crate::oracle::Violation;
 use crate::plan::MS;
@@ -66,6 +66,7 @@ impl Control {
 impl World {
     pub(super) fn on_tick(&mut self, at: usize) -> Result<(), Violation> {
         self.input((TICK / 2, TICK), at, Input::Tick);
+        self.lead(at)?;
         let Some(leader) = self.leader_of(GroupId::CONTROL) else { return self.propose_birth(at) };
         let policy = SplitPolicy::new(self.setup.split_bytes, u64::MAX, 0);
         let Some(process) = &mut self.nodes[at].process else { return Ok(()) };
@@ -245,7 +246,7 @@ impl World {
         let now = self.nodes[at].clocks(self.now);
         let Some(process) = &mut self.nodes[at].process else { return Ok(()) };
         let (host, agent) = (&mut process.host, &mut process.control.agent);
-        let (name, event) = match control::call_for(agent, host, revision, step, 0) {
+        let (name, event) = match control::call_for(agent, host, revision, step, self.now / MS) {
             Some(Call::Assign { roster, create }) => {
                 return host.assign(now, id, group, roster, create).map_err(storage_failed);
             }

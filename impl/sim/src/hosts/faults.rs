@@ -8,7 +8,7 @@ use ringleader_core::host::GroupId;
 impl World {
     /// Injects one fault and schedules the next, or ends all of them.
     pub(super) fn inject(&mut self) {
-        if self.clients.have_finished() {
+        if self.tasks.handle.with(|it| it.operations_left == 0) {
             self.calm_since = Some(self.now);
             self.after((0, 0), Event::HealNetwork);
             return self.after((HEAL_AFTER, HEAL_AFTER), Event::Poll);

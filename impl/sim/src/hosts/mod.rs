@@ -1,9 +1,10 @@
 //! Simulates a cluster of hosts: many groups on each node, over one log and one store that is far smaller than
 //! the table. The table splits, and the control plane moves and replaces replicas, while faults are injected.
 //!
-//! The real parts are the host with its replicas, the store, the log, the tables, and the control plane's
-//! planner and agents. Every fetch, flush and log write is an event with a delay of its own. Clients route by
-//! what refusals tell them, and retry writes in sessions.
+//! The real parts are the host with its replicas, the store, the log, the tables, the control plane's planner
+//! and agents, and the server's code for transactions, their recovery and index feeds. Every fetch, flush and
+//! log write is an event with a delay of its own. Clients route by what refusals tell them, and retry writes in
+//! sessions.
 //!
 //! | Module | Contents |
 //! |---|---|
@@ -11,16 +12,27 @@
 //! | `node` | one node's disks and process |
 //! | `world` | the event loop and the network |
 //! | `control` | the agents and the planner |
-//! | `client` | clients, their routing and their history |
+//! | `tasks` | futures in virtual time |
+//! | `router` | routing, resending, and crashes of coordinators |
+//! | `table` | the table and its items |
+//! | `client` | the clients' operations |
+//! | `leader` | recovery of transactions, and index feeds |
 //! | `faults` | fault injection |
 //! | `check` | the checks during and after a run |
+//! | `history`, `audit` | the checks of the history, the stream and the index |
 
+mod audit;
 mod check;
 mod client;
 mod control;
 mod faults;
+mod history;
+mod leader;
 mod node;
+mod router;
 mod setup;
+mod table;
+mod tasks;
 mod world;
 
 use crate::oracle::Violation;

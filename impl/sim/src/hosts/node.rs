@@ -1,7 +1,8 @@
 //! One node: its disks, and a process with the real host, store and log, which can be killed.
 
 use super::control::Control;
-use super::setup::{FOUNDERS, SEGMENT_BYTES, SNAPSHOT_PART_BYTES, Setup};
+use super::leader::Memory;
+use super::setup::{FOUNDERS, SEGMENT_BYTES, Setup};
 use crate::oracle::Violation;
 use crate::random::Random;
 use ringleader_core::host::NodeId;
@@ -35,6 +36,7 @@ pub(super) struct Process {
     pub(super) tasks: BTreeMap<u64, Running>,
     pub(super) wakes_at: Option<u64>,
     pub(super) control: Control,
+    pub(super) leader: Memory,
 }
 
 pub(super) struct Node {
@@ -99,10 +101,11 @@ impl Node {
         let disk: Arc<dyn Disk> = Arc::new(self.store_disk.clone());
         let options = StoreOptions::new(setup.memory_bytes, self.random.draw());
         let store = Store::open_on(&disk, options).map_err(storage_failed)?;
+        let part_bytes = setup.snapshot_part_bytes();
         let states = States::Stored {
             store: store.clone(),
             home_groups: setup.home_groups,
-            open: Box::new(|_, view| NodeState::open(view, SNAPSHOT_PART_BYTES)),
+            open: Box::new(move |_, view| NodeState::open(view, part_bytes)),
         };
         let config =
             HostConfig::new(self.id, setup.group.clone(), setup.tuning, self.random.draw());
@@ -112,8 +115,9 @@ impl Node {
         host.set_peers(peers.iter().copied());
         let position = peers.iter().position(|&peer| peer == self.id).unwrap_or_default();
         let control = Control::new(self.id, position, store.id(), self.random.draw());
-        let (queued, in_flight, tasks, wakes_at) = Default::default();
-        let process = Process { host, store, wal, queued, in_flight, tasks, wakes_at, control };
+        let (queued, in_flight, tasks, wakes_at, leader) = Default::default();
+        let process =
+            Process { host, store, wal, queued, in_flight, tasks, wakes_at, control, leader };
         self.process = Some(Box::new(process));
         Ok(())
     }

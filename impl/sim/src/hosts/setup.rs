@@ -14,11 +14,13 @@ const ELECTION_TIMEOUT: u64 = 300 * MS;
 /// The nodes that the configuration lists. All others join.
 pub(super) const FOUNDERS: u8 = 3;
 pub(super) const ZONES: usize = 3;
-pub(super) const CLIENTS: usize = 4;
+pub(super) const CLIENTS: u64 = 5;
 pub(super) const KEYS: u64 = 48;
 /// The table has about 12 KB, and a node's store caches a fraction of that.
-pub(super) const PADDING_BYTES: usize = 200;
-pub(super) const SNAPSHOT_PART_BYTES: usize = 1000;
+pub(super) const PADDING_BYTES: usize = 130;
+/// The keys of the global index. It has about 5 KB.
+pub(super) const CATEGORIES: i64 = 16;
+pub(super) const CATEGORY_BYTES: usize = 64;
 pub(super) const SEGMENT_BYTES: u64 = 256 << 10;
 /// The replicas of a node that is silent for so long are replaced.
 pub(super) const HEAL_AFTER: u64 = 3000 * MS;
@@ -38,9 +40,18 @@ pub(super) struct Setup {
     pub(super) loss: u32,
     /// The longest time that a flush takes.
     pub(super) flush_max: u64,
+    pub(super) has_index: bool,
+    pub(super) has_stream: bool,
+    /// When the first fault comes. If that is late, the table has partitions by then.
+    pub(super) first_fault: u64,
 }
 
 impl Setup {
+    /// A stream's records make a state many times larger.
+    pub(super) fn snapshot_part_bytes(&self) -> usize {
+        if self.has_stream { 16_000 } else { 1000 }
+    }
+
     pub(super) fn of_seed(seed: u64, operations: u32) -> Self {
         let mut random = Random::fork(seed, 0);
         let group = Config {
@@ -79,6 +90,9 @@ impl Setup {
             split_bytes: random.pick(&[2000, 5000, 5000, u64::MAX]),
             loss: random.pick(&[0, 2000, 30_000]),
             flush_max: random.pick(&[5 * MS, 200 * MS]),
+            has_index: random.chance(500_000),
+            has_stream: random.chance(500_000),
+            first_fault: random.pick(&[1000 * MS, 2500 * MS]),
         }
     }
 }

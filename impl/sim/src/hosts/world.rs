@@ -1,15 +1,17 @@
 //! The event loop: it drives each node's host as the server does, and carries mail between nodes.
 
-use super::client::{Ask, Client, Clients};
+use super::client::Client;
 use super::control::ControlMail;
 use super::node::{Node, Running, storage_failed};
 use super::setup::{CLIENTS, Setup};
+use super::table;
+use super::tasks::{Ask, Owner, Reply, Tasks};
 use crate::oracle::Violation;
 use crate::plan::MS;
 use crate::queue::Queue;
 use crate::random::Random;
 use ringleader_core::host::{GroupId, NodeId};
-use ringleader_core::ids::Term;
+use ringleader_core::ids::{RequestId, Term};
 use ringleader_replica::group_commit::write_groups;
 use ringleader_replica::host::{HostAction, TaskKind};
 use ringleader_wire::packet::Packet;
@@ -43,8 +45,8 @@ pub(super) enum Input {
 pub(super) enum Event {
     /// For the node at this position, if its process is still that incarnation.
     Node(usize, u64, Input),
-    /// A client sends, unless it has made a later attempt than this.
-    Client(usize, u64),
+    /// A task's request is answered, or its timer ends.
+    Resume(RequestId, Reply),
     Fault,
     Start(usize),
     HealNetwork,
@@ -57,7 +59,7 @@ pub(super) struct World {
     pub(super) now: u64,
     pub(super) queue: Queue<Event>,
     pub(super) nodes: Vec<Node>,
-    pub(super) clients: Clients,
+    pub(super) tasks: Tasks,
     pub(super) random: Random,
     /// The leader of each term of each group.
     pub(super) leaders: BTreeMap<(GroupId, Term), NodeId>,
@@ -76,7 +78,7 @@ impl World {
             now: 0,
             queue: Queue::default(),
             nodes: (0..setup.nodes as u64).map(|number| Node::new(seed, number)).collect(),
-            clients: Clients::new((0..CLIENTS).map(Client::new).collect(), setup.operations),
+            tasks: Tasks::new(Random::fork(seed, 2), setup.operations),
             random: Random::fork(seed, 1),
             leaders: BTreeMap::new(),
             counts: BTreeMap::new(),
@@ -93,13 +95,15 @@ impl World {
             let joins = if self.nodes[at].id.configured().is_some() { 0 } else { 3000 * MS };
             self.after((0, joins), Event::Start(at));
         }
-        (0..CLIENTS).for_each(|client| self.after((0, 0), Event::Client(client, 0)));
-        self.after((1000 * MS, 2000 * MS), Event::Fault);
+        for number in 0..CLIENTS {
+            self.spawn(Owner::Client, self.client(number).run())?;
+        }
+        self.after((self.setup.first_fault, self.setup.first_fault + 1000 * MS), Event::Fault);
         while let Some((at, event)) = self.queue.next().filter(|&(at, _)| at < DURATION_MAX) {
             self.now = at;
             match event {
                 Event::Node(at, incarnation, input) => self.turn(at, incarnation, input)?,
-                Event::Client(client, attempt) => self.client_sends(client, attempt),
+                Event::Resume(id, reply) => self.resume(id, reply)?,
                 Event::Fault => self.inject(),
                 Event::Start(at) => self.start(at)?,
                 Event::HealNetwork => self.nodes.iter_mut().for_each(|node| node.side = false),
@@ -108,6 +112,10 @@ impl World {
             }
         }
         Err(Violation::new("LIVENESS", "the clients never finished".to_owned()))
+    }
+
+    pub(super) fn client(&self, number: u64) -> Client {
+        Client::new(number, table::schema(&self.setup), self.tasks.handle.clone())
     }
 
     /// Schedules an event after a random delay within these bounds.
@@ -253,7 +261,7 @@ impl World {
             }
             HostAction::Reply { group, id, outcome } => {
                 if !self.on_control_reply(at, group, id, &outcome) {
-                    self.on_reply(id, outcome)?;
+                    self.on_reply(at, id, outcome);
                 }
             }
             HostAction::Changed { group } => self.check_leader(at, group)?,

@@ -6,18 +6,30 @@ use std::collections::BTreeMap;
 #[test]
 fn a_cluster_splits_moves_and_heals_under_faults() {
     let mut counts = BTreeMap::<_, u64>::new();
-    for seed in 0..8 {
+    let mut most = counts.clone();
+    for seed in 0..12 {
         let report = run_seed(seed, 400, None);
         assert_eq!(report.violation, None, "seed {seed}");
         for (name, count) in report.counts {
             *counts.entry(name).or_default() += count;
+            let most = most.entry(name).or_default();
+            *most = count.max(*most);
         }
     }
-    assert!(counts["partitions"] > 16, "{counts:?}");
+    assert!(counts["partitions"] > 24, "{counts:?}");
     let reached = ["fetches", "log copies", "log reads", "snapshot parts", "replicas removed"];
     for name in reached.into_iter().chain(["redirects", "log replica adds", "unknown outcomes"]) {
         assert!(counts.contains_key(name), "no {name} in {counts:?}");
     }
+    let ends = ["committed", "cancelled", "recovered: commit", "recovered: abort"];
+    for end in ends.into_iter().chain(["in one group", "recognised by their token"]) {
+        assert!(counts.contains_key(&*format!("transactions {end}")), "none {end} in {counts:?}");
+    }
+    let reached = ["coordinator crashes", "read transactions across groups", "waits for a lock"];
+    for name in reached.into_iter().chain(["index batches", "index batches interrupted"]) {
+        assert!(counts.contains_key(name), "no {name} in {counts:?}");
+    }
+    assert!(most["stream shards"] > 2 && most["index partitions"] > 1, "{most:?}");
 }
 
 #[test]

@@ -15,7 +15,7 @@ pub(crate) struct Arguments {
     #[arg(long, default_value_t = 20, value_name = "N")]
     seeds: u64,
     /// Client operations in each run.
-    #[arg(long, default_value_t = 600, value_name = "N")]
+    #[arg(long, default_value_t = 400, value_name = "N")]
     operations: u32,
     /// Go on after a seed has failed.
     #[arg(long)]
