@@ -53,10 +53,14 @@ impl World {
             return Ok(());
         }
         self.log(|_| format!("node {id} leads group {group}: {status:?}"));
-        match self.leaders.insert((group, status.term), id) {
-            Some(other) if other != id => {
+        if !self.leaders.keys().any(|&(led, _)| led == group) {
+            self.on_first_leader(group);
+        }
+        let process = (id, self.nodes[at].incarnation);
+        match self.leaders.insert((group, status.term), process) {
+            Some(other) if other != process => {
                 let detail =
-                    format!("nodes {other} and {id} lead {:?} of group {group}", status.term);
+                    format!("{other:?} and {process:?} lead {:?} of group {group}", status.term);
                 Err(Violation::new("ELECTION-1", detail))
             }
             _ => Ok(()),

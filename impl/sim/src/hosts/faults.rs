@@ -58,6 +58,20 @@ impl World {
         self.after((500 * MS, 3000 * MS), Event::Fault);
     }
 
+    /// Few faults at random times would hit a partition before its first flush.
+    pub(super) fn on_first_leader(&mut self, group: GroupId) {
+        let is_partition = !group.is_home() && group != GroupId::CONTROL;
+        if is_partition && self.calm_since.is_none() && self.random.chance(250_000) {
+            self.after((0, self.setup.flush_max / 4), Event::OutageAfterFork);
+        }
+    }
+
+    pub(super) fn outage_after_fork(&mut self) {
+        self.log(|_| "fault: outage after a fork".to_owned());
+        self.count("outages after a fork");
+        self.kill(&(0..self.nodes.len()).collect::<Vec<_>>(), 100 * MS, true);
+    }
+
     fn may_lose_a_node(&self) -> bool {
         // The control group is born with every founder present.
         !self.nodes.iter().any(|node| node.is_lost) && self.leader_of(GroupId::CONTROL).is_some()

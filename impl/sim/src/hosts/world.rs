@@ -48,6 +48,8 @@ pub(super) enum Event {
     /// A task's request is answered, or its timer ends.
     Resume(RequestId, Reply),
     Fault,
+    /// All nodes lose power just after a fork.
+    OutageAfterFork,
     Start(usize),
     HealNetwork,
     /// Looks whether the cluster has settled.
@@ -61,8 +63,8 @@ pub(super) struct World {
     pub(super) nodes: Vec<Node>,
     pub(super) tasks: Tasks,
     pub(super) random: Random,
-    /// The leader of each term of each group.
-    pub(super) leaders: BTreeMap<(GroupId, Term), NodeId>,
+    /// The leader of each term of each group, and its incarnation: a node that restarts must win a new term.
+    pub(super) leaders: BTreeMap<(GroupId, Term), (NodeId, u64)>,
     pub(super) counts: BTreeMap<&'static str, u64>,
     /// Since when no fault is injected.
     pub(super) calm_since: Option<u64>,
@@ -105,6 +107,7 @@ impl World {
                 Event::Node(at, incarnation, input) => self.turn(at, incarnation, input)?,
                 Event::Resume(id, reply) => self.resume(id, reply)?,
                 Event::Fault => self.inject(),
+                Event::OutageAfterFork => self.outage_after_fork(),
                 Event::Start(at) => self.start(at)?,
                 Event::HealNetwork => self.nodes.iter_mut().for_each(|node| node.side = false),
                 Event::Poll if self.has_settled()? => return self.check_end(),

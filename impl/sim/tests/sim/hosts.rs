@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 fn a_cluster_splits_moves_and_heals_under_faults() {
     let mut counts = BTreeMap::<_, u64>::new();
     let mut most = counts.clone();
-    for seed in 0..12 {
+    for seed in 0..16 {
         let report = run_seed(seed, 400, None);
         assert_eq!(report.violation, None, "seed {seed}");
         for (name, count) in report.counts {
@@ -16,7 +16,7 @@ fn a_cluster_splits_moves_and_heals_under_faults() {
             *most = count.max(*most);
         }
     }
-    assert!(counts["partitions"] > 24, "{counts:?}");
+    assert!(counts["partitions"] > 32, "{counts:?}");
     let reached = ["fetches", "log copies", "log reads", "snapshot parts", "replicas removed"];
     for name in reached.into_iter().chain(["redirects", "log replica adds", "unknown outcomes"]) {
         assert!(counts.contains_key(name), "no {name} in {counts:?}");
@@ -26,7 +26,11 @@ fn a_cluster_splits_moves_and_heals_under_faults() {
         assert!(counts.contains_key(&*format!("transactions {end}")), "none {end} in {counts:?}");
     }
     let reached = ["coordinator crashes", "read transactions across groups", "waits for a lock"];
-    for name in reached.into_iter().chain(["index batches", "index batches interrupted"]) {
+    for name in reached.into_iter().chain([
+        "outages after a fork",
+        "index batches",
+        "index batches interrupted",
+    ]) {
         assert!(counts.contains_key(name), "no {name} in {counts:?}");
     }
     assert!(most["stream shards"] > 2 && most["index partitions"] > 1, "{most:?}");
