@@ -21,7 +21,7 @@ use std::ops::Bound;
 /// The cluster must heal within this time after the last fault.
 const SETTLING_MAX: u64 = 90_000 * MS;
 /// The log files of a node stay below this, whichever group is idle and whichever member is absent.
-const LOG_BYTES_MAX: u64 = 24 * SEGMENT_BYTES;
+const LOG_BYTES_MAX: u64 = 5 * SEGMENT_BYTES;
 const FINAL_READS: &str = "rounds of final reads";
 
 impl World {

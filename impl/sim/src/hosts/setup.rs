@@ -21,7 +21,8 @@ pub(super) const PADDING_BYTES: usize = 130;
 /// The keys of the global index. It has about 5 KB.
 pub(super) const CATEGORIES: i64 = 16;
 pub(super) const CATEGORY_BYTES: usize = 64;
-pub(super) const SEGMENT_BYTES: u64 = 256 << 10;
+/// A record must fit in a segment, and the relocation of a group's log may be one record.
+pub(super) const SEGMENT_BYTES: u64 = 512 << 10;
 /// The replicas of a node that is silent for so long are replaced.
 pub(super) const HEAL_AFTER: u64 = 3000 * MS;
 
