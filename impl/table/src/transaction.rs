@@ -212,7 +212,7 @@ pub(crate) fn refusal_of_key(error: KeyError, at: usize, count: usize) -> Refusa
 }
 
 /// Leaves the old item out of a reason if the answer has no room for it.
-fn within(room: &mut usize, mut reason: CancellationReason) -> CancellationReason {
+pub(crate) fn within(room: &mut usize, mut reason: CancellationReason) -> CancellationReason {
     if let CancellationReason::ConditionalCheckFailed { item } = &mut reason {
         let length = item.as_ref().map_or(0, |item| item.as_bytes().len());
         match room.checked_sub(length) {

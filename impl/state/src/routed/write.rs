@@ -74,7 +74,7 @@ impl<R: Router> Votes<R> {
             return Ok(Ended::Again(self.again.unwrap_or(0)));
         }
         let reason = |part| self.reasons.remove(&part).unwrap_or(CancellationReason::None);
-        Err(Refusal::TransactionCancelled((0..count).map(reason).collect()).into())
+        Err(two_phase::cancel((0..count).map(reason)).into())
     }
 }
 

@@ -26,8 +26,9 @@ pub(crate) use open::{Open, prefixes};
 pub use waiting::read_again;
 
 use crate::catalogue::Table;
+use crate::limits::ANSWER_ITEM_BYTES_MAX;
 use crate::partition::Schema;
-use crate::transaction::{check_keys, check_parts, key_of, refusal_of_key};
+use crate::transaction::{check_keys, check_parts, key_of, refusal_of_key, within};
 use ringleader_core::transaction::{Decision, Floor, Parts, TransactionId};
 use ringleader_item::{
     CancellationReason, Consumed, ItemCollection, PackedItem, Refusal, TableId, TableName,
@@ -178,6 +179,12 @@ pub fn locate(write: &TransactWrite, schemas: &[Schema]) -> Result<Vec<Location>
         Ok(Location { table: part.table().clone(), id: table.id, key })
     };
     write.parts.iter().map(locate).collect()
+}
+
+/// Cancels a transaction for a reason per part, with as many old items as one group would return.
+pub fn cancel(reasons: impl Iterator<Item = CancellationReason>) -> Refusal {
+    let mut room = ANSWER_ITEM_BYTES_MAX;
+    Refusal::TransactionCancelled(reasons.map(|reason| within(&mut room, reason)).collect())
 }
 
 /// Checks the keys of a read transaction, as one group would.
