@@ -140,6 +140,8 @@ pub(crate) struct Snapshots<N> {
     pub(crate) unbegun_bytes: usize,
     /// Where the log ends, and where it ended when a checkpoint was begun, or the replica started.
     log: Option<(Lsn, Lsn)>,
+    /// Whether this replica has begun a checkpoint since it started.
+    has_begun: bool,
 }
 
 impl<N> Snapshots<N> {
@@ -152,6 +154,7 @@ impl<N> Snapshots<N> {
             applied_bytes: 0,
             unbegun_bytes,
             log: None,
+            has_begun: false,
         }
     }
 
@@ -196,7 +199,7 @@ impl<N> Snapshots<N> {
 
     /// A checkpoint is begun.
     pub(crate) fn begin(&mut self) {
-        self.unbegun_bytes = 0;
+        (self.unbegun_bytes, self.has_begun) = (0, true);
         self.log = self.log.map(|(end, _)| (end, end));
     }
 
@@ -238,7 +241,10 @@ impl<S: ReplicatedState> Replica<S> {
             self.state.begin_checkpoint()?;
         }
         let index = self.state.checkpointed()?;
-        if index > self.snapshots.told {
+        // A shared store is also flushed for other groups. That must not trim a log that is still whole,
+        // because a lost store can be rebuilt from it.
+        let may_trim = self.snapshots.has_begun || self.group.log().start().index > LogIndex::ZERO;
+        if index > self.snapshots.told && may_trim {
             self.snapshots.told = index;
             self.feed(now, Input::Told(Told::Checkpointed(index)))?;
         }

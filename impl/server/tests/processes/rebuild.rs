@@ -1,7 +1,6 @@
-//! A lost store is rebuilt by replaying the log, as long as the log has never been trimmed. After that the
-//! node refuses to start.
+//! A lost store is rebuilt by replaying the log, as long as the log has never been trimmed.
 
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, eventually};
 use serde_json::{Value, json};
 
 fn count(cluster: &Cluster, id: u32, token: &str) {
@@ -27,14 +26,13 @@ fn counters(cluster: &Cluster) -> Vec<(String, String)> {
 
 /// The cluster has one node, so only its own log can supply the items. Counters show an entry that is
 /// replayed twice as well as one that is skipped.
-///
-/// Every flush of the store trims the log, and the control plane causes one soon after it has started. The
-/// test cannot tell whether that comes before the stop, but the node must never start with fewer items.
 #[test]
-fn a_lost_store_is_rebuilt_from_the_log_or_refused() {
+fn a_lost_store_is_rebuilt_from_the_log() {
     let cluster = Cluster::configure(tempfile::tempdir().unwrap(), 1, "engine = \"lsm\"");
     let node = cluster.start(0, &["--bootstrap"]);
     cluster.create_table("counters");
+    // The start of the control plane flushes the store, which must not trim the log.
+    eventually(|| cluster.route(0, "GET /ringleader/partitions"));
     for step in 0..10 {
         count(&cluster, step % 3, &format!("token-{step}"));
     }
@@ -44,12 +42,6 @@ fn a_lost_store_is_rebuilt_from_the_log_or_refused() {
     node.stop();
 
     std::fs::remove_dir_all(cluster.path("data-0/store.lsm")).unwrap();
-    // Its standard input is closed, so the node stops as soon as it has started.
-    let (code, said) = cluster.run("serve --stop-with-stdin --config 0.toml");
-    if code != 0 {
-        assert!(said.contains("it trims up to") && said.contains("ringleader repair"), "{said}");
-        return;
-    }
     let _node = cluster.start(0, &[]);
     assert_eq!(counters(&cluster), expected);
     // The request tokens are part of the rebuilt state.
