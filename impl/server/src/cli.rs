@@ -95,10 +95,10 @@ pub(crate) fn run() -> Result<(), Failure> {
 /// Logs to standard error, at this level unless `RINGLEADER_LOG` names another.
 fn start_log(level: &str) {
     let filter = EnvFilter::try_from_env("RINGLEADER_LOG");
+    // The node reports a failed compaction itself. The crate would also report one that a clean stop interrupts.
+    let default = || EnvFilter::new(format!("{level},lsm_tree=warn,lsm_tree::compaction=off"));
     tracing_subscriber::fmt()
-        .with_env_filter(
-            filter.unwrap_or_else(|_| EnvFilter::new(format!("{level},lsm_tree=warn"))),
-        )
+        .with_env_filter(filter.unwrap_or_else(|_| default()))
         .with_writer(io::stderr)
         .with_ansi(io::stderr().is_terminal())
         .init();

@@ -34,6 +34,20 @@ fn misses_are_fetched_in_one_batch_and_only_once() {
 }
 
 #[test]
+fn a_fetch_that_a_flush_overtakes_is_not_cached() {
+    for place in BACKENDS.map(Place::new) {
+        let store = cold(&place, 1, b"old", 1 << 20);
+        let mut view = store.view(0);
+        assert_eq!(view.get(&[0; 4]), Err(StoreError::Pending));
+        let fetched = store.take_job().unwrap().run();
+        fill(&mut view, 1, b"new");
+        store.complete(fetched).unwrap();
+        store.run_jobs().unwrap();
+        assert_eq!(view.get(&[0; 4]), Ok(Some(b"new".to_vec())));
+    }
+}
+
+#[test]
 fn only_jobs_touch_the_disk_even_when_the_delta_is_full() {
     let place = Place::new(Backend::BTree);
     let Place::Disk(disk) = &place else { unreachable!() };
