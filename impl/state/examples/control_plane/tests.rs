@@ -139,6 +139,18 @@ fn healing_ends_whatever_the_order_of_deaths_and_returns() {
     }
 }
 
+#[test]
+fn leaders_return_to_a_restarted_node_a_few_at_a_time() {
+    let mut cluster = settled(&[100; 3], 600);
+    cluster.kill(NodeId(0));
+    cluster.run_for(5 * SECOND);
+    cluster.revive(NodeId(0));
+    cluster.run_until(|it| it.loads()[0].1 > 0);
+    assert!(cluster.loads()[0].1 <= 64, "{:?}", cluster.loads());
+    cluster.settle();
+    assert_eq!(cluster.loads(), [(600, 200); 3]);
+}
+
 /// The partitions that a node leads.
 fn led_by(cluster: &Cluster, node: u64) -> Vec<GroupId> {
     cluster.groups.iter().filter(|it| it.1.leader == NodeId(node)).map(|it| *it.0).collect()
@@ -147,7 +159,9 @@ fn led_by(cluster: &Cluster, node: u64) -> Vec<GroupId> {
 #[test]
 fn leaders_leave_an_overloaded_node_without_a_copy_while_other_members_have_room() {
     let mut cluster = settled(&[100; 6], 24);
-    led_by(&cluster, 0).into_iter().for_each(|id| cluster.set_writes(id, 30));
+    for id in led_by(&cluster, 0) {
+        cluster.set_writes(id, 30);
+    }
     assert!(cluster.percents()[0] >= 90);
     cluster.costs = Costs::default();
     cluster.settle();
@@ -162,7 +176,9 @@ fn replicas_leave_an_overloaded_node_when_all_other_members_are_busy() {
     for (node, total) in [(0, 96), (1, 72), (2, 72)] {
         let led = led_by(&cluster, node);
         let each = total / u32::try_from(led.len()).unwrap();
-        led.into_iter().for_each(|id| cluster.set_writes(id, each));
+        for id in led {
+            cluster.set_writes(id, each);
+        }
     }
     let hot = led_by(&cluster, 0);
     cluster.settle();

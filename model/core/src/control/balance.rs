@@ -16,7 +16,22 @@ const BUSY: u32 = 60;
 /// From this load on, a node gives away its active partitions, one at a time.
 const OVERLOADED: u32 = 80;
 
+/// How many forks and transfers for balance the leaders of one node get in a tick. Each wakes a group for a
+/// while, and thousands at once would delay heartbeats until elections begin.
+const WAKES_PER_TICK: u32 = 16;
+
 impl Planner {
+    /// Counts a step that can wait against the limit of its node. If the limit is reached, an earlier step
+    /// starts a sweep that returns to the group.
+    pub(super) fn may_wake(&mut self, node: NodeId) -> bool {
+        if !self.policy.rebalance {
+            return true;
+        }
+        let watch = self.fleet.watch(node, self.now);
+        watch.wakes = watch.wakes.saturating_add(1);
+        watch.wakes <= WAKES_PER_TICK
+    }
+
     pub(super) fn balance(&mut self, id: GroupId, group: &GroupRecord, leader: &Leader) {
         // This corrects the count after a transfer that was ordered and did not happen.
         self.count_leader(id, Some(leader.node));
@@ -117,7 +132,7 @@ impl Planner {
             return;
         };
         let evens_out = onto.share(onto.leaders + 1) < from.share(from.leaders);
-        if evens_out && self.may_take_over(to.node, leader) {
+        if evens_out && self.may_take_over(to.node, leader) && self.may_wake(leader.node) {
             self.transfer(id, leader, to);
         }
     }

@@ -58,6 +58,8 @@ pub(super) struct Watch {
     pub(super) sheds_after: Tick,
     /// It gets no leader for the sake of balance before this.
     pub(super) leads_after: Tick,
+    /// How many forks and transfers for balance its leaders were given since the last tick.
+    pub(super) wakes: u32,
     /// Its entry in the index of candidates.
     ranked: Option<(String, u64)>,
 }
@@ -140,7 +142,7 @@ impl Fleet {
         }
     }
 
-    /// Updates the health of silent nodes, and returns those for which it changed.
+    /// Begins a tick: updates the health of silent nodes, and returns those for which it changed.
     pub(super) fn age(
         &mut self,
         nodes: &BTreeMap<NodeId, NodeRecord>,
@@ -150,6 +152,7 @@ impl Fleet {
         let outages = self.zone_outages(nodes, policy, now);
         let mut changed = Vec::new();
         for (id, watch) in &mut self.watches {
+            watch.wakes = 0;
             let silence = elapsed(watch.heard, now);
             let in_outage = nodes.get(id).is_some_and(|it| outages.contains(it.info.zone.as_str()));
             let health = match watch.health {

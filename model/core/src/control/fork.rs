@@ -36,7 +36,7 @@ impl Planner {
         core::iter::successors(first, next).map(|it| (it.0, it.1.clone()))
     }
 
-    /// Orders the fork that the leader asks for, if there is one.
+    /// Orders the fork that the leader asks for, if there is one. Returns true also if the fork must wait.
     pub(super) fn begin_fork(
         &mut self,
         id: GroupId,
@@ -61,6 +61,9 @@ impl Planner {
         };
         if !self.can_start_child(id, parent) {
             return false;
+        }
+        if !self.may_wake(leader.node) {
+            return true;
         }
         let (left, right) = match cut {
             Cut::Detach => (None, Descriptor::WHOLE),
