@@ -141,8 +141,9 @@ pub(crate) struct Config {
     #[serde(default = "placement::split_bytes")]
     pub(crate) split_bytes: u64,
     /// A table or partition that keeps getting more requests a second than this splits. With 0 none does.
-    #[serde(default)]
-    pub(crate) split_load: u64,
+    /// If absent, it depends on the number of nodes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) split_load: Option<u64>,
     /// After how many seconds of silence the replicas of a node are replaced.
     #[serde(default = "placement::heal_after")]
     pub(crate) heal_after: u64,
@@ -277,7 +278,7 @@ impl Config {
             zone: None,
             weight: placement::weight(),
             split_bytes: placement::split_bytes(),
-            split_load: 0,
+            split_load: None,
             heal_after: placement::heal_after(),
             rebalance: placement::rebalance(),
             kv_timeout_ms: kv::timeout_ms(),

@@ -14,6 +14,7 @@ mod directory;
 mod leader;
 pub(crate) mod messages;
 mod registry;
+mod thresholds;
 
 pub(crate) use directory::Directory;
 pub(crate) use registry::{PATIENCE, PutError, Registry};
@@ -23,10 +24,10 @@ use crate::config::Config;
 use ringleader_core::control::{NodeInfo, NodeRecord, Policy};
 use ringleader_core::host::NodeId;
 use ringleader_core::ids::{ReplicaId, Tick};
-use ringleader_core::load::SplitPolicy;
 use ringleader_state::NodeState;
 use std::rc::Rc;
 use std::time::Duration;
+use thresholds::Thresholds;
 use tokio::task::spawn_local;
 
 type Node = ringleader_node::Node<NodeState>;
@@ -34,16 +35,12 @@ type Node = ringleader_node::Node<NodeState>;
 /// A node reports at least this often.
 const REPORT_INTERVAL_MAX: Duration = Duration::from_secs(1);
 
-/// For how long a partition must be beyond `split_load` before it splits.
-const SUSTAIN_MS: u64 = 10_000;
-
 /// Starts the control plane's tasks on a node. A stand-alone router runs none.
 pub(crate) fn start(node: &Node, config: &Config, admission: Option<Rc<Admission>>) -> Registry {
     let Some(store) = node.store() else { return Registry::new(node.clone(), Vec::new()) };
     let info = node_info(config, store.id());
     let registry = Registry::new(node.clone(), presumed_nodes(node.id(), config, &info));
-    let limit = |setting: u64| if setting == 0 { u64::MAX } else { setting };
-    let splits = SplitPolicy::new(limit(config.split_bytes), limit(config.split_load), SUSTAIN_MS);
+    let splits = Thresholds { bytes: config.split_bytes, load: config.split_load };
     let interval = (Duration::from_secs(config.heal_after) / 4).min(REPORT_INTERVAL_MAX);
     let mut policy = Policy::healing_after(Tick(config.heal_after.saturating_mul(1_000_000)));
     policy.home_groups = config.groups;

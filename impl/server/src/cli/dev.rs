@@ -69,9 +69,10 @@ pub(crate) struct Arguments {
     /// Split a table or partition that is larger than this; 0 never does.
     #[arg(long, value_name = "BYTES", default_value_t = placement::split_bytes())]
     split_bytes: u64,
-    /// Split a table or partition that keeps getting more requests a second than this; 0 never does.
-    #[arg(long, value_name = "N", default_value_t = 0)]
-    split_load: u64,
+    /// Split a table or partition that keeps getting more requests a second than this; 0 never does
+    /// [default: 20000 with more than three nodes, otherwise 0].
+    #[arg(long, value_name = "N")]
+    split_load: Option<u64>,
     /// Replace the replicas of a node that has been silent for this long.
     #[arg(long, value_name = "SECONDS", default_value_t = placement::heal_after())]
     heal_after: u64,

@@ -2,7 +2,7 @@
 //! steps that the leader orders run beside it.
 
 use super::messages::{ORDERS, Request, Response, decode};
-use super::{Node, Registry};
+use super::{Node, Registry, Thresholds};
 use crate::admission::Admission;
 use crate::random::Random;
 use crate::service::unix_ms;
@@ -79,7 +79,7 @@ struct Observer {
 pub(super) async fn run(
     registry: Registry,
     info: NodeInfo,
-    splits: SplitPolicy,
+    thresholds: Thresholds,
     interval: Duration,
     admission: Option<Rc<Admission>>,
 ) {
@@ -98,7 +98,7 @@ pub(super) async fn run(
             executor.obey(orders);
         }
     });
-    let started = Instant::now();
+    let (started, splits) = (Instant::now(), thresholds.policy(registry.storage_nodes()));
     let mut observer =
         Observer { shared, registry, splits, admission, started, seen: BTreeMap::new() };
     let (mut next_scan, mut next_report) = (started, started);
@@ -107,6 +107,7 @@ pub(super) async fn run(
         if scans {
             next_scan = Instant::now() + SCAN_INTERVAL;
             observer.registry.forget_removed();
+            observer.splits = thresholds.policy(observer.registry.storage_nodes());
         }
         node.with_host(|host| observer.observe_changes(host, scans));
         node.wake_store();

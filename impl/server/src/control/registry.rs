@@ -81,6 +81,13 @@ impl Registry {
         nodes.into_values().collect()
     }
 
+    /// How many nodes take new storage replicas, as far as the control plane has said.
+    pub(super) fn storage_nodes(&self) -> usize {
+        let overview = self.0.overview.borrow();
+        let active = overview.nodes.values().filter(|it| it.state == NodeState::Active);
+        active.filter(|it| it.info.weight > 0).count()
+    }
+
     /// The record of a home group or of the control group.
     pub(crate) fn group(&self, group: GroupId) -> Option<GroupRecord> {
         self.0.overview.borrow().groups.get(&group).cloned()

@@ -73,6 +73,27 @@ fn assert_items(cluster: &Cluster, at: usize) {
 }
 
 #[test]
+fn sustained_load_splits_a_table_unless_it_is_on_one_key() {
+    let cluster = Cluster::configure(tempfile::tempdir().unwrap(), 1, "split_load = 5");
+    let _node = cluster.start(0, &["--bootstrap"]);
+    cluster.create_table("songs");
+    cluster.create_table("hot");
+    let mut requests = 0;
+    eventually(|| {
+        for _ in 0..20 {
+            requests += 1;
+            cluster.call(0, "PutItem", &json!({"TableName": "songs", "Item": item(requests)}));
+            cluster.call(0, "PutItem", &json!({"TableName": "hot", "Item": item(0)}));
+        }
+        let all = cluster.route(0, "GET /ringleader/partitions")?["partitions"].take();
+        let of = |table| all.as_array().unwrap().iter().filter(move |it| it["table"] == table);
+        let is_refused = |it: &Value| it["not_split"].to_string().contains("one hot partition key");
+        let is_done = of("songs").count() >= 2 && of("hot").map(is_refused).eq([true]);
+        is_done.then_some(()).ok_or(all.to_string())
+    });
+}
+
+#[test]
 fn every_founder_can_be_replaced_by_a_node_that_joins() {
     let (mut cluster, mut founders) = split_cluster();
     let at = cluster.endpoint(0);

@@ -1,0 +1,40 @@
+//! The size and the load from which a partition splits.
+
+use ringleader_core::load::SplitPolicy;
+
+/// For how long a partition must be beyond the load threshold before it splits.
+const SUSTAIN_MS: u64 = 10_000;
+
+/// The default load threshold, in requests per second: about half the puts that one leader can take.
+const LOAD: u64 = 20_000;
+
+/// Up to this many nodes, each applies every write, so by default nothing splits for load.
+const REPLICAS: usize = 3;
+
+/// The settings `split_bytes` and `split_load`. 0 turns a threshold off.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Thresholds {
+    pub(super) bytes: u64,
+    pub(super) load: Option<u64>,
+}
+
+impl Thresholds {
+    /// The policy of a cluster in which so many nodes can hold data.
+    pub(super) fn policy(self, nodes: usize) -> SplitPolicy {
+        let limit = |setting: u64| if setting == 0 { u64::MAX } else { setting };
+        let load = self.load.unwrap_or(if nodes > REPLICAS { LOAD } else { 0 });
+        SplitPolicy::new(limit(self.bytes), limit(load), SUSTAIN_MS)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn load_splits_by_default_only_where_a_half_can_move_away() {
+        let rate = |load, nodes| Thresholds { bytes: 0, load }.policy(nodes).requests_per_second;
+        assert_eq!([rate(None, 3), rate(None, 4)], [u64::MAX, LOAD]);
+        assert_eq!([rate(Some(7), 3), rate(Some(0), 4)], [7, u64::MAX]);
+    }
+}
