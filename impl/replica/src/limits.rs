@@ -95,6 +95,10 @@ pub(crate) const UNAPPLIED_ENTRY_OVERHEAD: usize = 64;
 /// interval. A busy replica releases its records well before that.
 pub(crate) const LOG_PER_RELOCATION: u64 = 12;
 
+/// A log up to this length is relocated sooner: after two checkpoint intervals, and this many bytes for each
+/// replica of the node. Otherwise an idle group would keep the log's segments from being reused.
+pub(crate) const RELOCATION_BYTES_TINY: u64 = 64 << 10;
+
 /// A longer log is not relocated at first if its group has a leader, who will soon trim it.
 pub(crate) const RELOCATION_BYTES_CHEAP: u64 = 16 << 20;
 

@@ -33,7 +33,10 @@ impl Samplers {
     /// Notes a request for a key or place.
     pub(crate) fn record(&self, source: &Source, key: &[u8], access: Access) {
         let mut all = self.lock();
-        let load = all.entry(source.clone()).or_default();
+        let load = match all.get_mut(source) {
+            Some(load) => load,
+            None => all.entry(source.clone()).or_default(),
+        };
         match access {
             Access::Read => load.reads += 1,
             Access::Write => load.writes += 1,

@@ -148,7 +148,7 @@ impl Draft {
     /// before this entry.
     pub(crate) fn finish(&mut self, count: impl Fn(&Counted) -> Count) {
         self.store_log_changes();
-        for (key, bytes) in std::mem::take(&mut self.collections) {
+        while let Some((key, bytes)) = self.collections.pop_first() {
             if bytes == 0 {
                 self.delete(key);
             } else {

@@ -21,6 +21,7 @@ pub(crate) enum Access {
 pub(crate) struct ItemChanged<'c> {
     pub(crate) table: &'c Table,
     pub(crate) key: &'c Key,
+    pub(crate) engine_key: Vec<u8>,
     /// The item before. Only read if [`has_derived_records`], or if the write itself needs it.
     pub(crate) old: Option<&'c PackedItem>,
     /// The size of the item before, if there was one. Always known.
@@ -51,10 +52,9 @@ impl<E: Engine> Tables<E> {
     }
 
     /// Runs for every put, update, delete and expiry: stores the item and counts it.
-    pub(crate) fn write_item(&self, draft: &mut Draft, change: &ItemChanged<'_>) {
-        let ItemChanged { table, key, old, old_size, new } = *change;
+    pub(crate) fn write_item(&self, draft: &mut Draft, change: ItemChanged<'_>) {
+        let ItemChanged { table, key, engine_key, old, old_size, new } = change;
         debug_assert!(old.is_none_or(|old| Some(old.size()) == old_size));
-        let engine_key = crate::layout::item(table.id, key);
         match new {
             Some(item) => draft.put(engine_key, item.as_bytes().to_vec()),
             None => draft.delete(engine_key),

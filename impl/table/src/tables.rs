@@ -25,6 +25,7 @@ use ringleader_item::{
 use ringleader_storage::engine::{Change, Engine, StageError};
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
+use std::mem::take;
 
 /// What [`TableError::Damaged`] names while a snapshot is installed but not loaded. The enum cannot get
 /// a variant for this.
@@ -257,7 +258,7 @@ impl<E: Engine> Tables<E> {
         } else {
             self.engine.apply(index.0, &draft.changes).map_err(TableError::Engine)?;
         }
-        self.take_over(draft);
+        self.take_over(&mut draft);
         Ok(Some(answer))
     }
 
@@ -407,16 +408,16 @@ impl<E: Engine> Tables<E> {
     }
 
     /// Keeps in memory what the engine now holds.
-    fn take_over(&mut self, draft: Draft) {
-        self.floors.update(draft.floors, &draft.changes);
+    fn take_over(&mut self, draft: &mut Draft) {
+        self.floors.update(take(&mut draft.floors), &draft.changes);
         self.open.update(draft.context.log_index, &draft.changes);
-        if let Some(work) = draft.background {
+        if let Some(work) = draft.background.take() {
             self.turns.record(work);
         }
-        if let Some(change) = draft.session {
+        if let Some(change) = draft.session.take() {
             self.sessions.update(change);
         }
-        for (name, table) in draft.catalogue {
+        while let Some((name, table)) = draft.catalogue.pop_first() {
             if let Some(table) = table {
                 self.insert_table(table);
             } else if let Some(old) = self.catalogue.remove(&name) {
@@ -424,19 +425,19 @@ impl<E: Engine> Tables<E> {
                 self.samplers.forget(old.id);
             }
         }
-        self.changes.take_over(draft.log_changes);
+        self.changes.take_over(&mut draft.log_changes);
         let begins_work =
             !draft.partitionings.is_empty() || !draft.tasks.is_empty() || draft.enqueued > 0;
         let due = if begins_work { Some(0) } else { draft.due_unix_ms };
         self.due_unix_ms = self.due_unix_ms.into_iter().chain(due).min();
-        for (table, partitioning) in draft.partitionings {
+        for (table, partitioning) in take(&mut draft.partitionings) {
             self.samplers.restart(table);
             match partitioning {
                 Some(partitioning) => drop(self.partitionings.insert(table, partitioning)),
                 None => drop(self.partitionings.remove(&table)),
             }
         }
-        for (task, cursor) in draft.tasks {
+        while let Some((task, cursor)) = draft.tasks.pop_first() {
             if let Some(cursor) = cursor {
                 self.tasks.insert(task, cursor);
             } else {
@@ -447,7 +448,7 @@ impl<E: Engine> Tables<E> {
         let outbox_length = self.outbox_length + u64::from(draft.enqueued);
         debug_assert!(draft.propagated <= outbox_length, "more propagated than was enqueued");
         self.outbox_length = outbox_length.saturating_sub(draft.propagated);
-        for (counted, count) in draft.counts {
+        for (counted, count) in take(&mut draft.counts) {
             self.set_count(counted, count);
         }
     }

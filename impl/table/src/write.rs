@@ -162,7 +162,8 @@ impl<E: Engine> Tables<E> {
             }
         }
         let (old, new) = (before.as_ref(), after.as_deref());
-        self.write_item(draft, &ItemChanged { table, key: &key, old, old_size: size_before, new });
+        let changed = ItemChanged { table, key: &key, engine_key, old, old_size: size_before, new };
+        self.write_item(draft, changed);
         let sizes = (size_before, new.map(PackedItem::size));
         let mut written = Written::default();
         if write.capacity != ReturnCapacity::None {
@@ -206,7 +207,8 @@ impl<E: Engine> Tables<E> {
         let Some(item) = new.or(old) else { return Ok(()) };
         let key = &table.definition.key_schema.key_of_item(item).map_err(Refusal::Key)?;
         let old_size = old.map(PackedItem::size);
-        self.write_item(draft, &ItemChanged { table, key, old, old_size, new });
+        let engine_key = layout::item(table.id, key);
+        self.write_item(draft, ItemChanged { table, key, engine_key, old, old_size, new });
         let [before, after] = [old, new].map(|item| item.map(|item| Version::new(table, item)));
         let change = ItemChange { table, key, cause, before, after };
         self.update_derived(draft, &change, Price::Plain, None).map(drop)
@@ -221,7 +223,8 @@ impl<E: Engine> Tables<E> {
         before: &PackedItem,
     ) -> Result<(), Stop<E::Error>> {
         let (old, old_size) = (Some(before), Some(before.size()));
-        self.write_item(draft, &ItemChanged { table, key, old, old_size, new: None });
+        let engine_key = layout::item(table.id, key);
+        self.write_item(draft, ItemChanged { table, key, engine_key, old, old_size, new: None });
         let before = Some(Version::new(table, before));
         self.update_derived(
             draft,

@@ -97,7 +97,7 @@ pub(super) struct PeerRequest {
 #[derive(Debug, Default)]
 pub(super) struct Requests {
     last: Number,
-    clients: BTreeMap<Number, ClientRequest>,
+    clients: BTreeMap<Number, Box<ClientRequest>>,
     /// How many of them each group has, if any.
     counts: BTreeMap<GroupId, usize>,
     peers: BTreeMap<Number, PeerRequest>,
@@ -118,7 +118,7 @@ impl Requests {
         self.counts.insert(request.group, count + 1);
         let (number, stage, obstacle) = (self.next(), Stage::Unsent, Obstacle::NoReplica);
         let client = ClientRequest { request, stage, hops: 0, obstacle, since: now, reply };
-        self.clients.insert(number, client);
+        self.clients.insert(number, Box::new(client));
         self.by_age.push_back((now, number));
         Some(number)
     }
@@ -137,7 +137,7 @@ impl Requests {
     }
 
     pub(super) fn client(&mut self, number: Number) -> Option<&mut ClientRequest> {
-        self.clients.get_mut(&number)
+        self.clients.get_mut(&number).map(Box::as_mut)
     }
 
     /// Ends a peer's request.

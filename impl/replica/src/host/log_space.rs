@@ -3,7 +3,7 @@
 
 use super::action::{HostAction, Task, Work};
 use super::{Host, Now};
-use crate::limits::{LOG_PER_RELOCATION, RELOCATION_BYTES_CHEAP};
+use crate::limits::{LOG_PER_RELOCATION, RELOCATION_BYTES_CHEAP, RELOCATION_BYTES_TINY};
 use crate::relocation::Released;
 use crate::replica::Tuning;
 use crate::state::{ReplicatedState, StateError};
@@ -80,15 +80,22 @@ impl LogSpace {
         })
     }
 
+    /// How far the log may grow beyond the first record of a stream with a tiny log.
+    fn tiny_lag_max(&self) -> u64 {
+        let interval = self.lag_max / LOG_PER_RELOCATION;
+        (2 * interval + self.needed.len() as u64 * RELOCATION_BYTES_TINY).min(self.lag_max)
+    }
+
     /// The streams that lag, and by how much, if it is time to look for them.
     fn take_lagging(&mut self) -> Vec<(u64, u64)> {
-        if self.is_gathering || self.end.0 - self.searched.0 < self.lag_max / 4 {
+        let lag_max = self.tiny_lag_max();
+        if self.is_gathering || self.end.0 - self.searched.0 < lag_max / 4 {
             return Vec::new();
         }
         self.searched = self.end;
         let lags =
             self.oldest.iter().map(|&(at, stream)| (stream, self.end.0.saturating_sub(at.0)));
-        lags.take_while(|&(_, lag)| lag > self.lag_max).collect()
+        lags.take_while(|&(_, lag)| lag > lag_max).collect()
     }
 }
 
@@ -106,8 +113,9 @@ impl<S: ReplicatedState> Host<S> {
             };
             let (bytes, lag_max) = (replica.log_bytes(), self.log_space.lag_max);
             let will_be_trimmed = bytes > RELOCATION_BYTES_CHEAP && replica.leader().is_some();
+            let is_early = lag <= lag_max && bytes > RELOCATION_BYTES_TINY;
             // A copy must free more than it writes.
-            if lag < 2 * bytes || (will_be_trimmed && lag < 4 * lag_max) {
+            if is_early || lag < 2 * bytes || (will_be_trimmed && lag < 4 * lag_max) {
                 continue;
             }
             let released = replica.released();

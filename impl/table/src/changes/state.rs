@@ -172,18 +172,18 @@ impl Changes {
     }
 
     /// Keeps in memory what the engine now holds.
-    pub(crate) fn take_over(&mut self, draft: ChangesDraft) {
-        fn update<K: Ord, V>(map: &mut BTreeMap<K, V>, changes: BTreeMap<K, Option<V>>) {
-            for (key, value) in changes {
+    pub(crate) fn take_over(&mut self, draft: &mut ChangesDraft) {
+        fn update<K: Ord, V>(map: &mut BTreeMap<K, V>, changes: &mut BTreeMap<K, Option<V>>) {
+            while let Some((key, value)) = changes.pop_first() {
                 match value {
                     Some(value) => map.insert(key, value),
                     None => map.remove(&key),
                 };
             }
         }
-        update(&mut self.heads, draft.heads);
-        update(&mut self.readers, draft.readers);
-        update(&mut self.streams, draft.streams);
+        update(&mut self.heads, &mut draft.heads);
+        update(&mut self.readers, &mut draft.readers);
+        update(&mut self.streams, &mut draft.streams);
     }
 }
 
