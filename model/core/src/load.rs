@@ -16,8 +16,9 @@ const SAMPLES_MAX: usize = 128;
 /// A smaller sample says too little.
 const SAMPLES_MIN: usize = 16;
 
-/// A request rate is measured over at least this many milliseconds.
-const INTERVAL_MIN_MS: u64 = 250;
+/// The request rate is measured this many times while it must last, so that a short stall does not count
+/// as the end of the load.
+const INTERVALS: u64 = 4;
 
 /// A split must give each side at least one in this many requests.
 const SHARE_MIN_DIVISOR: usize = 8;
@@ -146,7 +147,7 @@ impl Sampler {
             *self = Self::new(now_ms);
             return None;
         };
-        if interval_ms < INTERVAL_MIN_MS {
+        if interval_ms < (policy.sustain_ms / INTERVALS).max(1) {
             return self.verdict;
         }
         let rate = self.recent.saturating_mul(1_000) / interval_ms;

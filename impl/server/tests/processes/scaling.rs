@@ -85,7 +85,7 @@ fn sustained_load_splits_a_table_unless_it_is_on_one_key() {
             cluster.call(0, "PutItem", &json!({"TableName": "songs", "Item": item(requests)}));
             cluster.call(0, "PutItem", &json!({"TableName": "hot", "Item": item(0)}));
         }
-        let all = cluster.route(0, "GET /ringleader/partitions")?["partitions"].take();
+        let all = cluster.route(0, "GET /ringleader/cluster")?["partitions"].take();
         let of = |table| all.as_array().unwrap().iter().filter(move |it| it["table"] == table);
         let is_refused = |it: &Value| it["not_split"].to_string().contains("one hot partition key");
         let is_done = of("songs").count() >= 2 && of("hot").map(is_refused).eq([true]);
