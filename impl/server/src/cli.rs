@@ -95,10 +95,11 @@ pub(crate) fn run() -> Result<(), Failure> {
 /// Logs to standard error, at this level unless `RINGLEADER_LOG` names another.
 fn start_log(level: &str) {
     let filter = EnvFilter::try_from_env("RINGLEADER_LOG");
+    let filter = filter.unwrap_or_else(|_| EnvFilter::new(format!("{level},lsm_tree=warn")));
     // The node reports a failed compaction itself. The crate would also report one that a clean stop interrupts.
-    let default = || EnvFilter::new(format!("{level},lsm_tree=warn,lsm_tree::compaction=off"));
+    let quiet = "lsm_tree::compaction::worker=off".parse().expect("a valid directive");
     tracing_subscriber::fmt()
-        .with_env_filter(filter.unwrap_or_else(|_| default()))
+        .with_env_filter(filter.add_directive(quiet))
         .with_writer(io::stderr)
         .with_ansi(io::stderr().is_terminal())
         .init();
