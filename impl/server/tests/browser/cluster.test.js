@@ -17,7 +17,7 @@ const processes = [];
 let browser, dev;
 
 before(async () => {
-  const settings = ["--nodes", "5", "--split-bytes", "8192", "--heal-after", "5"];
+  const settings = ["--nodes", "5", "--split-bytes", "8192", "--heal-after", "5", "--admission", "global"];
   dev = spawn(RINGLEADER, ["dev", "--in-memory", "--port", PORT, ...settings], { stdio: ["ignore", "pipe", "inherit"] });
   for await (const line of readline.createInterface(dev.stdout)) {
     const started = /\(process (\d+)\)/.exec(line);
@@ -89,6 +89,37 @@ test("the page follows splits, load and the death of a node without being reload
 
   process.kill(processes[1], "SIGKILL");
   await page.locator('.node.dead[data-node="1"]', { hasText: "0 replicas" }).waitFor();
+  assert.deepEqual(problems, []);
+  await page.close();
+});
+
+test("the capacity panel shows a throttled table and its hottest key, as text", async () => {
+  const { page, problems } = await open(1200);
+  const [status, answer] = await call("CreateTable", {
+    TableName: "scores",
+    ProvisionedThroughput: { ReadCapacityUnits: 7, WriteCapacityUnits: 1 },
+    AttributeDefinitions: [{ AttributeName: "id", AttributeType: "S" }],
+    KeySchema: [{ AttributeName: "id", KeyType: "HASH" }],
+  });
+  assert.equal(status, 200, answer);
+  await call("UpdateContributorInsights", { TableName: "scores", ContributorInsightsAction: "ENABLE" });
+  let writing = true;
+  const writer = (async () => {
+    while (writing) await call("PutItem", { TableName: "scores", Item: { id: { S: ZONE }, text: { S: "x".repeat(4000) } } });
+  })();
+  try {
+    const throttled = page.locator("#capacity tr.warning", { hasText: ZONE });
+    const cells = await throttled.waitFor().then(() => throttled.locator("td").allTextContents());
+    assert.deepEqual(cells.slice(0, 3), ["scores", "writes", "1"]);
+    await page.locator("#capacity tr:not(.warning)", { hasText: "scoresreads7" }).waitFor();
+    await page.screenshot({ path: path.join(PAGES, "capacity.png"), fullPage: true });
+  } finally {
+    writing = false;
+    await writer;
+  }
+  await page.locator("#capacity tr.warning").waitFor({ state: "detached" });
+  assert.equal(await page.locator("#admission").textContent(), "global");
+  assert.equal(await page.locator("img").count(), 0);
   assert.deepEqual(problems, []);
   await page.close();
 });
