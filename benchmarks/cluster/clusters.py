@@ -133,16 +133,23 @@ class Cluster(ABC):
         """Runs the load generator against the leader, and returns its report."""
         servers = ",".join(str(process.pid) for process in self.processes[:FOUNDERS])
         command = [self.tools.load, self.protocol, self.leader(), "--servers", servers]
-        done = subprocess.run(
-            [str(it) for it in [*command, *options]],
-            capture_output=True,
-            text=True,
-            check=False,
-        )
-        self.check_alive()
-        if done.returncode:
+
+        def run() -> Json | None:
+            done = subprocess.run(
+                [str(it) for it in [*command, *options]],
+                capture_output=True,
+                text=True,
+                check=False,
+            )
+            self.check_alive()
+            if not done.returncode:
+                return dict(json.loads(done.stdout))
+            # A store that is behind from the previous load refuses the first request.
+            if "cannot create a table" in done.stderr and "retry later" in done.stderr:
+                return None
             raise BenchmarkError(f"{self.name}: {done.stderr}")
-        return dict(json.loads(done.stdout))
+
+        return self.wait_for("the store to take writes", run, 60)
 
     def peak_resident_bytes(self) -> int:
         """The most memory that any node has had resident."""
