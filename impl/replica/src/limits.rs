@@ -95,8 +95,8 @@ pub(crate) const UNAPPLIED_ENTRY_OVERHEAD: usize = 64;
 /// interval. A busy replica releases its records well before that.
 pub(crate) const LOG_PER_RELOCATION: u64 = 12;
 
-/// A log up to this length is relocated sooner: after two checkpoint intervals, and this many bytes for each
-/// replica of the node. Otherwise an idle group would keep the log's segments from being reused.
+/// A replica with a log of at most this length is relocated sooner, so that an idle group does not keep segments
+/// from being reused. The shared log must have grown by two checkpoint intervals, plus this much per replica.
 pub(crate) const RELOCATION_BYTES_TINY: u64 = 64 << 10;
 
 /// A longer log is not relocated at first if its group has a leader, who will soon trim it.

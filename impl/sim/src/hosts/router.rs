@@ -28,7 +28,7 @@ const RETRY_MAX: u64 = 3000 * MS;
 /// A stall or a late request may take so long, which is enough for recovery to begin.
 const LATE_MAX: u64 = 2000 * MS;
 /// The share of the calls of [`Router::unreliably`] that get a fault, per million.
-const FAULTS: u32 = 150_000;
+const FAULT_PPM: u32 = 150_000;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Error {
@@ -84,7 +84,8 @@ impl Router {
         steps: u64,
         work: impl Future<Output = T>,
     ) -> Option<T> {
-        let has_faults = self.world.with(|it| it.operations_left > 0) && self.world.chance(FAULTS);
+        let has_faults =
+            self.world.with(|it| it.operations_left > 0) && self.world.chance(FAULT_PPM);
         self.steps_left.set(has_faults.then(|| self.world.below(steps)));
         let mut work = pin!(work);
         let ended = std::future::poll_fn(|context| {
