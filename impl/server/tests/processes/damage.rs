@@ -134,3 +134,33 @@ fn a_local_read_of_a_damaged_item_stops_the_node_too() {
         assert!(cluster.log(0).contains("run `ringleader repair`"), "{}", cluster.log(0));
     }
 }
+
+/// The entry of such an item would have a key that is longer than the LSM tree's library allows.
+#[test]
+fn deleting_an_item_that_is_too_long_for_a_later_index_is_no_damage() {
+    let cluster = Cluster::configure(tempfile::tempdir().unwrap(), 1, "");
+    let node = cluster.start(0, &["--bootstrap"]);
+    cluster.create_table("notes");
+    let item = json!({"id": {"S": "1"}, "title": {"S": "x".repeat(70_000)}});
+    cluster.call(0, "PutItem", &json!({"TableName": "notes", "Item": item}));
+    let index = json!({
+        "IndexName": "by-title",
+        "KeySchema": [{"AttributeName": "title", "KeyType": "HASH"}],
+        "Projection": {"ProjectionType": "KEYS_ONLY"},
+    });
+    let update = json!({
+        "TableName": "notes",
+        "AttributeDefinitions": [{"AttributeName": "title", "AttributeType": "S"}],
+        "GlobalSecondaryIndexUpdates": [{"Create": index}],
+    });
+    cluster.call(0, "UpdateTable", &update);
+    cluster.call(0, "DeleteItem", &json!({"TableName": "notes", "Key": {"id": {"S": "1"}}}));
+    // The next start replays the deletion from the log, and the stop flushes it.
+    drop(node);
+    for _ in 0..2 {
+        let node = cluster.start(0, &[]);
+        let scan = json!({"TableName": "notes", "ConsistentRead": true});
+        assert_eq!(cluster.call(0, "Scan", &scan)["Count"], 0);
+        node.stop();
+    }
+}

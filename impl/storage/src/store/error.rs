@@ -47,11 +47,23 @@ pub enum StoreError {
         /// What the operating system reported.
         cause: String,
     },
+    /// The store or a library beneath it has a bug. No checksum has failed.
+    #[error(
+        "internal error of the store: {cause}; this is a bug in Ringleader, so please report it"
+    )]
+    Internal {
+        /// What went wrong.
+        cause: String,
+    },
 }
 
 impl StoreError {
     pub(super) fn damaged(found: impl Display) -> Self {
         Self::Damaged { found: found.to_string() }
+    }
+
+    pub(super) fn internal(cause: impl Display) -> Self {
+        Self::Internal { cause: cause.to_string() }
     }
 
     pub(super) fn disk(cause: impl Display) -> Self {
@@ -61,8 +73,19 @@ impl StoreError {
 
 pub(super) type Result<T> = std::result::Result<T, StoreError>;
 
-/// Runs a backend operation. The libraries beneath report some damage only by panicking.
+/// Runs a backend operation. Both backends verify bytes before they interpret them, so a panic is a bug.
 pub(super) fn guarded<T>(work: impl FnOnce() -> Result<T>) -> Result<T> {
-    crate::engine::caught(work)
-        .unwrap_or_else(|panic| Err(StoreError::damaged(format!("it cannot be read: {panic}"))))
+    crate::engine::caught(work).unwrap_or_else(|panic| Err(StoreError::internal(panic)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_panic_is_not_reported_as_damage() {
+        let error = guarded::<()>(|| panic!("keys must ascend")).unwrap_err();
+        assert_eq!(error, StoreError::internal("keys must ascend"));
+        assert!(!error.to_string().contains("repair"), "{error}");
+    }
 }

@@ -48,7 +48,7 @@ impl Flush {
             let chunk = self.checkpoint.chunk(scan, DELETED_BYTES_MAX - bytes)?;
             deleted.extend(chunk.rows.into_iter().map(|(key, _)| (space, key)));
             garbage.push((id, span.after(chunk.span, Direction::Ascending)));
-            bytes += chunk.bytes;
+            bytes += chunk.bytes + chunk.wasted_bytes;
             if bytes >= DELETED_BYTES_MAX {
                 break;
             }

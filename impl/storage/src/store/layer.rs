@@ -169,10 +169,7 @@ impl Layers {
         let mut heads: Vec<_> = sources.iter_mut().map(Iterator::next).collect();
         loop {
             // Of equal keys `min_by` returns the first, which is the newest.
-            let next = heads.iter().flatten().min_by(|a, b| match direction {
-                Direction::Ascending => a.0.cmp(b.0),
-                Direction::Descending => b.0.cmp(a.0),
-            });
+            let next = heads.iter().flatten().min_by(|a, b| direction.compare(a.0, b.0));
             let Some(&(key, value)) = next else { return true };
             if value.is_some_and(|value| !visit(key, value)) {
                 return false;

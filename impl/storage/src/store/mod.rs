@@ -69,7 +69,7 @@ use self::layer::Layers;
 use self::layout::Space;
 use self::options::WORKING_SET_BYTES;
 use self::schedule::{Queues, Schedule};
-use self::span::{Direction, Span};
+use self::span::Span;
 use crate::disk::Disk;
 
 /// The format version that this release writes. Versions 1 and 2 are those of
@@ -140,8 +140,7 @@ impl Store {
         Self::open(options, |initial| BTree::open(disk, options.backend_bytes(), initial))
     }
 
-    /// Opens the LSM store in the subdirectory [`LSM_DIRECTORY`] of `parent`, or creates it. Its keys are
-    /// limited to 65,527 bytes.
+    /// Opens the LSM store in the subdirectory [`LSM_DIRECTORY`] of `parent`, or creates it.
     ///
     /// # Errors
     /// When the files are damaged, have a later version, are in use, or cannot be read or written.
@@ -158,8 +157,7 @@ impl Store {
         let state = guarded(|| {
             let backend = Arc::new(backend(&mut flush::metadata_writes(&initial))?);
             let checkpoint = backend.checkpoint()?;
-            let scan = (CATALOG_SPACE, &Span::ALL, Direction::Ascending);
-            let catalog = Catalog::decode(&checkpoint.chunk(scan, usize::MAX)?.rows)?;
+            let catalog = Catalog::decode(&checkpoint.rows(CATALOG_SPACE)?)?;
             let layers = Layers::new(options.memory_bytes.max(WORKING_SET_BYTES) / 8);
             let (schedule, shape) = (Schedule::default(), checkpoint.shape());
             Ok(State { options, catalog, layers, schedule, shape, checkpoint, backend })

@@ -39,8 +39,8 @@ impl PartRead {
         let mut part = PartWriter::new(self.request.bytes_max);
         let mut has_room = true;
         for (space, span) in self.layout.pieces(&Span::of((start, Bound::Unbounded))) {
-            self.checkpoint.scan(space, &span, Direction::Ascending, &mut |key, value| {
-                has_room = part.push(key, value);
+            self.checkpoint.scan(space, &span, Direction::Ascending, &mut |it| {
+                has_room = it.value.is_none_or(|value| part.push(it.key, value));
                 has_room
             })?;
             if !has_room {

@@ -1,5 +1,6 @@
 //! Half-open ranges of keys, and sets of them.
 
+use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::ops::Bound::{self, Excluded, Included, Unbounded};
 
@@ -11,6 +12,14 @@ pub(super) enum Direction {
 }
 
 impl Direction {
+    /// Which of two keys a scan meets first.
+    pub(super) fn compare(self, a: &[u8], b: &[u8]) -> Ordering {
+        match self {
+            Self::Ascending => a.cmp(b),
+            Self::Descending => b.cmp(a),
+        }
+    }
+
     /// The next of some ascending items, in this direction.
     pub(super) fn next<I: DoubleEndedIterator>(self, items: &mut I) -> Option<I::Item> {
         match self {
@@ -82,6 +91,10 @@ impl Span {
 
     pub(super) fn is_empty(&self) -> bool {
         !self.end.is_above(&self.start)
+    }
+
+    pub(super) fn contains(&self, key: &[u8]) -> bool {
+        &self.start[..] <= key && self.end.is_above(key)
     }
 
     fn intersection(&self, start: &Vec<u8>, end: &End) -> Self {

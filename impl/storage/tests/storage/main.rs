@@ -10,6 +10,7 @@ mod snapshots;
 mod store_damage;
 mod store_import;
 mod store_jobs;
+mod store_keys;
 mod store_model;
 mod stores;
 mod tree_damage;

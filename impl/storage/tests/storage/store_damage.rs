@@ -78,7 +78,8 @@ fn the_b_tree_store_is_deterministic() {
 }
 
 /// Opens a store and reads all of view 0, by a scan and key by key. Returns whether it found damage.
-fn is_damaged(place: &Place, expected: &Map) -> bool {
+/// Every error must name `file`.
+fn is_damaged(place: &Place, expected: &Map, file: &str) -> bool {
     let read = |is_scan| {
         let view = place.open(1 << 20)?.view(0);
         if is_scan {
@@ -93,7 +94,10 @@ fn is_damaged(place: &Place, expected: &Map) -> bool {
     };
     let errors: Vec<StoreError> =
         [true, false].into_iter().filter_map(|it| read(it).err()).collect();
-    assert!(errors.iter().all(|it| matches!(it, StoreError::Damaged { .. })), "{errors:?}");
+    assert!(
+        errors.iter().all(|it| matches!(it, StoreError::Damaged { found } if found.contains(file))),
+        "{file}: {errors:?}"
+    );
     !errors.is_empty()
 }
 
@@ -117,7 +121,7 @@ fn a_flipped_bit_in_the_b_tree_is_never_returned() {
         for byte in [2, 41, 150, 1_000] {
             let disk = disk.copied();
             disk.flip(BTREE_FILE, (block as u64 * 4096 + byte) * 8);
-            detected += u32::from(is_damaged(&Place::Disk(disk), &expected));
+            detected += u32::from(is_damaged(&Place::Disk(disk), &expected, BTREE_FILE));
         }
     }
     assert!(detected >= 20, "{detected}");
@@ -128,7 +132,7 @@ fn a_flipped_bit_or_a_lost_file_in_the_lsm_tree_is_never_returned() {
     let place = Place::new(Backend::Lsm);
     let Place::Directory(parent) = &place else { unreachable!() };
     let expected = written(&place);
-    assert!(!is_damaged(&place, &expected));
+    assert!(!is_damaged(&place, &expected, ""));
     let root = parent.path().join(LSM_DIRECTORY);
     let entries = [root.join("tables"), root].into_iter().flat_map(|it| fs::read_dir(it).unwrap());
     let files: Vec<PathBuf> =
@@ -136,16 +140,34 @@ fn a_flipped_bit_or_a_lost_file_in_the_lsm_tree_is_never_returned() {
     let mut detected = 0;
     for file in &files {
         let bytes = fs::read(file).unwrap();
+        // Damage to `current` may look like damage to the version file that it names.
+        let name = file.strip_prefix(parent.path()).unwrap().to_str().unwrap();
+        let name = name.trim_end_matches("current");
         for at in (0..bytes.len()).step_by(bytes.len() / 60 + 1) {
             let mut flipped = bytes.clone();
             flipped[at] ^= 1;
             fs::write(file, flipped).unwrap();
-            detected += u32::from(is_damaged(&place, &expected));
+            detected += u32::from(is_damaged(&place, &expected, name));
         }
         fs::remove_file(file).unwrap();
-        assert!(is_damaged(&place, &expected), "{} is missing", file.display());
+        assert!(is_damaged(&place, &expected, name), "{} is missing", file.display());
         fs::write(file, bytes).unwrap();
     }
     assert!(detected >= 150, "{detected}");
-    assert!(!is_damaged(&place, &expected), "a refused open changes nothing");
+    assert!(!is_damaged(&place, &expected, ""), "a refused open changes nothing");
+}
+
+#[test]
+fn stray_and_temporary_files_are_no_damage() {
+    let place = Place::new(Backend::Lsm);
+    let Place::Directory(parent) = &place else { unreachable!() };
+    let expected = written(&place);
+    let root = parent.path().join(LSM_DIRECTORY);
+    for name in ["tables/.nfs0001", "tables/01", ".tmpAbCdEf"] {
+        fs::write(root.join(name), "stray").unwrap();
+    }
+    fs::create_dir(root.join("tables/lost+found")).unwrap();
+    assert!(!is_damaged(&place, &expected, ""));
+    assert_eq!(fs::read(root.join("strays/.nfs0001")).unwrap(), b"stray");
+    assert!(!root.join(".tmpAbCdEf").exists());
 }

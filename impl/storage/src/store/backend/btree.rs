@@ -7,7 +7,9 @@ use std::sync::{Arc, OnceLock};
 use redb::{Database, ReadOnlyTable, ReadableDatabase, TableDefinition};
 
 use super::checksummed::Checksummed;
-use super::{Backend, Checkpoint, SPACE_LENGTH, Shape, Write, stored_key, stored_range};
+use super::{
+    Backend, Checkpoint, SPACE_LENGTH, Shape, Visit, Visited, Write, stored_key, stored_range,
+};
 use crate::disk::{Disk, DiskFile};
 use crate::engine::on_disk::{OnDisk, Paced};
 use crate::engine::{caught, checksum};
@@ -26,6 +28,10 @@ const ROWS: TableDefinition<&[u8], &[u8]> = TableDefinition::new("rows");
 /// but opening after a crash walks the whole tree.
 const LARGE_BYTES: u64 = 16 << 20;
 
+fn damaged(found: impl fmt::Display) -> StoreError {
+    StoreError::damaged(format!("in its file `{FILE}`, {found}"))
+}
+
 /// Converts redb's errors, and remembers the first damage.
 #[derive(Clone, Debug, Default)]
 struct Errors(Arc<OnceLock<String>>);
@@ -34,14 +40,14 @@ impl Errors {
     fn convert(&self, error: impl Into<redb::Error>) -> StoreError {
         let error = error.into();
         if let Some(found) = self.0.get() {
-            return StoreError::damaged(found);
+            return damaged(found);
         }
         let is_of_disk = if let redb::Error::Io(error) = &error {
             !matches!(error.kind(), io::ErrorKind::UnexpectedEof | io::ErrorKind::InvalidData)
         } else {
             matches!(error, redb::Error::PreviousIo | redb::Error::DatabaseAlreadyOpen)
         };
-        if is_of_disk { StoreError::disk(error) } else { StoreError::damaged(error) }
+        if is_of_disk { StoreError::disk(error) } else { damaged(error) }
     }
 }
 
@@ -93,7 +99,10 @@ impl BTree {
     fn in_file(file: Arc<dyn DiskFile>, cache_bytes: usize) -> Result<Self> {
         let errors = Errors::default();
         let backend = Checksummed::new(OnDisk::new(Arc::clone(&file)), Arc::clone(&errors.0));
-        let database = Database::builder().set_cache_size(cache_bytes).create_with_backend(backend);
+        // The header has no checksum of ours, and redb reports some damage to it only by panicking.
+        let database =
+            caught(|| Database::builder().set_cache_size(cache_bytes).create_with_backend(backend))
+                .map_err(damaged)?;
         let database = database.map_err(|error| errors.convert(error))?;
         Ok(Self { open: Arc::new(Open(Some(database))), file, errors })
     }
@@ -155,7 +164,7 @@ impl fmt::Debug for Commit {
 }
 
 fn verify<'v>(key: &[u8], stored: &'v [u8]) -> Result<&'v [u8]> {
-    checksum::verify(key, stored).ok_or_else(|| StoreError::damaged("a value fails its checksum"))
+    checksum::verify(key, stored).ok_or_else(|| damaged("a value fails its checksum"))
 }
 
 impl Checkpoint for Commit {
@@ -170,7 +179,7 @@ impl Checkpoint for Commit {
         space: Space,
         span: &Span,
         direction: Direction,
-        visit: &mut dyn FnMut(&[u8], &[u8]) -> bool,
+        visit: Visit<'_>,
     ) -> Result<()> {
         let range = stored_range(space, span);
         let entries = self.rows.range::<&[u8]>(&range.start[..]..&range.end[..]);
@@ -178,7 +187,8 @@ impl Checkpoint for Commit {
         while let Some(entry) = direction.next(&mut entries) {
             let (key, stored) = entry.map_err(|error| self.errors.convert(error))?;
             let value = verify(key.value(), stored.value())?;
-            if !visit(&key.value()[SPACE_LENGTH..], value) {
+            let key = &key.value()[SPACE_LENGTH..];
+            if !visit(Visited { key, value: Some(value), hidden_bytes: 0 }) {
                 break;
             }
         }

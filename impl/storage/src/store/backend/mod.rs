@@ -3,7 +3,6 @@
 pub(super) mod btree;
 mod checksummed;
 pub(super) mod lsm;
-mod pacer;
 
 use std::fmt::Debug;
 use std::sync::Arc;
@@ -52,19 +51,34 @@ pub(super) struct Shape {
     pub(super) compaction_pause_micros: u64,
 }
 
+/// A key that a scan passes.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Visited<'v> {
+    pub(super) key: &'v [u8],
+    /// `None` if the key is deleted, but still on disk.
+    pub(super) value: Option<&'v [u8]>,
+    /// The size of the key's older entries, which the scan had to read too.
+    pub(super) hidden_bytes: usize,
+}
+
+impl Visited<'_> {
+    /// What it cost to read everything but a current value.
+    pub(super) fn wasted_bytes(&self) -> usize {
+        self.hidden_bytes + self.value.map_or(ROW_OVERHEAD_BYTES + self.key.len(), |_| 0)
+    }
+}
+
+/// Returns whether the scan goes on.
+pub(super) type Visit<'v> = &'v mut dyn FnMut(Visited<'_>) -> bool;
+
 /// A state of a backend. Everything that it returns has been verified against a checksum.
 pub(super) trait Checkpoint: Debug + Send + Sync {
     /// The value of a key, in this state or a later one.
     fn get(&self, space: Space, key: &[u8]) -> Result<Option<Vec<u8>>>;
 
     /// Visits a non-empty span of exactly this state, until `visit` returns false.
-    fn scan(
-        &self,
-        space: Space,
-        span: &Span,
-        direction: Direction,
-        visit: &mut dyn FnMut(&[u8], &[u8]) -> bool,
-    ) -> Result<()>;
+    fn scan(&self, space: Space, span: &Span, direction: Direction, visit: Visit<'_>)
+    -> Result<()>;
 
     /// The files as they were when this checkpoint was taken.
     fn shape(&self) -> Shape;
@@ -73,34 +87,58 @@ pub(super) trait Checkpoint: Debug + Send + Sync {
 /// What a row costs in memory beside its bytes.
 const ROW_OVERHEAD_BYTES: usize = 128;
 
-/// The leading rows of a scan.
+/// One job reads at most about this many bytes of deleted and overwritten entries for a scan.
+pub(super) const WASTED_BYTES_MAX: usize = 2 << 20;
+
+/// The leading rows of a scan. There may be none, even if the scan has more.
 #[derive(Debug)]
 pub(super) struct Chunk {
     pub(super) rows: Vec<Row>,
     /// The range that has no other rows.
     pub(super) span: Span,
     pub(super) bytes: usize,
+    pub(super) wasted_bytes: usize,
 }
 
 impl dyn Checkpoint {
-    /// Reads about `bytes_max` bytes of a scan.
+    /// Reads about `bytes_max` bytes of a scan, or less if much of it is deleted.
     pub(super) fn chunk(
         &self,
         (space, span, direction): (Space, &Span, Direction),
         bytes_max: usize,
     ) -> Result<Chunk> {
-        let mut chunk = Chunk { rows: Vec::new(), span: span.clone(), bytes: 0 };
-        self.scan(space, span, direction, &mut |key, value| {
-            chunk.rows.push((key.to_vec(), Some(value.to_vec())));
-            chunk.bytes += ROW_OVERHEAD_BYTES + key.len() + value.len();
+        let mut chunk = Chunk { rows: Vec::new(), span: span.clone(), bytes: 0, wasted_bytes: 0 };
+        self.scan(space, span, direction, &mut |visited @ Visited { key, value, .. }| {
+            if let Some(value) = value {
+                chunk.rows.push((key.to_vec(), Some(value.to_vec())));
+                chunk.bytes += ROW_OVERHEAD_BYTES + key.len() + value.len();
+            }
+            chunk.wasted_bytes += visited.wasted_bytes();
             match direction {
-                _ if chunk.bytes < bytes_max => return true,
+                _ if chunk.bytes < bytes_max && chunk.wasted_bytes < WASTED_BYTES_MAX => {
+                    return true;
+                }
                 Direction::Ascending => chunk.span.end = End::Before(successor(key)),
                 Direction::Descending => chunk.span.start = key.to_vec(),
             }
             false
         })?;
         Ok(chunk)
+    }
+
+    /// All rows of a space.
+    pub(super) fn rows(&self, space: Space) -> Result<Vec<Row>> {
+        let mut rows = Vec::new();
+        self.scan(
+            space,
+            &Span::ALL,
+            Direction::Ascending,
+            &mut |Visited { key, value, .. }| {
+                rows.extend(value.map(|value| (key.to_vec(), Some(value.to_vec()))));
+                true
+            },
+        )?;
+        Ok(rows)
     }
 }
 

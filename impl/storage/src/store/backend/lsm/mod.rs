@@ -7,27 +7,31 @@
 //! A checkpoint holds one version of the tree, which keeps exactly that version's files. So compaction
 //! never has to keep overwritten values, and readers take no lock that a writer holds during a sync.
 
+mod files;
+mod long;
+mod merge;
+mod pacer;
+mod version;
+
 use std::fmt;
 use std::fs::{self, File};
-use std::io::ErrorKind;
-use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 
 use lsm_tree::compaction::Leveled;
 use lsm_tree::config::PinningPolicy;
-use lsm_tree::table::filter::standard_bloom::Builder as Bloom;
 use lsm_tree::{
-    AbstractTree, AnyTree, Cache, Config, DescriptorTable, InternalValue, SeqNo,
-    SequenceNumberCounter, Tree,
+    AbstractTree, AnyTree, Cache, Config, DescriptorTable, SeqNo, SequenceNumberCounter,
 };
 
-use super::pacer::{Pacer, PacingFilter};
-use super::{Backend, Checkpoint, SPACE_LENGTH, Shape, Write, stored_key, stored_range};
+use self::pacer::{Pacer, PacingFilter};
+use self::version::{Version, find};
+use super::{Backend, Checkpoint, Write, stored_key, stored_range};
+use crate::engine::caught;
 use crate::store::error::{Result, StoreError};
 use crate::store::layout::Space;
 use crate::store::options::StoreOptions;
-use crate::store::span::{Direction, Span};
+use crate::store::span::Span;
 
 /// The name of the directory.
 pub(in crate::store) const DIRECTORY: &str = "store.lsm";
@@ -47,36 +51,14 @@ const UNCACHED_FILES: usize = 28;
 /// Reads see everything in their version, and compaction keeps only the newest value of a key.
 const LATEST: SeqNo = SeqNo::MAX;
 
+/// Describes an error of the crate that no file's checksum explains.
 fn convert(error: lsm_tree::Error) -> StoreError {
-    let lsm_tree::Error::Io(error) = error else {
-        return StoreError::damaged(format!("{error:?}"));
-    };
-    // Errors without a code come from decoding.
-    let is_damage = error.raw_os_error().is_none()
-        || matches!(error.kind(), ErrorKind::NotFound | ErrorKind::InvalidInput);
-    if is_damage { StoreError::damaged(error) } else { StoreError::disk(error) }
-}
-
-/// Verifies the version file against the checksum in `current`, which the crate writes but does not check.
-/// This also keeps the crate from taking a directory without `current` for a new one.
-fn verify_version(path: &Path) -> Result<()> {
-    let read = |name: &str| {
-        fs::read(path.join(name)).map_err(|error| {
-            if error.kind() == ErrorKind::NotFound {
-                StoreError::damaged(format!("its file `{name}` is missing"))
-            } else {
-                StoreError::disk(error)
-            }
-        })
-    };
-    let current = read("current")?;
-    let fields = current.split_first_chunk().and_then(|(id, rest)| Some((id, rest.first_chunk()?)));
-    let (id, checksum) = fields.ok_or_else(|| StoreError::damaged("its file `current` is cut"))?;
-    let name = format!("v{}", u64::from_le_bytes(*id));
-    if xxhash_rust::xxh3::xxh3_128(&read(&name)?) != u128::from_le_bytes(*checksum) {
-        return Err(StoreError::damaged(format!("its file `{name}` fails its checksum")));
+    match error {
+        lsm_tree::Error::Io(error) if error.raw_os_error().is_some() => {
+            StoreError::disk(format!("{DIRECTORY}: {error}"))
+        }
+        other => StoreError::internal(format!("{other:?}")),
     }
-    Ok(())
 }
 
 pub(in crate::store) struct Lsm {
@@ -109,7 +91,7 @@ impl Lsm {
             Self::in_directory(&unfinished, options)?.write(initial)?;
             fs::rename(&unfinished, &path).map_err(StoreError::disk)?;
         }
-        verify_version(&path)?;
+        files::verify_version(&path)?;
         // A process that was killed may have left a rename that is visible but not durable.
         for directory in [&path, parent] {
             File::open(directory).and_then(|it| it.sync_all()).map_err(StoreError::disk)?;
@@ -122,20 +104,39 @@ impl Lsm {
         lock.try_lock().map_err(|error| {
             StoreError::disk(format!("{} is in use by another process: {error}", path.display()))
         })?;
+        files::tidy(path).map_err(StoreError::disk)?;
         let (sequence, pacer) =
             (SequenceNumberCounter::default(), Pacer::new(options.compaction_percent));
         let cached_files = options.open_files.saturating_sub(UNCACHED_FILES).max(4);
         // Partitioned indexes and filters live in the cache, so memory does not grow with the data.
-        let tree = Config::new(path, sequence.clone(), SequenceNumberCounter::default())
+        let config = Config::new(path, sequence.clone(), SequenceNumberCounter::default())
             .use_cache(Arc::new(Cache::with_capacity_bytes(options.backend_bytes() as u64)))
             .use_descriptor_table(Some(Arc::new(DescriptorTable::new(cached_files))))
             .index_block_partitioning_policy(PinningPolicy::all(true))
             .filter_block_partitioning_policy(PinningPolicy::all(true))
-            .with_compaction_filter_factory(Some(Arc::new(PacingFilter::new(&pacer))))
-            .open()
-            .map_err(convert)?;
+            .with_compaction_filter_factory(Some(Arc::new(PacingFilter::new(&pacer))));
+        let opened = caught(|| config.open().map_err(convert));
+        let tree =
+            opened.unwrap_or_else(|panic| Err(StoreError::internal(panic))).map_err(|error| {
+                // The crate does not say which file it could not read.
+                let is_new = !path.ends_with(DIRECTORY);
+                if is_new { error } else { files::verify_closed(path).err().unwrap_or(error) }
+            })?;
         sequence.set(tree.get_highest_persisted_seqno().map_or(0, |highest| highest + 1));
         Ok(Self { tree, pacer, _lock: lock })
+    }
+
+    fn version(&self) -> Version {
+        Version::of(&self.tree, self.pacer.totals())
+    }
+
+    /// Describes the error of a compaction, which does not say which table it could not read.
+    fn explain(&self, error: lsm_tree::Error) -> StoreError {
+        let (version, path) = (self.version(), &self.tree.tree_config().path);
+        let mut tables = version.tables().take_while(|_| !self.pacer.is_interrupted());
+        let verified =
+            tables.try_for_each(|it| files::verify_table(path, it.id(), it.checksum().into_u128()));
+        verified.err().unwrap_or_else(|| convert(error))
     }
 
     fn is_compaction_premature(&self) -> bool {
@@ -171,34 +172,36 @@ impl Lsm {
 impl Backend for Lsm {
     fn write(&self, changes: &mut dyn Iterator<Item = Write<'_>>) -> Result<()> {
         let mut ingestion = self.tree.ingestion().map_err(convert)?;
-        for (space, key, value) in changes {
+        let mut write = |key: Vec<u8>, value: Option<&[u8]>| {
             match value {
-                Some(value) => ingestion.write(stored_key(space, key), value),
-                None => ingestion.write_tombstone(stored_key(space, key)),
+                Some(value) => ingestion.write(key, value),
+                None => ingestion.write_tombstone(key),
             }
-            .map_err(convert)?;
+            .map_err(convert)
+        };
+        let mut long_rows = Vec::new();
+        for (space, key, value) in changes {
+            if long::is_long(key) {
+                long_rows.push((long::key(space, key), key, value));
+            } else {
+                write(stored_key(space, key), value)?;
+            }
+        }
+        if !long_rows.is_empty() {
+            long_rows.sort_unstable();
+            let version = self.version();
+            for (stored, key, value) in long_rows {
+                // Nearly all long keys are deleted without ever having been written.
+                if value.is_some() || find(&version.runs, &stored)?.is_some() {
+                    write(stored, value.map(|value| long::value(key, value)).as_deref())?;
+                }
+            }
         }
         ingestion.finish().map_err(convert)
     }
 
     fn checkpoint(&self) -> Result<Arc<dyn Checkpoint>> {
-        let scanned = self.tree.get_version_history_lock().latest_version();
-        let searched = self.tree.current_version();
-        let shape = Shape {
-            disk_bytes: searched.iter_tables().map(|table| table.metadata.file_size).sum(),
-            level_0_runs: searched.l0().run_count(),
-            ..self.pacer.totals()
-        };
-        let get = move |key: &[u8]| {
-            let hash = Bloom::get_hash(key);
-            let runs = searched.iter_levels().flat_map(|level| level.iter());
-            let mut tables = runs.filter_map(|run| run.get_for_key(key));
-            tables.find_map(|table| table.get(key, LATEST, hash).transpose()).transpose()
-        };
-        let range = move |range: &Range<Vec<u8>>| -> Entries {
-            Box::new(Tree::create_internal_range(scanned.clone(), range, LATEST, None))
-        };
-        Ok(Arc::new(Version { get: Box::new(get), range: Box::new(range), shape }))
+        Ok(Arc::new(self.version()))
     }
 
     fn compacts(&self) -> bool {
@@ -207,57 +210,12 @@ impl Backend for Lsm {
 
     fn compact(&self, abandoned: &[(Space, Span)], is_paced: bool) -> Result<bool> {
         self.pacer.begin(is_paced);
-        let has_changed = self.compact_once(abandoned).map_err(convert)?;
+        let has_changed = self.compact_once(abandoned).map_err(|error| self.explain(error))?;
         self.pacer.pause();
         Ok(has_changed)
     }
 
     fn interrupt(&self) {
         self.pacer.interrupt();
-    }
-}
-
-type Entries = Box<dyn DoubleEndedIterator<Item = lsm_tree::Result<InternalValue>>>;
-type Get = dyn Fn(&[u8]) -> lsm_tree::Result<Option<InternalValue>> + Send + Sync;
-type Scan = dyn Fn(&Range<Vec<u8>>) -> Entries + Send + Sync;
-
-/// One version of the tree. Closures hold it, because the crate does not export its type.
-struct Version {
-    get: Box<Get>,
-    range: Box<Scan>,
-    shape: Shape,
-}
-
-impl fmt::Debug for Version {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Version").field("shape", &self.shape).finish_non_exhaustive()
-    }
-}
-
-impl Checkpoint for Version {
-    fn get(&self, space: Space, key: &[u8]) -> Result<Option<Vec<u8>>> {
-        let entry = (self.get)(&stored_key(space, key)).map_err(convert)?;
-        Ok(entry.filter(|entry| !entry.is_tombstone()).map(|entry| entry.value.to_vec()))
-    }
-
-    fn scan(
-        &self,
-        space: Space,
-        span: &Span,
-        direction: Direction,
-        visit: &mut dyn FnMut(&[u8], &[u8]) -> bool,
-    ) -> Result<()> {
-        let mut entries = (self.range)(&stored_range(space, span));
-        while let Some(entry) = direction.next(&mut entries) {
-            let entry = entry.map_err(convert)?;
-            if !visit(&entry.key.user_key[SPACE_LENGTH..], &entry.value) {
-                break;
-            }
-        }
-        Ok(())
-    }
-
-    fn shape(&self) -> Shape {
-        self.shape
     }
 }

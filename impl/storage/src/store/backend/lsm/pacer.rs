@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use lsm_tree::compaction::filter::{CompactionFilter, Context, Factory, ItemAccessor, Verdict};
 
-use super::Shape;
+use crate::store::backend::Shape;
 
 /// Compaction looks at the clock after this many bytes.
 const STEP_BYTES: usize = 256 << 10;

@@ -1,0 +1,144 @@
+//! The files of the tree: their checksums, what does not belong among them, and errors that name one.
+
+use std::fs::{self, File};
+use std::io::{self, ErrorKind, Read};
+use std::path::Path;
+
+use lsm_tree::file::TABLES_FOLDER;
+use lsm_tree::{Table, TableId};
+use xxhash_rust::xxh3::{Xxh3Default, xxh3_128};
+
+use crate::store::error::{Result, StoreError};
+
+/// Where files go that are in the directory of the tables, but are no tables.
+const STRAYS: &str = "strays";
+
+pub(super) fn table_name(id: TableId) -> String {
+    format!("{TABLES_FOLDER}/{id}")
+}
+
+fn damaged(name: &str, found: &str) -> StoreError {
+    StoreError::damaged(format!("its file `{}/{name}` {found}", super::DIRECTORY))
+}
+
+pub(super) fn mismatch(name: &str) -> StoreError {
+    damaged(name, "fails its checksum")
+}
+
+/// Describes a failure to read a file that was complete once.
+pub(super) fn unreadable(name: &str, error: &io::Error) -> StoreError {
+    if error.kind() == ErrorKind::NotFound {
+        damaged(name, "is missing")
+    } else if error.raw_os_error().is_none() || error.kind() == ErrorKind::InvalidInput {
+        // Errors without a code come from decoding.
+        damaged(name, &format!("is cut or malformed ({error})"))
+    } else {
+        StoreError::disk(format!("{}/{name}: {error}", super::DIRECTORY))
+    }
+}
+
+/// Describes a failure to read a table.
+pub(super) fn in_table(table: &Table, error: lsm_tree::Error) -> StoreError {
+    let name = table_name(table.id());
+    if let lsm_tree::Error::Io(error) = error { unreadable(&name, &error) } else { mismatch(&name) }
+}
+
+/// The id of the version that the file `current` names, and that version's checksum.
+pub(super) fn read_current(path: &Path) -> Result<(u64, u128)> {
+    let current = fs::read(path.join("current")).map_err(|it| unreadable("current", &it))?;
+    let fields = current.split_first_chunk().and_then(|(id, rest)| Some((id, rest.first_chunk()?)));
+    let (id, checksum) = fields.ok_or_else(|| damaged("current", "is cut"))?;
+    Ok((u64::from_le_bytes(*id), u128::from_le_bytes(*checksum)))
+}
+
+/// Verifies the version file against the checksum in `current`, which the crate writes but does not check.
+/// This also keeps the crate from taking a directory without `current` for a new one. Returns the file's name.
+pub(super) fn verify_version(path: &Path) -> Result<String> {
+    let (id, checksum) = read_current(path)?;
+    let name = format!("v{id}");
+    let bytes = fs::read(path.join(&name)).map_err(|error| unreadable(&name, &error))?;
+    if xxh3_128(&bytes) == checksum { Ok(name) } else { Err(mismatch(&name)) }
+}
+
+/// The ids and checksums of the tables that a verified version file lists.
+fn listed_tables(version: &Path) -> io::Result<Vec<(TableId, u128)>> {
+    fn take<const N: usize>(reader: &mut impl Read) -> io::Result<[u8; N]> {
+        let mut bytes = [0; N];
+        reader.read_exact(&mut bytes).map(|()| bytes)
+    }
+    let archive = sfa::Reader::new(version).map_err(io::Error::other)?;
+    let section = archive.toc().section(b"tables").ok_or(ErrorKind::InvalidData)?;
+    let (reader, mut tables) = (&mut section.buf_reader(version)?, Vec::new());
+    for _level in 0..u8::from_le_bytes(take(reader)?) {
+        for _run in 0..u8::from_le_bytes(take(reader)?) {
+            for _table in 0..u32::from_le_bytes(take(reader)?) {
+                let id = u64::from_le_bytes(take(reader)?);
+                let _checksum_type: [u8; 1] = take(reader)?;
+                tables.push((id, u128::from_le_bytes(take(reader)?)));
+                let _sequence_number: [u8; 8] = take(reader)?;
+            }
+        }
+    }
+    Ok(tables)
+}
+
+/// Reads a whole table, and compares it with the checksum in the version file.
+pub(super) fn verify_table(path: &Path, id: TableId, checksum: u128) -> Result<()> {
+    let (name, mut hasher) = (table_name(id), Xxh3Default::new());
+    let mut hash = || -> io::Result<()> {
+        let (mut file, mut buffer) = (File::open(path.join(&name))?, vec![0; 1 << 18]);
+        loop {
+            match file.read(&mut buffer)? {
+                0 => return Ok(()),
+                count => hasher.update(&buffer[..count]),
+            }
+        }
+    };
+    hash().map_err(|error| unreadable(&name, &error))?;
+    if hasher.digest128() == checksum { Ok(()) } else { Err(mismatch(&name)) }
+}
+
+/// Verifies every file of a tree that is not open.
+pub(super) fn verify_closed(path: &Path) -> Result<()> {
+    let name = verify_version(path)?;
+    let tables = listed_tables(&path.join(&name)).map_err(|error| unreadable(&name, &error))?;
+    // A missing file is found without reading the others.
+    for name in tables.iter().map(|&(id, _)| table_name(id)) {
+        fs::metadata(path.join(&name)).map_err(|error| unreadable(&name, &error))?;
+    }
+    tables.into_iter().try_for_each(|(id, checksum)| verify_table(path, id, checksum))
+}
+
+/// Removes the temporary files of a killed process. Moves aside whatever else is among the tables, because
+/// the crate refuses to open such a tree.
+pub(super) fn tidy(path: &Path) -> io::Result<()> {
+    for entry in fs::read_dir(path)? {
+        let entry = entry?;
+        if entry.file_name().as_encoded_bytes().starts_with(b".tmp") && entry.path().is_file() {
+            fs::remove_file(entry.path())?;
+        }
+    }
+    let entries = match fs::read_dir(path.join(TABLES_FOLDER)) {
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
+        entries => entries?,
+    };
+    for entry in entries {
+        let entry = entry?;
+        if table_id(&entry).is_none() {
+            let aside = path.join(STRAYS);
+            let moved = fs::create_dir_all(&aside)
+                .and_then(|()| fs::rename(entry.path(), aside.join(entry.file_name())));
+            moved.map_err(|error| {
+                let stray = entry.path();
+                io::Error::other(format!("{} is no table: move it away ({error})", stray.display()))
+            })?;
+        }
+    }
+    Ok(())
+}
+
+/// The id of the table that a directory entry is, if it is one.
+pub(super) fn table_id(entry: &fs::DirEntry) -> Option<TableId> {
+    let name = entry.file_name().into_string().ok()?;
+    name.parse().ok().filter(|id: &TableId| id.to_string() == name && !entry.path().is_dir())
+}

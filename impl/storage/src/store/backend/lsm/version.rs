@@ -1,0 +1,136 @@
+//! Reads one version of the tree. It holds that version's tables, which keeps their files.
+
+use lsm_tree::table::filter::standard_bloom::Builder as Bloom;
+use lsm_tree::{AbstractTree, AnyTree, Table};
+
+use super::files::in_table;
+use super::merge::{Located, Merge, Run, length_of};
+use super::{LATEST, long};
+use crate::store::backend::{Checkpoint, SPACE_LENGTH, Shape, Visit, Visited, stored_key};
+use crate::store::error::Result;
+use crate::store::layout::Space;
+use crate::store::span::{Direction, Span};
+
+#[derive(Debug)]
+pub(super) struct Version {
+    /// From the newest to the oldest.
+    pub(super) runs: Vec<Run>,
+    pub(super) shape: Shape,
+}
+
+impl Version {
+    /// The latest version. `totals` has the figures that do not come from its tables.
+    pub(super) fn of(tree: &AnyTree, totals: Shape) -> Self {
+        let version = tree.current_version();
+        let runs = version.iter_levels().flat_map(|level| level.iter().map(|run| run.to_vec()));
+        let shape = Shape {
+            disk_bytes: version.iter_tables().map(|table| table.metadata.file_size).sum(),
+            level_0_runs: version.l0().run_count(),
+            ..totals
+        };
+        Self { runs: runs.collect(), shape }
+    }
+
+    pub(super) fn tables(&self) -> impl Iterator<Item = &Table> {
+        self.runs.iter().flatten()
+    }
+}
+
+/// The newest entry of a stored key in some runs.
+pub(super) fn find<'t>(runs: &'t [Run], key: &[u8]) -> Result<Option<Located<'t>>> {
+    let hash = Bloom::get_hash(key);
+    for run in runs {
+        let position = run.partition_point(|table| &table.metadata.key_range.max()[..] < key);
+        if let Some(table) = run.get(position).filter(|it| &it.metadata.key_range.min()[..] <= key)
+            && let Some(entry) = table.get(key, LATEST, hash).map_err(|it| in_table(table, it))?
+        {
+            return Ok(Some((entry, table)));
+        }
+    }
+    Ok(None)
+}
+
+/// The long keys of a scan, with their values.
+struct LongRows<'t> {
+    merge: Merge<'t>,
+    span: &'t Span,
+    direction: Direction,
+    /// Rows that share a prefix. The next one is last.
+    sorted: Vec<(Vec<u8>, Vec<u8>)>,
+}
+
+impl LongRows<'_> {
+    fn read_next_prefix(&mut self) -> Result<()> {
+        let prefix = self.merge.next_key().map(|key| long::stored_prefix(key).to_vec());
+        while self.merge.next_key().map(|key| long::stored_prefix(key)) == prefix.as_deref()
+            && let Some((entry, _)) = self.merge.next_newest(drop)?
+        {
+            if !entry.is_tombstone() {
+                let row = long::decode(&entry.key.user_key, &entry.value)?;
+                self.sorted.extend(self.span.contains(&row.0).then_some(row));
+            }
+        }
+        self.sorted.sort_unstable_by(|a, b| self.direction.compare(&b.0, &a.0));
+        Ok(())
+    }
+
+    /// Visits the rows that come before `limit`, or all. Returns false if `visit` did.
+    fn visit_before(&mut self, limit: Option<&[u8]>, visit: Visit<'_>) -> Result<bool> {
+        loop {
+            while self.sorted.is_empty() && self.merge.next_key().is_some() {
+                self.read_next_prefix()?;
+            }
+            let direction = self.direction;
+            let is_due = |key: &[u8]| limit.is_none_or(|it| direction.compare(key, it).is_lt());
+            let Some((key, value)) = self.sorted.pop_if(|row| is_due(&row.0)) else {
+                return Ok(true);
+            };
+            if !visit(Visited { key: &key, value: Some(&value), hidden_bytes: 0 }) {
+                return Ok(false);
+            }
+        }
+    }
+}
+
+impl Checkpoint for Version {
+    fn get(&self, space: Space, key: &[u8]) -> Result<Option<Vec<u8>>> {
+        let is_long = long::is_long(key);
+        let stored = if is_long { long::key(space, key) } else { stored_key(space, key) };
+        match find(&self.runs, &stored)?.filter(|(entry, _)| !entry.is_tombstone()) {
+            Some((entry, _)) if is_long => {
+                let (found, value) = long::decode(&stored, &entry.value)?;
+                Ok((found == key).then_some(value))
+            }
+            found => Ok(found.map(|(entry, _)| entry.value.to_vec())),
+        }
+    }
+
+    fn scan(
+        &self,
+        space: Space,
+        span: &Span,
+        direction: Direction,
+        visit: Visit<'_>,
+    ) -> Result<()> {
+        let mut short = Merge::new(&self.runs, &long::short_bounds(space, span), direction)?;
+        let merge = Merge::new(&self.runs, &long::long_bounds(space, span), direction)?;
+        let mut long = LongRows { merge, span, direction, sorted: Vec::new() };
+        loop {
+            let mut hidden_bytes = 0;
+            let Some((entry, _)) = short.next_newest(|(old, _)| hidden_bytes += length_of(&old))?
+            else {
+                return long.visit_before(None, visit).map(drop);
+            };
+            let key = &entry.key.user_key[SPACE_LENGTH..];
+            let value = (!entry.is_tombstone()).then_some(&entry.value[..]);
+            if !long.visit_before(Some(key), visit)? || !visit(Visited { key, value, hidden_bytes })
+            {
+                return Ok(());
+            }
+        }
+    }
+
+    fn shape(&self) -> Shape {
+        self.shape
+    }
+}
