@@ -190,10 +190,13 @@ impl Cluster {
     fn exchange(&self, id: usize, line: &str, operation: &str, body: &str) -> io::Result<String> {
         let mut stream = TcpStream::connect((Ipv4Addr::LOCALHOST, self.api_ports[id]))?;
         stream.set_read_timeout(Some(TIMEOUT))?;
-        let length = body.len();
+        let is_of_streams =
+            matches!(operation, "DescribeStream" | "GetShardIterator" | "GetRecords");
+        let (length, service) =
+            (body.len(), if is_of_streams { "DynamoDBStreams" } else { "DynamoDB" });
         let request = format!(
             "{line} HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\ncontent-length: {length}\r\n\
-             x-amz-target: DynamoDB_20120810.{operation}\r\n\r\n{body}"
+             x-amz-target: {service}_20120810.{operation}\r\n\r\n{body}"
         );
         stream.write_all(request.as_bytes())?;
         io::read_to_string(stream)
@@ -217,6 +220,18 @@ impl Cluster {
     /// Retries a request, which must be idempotent, until it succeeds: there may be no leader yet.
     pub(crate) fn call(&self, id: usize, operation: &str, request: &Value) -> Value {
         eventually(|| self.ask(id, operation, request))
+    }
+
+    /// The `dynamodb` member of every record of a stream, shard by shard.
+    pub(crate) fn stream_records(&self, id: usize, arn: &Value) -> Vec<Value> {
+        let stream = self.call(id, "DescribeStream", &serde_json::json!({"StreamArn": arn}));
+        let mut all = Vec::new();
+        for shard in stream["StreamDescription"]["Shards"].as_array().unwrap() {
+            let start = serde_json::json!({"StreamArn": arn, "ShardId": shard["ShardId"], "ShardIteratorType": "TRIM_HORIZON"});
+            let page = self.call(id, "GetRecords", &self.call(id, "GetShardIterator", &start));
+            all.extend(page["Records"].as_array().unwrap().iter().map(|it| it["dynamodb"].clone()));
+        }
+        all
     }
 
     /// Creates a table whose key is the string `id`.

@@ -36,6 +36,7 @@ Json = dict[str, Any]
 EPOCH_S = 1_893_456_000
 DAY_S = 86_400
 NODES = [0, 1, 2]
+STREAM_OPERATIONS = {"DescribeStream", "GetShardIterator", "GetRecords"}
 OPENER = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 
 
@@ -63,6 +64,7 @@ class Cluster:
         self.binary, self.directory = binary, directory
         self.settings = f"groups = {groups}\nmembers = {members}\n"
         self.ports, peers = free_ports(4), free_ports(4)
+        self.peer_ports = peers
         self.processes: dict[int, subprocess.Popen[bytes]] = {}
         replicas = "".join(
             f'[[replicas]]\nid = {node}\naddress = "127.0.0.1:{port}"\n'
@@ -84,9 +86,10 @@ class Cluster:
         process = subprocess.Popen(
             [self.binary, *serve, "--inject-faults", "clock.toml", *arguments],
             cwd=self.directory,
-            env={"RINGLEADER_LOG": "error"},
+            env={"RINGLEADER_LOG": "info"},
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
+            stderr=(self.directory / f"{node}.log").open("w"),
         )
         self.processes[node] = process
         assert process.stdout and b"ready" in process.stdout.readline()
@@ -100,7 +103,8 @@ class Cluster:
 
     def ask(self, operation: str, request: Json, node: int = 0) -> tuple[int, Json]:
         url = f"http://127.0.0.1:{self.ports[node]}/"
-        headers = {"x-amz-target": f"DynamoDB_20120810.{operation}"}
+        service = "DynamoDBStreams" if operation in STREAM_OPERATIONS else "DynamoDB"
+        headers = {"x-amz-target": f"{service}_20120810.{operation}"}
         try:
             with OPENER.open(
                 urllib.request.Request(url, json.dumps(request).encode(), headers)
@@ -470,22 +474,18 @@ def make(binary: Path, archive: Path, groups: int) -> None:
             recorded = fill(cluster, groups)
         finally:
             cluster.kill()
-        (directory / "recorded.json").write_text(json.dumps(recorded, indent=1))
-        # Most of a segment is zeros, which tar leaves out once they are holes.
-        for path in filter(Path.is_file, directory.glob("data-*/**/*.*")):
-            subprocess.run(["fallocate", "--dig-holes", path], check=True)
-        names = ["recorded.json", *(f"data-{node}" for node in NODES)]
-        tar = [
-            "tar",
-            "--sparse",
-            "--sort=name",
-            "--owner=0",
-            "--group=0",
-            "--numeric-owner",
-        ]
-        subprocess.run(
-            [*tar, "-I", "gzip -9n", "-cf", archive, *names], cwd=directory, check=True
-        )
+        pack(directory, recorded, archive)
+
+
+def pack(directory: Path, recorded: Json, archive: Path) -> None:
+    (directory / "recorded.json").write_text(json.dumps(recorded, indent=1))
+    # Most of a segment is zeros, which tar leaves out once they are holes.
+    for path in filter(Path.is_file, directory.glob("data-*/**/*.*")):
+        subprocess.run(["fallocate", "--dig-holes", path], check=True)
+    names = ["recorded.json", *(f"data-{node}" for node in NODES)]
+    tar = ["tar", "--sparse", "--sort=name", "--numeric-owner"]
+    tar += ["--owner=0", "--group=0", "-I", "gzip -9n"]
+    subprocess.run([*tar, "-cf", archive, *names], cwd=directory, check=True)
     print(f"{archive}: {archive.stat().st_size} bytes")
 
 

@@ -3,10 +3,13 @@
 //! `make_fixtures.py` describes the archives in `fixtures/`. `v1` was written by commit 099a685, `v2` at
 //! feature level 2, and `v3` with the shared store on the LSM engine.
 
+mod partitioned;
+
 use crate::cluster::{Cluster, Node, eventually};
 use ringleader_storage::disk::{DirectoryDisk, Disk};
 use ringleader_storage::engine::{Engine, TreeEngine, TreeOptions};
 use serde::Deserialize;
+use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use std::path::Path;
 use std::process::Command;
@@ -37,7 +40,7 @@ struct Read {
     answer: Value,
 }
 
-fn unpack(fixture: &str) -> (tempfile::TempDir, Recorded) {
+fn unpack<R: DeserializeOwned>(fixture: &str) -> (tempfile::TempDir, R) {
     let fixtures = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/processes/fixtures");
     let directory = tempfile::tempdir().unwrap();
     let mut tar = Command::new("tar");
@@ -199,7 +202,7 @@ fn version_3_with_four_groups_opens_with_everything() {
 
 #[test]
 fn version_1_gets_its_cluster_id_once_every_member_runs_this_release() {
-    let (directory, recorded) = unpack("v1-groups-4");
+    let (directory, recorded) = unpack::<Recorded>("v1-groups-4");
     let cluster = Cluster::configure(directory, 4, &recorded.settings);
     let _majority = [0, 1].map(|id| cluster.start(id, &[]));
     cluster.create_table("more");
@@ -220,7 +223,7 @@ fn version_1_gets_its_cluster_id_once_every_member_runs_this_release() {
 #[test]
 fn each_fixture_has_a_checkpoint_and_a_log_tail_in_each_group() {
     for fixture in ["v1-groups-1", "v1-groups-4", "v2-groups-1", "v2-groups-4"] {
-        let (directory, recorded) = unpack(fixture);
+        let (directory, recorded) = unpack::<Recorded>(fixture);
         for id in NODES {
             let disk = DirectoryDisk::open(directory.path().join(format!("data-{id}"))).unwrap();
             let disk: Arc<dyn Disk> = Arc::new(disk);
