@@ -4,9 +4,10 @@ use super::join::join_all;
 use super::{Failure, Router};
 use ringleader_core::host::GroupId;
 use ringleader_core::transaction::{Coordinator, Decision, Parts, Step, TransactionId};
+use ringleader_item::{TableId, TableName};
 use ringleader_table::partition::token_of;
 use ringleader_table::two_phase::{Answer, Location, Operation, RequestToken};
-use ringleader_table::v3;
+use ringleader_table::{v2, v3};
 use std::collections::BTreeMap;
 
 /// One attempt of a write transaction, as its coordinator or its recovery sees it.
@@ -28,6 +29,52 @@ fn own_answer<R: Router>(answer: v3::Answer) -> Result<Answer, R::Error> {
     Ok(answer)
 }
 
+/// Where a step for some parts goes.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Destination<'t> {
+    /// A home group, or a partition of the parts' own table.
+    Owner(GroupId),
+    /// The home group of a table whose name the router has cached for another table. A partition of that other
+    /// table knows nothing about this one.
+    Home(&'t TableName, TableId),
+}
+
+impl<'t> Destination<'t> {
+    fn of(router: &impl Router, Location { table, id, key, .. }: &'t Location) -> Self {
+        if router.cached_table(table).is_some_and(|cached| cached != *id) {
+            return Self::Home(table, *id);
+        }
+        Self::Owner(router.owner(table, None, token_of(key)))
+    }
+
+    /// Returns as [`Router::write`]. A table that is gone answers [`Answer::OtherTable`]: its locks went with it.
+    async fn write<R: Router>(
+        self,
+        router: &R,
+        operation: Operation,
+    ) -> Result<Option<v3::Answer>, R::Error> {
+        let group = match self {
+            Self::Owner(group) => group,
+            Self::Home(name, id) if table_id(router, name).await? == Some(id) => {
+                router.check_map(name).await;
+                router.home(name)
+            }
+            Self::Home(..) => return Ok(Some(v3::Answer::TwoPhase(Answer::OtherTable))),
+        };
+        router.write(group, v3::Operation::TwoPhase(operation)).await
+    }
+}
+
+/// The table that has a name now.
+async fn table_id<R: Router>(router: &R, name: &TableName) -> Result<Option<TableId>, R::Error> {
+    match router.read(router.home(name), &v2::Read::Table(name.clone()).into()).await {
+        Ok(Some(v3::Found::Base(v2::Found::Table(table)))) => Ok(Some(table.description().id)),
+        Ok(_) => Err(R::error(Failure::NotUnderstood)),
+        Err(error) if R::is_table_missing(&error) => Ok(None),
+        Err(error) => Err(error),
+    }
+}
+
 impl Transaction {
     pub(super) fn items_of(&self, parts: Parts) -> Vec<Location> {
         parts.iter().map(|part| self.items[part].clone()).collect()
@@ -43,15 +90,14 @@ impl Transaction {
     ) -> Vec<(Parts, Result<Answer, R::Error>)> {
         let (mut answers, mut retries) = (Vec::new(), R::Retries::default());
         loop {
-            let mut groups: BTreeMap<GroupId, Vec<usize>> = BTreeMap::new();
+            let mut shares: BTreeMap<Destination<'_>, Vec<usize>> = BTreeMap::new();
             for part in waiting.iter() {
-                let Location { table, key, .. } = &self.items[part];
-                groups.entry(router.owner(table, None, token_of(key))).or_default().push(part);
+                shares.entry(Destination::of(router, &self.items[part])).or_default().push(part);
             }
-            let writes = groups.into_iter().map(|(group, parts)| {
+            let writes = shares.into_iter().map(|(destination, parts)| {
                 let parts = Parts::from_iter(parts);
-                let operation = v3::Operation::TwoPhase(operation(parts));
-                async move { (parts, router.write(group, operation).await) }
+                let operation = operation(parts);
+                async move { (parts, destination.write(router, operation).await) }
             });
             let mut moved = Vec::new();
             for (parts, answer) in join_all(writes).await {

@@ -8,7 +8,7 @@
 //! | `commit` | sending the steps of a coordinator |
 //! | `write` | one attempt of a write transaction |
 //! | `recovery` | finishing the transactions of dead coordinators |
-//! | `read` | the two rounds of a read transaction |
+//! | `read` | reading and validating the items of a read transaction |
 //! | `feed` | delivering change records to global indexes |
 //! | `join` | waiting for several futures |
 
@@ -27,7 +27,7 @@ pub use write::Ended;
 
 use ringleader_core::host::GroupId;
 use ringleader_core::keyspace::range::{KeyRange, Token};
-use ringleader_item::{Get, IndexName, Refusal, TableName};
+use ringleader_item::{Get, IndexName, Refusal, TableId, TableName};
 use ringleader_table::v3;
 
 /// Why work has failed, if no group has refused it.
@@ -63,6 +63,12 @@ pub trait Router {
 
     /// The cached owner of a token of a table or of its global index.
     fn owner(&self, table: &TableName, index: Option<&IndexName>, token: Token) -> GroupId;
+
+    /// The table whose partitions the cached owners of a name are. It may be an earlier or a later one than the
+    /// caller means. A router whose tables are never deleted need not say.
+    fn cached_table(&self, _table: &TableName) -> Option<TableId> {
+        None
+    }
 
     /// The cached owner of the item that a read names.
     fn owner_of_get(&self, get: &Get) -> GroupId;

@@ -5,7 +5,7 @@ use crate::service::encoding::not_understood;
 use ringleader_api::{ApiError, ErrorKind};
 use ringleader_core::host::GroupId;
 use ringleader_core::keyspace::range::{KeyRange, Token};
-use ringleader_item::{Get, IndexName, TableName};
+use ringleader_item::{Get, IndexName, TableId, TableName};
 use ringleader_state::routed::{self, Failure};
 use ringleader_table::v3;
 
@@ -33,6 +33,10 @@ impl routed::Router for Router {
 
     fn owner(&self, table: &TableName, index: Option<&IndexName>, token: Token) -> GroupId {
         self.group_of(&Target { table, index, key: Key::Token(token) })
+    }
+
+    fn cached_table(&self, table: &TableName) -> Option<TableId> {
+        self.cached_schema(table).map(|schema| schema.description.id)
     }
 
     fn owner_of_get(&self, get: &Get) -> GroupId {
