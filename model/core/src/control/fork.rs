@@ -175,10 +175,17 @@ impl Planner {
             self.write(Record::Table(table, None));
         }
         let before = core::mem::take(&mut self.observed(home).vanished);
+        // A home group gives a source up when it detaches it. If it holds one that has partitions, those belong
+        // to an earlier index of that name. During a fork the report may be older than the detach.
+        let is_forking =
+            self.state.groups.get(&home).is_some_and(|it| matches!(it.task, Task::Fork { .. }));
+        let extents = leader.report.holdings.iter().map(|it| &it.extent).filter(|_| !is_forking);
+        let held: BTreeSet<_> = extents.map(|it| (it.table, &it.index)).collect();
         let mut vanished = BTreeMap::new();
         for source in partitioned {
             let is_own = self.state.tables.get(&source.0).is_some_and(|it| it.home == home);
-            if !is_own || defined.contains(&(source.0, &source.1)) {
+            let name = (source.0, &source.1);
+            if !is_own || defined.contains(&name) && !held.contains(&name) {
                 continue;
             }
             let since = before.get(&source).copied().unwrap_or(self.next_revision());
@@ -189,7 +196,10 @@ impl Planner {
                 }
                 self.wait(home);
             }
-            vanished.insert(source, since);
+            // The confirmation says nothing about partitions that are born later under this name.
+            if self.partitions_of(source.0, source.1.as_ref()).next().is_some() {
+                vanished.insert(source, since);
+            }
         }
         self.observed(home).vanished = vanished;
     }

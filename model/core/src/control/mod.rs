@@ -24,7 +24,7 @@
 //! * `CONTROL-6` a fork is given up only if it can never take effect, and the parent keeps its
 //!   members until the child has a leader.
 //! * `CONTROL-7` partitions are deleted only after a confirmed leader of their table's home group
-//!   has reported that the table is gone.
+//!   has reported that their table or index is gone, or that it holds a new one of that name.
 //!
 //! Source: Elhemali et al., USENIX ATC 2022, sections 5.1 and 6.1 (log replicas, automatic healing).
 

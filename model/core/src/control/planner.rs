@@ -54,7 +54,7 @@ pub(super) struct Observed {
     pub(super) missing_since: Option<Tick>,
     /// No fork and no transfer for balance begins before this.
     pub(super) rest_until: Tick,
-    /// Tables and indexes that this home group no longer reports, with the revision that noticed it.
+    /// Tables and indexes whose partitions this home group no longer needs, with the revision that noticed it.
     pub(super) vanished: BTreeMap<(u128, Option<String>), u64>,
 }
 

@@ -32,6 +32,7 @@ struct Budget {
     drains: u8,
     stalls: u8,
     drops: u8,
+    recreations: u8,
 }
 
 /// What the cluster holds at first, on nodes 0 to 2.
@@ -69,6 +70,8 @@ enum Action {
     Stall,
     Unstall,
     DropTable,
+    /// What was detached is deleted and created again under its name, as an index can be, between two reports.
+    Recreate,
 }
 
 struct Control {
@@ -113,6 +116,7 @@ impl Model for Control {
         offer(left.stalls > 0 && world.groups.len() == 1, Action::Stall);
         offer(world.is_stalled, Action::Unstall);
         offer(left.drops > 0, Action::DropTable);
+        offer(left.recreations > 0, Action::Recreate);
         for node in self.victims.iter().copied().map(NodeId) {
             let runs = world.runs(node);
             offer(runs && left.mutes > 0, Action::RoundWithout(node));
@@ -232,6 +236,14 @@ pub(crate) fn specs() -> Vec<Spec> {
             model(Start::Home, &[0], Budget { drops: 1, failovers: 1, mutes: 1, ..none }),
         )
 
+        .build(),
+        spec(
+            "control-recreate",
+            "whether an index that is created again loses its old partitions and keeps its new ones",
+            "5 nodes, 1 index detached, created again and detached, 1 election, 1 control failover, 1 late report",
+            0,
+            model(Start::Home, &[1], Budget { recreations: 1, elections: 1, failovers: 1, mutes: 1, ..none }),
+        )
         .build(),
         spec(
             "control-home",

@@ -92,6 +92,8 @@ pub(super) struct Seen {
     removal_before_child_leads: bool,
     revision_reused: bool,
     drop: bool,
+    /// The partition of what [`Action::Recreate`] has deleted.
+    replaced: Option<GroupId>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -212,6 +214,12 @@ impl World {
                 (left.drops, self.seen.drop) = (left.drops - 1, true);
                 let home = self.groups.entry(GroupId(0));
                 home.and_modify(|it| (it.log.defines_table, it.log.owned) = (false, None));
+            }
+            Action::Recreate => {
+                left.recreations -= 1;
+                let home = self.groups.get_mut(&GroupId(0)).filter(|it| it.log.owned.is_none());
+                let Some(Group { log, .. }) = home else { return false };
+                (log.owned, self.seen.replaced) = (Some(Descriptor::WHOLE), log.last_child);
             }
         }
         true
@@ -395,7 +403,8 @@ impl World {
         if let Some(owned) = log.owned.filter(|_| log.defines_table || !id.is_home()) {
             let mut holding = Holding::new(Extent::new(TABLE, None, owned), 0, 0);
             let cut = if id.is_home() { Cut::Detach } else { Cut::After(Token(7)) };
-            let is_first = id == self.first_group() && log.last_child.is_none();
+            let is_first = id == self.first_group()
+                && (log.last_child.is_none() || log.last_child == self.seen.replaced);
             holding.cut = (self.wants_fork && is_first).then_some(cut);
             leader.holdings.push(holding);
         }
@@ -498,7 +507,8 @@ impl World {
     }
 
     pub(super) fn only_dropped_tables_are_deleted(&self) -> bool {
-        self.seen.drop || self.stored.groups.values().all(|it| it.phase != Phase::Deleted)
+        let mut deleted = self.stored.groups.iter().filter(|it| it.1.phase == Phase::Deleted);
+        self.seen.drop || deleted.all(|(&id, _)| Some(id) == self.seen.replaced)
     }
 
     /// Every group has three working storage replicas on active nodes and no other, the map is the truth,
@@ -507,7 +517,7 @@ impl World {
         let is_in_order = |(&id, group): (&GroupId, &Group)| {
             let running = self.running(id);
             let Some(record) = self.stored.groups.get(&id) else { return false };
-            if self.seen.drop && !id.is_home() {
+            if self.seen.drop && !id.is_home() || Some(id) == self.seen.replaced {
                 return running.size() == 0;
             }
             let members = group.log.members;
@@ -516,9 +526,10 @@ impl World {
                 && (id.is_home() || running == members.voters && owned == group.log.owned)
                 && record.task == Task::Idle
         };
+        let forks = usize::from(self.wants_fork) + usize::from(self.seen.replaced.is_some());
         self.groups.iter().all(is_in_order)
             && self.stored.nodes.values().all(|it| it.state != NodeState::Draining)
-            && (self.seen.drop || self.wants_fork == (self.groups.len() == 2))
+            && (self.seen.drop || self.groups.len() == 1 + forks)
     }
 }
 
