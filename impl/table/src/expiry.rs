@@ -40,7 +40,7 @@ impl<E: Engine> Tables<E> {
         for table in tables {
             let mut items = Vec::new();
             self.visit(&self.expired_by(table.id, now_unix_s), &mut |key, _| {
-                items.extend(layout::expiry_of(key));
+                items.extend(self.removable(table.id, key));
                 Ok(items.len() < BATCH_MAX)
             })?;
             if !items.is_empty() {
@@ -56,11 +56,20 @@ impl<E: Engine> Tables<E> {
         for table in self.descriptions().filter(|table| table.expiry_attribute.is_some()) {
             let (low, _) = self.expired_by(table.id, now_unix_s);
             self.visit(&(low, layout::after(&layout::expiries(table.id))), &mut |key, _| {
-                times.extend(layout::expiry_of(key).map(|(seconds, _)| seconds));
-                Ok(false)
+                let next = self.removable(table.id, key).map(|(seconds, _)| seconds);
+                times.extend(next);
+                Ok(next.is_none())
             })?;
         }
         Ok(times.into_iter().min())
+    }
+
+    /// The time and the item of an expiry record, unless a transaction has locked the item. The leader watches
+    /// locks, so it looks again once they are released.
+    fn removable(&self, table: TableId, record: &[u8]) -> Option<(u64, Vec<u8>)> {
+        let is_unlocked =
+            |key: &[u8]| self.check_writable(&[&layout::items(table)[..], key].concat()).is_ok();
+        layout::expiry_of(record).filter(|(_, key)| is_unlocked(key))
     }
 
     /// The range of the records of the items that have expired at a time.

@@ -124,7 +124,7 @@ impl<E: Engine> Tables<E> {
             Read::Query(query) => self.query(query),
             Read::Scan(scan) => self.scan(scan),
             Read::Items { batch, size_max } => self.items(batch, *size_max, holders),
-            Read::Moment(gets) => self.moment(gets),
+            Read::Moment(gets) => self.moment(gets, None),
             Read::Upkeep { now_unix_s } => self.maintenance_v1(*now_unix_s).map(Found::Upkeep),
         };
         if matches!(found, Err(Stop::Failed(_))) {
@@ -386,7 +386,11 @@ impl<E: Engine> Tables<E> {
         Ok(Found::Items { found, unprocessed, consumed: accounts })
     }
 
-    fn moment(&self, gets: &TransactGet) -> Result<Found, Stop<E::Error>> {
+    pub(crate) fn moment(
+        &self,
+        gets: &TransactGet,
+        holders: Holders<'_>,
+    ) -> Result<Found, Stop<E::Error>> {
         let mut accounts: BTreeMap<TableName, Consumed> = BTreeMap::new();
         let (mut items, mut keys, mut bytes) = (Vec::new(), BTreeSet::new(), 0);
         let (mut answer_bytes, mut work) = (0, 0);
@@ -396,7 +400,7 @@ impl<E: Engine> Tables<E> {
             let key = key.map_err(|error| refusal_of_key(error, at, gets.gets.len()))?;
             self.before_access(table, &key, Access::Read)?;
             let key = layout::item(table.id, &key);
-            self.check_readable(&key)?;
+            self.check_awaited(&key, holders)?;
             let stored = self.stored(&key)?;
             if !keys.insert(key) {
                 return Err(Refusal::DuplicateParts.into());
@@ -458,11 +462,16 @@ impl<E: Engine> Tables<E> {
         holders: Holders<'_>,
     ) -> Result<Vec<u8>, Stop<E::Error>> {
         let key = self.engine_key(table, key)?;
-        let is_awaited = |all: &[_]| self.writer_of(&key).is_some_and(|it| all.contains(&it));
-        if is_strong && holders.is_none_or(is_awaited) {
-            self.check_readable(&key)?;
+        if is_strong {
+            self.check_awaited(&key, holders)?;
         }
         Ok(key)
+    }
+
+    /// Refuses a strong read of an item that one of `holders` is about to write.
+    fn check_awaited(&self, key: &[u8], holders: Holders<'_>) -> Result<(), Stop<E::Error>> {
+        let is_awaited = |all: &[_]| self.writer_of(key).is_some_and(|it| all.contains(&it));
+        if holders.is_none_or(is_awaited) { self.check_readable(key) } else { Ok(()) }
     }
 
     pub(crate) fn engine_key(

@@ -279,10 +279,50 @@ impl Coordinator {
     }
 }
 
-/// Whether the second round of a read transaction confirms what the first read from one group, at the log index
-/// `read_at`. `written_at` is the latest index at which one of the items may have been written. Neither round
-/// reads an item that [`Lock::blocks`]. If every group confirms, all items were current between the rounds.
+/// Whether an item that a read transaction has read at the log index `read_at` is unchanged. `written_at` is the
+/// latest index at which it may have been written.
 #[must_use]
 pub fn confirms_read(read_at: u64, written_at: u64) -> bool {
     written_at <= read_at
+}
+
+/// How a read transaction validates the stored items that it has read. It takes no locks and waits for none.
+///
+/// A valid read takes effect at the moment between reading the last item and checking the first. A transaction
+/// that had committed by then has either written an item since it was read, or still holds its lock and has a
+/// commit record.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[non_exhaustive]
+pub enum Validation {
+    /// Check every item for a write and for a prepared write, and report by [`Validation::checked`].
+    #[default]
+    Check,
+    /// Ask the primary of each prepared write for a commit record, and report by [`Validation::asked`].
+    AskPrimaries,
+    /// Check the locked items again, because a commit record is deleted once its writes are applied.
+    Recheck,
+    /// The items were all current at one moment.
+    Valid,
+    /// The read must begin again.
+    Conflict,
+}
+
+impl Validation {
+    /// The next step after all groups have answered a check.
+    #[must_use]
+    pub fn checked(self, is_any_written: bool, is_any_locked: bool) -> Self {
+        match self {
+            Self::Check | Self::Recheck if is_any_written => Self::Conflict,
+            Self::Check if is_any_locked => Self::AskPrimaries,
+            Self::Check | Self::Recheck => Self::Valid,
+            Self::AskPrimaries | Self::Valid | Self::Conflict => self,
+        }
+    }
+
+    /// The next step after all primaries have answered.
+    #[must_use]
+    pub fn asked(self, is_any_committed: bool) -> Self {
+        debug_assert_eq!(self, Self::AskPrimaries);
+        if is_any_committed { Self::Conflict } else { Self::Recheck }
+    }
 }

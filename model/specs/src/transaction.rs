@@ -10,7 +10,8 @@
 
 use crate::{Spec, Tier};
 use ringleader_core::transaction::{
-    Access, Coordinator, Decision, Floor, Lock, Parts, Step, TransactionId, confirms_read,
+    Access, Coordinator, Decision, Floor, Lock, Parts, Step, TransactionId, Validation,
+    confirms_read,
 };
 use stateright::{Model, Property};
 use std::collections::BTreeSet;
@@ -60,7 +61,13 @@ struct Transaction {
 struct Reader {
     /// The value of each item, and its count of writes.
     observed: [Option<(u8, u64)>; ITEMS],
-    confirmed: [bool; ITEMS],
+    validation: Validation,
+    /// The items that this step of the validation has asked about.
+    asked: [bool; ITEMS],
+    /// The transactions whose locks the first check has met.
+    writers: [Option<usize>; ITEMS],
+    /// Whether this step has found a write or a commit record.
+    is_spoiled: bool,
     /// The logical states since it began.
     valid: BTreeSet<[u8; ITEMS]>,
 }
@@ -235,16 +242,40 @@ impl State {
         self.recovery.replace((transaction, coordinator)).is_none().then_some(())
     }
 
+    /// The read transaction's next request about one item.
     fn read(&mut self, at: usize) -> Option<()> {
         let (item, reader) = (self.items[at], &mut self.reader);
-        if item.refuses(Access::StrongRead) || reader.confirmed[at] {
+        let Some((_, read_at)) = reader.observed[at] else {
+            reader.valid.insert(self.logical);
+            reader.observed[at] = Some((item.value, item.writes));
+            return Some(());
+        };
+        let is_over = matches!(reader.validation, Validation::Valid | Validation::Conflict);
+        if is_over
+            || reader.observed.contains(&None)
+            || std::mem::replace(&mut reader.asked[at], true)
+        {
             return None;
         }
-        reader.valid.insert(self.logical);
-        match reader.observed[at] {
-            None => reader.observed[at] = Some((item.value, item.writes)),
-            Some(_) if reader.observed.contains(&None) => return None,
-            Some((_, read_at)) => reader.confirmed[at] = confirms_read(read_at, item.writes),
+        if reader.validation == Validation::AskPrimaries {
+            reader.is_spoiled |= self.transactions[reader.writers[at]?].has_commit_record;
+        } else {
+            reader.is_spoiled |= !confirms_read(read_at, item.writes);
+        }
+        if reader.validation == Validation::Check && item.refuses(Access::StrongRead) {
+            let holds =
+                |&it: &usize| item.prepared.is_some_and(|(lock, _)| lock.is_held_by(id(it)));
+            reader.writers[at] = (0..self.transactions.len()).find(holds);
+        }
+        if !reader.asked.contains(&false) {
+            let is_spoiled = std::mem::take(&mut reader.is_spoiled);
+            reader.validation = if reader.validation == Validation::AskPrimaries {
+                reader.validation.asked(is_spoiled)
+            } else {
+                reader.validation.checked(is_spoiled, reader.writers != [None; ITEMS])
+            };
+            // Later steps concern only the locked items.
+            reader.asked = reader.writers.map(|writer| writer.is_none());
         }
         Some(())
     }
@@ -338,18 +369,18 @@ impl Model for TwoPhase {
     }
 
     fn properties(&self) -> Vec<Property<Self>> {
-        vec![
+        let mut properties = vec![
             Property::always("TXN-1", |_, state: &State| {
                 state.transactions.iter().all(|it| it.outcomes.len() <= 1)
             }),
             // A strong read of any item, at any moment, and the read transaction.
             Property::always("TXN-2", |_, state: &State| {
                 let mut items = state.items.iter().zip(state.logical);
-                let Reader { observed, confirmed, valid } = &state.reader;
+                let Reader { observed, validation, valid, .. } = &state.reader;
                 let seen = observed.map(|it| it.unwrap_or_default().0);
                 items.all(|(item, logical)| {
                     item.refuses(Access::StrongRead) || item.value == logical
-                }) && (confirmed.contains(&false) || valid.contains(&seen))
+                }) && (*validation != Validation::Valid || valid.contains(&seen))
             }),
             Property::sometimes("every transaction commits", |model: &Self, state: &State| {
                 state.is_clean() && state.items[0].value == (1 << model.transactions) - 1
@@ -357,7 +388,14 @@ impl Model for TwoPhase {
             Property::sometimes("recovery finishes a commit", |_, state: &State| {
                 state.recovery.is_some_and(|(_, it)| it.decision() == Some(Decision::Commit))
             }),
-        ]
+        ];
+        if self.bystander == Bystander::ReadTransaction {
+            properties.push(Property::sometimes("a read passes a lock", |_, state: &State| {
+                state.reader.validation == Validation::Valid
+                    && state.reader.writers != [None; ITEMS]
+            }));
+        }
+        properties
     }
 }
 

@@ -1,24 +1,37 @@
-//! A read transaction over several groups: it reads all items, and then has each group confirm that they have
-//! not changed.
+//! A read transaction that spans groups or has met a lock: it reads all items, and then takes the steps of a
+//! [`Validation`]. Without concurrent writes that is one more round.
 
 use super::join::join_all;
 use super::{Failure, Router};
 use ringleader_core::host::GroupId;
+use ringleader_core::transaction::{TransactionId, Validation};
 use ringleader_item::limits::TRANSACTION_SIZE_MAX;
 use ringleader_item::{CancellationReason, Consumed, PackedItem, Refusal, TransactGet};
-use ringleader_table::two_phase::{Found, Read};
+use ringleader_table::partition::token_of;
+use ringleader_table::two_phase::{Found, ItemState, Location, Read};
 use ringleader_table::v3;
 use std::collections::BTreeMap;
 
-/// Attempts that writes may spoil before the transaction is cancelled.
-const CONFLICTS_MAX: usize = 4;
+/// Attempts that writes may spoil before the transaction is cancelled. With the router's pauses they outlast the
+/// recovery of a transaction whose coordinator has died.
+const CONFLICTS_MAX: usize = 32;
 
-/// The reads for one group, and their positions in the transaction.
+/// The items of one group, by their positions in the transaction.
 struct Share {
     group: GroupId,
     positions: Vec<usize>,
-    gets: TransactGet,
+    /// The log index at which they were read.
+    read_at: u64,
 }
+
+impl Share {
+    fn gets(&self, all: &TransactGet) -> TransactGet {
+        let gets = self.positions.iter().map(|&at| all.gets[at].clone()).collect();
+        TransactGet { gets, capacity: all.capacity }
+    }
+}
+
+type Items = (Vec<Option<PackedItem>>, Vec<Consumed>);
 
 /// Reads items that were all current at one moment. Returns them, and what they cost in each group.
 ///
@@ -30,56 +43,141 @@ pub async fn read_in_two_rounds<R: Router>(
 ) -> Result<(Vec<Option<PackedItem>>, Vec<Consumed>), R::Error> {
     let (mut retries, mut conflicts) = (R::Retries::default(), 0);
     loop {
-        let shares = shares(router, gets);
-        let reads = shares.iter().map(|share| (share.group, Read::Observe(share.gets.clone())));
-        let Some(observed) = round(router, reads).await? else {
+        let mut shares = shares(router, gets);
+        let Some(items) = observe(router, gets, &mut shares).await? else {
             router.back_off(&mut retries).await?;
             continue;
         };
-        let (mut items, mut consumed) = (vec![None; gets.gets.len()], Vec::new());
-        let mut reads = Vec::new();
-        for (share, found) in shares.iter().zip(observed) {
-            let Found::Observed(some, cost, index) = found else {
-                return Err(R::error(Failure::NotUnderstood));
-            };
-            share.positions.iter().zip(some).for_each(|(&at, item)| items[at] = item);
-            consumed.extend(cost);
-            reads.push((share.group, Read::Confirm(share.gets.clone(), index)));
-        }
-        if items.iter().flatten().map(PackedItem::size).sum::<usize>() > TRANSACTION_SIZE_MAX {
-            return Err(Refusal::TransactionTooLarge.into());
-        }
-        let Some(confirmed) = round(router, reads.into_iter()).await? else {
+        let Some(spoiled) = validate(router, gets, shares, conflicts > 0).await? else {
             router.back_off(&mut retries).await?;
             continue;
         };
-        let mut reasons = vec![CancellationReason::None; items.len()];
-        let spoiled = shares.iter().zip(confirmed).filter(|(_, it)| *it != Found::Confirmed(true));
-        for &at in spoiled.flat_map(|(share, _)| &share.positions) {
-            reasons[at] = CancellationReason::TransactionConflict;
-        }
-        if !reasons.contains(&CancellationReason::TransactionConflict) {
-            return Ok((items, consumed));
+        if spoiled.is_empty() {
+            return Ok(items);
         }
         conflicts += 1;
-        if conflicts == CONFLICTS_MAX {
+        if conflicts == CONFLICTS_MAX || router.back_off(&mut retries).await.is_err() {
+            let mut reasons = vec![CancellationReason::None; gets.gets.len()];
+            for at in spoiled {
+                reasons[at] = CancellationReason::TransactionConflict;
+            }
             return Err(Refusal::TransactionCancelled(reasons).into());
         }
     }
 }
 
 fn shares(router: &impl Router, all: &TransactGet) -> Vec<Share> {
-    let mut shares = BTreeMap::new();
+    let mut shares: BTreeMap<GroupId, Vec<usize>> = BTreeMap::new();
     for (at, get) in all.gets.iter().enumerate() {
-        let group = router.owner_of_get(get);
-        let share = shares.entry(group).or_insert_with(|| {
-            let gets = TransactGet { gets: Vec::new(), capacity: all.capacity };
-            Share { group, positions: Vec::new(), gets }
-        });
-        share.positions.push(at);
-        share.gets.gets.push(get.clone());
+        shares.entry(router.owner_of_get(get)).or_default().push(at);
     }
-    shares.into_values().collect()
+    shares.into_iter().map(|(group, positions)| Share { group, positions, read_at: 0 }).collect()
+}
+
+/// Reads the stored items. `None` if the map was stale.
+async fn observe<R: Router>(
+    router: &R,
+    gets: &TransactGet,
+    shares: &mut [Share],
+) -> Result<Option<Items>, R::Error> {
+    let reads = shares.iter().map(|share| (share.group, Read::Observe(share.gets(gets))));
+    let Some(observed) = round(router, reads).await? else { return Ok(None) };
+    let (mut items, mut consumed) = (vec![None; gets.gets.len()], Vec::new());
+    for (share, found) in shares.iter_mut().zip(observed) {
+        let Found::Observed(some, cost, index) = found else {
+            return Err(R::error(Failure::NotUnderstood));
+        };
+        share.positions.iter().zip(some).for_each(|(&at, item)| items[at] = item);
+        consumed.extend(cost);
+        share.read_at = index;
+    }
+    if items.iter().flatten().map(PackedItem::size).sum::<usize>() > TRANSACTION_SIZE_MAX {
+        return Err(Refusal::TransactionTooLarge.into());
+    }
+    Ok(Some((items, consumed)))
+}
+
+/// The positions of the items that spoil the attempt. `None` if the map was stale.
+async fn validate<R: Router>(
+    router: &R,
+    gets: &TransactGet,
+    mut shares: Vec<Share>,
+    by_item: bool,
+) -> Result<Option<Vec<usize>>, R::Error> {
+    let mut validation = Validation::Check;
+    loop {
+        let Some(states) = check(router, gets, &shares, by_item).await? else { return Ok(None) };
+        let (mut written, mut locked, mut writers) = (Vec::new(), Vec::new(), BTreeMap::new());
+        for (at, state) in states {
+            if let ItemState::Locked(transaction, primary) = state {
+                writers.insert(transaction, primary);
+                locked.push(at);
+            } else if state != ItemState::Unchanged {
+                written.push(at);
+            }
+        }
+        validation = validation.checked(!written.is_empty(), !locked.is_empty());
+        if validation == Validation::AskPrimaries {
+            validation = validation.asked(may_any_be_committed(router, writers).await);
+        }
+        if validation == Validation::Valid {
+            return Ok(Some(Vec::new()));
+        }
+        if validation != Validation::Recheck {
+            return Ok(Some([written, locked].concat()));
+        }
+        shares.retain_mut(|share| {
+            share.positions.retain(|at| locked.contains(at));
+            !share.positions.is_empty()
+        });
+    }
+}
+
+/// The state of each item. Unless `by_item`, or at a leader of an earlier release, one changed or locked item makes
+/// all of its group count as written.
+async fn check<R: Router>(
+    router: &R,
+    gets: &TransactGet,
+    shares: &[Share],
+    by_item: bool,
+) -> Result<Option<Vec<(usize, ItemState)>>, R::Error> {
+    let ask = |read: fn(TransactGet, u64) -> Read| {
+        round(router, shares.iter().map(move |it| (it.group, read(it.gets(gets), it.read_at))))
+    };
+    let detailed = if by_item { ask(Read::Check).await.ok() } else { None };
+    let found = match detailed {
+        Some(found) => found,
+        None => ask(Read::Confirm).await?,
+    };
+    let Some(found) = found else { return Ok(None) };
+    let mut all = Vec::new();
+    for (Share { positions, .. }, found) in shares.iter().zip(found) {
+        let states = match found {
+            Found::Checked(states) if states.len() == positions.len() => states,
+            Found::Confirmed(true) => vec![ItemState::Unchanged; positions.len()],
+            Found::Confirmed(false) => vec![ItemState::Written; positions.len()],
+            Found::Checked(_)
+            | Found::Observed(..)
+            | Found::Holders(_)
+            | Found::MayBeCommitted(_)
+            | _ => return Err(R::error(Failure::NotUnderstood)),
+        };
+        all.extend(positions.iter().copied().zip(states));
+    }
+    Ok(Some(all))
+}
+
+/// False only if the owner of every primary says that it has no commit record.
+async fn may_any_be_committed<R: Router>(
+    router: &R,
+    writers: BTreeMap<TransactionId, Location>,
+) -> bool {
+    let reads = writers.into_iter().map(|(transaction, primary)| {
+        let group = router.owner(&primary.table, None, token_of(&primary.key));
+        (group, Read::Outcome(transaction, primary))
+    });
+    let found = round(router, reads).await.ok().flatten();
+    found.is_none_or(|all| all.iter().any(|it| *it != Found::MayBeCommitted(false)))
 }
 
 /// Asks all groups at once. `None` if the map was stale.

@@ -15,7 +15,8 @@ use std::collections::BTreeMap;
 pub enum Ended {
     /// It has committed. This is what it cost in each group, and its item collections.
     Committed(Vec<Consumed>, BTreeMap<TableName, Vec<ItemCollection>>),
-    /// A request with its token has committed before.
+    /// A request with its token has committed before. Its parts may still be locked, so read each item strongly
+    /// before answering the client.
     Repeated,
     /// It had no effect. The next attempt needs fresh schemas, and a number above this one.
     Again(u64),

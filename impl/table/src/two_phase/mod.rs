@@ -12,7 +12,7 @@
 //! |---|---|
 //! | `open` | the locks and commit records, in memory |
 //! | `participant` | preparing, deciding and finishing |
-//! | `reads` | the two rounds of a read transaction |
+//! | `reads` | reading and validating the items of a read transaction |
 //! | `tokens` | request tokens that follow a split |
 //! | `waiting` | how a strong read waits for a lock |
 
@@ -80,7 +80,8 @@ pub enum Operation {
         /// The token to remember after a commit.
         token: Option<RequestToken>,
     },
-    /// Apply or discard some parts, unless they are finished.
+    /// Apply or discard some parts, unless they are finished. Send it only to a part's home group or to a partition
+    /// of the table with the part's id: a partition of a deleted table of that name would answer `Done` too.
     Finish {
         /// The transaction.
         transaction: TransactionId,
@@ -125,14 +126,30 @@ pub enum Answer {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Read {
-    /// Read the items.
+    /// Read the stored items, also locked ones, and watch them for writes.
     Observe(TransactGet),
-    /// Check that none was written after this log index.
+    /// Check that none was written after this log index or has a prepared write.
     Confirm(TransactGet, u64),
     /// Name the transactions whose locks refuse a strong read of an item or a batch.
     Holders(Box<crate::Read>),
     /// Do that read, unless one of these transactions still holds its lock. It is answered like the plain read.
     After(Box<crate::Read>, Vec<TransactionId>),
+    /// [`Read::Confirm`] with an answer for each item.
+    Check(TransactGet, u64),
+    /// To the owner of a transaction's primary: look for its commit record.
+    Outcome(TransactionId, Location),
+}
+
+/// What has become of an item since a read transaction has read it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum ItemState {
+    /// Nothing.
+    Unchanged,
+    /// It was written, or the group cannot rule that out.
+    Written,
+    /// It is unchanged, but the transaction with this primary has prepared a write.
+    Locked(TransactionId, Location),
 }
 
 /// What a [`Read`] yields.
@@ -145,6 +162,10 @@ pub enum Found {
     Confirmed(bool),
     /// For [`Read::Holders`].
     Holders(Vec<TransactionId>),
+    /// For [`Read::Check`].
+    Checked(Vec<ItemState>),
+    /// For [`Read::Outcome`]. False if the primary's owner has no commit record.
+    MayBeCommitted(bool),
 }
 
 /// A transaction that has left a lock or a commit record in a group.

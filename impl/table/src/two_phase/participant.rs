@@ -61,7 +61,7 @@ impl<E: Engine> Tables<E> {
     }
 
     /// The table of an item that this group owns. `None` if the name is another table's now.
-    fn owner_of(&self, item: &Location) -> Result<Option<&Table>, Stop<E::Error>> {
+    pub(super) fn owner_of(&self, item: &Location) -> Result<Option<&Table>, Stop<E::Error>> {
         let table = self.find(&item.table)?;
         self.check_owner(table, &Source::table(table.id), token_of(&item.key))?;
         Ok(Some(table).filter(|table| table.id == item.id))

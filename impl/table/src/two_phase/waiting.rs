@@ -2,8 +2,8 @@
 //!
 //! The read learns which transactions hold its items, and then waits only for those. Any other lock was taken
 //! after the read began, and the item has not changed since. So the read returns the stored item, and takes
-//! effect just before that lock was taken. That moment differs between items, so a read transaction waits for
-//! every lock.
+//! effect just before that lock was taken. That moment differs between items, so a read transaction has a rule
+//! of its own: [`Validation`](ringleader_core::transaction::Validation).
 
 use super::{Found, Read};
 use crate::stop::Stop;

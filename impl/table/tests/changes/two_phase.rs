@@ -10,7 +10,7 @@ use ringleader_item::{
     TransactWrite, WrittenProjection,
 };
 use ringleader_table::partition::Schema;
-use ringleader_table::two_phase::{self, Answer, Found, Location, Operation, Read};
+use ringleader_table::two_phase::{self, Answer, Found, ItemState, Location, Operation, Read};
 use ringleader_table::{Command, v2, v3};
 
 const ID: TransactionId = TransactionId::new(10, 1);
@@ -189,7 +189,7 @@ fn a_request_token_follows_its_first_item_and_expires_there() {
 }
 
 #[test]
-fn the_second_round_of_a_read_notices_a_write_and_a_lock() {
+fn a_read_transaction_notices_a_write_and_a_lock_of_its_own_items_only() {
     with_partition(|groups| {
         let gets = TransactGet { gets: vec![get(1, true)], capacity: ReturnCapacity::None };
         let read =
@@ -199,13 +199,32 @@ fn the_second_round_of_a_read_notices_a_write_and_a_lock() {
             other => panic!("{other:?}"),
         };
         let confirm = observe(groups);
-        groups.write(&new_item(0), put(&new_item(0)));
-        assert_eq!(read(groups, confirm.clone()), v3::Found::TwoPhase(Found::Confirmed(true)));
+        for number in 0..6_000 {
+            let other = order("eve", number, []);
+            groups.write(&other, put(&other));
+        }
+        assert_eq!(read(groups, confirm), v3::Found::TwoPhase(Found::Confirmed(true)));
+        let confirm = observe(groups);
         groups.write(&new_item(1), put(&new_item(1)));
+        observe(groups);
         assert_eq!(read(groups, confirm), v3::Found::TwoPhase(Found::Confirmed(false)));
         let confirm = observe(groups);
         groups.prepare(ID, 1);
-        assert_eq!(read(groups, confirm), v3::Found::Base(v2::Found::Rejected(Rejection::Locked)));
+        assert_eq!(read(groups, confirm), v3::Found::TwoPhase(Found::Confirmed(false)));
+
+        let Read::Confirm(gets, read_at) = observe(groups) else { unreachable!() };
+        let (check, primary) = (Read::Check(gets, read_at), items(&[0]).remove(0));
+        let checked = |state| v3::Found::TwoPhase(Found::Checked(vec![state]));
+        assert_eq!(read(groups, check.clone()), checked(ItemState::Locked(ID, primary.clone())));
+        groups.prepare(ID, 0);
+        let outcome = Read::Outcome(ID, primary);
+        assert_eq!(
+            read(groups, outcome.clone()),
+            v3::Found::TwoPhase(Found::MayBeCommitted(false))
+        );
+        groups.decide(Decision::Commit);
+        assert_eq!(read(groups, outcome), v3::Found::TwoPhase(Found::MayBeCommitted(true)));
+        assert_eq!(read(groups, check), checked(ItemState::Written));
     });
 }
 
