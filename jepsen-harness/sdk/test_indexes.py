@@ -175,7 +175,7 @@ def test_wrong_key_schemas(wire):
             {"KeySchema": key_schema("a", "a"), "AttributeDefinitions": names[:1]},
             "have no definition",
         ),
-        ({"AttributeDefinitions": names[:1] * 2}, "Cannot have two attributes with the same name"),
+        ({"AttributeDefinitions": names[:1] * 2}, "Attribute Name is duplicated"),
     ]:
         table = {
             "TableName": "wrong",

@@ -20,7 +20,7 @@ use ringleader_item::{
 #[non_exhaustive]
 pub enum Wording {
     /// The newest known, of August 2026. Validation errors of `PutItem`, `UpdateItem` and `DeleteItem`,
-    /// and a `Select` that contradicts the projection of a `Query`, begin with
+    /// and a `Select` that contradicts the projection or the index of a `Query`, begin with
     /// `1 validation error detected: `.
     #[default]
     Latest,

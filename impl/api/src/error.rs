@@ -272,6 +272,14 @@ impl ApiError {
         Self { message: shortened(format!("{prefix}{}", self.message)), ..self }
     }
 
+    /// Whether the error says that the request is invalid, or that a part of a transaction is.
+    #[must_use]
+    pub fn is_invalid_request(&self) -> bool {
+        let is_invalid = |reason: &Reason| reason.code == "ValidationError";
+        self.kind == ErrorKind::Validation
+            || matches!(&self.detail, Detail::Reasons(all) if all.iter().any(is_invalid))
+    }
+
     /// The error of an update that was given as `AttributeUpdates`.
     #[must_use]
     pub fn of_legacy_update(self) -> Self {

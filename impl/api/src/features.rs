@@ -121,9 +121,10 @@ pub(crate) fn read(operation: &'static str, fields: &mut Fields<'_>) -> Result<C
         "UpdateContinuousBackups" if enables => {
             Err(ApiError::not_supported("Point-in-time recovery"))
         }
-        "UpdateContributorInsights" if enables => {
-            Err(ApiError::not_supported("Contributor Insights"))
-        }
+        "UpdateContributorInsights" if enables => Err(ApiError::validation(
+            "Contributor Insights needs admission control: set admission = \"global\" on every \
+             node, or start `ringleader dev --admission global`",
+        )),
         "DescribeContinuousBackups" | "UpdateContinuousBackups" => Ok(NO_BACKUPS.to_owned()),
         "DescribeContributorInsights" | "UpdateContributorInsights" => {
             Ok(about(name, index.as_deref(), "ContributorInsightsStatus", r#""DISABLED""#))

@@ -84,6 +84,19 @@ impl<'a> Fields<'a> {
         }
     }
 
+    /// Seconds since 1970.
+    #[expect(clippy::cast_precision_loss, reason = "no time that matters has 53 bits of seconds")]
+    pub(crate) fn timestamp(&mut self, name: &str) -> Result<Option<f64>, ApiError> {
+        let seconds = |json| match json {
+            Json::Integer(seconds) => Ok(seconds as f64),
+            Json::Decimal(seconds) => Ok(seconds),
+            Json::Null | Json::Bool(_) | Json::Text(_) | Json::List(_) | Json::Object(_) => {
+                Err(scalar_mismatch(&json, "Date"))
+            }
+        };
+        self.take(name).map(seconds).transpose()
+    }
+
     pub(crate) fn texts(&mut self, name: &str) -> Result<Option<Vec<String>>, ApiError> {
         let Some(elements) = self.list(name)? else { return Ok(None) };
         let texts = elements.into_iter().map(|json| text(json).map(Cow::into_owned));

@@ -545,7 +545,13 @@ const GET_SHARD_ITERATOR: &[Member] = &[
     required("ShardId", &SHARD_ID),
     required(
         "ShardIteratorType",
-        &Shape::Word(&["TRIM_HORIZON", "LATEST", "AT_SEQUENCE_NUMBER", "AFTER_SEQUENCE_NUMBER"]),
+        &Shape::Word(&[
+            "TRIM_HORIZON",
+            "LATEST",
+            "AT_SEQUENCE_NUMBER",
+            "AFTER_SEQUENCE_NUMBER",
+            "AT_TIMESTAMP",
+        ]),
     ),
     optional("SequenceNumber", &text(21, 40)),
 ];

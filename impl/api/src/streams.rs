@@ -10,7 +10,9 @@ mod answer;
 mod names;
 mod request;
 
-pub use answer::{encode_iterator, encode_records, encode_stream, encode_streams};
+pub use answer::{
+    encode_iterator, encode_iterator_in, encode_records, encode_stream, encode_streams,
+};
 pub(crate) use names::label_text;
 pub use names::{ITERATOR_LIFETIME_MS, SequenceNumber, ShardIterator, StreamName, shard_text};
 pub(crate) use request::translate;
@@ -92,6 +94,8 @@ pub enum Start {
     At(SequenceNumber),
     /// After a record.
     After(SequenceNumber),
+    /// At the first record that is not older than this, in milliseconds since 1970.
+    AtTime(u64),
 }
 
 /// The `StreamStatus` of a stream.

@@ -21,7 +21,7 @@ const EMPTY: &str =
     "Supplied AttributeValue is empty, must contain exactly one of the supported datatypes";
 const AMBIGUOUS: &str = "Supplied AttributeValue has more than one datatypes set, must contain \
                          exactly one of the supported datatypes";
-const UNNAMED: &str = "Empty attribute name";
+pub(crate) const UNNAMED: &str = "Empty attribute name";
 const INVALID: &str = "One or more parameter values were invalid: ";
 
 /// Reads attribute values and remembers the first invalid one.

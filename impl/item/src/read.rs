@@ -375,6 +375,15 @@ impl KeyCondition {
             return Err(Rejection::Invalid("Conditions can be of length 1 or 2 only".into()));
         }
         let missed = |attribute: &KeyAttribute| ReadError::KeyMissed(attribute.name.clone());
+        let is_equal =
+            |it: &KeyAttribute| matches!(self.tests.get(&it.name), Some(KeyTest::Equal(_)));
+        if layout.partition().nth(1).is_some() && !layout.partition().all(is_equal) {
+            return Err(Rejection::Invalid(
+                "Query key condition not supported: every HASH key attribute must have an equality \
+                 condition"
+                    .into(),
+            ));
+        }
         let mut forms = Vec::new();
         for attribute in layout.partition() {
             let test = self.tests.get(&attribute.name).ok_or_else(|| missed(attribute))?;

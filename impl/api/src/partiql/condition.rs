@@ -293,11 +293,12 @@ pub(super) fn key_value<'v>(
     if value.type_name() == attribute.kind.name() {
         return Ok(value);
     }
-    Err(ApiError::validation(format!(
-        "Key attribute's data type should match its data type in table's schema: Key {}",
-        attribute.name
-    )))
+    Err(ApiError::validation(format!("{WRONG_KEY_TYPE}: Key {}", attribute.name)))
 }
+
+/// How the message of [`key_value`] begins.
+pub(super) const WRONG_KEY_TYPE: &str =
+    "Key attribute's data type should match its data type in table's schema";
 
 /// The primary key that a clause fixes, and the rest of the clause. `None` if it fixes none.
 pub(super) fn split_key<'e>(

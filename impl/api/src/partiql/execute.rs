@@ -1,6 +1,7 @@
 //! Running statements on a [`Backend`], and printing their answers.
 
 use super::columns::Rows;
+use super::condition::WRONG_KEY_TYPE;
 use super::page_token::Position;
 use super::request::in_transaction;
 use super::syntax::Verb;
@@ -9,10 +10,11 @@ use crate::answer::push_object;
 use crate::error::push_reason;
 use crate::value::{push_attributes, push_item, push_list};
 use crate::{Answer, ApiError, Request};
+use ringleader_item::key::KeyError;
 use ringleader_item::limits::{PAGE_SIZE_MAX, TRANSACTION_SIZE_MAX};
 use ringleader_item::{
-    Consumed, Get, Item, PackedItem, Refusal, ReturnCapacity, ReturnMetrics, TableDetails,
-    TableName, TransactGet, TransactPart, TransactWrite,
+    CancellationReason, Consumed, Get, Item, PackedItem, Refusal, ReturnCapacity, ReturnMetrics,
+    TableDetails, TableName, TransactGet, TransactPart, TransactWrite,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::poll_fn;
@@ -285,6 +287,13 @@ async fn batch(
     Ok(printing.await)
 }
 
+/// Why the key of an inserted item cancels its transaction. An empty key makes the request invalid instead.
+fn bad_key_of_insert(part: &TransactPart, table: &TableDetails) -> Option<String> {
+    let TransactPart::Put(put) = part else { return None };
+    let error = table.description().definition.key_schema.key_of_item(&put.item).err()?;
+    (!matches!(error, KeyError::Empty { .. })).then(|| error.to_string())
+}
+
 async fn transaction(
     backend: &impl Backend,
     statements: Vec<Bound>,
@@ -293,17 +302,30 @@ async fn transaction(
 ) -> Result<String, ApiError> {
     let mut catalogue = Catalogue::default();
     let (mut gets, mut all_rows, mut parts) = (Vec::new(), Vec::new(), Vec::new());
+    let mut reasons = Vec::new();
     for (at, bound) in statements.into_iter().enumerate() {
         let table = catalogue.table(backend, &bound.statement.table, true).await?;
-        let compiled =
-            compile(backend, bound, table, ReturnCapacity::None, "ExecuteTransaction").await;
-        match compiled.map_err(in_transaction(at))?.0 {
-            Single::Read(get, rows) => {
+        let compiling =
+            compile(backend, bound, Arc::clone(&table), ReturnCapacity::None, "ExecuteTransaction");
+        let mut bad_key = None;
+        match compiling.await {
+            Ok((Single::Read(get, rows), _)) => {
                 gets.push(get);
                 all_rows.push(rows);
             }
-            Single::Write(part) => parts.push(part),
+            Ok((Single::Write(part), _)) => {
+                bad_key = bad_key_of_insert(&part, &table);
+                parts.push(part);
+            }
+            Err(error) if error.message().starts_with(WRONG_KEY_TYPE) => {
+                bad_key = Some(error.message().to_owned());
+            }
+            Err(error) => return Err(in_transaction(at)(error)),
         }
+        reasons.push(bad_key.map_or(CancellationReason::None, CancellationReason::ValidationError));
+    }
+    if reasons.iter().any(|reason| *reason != CancellationReason::None) {
+        return Err(Refusal::TransactionCancelled(reasons).into());
     }
     let inserted = |part: &TransactPart| {
         if let TransactPart::Put(put) = part { Some(put.item.size()) } else { None }

@@ -4,6 +4,7 @@ use super::Bound;
 use super::condition::{checked, conjunction, split_key, wrong_call, wrong_type};
 use super::syntax::{Expression, Verb};
 use crate::ApiError;
+use crate::request::parameters::check_named;
 use crate::request::put_item::pack;
 use ringleader_item::projection::first_clash;
 use ringleader_item::{
@@ -79,14 +80,13 @@ fn item_of(value: AttributeValue) -> Result<Item, ApiError> {
             "Unsupported operation: INSERT takes one item, as a tuple",
         ));
     };
-    if attributes.contains_key("") {
-        return Err(ApiError::invalid("Empty attribute name"));
-    }
+    attributes.keys().try_for_each(|name| check_named(name))?;
     Ok(attributes.into())
 }
 
 fn program(assignments: Vec<(Path, Option<Expression>)>) -> Result<UpdateProgram, ApiError> {
     let paths: Vec<Path> = assignments.iter().map(|(path, _)| path.clone()).collect();
+    paths.iter().try_for_each(|path| check_named(&path.root))?;
     if let Some((first, ..)) = first_clash(&paths) {
         return Err(ApiError::validation(format!(
             "Two document paths overlap with each other; must remove or rewrite one of these paths; \

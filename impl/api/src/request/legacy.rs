@@ -5,6 +5,7 @@
 //! Source: developer guide, "Legacy conditional parameters". Of the comparisons, only NE
 //! and NULL hold for an absent attribute.
 
+use super::parameters::check_named;
 use crate::ApiError;
 use crate::fields::Fields;
 use crate::value::ValueReader;
@@ -185,6 +186,7 @@ pub(super) fn condition(comparisons: Comparisons, or: bool) -> Result<Option<Con
 
 impl Comparison {
     fn steps(self, name: &str) -> Result<Vec<Step>, ApiError> {
+        check_named(name)?;
         let path = || Path::attribute(name);
         let wrong =
             |what: &str| ApiError::validation(format!("{INVALID}{what} for Attribute: {name}"));
@@ -344,6 +346,7 @@ pub(super) fn update(updates: Vec<AttributeUpdate>) -> Result<UpdateProgram, Api
 impl AttributeUpdate {
     fn action(self) -> Result<Action, ApiError> {
         use AttributeValue::{Bs, N, Ns, Ss};
+        check_named(&self.name)?;
         let path = Path::attribute(&self.name);
         let unsupported = |what: &str, value: &AttributeValue| {
             let type_name = value.type_name();

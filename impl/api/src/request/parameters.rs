@@ -6,6 +6,7 @@ use crate::constraint::table_name_error;
 use crate::expression::placeholders::Placeholders;
 use crate::expression::{condition, projection};
 use crate::fields::Fields;
+use crate::value::UNNAMED;
 use ringleader_item::projection::first_clash;
 use ringleader_item::{
     Condition, IndexName, Path, Projection, ReturnCapacity, ReturnMetrics, ReturnOld, ReturnValues,
@@ -41,6 +42,11 @@ pub(crate) fn of_resource(arn: &str) -> Option<(&str, &str)> {
         [_, "dynamodb", _, account, resource] => Some((account, resource.strip_prefix("table/")?)),
         _ => None,
     }
+}
+
+/// Refuses an attribute without a name.
+pub(crate) fn check_named(attribute: &str) -> Result<(), ApiError> {
+    if attribute.is_empty() { Err(ApiError::invalid(UNNAMED)) } else { Ok(()) }
 }
 
 /// `IndexName`, which was constrained.
@@ -166,6 +172,7 @@ impl<'a> ProjectionText<'a> {
             return projection::parse("ProjectionExpression", text, placeholders).map(Some);
         }
         let Some(attributes) = &self.attributes else { return Ok(None) };
+        attributes.iter().try_for_each(|name| check_named(name))?;
         let paths: Vec<Path> = attributes.iter().map(|name| Path::attribute(name)).collect();
         let duplicate = |error| match first_clash(&paths) {
             Some((path, ..)) => {

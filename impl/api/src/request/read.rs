@@ -144,7 +144,9 @@ pub(crate) fn query(fields: &mut Fields<'_>, wording: Wording) -> Result<Query, 
     if !(1..=most).contains(&condition.tests.len()) {
         return Err(ApiError::validation("Conditions can be of length 1 or 2 only"));
     }
-    let is_counted = projection.is_some() && wording == Wording::Latest;
+    let is_contradicted =
+        projection.is_some() || reading.select.as_deref() == Some("ALL_PROJECTED_ATTRIBUTES");
+    let is_counted = is_contradicted && wording == Wording::Latest;
     let select = reading.select(projection);
     let select = select.map_err(|error| if is_counted { error.counted() } else { error })?;
     Ok(Query {

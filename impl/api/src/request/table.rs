@@ -3,7 +3,7 @@
 use super::parameters::{TableNameText, of_resource};
 use crate::fields::Fields;
 use crate::json::Json;
-use crate::{ApiError, Call, ErrorKind, Request};
+use crate::{ApiError, Call, Request};
 use ringleader_item::limits::TAGS_MAX;
 use ringleader_item::{ListTables, TableName, TagTable, UntagTable, UpdateTimeToLive};
 use std::collections::BTreeMap;
@@ -77,10 +77,8 @@ pub(crate) fn on_resource(
     on: impl FnOnce(TableName) -> Result<Call, ApiError>,
 ) -> Result<Call, ApiError> {
     let arn = arn.unwrap_or_default();
-    if !arn.starts_with("arn:") || arn.split(':').count() < 6 {
-        let message =
-            format!("Access is denied: {arn} is not the name of a resource of this account");
-        return Err(ApiError::new(ErrorKind::AccessDenied, message));
+    if !arn.starts_with("arn:") {
+        return Err(ApiError::invalid(format!("ARNs must start with 'arn:': {arn}")));
     }
     let named =
         of_resource(arn).and_then(|(account, name)| Some((account, TableName::new(name).ok()?)));

@@ -68,8 +68,8 @@ impl Definitions {
     }
 
     pub(super) fn check_distinct(&self) -> Result<(), ApiError> {
-        if self.kinds.len() < self.all.len() {
-            return Err(ApiError::validation("Cannot have two attributes with the same name"));
+        if let Some(name) = repeated(self.all.iter().map(|definition| definition.name.as_str())) {
+            return Err(ApiError::invalid(format!("Attribute Name is duplicated: {name}")));
         }
         Ok(())
     }

@@ -77,6 +77,20 @@ fn add_action(
     Ok(())
 }
 
+/// A change of the table's throughput does not go together with one of its stream or of its set of indexes.
+fn check_alone_with_throughput(change: &TableChange) -> Result<(), ApiError> {
+    let begins_or_ends = |it: &IndexUpdate| !matches!(it, IndexUpdate::Update { .. });
+    let other = if change.update.indexes.iter().any(begins_or_ends) {
+        "create or delete index"
+    } else if change.stream.is_some() {
+        "modify stream status"
+    } else {
+        return Ok(());
+    };
+    let error = ApiError::validation(format!("You cannot {other} while updating table IOPS"));
+    Err(error.if_exists(&change.update.table))
+}
+
 pub(crate) fn update(fields: &mut Fields<'_>) -> Result<TableChange, ApiError> {
     let table = TableNameText::take(fields)?;
     let definitions = Definitions::take(fields)?.unwrap_or_default();
@@ -120,6 +134,9 @@ pub(crate) fn update(fields: &mut Fields<'_>) -> Result<TableChange, ApiError> {
     actions.iter().try_for_each(|action| add_action(&mut change, action, &definitions))?;
     change.attributes = definitions.all;
     change.stream = options.stream;
+    if keeps_mode {
+        check_alone_with_throughput(&change)?;
+    }
     let changes_description = billing.is_some()
         || class.is_some()
         || deletion_protection.is_some()

@@ -105,6 +105,16 @@ pub(super) fn parse_shard(text: &str) -> Option<ShardId> {
     (shard_text(id) == text).then_some(id)
 }
 
+/// The greatest id whose text does not sort after `text`, which may be anything.
+pub(super) fn last_shard_up_to(text: &str) -> Option<ShardId> {
+    let fits = |opened, first| *shard_text(ShardId::new(opened, Token(first))) <= *text;
+    // Each bit, from the highest, is set if the id still fits.
+    let opened = (0..64).rev().fold(0, |it, bit| it | u64::from(fits(it | 1 << bit, 0)) << bit);
+    let first =
+        (0..128).rev().fold(0, |it, bit| it | u128::from(fits(opened, it | 1 << bit)) << bit);
+    fits(opened, first).then(|| ShardId::new(opened, Token(first)))
+}
+
 /// A sequence number as clients see it: `1`, 20 digits of the record's number in its partition, and 12
 /// digits that tell partitions apart. The fixed length lets clients compare it as text or as a number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -189,7 +199,21 @@ impl ShardIterator {
         URL_SAFE_NO_PAD.encode([&checksum, fields.as_bytes()].concat())
     }
 
-    pub(super) fn parse(text: &str) -> Option<Self> {
+    /// The same after the resource name of its stream, as on AWS.
+    pub(super) fn text_in(&self, place: &Place) -> String {
+        format!("{}|1|{}", self.stream.arn(place), self.text())
+    }
+
+    /// Either form, and the account that it names, if any.
+    pub(super) fn parse_any(text: &str) -> Option<(Option<&str>, Self)> {
+        let Some((arn, rest)) = text.split_once("|1|") else {
+            return Some((None, Self::parse(text)?));
+        };
+        let ((account, stream), iterator) = (StreamName::parse(arn).ok()?, Self::parse(rest)?);
+        (stream == iterator.stream).then_some((Some(account), iterator))
+    }
+
+    fn parse(text: &str) -> Option<Self> {
         let bytes = URL_SAFE_NO_PAD.decode(text).ok()?;
         let fields: Vec<_> = str::from_utf8(bytes.get(4..)?).ok()?.split('|').collect();
         let [_, table, label, id, shard, position, issued] = fields[..] else { return None };
@@ -242,6 +266,19 @@ mod tests {
     }
 
     #[test]
+    fn any_text_is_a_position_among_the_shards() {
+        let id = ShardId::new(1_700_000_000_000, Token(77));
+        for (text, last) in [
+            (shard_text(id), Some(id)),
+            (shard_text(id) + "0", Some(id)),
+            ("z".repeat(40), Some(ShardId::new(u64::MAX, Token(u128::MAX)))),
+            ("a".repeat(40), None),
+        ] {
+            assert_eq!(last_shard_up_to(&text), last, "{text}");
+        }
+    }
+
+    #[test]
     fn an_iterator_detects_damage_and_expires() {
         let iterator = ShardIterator {
             stream: StreamName { table: TableName::new("t".repeat(255)).unwrap(), label: 5 },
@@ -252,7 +289,12 @@ mod tests {
         };
         let text = iterator.text();
         assert!(text.len() <= 2_048 && shard_text(iterator.shard).len() <= 65);
-        assert_eq!(ShardIterator::parse(&text), Some(iterator.clone()));
+        assert_eq!(ShardIterator::parse_any(&text), Some((None, iterator.clone())));
+        let (place, whole) = (Place::default(), iterator.text_in(&Place::default()));
+        assert!(whole.starts_with("arn:aws:dynamodb:") && whole.len() <= 2_048, "{whole}");
+        let parsed = ShardIterator::parse_any(&whole);
+        assert_eq!(parsed, Some((Some(place.account.as_str()), iterator.clone())));
+        assert_eq!(ShardIterator::parse_any(&whole.replacen("ttt", "tut", 1)), None);
         assert_eq!(ShardIterator::parse(&text.replacen("dHR0", "dXR0", 1)), None);
         assert_eq!(iterator.check_age(8 + ITERATOR_LIFETIME_MS), Ok(()));
         let error = iterator.check_age(9 + ITERATOR_LIFETIME_MS).unwrap_err();

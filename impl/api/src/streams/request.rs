@@ -1,6 +1,6 @@
 //! The inputs of the Streams operations.
 
-use super::names::parse_shard;
+use super::names::{last_shard_up_to, parse_shard};
 use super::{SequenceNumber, ShardIterator, ShardPage, Start, StreamName, StreamRequest};
 use crate::fields::Fields;
 use crate::json::Json;
@@ -62,7 +62,7 @@ fn describe(fields: &mut Fields<'_>) -> Result<Call, ApiError> {
     };
     fields.check_constraints()?;
     let (account, stream) = StreamName::parse(&arn)?;
-    let after = after.map(|text| shard("ExclusiveStartShardId", &text)).transpose()?;
+    let after = after.and_then(|text| last_shard_up_to(&text));
     let children_of = match filter {
         None => None,
         Some((Some(_), Some(text))) => Some(shard("ShardId in ShardFilter", &text)?),
@@ -72,24 +72,37 @@ fn describe(fields: &mut Fields<'_>) -> Result<Call, ApiError> {
     Ok(in_account(account, StreamRequest::Describe { stream, shards }))
 }
 
+/// The error for a parameter that a type of iterator needs, or must not have.
+fn misplaced(parameter: &str, is_given: bool, kind: &str) -> ApiError {
+    let rule = if is_given { "must not" } else { "must" };
+    ApiError::validation(format!(
+        "A {parameter} {rule} be specified for the ShardIteratorType {kind}"
+    ))
+}
+
+#[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "the cast saturates")]
+fn milliseconds(seconds: f64) -> u64 {
+    (seconds * 1_000.0).round() as u64
+}
+
 fn iterator(fields: &mut Fields<'_>) -> Result<Call, ApiError> {
     let arn = fields.text("StreamArn")?.unwrap_or_default();
     let shard = fields.text("ShardId")?.unwrap_or_default();
     let kind = fields.text("ShardIteratorType")?.unwrap_or_default();
     let number = fields.text("SequenceNumber")?;
+    let seconds = fields.timestamp("Timestamp")?;
     fields.check_constraints()?;
     let (account, stream) = StreamName::parse(&arn)?;
+    if seconds.is_some() != (kind == "AT_TIMESTAMP") {
+        return Err(misplaced("Timestamp", seconds.is_some(), &kind));
+    }
     let start = match (&*kind, number) {
+        ("AT_TIMESTAMP", None) => Start::AtTime(milliseconds(seconds.unwrap_or_default())),
         ("TRIM_HORIZON", None) => Start::TrimHorizon,
         ("LATEST", None) => Start::Latest,
         ("AT_SEQUENCE_NUMBER", Some(number)) => Start::At(SequenceNumber::parse(&number)?),
         ("AFTER_SEQUENCE_NUMBER", Some(number)) => Start::After(SequenceNumber::parse(&number)?),
-        (kind, number) => {
-            let rule = if number.is_some() { "must not" } else { "must" };
-            return Err(ApiError::validation(format!(
-                "A SequenceNumber {rule} be specified for the ShardIteratorType {kind}"
-            )));
-        }
+        (kind, number) => return Err(misplaced("SequenceNumber", number.is_some(), kind)),
     };
     let shard = parse_shard(&shard).ok_or_else(ApiError::shard_not_found)?;
     Ok(in_account(account, StreamRequest::Iterator { stream, shard, start }))
@@ -99,8 +112,13 @@ fn records(fields: &mut Fields<'_>) -> Result<Call, ApiError> {
     let iterator = fields.text("ShardIterator")?.unwrap_or_default();
     let limit = fields.integer("Limit")?;
     fields.check_constraints()?;
-    let iterator = ShardIterator::parse(&iterator);
-    let iterator = iterator.ok_or_else(|| ApiError::validation("Invalid ShardIterator"))?;
+    let parsed = ShardIterator::parse_any(&iterator);
+    let (account, iterator) =
+        parsed.ok_or_else(|| ApiError::validation("Invalid ShardIterator"))?;
     let limit = limit.and_then(|limit| u32::try_from(limit).ok()).unwrap_or(RECORDS_MAX);
-    Ok(call(StreamRequest::Records { iterator, limit }))
+    let request = StreamRequest::Records { iterator, limit };
+    Ok(match account {
+        Some(account) => in_account(account, request),
+        None => call(request),
+    })
 }

@@ -1,9 +1,10 @@
 //! Checks of version 2 reads that need the table and that version 1 has no refusal for.
 
 use super::finds_one_item;
+use crate::catalogue::Table;
 use crate::stop::Stop;
 use crate::{Read, Tables};
-use ringleader_item::{Condition, Get, Path, Projection, Scan, Select, TableName};
+use ringleader_item::{Condition, Get, Path, Projection, Query, Scan, Select, TableName};
 use ringleader_storage::engine::Engine;
 
 impl<E: Engine> Tables<E> {
@@ -25,6 +26,7 @@ impl<E: Engine> Tables<E> {
                          can return at most one row and cannot be restarted",
                     ));
                 }
+                check_filter_is_projected(table, query)?;
                 // A filter on the queried key has an error of its own.
                 self.check_paths(&query.table, projection(&query.select), query.filter.as_ref())
                     .map_err(|nested| match query.plan_page(&table.definition, &table.options) {
@@ -67,6 +69,22 @@ impl<E: Engine> Tables<E> {
         }
         Ok(())
     }
+}
+
+/// A query of a global index may filter only on attributes that the index holds. A scan may filter on any.
+fn check_filter_is_projected<E>(table: &Table, query: &Query) -> Result<(), Stop<E>> {
+    let index = query.index.as_ref().filter(|index| table.has_global_index(index));
+    let Some((index, filter)) = index.zip(query.filter.as_ref()) else { return Ok(()) };
+    let layout = query.plan_page(&table.definition, &table.options)?.layout;
+    let lacking: Vec<_> = filter.roots().into_iter().filter(|root| !layout.holds(root)).collect();
+    if lacking.is_empty() {
+        return Ok(());
+    }
+    Err(Stop::invalid(format!(
+        "One or more parameter values were invalid: Secondary index {index} does not project one or \
+         more filter attributes: [{}]",
+        lacking.join(", ")
+    )))
 }
 
 fn projection(select: &Select) -> Option<&Projection> {
