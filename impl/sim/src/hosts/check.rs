@@ -31,9 +31,14 @@ impl World {
         nodes.filter_map(move |(at, node)| Some((at, node.process.as_ref()?.host.replica(group)?)))
     }
 
+    /// The groups that run, and those that a fork has created: a host starts one only after its next flush.
     fn groups(&self) -> BTreeSet<GroupId> {
         let processes = self.nodes.iter().filter_map(|node| node.process.as_ref());
-        processes.flat_map(|process| process.host.groups()).collect()
+        let running: BTreeSet<_> = processes.flat_map(|process| process.host.groups()).collect();
+        let replicas = running.iter().flat_map(|&group| self.replicas(group));
+        let partitions = replicas.flat_map(|(_, replica)| replica.state().tables().partitions());
+        let children = partitions.flat_map(|it| it.placement.children).map(|child| child.group);
+        children.chain(running.iter().copied()).collect()
     }
 
     /// The position of the node that leads a group in the highest term.
