@@ -10,7 +10,7 @@
 //! | `catalog` | cached tables, with their plans and leases |
 //! | `claims`, `gate` | what a request costs; admitting and settling it |
 //! | `leases`, `server` | the two ends of the lease protocol |
-//! | `rules`, `scaling` | changes of capacity by users and by the server |
+//! | `rules`, `switches`, `scaling` | changes of capacity by users and by the server |
 //! | `splits` | the node's load and the splits that the control plane is asked for |
 //! | `usage`, [`report`], `insights` | statistics, and the ways to see them |
 
@@ -25,6 +25,7 @@ mod scaling;
 mod server;
 pub(crate) mod settings;
 mod splits;
+mod switches;
 mod usage;
 
 pub(crate) use catalog::Partition;

@@ -35,8 +35,9 @@ type Node = ringleader_node::Node<NodeState>;
 /// A node reports at least this often.
 const REPORT_INTERVAL_MAX: Duration = Duration::from_secs(1);
 
-/// Starts the control plane's tasks on a node. A stand-alone router runs none.
+/// Starts the control plane's tasks on a node. A stand-alone router only compares its clock.
 pub(crate) fn start(node: &Node, config: &Config, admission: Option<Rc<Admission>>) -> Registry {
+    crate::clock::start(node);
     let Some(store) = node.store() else { return Registry::new(node.clone(), Vec::new()) };
     let info = node_info(config, store.id());
     let registry = Registry::new(node.clone(), presumed_nodes(node.id(), config, &info));

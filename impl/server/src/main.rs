@@ -8,6 +8,7 @@
 mod admission;
 mod auth;
 mod cli;
+mod clock;
 mod cluster;
 mod config;
 mod control;

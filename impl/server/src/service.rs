@@ -14,10 +14,12 @@ mod streams;
 mod tables;
 mod transactions;
 
+pub(crate) use crate::clock::unix_ms;
+
 use crate::admission::Admission;
 use crate::config::ErrorWording;
 use crate::control::Registry;
-use crate::faults::{Injected, wall_offset_ms};
+use crate::faults::Injected;
 use crate::random::Random;
 use crate::workers;
 use encoding::not_understood;
@@ -33,7 +35,6 @@ use router::{Consistency, Key, Router, Target};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
-use std::time::{SystemTime, UNIX_EPOCH};
 
 /// What answers requests: the node's replicas, and what a request may need beside them.
 pub(crate) struct Service {
@@ -285,7 +286,7 @@ impl partiql::Backend for Service {
     async fn table(&self, name: &TableName, consistent: bool) -> Result<TableDetails, ApiError> {
         // A follower may not know yet of an index that the client has been told about.
         let consistency = if consistent { Consistency::Strong } else { Consistency::Fresh };
-        self.table_or_cached(name, consistency).await
+        self.table_from_any_group(name, consistency).await
     }
 
     async fn execute(&self, request: Request) -> Result<Answer, ApiError> {
@@ -306,11 +307,4 @@ impl partiql::Backend for Service {
 fn fingerprint(bytes: &[u8]) -> u128 {
     let digest = digest(&SHA256, bytes);
     u128::from_be_bytes(*digest.as_ref().first_chunk().expect("a digest has 32 bytes"))
-}
-
-/// The time, in milliseconds since 1970; a clock before that is taken for 1970.
-pub(crate) fn unix_ms() -> u64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    let ms = u64::try_from(since.as_millis()).unwrap_or(u64::MAX);
-    ms.saturating_add_signed(wall_offset_ms())
 }

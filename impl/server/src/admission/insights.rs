@@ -8,7 +8,7 @@ use super::scaling::check_tags;
 use crate::service::{Service, unix_ms};
 use ringleader_api::insights::{InsightsAction, InsightsRequest};
 use ringleader_api::{Answer, ApiError, ErrorKind, Request};
-use ringleader_item::{TableDefinition, TableName, TagTable, UntagTable};
+use ringleader_item::{IndexName, TableDefinition, TableName, TagTable, UntagTable};
 use serde_json::{Value, json};
 use std::rc::Rc;
 
@@ -117,6 +117,18 @@ impl Admission {
             answer["HottestWriteKeys"] = keys(&source.write);
         }
         answer
+    }
+}
+
+/// Disables it for an index that was deleted, so that a later index of that name does not inherit the status.
+pub(super) async fn forget_index(service: &Service, table: &TableName, index: &IndexName) {
+    let Ok(details) = service.definition(table, true).await else { return };
+    if status(&details.description().definition, Some(index.as_str())).is_some() {
+        let untag = UntagTable { table: table.clone(), keys: vec![format!("{TAG_PREFIX}{index}")] };
+        if let Err(error) = Box::pin(service.execute_admitted(Request::UntagResource(untag))).await
+        {
+            tracing::warn!(%table, %index, %error, "Contributor Insights stays enabled");
+        }
     }
 }
 

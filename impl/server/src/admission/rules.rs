@@ -3,12 +3,13 @@
 //! They are checked before the change is proposed, so two concurrent changes may both pass.
 
 use super::scaling::check_tags;
-use super::{Access, Admission};
+use super::{Access, Admission, insights, switches};
 use crate::service::{Service, unix_ms};
 use ringleader_api::{ApiError, ErrorKind};
 use ringleader_core::admission::billing;
 use ringleader_item::{
-    BillingMode, Capacity, IndexUpdate, TableChange, TableDefinition, TableDetails, Throughput,
+    BillingMode, Capacity, IndexUpdate, TableChange, TableDefinition, TableDetails, TableId,
+    Throughput,
 };
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -32,11 +33,12 @@ impl Admission {
             .try_for_each(|it| self.check_quota(it))
     }
 
+    /// Returns the table if the change is a switch to on-demand mode that counts.
     pub(crate) async fn check_change(
         &self,
         service: &Service,
         change: &TableChange,
-    ) -> Result<(), ApiError> {
+    ) -> Result<Option<TableId>, ApiError> {
         let update = &change.update;
         let indexes = update.indexes.iter().filter_map(|index| match index {
             IndexUpdate::Create(index) => index.throughput,
@@ -46,10 +48,40 @@ impl Admission {
         let own = update.billing.and_then(BillingMode::throughput);
         own.into_iter().chain(indexes).try_for_each(|it| self.check_quota(it))?;
         if !self.settings.limit_changes {
-            return Ok(());
+            return Ok(None);
         }
         let table = service.definition(&update.table, true).await.map_err(ApiError::of_table)?;
-        check_frequency(&table, change, unix_ms())
+        check_decreases(&table, change, unix_ms())?;
+        let is_provisioned = table.description().definition.billing.throughput().is_some();
+        let is_switch = is_provisioned && update.billing == Some(BillingMode::PayPerRequest);
+        if is_switch {
+            let next = switches::next(&service.registry, table.description().id).await;
+            if unix_ms() < next {
+                return Err(exceeded(format_args!(
+                    "Update to PayPerRequest mode are limited to {} times in 1 day(s). Next update \
+                     can be made at {}",
+                    billing::SWITCHES_PER_DAY,
+                    date(next)
+                )));
+            }
+        }
+        Ok(is_switch.then_some(table.description().id))
+    }
+
+    /// Follows up a change that has succeeded. `switched` is what [`Admission::check_change`] returned.
+    pub(crate) async fn note_change(
+        service: &Service,
+        change: &TableChange,
+        switched: Option<TableId>,
+    ) {
+        if let Some(table) = switched {
+            switches::record(&service.registry, table, unix_ms()).await;
+        }
+        for update in &change.update.indexes {
+            if let IndexUpdate::Delete(index) = update {
+                insights::forget_index(service, &change.update.table, index).await;
+            }
+        }
     }
 
     fn check_quota(&self, throughput: Throughput) -> Result<(), ApiError> {
@@ -67,26 +99,15 @@ impl Admission {
     }
 }
 
-fn check_frequency(
+fn check_decreases(
     table: &TableDetails,
     change: &TableChange,
     now_ms: u64,
 ) -> Result<(), ApiError> {
     let (definition, options) = (&table.description().definition, &table.options);
     let before = definition.billing.throughput();
-    match change.update.billing.map(BillingMode::throughput) {
-        Some(None) if before.is_some() => {
-            let next = billing::next_switch_to_on_demand(options.on_demand_since_unix_ms);
-            if now_ms < next {
-                return Err(exceeded(format_args!(
-                    "Update to PayPerRequest mode are limited to once in 1 day(s). Next update can \
-                     be made at {}",
-                    date(next)
-                )));
-            }
-        }
-        Some(Some(after)) => check_decrease(before, after, &options.capacity, now_ms)?,
-        Some(None) | None => {}
+    if let Some(after) = change.update.billing.and_then(BillingMode::throughput) {
+        check_decrease(before, after, &options.capacity, now_ms)?;
     }
     for update in &change.update.indexes {
         if let IndexUpdate::Update { name, throughput } = update

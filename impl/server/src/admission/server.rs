@@ -8,8 +8,10 @@ use super::{
 use crate::service::Service;
 use ringleader_api::ErrorKind;
 use ringleader_core::admission::fleet::{Heartbeat, position_of};
-use ringleader_core::admission::{Ask, Grant};
+use ringleader_core::admission::server::{Account, Server};
+use ringleader_core::admission::{Ask, Grant, SECOND};
 use ringleader_core::host::{GroupId, NodeId};
+use ringleader_core::ids::Tick;
 use ringleader_core::keyspace::range::Token;
 use ringleader_item::TableName;
 use ringleader_replica::Role;
@@ -32,6 +34,9 @@ const IN_USE: Duration = Duration::from_secs(30);
 const LIST_INTERVAL: Duration = Duration::from_secs(30);
 /// The longest wait for one table, so that an unavailable group does not hold up the others.
 const RELOAD_TIMEOUT: Duration = Duration::from_secs(2);
+/// For so many microseconds after a takeover, a request waits for tokens instead of being throttled. The buckets then
+/// hold a second of capacity, which admits any request.
+const WARM_UP: u64 = SECOND + SECOND / 5;
 /// A node's rate falls by one percent for so many entries that wait to be committed or applied.
 const BACKLOG_PER_PERCENT: u64 = 200;
 
@@ -115,8 +120,31 @@ fn serve(admission: &Rc<Admission>, owner: &Rc<dyn AsRef<Service>>) {
         let parts = this.upgrade().zip(service.upgrade()).zip(decode::<TableName>(&message));
         let Some(((this, owner), name)) = parts else { return };
         this.invalidate(&name);
-        spawn_local(async move { this.reload((*owner).as_ref(), &name).await });
+        spawn_local(async move {
+            this.reload((*owner).as_ref(), &name).await;
+            // A later index of the same name must not inherit the debt of a deleted one.
+            this.drop_unused();
+        });
     });
+}
+
+/// Whether a request would be throttled only because this server has just taken the budget over, with empty buckets.
+/// The router then asks again, and no more is admitted than the rate allows.
+fn must_wait(
+    server: &mut Server<BudgetId>,
+    now: Tick,
+    account: Account<'_, BudgetId>,
+    token: Token,
+    ask: &Ask,
+) -> bool {
+    let Some(since) = server.fleet().serving_since(now, account.position) else { return false };
+    let served = now.0.saturating_sub(since.0);
+    // A table that was created since then has started with a second of capacity.
+    if served >= WARM_UP || account.age < served {
+        return false;
+    }
+    let budget = server.budget(now, account);
+    budget.is_some_and(|it| it.clone().grant(now, token, ask).refusal.is_some())
 }
 
 impl Admission {
@@ -144,6 +172,9 @@ impl Admission {
         }
         let (now, mut server) = (self.now(), self.server.borrow_mut());
         let account = table.account(source.meter(budget.access));
+        if must_wait(&mut server, now, account.clone(), Token(token), &ask) {
+            return Some(LeaseAnswer::AskOther(self.node.id()));
+        }
         Some(match server.grant(now, account, Token(token), &ask) {
             Some(grant) => LeaseAnswer::Granted(grant),
             None => LeaseAnswer::AskOther(server.fleet().owner(now, position_of(budget.table.0))),
@@ -255,5 +286,33 @@ impl Admission {
         };
         let worst = self.node.groups().into_iter().filter_map(of_group).max().unwrap_or(0);
         u32::try_from(worst).unwrap_or(u32::MAX)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::admission::Access;
+    use ringleader_core::admission::budget::Plan;
+    use ringleader_core::admission::fleet::Fleet;
+    use ringleader_core::admission::lease::{Decision, Lease};
+    use ringleader_core::admission::{Mode, UNIT};
+    use ringleader_core::keyspace::range::KeyRange;
+    use ringleader_item::TableId;
+
+    #[test]
+    fn a_request_just_after_a_takeover_waits_for_its_tokens() {
+        let plan = Plan::new(Mode::Global, UNIT, 1_000 * UNIT, vec![KeyRange::EVERYTHING]);
+        let id = BudgetId { table: TableId(1), index: None, access: Access::Write };
+        let account = Account::new(id, Token(0), 3_600 * SECOND, &plan);
+        let mut server = Server::new(Fleet::new(Tick(0), NodeId(0), &[], 1, 60 * SECOND));
+        let Decision::Ask(ask) = Lease::new(0).admit(Tick(0), UNIT) else { panic!() };
+        let mut answer = |now| {
+            let waits = must_wait(&mut server, Tick(now), account.clone(), Token(0), &ask);
+            let grant = (!waits).then(|| server.grant(Tick(now), account.clone(), Token(0), &ask));
+            grant.flatten().map(|it| it.refusal.is_none())
+        };
+        let answers = [SECOND / 10, SECOND, SECOND + 1, WARM_UP].map(&mut answer);
+        assert_eq!(answers, [None, Some(true), None, Some(false)]);
     }
 }

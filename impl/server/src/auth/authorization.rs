@@ -62,7 +62,7 @@ impl<'a> Authorization<'a> {
             )));
         };
         let parameter = |wanted: &str| {
-            let mut parts = rest.split(',').filter_map(|part| part.trim().split_once('='));
+            let mut parts = rest.split([',', ' ', '\t']).filter_map(|part| part.split_once('='));
             parts.find_map(|(name, value)| (name == wanted).then_some(Cow::from(value)))
         };
         let sent_at = text(headers, "x-amz-date").map(Cow::from);

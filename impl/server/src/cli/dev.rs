@@ -400,12 +400,12 @@ async fn wait(id: u8, mut child: Child) -> (u8, io::Result<ExitStatus>) {
 }
 
 fn greet(data: &Path, configs: &[Config]) {
-    let endpoint = format!("http://{}", configs[0].api_address);
+    let (endpoint, region) = (format!("http://{}", configs[0].api_address), &configs[0].region);
     say(format_args!("data in {}", data.display()));
     say(format_args!("nodes and partitions: {endpoint}/ringleader/"));
     say(format_args!("ready; ctrl-C stops. Try:"));
     say(format_args!(
-        "  AWS_ACCESS_KEY_ID=any AWS_SECRET_ACCESS_KEY=any AWS_REGION=local aws dynamodb \
+        "  AWS_ACCESS_KEY_ID=any AWS_SECRET_ACCESS_KEY=any AWS_REGION={region} aws dynamodb \
          create-table --endpoint-url {endpoint} --table-name songs \
          --attribute-definitions AttributeName=id,AttributeType=S \
          --key-schema AttributeName=id,KeyType=HASH --billing-mode PAY_PER_REQUEST"

@@ -35,6 +35,9 @@ const RATE_WINDOW: Duration = Duration::from_secs(1);
 /// A report that takes longer has gone to a leader that hangs.
 const REPORT_PATIENCE: Duration = Duration::from_millis(1500);
 
+/// How long a reason for not splitting must hold before it is logged.
+const REFUSAL_LOG_DELAY: Duration = Duration::from_secs(10);
+
 /// What the reporting task shares with the steps.
 struct Shared {
     node: Node,
@@ -61,9 +64,31 @@ struct Meter {
 struct Seen {
     /// `None` while it must be observed at every scan.
     mark: Option<Mark>,
-    /// The last reason for not splitting that was logged.
-    refusal: Option<String>,
+    refusal: RefusalLog,
     meters: BTreeMap<(u128, Option<String>), Meter>,
+}
+
+/// Which reason for not splitting to log. Most pass by themselves, such as that of an index whose table is about to
+/// be detached.
+#[derive(Default)]
+struct RefusalLog {
+    /// The present reason, and since when it holds.
+    present: Option<(String, Instant)>,
+    logged: Option<String>,
+}
+
+impl RefusalLog {
+    /// True once for a reason that has held for [`REFUSAL_LOG_DELAY`].
+    fn is_due(&mut self, reason: Option<&String>, now: Instant) -> bool {
+        self.present.take_if(|it| Some(&it.0) != reason);
+        let Some(reason) = reason else { return false };
+        let (_, since) = self.present.get_or_insert_with(|| (reason.clone(), now));
+        let is_due = now - *since >= REFUSAL_LOG_DELAY && self.logged.as_ref() != Some(reason);
+        if is_due {
+            self.logged = Some(reason.clone());
+        }
+        is_due
+    }
 }
 
 struct Observer {
@@ -236,9 +261,8 @@ impl Observer {
             admission.relieve(group, &mut leader.holdings);
         }
         let refusal = leader.holdings.iter().find_map(|it| it.not_split.as_ref());
-        if refusal.is_some() && refusal != seen.refusal.as_ref() {
-            seen.refusal = refusal.cloned();
-            tracing::warn!(group = group.0, reason = seen.refusal.as_deref(), "not splitting");
+        if seen.refusal.is_due(refusal, Instant::now()) {
+            tracing::warn!(group = group.0, reason = refusal.map(String::as_str), "not splitting");
         }
         // Reads change no index, and an advice may have waited for the disk.
         let is_active =
@@ -281,5 +305,20 @@ fn measure(meter: Option<Meter>, state: &NodeState, holding: &Holding) -> Meter 
         since: now,
         counts,
         rates: (rate(counts.0, meter.counts.0), rate(counts.1, meter.counts.1)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_reason_for_not_splitting_is_logged_once_and_only_if_it_lasts() {
+        let (mut log, start, reason) = (RefusalLog::default(), Instant::now(), "hot".to_owned());
+        let looks = [(0, true), (9, false), (10, true), (19, true), (20, true), (40, true)];
+        let due = looks.map(|(seconds, holds)| {
+            log.is_due(holds.then_some(&reason), start + Duration::from_secs(seconds))
+        });
+        assert_eq!(due, [false, false, false, false, true, false]);
     }
 }

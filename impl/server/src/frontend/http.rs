@@ -5,16 +5,18 @@ pub(super) mod body;
 pub(super) mod coding;
 mod kv;
 pub(super) mod origin;
+mod other_service;
 
 use super::connections::Activity;
 use super::response::{CHECKSUM, HttpResponse, plain};
 use super::state::{Ends, Server};
+use crate::kv::Reply;
 use crate::limits::{HEAD_BYTES_MAX, HEADER_BYTES_MAX};
 use hyper::body::Incoming;
 use hyper::header::{
     ACCESS_CONTROL_ALLOW_HEADERS, ACCESS_CONTROL_ALLOW_METHODS, ACCESS_CONTROL_ALLOW_ORIGIN,
     ACCESS_CONTROL_EXPOSE_HEADERS, ACCESS_CONTROL_MAX_AGE, ACCESS_CONTROL_REQUEST_HEADERS,
-    ACCESS_CONTROL_REQUEST_METHOD, HeaderName, HeaderValue, ORIGIN,
+    ACCESS_CONTROL_REQUEST_METHOD, HOST, HeaderName, HeaderValue, ORIGIN,
 };
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
@@ -64,8 +66,8 @@ impl Server {
             (is_api || kv::is_route(request.uri().path())) && self.verifier.is_some()
                 || origin.to_str().is_ok_and(|it| self.origins.allows(it))
         });
-        let refusal =
-            too_long(&request).or_else(|| (is_allowed == Some(false)).then(foreign_origin));
+        let refusal = too_long(&request)
+            .or_else(|| (is_allowed == Some(false)).then_some(Refusal::ForeignOrigin));
         let content_type = api::content_type(request.headers());
         let mut response = match content_type {
             Some(of) if refusal.is_none() && is_api && request.method() == Method::POST => {
@@ -96,24 +98,25 @@ impl Server {
     async fn answer_other(
         &self,
         request: Request<Incoming>,
-        refusal: Option<(StatusCode, &'static str, Vec<u8>)>,
+        refusal: Option<Refusal>,
         (ends, activity): (Ends, &Activity),
     ) -> HttpResponse {
         let (parts, body) = request.into_parts();
         // No such route has a body. One that does not arrive closes the connection after the answer.
         let _ = api::in_time(body::discard(body)).await;
         let (status, content_type, body) = match (&parts.method, parts.uri.path()) {
-            _ if let Some(refusal) = refusal => refusal,
+            (_, path) if let Some(refusal) = refusal => refusal.worded_for(path),
             (&Method::OPTIONS, "/") if parts.headers.contains_key(ORIGIN) => {
                 return preflight(&parts.headers);
             }
             (&Method::GET, "/") => {
-                let text =
-                    format!("healthy: dynamodb.{}.amazonaws.com ", self.service.place.region);
+                let host = parts.headers.get(HOST).and_then(|it| it.to_str().ok());
+                let text = format!("healthy: {} ", host.unwrap_or(&self.service.endpoint));
                 (StatusCode::OK, "text/plain", text.into())
             }
             _ => match self.answer_admin(&parts, (ends, activity)).await {
                 Some(response) => return response,
+                None if let Some(response) = other_service::refusal(&parts) => return response,
                 None => {
                     (StatusCode::NOT_FOUND, "text/xml", "<UnknownOperationException/>\n".into())
                 }
@@ -126,8 +129,46 @@ impl Server {
     }
 }
 
-/// The answer to a request whose line and headers are longer than the API allows, if they are.
-fn too_long<B>(request: &Request<B>) -> Option<(StatusCode, &'static str, Vec<u8>)> {
+/// Why a request is refused whatever its route.
+#[derive(Clone, Copy)]
+enum Refusal {
+    /// Its line and headers are longer than the API allows.
+    TooLong(StatusCode),
+    ForeignOrigin,
+}
+
+impl Refusal {
+    /// The status, the content type and the body, in the form of the API that has this path.
+    fn worded_for(self, path: &str) -> (StatusCode, &'static str, Vec<u8>) {
+        let (status, code, message) = match self {
+            Self::TooLong(status) => {
+                let message =
+                    format!("the request line and headers are longer than {HEAD_BYTES_MAX} bytes");
+                (status, "invalid-request", message)
+            }
+            Self::ForeignOrigin => {
+                let message =
+                    "Web pages of this origin may not use this node: add it to allowed_origins";
+                (StatusCode::FORBIDDEN, "access-denied", message.to_owned())
+            }
+        };
+        match self {
+            _ if kv::is_route(path) => (
+                status,
+                "application/json",
+                Reply::error(status.as_u16(), code, message).body.into(),
+            ),
+            Self::TooLong(_) => (status, "text/plain", (message + "\n").into()),
+            Self::ForeignOrigin => (
+                status,
+                header::CONTENT_TYPE,
+                ApiError::new(ErrorKind::AccessDenied, message).encode(),
+            ),
+        }
+    }
+}
+
+fn too_long<B>(request: &Request<B>) -> Option<Refusal> {
     let path = request.uri().path_and_query().map_or(0, |it| it.as_str().len());
     let header = |(name, value): (&HeaderName, &HeaderValue)| name.as_str().len() + value.len() + 4;
     let length = path + request.headers().iter().map(header).sum::<usize>();
@@ -137,14 +178,7 @@ fn too_long<B>(request: &Request<B>) -> Option<(StatusCode, &'static str, Vec<u8
         HEADER_BYTES_MAX.. => StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE,
         _ => StatusCode::BAD_REQUEST,
     };
-    let text = format!("the request line and headers are longer than {HEAD_BYTES_MAX} bytes\n");
-    Some((status, "text/plain", text.into()))
-}
-
-fn foreign_origin() -> (StatusCode, &'static str, Vec<u8>) {
-    let message = "Web pages of this origin may not use this node: add it to allowed_origins";
-    let error = ApiError::new(ErrorKind::AccessDenied, message);
-    (StatusCode::FORBIDDEN, header::CONTENT_TYPE, error.encode())
+    Some(Refusal::TooLong(status))
 }
 
 /// The answer to a browser that asks whether a page of an allowed origin may send a request.

@@ -265,6 +265,7 @@ impl<'a> Conversation<'a> {
     }
 
     async fn begin(&mut self, number: u64, request: NativeRequest) {
+        let may_wait = self.server.service.admission.is_some() || !crate::clock::is_checked();
         let command = match request {
             NativeRequest::Get(get) => return self.get(number, get),
             NativeRequest::Json { operation, body } => return self.json(number, operation, body),
@@ -280,10 +281,10 @@ impl<'a> Conversation<'a> {
                 };
                 return self.tell(number, &answer);
             }
-            NativeRequest::Put(put) if self.server.service.admission.is_some() => {
+            NativeRequest::Put(put) if may_wait => {
                 return self.execute(number, Request::PutItem(put));
             }
-            NativeRequest::Delete(delete) if self.server.service.admission.is_some() => {
+            NativeRequest::Delete(delete) if may_wait => {
                 return self.execute(number, Request::DeleteItem(delete));
             }
             NativeRequest::Put(put) => Command::Put(put),

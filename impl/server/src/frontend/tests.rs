@@ -1,5 +1,6 @@
 //! One node of a group of one, over HTTP on whatever port is free.
 
+mod compatibility;
 mod groups;
 mod http;
 mod native;
@@ -219,7 +220,7 @@ fn what_a_replica_was_told_can_be_gone_through_again() {
 fn health_and_status_are_told() {
     with_node(|address| async move {
         let health = get(address, "/").await;
-        assert!(health.ends_with("\r\n\r\nhealthy: dynamodb.local.amazonaws.com "), "{health}");
+        assert!(health.ends_with("\r\n\r\nhealthy: test "), "{health}");
         // A first answer means that there is a leader.
         call(address, "CreateTable", TABLE).await;
         let from_a_page = "GET /ringleader/flight HTTP/1.1\r\nhost: test\r\norigin: http://elsewhere\r\n\

@@ -1,7 +1,7 @@
 //! Batches, split by group and into parts of a moderate length. Groups are asked at the same time, and
 //! the parts of one group in turn. A part that is redirected is divided again.
 
-use super::router::{Consistency, Key, Retries, Target, concurrently};
+use super::router::{Consistency, Key, Retries, Router, Target, concurrently};
 use super::{AllWritten, Service, all_written, not_understood, size};
 use crate::limits::BATCH_PART_BYTES_MAX;
 use crate::workers;
@@ -105,13 +105,13 @@ impl Service {
         parts.into_iter().collect()
     }
 
-    /// Writes in parts. Once a part is written, those that cannot be are told as unprocessed: but
-    /// not one of unknown outcome, which may have been.
+    /// Writes in parts. Once a part is written, those that cannot be are returned as unprocessed, except one of
+    /// unknown outcome. The write of a locked item is always returned as unprocessed.
     pub(super) async fn batch_write(&self, mut batch: BatchWrite) -> Result<Answer, ApiError> {
         let (called, mut left) =
             (std::mem::take(&mut batch.called), std::mem::take(&mut batch.tables));
-        let (mut written, mut unprocessed) = (WrittenSoFar::default(), Writes::new());
-        let (mut is_checked, mut has_written, mut retries) = (false, false, Retries::default());
+        let (mut progress, mut retries) = (Progress::default(), Retries::default());
+        let mut is_checked = false;
         while !left.is_empty() {
             let mut parts = Vec::new();
             for (group, tables) in self.writes_by_group(std::mem::take(&mut left)) {
@@ -128,46 +128,24 @@ impl Service {
                 is_checked = true;
             }
             let writing =
-                parts.into_iter().map(|(group, part)| {
-                    let (router, tables) = (self.router.clone(), part.tables.clone());
-                    async move {
-                        (router.write_in(group, Command::WriteBatch(part).into()).await, tables)
-                    }
-                });
-            let (mut failure, mut is_redirected) = (None, false);
-            for (answer, tables) in concurrently(writing.collect()).await {
-                match answer {
-                    Ok(Some(answer)) => {
-                        written.add(all_written(answer)?);
-                        has_written = true;
-                    }
-                    Ok(None) => {
-                        is_redirected = true;
-                        merge_writes(&mut left, tables);
-                    }
-                    Err(error)
-                        if matches!(
-                            error.kind(),
-                            ErrorKind::Validation | ErrorKind::InternalServer
-                        ) =>
-                    {
-                        return Err(error);
-                    }
-                    Err(error) => {
-                        failure.get_or_insert(error);
-                        merge_writes(&mut unprocessed, tables);
-                    }
+                parts.into_iter().map(|(group, part)| write_part(self.router.clone(), group, part));
+            let mut is_redirected = false;
+            for (answer, tables) in concurrently(writing.collect()).await.into_iter().flatten() {
+                if let Some(answer) = answer.transpose() {
+                    progress.add(answer, tables)?;
+                } else {
+                    is_redirected = true;
+                    merge_writes(&mut left, tables);
                 }
             }
             if is_redirected && let Err(error) = retries.redirected(&self.router).await {
-                failure.get_or_insert(error);
-                merge_writes(&mut unprocessed, std::mem::take(&mut left));
+                progress.add(Err(error), std::mem::take(&mut left))?;
             }
-            if let Some(error) = failure.filter(|_| !has_written) {
+            if let Some(error) = progress.failure.take().filter(|_| !progress.has_written) {
                 return Err(error);
             }
         }
-        let WrittenSoFar { consumed, collections } = written;
+        let Progress { consumed, collections, unprocessed, .. } = progress;
         let consumed = consumed.into_values().collect();
         Ok(Answer::BatchWriteItem { unprocessed, collections, consumed, called })
     }
@@ -183,40 +161,54 @@ impl Service {
         parts
     }
 
-    /// What a table would refuse in one part is refused before any part is written. Cached schemas serve
-    /// first, so that a partitioned table needs no home group; but only the home group can refuse.
-    async fn check_whole(&self, mut whole: BatchWrite) -> Result<(), ApiError> {
-        let mut use_cache = true;
-        loop {
-            let (mut schemas, mut is_fresh) = (BTreeMap::new(), true);
-            for name in whole.tables.keys() {
-                let schema = if let Some(it) = self.router.cached_schema(name).filter(|_| use_cache)
-                {
-                    is_fresh = false;
-                    (it.description.clone(), it.options.clone())
-                } else {
-                    let table = self.table(name, Consistency::Strong).await?;
-                    (table.report.description, table.options)
-                };
-                schemas.insert(name.clone(), schema);
+    /// Refuses before any part is written what a table would refuse in one of them.
+    async fn check_whole(&self, whole: BatchWrite) -> Result<(), ApiError> {
+        let reading = whole.tables.iter().map(|(name, writes)| {
+            // The partition that is asked is one that the batch needs anyway.
+            let first = writes.first().zip(self.router.cached_schema(name));
+            let token = first.map(|(write, it)| Target::of_batched(name, write).token(&it));
+            let (router, name) = (self.router.clone(), name.clone());
+            async move {
+                let schema = router.current_schema(&name, Key::Token(token.unwrap_or_default()));
+                schema.await.map(|schema| (name.clone(), schema))
             }
-            let bytes = whole.tables.values().flatten().map(size::of_batched).sum();
-            let checking = workers::run(bytes, move || {
-                let checked = check_batch_with(&whole, |name| {
-                    let schema =
-                        schemas.get(name).map(|(description, options)| (description, options));
-                    schema.ok_or_else(|| Refusal::TableNotFound(name.clone()))
-                });
-                (checked, whole)
-            });
-            let checked;
-            (checked, whole) = checking.await;
-            if checked.is_ok() || is_fresh {
-                return checked.map_err(ApiError::from);
-            }
-            use_cache = false;
-        }
+        });
+        let schemas = concurrently(reading.collect()).await.into_iter();
+        let schemas = schemas.collect::<Result<BTreeMap<_, _>, _>>()?;
+        let bytes = whole.tables.values().flatten().map(size::of_batched).sum();
+        let checking = workers::run(bytes, move || {
+            check_batch_with(&whole, |name| {
+                let schema = schemas.get(name).map(|it| (&it.description, &it.options));
+                schema.ok_or_else(|| Refusal::TableNotFound(name.clone()))
+            })
+        });
+        Ok(checking.await?)
     }
+}
+
+/// The answer of a group to some writes, as from [`Router::write_in`].
+type PartAnswer = (Result<Option<v3::Answer>, ApiError>, Writes);
+
+/// Sends a part to its group. A locked item makes the group refuse the whole part, so each write is then sent alone.
+async fn write_part(router: Router, group: GroupId, part: BatchWrite) -> Vec<PartAnswer> {
+    let (capacity, metrics) = (part.capacity, part.metrics);
+    let send = |tables: Writes| {
+        let router = router.clone();
+        async move {
+            let part =
+                BatchWrite { tables: tables.clone(), capacity, metrics, called: Called::new() };
+            (router.write_in(group, Command::WriteBatch(part).into()).await, tables)
+        }
+    };
+    let (answer, tables) = send(part.tables).await;
+    let is_locked = answer.as_ref().is_err_and(|it| it.kind() == ErrorKind::TransactionConflict);
+    if !is_locked || tables.values().flatten().count() == 1 {
+        return vec![(answer, tables)];
+    }
+    let alone = tables.into_iter().flat_map(|(table, writes)| {
+        writes.into_iter().map(move |write| Writes::from([(table.clone(), vec![write])]))
+    });
+    concurrently(alone.map(send).collect()).await
 }
 
 fn merge_keys(into: &mut Keys, tables: Keys) {
@@ -249,14 +241,42 @@ impl ReadSoFar {
     }
 }
 
+/// What has become of the writes of a batch so far.
 #[derive(Default)]
-struct WrittenSoFar {
+struct Progress {
     consumed: BTreeMap<TableName, Consumed>,
     collections: BTreeMap<TableName, Vec<ringleader_item::ItemCollection>>,
+    unprocessed: Writes,
+    has_written: bool,
+    /// Why the first unprocessed part was refused. It fails the batch only if nothing is written.
+    failure: Option<ApiError>,
 }
 
-impl WrittenSoFar {
-    fn add(&mut self, (consumed, collections): AllWritten) {
+impl Progress {
+    /// Takes in the answer to some writes. Fails if their outcome is unknown.
+    fn add(
+        &mut self,
+        answer: Result<v3::Answer, ApiError>,
+        writes: Writes,
+    ) -> Result<(), ApiError> {
+        let error = match answer.and_then(all_written) {
+            Ok(written) => {
+                self.add_written(written);
+                return Ok(());
+            }
+            Err(error) if error.kind() == ErrorKind::InternalServer => return Err(error),
+            Err(error) => error,
+        };
+        // A part can be invalid although the whole was valid, if its table has changed since.
+        if error.kind() != ErrorKind::TransactionConflict {
+            self.failure.get_or_insert(error);
+        }
+        merge_writes(&mut self.unprocessed, writes);
+        Ok(())
+    }
+
+    fn add_written(&mut self, (consumed, collections): AllWritten) {
+        self.has_written = true;
         add_up(&mut self.consumed, consumed);
         for (table, collections) in collections {
             let known = self.collections.entry(table).or_default();

@@ -44,6 +44,8 @@ pub(crate) async fn run(router: Router, agenda: Agenda) {
     node.on_change(move |group| notes.note(group, 0));
     let (busy, reconciling, feeding) = (Busy::default(), Busy::default(), Busy::default());
     let recovering = Busy::default();
+    // What has expired depends on the clock.
+    while router.await_clock().await.is_err() {}
     let mut previous_ms = 0_u64;
     loop {
         let now_ms = unix_ms();

@@ -11,6 +11,7 @@
 //! | `link` | the way to one group, and its client sessions |
 //! | `retry` | how long and how often to try again |
 //! | `write`, `read`, `eventual` | sending, and learning from the answer |
+//! | `schema` | a table's schema, when the cached one must not decide |
 //! | `walk` | visiting every partition of a table |
 //! | `routed` | the interface for transactions and index feeds |
 
@@ -21,6 +22,7 @@ mod map;
 mod read;
 mod retry;
 mod routed;
+mod schema;
 mod target;
 mod walk;
 mod write;
@@ -172,7 +174,7 @@ impl Router {
             ("resends", "Commands that were sent again after an unknown outcome.", resends),
             ("look_ups", "Requests to the control plane for the map of a table.", look_ups),
         ];
-        all.iter().fold(String::new(), |mut text, (name, help, counter)| {
+        all.iter().fold(crate::clock::metrics(), |mut text, (name, help, counter)| {
             let (name, count) = (format!("ringleader_router_{name}_total"), counter.get());
             writeln!(text, "# HELP {name} {help}\n# TYPE {name} counter\n{name} {count}\n")
                 .expect("a String takes every text");

@@ -4,23 +4,27 @@
 //! is strong, so an iterator never goes back, whichever node it is sent to.
 
 use super::encoding::not_understood;
-use super::router::{Consistency, Key, Router, Target, concurrently};
+use super::router::{Consistency, Key, Retries, Router, Target, concurrently};
 use super::{Service, unix_ms};
 use crate::workers;
-use ringleader_api::ApiError;
 use ringleader_api::streams::{
-    ShardIterator, ShardPage, Start, StreamName, StreamRequest, StreamStatus, encode_iterator,
+    ShardIterator, ShardPage, Start, StreamName, StreamRequest, StreamStatus, encode_iterator_in,
     encode_records, encode_stream, encode_streams,
 };
+use ringleader_api::{ApiError, ErrorKind};
 use ringleader_core::changes::ShardId;
 use ringleader_core::host::GroupId;
 use ringleader_core::keyspace::range::{KeyRange, Token};
 use ringleader_item::{StreamDetails, TableId, TableName};
 use ringleader_table::changes::{Found, Read, Shards};
 use ringleader_table::v3;
+use std::ops::Range;
 
 /// Partitions that `DescribeStream` asks at the same time.
 const FAN_OUT_MAX: usize = 32;
+
+/// A client that asks for an iterator at its present time may have a clock that is so far ahead.
+const CLIENT_CLOCK_AHEAD_MAX_MS: u64 = 1_000;
 
 /// Reads from the group that holds the change records of a token. The table may be deleted, and another
 /// table may have its name now.
@@ -31,16 +35,15 @@ pub(super) async fn read_log(
     read: Read,
 ) -> Result<Found, ApiError> {
     let read = v3::Read::Changes(read);
-    let mut found = None;
-    if router.cached_schema(name).is_some_and(|schema| schema.description.id != id) {
-        found = router.read_in(router.home(name), &read, Consistency::Strong).await?;
-    }
-    let mut found = match found {
-        Some(found) => found,
-        None => {
-            router
-                .read_at(&Target::new(name, Key::Token(token)), &read, Consistency::Strong)
-                .await?
+    let mut retries = Retries::default();
+    let mut found = loop {
+        // A partition of another table would answer as if there were no records.
+        let is_cached = router.cached_schema(name).is_some_and(|it| it.description.id == id);
+        let target = Target::new(name, Key::Token(token));
+        let group = if is_cached { router.group_of(&target) } else { router.home(name) };
+        match router.read_in(group, &read, Consistency::Strong).await? {
+            Some(found) => break found,
+            None => retries.redirected(router).await?,
         }
     };
     if let v3::Found::Changes(Found::Moved(child)) = found {
@@ -192,12 +195,54 @@ impl Service {
             Start::Latest => Some(end),
             Start::At(number) => Some(number.within(shard, end)?),
             Start::After(number) => Some(number.within(shard, end)? + 1),
+            Start::AtTime(time) if time > unix_ms() + CLIENT_CLOCK_AHEAD_MAX_MS => {
+                let message = "The Timestamp must not be in the future";
+                return Err(ApiError::new(ErrorKind::Validation, message));
+            }
+            Start::AtTime(unix_ms) => {
+                let kept = shard.start.max(found.trimmed)..end;
+                Some(self.first_record_since(&stream, id, kept, unix_ms).await?)
+            }
             _ => return Err(ApiError::not_supported("This ShardIteratorType")),
         };
         if position.is_some_and(|position| position < found.trimmed.min(end)) {
             return Err(ApiError::trimmed());
         }
-        Ok(encode_iterator(&ShardIterator::new(&stream, id, position, unix_ms())))
+        Ok(encode_iterator_in(&ShardIterator::new(&stream, id, position, unix_ms()), &self.place))
+    }
+
+    /// The position of the first of these records that is not older than a time, or the position after them. Times
+    /// never fall within a shard, so this is a binary search.
+    async fn first_record_since(
+        &self,
+        stream: &StreamDetails,
+        shard: ShardId,
+        mut range: Range<u64>,
+        unix_ms: u64,
+    ) -> Result<u64, ApiError> {
+        let table = stream.table_id;
+        while !range.is_empty() {
+            let middle = range.start.midpoint(range.end - 1);
+            let read = Read::Records { table, shard, position: Some(middle), limit: 1 };
+            let found = read_log(&self.router, (&stream.table, table), shard.first, read).await?;
+            // Everything below this position is older.
+            let older = if let Found::Records(page) = found {
+                match page.records.first() {
+                    Some(record) => (record.unix_ms < unix_ms).then_some(record.sequence + 1),
+                    // The page had only records that no stream shows.
+                    None => page.next.filter(|next| (middle + 1..range.end).contains(next)),
+                }
+            } else if found == Found::Trimmed {
+                Some(middle + 1)
+            } else {
+                return Err(ApiError::shard_not_found());
+            };
+            match older {
+                Some(position) => range.start = position.min(range.end),
+                None => range.end = middle,
+            }
+        }
+        Ok(range.end)
     }
 
     async fn records(&self, iterator: &ShardIterator, limit: u32) -> Result<Vec<u8>, ApiError> {

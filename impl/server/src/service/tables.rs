@@ -3,12 +3,14 @@
 use super::encoding::{self, not_understood};
 use super::router::Consistency;
 use super::{Service, fingerprint, unix_ms};
+use crate::admission::Admission;
 use ringleader_api::answer::{encode_changed_table, encode_table};
 use ringleader_api::{Answer, ApiError, ErrorKind};
 use ringleader_core::host::GroupId;
 use ringleader_item::{
-    BillingMode, ListTables, Refusal, TableChange, TableChangeError, TableDefinition,
-    TableDescription, TableDetails, TableId, TableName, TableOptions, TableReport, TableStatus,
+    BillingMode, IndexName, IndexUpdate, ListTables, Refusal, TableChange, TableChangeError,
+    TableDefinition, TableDescription, TableDetails, TableId, TableName, TableOptions, TableReport,
+    TableStatus,
 };
 use ringleader_table::partition::PartitionInfo;
 use ringleader_table::{Command, Found, Read, v2, v3};
@@ -22,8 +24,8 @@ const RECOVERY_INTERVAL: Duration = Duration::from_millis(50);
 /// How long a request waits for a table's partitions to take its change.
 const PARTITIONS_MAX: Duration = Duration::from_secs(5);
 
-/// How long a request waits for the home group if a cached schema would do.
-const CACHED_TABLE_MAX: Duration = Duration::from_secs(1);
+/// How long a request waits for the home group if a partition could answer instead.
+const HOME_GROUP_MAX: Duration = Duration::from_secs(1);
 
 /// A UUID of version 4 made of random bits.
 fn table_id(random: u128) -> TableId {
@@ -40,6 +42,7 @@ impl Service {
         if let Some(admission) = &self.admission {
             admission.check_creation(&definition)?;
         }
+        self.router.await_clock().await?;
         if let Some(invocation) = invocation.filter(|it| !it.is_empty()) {
             let call = encoding::bytes(&(invocation, &definition, &options))?;
             options.creation_token = Some(fingerprint(&call));
@@ -55,7 +58,7 @@ impl Service {
         {
             return Ok(encode_changed_table(&table, &self.place, unix_ms()));
         }
-        changed
+        Ok(encode_changed_table(&changed?, &self.place, unix_ms()))
     }
 
     /// The table that a creation of unknown outcome made, if the next leader has it. A client that sends
@@ -83,14 +86,64 @@ impl Service {
                 return Err(Refusal::Change(TableChangeError::ThroughputOnDemand).into());
             }
         }
-        if let Some(admission) = &self.admission {
-            admission.check_change(self, &change).await?;
+        let switched = match &self.admission {
+            Some(admission) => admission.check_change(self, &change).await?,
+            None => None,
+        };
+        let operation = v2::Operation::UpdateTable(Box::new(change.clone()));
+        let mut table = match self.change(&name, operation).await {
+            Ok(table) => table,
+            Err(error) => return Err(self.naming_every_index(&change, error).await),
+        };
+        if self.admission.is_some() {
+            Admission::note_change(self, &change, switched).await;
         }
-        self.change(&name, v2::Operation::UpdateTable(Box::new(change))).await
+        // Only this answer shows the removal of a limit.
+        let shown = &mut table.options;
+        shown.capacity.on_demand = change.capacity.on_demand.or(shown.capacity.on_demand);
+        for (index, options) in &mut shown.indexes {
+            let wanted = change.indexes.get(index).map(|it| it.capacity.on_demand);
+            options.capacity.on_demand = wanted.unwrap_or_default().or(options.capacity.on_demand);
+        }
+        Ok(encode_changed_table(&table, &self.place, unix_ms()))
+    }
+
+    /// A table refuses a switch to provisioned mode for the first index that is given no throughput. This names all.
+    async fn naming_every_index(&self, change: &TableChange, error: ApiError) -> ApiError {
+        let update = &change.update;
+        if error.kind() != ErrorKind::Validation
+            || update.billing.and_then(BillingMode::throughput).is_none()
+        {
+            return error;
+        }
+        let Ok(table) = self.table(&update.table, Consistency::Strong).await else { return error };
+        let is_given = |index: &IndexName| {
+            update.indexes.iter().any(|it| match it {
+                IndexUpdate::Update { name, .. } | IndexUpdate::Delete(name) => name == index,
+                IndexUpdate::Create(_) => false,
+            })
+        };
+        let indexes = table.description().definition.global_indexes.iter();
+        let lacking = indexes.filter(|it| it.throughput.is_none() && !is_given(&it.name));
+        let names: Vec<_> = lacking.map(|it| &it.name).collect();
+        let of_index = |name: &&IndexName| {
+            Refusal::Change(TableChangeError::IndexThroughputMissing((*name).clone()))
+        };
+        if names.first().map(of_index).is_none_or(|it| error != it.into()) {
+            return error;
+        }
+        let names: Vec<_> = names.into_iter().map(IndexName::as_str).collect();
+        let message = format!(
+            "One or more parameter values were invalid: ProvisionedThroughput must be specified for \
+             index: {}",
+            names.join(", ")
+        );
+        ApiError::new(ErrorKind::Validation, message)
     }
 
     pub(super) async fn delete_table(&self, name: &TableName) -> Result<Vec<u8>, ApiError> {
-        self.change(name, Command::DeleteTable(name.clone()).into()).await
+        let table = self.change(name, Command::DeleteTable(name.clone()).into()).await?;
+        Ok(encode_changed_table(&table, &self.place, unix_ms()))
     }
 
     /// Applies an operation that is answered with the table's description.
@@ -98,13 +151,13 @@ impl Service {
         &self,
         name: &TableName,
         operation: v2::Operation,
-    ) -> Result<Vec<u8>, ApiError> {
+    ) -> Result<TableDetails, ApiError> {
         let answer = self.change_schema(name, operation).await.map_err(ApiError::of_table)?;
         let v2::Answer::Table(mut table) = answer else { return Err(ApiError::outcome_unknown()) };
         if table.report.extent.status == TableStatus::Updating {
             self.count_partitions(&mut table.report).await;
         }
-        Ok(encode_changed_table(&table, &self.place, unix_ms()))
+        Ok(*table)
     }
 
     /// Applies an operation in a table's home group, and sends the new schema to the table's partitions.
@@ -181,23 +234,24 @@ impl Service {
         }
     }
 
-    /// The same, or the router's cached schema if the home group does not answer soon. The partitions of a
-    /// table can serve its items without that group.
-    pub(super) async fn table_or_cached(
+    /// The same, or the schema of a partition if the home group does not answer soon. The partitions of a table
+    /// can serve its items without that group.
+    pub(super) async fn table_from_any_group(
         &self,
         name: &TableName,
         consistency: Consistency,
     ) -> Result<TableDetails, ApiError> {
-        let Some(cached) = self.router.cached_schema(name) else {
-            return self.table(name, consistency).await;
-        };
-        match timeout(CACHED_TABLE_MAX, self.table(name, consistency)).await {
-            Ok(Ok(table)) => Ok(table),
-            Ok(Err(error)) if error.status() < 500 => Err(error),
-            Ok(Err(_)) | Err(_) => {
-                Ok(TableDetails::new(cached.description.clone().into(), cached.options.clone()))
+        if self.router.cached_schema(name).is_some() {
+            match timeout(HOME_GROUP_MAX, self.table(name, consistency)).await {
+                Ok(Ok(table)) => return Ok(table),
+                Ok(Err(error)) if error.status() < 500 => return Err(error),
+                Ok(Err(_)) | Err(_) => {}
+            }
+            if let Some(schema) = self.router.schema_without_home(name, consistency).await {
+                return Ok(TableDetails::new(schema.description.into(), schema.options));
             }
         }
+        self.table(name, consistency).await
     }
 
     pub(super) async fn list_tables(&self, list: ListTables) -> Result<Answer, ApiError> {

@@ -1,23 +1,35 @@
 //! Transactions. If all items lie in one group, a transaction is one log entry or one read. Otherwise it takes
-//! two-phase commit, or two rounds of reads, which are in [`routed`].
+//! two-phase commit, or rounds of reads, which are in [`routed`].
 
 pub(super) mod recovery;
+mod repeated;
 mod write;
 
 use super::batch::add_up;
 use super::encoding::{self, not_understood};
-use super::router::{Consistency, Key, Retries, Target};
+use super::router::{Consistency, Key, Retries, Target, concurrently};
 use super::{Service, all_written, fingerprint, size, unix_ms};
 use crate::workers;
-use ringleader_api::{Answer, ApiError};
+use ringleader_api::{Answer, ApiError, ErrorKind};
 use ringleader_core::host::GroupId;
+use ringleader_core::keyspace::range::Token;
 use ringleader_item::{
-    Consumed, Get, PackedItem, ReturnCapacity, TableName, TransactGet, TransactPart, TransactWrite,
+    Consumed, ConsumedKind, Get, PackedItem, ReturnCapacity, TableName, TransactGet, TransactPart,
+    TransactWrite,
 };
 use ringleader_state::routed;
 use ringleader_table::partition::Schema;
 use ringleader_table::{Command, Found, Read, two_phase, v2, v3};
 use std::collections::{BTreeMap, BTreeSet};
+
+/// How recent the schemas of a transaction must be.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Schemas {
+    /// Enough to locate its items. The groups check the rest.
+    Likely,
+    /// Enough to refuse it.
+    Current,
+}
 
 impl Service {
     pub(super) async fn transact_get(&self, gets: TransactGet) -> Result<Answer, ApiError> {
@@ -25,28 +37,41 @@ impl Service {
         let mut retries = Retries::default();
         while let Some(group) = self.only_group(&targets) {
             let read = Read::Moment(gets.clone()).into();
-            match self.router.read_in(group, &read, Consistency::Strong).await? {
-                Some(v3::Found::Base(v2::Found::Base(Found::Moment { items, consumed }))) => {
+            match self.router.read_in(group, &read, Consistency::Strong).await {
+                Ok(Some(v3::Found::Base(v2::Found::Base(Found::Moment { items, consumed })))) => {
                     return Ok(Answer::TransactGetItems { items, consumed });
                 }
-                Some(_) => return Err(not_understood()),
-                None => retries.redirected(&self.router).await?,
+                Ok(Some(_)) => return Err(not_understood()),
+                Ok(None) => retries.redirected(&self.router).await?,
+                // An item is locked.
+                Err(error) if error.kind() == ErrorKind::TransactionConflict => break,
+                Err(error) => return Err(error),
             }
         }
-        let (items, consumed) = Box::pin(self.read_in_two_rounds(&gets)).await?;
+        let (items, consumed) = Box::pin(self.read_in_rounds(&gets)).await?;
         Ok(Answer::TransactGetItems { items, consumed })
     }
 
     pub(super) async fn transact_write(&self, write: TransactWrite) -> Result<Answer, ApiError> {
+        self.router.await_clock().await?;
         let bytes = size::of_transaction(&write);
         let (write, fingerprint) = workers::run(bytes, move || with_fingerprint(write)).await?;
         let targets: Vec<_> = write.parts.iter().map(target_of).collect();
+        // A group that knows the token answers without looking at the items, of which it may own only the first.
+        // Only the cost tells such an answer from that of a new transaction.
+        let may_span = write.token.is_some() && write.parts.len() > 1;
+        let hides_cost = may_span && write.capacity == ReturnCapacity::None;
+        let capacity = if hides_cost { ReturnCapacity::Total } else { write.capacity };
         let mut retries = Retries::default();
         while let Some(group) = self.only_group(&targets) {
-            let command =
-                Command::Transact { write: write.clone(), fingerprint, now_unix_ms: unix_ms() };
+            let sent = TransactWrite { capacity, ..write.clone() };
+            let command = Command::Transact { write: sent, fingerprint, now_unix_ms: unix_ms() };
             if let Some(answer) = self.router.write_in(group, command.into()).await? {
-                let (consumed, collections) = all_written(answer)?;
+                let (mut consumed, collections) = all_written(answer)?;
+                if may_span && consumed.iter().any(|it| it.kind == ConsumedKind::TransactionRead) {
+                    return Box::pin(self.answer_repeated(&write)).await;
+                }
+                consumed.retain(|_| !hides_cost);
                 return Ok(Answer::TransactWriteItems { collections, consumed });
             }
             retries.redirected(&self.router).await?;
@@ -54,14 +79,26 @@ impl Service {
         Box::pin(self.write_in_two_phases(write, fingerprint)).await
     }
 
-    async fn read_in_two_rounds(
+    async fn read_in_rounds(
         &self,
         gets: &TransactGet,
     ) -> Result<(Vec<Option<PackedItem>>, Vec<Consumed>), ApiError> {
-        let schemas = self.schemas(gets.gets.iter().map(|get| &get.table), false).await?;
-        two_phase::check_reads(gets, &schemas)?;
-        let (items, consumed) = routed::read_in_two_rounds(&self.router, gets).await?;
-        Ok((items, by_table(consumed)))
+        let names = || gets.gets.iter().map(|get| &get.table);
+        let check = async |age| -> Result<(), ApiError> {
+            Ok(two_phase::check_reads(gets, &self.schemas(names(), age).await?)?)
+        };
+        match check(Schemas::Likely).await {
+            Err(error) if error.status() < 500 => check(Schemas::Current).await?,
+            checked => checked?,
+        }
+        match routed::read_in_two_rounds(&self.router, gets).await {
+            Ok((items, consumed)) => Ok((items, by_table(consumed))),
+            // A group has seen only its own share of the request.
+            Err(error) if error.is_invalid_request() => {
+                check(Schemas::Current).await.and(Err(error))
+            }
+            Err(error) => Err(error),
+        }
     }
 
     /// The group that owns all items of a transaction, if the cached map has one.
@@ -71,23 +108,22 @@ impl Service {
         groups.all(|group| group == first).then_some(first)
     }
 
-    /// The schemas of some tables. Unless `is_fresh`, that of a partitioned table comes from the cache: its keys
-    /// never change, and its groups check the rest.
+    /// The schemas of some tables, read at the same time. The router learns where the tables are as well.
     async fn schemas(
         &self,
         names: impl Iterator<Item = &TableName>,
-        is_fresh: bool,
+        age: Schemas,
     ) -> Result<Vec<Schema>, ApiError> {
-        let mut schemas = Vec::new();
-        for name in names.collect::<BTreeSet<_>>() {
-            if let Some(cached) = self.router.cached_schema(name).filter(|_| !is_fresh) {
-                schemas.push(Schema::clone(&cached));
-            } else {
-                let table = self.table(name, Consistency::of(is_fresh)).await?;
-                schemas.push(Schema::new(table.report.description, table.options));
+        let reading = names.collect::<BTreeSet<_>>().into_iter().cloned().map(|name| {
+            let router = self.router.clone();
+            async move {
+                match age {
+                    Schemas::Likely => router.likely_schema(&name).await,
+                    Schemas::Current => router.current_schema(&name, Key::Token(Token(0))).await,
+                }
             }
-        }
-        Ok(schemas)
+        });
+        concurrently(reading.collect()).await.into_iter().collect()
     }
 }
 

@@ -1,6 +1,6 @@
 //! Admission control over the native protocol. `jepsen-harness/sdk/test_admission.py` covers HTTP.
 
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, eventually};
 use ringleader_client::{Native, Outcome};
 use ringleader_item::{Get, Item, PackedItem, Put, TableName};
 use serde_json::json;
@@ -35,4 +35,28 @@ fn native_writes_and_reads_are_throttled_and_a_throttled_write_has_no_effect() {
         assert!(matches!(client.get(get("first")).await, Outcome::Ok(Some(_))));
         assert!(is_throttled(client.get(get("first")).await));
     });
+}
+
+#[test]
+fn a_table_switches_to_on_demand_mode_four_times_a_day() {
+    let cluster = Cluster::configure(tempfile::tempdir().unwrap(), 1, "admission = \"global\"");
+    let _node = cluster.start(0, &["--bootstrap"]);
+    cluster.create_table("flexible");
+    eventually(|| cluster.route(0, "GET /ringleader/partitions"));
+    let provisioned = json!({
+        "TableName": "flexible", "BillingMode": "PROVISIONED",
+        "ProvisionedThroughput": {"ReadCapacityUnits": 1, "WriteCapacityUnits": 1},
+    });
+    let switch = || {
+        cluster.ask(0, "UpdateTable", &provisioned).unwrap();
+        cluster.ask(
+            0,
+            "UpdateTable",
+            &json!({"TableName": "flexible", "BillingMode": "PAY_PER_REQUEST"}),
+        )
+    };
+    for _ in 0..4 {
+        switch().unwrap();
+    }
+    assert!(switch().unwrap_err().contains("LimitExceededException"));
 }

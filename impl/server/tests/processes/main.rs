@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod admission;
+mod clocks;
 mod cluster;
 mod command_line;
 mod damage;

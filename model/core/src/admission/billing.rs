@@ -12,8 +12,12 @@ const DAY_MS: u64 = 24 * HOUR_MS;
 /// Decreases of provisioned throughput that are allowed at any time of a UTC day.
 pub const FREE_DECREASES: u64 = 4;
 
-/// When a table may next switch to on-demand mode, given its last such switch. Times are milliseconds
-/// since 1970. A switch to provisioned mode is always allowed.
+/// Switches to on-demand mode that a table is allowed in any 24 hours.
+pub const SWITCHES_PER_DAY: usize = 4;
+
+/// When a switch to on-demand mode stops counting towards [`SWITCHES_PER_DAY`]. Given the oldest of the last so
+/// many switches, that is when the table may switch next. Times are milliseconds since 1970. A switch to
+/// provisioned mode is always allowed.
 #[must_use]
 pub fn next_switch_to_on_demand(last: Option<u64>) -> u64 {
     last.map_or(0, |last| last.saturating_add(DAY_MS))

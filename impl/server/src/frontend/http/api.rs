@@ -5,6 +5,7 @@
 
 use super::body::{self, Share};
 use super::coding::{self, COMPRESSED_LENGTH_MIN, Coding};
+use super::other_service;
 use crate::auth::signature::Claim;
 use crate::frontend::connections::{Activity, Unsent};
 use crate::frontend::response::{CHECKSUM, HttpResponse, plain};
@@ -26,13 +27,16 @@ use tokio::task::yield_now;
 use tokio::time::timeout;
 
 /// Names the operation.
-static TARGET: HeaderName = HeaderName::from_static("x-amz-target");
+pub(super) static TARGET: HeaderName = HeaderName::from_static("x-amz-target");
 
 /// Is the same in all attempts of one call of an SDK.
 static INVOCATION: HeaderName = HeaderName::from_static("amz-sdk-invocation-id");
 
 /// The content type of the answer to a `POST` with these headers, if it is a request of the API.
 pub(super) fn content_type(headers: &HeaderMap) -> Option<&'static str> {
+    if other_service::of_target(headers).is_some() {
+        return None;
+    }
     let sent = text(headers, &CONTENT_TYPE).unwrap_or_default();
     let sent = sent.split(';').next().unwrap_or_default().trim();
     let is = |name: &str| sent.eq_ignore_ascii_case(name);

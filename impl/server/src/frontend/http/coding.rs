@@ -52,20 +52,34 @@ impl Coding {
         Self::named(value.to_str().ok()?)
     }
 
-    /// The coding that a client prefers for its answer. Of equal weights the first wins.
+    /// The coding that a client prefers for its answer. Of equal weights the first wins, and `*` stands for each
+    /// coding that is not named. As on AWS, `identity` has no weight.
     pub(crate) fn accepted(headers: &HeaderMap) -> Self {
-        let values = headers.get_all(ACCEPT_ENCODING).iter().filter_map(|it| it.to_str().ok());
-        let mut best = (Self::Identity, 0.0);
-        for choice in values.flat_map(|value| value.split(',')) {
-            let (name, weight) = choice.split_once(';').unwrap_or((choice, ""));
-            let weight = weight.trim().strip_prefix("q=").and_then(|it| it.parse::<f32>().ok());
-            let weight = weight.unwrap_or(1.0);
-            if let Some(coding) = Self::named(name).filter(|_| weight > best.1) {
-                best = (coding, weight);
+        let find = |wanted: &str| {
+            let values = headers.get_all(ACCEPT_ENCODING).iter().filter_map(|it| it.to_str().ok());
+            let mut choices = values.flat_map(|value| value.split(',')).map(weighted).enumerate();
+            choices
+                .find(|(_, (name, _))| name.eq_ignore_ascii_case(wanted))
+                .map(|(position, (_, weight))| (weight, position))
+        };
+        let mut best = (Self::Identity, 0.0, 0);
+        for coding in [Self::Gzip, Self::Deflate] {
+            if let Some((weight, position)) = find(coding.name()).or_else(|| find("*"))
+                && (weight > best.1 || weight >= best.1 && position < best.2)
+            {
+                best = (coding, weight, position);
             }
         }
         best.0
     }
+}
+
+/// The name and the weight of one choice in `Accept-Encoding`. Only the first weight counts, and none is above 1.
+fn weighted(choice: &str) -> (&str, f32) {
+    let mut parts = choice.split(';').map(str::trim);
+    let name = parts.next().unwrap_or_default();
+    let weight = parts.find_map(|part| part.strip_prefix("q=").or_else(|| part.strip_prefix("Q=")));
+    (name, weight.and_then(|it| it.parse::<f32>().ok()).unwrap_or(1.0).min(1.0))
 }
 
 /// Inflates a body to at most so many bytes: a small one may hold a huge content.
@@ -153,7 +167,16 @@ mod tests {
             ("br, deflate, gzip", Coding::Deflate),
             ("deflate;q=0.2, gzip;q=0.5", Coding::Gzip),
             ("gzip;q=0", Coding::Identity),
-            ("identity, gzip;q=0.5", Coding::Identity),
+            ("identity", Coding::Identity),
+            ("gzip;q=0.5, identity;q=0.8", Coding::Gzip),
+            ("br, identity, deflate, gzip", Coding::Deflate),
+            ("*", Coding::Gzip),
+            ("*, gzip;q=0.5", Coding::Deflate),
+            ("*;q=0", Coding::Identity),
+            ("x-gzip", Coding::Identity),
+            ("gzip;q=0.0001, identity;q=0.5", Coding::Gzip),
+            ("gzip;q=31, deflate;q=51", Coding::Gzip),
+            ("gzip; q=0;q=1", Coding::Identity),
         ] {
             assert_eq!(Coding::accepted(&headers(ACCEPT_ENCODING, value)), expected, "{value}");
         }

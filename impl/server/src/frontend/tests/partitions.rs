@@ -1,10 +1,15 @@
 //! The router over a table that splits behind its back.
 
+mod coordinator;
 mod deletion;
+mod locks;
+mod stale_cache;
+mod streams;
 
 use super::*;
 use crate::service::router::concurrently;
 use crate::service::router::directory::{Directory, Routes};
+use ringleader_api::{Call, Wording, parse_call};
 use ringleader_client::{Native, Outcome};
 use ringleader_core::control::Route;
 use ringleader_core::host::{Birth, GroupId, Member, NodeId, Roster};
@@ -12,7 +17,7 @@ use ringleader_core::ids::ReplicaId;
 use ringleader_core::keyspace::range::Token;
 use ringleader_item::{Get, Item, PackedItem, Put, TableName};
 use ringleader_table::partition::{self, Operation};
-use ringleader_table::{Command, v3};
+use ringleader_table::{Command, v2, v3};
 use ringleader_wire::cluster::FeatureLevel;
 use serde_json::{Value, json};
 use std::cell::Cell;
@@ -79,10 +84,14 @@ impl Shop {
 
     /// Detaches the table, or splits the owner of a token.
     async fn fork(&self, after: u128) {
-        let (after, all) = (Token(after), self.other.partitions(&orders(), None).await.unwrap());
+        self.fork_onto(&orders(), after, self.other.node().store().unwrap().id()).await;
+    }
+
+    /// The new group starts only if `store` is the node's.
+    async fn fork_onto(&self, table: &TableName, after: u128, store: u64) {
+        let (after, all) = (Token(after), self.other.partitions(table, None).await.unwrap());
         let owner = all.into_iter().find(|(_, it)| it.placement.owned.unwrap().owns(after));
         let (group, info) = owner.unwrap();
-        let store = self.other.node().store().unwrap().id();
         let roster = Roster::new(1, vec![Member::new(ReplicaId(0), NodeId(0), store, 1)]);
         let child = GroupId(self.last_group.replace(self.last_group.get() + 1));
         let birth = Birth::new(child, roster.clone(), roster.membership());
@@ -96,6 +105,37 @@ impl Shop {
         let is_forked =
             matches!(answer, Ok(Some(v3::Answer::Partition(partition::Answer::Forked(_)))));
         assert!(is_forked, "{answer:?}");
+    }
+
+    /// Creates a table whose key is the string `id`.
+    async fn create_simple(&self, name: &str) {
+        let table = json!({
+            "TableName": name, "BillingMode": "PAY_PER_REQUEST",
+            "KeySchema": [{"AttributeName": "id", "KeyType": "HASH"}],
+            "AttributeDefinitions": [{"AttributeName": "id", "AttributeType": "S"}],
+        });
+        let made = self.ask("CreateTable", &table).await;
+        assert!(made["TableDescription"].is_object(), "{made}");
+    }
+
+    /// Returns the stream's resource name.
+    async fn enable_stream(&self) -> Value {
+        let stream = json!({"StreamEnabled": true, "StreamViewType": "KEYS_ONLY"});
+        let update = json!({"TableName": "orders", "StreamSpecification": stream});
+        self.ask("UpdateTable", &update).await["TableDescription"]["LatestStreamArn"].take()
+    }
+
+    /// Updates or deletes a table as another node would, so that the cache of the API's router stays as it is.
+    async fn change_elsewhere(&self, operation: &str, request: &Value) {
+        let (target, body) = (format!("DynamoDB_20120810.{operation}"), request.to_string());
+        let call = parse_call(&target, body.as_bytes(), Wording::Latest).unwrap();
+        let operation = if let Call::UpdateTable(change) = call {
+            v2::Operation::UpdateTable(change)
+        } else {
+            Command::DeleteTable(orders()).into()
+        };
+        self.other.write_in(GroupId(0), operation.into()).await.unwrap();
+        until(async || self.other.propagate_schemas(GroupId(0), None).await.is_ok()).await;
     }
 
     async fn split_in_four(&self) {

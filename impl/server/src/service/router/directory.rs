@@ -9,6 +9,7 @@ use ringleader_core::control::Route;
 use ringleader_core::host::{GroupId, NodeId};
 use ringleader_item::{IndexName, TableId, TableName};
 use ringleader_node::LocalBoxFuture;
+use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 use tokio::task::spawn_local;
@@ -81,8 +82,15 @@ impl Router {
         let Some(map) = tables.get_mut(table).filter(|it| it.schema.description.id == id) else {
             return;
         };
+        let mut is_current = BTreeMap::new();
         for (index, route) in routes.iter() {
             let Ok(index) = index.as_ref().map(IndexName::new).transpose() else { continue };
+            // The control plane may still list the partitions of an earlier index of this name.
+            let is_root =
+                |it: &(Option<String>, Route)| Some(it.1.group) == map.root(index.as_ref());
+            if !*is_current.entry(index.clone()).or_insert_with(|| routes.iter().any(is_root)) {
+                continue;
+            }
             self.introduce(table, route.group, &route.nodes);
             self.link(route.group).set_hints(self.node(), &route.nodes);
             if map.learn_owner(index.as_ref(), route.descriptor, route.group) {

@@ -38,6 +38,11 @@ impl TableMap {
         Some(self.sources.get(&index.cloned())?.ranges().collect())
     }
 
+    /// The first partition of a detached source. It tells the source from earlier and later ones of its name.
+    pub(super) fn root(&self, index: Option<&IndexName>) -> Option<GroupId> {
+        self.sources.get(&index.cloned()).map(Owners::root)
+    }
+
     /// The first partition of each detached source.
     pub(super) fn roots(&self) -> Vec<(Option<IndexName>, GroupId)> {
         self.sources.iter().map(|(index, owners)| (index.clone(), owners.root())).collect()

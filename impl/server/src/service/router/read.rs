@@ -125,8 +125,10 @@ impl Router {
             consistency = Consistency::Eventual;
         }
         let mut found = self.ask(link, read, consistency).await?;
-        // A strong read waits for the transaction that has locked its item.
-        let (mut retries, mut again) = (Retries::default(), two_phase::read_again(read, &found));
+        // A strong read waits for the transaction that has locked its item. A read transaction goes on in rounds.
+        let waits = !matches!(read, Read::Base(v2::Read::Base(ringleader_table::Read::Moment(_))));
+        let mut again = two_phase::read_again(read, &found).filter(|_| waits);
+        let mut retries = Retries::default();
         while let Some(read) = again {
             if !retries.wait().await {
                 let message = "a transaction has locked the item, and cannot be finished yet";
@@ -195,7 +197,9 @@ impl Router {
     /// through a follower, which learns of a commit only with the next heartbeat. The follower still answers
     /// from its own state, so its reads never go back in time.
     async fn catch_up(&self, link: &Link, read: &Read) -> Option<Found> {
-        if !self.0.index_lag.is_zero() || !self.encoder().has_version_2() {
+        let is_definition = matches!(read, Read::Base(v2::Read::Table(_)));
+        let lags_on_purpose = !self.0.index_lag.is_zero() && !is_definition;
+        if lags_on_purpose || !self.encoder().has_version_2() {
             return None;
         }
         let applied = || link.reader.read_eventual(|state| state.tables().applied().0);

@@ -2,6 +2,8 @@
 
 use super::Router;
 use super::link::Link;
+use crate::clock;
+use crate::service::encoding;
 use ringleader_api::{ApiError, ErrorKind};
 use ringleader_node::RefusedBecause;
 use ringleader_replica::Refusal;
@@ -15,8 +17,9 @@ const RETRY_MAX: Duration = Duration::from_secs(3);
 const DELAY_MIN: Duration = Duration::from_millis(1);
 const DELAY_MAX: Duration = Duration::from_millis(100);
 
-/// Attempts that need no delay if the map has improved: deeper than any tree of forks in practice.
-const IMMEDIATE_MAX: u32 = 64;
+/// Attempts that need no delay if the map has improved. A redirect names one table, so this is more than the 100
+/// tables of a request and the depth of their trees of forks together.
+const IMMEDIATE_MAX: u32 = 256;
 
 /// How long a partition may be missing, as a new one briefly is, before the router doubts its map.
 const MISSING_MAX: Duration = Duration::from_millis(250);
@@ -71,6 +74,18 @@ pub(super) fn is_transient(because: RefusedBecause) -> bool {
 }
 
 impl Router {
+    /// Waits until the node has compared its clock with a peer's. A command carries the time of its router.
+    pub(crate) async fn await_clock(&self) -> Result<(), ApiError> {
+        let mut retries = Retries::default();
+        while !clock::is_checked() {
+            // Without a peer there is no leader either.
+            if !Box::pin(retries.wait()).await {
+                return Err(encoding::refused(RefusedBecause::NoLeader));
+            }
+        }
+        Ok(())
+    }
+
     /// Reacts to a group that was not reached. True if it has left the map, with its table or index.
     pub(super) async fn is_gone(
         &self,

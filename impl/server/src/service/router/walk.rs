@@ -47,7 +47,7 @@ pub(crate) async fn concurrently<T: 'static>(
 
 impl Router {
     /// What one group holds of a table or a global index. `None` if it does not have the table.
-    async fn describe(
+    pub(super) async fn describe(
         &self,
         group: GroupId,
         (table, index): (TableName, Option<IndexName>),

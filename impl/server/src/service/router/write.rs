@@ -45,6 +45,7 @@ pub(crate) enum Settled {
 impl Router {
     /// Applies a put, an update or a delete in the group that owns its item.
     pub(crate) async fn write_item(&self, command: table::Command) -> Result<Answer, ApiError> {
+        self.await_clock().await?;
         let operation = command.into();
         let leased = self.lease_for_item(self.group_of(&item_of(&operation)));
         let sent = encode(leased, operation).await?;
@@ -117,6 +118,7 @@ impl Router {
         group: GroupId,
         operation: Operation,
     ) -> Result<Option<Answer>, ApiError> {
+        self.await_clock().await?;
         let mut sent = self.prepare(group, operation).await?;
         let outcome = sent.handle().write(sent.entry.clone()).await;
         self.conclude(&mut sent, outcome).await

@@ -1,20 +1,17 @@
 //! A write transaction over several groups: its attempts, and the client's answer.
 
-use super::by_table;
+use super::{Schemas, by_table};
 use crate::service::{Service, unix_ms};
 use ringleader_api::{Answer as ApiAnswer, ApiError};
 use ringleader_core::transaction::TransactionId;
-use ringleader_item::{
-    CancellationReason, Get, Item, Refusal, ReturnCapacity, TransactGet, TransactPart,
-    TransactWrite,
-};
+use ringleader_item::{CancellationReason, Refusal, TransactPart, TransactWrite};
 use ringleader_state::routed::{Ended, Transaction};
 use ringleader_table::partition::Schema;
-use std::collections::BTreeMap;
+use ringleader_table::two_phase;
 use tokio::task::spawn_local;
 
 /// Attempts after which a transaction that groups ask to begin again is refused.
-const ATTEMPTS_MAX: usize = 4;
+const ATTEMPTS_MAX: usize = 5;
 
 impl Service {
     pub(super) async fn write_in_two_phases(
@@ -22,67 +19,61 @@ impl Service {
         write: TransactWrite,
         fingerprint: u128,
     ) -> Result<ApiAnswer, ApiError> {
-        let mut floor = None;
+        let (mut floor, mut age) = (0_u64, Schemas::Likely);
         for _ in 0..ATTEMPTS_MAX {
-            let schemas =
-                self.schemas(write.parts.iter().map(TransactPart::table), floor.is_some()).await?;
-            let number =
-                (unix_ms().saturating_mul(1_000)).max(floor.unwrap_or(0_u64).saturating_add(1));
+            let schemas = self.schemas(write.parts.iter().map(TransactPart::table), age).await?;
+            let keys: Vec<_> = schemas.into_iter().map(without_indexes).collect();
+            let number = unix_ms().saturating_mul(1_000).max(floor.saturating_add(1));
             let id = TransactionId::new(number, self.random.next());
-            let mut transaction = Transaction::begin(id, &write, fingerprint, &schemas)?;
-            let (router, request) = (self.router.clone(), write.clone());
-            // A task of its own releases the locks even if the client hangs up.
-            let attempt = spawn_local(async move {
-                let ended = transaction.run(&router, &request).await;
-                spawn_local(async move { transaction.forget(&router).await });
-                ended
-            });
-            match attempt.await.map_err(|_| ApiError::outcome_unknown())?? {
-                Ended::Committed(consumed, collections) => {
+            let ended = match Transaction::begin(id, &write, fingerprint, &keys) {
+                Ok(transaction) => self.attempt(transaction, write.clone()).await,
+                Err(_) if age == Schemas::Likely => Ok(Ended::Again(floor)),
+                Err(refusal) => Err(refusal.into()),
+            };
+            match ended {
+                Ok(Ended::Committed(consumed, collections)) => {
                     let consumed = by_table(consumed);
                     return Ok(ApiAnswer::TransactWriteItems { collections, consumed });
                 }
-                Ended::Repeated => return self.repeated(&write, &schemas).await,
-                Ended::Again(number) => floor = Some(number),
-                _ => return Err(ApiError::outcome_unknown()),
+                Ok(Ended::Repeated) => return self.answer_repeated(&write).await,
+                Ok(Ended::Again(number)) => (floor, age) = (number, Schemas::Current),
+                Ok(_) => return Err(ApiError::outcome_unknown()),
+                Err(error) if error.is_invalid_request() => {
+                    return Err(self.first_error(&write).await.unwrap_or(error));
+                }
+                Err(error) => return Err(error),
             }
         }
         let reasons = vec![CancellationReason::TransactionConflict; write.parts.len()];
         Err(Refusal::TransactionCancelled(reasons).into())
     }
 
-    /// The answer to a request whose transaction has committed before: it costs what reading its items costs.
-    async fn repeated(
+    async fn attempt(
         &self,
-        write: &TransactWrite,
-        schemas: &[Schema],
-    ) -> Result<ApiAnswer, ApiError> {
-        let get = |part: &TransactPart| Get {
-            table: part.table().clone(),
-            key: key_attributes(part, schemas),
-            consistent_read: true,
-            projection: None,
-            capacity: ReturnCapacity::None,
-        };
-        let consumed = if write.capacity == ReturnCapacity::None {
-            Vec::new()
-        } else {
-            let gets = TransactGet {
-                gets: write.parts.iter().map(get).collect(),
-                capacity: write.capacity,
-            };
-            // The transaction has committed, whatever becomes of this read.
-            self.read_in_two_rounds(&gets).await.map(|(_, consumed)| consumed).unwrap_or_default()
-        };
-        Ok(ApiAnswer::TransactWriteItems { collections: BTreeMap::new(), consumed })
+        mut transaction: Transaction,
+        write: TransactWrite,
+    ) -> Result<Ended, ApiError> {
+        let router = self.router.clone();
+        // A task of its own releases the locks even if the client hangs up.
+        let attempt = spawn_local(async move {
+            let ended = transaction.run(&router, &write).await;
+            spawn_local(async move { transaction.forget(&router).await });
+            ended
+        });
+        attempt.await.map_err(|_| ApiError::outcome_unknown())?
+    }
+
+    /// What one group would find wrong with the whole request before it evaluates any part.
+    async fn first_error(&self, write: &TransactWrite) -> Option<ApiError> {
+        let names = write.parts.iter().map(TransactPart::table);
+        let schemas = self.schemas(names, Schemas::Current).await.ok()?;
+        two_phase::locate(write, &schemas).err().map(ApiError::from)
     }
 }
 
-fn key_attributes(part: &TransactPart, schemas: &[Schema]) -> Item {
-    let TransactPart::Put(put) = part else { return part.key().cloned().unwrap_or_default() };
-    let mut definitions = schemas.iter().map(|schema| &schema.description.definition);
-    let keys = definitions.find(|it| it.name == put.table).map(|it| &it.key_schema);
-    let attributes =
-        keys.into_iter().flat_map(|it| [Some(&it.partition), it.sort.as_ref()]).flatten();
-    attributes.filter_map(|it| Some((it.name.clone(), put.item.get(&it.name)?))).collect()
+/// The groups check index keys themselves, against their own schemas, and only after the request token.
+fn without_indexes(mut schema: Schema) -> Schema {
+    schema.description.definition.global_indexes.clear();
+    schema.description.definition.local_indexes.clear();
+    schema
 }

@@ -1,0 +1,236 @@
+//! The time of day, checked against the other nodes.
+//!
+//! Commands carry the time of the node that proposes them. It dates change records and request tokens, and decides
+//! what has expired. One wrong clock must not do that, so each node compares its clock with those of a few peers,
+//! and carries their median forward on its monotonic clock. While its own clock is more than [`SKEW_MAX_MS`] from
+//! that reference, the node uses the reference. A step of its own clock therefore has no effect until most of the
+//! compared clocks have made it too.
+
+use crate::faults::wall_offset_ms;
+use bytes::Bytes;
+use ringleader_core::host::{GroupId, NodeId};
+use ringleader_node::{CallError, Node};
+use ringleader_state::NodeState;
+use rustix::time::{ClockId, clock_gettime};
+use serde::{Deserialize, Serialize};
+use std::cell::Cell;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use tokio::task::{JoinSet, spawn_local};
+use tokio::time::{Instant, sleep, timeout};
+
+/// The node service that answers with a [`Reading`], as JSON.
+const SERVICE: u8 = 31;
+
+/// How far a node's clock may be from the reference and still be used.
+const SKEW_MAX_MS: u64 = 5_000;
+
+/// Peers that one comparison asks.
+const PEERS_MAX: usize = 4;
+
+/// An answer that takes longer says too little about the peer's clock.
+const ANSWER_MAX: Duration = Duration::from_secs(1);
+
+/// The pauses between comparisons: until the first has succeeded, while the node's clock is off, and otherwise.
+const FIRST_INTERVAL: Duration = Duration::from_millis(10);
+const OFF_INTERVAL: Duration = Duration::from_millis(250);
+const INTERVAL: Duration = Duration::from_secs(5);
+
+thread_local! {
+    // A node runs on one thread.
+    /// The reference, as milliseconds to add to [`since_boot_ms`].
+    static REFERENCE: Cell<Option<i64>> = const { Cell::new(None) };
+    static IS_CHECKED: Cell<bool> = const { Cell::new(true) };
+}
+
+/// What a node says about the time, in milliseconds since 1970.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+struct Reading {
+    /// Its own clock.
+    own: u64,
+    /// The time that it uses, once it has checked its clock.
+    checked: Option<u64>,
+}
+
+/// The time, in milliseconds since 1970.
+pub(crate) fn unix_ms() -> u64 {
+    let own = own_ms();
+    reference_ms().filter(|reference| reference.abs_diff(own) > SKEW_MAX_MS).unwrap_or(own)
+}
+
+/// False from the start of a node until it has compared its clock, or has found that it has nobody to ask.
+pub(crate) fn is_checked() -> bool {
+    IS_CHECKED.get()
+}
+
+/// How far the node's own clock is ahead of the reference, in the text format of Prometheus.
+pub(crate) fn metrics() -> String {
+    let (name, help) =
+        ("ringleader_clock_offset_milliseconds", "How far this clock is ahead of its peers'.");
+    format!("# HELP {name} {help}\n# TYPE {name} gauge\n{name} {}\n\n", offset_ms())
+}
+
+/// Answers the comparisons of peers, and makes those of this node until it stops.
+pub(crate) fn start(node: &Node<NodeState>) {
+    IS_CHECKED.set(false);
+    node.serve(SERVICE, |_, _| {
+        let reading = Reading { own: own_ms(), checked: is_checked().then(unix_ms) };
+        let answer = serde_json::to_vec(&reading).expect("numbers are JSON");
+        Box::pin(std::future::ready(answer.into()))
+    });
+    let node = node.clone();
+    spawn_local(async move {
+        tokio::select! {
+            () = watch(&node) => {}
+            () = node.stopped() => {}
+        }
+    });
+}
+
+/// The machine's clock. A time before 1970 is taken for 1970.
+fn own_ms() -> u64 {
+    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    let ms = u64::try_from(since.as_millis()).unwrap_or(u64::MAX);
+    ms.saturating_add_signed(wall_offset_ms())
+}
+
+/// A clock that is never set, and that goes on while the machine is suspended.
+fn since_boot_ms() -> i64 {
+    let time = clock_gettime(ClockId::Boottime);
+    time.tv_sec * 1_000 + time.tv_nsec / 1_000_000
+}
+
+fn reference_ms() -> Option<u64> {
+    REFERENCE.get().map(|offset| offset.saturating_add(since_boot_ms()).try_into().unwrap_or(0))
+}
+
+fn offset_ms() -> i64 {
+    reference_ms().map_or(0, |it| own_ms().cast_signed().wrapping_sub(it.cast_signed()))
+}
+
+fn is_off() -> bool {
+    offset_ms().unsigned_abs() > SKEW_MAX_MS
+}
+
+async fn watch(node: &Node<NodeState>) {
+    let (mut due, mut was_off) = (Instant::now(), false);
+    for turn in 0.. {
+        if !is_checked() || is_off() || Instant::now() >= due {
+            compare(node, turn).await;
+            due = Instant::now() + INTERVAL;
+            if std::mem::replace(&mut was_off, is_off()) != was_off {
+                report(was_off);
+            }
+        }
+        sleep(if is_checked() { OFF_INTERVAL } else { FIRST_INTERVAL }).await;
+    }
+}
+
+fn report(is_off: bool) {
+    if is_off {
+        let ahead_ms = offset_ms();
+        tracing::warn!(ahead_ms, "this node's clock differs from its peers'; it uses their time");
+    } else {
+        tracing::info!("this node's clock agrees with its peers' again");
+    }
+}
+
+/// Sets the reference from the clocks of some peers. If none answers, the reference stays.
+async fn compare(node: &Node<NodeState>, turn: usize) {
+    let mut peers = node.peers();
+    let is_alone = peers.is_empty();
+    peers.retain(|&peer| node.is_reachable(peer));
+    if peers.is_empty() {
+        // A node that leads without any peer is the only voter.
+        if is_alone && !node.is_client() || node.leader(GroupId(0)) == Some(node.id()) {
+            REFERENCE.set(None);
+            IS_CHECKED.set(true);
+        }
+        return;
+    }
+    let mut asking = JoinSet::new();
+    for &peer in peers.iter().cycle().skip(turn % peers.len()).take(PEERS_MAX.min(peers.len())) {
+        asking.spawn_local(ask(node.clone(), peer));
+    }
+    // Each vote is an offset to the monotonic clock, so it does not matter when it was cast.
+    let (mut votes, mut tie_breaker) = (Vec::new(), REFERENCE.get());
+    while let Some(answer) = asking.join_next().await {
+        match answer.ok().flatten() {
+            Some(Answer::Offsets { own, checked }) => {
+                votes.push(own);
+                tie_breaker = tie_breaker.or(checked);
+            }
+            Some(Answer::EarlierRelease) => IS_CHECKED.set(true),
+            None => continue,
+        }
+        // A peer that hangs must not delay the first write.
+        if !is_checked() {
+            adopt(node, votes.clone(), tie_breaker);
+        }
+    }
+    adopt(node, votes, tie_breaker);
+}
+
+fn adopt(node: &Node<NodeState>, mut votes: Vec<i64>, tie_breaker: Option<i64>) {
+    if !votes.is_empty() {
+        // A stand-alone router takes the time of the nodes.
+        votes.extend((!node.is_client()).then(|| offset_of(own_ms(), since_boot_ms())));
+        REFERENCE.set(median(votes, tie_breaker));
+        IS_CHECKED.set(true);
+    }
+}
+
+enum Answer {
+    /// The fields of a [`Reading`], as offsets to this node's monotonic clock.
+    Offsets { own: i64, checked: Option<i64> },
+    /// The peer does not have the service.
+    EarlierRelease,
+}
+
+async fn ask(node: Node<NodeState>, peer: NodeId) -> Option<Answer> {
+    let sent = since_boot_ms();
+    let answer = match timeout(ANSWER_MAX, node.call(peer, SERVICE, Bytes::new())).await.ok()? {
+        Err(CallError::NotSent) if node.is_reachable(peer) => return Some(Answer::EarlierRelease),
+        answer => answer.ok()?,
+    };
+    let Reading { own, checked } = serde_json::from_slice(&answer).ok()?;
+    let at = sent.midpoint(since_boot_ms());
+    Some(Answer::Offsets { own: offset_of(own, at), checked: checked.map(|it| offset_of(it, at)) })
+}
+
+fn offset_of(unix_ms: u64, since_boot_ms: i64) -> i64 {
+    i64::try_from(unix_ms).unwrap_or(i64::MAX).saturating_sub(since_boot_ms)
+}
+
+/// An even number of votes gets one more. Without that the earlier middle vote wins, because a time in the future
+/// does the greater harm.
+fn median(mut votes: Vec<i64>, tie_breaker: Option<i64>) -> Option<i64> {
+    votes.extend(tie_breaker.filter(|_| votes.len().is_multiple_of(2)));
+    votes.sort_unstable();
+    votes.get(votes.len().checked_sub(1)? / 2).copied()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const YEAR: i64 = 365 * 86_400_000;
+
+    #[test]
+    fn one_wrong_clock_is_outvoted_and_a_majority_is_followed() {
+        for wrong in [YEAR, -YEAR] {
+            assert_eq!(median(vec![wrong, 0, 0], Some(wrong)), Some(0));
+            assert_eq!(median(vec![wrong, 0], Some(0)), Some(0), "the third node is down");
+            assert_eq!(median(vec![wrong, wrong, 0], Some(0)), Some(wrong));
+        }
+        assert_eq!(median(vec![YEAR, 0], None), Some(0));
+    }
+
+    #[test]
+    fn a_clock_is_used_only_near_the_reference() {
+        for (behind, is_used) in [(1_000, true), (YEAR, false), (-YEAR, false)] {
+            REFERENCE.set(Some(offset_of(own_ms(), since_boot_ms()) - behind));
+            let own = own_ms();
+            assert_eq!((own..own + 600_000).contains(&unix_ms()), is_used, "{behind}");
+        }
+    }
+}

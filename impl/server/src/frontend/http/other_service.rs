@@ -1,0 +1,70 @@
+//! Requests that are meant for another AWS service.
+//!
+//! A tool with one endpoint for all services sends them here, as Terraform does for auto scaling. An SDK shows an
+//! error only if it is in the wire protocol of the service that it called.
+
+use super::api::TARGET;
+use crate::frontend::response::{HttpResponse, plain};
+use hyper::header::{AUTHORIZATION, CONTENT_TYPE, HeaderValue};
+use hyper::http::request::Parts;
+use hyper::{HeaderMap, StatusCode};
+
+const CODE: &str = "UnknownOperationException";
+const PROTOCOL: &str = "smithy-protocol";
+
+/// Only such a name is repeated in an answer, so it needs no escaping.
+fn is_name(text: &&str) -> bool {
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
+    (1..=100).contains(&text.len()) && text.bytes().all(is_allowed)
+}
+
+/// The other service that `X-Amz-Target` names, if it names one.
+pub(super) fn of_target(headers: &HeaderMap) -> Option<&str> {
+    let (service, _) = headers.get(&TARGET)?.to_str().ok()?.rsplit_once('.')?;
+    let is_ours = service.get(..8).is_some_and(|it| it.eq_ignore_ascii_case("DynamoDB"));
+    Some(service).filter(|it| !is_ours && is_name(it))
+}
+
+/// The other service that a request is signed for, if it is.
+fn of_signature(headers: &HeaderMap) -> Option<&str> {
+    let (scope, _) = headers.get(AUTHORIZATION)?.to_str().ok()?.split_once("/aws4_request")?;
+    scope.rsplit('/').next().filter(|it| *it != "dynamodb" && is_name(it))
+}
+
+/// The answer to a request that no route has taken, if it is meant for another service.
+pub(super) fn refusal(Parts { headers, .. }: &Parts) -> Option<HttpResponse> {
+    let service = of_signature(headers).or_else(|| of_target(headers))?;
+    let message = format!("This endpoint serves only DynamoDB and DynamoDB Streams, not {service}");
+    let sent = headers.get(CONTENT_TYPE).and_then(|it| it.to_str().ok()).unwrap_or_default();
+    let xml = format!("<Error><Code>{CODE}</Code><Message>{message}</Message></Error>");
+    let (content_type, body) = if headers.contains_key(PROTOCOL) {
+        ("application/cbor", cbor(&[("__type", CODE), ("message", &message)]))
+    } else if service == "s3" {
+        ("application/xml", xml.into())
+    } else if sent.starts_with("application/x-www-form-urlencoded")
+        && !headers.contains_key(&TARGET)
+    {
+        ("text/xml", format!("<ErrorResponse>{xml}</ErrorResponse>").into())
+    } else {
+        let json = format!(r#"{{"__type":"{CODE}","message":"{message}"}}"#);
+        ("application/x-amz-json-1.1", json.into())
+    };
+    let mut response = plain(StatusCode::BAD_REQUEST, content_type, body);
+    response.headers_mut().insert("x-amzn-errortype", HeaderValue::from_static(CODE));
+    if let Some(protocol) = headers.get(PROTOCOL) {
+        response.headers_mut().insert(PROTOCOL, protocol.clone());
+    }
+    Some(response)
+}
+
+/// A CBOR map of texts that are shorter than 256 bytes (RFC 8949).
+fn cbor(members: &[(&str, &str); 2]) -> Vec<u8> {
+    const MAP_OF_TWO: u8 = 0xa2;
+    const TEXT_WITH_LENGTH_BYTE: u8 = 0x78;
+    let mut bytes = vec![MAP_OF_TWO];
+    for text in members.iter().flat_map(|&(name, value)| [name, value]) {
+        bytes.extend([TEXT_WITH_LENGTH_BYTE, text.len().try_into().expect("the texts are short")]);
+        bytes.extend(text.as_bytes());
+    }
+    bytes
+}

@@ -1,0 +1,140 @@
+//! Requests through a router whose cache is cold, or is that of an earlier schema, table or index.
+
+use super::*;
+use ringleader_core::keyspace::Descriptor;
+
+impl Shop {
+    /// A split table that the API's router has cached, and a ledger.
+    async fn cached() -> Self {
+        let shop = Self::start().await;
+        shop.create_simple("ledger").await;
+        shop.split_in_four().await;
+        shop.describe().await;
+        shop
+    }
+
+    async fn add_index_elsewhere(&self) {
+        let index = json!({
+            "IndexName": "by-colour", "Projection": {"ProjectionType": "KEYS_ONLY"},
+            "KeySchema": [{"AttributeName": "colour", "KeyType": "HASH"}],
+        });
+        let update = json!({
+            "TableName": "orders", "GlobalSecondaryIndexUpdates": [{"Create": index}],
+            "AttributeDefinitions": [{"AttributeName": "colour", "AttributeType": "S"}],
+        });
+        self.change_elsewhere("UpdateTable", &update).await;
+    }
+}
+
+/// An order that the index refuses.
+fn numbered_colour() -> Value {
+    let mut item = item(1);
+    item["colour"] = json!({"N": "1"});
+    item
+}
+
+fn with_ledger(order: &Value) -> Value {
+    json!({"TransactItems": [
+        {"Put": {"TableName": "orders", "Item": order}},
+        {"Put": {"TableName": "ledger", "Item": {"id": {"S": "entry"}}}},
+    ]})
+}
+
+#[test]
+fn a_transaction_is_not_refused_for_an_index_that_is_deleted() {
+    local(async {
+        let shop = Shop::cached().await;
+        shop.add_index_elsewhere().await;
+        shop.describe().await;
+        let deletion = json!([{"Delete": {"IndexName": "by-colour"}}]);
+        let update = json!({"TableName": "orders", "GlobalSecondaryIndexUpdates": deletion});
+        shop.change_elsewhere("UpdateTable", &update).await;
+        assert_eq!(
+            shop.ask("TransactWriteItems", &with_ledger(&numbered_colour())).await,
+            json!({})
+        );
+    });
+}
+
+#[test]
+fn a_transaction_is_not_refused_for_the_key_of_an_earlier_table() {
+    local(async {
+        let key = json!({"buyer": {"S": "ann"}, "n": {"N": "1"}});
+        let gets = json!({"TransactItems": [
+            {"Get": {"TableName": "orders", "Key": key}},
+            {"Get": {"TableName": "ledger", "Key": {"id": {"S": "entry"}}}},
+        ]});
+        for (operation, request, expected) in [
+            ("TransactWriteItems", with_ledger(&key), json!({})),
+            ("TransactGetItems", gets, json!({"Responses": [{}, {}]})),
+        ] {
+            let shop = Shop::cached().await;
+            shop.change_elsewhere("DeleteTable", &json!({"TableName": "orders"})).await;
+            shop.create("buyer").await;
+            assert_eq!(shop.ask(operation, &request).await, expected);
+        }
+    });
+}
+
+#[test]
+fn what_a_new_index_refuses_has_no_partial_effect_and_the_error_of_one_group() {
+    local(async {
+        let mut empty_colour = item(1);
+        empty_colour["colour"] = json!({"S": ""});
+        let batch = json!({"RequestItems": {
+            "orders": [{"PutRequest": {"Item": numbered_colour()}}],
+            "ledger": [{"PutRequest": {"Item": {"id": {"S": "entry"}}}}],
+        }});
+        for (operation, request) in
+            [("BatchWriteItem", batch), ("TransactWriteItems", with_ledger(&empty_colour))]
+        {
+            let shop = Shop::cached().await;
+            shop.add_index_elsewhere().await;
+            let answer = shop.ask(operation, &request).await;
+            assert_eq!(
+                answer["__type"], "com.amazon.coral.validate#ValidationException",
+                "{answer}"
+            );
+            let scan = json!({"TableName": "ledger", "ConsistentRead": true});
+            assert_eq!(shop.ask("Scan", &scan).await["Count"], 0);
+        }
+    });
+}
+
+#[test]
+fn a_cold_router_learns_all_tables_of_a_transaction_at_once() {
+    local(async {
+        let shop = Shop::start().await;
+        let mut puts = Vec::new();
+        for name in (0..6).map(|number| format!("table-{number}")) {
+            shop.create_simple(&name).await;
+            let store = shop.other.node().store().unwrap().id();
+            shop.fork_onto(&TableName::new(name.as_str()).unwrap(), 0, store).await;
+            puts.push(json!({"Put": {"TableName": name, "Item": {"id": {"S": "a"}}}}));
+        }
+        assert_eq!(
+            shop.ask("TransactWriteItems", &json!({"TransactItems": puts})).await,
+            json!({})
+        );
+        let metrics = shop.router.metrics();
+        assert!(metrics.contains("\nringleader_router_map_misses_total 1\n"), "{metrics}");
+    });
+}
+
+#[test]
+fn a_router_ignores_the_partitions_of_an_earlier_source_that_the_control_plane_still_lists() {
+    local(async {
+        let shop = Shop::start().await;
+        shop.fork(0).await;
+        let halves = Descriptor::WHOLE.split(Descriptor::WHOLE.epoch, Token(1 << 127)).unwrap();
+        let route =
+            |descriptor, group| (None, Route::new(descriptor, GroupId(group), vec![NodeId(0)]));
+        let (routes, asked) =
+            (Some([route(halves.0, 500), route(halves.1, 501)].into()), Rc::default());
+        shop.router.set_directory(Listing { routes, asked: Rc::clone(&asked) });
+        shop.fill(item).await;
+        let groups: Vec<_> =
+            shop.router.cached_partitions(&orders(), None).iter().map(|it| it.1).collect();
+        assert!(asked.get() > 0 && groups == [GroupId(10_000)], "{groups:?}");
+    });
+}
