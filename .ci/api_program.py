@@ -38,6 +38,7 @@ PUBLIC_PATHS = [
     (r"^(bytes|redb|serde_json|stateright|tokio::net)::.*::", r"\1::"),
     (r"^tokio::time::instant::", "tokio::time::"),
     (r"^clap_builder::.*::", "clap::"),
+    (r"^clap_complete::.*::", "clap_complete::"),
 ]
 
 
@@ -455,10 +456,12 @@ class Uses:
                     f"{'self' if n == 'self' else '_'}: {syntax.type(t)}"
                     for n, t in inputs
                 )
-                signature = f"({', '.join(parameters)}){syntax.result(it['sig'])}"
-                method = syntax.generics(it["generics"]).function(
-                    signature, "loop {}", name
-                )
+                result = syntax.result(it["sig"])
+                signature = f"({', '.join(parameters)}){result}"
+                # `!` does not coerce to an opaque type.
+                is_future = result.lstrip(" ->(").startswith("impl std::future::Future")
+                code = "async { loop {} }" if is_future else "loop {}"
+                method = syntax.generics(it["generics"]).function(signature, code, name)
                 body.append("async " * it["header"]["is_async"] + method)
         header = f"impl{generics.declared()} {applied} for {local}{generics.where()}"
         return f"struct Local<T>(T); {header} {{ {' '.join(body)} }}"
