@@ -429,7 +429,7 @@ pub(crate) fn specs() -> Vec<Spec> {
             "whether a read transaction sees all of a transaction or nothing",
             (1, true, Bystander::ReadTransaction),
             "1 transaction, 1 split, 1 read transaction",
-            4_915,
+            13_039,
         )
         .build(),
         spec(

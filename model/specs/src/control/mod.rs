@@ -232,7 +232,7 @@ pub(crate) fn specs() -> Vec<Spec> {
             "control-drop",
             "whether a deposed leader of a home group can have a table's partitions deleted",
             "5 nodes, 1 table detached and dropped, 1 control failover, 1 late report",
-            579,
+            578,
             model(Start::Home, &[0], Budget { drops: 1, failovers: 1, mutes: 1, ..none }),
         )
 
@@ -241,7 +241,7 @@ pub(crate) fn specs() -> Vec<Spec> {
             "control-recreate",
             "whether an index that is created again loses its old partitions and keeps its new ones",
             "5 nodes, 1 index detached, created again and detached, 1 election, 1 control failover, 1 late report",
-            0,
+            3_066,
             model(Start::Home, &[1], Budget { recreations: 1, elections: 1, failovers: 1, mutes: 1, ..none }),
         )
         .build(),
