@@ -246,8 +246,10 @@ def test_changes_of_capacity_are_rationed(db, fails):
         lambda n: db.update_table(TableName=table, ProvisionedThroughput=units(10, 9 - n))
     )
     assert (count, answer["Error"]["Code"]) == (4, "LimitExceededException")
-    db.update_table(TableName=table, BillingMode="PAY_PER_REQUEST")
-    db.update_table(TableName=table, BillingMode="PROVISIONED", ProvisionedThroughput=units(1, 1))
+    provisioned = {"BillingMode": "PROVISIONED", "ProvisionedThroughput": units(1, 1)}
+    for _ in range(4):
+        db.update_table(TableName=table, BillingMode="PAY_PER_REQUEST")
+        db.update_table(TableName=table, **provisioned)
     fails("LimitExceededException", db.update_table, TableName=table, BillingMode="PAY_PER_REQUEST")
 
 

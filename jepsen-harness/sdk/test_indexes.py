@@ -128,7 +128,7 @@ def test_a_key_of_several_attributes(wire, make, is_backfilled):
     for request, message in [
         (
             {**source, "KeyConditionExpression": "hall = :h", **values(h="h")},
-            "missed key schema element: aisle",
+            "every HASH key attribute must have an equality condition",
         ),
         (query(" AND slot = :s", s=2), "bin must have equality conditions"),
         (query(" AND bin > :b AND slot = :s", b="a", s=2), "bin must have equality conditions"),

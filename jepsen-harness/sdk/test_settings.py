@@ -136,7 +136,6 @@ def test_features_that_are_off_say_so_and_cannot_be_switched_on(db, wire, make, 
     db.update_continuous_backups(**recovery(False))
     for operation, body in [
         ("UpdateContinuousBackups", recovery(True)),
-        ("UpdateContributorInsights", {"TableName": table, "ContributorInsightsAction": "ENABLE"}),
         ("UpdateTable", {"TableName": table, "SSESpecification": {"Enabled": True}}),
         (
             "CreateTable",
@@ -145,6 +144,8 @@ def test_features_that_are_off_say_so_and_cannot_be_switched_on(db, wire, make, 
         ("CreateTable", {**plain_table("promise"), "ResourcePolicy": "{}"}),
     ]:
         assert "not supported" in wire.refusal(operation, body).message
+    insights = {"TableName": table, "ContributorInsightsAction": "ENABLE"}
+    assert "needs admission control" in wire.refusal("UpdateContributorInsights", insights).message
 
 
 def test_tags(wire, make):
@@ -157,11 +158,11 @@ def test_tags(wire, make):
         ("UntagResource", {"TagKeys": []}, "Atleast one Tag Key needs"),
     ]:
         assert message in wire.refusal(operation, {"ResourceArn": arn + "-absent", **body}).message
-    for foreign in ["nonsense", arn.replace("000000000000", "123456789012")]:
-        assert (
-            wire.refusal("ListTagsOfResource", {"ResourceArn": foreign}).code
-            == "AccessDeniedException"
-        )
+    for other, code in [
+        ("nonsense", "ValidationException"),
+        (arn.replace("000000000000", "123456789012"), "AccessDeniedException"),
+    ]:
+        assert wire.refusal("ListTagsOfResource", {"ResourceArn": other}).code == code
 
 
 def test_only_a_retry_of_the_same_call_finds_its_table_created(cluster):
