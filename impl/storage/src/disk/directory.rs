@@ -159,6 +159,11 @@ impl DiskFile for DirectoryFile {
         Ok(self.file.metadata()?.len())
     }
 
+    fn allocated_length(&self) -> io::Result<u64> {
+        let found = self.file.metadata()?;
+        Ok(found.len().min(std::os::unix::fs::MetadataExt::blocks(&found) * 512))
+    }
+
     fn reserve(&self, length: u64) -> io::Result<()> {
         match fallocate(&self.file, FallocateFlags::empty(), 0, length) {
             // Not every file system can; the writes that follow then take the space.

@@ -55,6 +55,8 @@ pub struct DiskFaults {
 #[derive(Debug, Default)]
 struct Shared {
     setting: Mutex<DiskSetting>,
+    /// 0 for the real one.
+    capacity: AtomicU64,
     slowed: AtomicU64,
     refused: AtomicU64,
     failed: AtomicU64,
@@ -66,6 +68,15 @@ impl DiskFaults {
     /// Changes the faults, with immediate effect.
     pub fn set(&self, setting: DiskSetting) {
         *self.lock() = setting;
+    }
+
+    /// Makes a [`Volume`](super::Volume) behave as if its directory had a file system of this size to itself.
+    pub fn set_capacity(&self, bytes: Option<u64>) {
+        self.shared.capacity.store(bytes.map_or(0, |bytes| bytes.max(1)), Ordering::Relaxed);
+    }
+
+    pub(super) fn capacity(&self) -> Option<u64> {
+        Some(self.shared.capacity.load(Ordering::Relaxed)).filter(|&bytes| bytes > 0)
     }
 
     /// The faults injected so far.
@@ -83,7 +94,7 @@ impl DiskFaults {
     }
 
     /// Whether a write has room.
-    fn before_write(&self) -> io::Result<()> {
+    pub(super) fn before_write(&self) -> io::Result<()> {
         if !self.lock().full {
             return Ok(());
         }
@@ -92,7 +103,7 @@ impl DiskFaults {
     }
 
     /// Whether a sync succeeds, after its delay.
-    fn before_sync(&self) -> io::Result<()> {
+    pub(super) fn before_sync(&self) -> io::Result<()> {
         let DiskSetting { sync_delay, sync_fails, .. } = *self.lock();
         if !sync_delay.is_zero() {
             std::thread::sleep(sync_delay);
@@ -323,6 +334,10 @@ impl FaultyFile {
 impl DiskFile for FaultyFile {
     fn length(&self) -> io::Result<u64> {
         self.with_kept(|kept| kept.length(&*self.below))
+    }
+
+    fn allocated_length(&self) -> io::Result<u64> {
+        self.below.allocated_length()
     }
 
     fn reserve(&self, length: u64) -> io::Result<()> {

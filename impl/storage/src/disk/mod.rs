@@ -13,6 +13,7 @@ mod directory;
 mod faulty;
 mod names;
 mod simulated;
+mod volume;
 
 use std::fmt::Debug;
 use std::io;
@@ -21,6 +22,8 @@ use std::sync::Arc;
 pub use directory::DirectoryDisk;
 pub use faulty::{DiskFaults, DiskSetting, DiskToll, FaultyDisk};
 pub use simulated::{Fault, Image, Loss, SECTOR_LENGTH, SimulatedDisk};
+pub(crate) use volume::is_out_of_space;
+pub use volume::{DiskSpace, Volume};
 
 /// A directory of files.
 pub trait Disk: Debug + Send + Sync {
@@ -68,6 +71,14 @@ pub trait DiskFile: Debug + Send + Sync {
     /// # Errors
     /// What the file system reports.
     fn length(&self) -> io::Result<u64>;
+
+    /// The space that it takes on the disk. That is less than its length if parts were never written.
+    ///
+    /// # Errors
+    /// What the file system reports.
+    fn allocated_length(&self) -> io::Result<u64> {
+        self.length()
+    }
 
     /// Allocates space for a file of this length, if the file system can do so in advance. The new bytes
     /// are zero.

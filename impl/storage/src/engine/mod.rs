@@ -183,6 +183,12 @@ pub trait Engine {
         false
     }
 
+    /// Whether disk space is scarce, so that background work which takes more of it should wait. Replicas
+    /// differ in this, so it may decide what is proposed, but never what a command does.
+    fn is_short_of_space(&self) -> bool {
+        false
+    }
+
     /// Hints that a key will be read soon.
     fn prefetch(&self, _key: &[u8]) {}
 

@@ -47,6 +47,10 @@ pub enum StoreError {
         /// What the operating system reported.
         cause: String,
     },
+    /// The disk has no room for a write. Only a call that waits for the disk reports this; a job is tried
+    /// again later.
+    #[error("store: no space left on the disk")]
+    Full,
     /// The store or a library beneath it has a bug. No checksum has failed.
     #[error(
         "internal error of the store: {cause}; this is a bug in Ringleader, so please report it"

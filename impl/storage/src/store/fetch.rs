@@ -7,13 +7,19 @@ use hashbrown::HashSet;
 
 use super::backend::{Checkpoint, Chunk};
 use super::error::Result;
-use super::layer::{Layers, Row};
+use super::layer::{Layers, Row, USUAL_KEY_LENGTH_MAX};
 use super::layout::Space;
 use super::span::{Direction, Span};
 
 /// The most keys and ranges that wait or are being read. A further miss is queued when it is repeated.
 const KEYS_MAX: usize = 32_768;
 const RANGES_MAX: usize = 256;
+
+/// The most batches in progress. Misses that arrive meanwhile form larger batches.
+const BATCHES_MAX: usize = 4;
+
+/// The most of them that read ranges. Keys have batches of their own, so they never wait for a scan.
+const RANGE_BATCHES_MAX: usize = 2;
 
 /// The limits of one batch.
 const BATCH_KEYS_MAX: usize = 256;
@@ -39,22 +45,77 @@ pub(super) struct WantedRange {
     pub(super) bytes: usize,
 }
 
+/// Reads of one kind that wait for a batch.
+#[derive(Debug)]
+struct Queue<T> {
+    waiting: VecDeque<T>,
+    /// How many at the front a flush has outdated once.
+    repeated: usize,
+    /// The batches in progress, and how many of them hold such reads.
+    batches: usize,
+    repeating: usize,
+}
+
+impl<T> Default for Queue<T> {
+    fn default() -> Self {
+        Self { waiting: VecDeque::new(), repeated: 0, batches: 0, repeating: 0 }
+    }
+}
+
+impl<T> Queue<T> {
+    /// The reads of a new batch, and whether they are repeated.
+    fn take(&mut self, count_max: usize) -> (Vec<T>, bool) {
+        let is_repeated = self.repeated > 0;
+        let count = if is_repeated { self.repeated } else { self.waiting.len() }.min(count_max);
+        self.repeated = self.repeated.saturating_sub(count);
+        self.batches += 1;
+        self.repeating += usize::from(is_repeated);
+        (self.waiting.drain(..count).collect(), is_repeated)
+    }
+
+    /// Ends a batch, and queues what it has not read.
+    fn finish(&mut self, unread: Vec<T>, was_repeated: bool, is_outdated: bool) {
+        self.batches -= 1;
+        self.repeating -= usize::from(was_repeated);
+        let front = if was_repeated || is_outdated { 0 } else { self.repeated };
+        self.repeated += if was_repeated || is_outdated { unread.len() } else { 0 };
+        unread.into_iter().rev().for_each(|read| self.waiting.insert(front, read));
+    }
+
+    fn is_repeating(&self) -> bool {
+        self.repeated + self.repeating > 0
+    }
+}
+
 /// What has been asked for and is not in the cache yet.
 #[derive(Debug, Default)]
 pub(super) struct Misses {
-    keys: VecDeque<WantedKey>,
-    ranges: VecDeque<WantedRange>,
+    keys: Queue<WantedKey>,
+    ranges: Queue<WantedRange>,
     /// What is queued or being read, so that it is read only once.
     open_keys: HashSet<(Space, u64)>,
     open_ranges: Vec<WantedRange>,
 }
 
 impl Misses {
-    /// Returns whether the key was added to the queue.
-    pub(super) fn want_key(&mut self, space: Space, hash: u64, key: &[u8]) -> bool {
+    /// Asks for a key that `layers` do not know. Returns whether it was added to the queue.
+    pub(super) fn want(&mut self, layers: &Layers, space: Space, hash: u64, key: &[u8]) -> bool {
+        // The range of a prefix shows as well that a very long key is absent, and takes less of the cache.
+        if key.len() > USUAL_KEY_LENGTH_MAX {
+            let (span, direction) =
+                (Span::under(&key[..USUAL_KEY_LENGTH_MAX]), Direction::Ascending);
+            if layers.leading(space, &span, direction).is_none() {
+                self.want_range(WantedRange { space, span, direction, bytes: CHUNK_BYTES_MIN });
+                return false;
+            }
+        }
+        self.want_key(space, hash, key)
+    }
+
+    fn want_key(&mut self, space: Space, hash: u64, key: &[u8]) -> bool {
         let is_new = self.open_keys.len() < KEYS_MAX && self.open_keys.insert((space, hash));
         if is_new {
-            self.keys.push_back(WantedKey { space, hash, key: key.to_vec() });
+            self.keys.waiting.push_back(WantedKey { space, hash, key: key.to_vec() });
         }
         is_new
     }
@@ -62,38 +123,50 @@ impl Misses {
     pub(super) fn want_range(&mut self, range: WantedRange) {
         if self.open_ranges.len() < RANGES_MAX && !self.open_ranges.contains(&range) {
             self.open_ranges.push(range.clone());
-            self.ranges.push_back(range);
+            self.ranges.waiting.push_back(range);
         }
     }
 
     /// The next batch, to be read from the checkpoint that flush number `flushes` left.
     pub(super) fn take(&mut self, checkpoint: &Arc<dyn Checkpoint>, flushes: u64) -> Option<Batch> {
-        if self.keys.is_empty() && self.ranges.is_empty() {
+        if self.keys.batches + self.ranges.batches >= BATCHES_MAX {
             return None;
         }
-        Some(Batch {
-            checkpoint: Some(Arc::clone(checkpoint)),
-            flushes,
-            keys: self.keys.drain(..self.keys.len().min(BATCH_KEYS_MAX)).collect(),
-            ranges: self.ranges.drain(..self.ranges.len().min(BATCH_RANGES_MAX)).collect(),
-            values: Vec::new(),
-            chunks: Vec::new(),
-        })
+        // Keys must not keep all ranges waiting either.
+        let ranges_max = if self.keys.waiting.is_empty() { RANGE_BATCHES_MAX } else { 1 };
+        let (mut keys, mut ranges) = (Vec::new(), Vec::new());
+        let is_repeated;
+        if !self.ranges.waiting.is_empty() && self.ranges.batches < ranges_max {
+            (ranges, is_repeated) = self.ranges.take(BATCH_RANGES_MAX);
+        } else if self.keys.waiting.is_empty() {
+            return None;
+        } else {
+            (keys, is_repeated) = self.keys.take(BATCH_KEYS_MAX);
+        }
+        let (checkpoint, values, chunks) = (Some(Arc::clone(checkpoint)), Vec::new(), Vec::new());
+        Some(Batch { checkpoint, flushes, is_repeated, keys, ranges, values, chunks })
     }
 
-    /// Caches what a batch has read, and queues the rest of it again. Returns false if the batch is
-    /// outdated, because a flush has finished since it began; then all of it is queued again.
-    pub(super) fn complete(&mut self, mut batch: Batch, flushes: u64, layers: &mut Layers) -> bool {
+    /// Whether a read that a flush has outdated is still open. The next flush waits for it, so that frequent
+    /// flushes cannot starve it.
+    pub(super) fn is_repeating(&self) -> bool {
+        self.keys.is_repeating() || self.ranges.is_repeating()
+    }
+
+    /// Caches what a batch has read, and queues the rest of it again. If a flush has finished since the
+    /// batch began, all of it is queued again.
+    pub(super) fn complete(&mut self, mut batch: Batch, flushes: u64, layers: &mut Layers) {
         let is_current = batch.flushes == flushes;
         if !is_current {
             batch.values.clear();
             batch.chunks.clear();
         }
-        for key in batch.keys.drain(batch.values.len()..).rev() {
-            self.keys.push_front(key);
-        }
-        for range in batch.ranges.drain(batch.chunks.len()..).rev() {
-            self.ranges.push_front(range);
+        if batch.ranges.is_empty() {
+            let unread = batch.keys.split_off(batch.values.len());
+            self.keys.finish(unread, batch.is_repeated, !is_current);
+        } else {
+            let unread = batch.ranges.split_off(batch.chunks.len());
+            self.ranges.finish(unread, batch.is_repeated, !is_current);
         }
         for (wanted, value) in batch.keys.into_iter().zip(batch.values) {
             self.open_keys.remove(&(wanted.space, wanted.hash));
@@ -104,16 +177,16 @@ impl Misses {
             self.open_ranges.retain(|it| *it != wanted);
             layers.fill(wanted.space, &chunk.rows, Some(chunk.span));
         }
-        is_current
     }
 }
 
-/// Keys and ranges that one job reads, with the results for a prefix of each.
+/// Keys or ranges that one job reads, with the results for the first ones.
 #[derive(Debug)]
 pub(super) struct Batch {
     /// Released by the job, since releasing a checkpoint may delete files.
     checkpoint: Option<Arc<dyn Checkpoint>>,
     flushes: u64,
+    is_repeated: bool,
     keys: Vec<WantedKey>,
     ranges: Vec<WantedRange>,
     values: Vec<Option<Vec<u8>>>,
@@ -135,7 +208,7 @@ impl Batch {
         for wanted in &self.ranges {
             let scan = (wanted.space, &wanted.span, wanted.direction);
             let chunk = checkpoint.chunk(scan, wanted.bytes)?;
-            bytes += chunk.bytes;
+            bytes += chunk.bytes + chunk.wasted_bytes;
             self.chunks.push(chunk);
             if bytes >= BATCH_BYTES_MAX {
                 break;

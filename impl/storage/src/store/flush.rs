@@ -4,7 +4,7 @@ use std::sync::{Arc, Mutex};
 
 use super::backend::{Backend, Checkpoint, Write};
 use super::catalog::{CATALOG_SPACE, Garbage};
-use super::error::{Result, guarded};
+use super::error::{Result, StoreError, guarded};
 use super::layer::{Layer, Row};
 use super::layout::Space;
 use super::span::{Direction, Span};
@@ -19,8 +19,6 @@ pub(super) const DELETED_RANGES_MAX: usize = 1024;
 #[derive(Debug)]
 pub(super) struct Flush {
     pub(super) backend: Arc<dyn Backend>,
-    /// The state before it.
-    pub(super) checkpoint: Arc<dyn Checkpoint>,
     pub(super) metadata: Vec<Row>,
     pub(super) frozen: Arc<Layer>,
     /// Ranges that an earlier flush abandoned, so that `frozen` has no key in them.
@@ -33,6 +31,8 @@ pub(super) struct Flushed {
     pub(super) checkpoint: Arc<dyn Checkpoint>,
     /// What is left of each abandoned range that it worked on.
     pub(super) garbage: Vec<(u64, Option<Span>)>,
+    /// The size of what it deleted from them.
+    pub(super) deleted_bytes: u64,
 }
 
 pub(super) fn metadata_writes(rows: &[Row]) -> impl Iterator<Item = Write<'_>> {
@@ -40,14 +40,17 @@ pub(super) fn metadata_writes(rows: &[Row]) -> impl Iterator<Item = Write<'_>> {
 }
 
 impl Flush {
-    fn run(self) -> Result<Flushed> {
+    fn run(&self) -> Result<Flushed> {
         let mut deleted: Vec<(Space, Vec<u8>)> = Vec::new();
         let (mut garbage, mut bytes) = (Vec::new(), 0);
-        for (id, Garbage { space, span, .. }) in self.garbage {
-            let scan = (space, &span, Direction::Ascending);
-            let chunk = self.checkpoint.chunk(scan, DELETED_BYTES_MAX - bytes)?;
-            deleted.extend(chunk.rows.into_iter().map(|(key, _)| (space, key)));
-            garbage.push((id, span.after(chunk.span, Direction::Ascending)));
+        let before = (!self.garbage.is_empty()).then(|| self.backend.checkpoint()).transpose()?;
+        for ((id, Garbage { space, span, .. }), before) in
+            self.garbage.iter().zip(before.iter().cycle())
+        {
+            let chunk =
+                before.chunk((*space, span, Direction::Ascending), DELETED_BYTES_MAX - bytes)?;
+            deleted.extend(chunk.rows.into_iter().map(|(key, _)| (*space, key)));
+            garbage.push((*id, span.clone().after(chunk.span, Direction::Ascending)));
             bytes += chunk.bytes + chunk.wasted_bytes;
             if bytes >= DELETED_BYTES_MAX {
                 break;
@@ -61,7 +64,7 @@ impl Flush {
             _ => changes.next().or_else(|| deletions.next()),
         });
         self.backend.write(&mut merged)?;
-        Ok(Flushed { checkpoint: self.backend.checkpoint()?, garbage })
+        Ok(Flushed { checkpoint: self.backend.checkpoint()?, garbage, deleted_bytes: bytes as u64 })
     }
 }
 
@@ -78,12 +81,14 @@ impl SharedFlush {
     pub(super) fn run(&self) {
         let mut state = self.0.lock().expect("panics of a flush are caught");
         if let Some(flush) = state.0.take() {
-            state.1 = Some(guarded(|| flush.run()));
+            let result = guarded(|| flush.run());
+            state.0 = matches!(result, Err(StoreError::Full)).then_some(flush);
+            state.1 = Some(result);
         }
     }
 
-    pub(super) fn take_result(&self) -> Result<Flushed> {
-        let result = self.0.lock().expect("panics of a flush are caught").1.take();
-        result.expect("the result is taken once, after `run`")
+    /// The result of the last run, unless it was taken. After [`StoreError::Full`] it can run again.
+    pub(super) fn take_result(&self) -> Option<Result<Flushed>> {
+        self.0.lock().expect("panics of a flush are caught").1.take()
     }
 }

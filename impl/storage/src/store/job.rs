@@ -3,14 +3,13 @@
 use std::fmt::Debug;
 use std::sync::Arc;
 
-use super::backend::{Backend, Checkpoint};
+use super::backend::{Backend, Checkpoint, Reclaim, Scrubbed};
 use super::error::{Result, guarded};
 use super::fetch::Batch;
 use super::flush::SharedFlush;
 use super::layout::Space;
-use super::snapshot::PartRead;
+use super::snapshot::{PartRead, PartStep};
 use super::span::Span;
-use crate::engine::Part;
 
 /// What a [`Job`] does. A store has at most one flush and one compaction in progress. Each kind needs
 /// threads of its own, so that a long job does not delay a short one.
@@ -21,7 +20,7 @@ pub enum JobKind {
     Fetch,
     /// Writes the changes in memory to the disk.
     Flush,
-    /// Merges files. It pauses, to leave most of the disk to others.
+    /// Merges or verifies files. It pauses, to leave most of the disk to others.
     Compact,
 }
 
@@ -37,21 +36,24 @@ pub(super) struct Compaction {
     /// The number of finished flushes when it began.
     pub(super) flushes: u64,
     pub(super) is_paced: bool,
+    pub(super) reclaim: Option<Reclaim>,
 }
 
 #[derive(Debug)]
 pub(super) struct Compacted {
     pub(super) checkpoint: Arc<dyn Checkpoint>,
     pub(super) has_more: bool,
+    pub(super) ends_reclaiming: bool,
     pub(super) ids: Vec<u64>,
     pub(super) flushes: u64,
 }
 
 impl Compaction {
     fn run(self) -> Result<Compacted> {
-        let Self { backend, abandoned, ids, flushes, is_paced } = self;
-        let has_more = backend.compact(&abandoned, is_paced)?;
-        Ok(Compacted { checkpoint: backend.checkpoint()?, has_more, ids, flushes })
+        let Self { backend, abandoned, ids, flushes, is_paced, reclaim } = self;
+        let has_more = backend.compact(&abandoned, is_paced, reclaim)?;
+        let ends_reclaiming = reclaim.is_some() && !has_more;
+        Ok(Compacted { checkpoint: backend.checkpoint()?, has_more, ends_reclaiming, ids, flushes })
     }
 }
 
@@ -62,15 +64,18 @@ pub(super) enum Work {
     Release(Vec<Retired>),
     Flush(Arc<SharedFlush>),
     Compact(Compaction),
+    /// Verifies about this many bytes.
+    Scrub(Arc<dyn Backend>, u64),
 }
 
 #[derive(Debug)]
 pub(super) enum Outcome {
     Fetched(Batch),
-    Part(u64, Part),
+    Part(u64, PartStep),
     Released,
     Flushed(Arc<SharedFlush>),
     Compacted(Compacted),
+    Scrubbed(Scrubbed),
 }
 
 /// Disk work from [`Store::take_job`](super::Store::take_job).
@@ -90,7 +95,7 @@ impl Job {
         match self.0 {
             Work::Fetch(_) | Work::Part(..) | Work::Release(_) => JobKind::Fetch,
             Work::Flush(_) => JobKind::Flush,
-            Work::Compact(_) => JobKind::Compact,
+            Work::Compact(_) | Work::Scrub(..) => JobKind::Compact,
         }
     }
 
@@ -108,6 +113,7 @@ impl Job {
                 Ok(Outcome::Flushed(flush))
             }
             Work::Compact(compaction) => compaction.run().map(Outcome::Compacted),
+            Work::Scrub(backend, bytes) => backend.scrub(bytes).map(Outcome::Scrubbed),
         }))
     }
 }

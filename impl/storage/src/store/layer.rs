@@ -10,10 +10,12 @@
 //! Eviction drops whole layers, oldest first, so an outdated entry never outlives the one that hides it.
 //! A cache layer also lists the ranges that it holds completely, which is what lets a scan run in memory.
 
+use std::cell::RefCell;
 use std::collections::{BTreeMap, VecDeque};
 use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 
+use super::gaps::Gaps;
 use super::layout::Space;
 use super::span::{Direction, End, Span, SpanSet};
 use crate::engine::delta::{Delta, Entry};
@@ -28,6 +30,13 @@ const CACHE_LAYERS_MAX: usize = 16;
 /// milliseconds at most. A larger one becomes a layer of its own.
 const COPIED_KEYS_MAX: usize = 16_384;
 const COPIED_BYTES_MAX: usize = 4 << 20;
+
+/// The assumed size of a deleted value that memory does not hold.
+const UNKNOWN_VALUE_BYTES: usize = 4096;
+
+/// No valid key of a table is longer. The index key of an item that is older than the index may be, and
+/// deleting such keys must not fill the memory.
+pub(super) const USUAL_KEY_LENGTH_MAX: usize = 16 << 10;
 
 /// A key with its value, or with `None` if it is absent.
 pub(super) type Row = (Vec<u8>, Option<Vec<u8>>);
@@ -90,12 +99,20 @@ pub(super) struct Layers {
     cache: VecDeque<Layer>,
     /// The size at which a cache layer takes no more rows.
     layer_bytes: usize,
+    /// An estimate of what the deletions in the delta will free.
+    deleted_bytes: u64,
+    pub(super) gaps: RefCell<Gaps>,
 }
 
 impl Layers {
     pub(super) fn new(layer_bytes: usize) -> Self {
         let (hasher, delta) = (RandomState::new(), Layer::default());
-        Self { hasher, delta, frozen: None, cache: VecDeque::new(), layer_bytes }
+        let (frozen, cache, deleted_bytes, gaps) = Default::default();
+        Self { hasher, delta, frozen, cache, layer_bytes, deleted_bytes, gaps }
+    }
+
+    pub(super) fn deleted_bytes(&self) -> u64 {
+        self.deleted_bytes
     }
 
     pub(super) fn delta_bytes(&self) -> usize {
@@ -133,7 +150,17 @@ impl Layers {
 
     /// Records a change.
     pub(super) fn set(&mut self, space: Space, key: &[u8], value: Option<&[u8]>) {
-        self.delta.set(space, self.hash(key), key, value);
+        let hash = self.hash(key);
+        if value.is_some() {
+            self.gaps.get_mut().remove(space, key);
+        } else {
+            self.deleted_bytes += match self.get(space, hash, key) {
+                Lookup::Known(None) if key.len() > USUAL_KEY_LENGTH_MAX => return,
+                Lookup::Known(old) => old.map_or(0, |old| key.len() + old.len()),
+                Lookup::Unknown => UNKNOWN_VALUE_BYTES,
+            } as u64;
+        }
+        self.delta.set(space, hash, key, value);
     }
 
     /// The leading part of a scan that memory can serve, and how many cache layers it takes.
@@ -149,12 +176,12 @@ impl Layers {
     }
 
     /// Visits a span of the dirty layers, over `depth` cache layers, over rows from the disk that are in
-    /// scan order. Returns false if `visit` did.
+    /// scan order. It visits deleted keys too. Returns false if `visit` did.
     pub(super) fn scan(
         &self,
         (space, span, direction): (Space, &Span, Direction),
         (depth, stored): (usize, &[Row]),
-        visit: &mut dyn FnMut(&[u8], &[u8]) -> bool,
+        visit: &mut impl FnMut(&[u8], Option<&[u8]>) -> bool,
     ) -> bool {
         let layers = self.dirty().chain(self.cache.iter().take(depth));
         let mut sources: Vec<Box<dyn Iterator<Item = Entry<'_>>>> = Vec::new();
@@ -171,7 +198,7 @@ impl Layers {
             // Of equal keys `min_by` returns the first, which is the newest.
             let next = heads.iter().flatten().min_by(|a, b| direction.compare(a.0, b.0));
             let Some(&(key, value)) = next else { return true };
-            if value.is_some_and(|value| !visit(key, value)) {
+            if !visit(key, value) {
                 return false;
             }
             for (head, source) in heads.iter_mut().zip(&mut sources) {
@@ -204,6 +231,7 @@ impl Layers {
 
     pub(super) fn freeze(&mut self) -> Arc<Layer> {
         assert!(self.frozen.is_none(), "one flush at a time");
+        self.deleted_bytes = 0;
         Arc::clone(self.frozen.insert(Arc::new(std::mem::take(&mut self.delta))))
     }
 
@@ -211,6 +239,7 @@ impl Layers {
     pub(super) fn flushed(&mut self) {
         let frozen = self.frozen.take().and_then(Arc::into_inner);
         let frozen = frozen.expect("a finished flush has released its layer");
+        self.gaps.get_mut().renew();
         let keys: usize = frozen.shards.values().map(|shard| shard.rows.len()).sum();
         if keys > COPIED_KEYS_MAX || frozen.bytes > COPIED_BYTES_MAX {
             self.cache.push_front(frozen);

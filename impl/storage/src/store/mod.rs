@@ -38,11 +38,14 @@ mod catalog;
 mod error;
 mod fetch;
 mod flush;
+mod gaps;
 mod import;
 mod job;
 mod layer;
 mod layout;
+mod maintenance;
 mod options;
+mod scan;
 mod schedule;
 mod snapshot;
 mod span;
@@ -67,10 +70,11 @@ use self::catalog::{CATALOG_SPACE, Catalog};
 use self::error::{Result, guarded};
 use self::layer::Layers;
 use self::layout::Space;
+use self::maintenance::Maintenance;
 use self::options::WORKING_SET_BYTES;
 use self::schedule::{Queues, Schedule};
 use self::span::Span;
-use crate::disk::Disk;
+use crate::disk::{Disk, Volume};
 
 /// The format version that this release writes. Versions 1 and 2 are those of
 /// [`TreeEngine`](crate::engine::TreeEngine).
@@ -99,6 +103,7 @@ struct State {
     catalog: Catalog,
     layers: Layers,
     schedule: Schedule,
+    maintenance: Maintenance,
     shape: Shape,
     /// The state that the last finished flush left.
     checkpoint: Arc<dyn Checkpoint>,
@@ -145,7 +150,15 @@ impl Store {
     /// # Errors
     /// When the files are damaged, have a later version, are in use, or cannot be read or written.
     pub fn open_lsm(parent: &Path, options: StoreOptions) -> Result<Self> {
-        Self::open(options, |initial| Lsm::open(parent, &options, initial))
+        Self::open_lsm_on(Volume::new(parent), options)
+    }
+
+    /// [`Store::open_lsm`] in the directory of a volume, which may have injected faults.
+    ///
+    /// # Errors
+    /// As for [`Store::open_lsm`].
+    pub fn open_lsm_on(volume: Volume, options: StoreOptions) -> Result<Self> {
+        Self::open(options, |initial| Lsm::open(volume, &options, initial))
     }
 
     /// Opens a store on a backend, which is given the rows to create a missing store with.
@@ -160,7 +173,17 @@ impl Store {
             let catalog = Catalog::decode(&checkpoint.rows(CATALOG_SPACE)?)?;
             let layers = Layers::new(options.memory_bytes.max(WORKING_SET_BYTES) / 8);
             let (schedule, shape) = (Schedule::default(), checkpoint.shape());
-            Ok(State { options, catalog, layers, schedule, shape, checkpoint, backend })
+            let maintenance = Maintenance::default();
+            Ok(State {
+                options,
+                catalog,
+                layers,
+                schedule,
+                maintenance,
+                shape,
+                checkpoint,
+                backend,
+            })
         })?;
         Ok(Self(Rc::new(Shared {
             state: RefCell::new(state),
@@ -289,6 +312,7 @@ impl Store {
             delta_bytes: state.layers.delta_bytes() + state.layers.frozen_bytes(),
             cache_bytes: state.layers.cache_bytes(),
             disk_bytes: state.shape.disk_bytes,
+            reusable_bytes: state.shape.reusable_bytes,
             views: state.catalog.views.len(),
             garbage_ranges: state.catalog.garbage.len(),
             misses: queues.pending_reads,
@@ -296,11 +320,21 @@ impl Store {
             fetches: state.schedule.fetches,
             flushes: state.schedule.flushes,
             level_0_runs: state.shape.level_0_runs,
+            level_0_bytes: state.shape.level_0_bytes,
             compactions: state.shape.compactions,
             compacted_bytes: state.shape.compacted_bytes,
             compaction_micros: state.shape.compaction_micros,
             compaction_pause_micros: state.shape.compaction_pause_micros,
+            lacks_room: state.shape.is_compaction_postponed || state.schedule.is_flush_postponed(),
+            scrubbed_bytes: state.maintenance.scrubbed_bytes,
+            scrubs: state.maintenance.scrubs,
         }
+    }
+
+    /// The failure that has made the store unusable, if there was one.
+    #[must_use]
+    pub fn failure(&self) -> Option<StoreError> {
+        self.0.failure.get().cloned()
     }
 
     fn is_blocking(&self) -> bool {

@@ -6,6 +6,9 @@ use std::hash::{BuildHasher, RandomState};
 /// everything that one command or page reads, so a repeated call always gets further.
 pub(super) const WORKING_SET_BYTES: usize = 32 << 20;
 
+/// The default of [`StoreOptions::file_bytes`]. Each file is synced as a whole, which delays the log.
+const FILE_BYTES: u64 = 32 << 20;
+
 /// The settings of a [`Store`](super::Store).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -18,6 +21,13 @@ pub struct StoreOptions {
     pub compaction_percent: u8,
     /// How many files the LSM tree may have open. It takes about 32 if this is less.
     pub open_files: usize,
+    /// The size of the files that compaction writes, at most 32 MiB. A smaller size also limits flushes. A
+    /// compaction needs room for about ten files.
+    pub file_bytes: u64,
+    /// The free space that compaction leaves on the disk. A compaction that needs more is postponed.
+    pub spare_bytes: u64,
+    /// How many bytes the scrub verifies in one [tick](super::Store::tick). With 0 there is no scrub.
+    pub scrub_bytes: u64,
 }
 
 impl Default for StoreOptions {
@@ -30,13 +40,27 @@ impl StoreOptions {
     /// Options with a memory budget and the id of a new store.
     #[must_use]
     pub const fn new(memory_bytes: usize, id: u64) -> Self {
-        Self { memory_bytes, id, compaction_percent: 50, open_files: 256 }
+        Self {
+            memory_bytes,
+            id,
+            compaction_percent: 50,
+            open_files: 256,
+            file_bytes: FILE_BYTES,
+            spare_bytes: 0,
+            scrub_bytes: 4 << 20,
+        }
     }
 
     /// The size at which the delta is flushed. It is full at twice this size, so that the delta and the
     /// frozen delta take at most half of the budget.
     pub(super) fn delta_bytes(&self) -> usize {
-        (self.memory_bytes / 8).max(1)
+        let for_small_disk =
+            usize::try_from(self.file_bytes).ok().filter(|_| self.file_bytes < FILE_BYTES);
+        (self.memory_bytes / 8).min(for_small_disk.unwrap_or(usize::MAX)).max(1)
+    }
+
+    pub(super) fn table_bytes(&self) -> u64 {
+        self.file_bytes.clamp(1, FILE_BYTES)
     }
 
     /// The backend's cache of pages or blocks.
@@ -57,6 +81,9 @@ pub struct StoreStats {
     pub cache_bytes: usize,
     /// The size of the files.
     pub disk_bytes: u64,
+    /// The part of it that the B-tree can reuse. It is counted only while space is short, and is otherwise
+    /// too low.
+    pub reusable_bytes: u64,
     /// The number of views.
     pub views: usize,
     /// Abandoned key ranges that are not deleted yet.
@@ -71,6 +98,8 @@ pub struct StoreStats {
     pub flushes: u64,
     /// Sorted runs that await their first compaction.
     pub level_0_runs: usize,
+    /// Their size. Their compaction needs at least as much free space.
+    pub level_0_bytes: u64,
     /// Finished compactions.
     pub compactions: u64,
     /// Bytes of keys and values that compactions have rewritten.
@@ -79,4 +108,10 @@ pub struct StoreStats {
     pub compaction_micros: u64,
     /// The time that compactions have paused, in microseconds.
     pub compaction_pause_micros: u64,
+    /// Whether a flush or a compaction waits for free space.
+    pub lacks_room: bool,
+    /// Bytes that the scrub has verified.
+    pub scrubbed_bytes: u64,
+    /// Finished passes of the scrub over all files.
+    pub scrubs: u64,
 }

@@ -11,11 +11,11 @@ use super::options::WORKING_SET_BYTES;
 use super::snapshot::PartReads;
 use super::{State, Store};
 
-/// The most fetches in progress. Misses that arrive meanwhile form larger batches.
-const FETCHES_MAX: usize = 4;
-
 /// Flushes wait for compaction at this many runs in level 0. The delta then fills, which slows writers.
 const LEVEL_0_RUNS_MAX: usize = 20;
+
+/// They wait at this many even if there is no room to compact. The tree's format allows 255.
+const LEVEL_0_RUNS_LIMIT: usize = 128;
 
 /// What reads ask for. It is separate from [`State`] because reads only borrow that.
 #[derive(Debug, Default)]
@@ -32,6 +32,12 @@ impl Queues {
         self.pending_reads += 1;
         StoreError::Pending
     }
+
+    /// For a read that has worked long enough. The completion of an empty job has it repeated.
+    pub(super) fn yielded(&mut self) -> StoreError {
+        self.retired.push(Box::new(()));
+        self.pending()
+    }
 }
 
 /// The flush in progress, and what it makes durable.
@@ -40,6 +46,18 @@ struct Flushing {
     flush: Arc<SharedFlush>,
     version: u64,
     positions: Vec<(SharedView, Position)>,
+    /// An estimate of what its deletions will free.
+    deleted_bytes: u64,
+    attempt: Attempt,
+}
+
+/// A flush that finds the disk full is tried again at the next tick.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Attempt {
+    First,
+    Failed,
+    Due,
+    Repeated,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -60,12 +78,31 @@ pub(super) struct Schedule {
     pub(super) fetches: u64,
     flushing: Option<Flushing>,
     compacting: Compacting,
-    fetching: usize,
-    /// Set when a flush has outdated a fetch. The next flush waits for a fetch to succeed, so that
-    /// frequent flushes cannot starve reads.
-    is_refetching: bool,
     /// The number of pending reads when the last flush finished.
     pending_reads: u64,
+}
+
+impl Schedule {
+    pub(super) fn want_compaction(&mut self) {
+        if self.compacting == Compacting::Idle {
+            self.compacting = Compacting::Due;
+        }
+    }
+
+    pub(super) fn retry_flush(&mut self) {
+        if let Some(flushing) = self.flushing.as_mut().filter(|it| it.attempt == Attempt::Failed) {
+            flushing.attempt = Attempt::Due;
+        }
+    }
+
+    pub(super) fn is_flush_postponed(&self) -> bool {
+        self.flushing.as_ref().is_some_and(|it| it.attempt != Attempt::First)
+    }
+
+    fn is_flush_running(&self) -> bool {
+        let is_running = |it: &Flushing| matches!(it.attempt, Attempt::First | Attempt::Repeated);
+        self.flushing.as_ref().is_some_and(is_running)
+    }
 }
 
 impl State {
@@ -80,14 +117,15 @@ impl State {
         garbage.take_while(|(_, garbage)| garbage.version <= self.schedule.durable_version)
     }
 
-    fn is_flush_due(&self) -> bool {
+    fn is_flush_due(&self, misses: &Misses) -> bool {
         let schedule = &self.schedule;
         let is_needed = || {
             schedule.wanted_version > schedule.durable_version
                 || self.layers.delta_bytes() >= self.options.delta_bytes()
                 || self.deletable().next().is_some()
         };
-        let is_held_back = schedule.is_refetching
+        let is_held_back = misses.is_repeating()
+            || self.shape.level_0_runs >= LEVEL_0_RUNS_LIMIT
             || (self.shape.level_0_runs >= LEVEL_0_RUNS_MAX
                 && schedule.compacting != Compacting::Idle);
         schedule.flushing.is_none() && !is_held_back && is_needed()
@@ -96,19 +134,32 @@ impl State {
     fn begin_flush(&mut self) -> Arc<SharedFlush> {
         let garbage = self.deletable().map(|(&id, garbage)| (id, garbage.clone())).collect();
         let (metadata, positions) = self.catalog.take_changes();
-        let (backend, checkpoint) = (Arc::clone(&self.backend), Arc::clone(&self.checkpoint));
+        let (backend, deleted_bytes) = (Arc::clone(&self.backend), self.layers.deleted_bytes());
         let frozen = self.layers.freeze();
-        let flush = SharedFlush::new(Flush { backend, checkpoint, metadata, frozen, garbage });
-        let version = self.catalog.version;
-        self.schedule.flushing = Some(Flushing { flush: Arc::clone(&flush), version, positions });
+        let flush = SharedFlush::new(Flush { backend, metadata, frozen, garbage });
+        let (version, attempt) = (self.catalog.version, Attempt::First);
+        self.schedule.flushing = Some(Flushing {
+            flush: Arc::clone(&flush),
+            version,
+            positions,
+            deleted_bytes,
+            attempt,
+        });
         flush
     }
 
     fn end_flush(&mut self, flush: &Arc<SharedFlush>, queues: &mut Queues) -> Result<()> {
         // A blocking call may have ended this flush already.
+        let Some(result) = flush.take_result() else { return Ok(()) };
         let flushing = self.schedule.flushing.take_if(|it| Arc::ptr_eq(&it.flush, flush));
-        let Some(Flushing { version, positions, .. }) = flushing else { return Ok(()) };
-        let flushed = flush.take_result()?;
+        let flushing = flushing.expect("only the flush in progress has a result");
+        self.schedule.want_compaction();
+        if matches!(result, Err(StoreError::Full)) {
+            self.schedule.flushing = Some(Flushing { attempt: Attempt::Failed, ..flushing });
+            return Ok(());
+        }
+        let (Flushing { version, positions, deleted_bytes, .. }, flushed) = (flushing, result?);
+        self.maintenance.flushed(deleted_bytes + flushed.deleted_bytes);
         self.shape = flushed.checkpoint.shape();
         queues.retired.push(Box::new(std::mem::replace(&mut self.checkpoint, flushed.checkpoint)));
         self.layers.flushed();
@@ -122,9 +173,6 @@ impl State {
         assert!(version >= schedule.durable_version, "flushes finish in order");
         schedule.durable_version = version;
         schedule.flushes += 1;
-        if schedule.compacting == Compacting::Idle {
-            schedule.compacting = Compacting::Due;
-        }
         let earlier = std::mem::replace(&mut schedule.pending_reads, queues.pending_reads);
         let is_quiet = earlier == queues.pending_reads;
         self.evict(if is_quiet { 0 } else { WORKING_SET_BYTES }, queues);
@@ -132,14 +180,17 @@ impl State {
     }
 
     fn begin_compaction(&mut self, is_paced: bool) -> Option<Compaction> {
-        if self.schedule.compacting != Compacting::Due || !self.backend.compacts() {
+        let has_work = self.backend.compacts() || self.maintenance.is_reclaiming();
+        if self.schedule.compacting != Compacting::Due || !has_work {
             return None;
         }
         self.schedule.compacting = Compacting::Running;
-        let unpruned = self.durable_garbage().filter(|(_, garbage)| !garbage.is_pruned);
+        let compacts = self.backend.compacts();
+        let unpruned = self.durable_garbage().filter(|(_, it)| compacts && !it.is_pruned);
         let (ids, abandoned) = unpruned.map(|(&id, it)| (id, (it.space, it.span.clone()))).unzip();
         let (backend, flushes) = (Arc::clone(&self.backend), self.schedule.flushes);
-        Some(Compaction { backend, abandoned, ids, flushes, is_paced })
+        let reclaim = if is_paced { self.maintenance.take_reclaim() } else { None };
+        Some(Compaction { backend, abandoned, ids, flushes, is_paced, reclaim })
     }
 
     fn end_compaction(&mut self, mut compacted: Compacted, queues: &mut Queues) {
@@ -147,11 +198,14 @@ impl State {
             self.catalog.garbage.get_mut(id).expect("it is deleted after pruning").is_pruned = true;
         }
         let has_flushed = compacted.flushes != self.schedule.flushes;
-        let is_due = compacted.has_more || has_flushed;
+        if compacted.ends_reclaiming {
+            self.maintenance.end_reclaiming();
+        }
+        let is_due = compacted.has_more || has_flushed || self.maintenance.is_reclaiming();
         self.schedule.compacting = if is_due { Compacting::Due } else { Compacting::Idle };
         self.shape = compacted.checkpoint.shape();
         // The same rows in other files. Switching to them releases the old files.
-        if !has_flushed && self.schedule.flushing.is_none() {
+        if !has_flushed && !self.schedule.is_flush_running() {
             std::mem::swap(&mut self.checkpoint, &mut compacted.checkpoint);
         }
         queues.retired.push(Box::new(compacted.checkpoint));
@@ -168,13 +222,16 @@ impl State {
 
     fn take_work(&mut self, queues: &mut Queues) -> Option<Work> {
         self.evict(WORKING_SET_BYTES, queues);
-        if self.schedule.fetching < FETCHES_MAX
-            && let Some(batch) = queues.misses.take(&self.checkpoint, self.schedule.flushes)
-        {
-            self.schedule.fetching += 1;
+        if let Some(batch) = queues.misses.take(&self.checkpoint, self.schedule.flushes) {
             return Some(Work::Fetch(batch));
         }
-        if self.is_flush_due() {
+        if let Some(flushing) =
+            self.schedule.flushing.as_mut().filter(|it| it.attempt == Attempt::Due)
+        {
+            flushing.attempt = Attempt::Repeated;
+            return Some(Work::Flush(Arc::clone(&flushing.flush)));
+        }
+        if self.is_flush_due(&queues.misses) {
             return Some(Work::Flush(self.begin_flush()));
         }
         if let Some((id, read)) = queues.parts.take() {
@@ -183,22 +240,23 @@ impl State {
         if !queues.retired.is_empty() {
             return Some(Work::Release(std::mem::take(&mut queues.retired)));
         }
+        if self.options.scrub_bytes > 0 && self.maintenance.begin_scrub_step() {
+            return Some(Work::Scrub(Arc::clone(&self.backend), self.options.scrub_bytes));
+        }
         self.begin_compaction(true).map(Work::Compact)
     }
 
     fn complete(&mut self, outcome: Outcome, queues: &mut Queues) -> Result<()> {
         match outcome {
             Outcome::Fetched(batch) => {
-                let schedule = &mut self.schedule;
-                schedule.fetching -= 1;
-                schedule.fetches += 1;
-                schedule.is_refetching =
-                    !queues.misses.complete(batch, schedule.flushes, &mut self.layers);
+                self.schedule.fetches += 1;
+                queues.misses.complete(batch, self.schedule.flushes, &mut self.layers);
             }
             Outcome::Part(id, part) => queues.parts.complete(id, part),
             Outcome::Released => {}
             Outcome::Flushed(flush) => self.end_flush(&flush, queues)?,
             Outcome::Compacted(compacted) => self.end_compaction(compacted, queues),
+            Outcome::Scrubbed(scrubbed) => self.maintenance.end_scrub_step(scrubbed),
         }
         Ok(())
     }
@@ -240,7 +298,7 @@ impl Store {
     /// Makes all changes durable, on this thread. A flush job that is in progress is finished first.
     ///
     /// # Errors
-    /// As for [`Store::complete`].
+    /// As for [`Store::complete`], or [`StoreError::Full`], after which the store remains usable.
     pub fn flush(&self) -> Result<()> {
         self.check()?;
         while self.durable_version() < self.version() {
@@ -249,6 +307,9 @@ impl Store {
             let flush = running.unwrap_or_else(|| state.begin_flush());
             drop(state);
             self.complete(Job(Work::Flush(flush)).run())?;
+            if self.0.state.borrow().schedule.is_flush_postponed() {
+                return Err(StoreError::Full);
+            }
         }
         self.0.queues.borrow_mut().retired.clear();
         Ok(())

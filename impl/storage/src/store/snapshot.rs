@@ -2,12 +2,12 @@
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, VecDeque};
-use std::ops::Bound;
+use std::ops::{Bound, ControlFlow};
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
 
 use super::Store;
-use super::backend::Checkpoint;
+use super::backend::{Checkpoint, WASTED_BYTES_MAX};
 use super::catalog::Position;
 use super::error::{Result, StoreError, guarded};
 use super::layout::Layout;
@@ -30,24 +30,44 @@ struct Request {
 pub(super) struct PartRead {
     checkpoint: Arc<dyn Checkpoint>,
     layout: Arc<Layout>,
-    request: Request,
+    /// The last key that it has passed.
+    after: Option<Vec<u8>>,
+    part: PartWriter,
 }
 
+/// A part, or its reading if deleted keys have taken too long for one job.
+pub(super) type PartStep = ControlFlow<Part, PartRead>;
+
 impl PartRead {
-    pub(super) fn run(self) -> Result<Part> {
-        let start = self.request.after.as_deref().map_or(Bound::Unbounded, Bound::Excluded);
-        let mut part = PartWriter::new(self.request.bytes_max);
-        let mut has_room = true;
+    pub(super) fn run(mut self) -> Result<PartStep> {
+        let after = self.after.take();
+        let start = after.as_deref().map_or(Bound::Unbounded, Bound::Excluded);
+        let (mut has_room, mut wasted_bytes) = (true, 0);
         for (space, span) in self.layout.pieces(&Span::of((start, Bound::Unbounded))) {
             self.checkpoint.scan(space, &span, Direction::Ascending, &mut |it| {
-                has_room = it.value.is_none_or(|value| part.push(it.key, value));
-                has_room
+                has_room = it.value.is_none_or(|value| self.part.push(it.key, value));
+                wasted_bytes += it.wasted_bytes();
+                self.after =
+                    (has_room && wasted_bytes >= WASTED_BYTES_MAX).then(|| it.key.to_vec());
+                has_room && self.after.is_none()
             })?;
-            if !has_room {
+            if !has_room || self.after.is_some() {
                 break;
             }
         }
-        Ok(part.finish())
+        Ok(match self.after {
+            Some(_) => ControlFlow::Continue(self),
+            None => ControlFlow::Break(self.part.finish()),
+        })
+    }
+
+    fn run_to_end(mut self) -> Result<Part> {
+        loop {
+            match self.run()? {
+                ControlFlow::Continue(rest) => self = rest,
+                ControlFlow::Break(part) => return Ok(part),
+            }
+        }
     }
 }
 
@@ -71,7 +91,11 @@ impl PartReads {
         self.queue.pop_front()
     }
 
-    pub(super) fn complete(&mut self, id: u64, part: Part) {
+    pub(super) fn complete(&mut self, id: u64, step: PartStep) {
+        let part = match step {
+            ControlFlow::Continue(rest) => return self.queue.push_back((id, rest)),
+            ControlFlow::Break(part) => part,
+        };
         let Some(buffer) = self.buffers.remove(&id).and_then(|it| it.upgrade()) else { return };
         let mut buffer = buffer.borrow_mut();
         let request = buffer.reading.take().expect("the part was requested");
@@ -98,7 +122,8 @@ impl ViewSnapshot {
 
     fn read_of(&self, request: Request) -> PartRead {
         let layout = Arc::clone(&self.position.layout);
-        PartRead { checkpoint: Arc::clone(&self.checkpoint), layout, request }
+        let (after, part) = (request.after, PartWriter::new(request.bytes_max));
+        PartRead { checkpoint: Arc::clone(&self.checkpoint), layout, after, part }
     }
 
     /// Returns a part if it has been read, and otherwise queues it.
@@ -129,7 +154,7 @@ impl Snapshot for ViewSnapshot {
         self.store.check()?;
         let request = Request { after: after.map(<[u8]>::to_vec), bytes_max };
         if self.store.is_blocking() {
-            return self.store.noting_failure(guarded(|| self.read_of(request).run()));
+            return self.store.noting_failure(guarded(|| self.read_of(request).run_to_end()));
         }
         let part = self.buffered_or_queued(request).ok_or(StoreError::Pending)?;
         if !part.is_last {

@@ -85,6 +85,18 @@ impl Span {
         Self { start, end }
     }
 
+    /// From the smaller of two keys to the larger, including both.
+    pub(super) fn between(a: &[u8], b: &[u8]) -> Self {
+        Self::of((Included(a.min(b)), Included(a.max(b))))
+    }
+
+    /// The keys that begin with a prefix.
+    pub(super) fn under(prefix: &[u8]) -> Self {
+        let last = prefix.iter().rposition(|&byte| byte < u8::MAX);
+        let end = last.map(|last| End::Before([&prefix[..last], &[prefix[last] + 1]].concat()));
+        Self { start: prefix.to_vec(), end: end.unwrap_or(End::Open) }
+    }
+
     pub(super) fn bounds(&self) -> (Bound<&[u8]>, Bound<&[u8]>) {
         (Included(&self.start), self.end.bound())
     }
@@ -153,6 +165,33 @@ impl SpanSet {
             }
         };
         Some(span.intersection(start, end))
+    }
+
+    /// The part of a non-empty span that a scan reads before it enters this set, if it begins outside and
+    /// does enter.
+    pub(super) fn before(&self, span: &Span, direction: Direction) -> Option<Span> {
+        match direction {
+            Direction::Ascending => {
+                let (start, _) = self.0.range::<[u8], _>(span.bounds()).next()?;
+                Some(Span { start: span.start.clone(), end: End::Before(start.clone()) })
+            }
+            Direction::Descending => match self.last_below(span.end.bound())? {
+                (_, End::Before(end)) if *end > span.start => {
+                    Some(Span { start: end.clone(), end: span.end.clone() })
+                }
+                _ => None,
+            },
+        }
+    }
+
+    /// Removes the span that contains a key.
+    pub(super) fn take(&mut self, key: &[u8]) -> Option<Span> {
+        let start = self.last_below(Included(key)).filter(|it| it.1.is_above(key))?.0.clone();
+        self.0.remove_entry(&start).map(|(start, end)| Span { start, end })
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.0.len()
     }
 
     pub(super) fn into_spans(self) -> impl Iterator<Item = Span> {

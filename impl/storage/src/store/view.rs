@@ -6,9 +6,8 @@ use std::sync::Arc;
 
 use super::catalog::{Installing, Position, SharedView, Staged, ViewState};
 use super::error::{Result, StoreError, guarded};
-use super::fetch::{CHUNK_BYTES_MAX, CHUNK_BYTES_MIN, WantedRange};
 use super::layer::{Layers, Lookup};
-use super::layout::{Layout, Space};
+use super::layout::Layout;
 use super::snapshot::ViewSnapshot;
 use super::span::{Direction, End, Span, SpanSet};
 use super::{State, Store};
@@ -83,49 +82,11 @@ impl View {
         let mut pieces = layout.pieces(span);
         let mut bytes = 0;
         while let Some((space, span)) = direction.next(&mut pieces) {
-            if !self.scan_space((space, span, direction), &mut bytes, visit)? {
+            if !self.store.scan_space((space, span, direction), &mut bytes, visit)? {
                 break;
             }
         }
         Ok(())
-    }
-
-    /// Returns false if `visit` did. Adds what it visits to `bytes`.
-    fn scan_space(
-        &self,
-        (space, mut span, direction): (Space, Span, Direction),
-        bytes: &mut usize,
-        visit: &mut dyn FnMut(&[u8], &[u8]) -> bool,
-    ) -> Result<bool> {
-        let state = self.store.0.state.borrow();
-        loop {
-            let wanted = (2 * *bytes).clamp(CHUNK_BYTES_MIN, CHUNK_BYTES_MAX);
-            let (done, depth, stored) = match state.layers.leading(space, &span, direction) {
-                Some((done, depth)) => (done, depth, Vec::new()),
-                None if self.store.is_blocking() => {
-                    let read =
-                        guarded(|| state.checkpoint.chunk((space, &span, direction), wanted));
-                    let chunk = self.store.noting_failure(read)?;
-                    (chunk.span, 0, chunk.rows)
-                }
-                None => {
-                    let mut queues = self.store.0.queues.borrow_mut();
-                    queues.misses.want_range(WantedRange { space, span, direction, bytes: wanted });
-                    return Err(queues.pending());
-                }
-            };
-            let mut counting = |key: &[u8], value: &[u8]| {
-                *bytes += key.len() + value.len();
-                visit(key, value)
-            };
-            if !state.layers.scan((space, &done, direction), (depth, &stored), &mut counting) {
-                return Ok(false);
-            }
-            match span.after(done, direction) {
-                Some(rest) => span = rest,
-                None => return Ok(true),
-            }
-        }
     }
 }
 
@@ -146,7 +107,7 @@ impl Engine for View {
             }
             Lookup::Unknown => {
                 let mut queues = self.store.0.queues.borrow_mut();
-                queues.misses.want_key(space, hash, key);
+                queues.misses.want(&state.layers, space, hash, key);
                 Err(queues.pending())
             }
         }
@@ -284,12 +245,16 @@ impl Engine for View {
         matches!(error, StoreError::Pending)
     }
 
+    fn is_short_of_space(&self) -> bool {
+        self.store.0.state.borrow().maintenance.is_short_of_space
+    }
+
     fn prefetch(&self, key: &[u8]) {
         let state = self.store.0.state.borrow();
         let (space, hash) = (self.state.borrow().live.layout.space_of(key), state.layers.hash(key));
         if matches!(state.layers.get(space, hash, key), Lookup::Unknown) {
             let mut queues = self.store.0.queues.borrow_mut();
-            queues.prefetches += u64::from(queues.misses.want_key(space, hash, key));
+            queues.prefetches += u64::from(queues.misses.want(&state.layers, space, hash, key));
         }
     }
 

@@ -124,7 +124,7 @@ pub(super) fn segment_name(number: u64) -> String {
     format!("{number:0NUMBER_DIGITS$}{SEGMENT_SUFFIX}")
 }
 
-fn unfinished_name(number: u64) -> String {
+pub(super) fn unfinished_name(number: u64) -> String {
     format!("{number:0NUMBER_DIGITS$}{UNFINISHED_SUFFIX}")
 }
 

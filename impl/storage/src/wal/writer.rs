@@ -2,7 +2,9 @@
 
 use std::io::ErrorKind;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
+use std::time::Duration;
 
 use super::blocks::Blocks;
 use super::error::{OpenError, WriteError};
@@ -11,7 +13,10 @@ use super::record::{self, Kind, View};
 use super::recovery::{self, Recovered};
 use super::trimmer::WalTrimmer;
 use super::{BLOCK_LENGTH, Lsn, Options, PAYLOAD_LENGTH_MAX, files};
-use crate::disk::{Disk, DiskFile};
+use crate::disk::{Disk, DiskFile, is_out_of_space};
+
+/// How often a commit that waits for room tries again.
+const ROOM_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A write-ahead log, open for appending. One thread owns it; [`WalReader`]s read beside it.
 #[derive(Debug)]
@@ -32,6 +37,8 @@ pub struct Wal {
     ahead: Option<JoinHandle<Prepared>>,
     /// Whether `prepare_ahead` was called.
     prepares_ahead: bool,
+    /// While this is set, a commit that needs a new segment waits for room.
+    waits_for_room: Arc<AtomicBool>,
     /// Set by the first failed write, for ever.
     stopped: bool,
 }
@@ -106,6 +113,7 @@ impl Wal {
             spare: Blocks::default(),
             ahead: None,
             prepares_ahead: false,
+            waits_for_room: Arc::default(),
             stopped: false,
         };
         wal.assert_invariants();
@@ -180,13 +188,19 @@ impl Wal {
     }
 
     /// From now on, prepares the next segment on a background thread, so that no commit waits for it. If
-    /// that fails, the commit that needs the segment reports the error.
+    /// that fails, the commit that needs the segment reports the error, or tries again if the disk was full.
     pub fn prepare_ahead(&mut self) {
         self.prepares_ahead = true;
         if self.ahead.is_none() && !self.stopped {
             let (shared, number) = (Arc::clone(&self.shared), self.number + 1);
             self.ahead = Some(std::thread::spawn(move || prepare(&shared, number)));
         }
+    }
+
+    /// While `waits` is set, a commit that finds no room for a new segment waits until there is some,
+    /// instead of failing with [`WriteError::DiskFull`].
+    pub fn wait_for_room(&mut self, waits: Arc<AtomicBool>) {
+        self.waits_for_room = waits;
     }
 
     /// The longest payload that [`Wal::append`] accepts.
@@ -300,9 +314,19 @@ impl Wal {
     }
 
     fn next_segment(&mut self, number: u64) -> Prepared {
-        match self.ahead.take() {
-            Some(thread) => thread.join().expect("preparing a segment does not panic"),
-            None => prepare(&self.shared, number),
+        let ahead = self.ahead.take();
+        match ahead.map(|thread| thread.join().expect("preparing a segment does not panic")) {
+            // That may have been long ago.
+            Some(Err(WriteError::DiskFull { .. })) | None => {}
+            Some(prepared) => return prepared,
+        }
+        loop {
+            match prepare(&self.shared, number) {
+                Err(WriteError::DiskFull { .. }) if self.waits_for_room.load(Ordering::Relaxed) => {
+                    std::thread::sleep(ROOM_INTERVAL);
+                }
+                prepared => return prepared,
+            }
         }
     }
 }
@@ -333,8 +357,9 @@ fn prepare(shared: &Shared, number: u64) -> Prepared {
             .map_err(|(action, source)| failed(action, source));
     }
     files::prepare_segment(&shared.disk, options, number).map_err(|(action, source)| {
-        let kind = source.kind();
-        if kind == ErrorKind::StorageFull || kind == ErrorKind::QuotaExceeded {
+        if is_out_of_space(&source) {
+            // The next attempt needs the name, and others need the room. Opening the log removes it too.
+            let _ = shared.disk.remove(&files::unfinished_name(number));
             WriteError::DiskFull { file: file.clone(), length: options.segment_length }
         } else {
             failed(action, source)

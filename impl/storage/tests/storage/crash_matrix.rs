@@ -307,3 +307,45 @@ fn fill_and_go_on(ahead: bool) {
     }
     assert_eq!(open(&disk).unwrap().1, acknowledged);
 }
+
+/// A log whose attempt to prepare its second segment ahead has found the disk full.
+fn without_room_for_a_segment() -> (SimulatedDisk, Wal) {
+    let disk = SimulatedDisk::new();
+    let mut wal = Wal::create(&shared(&disk), OPTIONS).unwrap();
+    disk.set_capacity(Some(3 * OPTIONS.segment_length / 2));
+    let before = disk.operations();
+    wal.prepare_ahead();
+    // It creates the file, and fails to reserve its length.
+    while disk.operations() < before + 2 {
+        std::thread::yield_now();
+    }
+    (disk, wal)
+}
+
+fn fill_two_segments(wal: &mut Wal) {
+    for _ in 0..4 {
+        wal.append(1, &[7; 3000]);
+        wal.commit().unwrap();
+    }
+}
+
+#[test]
+fn a_disk_that_was_full_for_a_moment_does_not_stop_the_log_later() {
+    let (disk, mut wal) = without_room_for_a_segment();
+    disk.set_capacity(None);
+    fill_two_segments(&mut wal);
+}
+
+#[test]
+fn a_commit_can_wait_for_room() {
+    let (disk, mut wal) = without_room_for_a_segment();
+    wal.wait_for_room(Arc::new(true.into()));
+    let before = disk.operations();
+    let writer = std::thread::spawn(move || fill_two_segments(&mut wal));
+    while disk.operations() < before + 10 && !writer.is_finished() {
+        std::thread::yield_now();
+    }
+    disk.set_capacity(None);
+    writer.join().unwrap();
+    assert_eq!(open(&disk).unwrap().1.len(), 4);
+}

@@ -7,7 +7,7 @@ use ringleader_storage::disk::{Fault, SimulatedDisk};
 use ringleader_storage::engine::Engine;
 use ringleader_storage::store::{BTREE_FILE, LSM_DIRECTORY, Store, StoreError};
 
-use crate::stores::{Backend, Map, Place, contents, fill, put};
+use crate::stores::{Backend, Map, Place, contents, fill, put, wait};
 
 const ROUNDS: u8 = 4;
 
@@ -170,4 +170,37 @@ fn stray_and_temporary_files_are_no_damage() {
     assert!(!is_damaged(&place, &expected, ""));
     assert_eq!(fs::read(root.join("strays/.nfs0001")).unwrap(), b"stray");
     assert!(!root.join(".tmpAbCdEf").exists());
+}
+
+#[test]
+fn the_scrub_finds_damage_that_no_read_has_met() {
+    for place in [Backend::BTree, Backend::Lsm].map(Place::new) {
+        let store = place.open(1 << 10).unwrap();
+        fill(&mut store.view(0), 600, &[0xAB; 10_000]);
+        wait(&store, 12).unwrap();
+        assert!(store.stats().scrubs == 1 && store.stats().scrubbed_bytes > 6_000_000);
+        let late_value = |bytes: &[u8]| bytes.windows(64).rposition(|it| it == [0xAB; 64]);
+        let name = match &place {
+            Place::Disk(disk) => {
+                let at = late_value(&disk.cached_image().files_mut()[BTREE_FILE]).unwrap();
+                disk.flip(BTREE_FILE, at as u64 * 8);
+                BTREE_FILE.to_owned()
+            }
+            Place::Directory(parent) => {
+                let tables = fs::read_dir(parent.path().join("store.lsm/tables")).unwrap();
+                let path =
+                    tables.flatten().max_by_key(|it| it.metadata().unwrap().len()).unwrap().path();
+                let mut bytes = fs::read(&path).unwrap();
+                let at = late_value(&bytes).unwrap();
+                bytes[at] ^= 1;
+                fs::write(&path, bytes).unwrap();
+                path.strip_prefix(parent.path()).unwrap().display().to_string()
+            }
+        };
+        let names_it =
+            |it| matches!(it, Err(StoreError::Damaged { found }) if found.contains(&name));
+        assert!(names_it(wait(&store, 35)), "{name}");
+        drop(store);
+        assert!(names_it(place.open(1 << 10).and_then(|store| store.verify())), "{name}");
+    }
 }

@@ -18,7 +18,7 @@ pub(crate) enum Backend {
 }
 
 /// In memory if possible, because these tests sync thousands of times.
-fn temporary_directory() -> TempDir {
+pub(crate) fn temporary_directory() -> TempDir {
     tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir()).unwrap()
 }
 
@@ -62,4 +62,16 @@ pub(crate) fn fill(view: &mut View, count: u32, value: &[u8]) {
     let changes: Vec<_> = (0..count).map(|key| put(key, value)).collect();
     view.apply(view.applied() + 1, &changes).unwrap();
     view.store().flush().unwrap();
+}
+
+pub(crate) fn delete(key: u32) -> Change {
+    Change::Delete { key: key.to_be_bytes().to_vec() }
+}
+
+/// Lets this many seconds pass for a store, and runs its jobs.
+pub(crate) fn wait(store: &Store, ticks: u32) -> Result<(), StoreError> {
+    (0..ticks).try_for_each(|_| {
+        store.tick();
+        store.run_jobs()
+    })
 }

@@ -2,13 +2,16 @@
 
 use std::fmt;
 use std::io;
-use std::sync::{Arc, OnceLock};
+use std::ops::Bound::{Excluded, Unbounded};
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, Mutex, OnceLock};
 
 use redb::{Database, ReadOnlyTable, ReadableDatabase, TableDefinition};
 
 use super::checksummed::Checksummed;
 use super::{
-    Backend, Checkpoint, SPACE_LENGTH, Shape, Visit, Visited, Write, stored_key, stored_range,
+    Backend, Checkpoint, Reclaim, SPACE_LENGTH, Scrubbed, Shape, Visit, Visited, Write, stored_key,
+    stored_range,
 };
 use crate::disk::{Disk, DiskFile};
 use crate::engine::on_disk::{OnDisk, Paced};
@@ -72,6 +75,10 @@ pub(in crate::store) struct BTree {
     open: Arc<Open>,
     file: Arc<dyn DiskFile>,
     errors: Errors,
+    /// The last key that the scrub has verified in its current pass.
+    scrubbed: Mutex<Option<Vec<u8>>>,
+    /// The free pages that were counted last, less what may have been written to them since.
+    reusable_bytes: AtomicU64,
 }
 
 impl BTree {
@@ -104,7 +111,44 @@ impl BTree {
             caught(|| Database::builder().set_cache_size(cache_bytes).create_with_backend(backend))
                 .map_err(damaged)?;
         let database = database.map_err(|error| errors.convert(error))?;
-        Ok(Self { open: Arc::new(Open(Some(database))), file, errors })
+        Ok(Self {
+            open: Arc::new(Open(Some(database))),
+            file,
+            errors,
+            scrubbed: Mutex::default(),
+            reusable_bytes: AtomicU64::new(0),
+        })
+    }
+
+    /// Reads rows after the key `after`, and advances it. It is `None` at the start and at the end.
+    fn verify_rows(&self, after: &mut Option<Vec<u8>>, bytes_max: u64) -> Result<Scrubbed> {
+        let transaction =
+            self.open.database().begin_read().map_err(|it| self.errors.convert(it))?;
+        let rows = transaction.open_table(ROWS).map_err(|it| self.errors.convert(it))?;
+        let (start, mut bytes) = (after.take(), 0);
+        let rest = rows.range::<&[u8]>((start.as_deref().map_or(Unbounded, Excluded), Unbounded));
+        for entry in rest.map_err(|error| self.errors.convert(error))? {
+            let (key, stored) = entry.map_err(|error| self.errors.convert(error))?;
+            bytes += (key.value().len() + verify(key.value(), stored.value())?.len()) as u64;
+            if bytes >= bytes_max {
+                *after = Some(key.value().to_vec());
+                break;
+            }
+        }
+        Ok(Scrubbed { bytes, is_complete: after.is_none() })
+    }
+
+    /// Walks the whole tree, and keeps flushes waiting meanwhile.
+    fn count_free_pages(&self) -> std::result::Result<(), redb::Error> {
+        // Only later commits release the pages that a commit has freed.
+        for _ in 0..2 {
+            self.commit(&mut std::iter::empty())?;
+        }
+        let transaction = self.open.database().begin_write()?;
+        let stats = transaction.stats()?;
+        let used = stats.allocated_pages() * stats.page_size() as u64;
+        self.reusable_bytes.store(self.file.allocated_length()?.saturating_sub(used), Relaxed);
+        Ok(transaction.abort()?)
     }
 
     fn commit(
@@ -118,6 +162,10 @@ impl BTree {
             let mut buffer = Vec::new();
             for (space, key, value) in changes {
                 let key = &stored_key(space, key)[..];
+                // Pages may be only half full.
+                let taken = value.map_or(0, |value| 2 * (key.len() + value.len()) as u64);
+                self.reusable_bytes
+                    .store(self.reusable_bytes.load(Relaxed).saturating_sub(taken), Relaxed);
                 match value {
                     Some(value) => rows.insert(key, checksum::append(key, value, &mut buffer)),
                     None => rows.remove(key),
@@ -143,9 +191,23 @@ impl Backend for BTree {
         Ok(Arc::new(Commit {
             rows: transaction.open_table(ROWS).map_err(|it| self.errors.convert(it))?,
             disk_bytes: self.file.length().map_err(StoreError::disk)?,
+            reusable_bytes: self.reusable_bytes.load(Relaxed),
             errors: self.errors.clone(),
             _open: Arc::clone(&self.open),
         }))
+    }
+
+    /// The file rarely shrinks, so this only finds out how much of it is free.
+    fn compact(&self, _: &[(Space, Span)], _: bool, _: Option<Reclaim>) -> Result<bool> {
+        self.count_free_pages().map(|()| false).map_err(|error| self.errors.convert(error))
+    }
+
+    fn scrub(&self, bytes_max: u64) -> Result<Scrubbed> {
+        self.verify_rows(&mut self.scrubbed.lock().expect("a panic fails the store"), bytes_max)
+    }
+
+    fn verify(&self) -> Result<()> {
+        self.verify_rows(&mut None, u64::MAX).map(drop)
     }
 }
 
@@ -153,6 +215,7 @@ impl Backend for BTree {
 struct Commit {
     rows: ReadOnlyTable<&'static [u8], &'static [u8]>,
     disk_bytes: u64,
+    reusable_bytes: u64,
     errors: Errors,
     _open: Arc<Open>,
 }
@@ -196,6 +259,10 @@ impl Checkpoint for Commit {
     }
 
     fn shape(&self) -> Shape {
-        Shape { disk_bytes: self.disk_bytes, ..Shape::default() }
+        Shape {
+            disk_bytes: self.disk_bytes,
+            reusable_bytes: self.reusable_bytes,
+            ..Shape::default()
+        }
     }
 }

@@ -17,33 +17,67 @@ pub(super) type Write<'w> = (Space, &'w [u8], Option<&'w [u8]>);
 
 /// An ordered map on disk. One `write` and one `compact` may run at the same time.
 pub(super) trait Backend: Debug + Send + Sync {
-    /// Applies changes, which are in strictly ascending order, atomically and durably.
+    /// Applies changes, which are in strictly ascending order, atomically and durably. After
+    /// [`StoreError::Full`](super::StoreError::Full) it has had no effect, and may be repeated.
     fn write(&self, changes: &mut dyn Iterator<Item = Write<'_>>) -> Result<()>;
 
     /// The current state.
     fn checkpoint(&self) -> Result<Arc<dyn Checkpoint>>;
 
-    /// Whether [`Backend::compact`] ever has work.
+    /// Whether [`Backend::compact`] has work beside reclaiming.
     fn compacts(&self) -> bool {
         false
     }
 
-    /// Drops files that lie entirely within abandoned ranges, and does one step of compaction. Returns
-    /// whether there may be more to do.
-    fn compact(&self, _abandoned: &[(Space, Span)], _is_paced: bool) -> Result<bool> {
-        Ok(false)
-    }
+    /// Drops files that lie entirely within abandoned ranges, and does one step of compaction or, if none is
+    /// due, of `reclaim`. Returns whether there may be more to do.
+    fn compact(
+        &self,
+        abandoned: &[(Space, Span)],
+        is_paced: bool,
+        reclaim: Option<Reclaim>,
+    ) -> Result<bool>;
+
+    /// Verifies about `bytes_max` more bytes against their checksums. After the last it starts over.
+    fn scrub(&self, bytes_max: u64) -> Result<Scrubbed>;
+
+    /// Verifies everything.
+    fn verify(&self) -> Result<()>;
 
     /// Makes a running compaction end soon, because the store is closing.
     fn interrupt(&self) {}
+}
+
+/// A request to give back the space of deleted and overwritten entries.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Reclaim {
+    /// Whether this is its first step.
+    pub(super) begins: bool,
+    /// Whether to look for overwritten entries too.
+    pub(super) is_thorough: bool,
+    /// Whether small gains are worth much work.
+    pub(super) is_urgent: bool,
+}
+
+/// What a step of the scrub did.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Scrubbed {
+    pub(super) bytes: u64,
+    /// Whether it ended a pass.
+    pub(super) is_complete: bool,
 }
 
 /// The files of a backend.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Shape {
     pub(super) disk_bytes: u64,
+    /// Free space inside the files, or less.
+    pub(super) reusable_bytes: u64,
     /// Sorted runs that await their first compaction. A lookup may have to search each.
     pub(super) level_0_runs: usize,
+    pub(super) level_0_bytes: u64,
+    /// Whether a compaction waits for free space.
+    pub(super) is_compaction_postponed: bool,
     /// Totals since the backend was opened.
     pub(super) compactions: u64,
     pub(super) compacted_bytes: u64,

@@ -7,26 +7,36 @@
 //! A checkpoint holds one version of the tree, which keeps exactly that version's files. So compaction
 //! never has to keep overwritten values, and readers take no lock that a writer holds during a sync.
 
+mod compact;
 mod files;
 mod long;
 mod merge;
 mod pacer;
+mod reclaim;
+mod scrub;
+mod survey;
 mod version;
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::fs::{self, File};
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use lsm_tree::compaction::Leveled;
 use lsm_tree::config::PinningPolicy;
 use lsm_tree::{
-    AbstractTree, AnyTree, Cache, Config, DescriptorTable, SeqNo, SequenceNumberCounter,
+    AbstractTree, AnyTree, Cache, Config, DescriptorTable, SeqNo, SequenceNumberCounter, TableId,
+    UserValue,
 };
 
+use self::compact::Postponed;
 use self::pacer::{Pacer, PacingFilter};
+use self::reclaim::Reclaimer;
+use self::scrub::Scrub;
 use self::version::{Version, find};
-use super::{Backend, Checkpoint, Write, stored_key, stored_range};
+use super::{Backend, Checkpoint, Reclaim, Scrubbed, Shape, Write, stored_key};
+use crate::disk::{Volume, is_out_of_space};
 use crate::engine::caught;
 use crate::store::error::{Result, StoreError};
 use crate::store::layout::Space;
@@ -37,13 +47,11 @@ use crate::store::span::Span;
 pub(in crate::store) const DIRECTORY: &str = "store.lsm";
 const UNFINISHED: &str = "store.lsm.unfinished";
 
-/// The size of the tables that compaction writes. Each is synced as a whole, which delays the log.
-const TABLE_BYTES: u64 = 32 << 20;
-
-/// Level 0 is compacted at this many runs, but at the second number if it is smaller than a table. That
-/// compaction rewrites the next level, however little it adds.
+/// Level 0 is compacted at this many runs.
 const LEVEL_0_RUNS: u8 = 4;
-const LEVEL_0_SMALL_RUNS: usize = 12;
+
+/// The level of the oldest entries.
+const LAST_LEVEL: u8 = 6;
 
 /// The files that a flush and a compaction open beside the cached ones: mostly one for each run.
 const UNCACHED_FILES: usize = 28;
@@ -53,17 +61,44 @@ const LATEST: SeqNo = SeqNo::MAX;
 
 /// Describes an error of the crate that no file's checksum explains.
 fn convert(error: lsm_tree::Error) -> StoreError {
-    match error {
-        lsm_tree::Error::Io(error) if error.raw_os_error().is_some() => {
-            StoreError::disk(format!("{DIRECTORY}: {error}"))
-        }
-        other => StoreError::internal(format!("{other:?}")),
+    let lsm_tree::Error::Io(error) = error else {
+        return StoreError::internal(format!("{error:?}"));
+    };
+    if error.raw_os_error().is_some() || is_out_of_space(&error) {
+        of_disk(&error)
+    } else {
+        StoreError::internal(error)
     }
+}
+
+fn of_disk(error: &std::io::Error) -> StoreError {
+    if is_out_of_space(error) {
+        StoreError::Full
+    } else {
+        StoreError::disk(format!("{DIRECTORY}: {error}"))
+    }
+}
+
+/// A panic under a lock fails the whole store, so what it leaves behind is never used.
+fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 pub(in crate::store) struct Lsm {
     tree: AnyTree,
+    volume: Volume,
+    table_bytes: u64,
+    spare_bytes: u64,
     pacer: Arc<Pacer>,
+    /// Held by a flush, and by work that must not overlap one.
+    writing: Mutex<()>,
+    postponed: Mutex<Option<Postponed>>,
+    /// Whether work that found the disk full may have left tables that no version lists.
+    has_leftovers: AtomicBool,
+    /// The tables that a checkpoint may read.
+    listed: Mutex<BTreeSet<TableId>>,
+    reclaimer: Mutex<Reclaimer>,
+    scrub: Mutex<Scrub>,
     /// Opening deletes files that no version lists, so a second process must be kept out.
     _lock: File,
 }
@@ -75,20 +110,21 @@ impl fmt::Debug for Lsm {
 }
 
 impl Lsm {
-    /// Opens the tree in `parent`, or creates it with the rows `initial`. A new directory gets its name
+    /// Opens the tree in the directory of `volume`, or creates it with the rows `initial`. A new directory gets its name
     /// only when it is complete.
     pub(in crate::store) fn open(
-        parent: &Path,
+        volume: Volume,
         options: &StoreOptions,
         initial: &mut dyn Iterator<Item = Write<'_>>,
     ) -> Result<Self> {
+        let parent = volume.directory();
         let (path, unfinished) = (parent.join(DIRECTORY), parent.join(UNFINISHED));
         if !path.try_exists().map_err(StoreError::disk)? {
             if unfinished.exists() {
                 fs::remove_dir_all(&unfinished).map_err(StoreError::disk)?;
             }
             fs::create_dir(&unfinished).map_err(StoreError::disk)?;
-            Self::in_directory(&unfinished, options)?.write(initial)?;
+            Self::in_directory(&unfinished, volume.clone(), options)?.write(initial)?;
             fs::rename(&unfinished, &path).map_err(StoreError::disk)?;
         }
         files::verify_version(&path)?;
@@ -96,17 +132,19 @@ impl Lsm {
         for directory in [&path, parent] {
             File::open(directory).and_then(|it| it.sync_all()).map_err(StoreError::disk)?;
         }
-        Self::in_directory(&path, options)
+        Self::in_directory(&path, volume, options)
     }
 
-    fn in_directory(path: &Path, options: &StoreOptions) -> Result<Self> {
+    fn in_directory(path: &Path, volume: Volume, options: &StoreOptions) -> Result<Self> {
         let lock = File::open(path).map_err(StoreError::disk)?;
         lock.try_lock().map_err(|error| {
             StoreError::disk(format!("{} is in use by another process: {error}", path.display()))
         })?;
         files::tidy(path).map_err(StoreError::disk)?;
-        let (sequence, pacer) =
-            (SequenceNumberCounter::default(), Pacer::new(options.compaction_percent));
+        let (sequence, pacer) = (
+            SequenceNumberCounter::default(),
+            Pacer::new(options.compaction_percent, volume.clone()),
+        );
         let cached_files = options.open_files.saturating_sub(UNCACHED_FILES).max(4);
         // Partitioned indexes and filters live in the cache, so memory does not grow with the data.
         let config = Config::new(path, sequence.clone(), SequenceNumberCounter::default())
@@ -123,81 +161,95 @@ impl Lsm {
                 if is_new { error } else { files::verify_closed(path).err().unwrap_or(error) }
             })?;
         sequence.set(tree.get_highest_persisted_seqno().map_or(0, |highest| highest + 1));
-        Ok(Self { tree, pacer, _lock: lock })
+        Ok(Self {
+            tree,
+            volume,
+            table_bytes: options.table_bytes(),
+            spare_bytes: options.spare_bytes,
+            pacer,
+            writing: Mutex::default(),
+            postponed: Mutex::default(),
+            has_leftovers: AtomicBool::new(false),
+            listed: Mutex::default(),
+            reclaimer: Mutex::default(),
+            scrub: Mutex::default(),
+            _lock: lock,
+        })
+    }
+
+    fn path(&self) -> &Path {
+        &self.tree.tree_config().path
     }
 
     fn version(&self) -> Version {
-        Version::of(&self.tree, self.pacer.totals())
+        let is_compaction_postponed = locked(&self.postponed).is_some();
+        let version =
+            Version::of(&self.tree, Shape { is_compaction_postponed, ..self.pacer.totals() });
+        self.note_listed(version.tables());
+        version
     }
 
-    /// Describes the error of a compaction, which does not say which table it could not read.
-    fn explain(&self, error: lsm_tree::Error) -> StoreError {
-        let (version, path) = (self.version(), &self.tree.tree_config().path);
-        let mut tables = version.tables().take_while(|_| !self.pacer.is_interrupted());
-        let verified =
-            tables.try_for_each(|it| files::verify_table(path, it.id(), it.checksum().into_u128()));
-        verified.err().unwrap_or_else(|| convert(error))
+    fn lock_writing(&self) -> MutexGuard<'_, ()> {
+        locked(&self.writing)
     }
 
-    fn is_compaction_premature(&self) -> bool {
-        let version = self.tree.current_version();
-        let level = version.l0();
-        (LEVEL_0_RUNS.into()..LEVEL_0_SMALL_RUNS).contains(&level.table_count())
-            && level.size() < TABLE_BYTES
-    }
-
-    fn compact_once(&self, abandoned: &[(Space, Span)]) -> lsm_tree::Result<bool> {
-        let before = self.tree.current_version().id();
-        for (space, span) in abandoned {
-            let range = stored_range(*space, span);
-            let holds_table = self.tree.current_version().iter_tables().any(|table| {
-                let keys = &table.metadata.key_range;
-                keys.min()[..] >= range.start[..] && keys.max()[..] < range.end[..]
-            });
-            // Even a drop that finds nothing syncs a new version.
-            if holds_table {
-                self.tree.drop_range(range)?;
+    /// Adds one run with these stored keys, which ascend. The caller holds the lock for writing.
+    fn ingest<V: Into<UserValue>>(
+        &self,
+        rows: impl Iterator<Item = Result<(Vec<u8>, Option<V>)>>,
+    ) -> Result<()> {
+        let mut ingestion = self.tree.ingestion().map_err(convert)?;
+        for row in rows {
+            match row? {
+                (key, Some(value)) => ingestion.write(key, value),
+                (key, None) => ingestion.write_tombstone(key),
             }
+            .map_err(convert)?;
         }
-        if !self.is_compaction_premature() {
-            let leveled = Leveled::default().with_l0_threshold(LEVEL_0_RUNS);
-            self.tree.compact(Arc::new(leveled.with_table_target_size(TABLE_BYTES)), LATEST)?;
-        }
-        let path = &self.tree.tree_config().path;
-        self.tree.get_version_history_lock().maintenance(path, LATEST)?;
-        Ok(self.tree.current_version().id() != before)
+        self.volume.before_commit().map_err(|error| of_disk(&error))?;
+        ingestion.finish().map_err(convert)
+    }
+
+    fn verify_tables(&self) -> Result<()> {
+        let version = self.version();
+        let mut tables = version.tables().take_while(|_| !self.pacer.is_interrupted());
+        tables
+            .try_for_each(|it| files::verify_table(self.path(), it.id(), it.checksum().into_u128()))
+    }
+
+    fn verify_version(&self) -> Result<()> {
+        // No other version takes its place meanwhile.
+        let _history = self.tree.get_version_history_lock();
+        files::verify_version(self.path()).map(drop)
     }
 }
 
 impl Backend for Lsm {
     fn write(&self, changes: &mut dyn Iterator<Item = Write<'_>>) -> Result<()> {
-        let mut ingestion = self.tree.ingestion().map_err(convert)?;
-        let mut write = |key: Vec<u8>, value: Option<&[u8]>| {
-            match value {
-                Some(value) => ingestion.write(key, value),
-                None => ingestion.write_tombstone(key),
+        let _writing = self.lock_writing();
+        let (mut long_rows, mut is_sorted) = (Vec::new(), false);
+        // The long keys come last, in the order of their stored forms.
+        let mut next = || {
+            if !is_sorted {
+                for (space, key, value) in &mut *changes {
+                    if !long::is_long(key) {
+                        return Ok(Some((stored_key(space, key), value.map(UserValue::from))));
+                    }
+                    long_rows.push((long::key(space, key), key, value));
+                }
+                long_rows.sort_unstable_by(|a, b| b.0.cmp(&a.0));
+                is_sorted = true;
             }
-            .map_err(convert)
-        };
-        let mut long_rows = Vec::new();
-        for (space, key, value) in changes {
-            if long::is_long(key) {
-                long_rows.push((long::key(space, key), key, value));
-            } else {
-                write(stored_key(space, key), value)?;
-            }
-        }
-        if !long_rows.is_empty() {
-            long_rows.sort_unstable();
-            let version = self.version();
-            for (stored, key, value) in long_rows {
+            while let Some((stored, key, value)) = long_rows.pop() {
                 // Nearly all long keys are deleted without ever having been written.
-                if value.is_some() || find(&version.runs, &stored)?.is_some() {
-                    write(stored, value.map(|value| long::value(key, value)).as_deref())?;
+                if value.is_some() || find(&self.version().runs, &stored)?.is_some() {
+                    return Ok(Some((stored, value.map(|value| long::value(key, value).into()))));
                 }
             }
-        }
-        ingestion.finish().map_err(convert)
+            Ok(None)
+        };
+        let ingested = self.ingest(std::iter::from_fn(|| next().transpose()));
+        self.unless_full(ingested)?.ok_or(StoreError::Full)
     }
 
     fn checkpoint(&self) -> Result<Arc<dyn Checkpoint>> {
@@ -208,11 +260,39 @@ impl Backend for Lsm {
         true
     }
 
-    fn compact(&self, abandoned: &[(Space, Span)], is_paced: bool) -> Result<bool> {
+    fn compact(
+        &self,
+        abandoned: &[(Space, Span)],
+        is_paced: bool,
+        reclaim: Option<Reclaim>,
+    ) -> Result<bool> {
         self.pacer.begin(is_paced);
-        let has_changed = self.compact_once(abandoned).map_err(|error| self.explain(error))?;
+        let mut reclaimer = locked(&self.reclaimer);
+        reclaimer.begins |= reclaim.is_some_and(|it| it.begins);
+        let before = self.tree.current_version().id();
+        self.remove_leftovers()?;
+        self.prune(abandoned)?;
+        self.compact_levels(reclaim.is_some_and(|it| it.is_urgent))?;
+        let mut has_more = self.tree.current_version().id() != before;
+        if let Some(reclaim) = reclaim.filter(|_| !has_more) {
+            has_more = reclaimer.step(self, reclaim)?;
+            self.remove_leftovers()?;
+        }
+        self.tree.get_version_history_lock().maintenance(self.path(), LATEST).map_err(convert)?;
         self.pacer.pause();
-        Ok(has_changed)
+        Ok(has_more)
+    }
+
+    fn scrub(&self, bytes_max: u64) -> Result<Scrubbed> {
+        let scrubbed = locked(&self.scrub).step(&self.version(), bytes_max)?;
+        if scrubbed.is_complete {
+            self.verify_version()?;
+        }
+        Ok(scrubbed)
+    }
+
+    fn verify(&self) -> Result<()> {
+        self.verify_version().and_then(|()| self.verify_tables())
     }
 
     fn interrupt(&self) {

@@ -1,4 +1,4 @@
-//! Limits the share of the time in which compaction uses the disk.
+//! Limits the share of the time in which compaction uses the disk, and the space that it takes.
 //!
 //! The limit is a share of time, not a rate in bytes, so it needs no tuning for a disk: after working for
 //! some milliseconds, including any wait for the disk, compaction pauses in proportion.
@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 
 use lsm_tree::compaction::filter::{CompactionFilter, Context, Factory, ItemAccessor, Verdict};
 
+use crate::disk::Volume;
 use crate::store::backend::Shape;
 
 /// Compaction looks at the clock after this many bytes.
@@ -20,6 +21,9 @@ const SLEEP_MAX: Duration = Duration::from_millis(20);
 #[derive(Debug)]
 pub(super) struct Pacer {
     percent: u32,
+    volume: Volume,
+    /// The running compaction fails when less than this is free.
+    spare_bytes: AtomicU64,
     /// When the current stretch of work began, and whether a pause follows it.
     stretch: Mutex<(Instant, bool)>,
     is_interrupted: AtomicBool,
@@ -34,9 +38,11 @@ fn micros(duration: Duration) -> u64 {
 }
 
 impl Pacer {
-    pub(super) fn new(percent: u8) -> Arc<Self> {
+    pub(super) fn new(percent: u8, volume: Volume) -> Arc<Self> {
         Arc::new(Self {
             percent: percent.clamp(1, 100).into(),
+            volume,
+            spare_bytes: AtomicU64::new(0),
             stretch: Mutex::new((Instant::now(), false)),
             is_interrupted: AtomicBool::new(false),
             compactions: AtomicU64::new(0),
@@ -63,6 +69,15 @@ impl Pacer {
         self.begin(is_paced);
     }
 
+    pub(super) fn set_spare_bytes(&self, bytes: u64) {
+        self.spare_bytes.store(bytes, Relaxed);
+    }
+
+    /// Paces work that does not pass the [`PacingFilter`].
+    pub(super) fn meter(&self) -> Meter<'_> {
+        Meter { pacer: self, unpaced_bytes: 0 }
+    }
+
     pub(super) fn interrupt(&self) {
         self.is_interrupted.store(true, Relaxed);
     }
@@ -80,6 +95,24 @@ impl Pacer {
             compaction_pause_micros: self.paused_micros.load(Relaxed),
             ..Shape::default()
         }
+    }
+}
+
+/// Pauses after every few bytes of work.
+pub(super) struct Meter<'p> {
+    pacer: &'p Pacer,
+    unpaced_bytes: usize,
+}
+
+impl Meter<'_> {
+    /// Returns false if the work is to end.
+    pub(super) fn add(&mut self, bytes: usize) -> bool {
+        self.unpaced_bytes += bytes;
+        if self.unpaced_bytes >= STEP_BYTES {
+            self.unpaced_bytes = 0;
+            self.pacer.pause();
+        }
+        !self.pacer.is_interrupted()
     }
 }
 
@@ -114,6 +147,9 @@ impl CompactionFilter for PacingFilter {
             self.pacer.pause();
             if self.pacer.is_interrupted() {
                 return Err(std::io::Error::other("the store is closing").into());
+            }
+            if self.pacer.volume.space()?.free_bytes < self.pacer.spare_bytes.load(Relaxed) {
+                return Err(std::io::Error::from(std::io::ErrorKind::StorageFull).into());
             }
         }
         Ok(Verdict::Keep)

@@ -15,6 +15,8 @@ use crate::store::span::{Direction, Span};
 pub(super) struct Version {
     /// From the newest to the oldest.
     pub(super) runs: Vec<Run>,
+    /// The level of each run.
+    pub(super) levels: Vec<u8>,
     pub(super) shape: Shape,
 }
 
@@ -22,17 +24,36 @@ impl Version {
     /// The latest version. `totals` has the figures that do not come from its tables.
     pub(super) fn of(tree: &AnyTree, totals: Shape) -> Self {
         let version = tree.current_version();
-        let runs = version.iter_levels().flat_map(|level| level.iter().map(|run| run.to_vec()));
+        let levels = version.iter_levels().zip(0..);
+        let runs = levels.flat_map(|(runs, level)| runs.iter().map(move |it| (it.to_vec(), level)));
+        let (runs, levels) = runs.unzip();
         let shape = Shape {
             disk_bytes: version.iter_tables().map(|table| table.metadata.file_size).sum(),
             level_0_runs: version.l0().run_count(),
+            level_0_bytes: version.l0().size(),
             ..totals
         };
-        Self { runs: runs.collect(), shape }
+        Self { runs, levels, shape }
     }
 
     pub(super) fn tables(&self) -> impl Iterator<Item = &Table> {
         self.runs.iter().flatten()
+    }
+
+    /// All tables, each with the position of its run.
+    pub(super) fn located(&self) -> impl Iterator<Item = (usize, &Table)> {
+        self.runs
+            .iter()
+            .enumerate()
+            .flat_map(|(run, tables)| tables.iter().map(move |it| (run, it)))
+    }
+
+    pub(super) fn level(&self, level: u8) -> impl Iterator<Item = &Table> {
+        self.located().filter(move |it| self.levels[it.0] == level).map(|it| it.1)
+    }
+
+    pub(super) fn level_bytes(&self, level: u8) -> u64 {
+        self.level(level).map(|table| table.metadata.file_size).sum()
     }
 }
 

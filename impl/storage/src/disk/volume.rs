@@ -1,0 +1,90 @@
+//! The file system that holds a directory, and its free space.
+
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+use std::{fs, io};
+
+use super::DiskFaults;
+
+/// A directory on a real file system, for storage that does not go through a [`Disk`](super::Disk).
+#[derive(Clone, Debug)]
+pub struct Volume {
+    directory: PathBuf,
+    faults: Option<DiskFaults>,
+}
+
+/// The size of a file system, and how much of it an unprivileged process can still use.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct DiskSpace {
+    /// The size.
+    pub total_bytes: u64,
+    /// The free space.
+    pub free_bytes: u64,
+}
+
+impl Volume {
+    /// The file system that holds `directory`.
+    pub fn new(directory: impl Into<PathBuf>) -> Self {
+        Self { directory: directory.into(), faults: None }
+    }
+
+    /// The same with injected faults. [`DiskSetting::forgetful`](super::DiskSetting::forgetful) has no
+    /// effect here.
+    #[must_use]
+    pub fn with_faults(self, faults: DiskFaults) -> Self {
+        Self { faults: Some(faults), ..self }
+    }
+
+    /// The directory.
+    #[must_use]
+    pub fn directory(&self) -> &Path {
+        &self.directory
+    }
+
+    /// Measures the space.
+    ///
+    /// # Errors
+    /// What the file system reports.
+    pub fn space(&self) -> io::Result<DiskSpace> {
+        if let Some(total_bytes) = self.capacity() {
+            let free_bytes = total_bytes.saturating_sub(used_bytes(&self.directory));
+            return Ok(DiskSpace { total_bytes, free_bytes });
+        }
+        let found = rustix::fs::statvfs(&self.directory)?;
+        let [total_bytes, free_bytes] =
+            [found.f_blocks, found.f_bavail].map(|blocks| blocks.saturating_mul(found.f_frsize));
+        // Some virtual file systems report no size, and have no limit.
+        Ok(match total_bytes {
+            0 => DiskSpace { total_bytes: u64::MAX, free_bytes: u64::MAX },
+            _ => DiskSpace { total_bytes, free_bytes },
+        })
+    }
+
+    fn capacity(&self) -> Option<u64> {
+        self.faults.as_ref()?.capacity()
+    }
+
+    /// Injects the faults of writing files and syncing them.
+    pub(crate) fn before_commit(&self) -> io::Result<()> {
+        let Some(faults) = &self.faults else { return Ok(()) };
+        if self.capacity().is_some() && self.space()?.free_bytes == 0 {
+            return Err(io::ErrorKind::StorageFull.into());
+        }
+        faults.before_write().and_then(|()| faults.before_sync())
+    }
+}
+
+/// The space that the files below a directory take. Those that vanish meanwhile do not count.
+fn used_bytes(directory: &Path) -> u64 {
+    let of_entry = |entry: fs::DirEntry| match entry.metadata() {
+        Ok(found) if found.is_dir() => used_bytes(&entry.path()),
+        found => found.map_or(0, |found| found.len().min(found.blocks() * 512)),
+    };
+    fs::read_dir(directory).into_iter().flatten().flatten().map(of_entry).sum()
+}
+
+/// Whether an error says that a disk or a quota is full.
+pub(crate) fn is_out_of_space(error: &io::Error) -> bool {
+    matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
+}

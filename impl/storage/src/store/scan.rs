@@ -1,0 +1,105 @@
+//! Scans one space of a store: from memory as far as that reaches, and past the gaps that are known.
+
+use super::Store;
+use super::error::{Result, guarded};
+use super::fetch::{CHUNK_BYTES_MAX, CHUNK_BYTES_MIN, WantedRange};
+use super::gaps::{GAP_KEYS_MIN, GAP_KEYS_PER_CALL};
+use super::layer::Layers;
+use super::layout::Space;
+use super::span::{Direction, Span};
+
+/// Consecutive deleted keys that a scan has passed.
+#[derive(Default)]
+struct Deleted {
+    count: usize,
+    first: Vec<u8>,
+    last: Vec<u8>,
+}
+
+impl Deleted {
+    fn add(&mut self, key: &[u8]) {
+        if self.count == 0 {
+            key.clone_into(&mut self.first);
+        }
+        self.count += 1;
+        if self.count >= GAP_KEYS_MIN {
+            key.clone_into(&mut self.last);
+        }
+    }
+
+    /// Ends the run. Returns whether it was recorded as a gap.
+    fn end(&mut self, layers: &Layers, space: Space) -> bool {
+        let count = std::mem::take(&mut self.count);
+        count >= GAP_KEYS_MIN && {
+            let gap = Span::between(&self.first, &self.last);
+            layers.gaps.borrow_mut().insert(space, gap, count >= GAP_KEYS_PER_CALL)
+        }
+    }
+}
+
+impl Store {
+    /// Returns false if `visit` did. Adds what it visits to `bytes`.
+    pub(super) fn scan_space(
+        &self,
+        (space, span, direction): (Space, Span, Direction),
+        bytes: &mut usize,
+        visit: &mut dyn FnMut(&[u8], &[u8]) -> bool,
+    ) -> Result<bool> {
+        let state = self.0.state.borrow();
+        let (layers, mut rest) = (&state.layers, Some(span));
+        // The last piece, if it had no rows.
+        let mut empty = None;
+        while let Some(span) = rest {
+            if let Some(gap) = layers.gaps.borrow().leading(space, &span, direction) {
+                rest = span.after(gap, direction);
+                continue;
+            }
+            let before_gap = layers.gaps.borrow().before(space, &span, direction);
+            let piece = before_gap.as_ref().unwrap_or(&span);
+            let wanted = (2 * *bytes).clamp(CHUNK_BYTES_MIN, CHUNK_BYTES_MAX);
+            let (done, depth, stored) = match layers.leading(space, piece, direction) {
+                Some((done, depth)) => (done, depth, Vec::new()),
+                None if self.is_blocking() => {
+                    let read =
+                        guarded(|| state.checkpoint.chunk((space, piece, direction), wanted));
+                    let chunk = self.noting_failure(read)?;
+                    (chunk.span, 0, chunk.rows)
+                }
+                None => {
+                    // A deleted range may take more fetches than the cache remembers.
+                    if let Some(empty) = empty {
+                        layers.gaps.borrow_mut().insert(space, empty, true);
+                    }
+                    let (mut queues, span) = (self.0.queues.borrow_mut(), piece.clone());
+                    queues.misses.want_range(WantedRange { space, span, direction, bytes: wanted });
+                    return Err(queues.pending());
+                }
+            };
+            let (mut deleted, mut has_rows, mut yields) = (Deleted::default(), false, false);
+            let mut each = |key: &[u8], value: Option<&[u8]>| {
+                let Some(value) = value else {
+                    deleted.add(key);
+                    yields = deleted.count >= GAP_KEYS_PER_CALL
+                        && !self.is_blocking()
+                        && deleted.end(layers, space);
+                    return !yields;
+                };
+                deleted.end(layers, space);
+                has_rows = true;
+                *bytes += key.len() + value.len();
+                visit(key, value)
+            };
+            let goes_on = layers.scan((space, &done, direction), (depth, &stored), &mut each);
+            if yields {
+                return Err(self.0.queues.borrow_mut().yielded());
+            }
+            if !goes_on {
+                return Ok(false);
+            }
+            deleted.end(layers, space);
+            empty = (!has_rows).then(|| done.clone());
+            rest = span.after(done, direction);
+        }
+        Ok(true)
+    }
+}
