@@ -9,10 +9,12 @@ pub mod balance;
 pub mod codec;
 mod driver;
 mod packet;
+mod recovery;
 mod storage;
 pub mod token;
 
 pub use driver::{Driver, Stats, TICK};
+pub use recovery::{Salvaged, salvage};
 
 use md5::{Digest, Md5};
 use ringleader_core::dynamo::Key;

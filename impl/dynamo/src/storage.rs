@@ -9,26 +9,26 @@
 //! | `04 table slot name` | entry of the tombstone index |
 //! | `05 owner table slot name` | hint |
 
-use crate::{Error, codec};
+use crate::{Error, codec, recovery};
 use ringleader_core::dynamo::{Area, Blob, Durable, Key, Pending, Place, Record, Storage, Write};
 use ringleader_core::host::NodeId;
 use ringleader_storage::engine::{Change, Engine};
 use ringleader_storage::store::{StoreError, View};
 use std::cell::RefCell;
 use std::collections::BTreeMap;
-use std::ops::Bound;
+use std::ops::{Bound, Range};
 
-const LAYOUT: u8 = 0;
-const COUNTERS: u8 = 1;
-const LEAF: u8 = 2;
-const REPLICA: u8 = 3;
-const TOMBSTONE: u8 = 4;
-const HINT: u8 = 5;
+pub(crate) const LAYOUT: u8 = 0;
+pub(crate) const COUNTERS: u8 = 1;
+pub(crate) const LEAF: u8 = 2;
+pub(crate) const REPLICA: u8 = 3;
+pub(crate) const TOMBSTONE: u8 = 4;
+pub(crate) const HINT: u8 = 5;
 
 /// A journal record: the view's index after its last change, and each key with its new value.
 type Redo = (u64, Vec<(Blob, Option<Blob>)>);
 
-fn encode_place((area, key): &Place) -> Vec<u8> {
+pub(crate) fn encode_place((area, key): &Place) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(19 + key.name.len());
     match area {
         Area::Replicas => bytes.push(REPLICA),
@@ -44,7 +44,7 @@ fn encode_place((area, key): &Place) -> Vec<u8> {
     bytes
 }
 
-fn decode_place(bytes: &[u8]) -> Option<Place> {
+pub(crate) fn decode_place(bytes: &[u8]) -> Option<Place> {
     let (area, key) = match bytes.split_first()? {
         (&REPLICA, key) => (Area::Replicas, key),
         (&TOMBSTONE, key) => (Area::Tombstones, key),
@@ -61,6 +61,17 @@ fn decode_key(bytes: &[u8]) -> Option<Key> {
     let (table, rest) = bytes.split_first_chunk()?;
     let (slot, name) = rest.split_first_chunk()?;
     Some(Key::new(u64::from_be_bytes(*table), u16::from_be_bytes(*slot), name))
+}
+
+pub(crate) fn leaf_key((table, slot): (u64, u16)) -> Vec<u8> {
+    [&[LEAF][..], &table.to_be_bytes(), &slot.to_be_bytes()].concat()
+}
+
+/// The index of the view before and after a journal record, and its changes.
+pub(crate) fn decode_redo(record: &[u8]) -> Result<(Range<u64>, Vec<Change>), Error> {
+    let (index, changes): Redo =
+        codec::decode(record).ok_or(Error::Unreadable("journal record"))?;
+    Ok((index.saturating_sub(changes.len() as u64)..index, changes.iter().map(change).collect()))
 }
 
 fn change((key, value): &(Blob, Option<Blob>)) -> Change {
@@ -89,13 +100,19 @@ impl JournaledView {
         mut view: View,
         journal: impl Iterator<Item = &'a [u8]>,
     ) -> Result<(Self, Durable), Error> {
+        let mut has_gap = false;
         for record in journal {
-            let (index, changes): Redo =
-                codec::decode(record).ok_or(Error::Unreadable("journal record"))?;
+            let (indexes, changes) = decode_redo(record)?;
+            has_gap |= indexes.start > view.applied();
             // The view may hold the first part of a record. Applying all of it again is harmless.
-            if index > view.applied() {
-                view.apply(index, &changes.iter().map(change).collect::<Vec<_>>())?;
+            if indexes.end > view.applied() {
+                view.apply(indexes.end, &changes)?;
             }
+        }
+        // The store was lost, and the journal holds only its latest changes. Their Merkle leaves count keys
+        // that are gone, which anti-entropy would never bring back.
+        if has_gap {
+            recovery::recount(&mut view)?;
         }
         let mut durable = Durable::default();
         let mut read = |key: &[u8], value: &[u8]| {
@@ -185,9 +202,8 @@ impl Storage for JournaledView {
         let (key, value) = match write {
             Write::Layout(layout) => (vec![LAYOUT], Some(codec::encode(&layout))),
             Write::Counters(counters) => (vec![COUNTERS], Some(codec::encode(&counters))),
-            Write::Leaf((table, slot), hash) => {
-                let key = [&[LEAF][..], &table.to_be_bytes(), &slot.to_be_bytes()].concat();
-                (key, (hash != 0).then(|| hash.to_le_bytes().to_vec()))
+            Write::Leaf(leaf, hash) => {
+                (leaf_key(leaf), (hash != 0).then(|| hash.to_le_bytes().to_vec()))
             }
             Write::Record(place, record) => {
                 let key = encode_place(&place);

@@ -99,6 +99,23 @@ pub struct Durable {
     pub leaves: BTreeMap<(u64, u16), u64>,
 }
 
+impl Durable {
+    /// Adds a record to the Merkle leaves or to the size of the hints. A driver that has lost some records
+    /// recomputes both from the others.
+    pub fn count(&mut self, (area, key): &Place, record: &Record) {
+        match area {
+            Area::Replicas => {
+                let leaf = self.leaves.entry((key.table, key.slot)).or_default();
+                *leaf = leaf.wrapping_add(key.digest(&record.object));
+            }
+            Area::Hints(_) => {
+                self.counters.hint_bytes += super::replica::stored_size(key, &record.object) as u64;
+            }
+            Area::Tombstones => {}
+        }
+    }
+}
+
 /// The data is not in memory yet. The driver repeats the input later.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Pending;
