@@ -266,7 +266,7 @@ impl KvClient {
         if answer.status.is_success() || code == "no-such-key" {
             Outcome::Ok(body)
         } else if answer.status.is_client_error()
-            || ["too-few-replicas", "session-behind", "overloaded"].contains(&code)
+            || ["too-few-replicas", "session-behind", "overloaded", "disk-full"].contains(&code)
         {
             Outcome::Refused(reason)
         } else {

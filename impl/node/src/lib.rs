@@ -28,6 +28,7 @@
 //! | `peer` | addresses, the handshake, links and the listener |
 //! | `wal` | the log thread, trimming and [`Journal`]s |
 //! | `services` | calls and one-way messages between nodes |
+//! | `space` | free disk space, and the nodes that lack it |
 //! | `client` | [`Handle`], [`Reader`] and [`Pipe`] |
 //! | `driver` | the loop, request forwarding and the disk threads |
 //! | `node` | [`Node`] |
@@ -50,6 +51,7 @@ mod outcome;
 mod peer;
 pub mod repair;
 mod services;
+mod space;
 mod start;
 mod tasks;
 mod wal;
@@ -61,5 +63,6 @@ pub use node::{Node, ReplicaReport};
 pub use outcome::{CallError, ChangeOutcome, Outcome, RefusedBecause};
 pub use peer::{Cluster, PeerTls};
 pub use services::LocalBoxFuture;
+pub use space::DiskReport;
 pub use start::{NodeOptions, Options, Running, Started, start, start_in_cluster};
 pub use wal::{Journal, JournalError};

@@ -1,6 +1,6 @@
 //! Every queue, buffer and wait of a node, with its reason.
 
-use std::ops::Range;
+use std::ops::{Range, RangeInclusive};
 use std::time::Duration;
 
 /// Inputs that wait for the driver: requests and reads from peers' sockets. Producers wait when
@@ -161,3 +161,19 @@ pub(crate) const READ_THREADS: usize = 4;
 
 /// Whoever waits for the store tries again after this, even if no job has completed.
 pub const STORE_PROGRESS_MAX: Duration = Duration::from_millis(100);
+
+/// The interval of [`ringleader_storage::store::Store::tick`].
+pub(crate) const STORE_TICK: Duration = Duration::from_secs(1);
+
+/// The service on which nodes report full disks. Its messages reach no listener.
+pub const SPACE_SERVICE: u8 = u8::MAX;
+
+/// The time between two measurements of the free space.
+pub(crate) const SPACE_INTERVAL: RangeInclusive<Duration> =
+    Duration::from_millis(20)..=Duration::from_millis(500);
+
+/// A node whose disk is full measures it and tells its peers this often.
+pub(crate) const FULL_INTERVAL: Duration = Duration::from_millis(200);
+
+/// They believe it for this long, so that a full node which has stopped blocks no writes.
+pub(crate) const FULL_ANNOUNCED_FOR: Duration = Duration::from_secs(3);

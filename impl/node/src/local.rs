@@ -3,10 +3,12 @@
 //! The driver borrows the host only between two awaits, and never while it calls other code. So a reader
 //! can look at a replica directly, without a message.
 
-use ringleader_core::host::GroupId;
+use crate::space::Space;
+use ringleader_core::host::{GroupId, NodeId};
 use ringleader_core::ids::{LogIndex, ReplicaId};
 use ringleader_replica::host::Host;
 use ringleader_replica::{Replica, ReplicatedState, Status};
+use ringleader_wire::Command;
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -31,6 +33,7 @@ pub(crate) struct Local<S: ReplicatedState> {
     woken: Notify,
     /// A job of the store has completed.
     progress: Notify,
+    pub(crate) space: Space,
 }
 
 /// The status of local replicas, for a [`crate::Handle`], which does not know their state's type.
@@ -48,8 +51,17 @@ impl<S: ReplicatedState> Statuses for Local<S> {
 impl<S: ReplicatedState> Local<S> {
     pub(crate) fn new(host: Option<Host<S>>, home_groups: u32) -> Self {
         let homes_end = GroupId(home_groups.into()).max(GroupId::CONTROL);
-        let (stopped, removed, observers, woken, progress) = Default::default();
-        Self { host: RefCell::new(host), homes_end, stopped, removed, observers, woken, progress }
+        let (stopped, removed, observers, woken, progress, space) = Default::default();
+        Self {
+            host: RefCell::new(host),
+            homes_end,
+            stopped,
+            removed,
+            observers,
+            woken,
+            progress,
+            space,
+        }
     }
 
     pub(crate) fn with_host<T>(&self, look: impl FnOnce(&Host<S>) -> T) -> Option<T> {
@@ -84,6 +96,19 @@ impl<S: ReplicatedState> Local<S> {
         replica: &'r Replica<S>,
     ) -> Option<&'r S> {
         replica.readable_eventually().filter(|_| self.is_member(group, replica))
+    }
+
+    /// A member whose disk is full, if the local replica leads the group and the command adds data.
+    pub(crate) fn lacks_room(&self, group: GroupId, command: &Command) -> Option<NodeId> {
+        let members = || {
+            let of_host = |host: &Host<S>| {
+                let raft = host.replica(group)?.group();
+                let slots = raft.voters().iter().filter(|_| raft.is_leader());
+                Some(slots.filter_map(|slot| host.node_of(group, slot)).collect::<Vec<_>>())
+            };
+            self.with_host(of_host).flatten().unwrap_or_default()
+        };
+        self.space.first_full(members).filter(|_| S::adds_data(command))
     }
 
     /// A peer says that the configuration at `index` lacks the local replica, or that replica is gone.

@@ -1,5 +1,6 @@
 //! How requests, membership changes and calls end.
 
+use ringleader_core::host::NodeId;
 use ringleader_core::ids::ReplicaId;
 use ringleader_replica::{Outcome as ReplicaOutcome, Refusal};
 use ringleader_wire::Command;
@@ -76,6 +77,12 @@ pub enum RefusedBecause {
     /// The leader's node takes no writes until its store has caught up.
     #[error("the leader's store is behind; retry later")]
     Behind,
+    /// The command adds data, and this member of its group has no room for more.
+    #[error(
+        "the disk of node {0} is full: writes are refused until it has more free space; reads and \
+         deletes still work"
+    )]
+    DiskFull(NodeId),
 }
 
 /// Why a call has no answer.

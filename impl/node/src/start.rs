@@ -5,7 +5,7 @@ use crate::clock::{Clock, Skew};
 use crate::driver::{Clocks, Disk, Driver};
 use crate::error::NodeError;
 use crate::input::Input;
-use crate::limits::{INPUTS_MAX, REPAIRS_MAX};
+use crate::limits::{INPUTS_MAX, REPAIRS_MAX, STORE_TICK};
 use crate::local::Local;
 use crate::node::{Node, Parts};
 use crate::peer::{Addresses, Cluster, FIRST_CLIENT, Inbound, Network, PeerTls, Peers};
@@ -18,6 +18,7 @@ use ringleader_core::host::{GroupId, NodeId};
 use ringleader_core::ids::ReplicaId;
 use ringleader_replica::host::{Host, HostConfig, States};
 use ringleader_replica::{ReplicatedState, Tuning};
+use ringleader_storage::store::Store;
 use ringleader_storage::wal::{Recovered, Wal};
 use ringleader_wire::frame::Incarnation;
 use std::collections::BTreeMap;
@@ -230,6 +231,10 @@ fn start_node<S: ReplicatedState + 'static>(
     spawner.spawn(Inbound::new(Rc::clone(&node.0.network), Some(askers)).run(listener));
     spawner.spawn(Rc::clone(&node.0.network).compare());
 
+    if let Some(store) = node.store() {
+        spawner.spawn(tick_store(store.clone(), Rc::clone(&node.0.local)));
+    }
+
     let disk = Disk::new((log, reader, node.store().cloned()), journals, evidence, tuning.replay);
     let running = run(&node, Some(disk), clocks, receiver, tasks);
     Ok((node, running))
@@ -276,5 +281,13 @@ async fn follow_level(cluster: Cluster, inputs: mpsc::Sender<Input>) {
         if inputs.send(Input::Level(level)).await.is_err() || changes.changed().await.is_err() {
             return;
         }
+    }
+}
+
+async fn tick_store<S: ReplicatedState>(store: Store, local: Rc<Local<S>>) {
+    loop {
+        store.tick();
+        local.wake_driver();
+        tokio::time::sleep(STORE_TICK).await;
     }
 }

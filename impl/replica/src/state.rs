@@ -84,6 +84,13 @@ pub trait ReplicatedState:
     /// still being replicated, if an apply was pending recently.
     fn prefetch(&self, _command: &Command) {}
 
+    /// Whether a command adds data. While the disk of a member is full, a leader refuses such commands and
+    /// takes all others, so that data can still be deleted.
+    #[must_use]
+    fn adds_data(_command: &Command) -> bool {
+        true
+    }
+
     /// Sets the configuration that is in effect for the commands which are applied next.
     fn set_members(&mut self, _members: Membership) {}
 

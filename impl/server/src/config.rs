@@ -38,6 +38,9 @@ const CHECKPOINT_BYTES_MIN: usize = 64 << 10;
 /// Changes of one group, with their overhead, take up to eight times as many bytes of memory.
 const CHECKPOINT_BYTES_MAX: usize = 1 << 30;
 
+/// The scrub shares its thread with compaction, which must not wait for long.
+const SCRUB_RATE_MAX: u64 = 1 << 30;
+
 /// How far the rates of clocks may be off. Crystals are off by 200 parts in a million; a daemon that
 /// corrects the time may bend a clock by a twelfth at most (the default of chrony), by 1/2,000 usually.
 const CLOCK_DRIFT_MAX: Drift = Drift { parts: 1, of: 10 };
@@ -82,6 +85,13 @@ pub(crate) struct Config {
     /// The largest share of the time that the LSM tree's compaction works, in percent.
     #[serde(default = "compaction_percent")]
     pub(crate) compaction_percent: u8,
+    /// Writes that add data are refused while less than this is free on the disk. If absent, it follows
+    /// from the size of the disk and from `checkpoint_bytes`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) disk_reserve_bytes: Option<u64>,
+    /// The bytes a second that the background scrub verifies. With 0 there is none.
+    #[serde(default = "scrub_rate")]
+    pub(crate) scrub_rate: u64,
     /// The region's name in resource names, and in the scope of signatures.
     #[serde(default = "region")]
     pub(crate) region: String,
@@ -227,6 +237,10 @@ fn compaction_percent() -> u8 {
     50
 }
 
+fn scrub_rate() -> u64 {
+    4 << 20
+}
+
 pub(crate) fn region() -> String {
     "local".to_owned()
 }
@@ -261,6 +275,8 @@ impl Config {
             memory_bytes: None,
             engine: None,
             compaction_percent: compaction_percent(),
+            disk_reserve_bytes: None,
+            scrub_rate: scrub_rate(),
             region: region(),
             credentials: None,
             peer_secret_file: None,
@@ -403,6 +419,9 @@ impl Config {
         }
         if let Some(found) = self.memory_bytes.filter(|&bytes| bytes < MEMORY_BYTES_MIN) {
             return Err(format!("memory_bytes: {found} is below {MEMORY_BYTES_MIN}"));
+        }
+        if self.scrub_rate > SCRUB_RATE_MAX {
+            return Err(format!("scrub_rate: {} is above {SCRUB_RATE_MAX}", self.scrub_rate));
         }
         if !(1..=100).contains(&self.compaction_percent) {
             let found = self.compaction_percent;
@@ -620,7 +639,7 @@ mod tests {
         check(
             "id = 1\n        data",
             "id = 1\n        dat = 3\n        data",
-            "dat: unknown field: found `dat`, expected `one of `id`, `data_dir`, `api_address`, `peer_address`, `election_timeout_ms`, `heartbeat_interval_ms`, `checkpoint_bytes`, `cache_bytes`, `memory_bytes`, `engine`, `compaction_percent`, `region`, `credentials`, `peer_secret_file`, `allowed_origins`, `error_wording`, `index_lag_ms`, `admission`, `admission_settings`, `lease`, `members`, `log_replicas`, `groups`, `join`, `advertise_address`, `zone`, `weight`, `split_bytes`, `split_load`, `heal_after`, `rebalance`, `kv_timeout_ms`, `kv_hint_bytes`, `kv_repair_rate`, `kv_tombstone_grace`, `kv_abandon_after`, `api_tls`, `peer_tls`, `replicas``",
+            "dat: unknown field: found `dat`, expected `one of `id`, `data_dir`, `api_address`, `peer_address`, `election_timeout_ms`, `heartbeat_interval_ms`, `checkpoint_bytes`, `cache_bytes`, `memory_bytes`, `engine`, `compaction_percent`, `disk_reserve_bytes`, `scrub_rate`, `region`, `credentials`, `peer_secret_file`, `allowed_origins`, `error_wording`, `index_lag_ms`, `admission`, `admission_settings`, `lease`, `members`, `log_replicas`, `groups`, `join`, `advertise_address`, `zone`, `weight`, `split_bytes`, `split_load`, `heal_after`, `rebalance`, `kv_timeout_ms`, `kv_hint_bytes`, `kv_repair_rate`, `kv_tombstone_grace`, `kv_abandon_after`, `api_tls`, `peer_tls`, `replicas``",
         );
         let with = |line: &str| load(&format!("{line}\n{GOOD}")).unwrap_err();
         assert!(with("memory_bytes = 512").starts_with("memory_bytes: 512 is below"));

@@ -14,9 +14,13 @@
 //! [disk]
 //! sync_delay_ms = 20          # every sync takes so much longer
 //! full = false                # no write has room
+//! capacity_bytes = 200000000  # the data directory has a file system of this size to itself
 //! sync_fails = false          # every sync fails
 //! forgetful = false           # what no sync covered is kept in memory: gone with the process
 //! ```
+//!
+//! The LSM tree meets these faults once in each flush. `forgetful` does not reach it, because its library
+//! opens its own files; `impl/storage/examples/power_loss.sh` cuts the power under it on a real device.
 
 use crate::exit::Failure;
 use ringleader_node::Skew;
@@ -65,6 +69,7 @@ struct DiskOrder {
     full: bool,
     sync_fails: bool,
     forgetful: bool,
+    capacity_bytes: Option<u64>,
 }
 
 /// What the status says of injected faults.
@@ -163,7 +168,8 @@ impl Injected {
         self.skew.jump(Duration::from_millis(jump_ms));
         self.skew.set_rate(clock.rate_ppm);
         WALL_OFFSET_MS.store(clock.wall_offset_ms, Ordering::Relaxed);
-        let DiskOrder { sync_delay_ms, full, sync_fails, forgetful } = disk;
+        let DiskOrder { sync_delay_ms, full, sync_fails, forgetful, capacity_bytes } = disk;
+        self.disk.set_capacity(capacity_bytes);
         let sync_delay = Duration::from_millis(sync_delay_ms);
         self.disk.set(DiskSetting { sync_delay, full, sync_fails, forgetful });
         self.number.store(number, Ordering::Release);

@@ -12,6 +12,7 @@ mod steward;
 
 pub(crate) use answer::Reply;
 pub(crate) use api::Call;
+pub(crate) use local::{STREAM, VIEW};
 
 use crate::config::Config;
 use crate::control::Registry;

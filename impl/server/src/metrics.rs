@@ -12,6 +12,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 const REQUESTS: &str = "ringleader_requests_total";
+const HALTED: &str = "ringleader_is_halted";
 const SECONDS: &str = "ringleader_request_seconds";
 
 /// Upper ends of the buckets of latencies: from what a read in memory takes to the timeout of a request.
@@ -30,7 +31,7 @@ type Read = fn(&Status) -> u64;
 const READINGS: [(&str, &str, Read); 7] = [
     ("ringleader_term", "The replica's term.", |it| it.term.0),
     ("ringleader_is_leader", "1 if the replica leads.", |it| u64::from(it.role == Role::Leader)),
-    ("ringleader_is_halted", "1 if an invariant broke.", |it| u64::from(it.role == Role::Halted)),
+    (HALTED, "1 if an invariant broke.", |it| u64::from(it.role == Role::Halted)),
     ("ringleader_commit_index", "The last entry known to be committed.", |it| it.commit.0),
     ("ringleader_applied_index", "The last entry that is applied.", |it| it.applied.0),
     ("ringleader_last_index", "The last entry of the log.", |it| it.last.0),
@@ -104,16 +105,17 @@ impl Metrics {
         }
     }
 
-    /// Everything, as text.
-    pub(crate) fn text(&self, statuses: &[Status]) -> String {
+    /// Everything, as text. Only home groups have gauges, so a halted partition shows in all of theirs.
+    pub(crate) fn text(&self, statuses: &[Status], has_halted_partition: bool) -> String {
         for (gauges, status) in self.readings.iter().zip(statuses) {
-            for (gauge, (_, _, read)) in gauges.iter().zip(READINGS) {
+            for (gauge, (name, _, read)) in gauges.iter().zip(READINGS) {
+                let value = if name == HALTED && has_halted_partition { 1 } else { read(status) };
                 // Exact up to 2^53, which no log reaches.
                 #[expect(
                     clippy::cast_precision_loss,
                     reason = "Prometheus knows no other numbers"
                 )]
-                gauge.set(read(status) as f64);
+                gauge.set(value as f64);
             }
         }
         self.handle().render()
@@ -126,3 +128,29 @@ impl Metrics {
 }
 
 const ABOUT: Metadata<'_> = Metadata::new("ringleader", Level::INFO, None);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use ringleader_core::ids::{LogIndex, Term};
+    use ringleader_core::quorum::ReplicaSet;
+
+    #[test]
+    fn a_halted_partition_shows_beside_a_healthy_home_group() {
+        let home = [Status {
+            term: Term(1),
+            role: Role::Follower,
+            leader: None,
+            commit: LogIndex(1),
+            applied: LogIndex(1),
+            last: LogIndex(1),
+            start: LogIndex(0),
+            voters: ReplicaSet::first(3),
+            log_replicas: ReplicaSet::default(),
+            is_of_another_kind: false,
+        }];
+        let metrics = Metrics::new(1);
+        assert!(metrics.text(&home, true).contains("\nringleader_is_halted 1\n"));
+        assert!(metrics.text(&home, false).contains("\nringleader_is_halted 0\n"));
+    }
+}

@@ -45,7 +45,7 @@ pub(crate) fn start(
         skew: faults.as_ref().map(|it| it.skew.clone()),
         evidence: Some(config.data_dir.clone()),
     };
-    let Store { wal, recovered, shared: shared_store, identity } = store;
+    let Store { wal, recovered, shared: shared_store, identity, space } = store;
     let cluster = Cluster::new(identity, config.peer_secret()?.as_deref());
     let mut options = NodeOptions::new(options, cluster.clone());
     if let Some((id, address)) = joined {
@@ -56,6 +56,7 @@ pub(crate) fn start(
         States::Stored { store: shared_store, home_groups: config.groups, open: opener(&agenda) };
     let (node, running) = Node::start(options, wal, &recovered, states, peers)
         .map_err(|error| failure(config, &error))?;
+    node.watch_disks(space.reserves);
     spawn_local(cluster::store_changes(cluster.clone(), identity, config.data_dir.clone()));
     spawn_local(cluster::settle(node.clone(), homes(config, &node)));
     cluster_settings::serve(&node, config);

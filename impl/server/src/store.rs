@@ -5,6 +5,7 @@
 //! DATA_DIR/log/           the write-ahead log
 //! DATA_DIR/store.lsm/     the state of all replicas; store.btree with the other engine
 //! DATA_DIR/tree.redb      an earlier release's first group, until it is imported; tree-1.redb its second
+//! DATA_DIR/damage.txt     the damage that stopped the node, until the store is intact again
 //! DATA_DIR/repair/        a store that is being copied from peers; damaged-N/ one that it replaced
 //! ```
 //!
@@ -16,10 +17,12 @@
 //! it. Without it, a log in which nothing was ever written, and no tables, are what an interrupted
 //! first start leaves. It promised nothing, and `--bootstrap` goes on with it.
 
+pub(crate) mod damage;
 mod engine;
 mod marker;
 pub(crate) mod metrics;
 mod repair;
+mod space;
 
 pub(crate) use repair::Renewal;
 
@@ -31,6 +34,7 @@ use ringleader_storage::disk::{DirectoryDisk, Disk, FaultyDisk};
 use ringleader_storage::store::{self as shared, FORMAT_VERSION};
 use ringleader_storage::wal::{self, OpenError, Recovered, Wal};
 use ringleader_wire::cluster::{FeatureLevel, Identity};
+use space::Space;
 use std::fmt::Display;
 use std::fs;
 use std::io::{self, Write as _};
@@ -65,6 +69,7 @@ pub(crate) struct Store {
     pub(crate) shared: shared::Store,
     /// What `node.toml` says about the cluster.
     pub(crate) identity: Identity,
+    pub(crate) space: Space,
 }
 
 impl Store {
@@ -91,8 +96,9 @@ impl Store {
         if marker.format.is_none() {
             directory.write_identity(&marker.with_current_format())?;
         }
-        let shared = engine::open(config, engine, &disk, &recovered)?;
-        Ok(Self { wal, recovered, shared, identity })
+        let space = Space::of(config, faults);
+        let shared = engine::open(config, engine, (&disk, &space), &recovered)?;
+        Ok(Self { wal, recovered, shared, identity, space })
     }
 }
 

@@ -106,6 +106,10 @@ impl<E: Engine> ReplicatedState for TableState<E> {
         tables::prefetch(&self.tables, command.as_bytes());
     }
 
+    fn adds_data(command: &Command) -> bool {
+        tables::adds_data(command.as_bytes())
+    }
+
     fn set_members(&mut self, members: Membership) {
         self.tables.set_members(members);
     }

@@ -68,6 +68,19 @@ pub(crate) fn prefetch<E: Engine>(tables: &Tables<E>, entry: &[u8]) {
     }
 }
 
+/// Whether an entry stores items or index entries.
+pub(crate) fn adds_data(entry: &[u8]) -> bool {
+    let operation = match entry {
+        [VERSION_3_TAG, content @ ..] => {
+            codec::decode::<v3::Command>(content, COMMAND_LENGTH_MAX).map(|it| it.operation)
+        }
+        [VERSION_2_TAG, content @ ..] => codec::decode::<v2::Command>(content, COMMAND_LENGTH_MAX)
+            .map(|it| v3::Operation::Base(it.operation)),
+        _ => codec::decode::<Command>(entry, COMMAND_LENGTH_MAX).map(Into::into),
+    };
+    operation.is_ok_and(|operation| operation.adds_data())
+}
+
 /// Answers a query.
 pub(crate) fn read<E: Engine>(tables: &Tables<E>, query: &[u8]) -> Result<ReadAnswer, StateError> {
     if let [VERSION_3_TAG, content @ ..] = query {

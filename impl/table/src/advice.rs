@@ -13,9 +13,22 @@ use ringleader_storage::engine::Engine;
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
+/// What the buffers for a call's accesses keep between calls. A node has thousands of replicas.
+const KEPT_KEY_BYTES_MAX: usize = 1024;
+const KEPT_ACCESSES_MAX: usize = 8;
+
 /// The load of each source that has had a request. Reads record through `&self`.
 #[derive(Debug, Default)]
-pub(crate) struct Samplers(Mutex<BTreeMap<Source, Load>>);
+pub(crate) struct Samplers(Mutex<Sources>);
+
+#[derive(Debug, Default)]
+struct Sources {
+    loads: BTreeMap<Source, Load>,
+    /// The accesses of the call in progress, each with the length of its key in `keys`. A call that waits for
+    /// the disk is repeated, so they count only once it has finished.
+    accesses: Vec<(Source, Access, usize)>,
+    keys: Vec<u8>,
+}
 
 #[derive(Debug, Default)]
 struct Load {
@@ -26,36 +39,47 @@ struct Load {
 }
 
 impl Samplers {
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<Source, Load>> {
+    fn lock(&self) -> MutexGuard<'_, Sources> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Notes a request for a key or place.
+    /// Notes a request for a key or place. [`Samplers::settle`] must follow.
     pub(crate) fn record(&self, source: &Source, key: &[u8], access: Access) {
         let mut all = self.lock();
-        let load = match all.get_mut(source) {
-            Some(load) => load,
-            None => all.entry(source.clone()).or_default(),
-        };
-        match access {
-            Access::Read => load.reads += 1,
-            Access::Write => load.writes += 1,
+        all.accesses.push((source.clone(), access, key.len()));
+        all.keys.extend_from_slice(key);
+    }
+
+    /// Ends a command or a read. Its accesses count unless it will be repeated.
+    pub(crate) fn settle(&self, is_final: bool) {
+        let Sources { loads, accesses, keys } = &mut *self.lock();
+        let mut rest = &keys[..];
+        for (source, access, length) in accesses.drain(..).filter(|_| is_final) {
+            let (load, key) = (loads.entry(source).or_default(), &rest[..length]);
+            rest = &rest[length..];
+            match access {
+                Access::Read => load.reads += 1,
+                Access::Write => load.writes += 1,
+            }
+            if let Some(sampler) = &mut load.sampler {
+                sampler.record(token_of(key), key.get(size_of::<u128>()..).unwrap_or_default());
+            }
         }
-        if let Some(sampler) = &mut load.sampler {
-            sampler.record(token_of(key), key.get(size_of::<u128>()..).unwrap_or_default());
-        }
+        keys.clear();
+        keys.shrink_to(KEPT_KEY_BYTES_MAX);
+        accesses.shrink_to(KEPT_ACCESSES_MAX);
     }
 
     /// Discards the samples of a table whose range may have changed.
     pub(crate) fn restart(&self, table: TableId) {
-        for (_, load) in self.lock().iter_mut().filter(|(source, _)| source.table == table) {
+        for (_, load) in self.lock().loads.iter_mut().filter(|(source, _)| source.table == table) {
             load.sampler = None;
         }
     }
 
     /// Forgets a table that is gone.
     pub(crate) fn forget(&self, table: TableId) {
-        self.lock().retain(|source, _| source.table != table);
+        self.lock().loads.retain(|source, _| source.table != table);
     }
 }
 
@@ -64,7 +88,7 @@ impl<E: Engine> Tables<E> {
     /// snapshot. Each item counts, and each page of a query or a scan.
     #[must_use]
     pub fn requests(&self, source: &Source) -> (u64, u64) {
-        self.samplers.lock().get(source).map_or((0, 0), |load| (load.reads, load.writes))
+        self.samplers.lock().loads.get(source).map_or((0, 0), |load| (load.reads, load.writes))
     }
 
     /// Whether a source should leave its home group or split. The leader asks about once a second; load is
@@ -85,7 +109,7 @@ impl<E: Engine> Tables<E> {
         };
         let by_load = {
             let mut all = self.samplers.lock();
-            let sampler = &mut all.entry(source.clone()).or_default().sampler;
+            let sampler = &mut all.loads.entry(source.clone()).or_default().sampler;
             if policy.requests_per_second < u64::MAX || is_throttled {
                 sampler.get_or_insert_with(|| Sampler::new(now_ms));
             }

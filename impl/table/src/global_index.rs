@@ -26,6 +26,9 @@ use ringleader_item::{
 use ringleader_storage::engine::Engine;
 use std::collections::BTreeMap;
 
+/// The keys of an item that fits an index never make a longer place.
+const PLACE_LENGTH_MAX: usize = 16 << 10;
+
 /// A write that the global indexes of its table do not show yet.
 struct OutboxEntry {
     table: TableId,
@@ -106,12 +109,21 @@ impl<E: Engine> Tables<E> {
         if !is_committed && !draft.is_v1() && self.outbox_length >= OUTBOX_ENTRIES_MAX {
             return Err(Rejection::IndexBacklog.into());
         }
-        let old_place =
-            |(name, it): (&IndexName, EntryChange<'_>)| Some((name.clone(), it.before?.place));
+        let mut places = BTreeMap::new();
+        for (name, change) in changes {
+            let Some(Entry { place, .. }) = change.before else { continue };
+            // An item that is older than its indexes may have a place of 800 KB in each, without an entry
+            // there. Together they would not fit in a part of a snapshot.
+            if place.len() <= PLACE_LENGTH_MAX
+                || self.stored_size(&[&layout::index(table, name)[..], &place].concat())?.is_some()
+            {
+                places.insert(name.clone(), place);
+            }
+        }
         let entry = OutboxEntry {
             table,
             key: key.as_bytes().to_vec(),
-            places: changes.into_iter().filter_map(old_place).collect(),
+            places,
             due_unix_ms: if lag == 0 { 0 } else { draft.context.now_unix_ms.saturating_add(lag) },
         };
         draft.enqueue(entry.encode());

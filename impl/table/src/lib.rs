@@ -56,6 +56,7 @@ mod expiry;
 mod floors;
 mod fork;
 mod global_index;
+mod growth;
 mod hooks;
 mod index_entry;
 mod layout;

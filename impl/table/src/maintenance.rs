@@ -124,6 +124,7 @@ impl<E: Engine> Tables<E> {
     fn next_task(&self) -> Option<&Task> {
         let after = self.turns.task.as_ref().map_or(Bound::Unbounded, Bound::Excluded);
         let later = self.tasks.range((after, Bound::Unbounded));
-        later.chain(&self.tasks).next().map(|(task, _)| task)
+        let is_short = self.engine().is_short_of_space();
+        later.chain(&self.tasks).map(|(task, _)| task).find(|task| !(is_short && task.adds_data()))
     }
 }

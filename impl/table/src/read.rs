@@ -67,7 +67,7 @@ impl<E: Engine> Tables<E> {
     /// When the engine fails or holds damaged bytes.
     pub fn read(&self, read: &Read) -> Result<Found, TableError<E::Error>> {
         self.check_loaded()?;
-        self.evaluate_read(read).or_else(|stop| stop.refusal().map(Found::Refused))
+        self.counted(self.evaluate_read(read).or_else(|stop| stop.refusal().map(Found::Refused)))
     }
 
     /// Answers a version 2 read from what is applied.
@@ -89,7 +89,7 @@ impl<E: Engine> Tables<E> {
                 self.maintenance(*now_unix_ms).map(v2::Found::Maintenance)
             }
         };
-        found.or_else(Stop::found)
+        self.counted(found.or_else(Stop::found))
     }
 
     /// Answers a version 3 read from what is applied.
@@ -108,7 +108,16 @@ impl<E: Engine> Tables<E> {
             v3::Read::Changes(read) => self.read_changes(read).map(v3::Found::Changes),
             v3::Read::Partition(read) => self.read_partition(read).map(v3::Found::Partition),
         };
-        found.or_else(|stop| stop.found().map(v3::Found::Base))
+        self.counted(found.or_else(|stop| stop.found().map(v3::Found::Base)))
+    }
+
+    /// Counts the accesses of a read, unless it is pending.
+    fn counted<T>(
+        &self,
+        found: Result<T, TableError<E::Error>>,
+    ) -> Result<T, TableError<E::Error>> {
+        self.samplers.settle(found.is_ok());
+        found
     }
 
     pub(crate) fn evaluate_read(&self, read: &Read) -> Result<Found, Stop<E::Error>> {
@@ -139,10 +148,13 @@ impl<E: Engine> Tables<E> {
     /// When the engine fails.
     pub fn stored_item(&self, get: &Get) -> Result<StoredItem, TableError<E::Error>> {
         self.check_loaded()?;
-        match self.readable_key(&get.table, &get.key, get.consistent_read, None) {
+        let stored = match self.readable_key(&get.table, &get.key, get.consistent_read, None) {
             Ok(key) => self.engine().get(&key).map(Ok).map_err(TableError::Engine),
             Err(stop) => stop.refusal().map(Err),
-        }
+        };
+        // The caller repeats a refused read on the general path.
+        self.samplers.settle(matches!(stored, Ok(Ok(_))));
+        stored
     }
 
     fn item(&self, get: &Get, holders: Holders<'_>) -> Result<Found, Stop<E::Error>> {

@@ -241,8 +241,10 @@ impl<E: Engine> Tables<E> {
             return Ok(None);
         }
         let mut draft = Draft::new(context);
-        let answer = evaluate(self, &mut draft)?;
-        self.follow_definitions(&mut draft)?;
+        let answer = evaluate(self, &mut draft)
+            .and_then(|answer| self.follow_definitions(&mut draft).map(|()| answer));
+        self.samplers.settle(answer.is_ok());
+        let answer = answer?;
         draft.finish(|counted| self.count(counted));
         if let Some(mut fork) = draft.fork.take() {
             fork.initial.finish(|_| Count::default());

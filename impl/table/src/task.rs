@@ -46,6 +46,11 @@ pub(crate) enum TaskKind {
 }
 
 impl Task {
+    /// Whether it waits while disk space is short.
+    pub(crate) fn adds_data(&self) -> bool {
+        matches!(self.kind, TaskKind::FillIndex(_))
+    }
+
     pub(crate) fn engine_key(&self) -> Vec<u8> {
         let (kind, name) = match &self.kind {
             TaskKind::EmptyTable => (0, ""),

@@ -13,6 +13,7 @@ use crate::input::{Asked, Request};
 use crate::limits::{HOPS_MAX, LEADERS_CACHED_MAX, ROUTE_RETRY_INTERVAL};
 use crate::local::Local;
 use crate::outcome::{Outcome, RefusedBecause};
+use crate::space::Notice;
 use ringleader_core::host::{GroupId, NodeId};
 use ringleader_core::ids::RequestId;
 use ringleader_replica::host::Host;
@@ -87,6 +88,12 @@ impl<S: ReplicatedState> Driver<S> {
             (Way::Here, asked) => {
                 client.stage = Stage::Here;
                 let (group, command) = (client.request.group, client.request.command.clone());
+                if asked.is_write()
+                    && let Some(node) = self.local.lacks_room(group, &command)
+                {
+                    self.requests.end(number, Outcome::Refused(RefusedBecause::DiskFull(node)));
+                    return Ok(());
+                }
                 let id = RequestId(number);
                 let event = match asked {
                     Asked::Write | Asked::WriteHere => Event::Write { id, command },
@@ -191,6 +198,20 @@ impl<S: ReplicatedState> Driver<S> {
             ForwardOutcome::Unknown => Response::Unknown,
         };
         self.on_response(from, Ticket::new(incarnation, id), response);
+    }
+
+    pub(super) fn on_space_notice(&mut self, from: NodeId, notice: &[u8]) {
+        match Notice::decode(notice) {
+            Some(Notice::Full(is_full)) => self.local.space.set_full(from, is_full),
+            Some(Notice::Refused(Ticket { incarnation, number, .. }, node)) => {
+                let is_sent =
+                    self.requests.client(number).is_some_and(|it| it.stage == Stage::Sent(from));
+                if is_sent && incarnation == self.network.incarnation() {
+                    self.requests.end(number, Outcome::Refused(RefusedBecause::DiskFull(node)));
+                }
+            }
+            None => {}
+        }
     }
 
     /// A peer has answered a request, or says why it does not take it.

@@ -20,7 +20,9 @@ mod workers;
 use crate::clock::Clock;
 use crate::error::NodeError;
 use crate::input::{Arrived, Input};
-use crate::limits::{APPLY_SLICE, INPUT_BATCH_MAX, JOURNAL_STREAMS, LOG_STALL, SLOW_APPLY};
+use crate::limits::{
+    APPLY_SLICE, INPUT_BATCH_MAX, JOURNAL_STREAMS, LOG_STALL, SLOW_APPLY, SPACE_SERVICE,
+};
 use crate::local::Local;
 use crate::outcome::{Outcome, RefusedBecause};
 use crate::peer::Network;
@@ -380,6 +382,9 @@ impl<S: ReplicatedState> Driver<S> {
             }
             Arrived::Peer(PeerFrame::Return(ticket, answer)) => {
                 self.services.on_return(from, ticket, answer);
+            }
+            Arrived::Peer(PeerFrame::Message(SPACE_SERVICE, notice)) => {
+                self.on_space_notice(from, &notice.0);
             }
             Arrived::Peer(PeerFrame::Message(service, message)) => {
                 self.services.on_message(from, service, message.0);

@@ -4,6 +4,8 @@
 use super::Driver;
 use super::requests::PeerRequest;
 use crate::error::NodeError;
+use crate::limits::SPACE_SERVICE;
+use crate::space::Notice;
 use ringleader_core::host::{GroupId, NodeId};
 use ringleader_core::ids::RequestId;
 use ringleader_replica::{Event, Outcome as ReplicaOutcome, ReplicatedState};
@@ -53,6 +55,17 @@ impl<S: ReplicatedState> Driver<S> {
             // Another replica may lead by now.
             Some((true, _)) if !peer.is_legacy => Response::NotLeader(None),
             Some(_) if access == Access::Write && is_behind() => Response::Behind,
+            Some(_)
+                if access == Access::Write
+                    && let Some(node) = self.local.lacks_room(group, &command) =>
+            {
+                self.services.send(
+                    peer.from,
+                    SPACE_SERVICE,
+                    Notice::Refused(peer.ticket, node).encode(),
+                );
+                Response::Refused
+            }
             Some((_, is_readable)) => {
                 let id = RequestId(self.requests.open_for(peer));
                 let event = match access {

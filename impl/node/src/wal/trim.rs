@@ -1,20 +1,28 @@
 //! Trims the log, on a thread other than the protocol thread.
 
 use crate::input::Input;
-use ringleader_storage::wal::{Lsn, WalTrimmer};
+use crate::limits::FULL_INTERVAL;
+use ringleader_storage::wal::{Lsn, WalTrimmer, WriteError};
+use std::io::ErrorKind::{QuotaExceeded, StorageFull};
 use tokio::sync::{mpsc, watch};
 
 /// Trims the log up to what nobody needs any more, whenever that has moved.
 pub(crate) async fn trim_log(
-    mut below: watch::Receiver<Lsn>,
+    mut wanted: watch::Receiver<Lsn>,
     trimmer: WalTrimmer,
     inputs: mpsc::Sender<Input>,
 ) {
-    while below.changed().await.is_ok() {
-        let (below, trimmer) = (*below.borrow_and_update(), trimmer.clone());
+    while wanted.changed().await.is_ok() {
+        let (below, trimmer) = (*wanted.borrow_and_update(), trimmer.clone());
         let trimming = tokio::task::spawn_blocking(move || trimmer.trim(below));
         match trimming.await.expect("trimming does not panic, and is not cancelled") {
             Ok(start) => tracing::debug!(below = below.0, start = start.0, "trimmed the log"),
+            Err(WriteError::Io { source, .. })
+                if matches!(source.kind(), StorageFull | QuotaExceeded) =>
+            {
+                tokio::time::sleep(FULL_INTERVAL).await;
+                wanted.mark_changed();
+            }
             Err(error) => {
                 // A closed channel means that the node is stopping anyway.
                 let _ = inputs.send(Input::Untrimmed(error)).await;

@@ -12,6 +12,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
 use tokio::sync::Notify;
 
@@ -26,6 +27,8 @@ pub(crate) struct LogWriter {
     thread: Option<JoinHandle<()>>,
     completions: Mailbox<Completion>,
     woken: Arc<Notify>,
+    /// Until the node stops, a full disk delays a commit and does not fail it.
+    waits_for_room: Arc<AtomicBool>,
 }
 
 /// Takes records for any stream. Clones feed the same thread.
@@ -41,7 +44,9 @@ pub(crate) struct LogQueue {
 }
 
 impl LogWriter {
-    pub(crate) fn start(wal: Wal) -> io::Result<Self> {
+    pub(crate) fn start(mut wal: Wal) -> io::Result<Self> {
+        let waits_for_room = Arc::new(AtomicBool::new(true));
+        wal.wait_for_room(Arc::clone(&waits_for_room));
         let queue = LogQueue {
             records: BatchQueue::new(usize::MAX),
             backlog: Rc::default(),
@@ -53,7 +58,7 @@ impl LogWriter {
         let thread = std::thread::Builder::new()
             .name("log".to_owned())
             .spawn(move || write_all(wal, &work, &poster))?;
-        Ok(Self { queue, thread: Some(thread), completions, woken })
+        Ok(Self { queue, thread: Some(thread), completions, woken, waits_for_room })
     }
 
     pub(crate) fn queue(&self) -> &LogQueue {
@@ -83,6 +88,7 @@ impl LogWriter {
 impl Drop for LogWriter {
     fn drop(&mut self) {
         self.queue.records.close();
+        self.waits_for_room.store(false, Ordering::Relaxed);
         if let Some(thread) = self.thread.take()
             && thread.join().is_err()
         {

@@ -246,6 +246,11 @@ impl<S: ReplicatedState> Host<S> {
         self.residents.keys().copied()
     }
 
+    /// The groups whose replicas have stopped because an invariant is broken.
+    pub fn halted(&self) -> impl Iterator<Item = GroupId> {
+        self.residents.iter().filter(|(_, it)| it.replica.is_halted()).map(|(&group, _)| group)
+    }
+
     /// The durable roster of this node's replica. A home group begins without one.
     #[must_use]
     pub fn roster(&self, group: GroupId) -> Option<&Roster> {

@@ -32,6 +32,7 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
   ringleader repair --config node-2.toml && ringleader serve --config node-2.toml
 
 The node must be stopped, and a majority of its group must run without it. It keeps its id.
+Its keys of Dynamo mode are copied from the old store, as far as that can be read.
 The old store is not deleted: once the copy is complete, it moves to DATA_DIR/damaged-N.
 A repair that was interrupted can be run again.
 Exit codes: 0 repaired, 2 configuration, 3 no peer gave a copy, 4 storage.")]
@@ -50,7 +51,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let config = Config::load(&arguments.config, &arguments.flags)?;
     if crate::config::placement::has_joined(&config.data_dir) {
         return Err(Failure::Configuration(format!(
-            "a node that has joined needs no repair: empty {} and start it with --join, and it gets new replicas",
+            "a node that has joined needs no repair: empty {} and start it with --join, and it gets new replicas. Keys of Dynamo mode without a copy on another node are lost that way: if the node still runs, drain it first",
             config.data_dir.display()
         )));
     }
@@ -75,12 +76,26 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let shared = renewal.store.shared.clone();
     let filled = shared.blocking(|| runtime.block_on(peers.fill(&mut renewal.store)));
     drop(shared);
-    if let Err(failure) = filled {
-        renewal.abandon();
-        return Err(failure);
+    let salvaged = match filled.and_then(|()| renewal.salvage()) {
+        Ok(salvaged) => salvaged,
+        Err(failure) => {
+            renewal.abandon();
+            return Err(failure);
+        }
+    };
+    if salvaged.records > 0 {
+        eprintln!("Dynamo mode: kept {} keys and hints of the old store", salvaged.records);
     }
-    if let Some(kept) = renewal.finish()? {
-        println!("the old store is in {}; nothing needs it", kept.display());
+    match renewal.finish()? {
+        Some(kept) if salvaged.is_complete => {
+            println!("the old store is in {}; nothing needs it", kept.display());
+        }
+        Some(kept) => println!(
+            "the old store is in {}. Parts of it cannot be read: if they held keys of Dynamo mode, those \
+             without a copy on another node are lost",
+            kept.display()
+        ),
+        None => {}
     }
     println!("node {} is repaired: start it without --bootstrap", config.id);
     Ok(())

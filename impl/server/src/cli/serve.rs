@@ -95,6 +95,14 @@ async fn serve(arguments: &Arguments, config: &Config) -> Result<(), Failure> {
     let start = if is_first { Start::First } else { Start::Again };
     let faults = arguments.inject_faults.as_deref().map(Injected::start).transpose()?;
     let store = Store::open(config, start, faults.as_deref())?;
+    let (checkpoint_bytes, shared_store) = (store.space.checkpoint_bytes, store.shared.clone());
+    if checkpoint_bytes < config.checkpoint_bytes {
+        tracing::info!(
+            checkpoint_bytes,
+            "making checkpoints more often, because the disk is small"
+        );
+    }
+    let config = &Config { checkpoint_bytes, ..config.clone() };
     let mut tuning = config.tuning();
     if arguments.replay_flight {
         tuning.replay = Replay::Checked;
@@ -123,6 +131,7 @@ async fn serve(arguments: &Arguments, config: &Config) -> Result<(), Failure> {
     });
     announce(id, config);
     let ended = running.await.map_err(|error| node::failure(config, &error));
+    store::damage::note(config, &shared_store);
     tracing::info!("stopped");
     ended
 }

@@ -46,6 +46,12 @@ pub(crate) struct Flags {
     /// The largest share of the time that compaction works.
     #[arg(long, value_name = "1..100", env = "RINGLEADER_COMPACTION_PERCENT")]
     compaction_percent: Option<u8>,
+    /// Refuse writes that add data while less than this is free on the disk; 0 never does.
+    #[arg(long, value_name = "BYTES", env = "RINGLEADER_DISK_RESERVE_BYTES")]
+    disk_reserve_bytes: Option<u64>,
+    /// The bytes a second that the background scrub verifies; 0 turns it off.
+    #[arg(long, value_name = "BYTES", env = "RINGLEADER_SCRUB_RATE")]
+    scrub_rate: Option<u64>,
     /// The region in resource names and signatures.
     #[arg(long, value_name = "NAME", env = "RINGLEADER_REGION")]
     region: Option<String>,

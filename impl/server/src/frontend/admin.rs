@@ -41,12 +41,14 @@ impl Server {
                 plain(StatusCode::OK, "application/json", self.service.kv.status()?.to_string())
             }
             (&Method::GET, "/metrics") => {
-                let mut text =
-                    self.metrics.text(&service.groups.statuses()) + &service.router.metrics();
+                let mut text = self
+                    .metrics
+                    .text(&service.groups.statuses(), health::has_halted_partition(service))
+                    + &service.router.metrics();
                 text += &table_metrics::text(&service.node);
-                text.extend(
-                    self.service.node.store().map(|it| crate::store::metrics::text(&it.stats())),
-                );
+                text.extend(self.service.node.store().map(|it| {
+                    crate::store::metrics::text(&it.stats(), service.node.disk_report())
+                }));
                 let capacity = self.service.admission.as_ref().map(|it| it.metrics());
                 let text = text + &capacity.unwrap_or_default();
                 plain(StatusCode::OK, "text/plain; version=0.0.4", text)

@@ -155,6 +155,12 @@ async fn execute(local: &Local, table: &Table, key: &[u8], call: &Call) -> Resul
             json!({"owners": owners, "fallbacks": 0}),
         ));
     }
+    if call.method == "PUT"
+        && let Some(node) = local.full_owner(&key, table.n)
+    {
+        let message = format!("the disk of node {node} is full; nothing was written");
+        return Err(Problem::new(503, "disk-full", message));
+    }
     if local.is_overloaded(!is_read) {
         return Err(Problem::new(
             503,

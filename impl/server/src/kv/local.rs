@@ -7,6 +7,7 @@ use bytes::Bytes;
 use ringleader_core::dynamo::{
     self, Answer, Area, Failure, Key, Layout, Object, Progress, Request,
 };
+use ringleader_core::host::NodeId;
 use ringleader_dynamo::{Driver, Error, TICK, codec};
 use ringleader_node::{Journal, JournalError, LocalBoxFuture};
 use ringleader_storage::store::Store;
@@ -21,8 +22,8 @@ use tokio::task::spawn_local;
 use tokio::time::{MissedTickBehavior, interval, sleep};
 
 /// The view of the store, and the stream of the log.
-const VIEW: u64 = 100;
-const STREAM: u64 = 100;
+pub(crate) const VIEW: u64 = 100;
+pub(crate) const STREAM: u64 = 100;
 
 /// The requests that a node coordinates at once, including those that only await late replies.
 const REQUESTS_MAX: usize = 8_192;
@@ -119,6 +120,11 @@ impl Local {
     pub(super) fn is_overloaded(&self, is_write: bool) -> bool {
         let driver = self.driver.borrow();
         driver.peer().open_requests() >= REQUESTS_MAX || (is_write && driver.is_busy())
+    }
+
+    /// An owner of a key whose disk is full.
+    pub(super) fn full_owner(&self, key: &Key, n: u8) -> Option<NodeId> {
+        self.node.first_full_node(|| self.layout().owners(key.slot, n))
     }
 
     /// Coordinates a request. `None` if the driver has stopped.

@@ -1,7 +1,7 @@
 //! The shared store in a data directory: which engine it uses, its memory budget, and the import of the
 //! trees of earlier releases.
 
-use super::{Directory, REPAIR_ADVICE, tree_name};
+use super::{Directory, REPAIR_ADVICE, Space, damage, tree_name};
 use crate::config::{Config, Engine};
 use crate::exit::Failure;
 use crate::limits::{MEMORY_BYTES_MIN, MEMORY_PER_CHECKPOINT_BYTE};
@@ -22,7 +22,7 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
 
 /// What to do about a damaged store if the log can replace it.
 const REBUILD_ADVICE: &str = "the log is whole: move it away and start again to rebuild it, except \
-                              for partitions and Dynamo-mode tables, which only peers can restore";
+                              for partitions and Dynamo-mode tables, which `ringleader repair` restores";
 
 impl Engine {
     pub(super) const ALL: [Self; 2] = [Self::Lsm, Self::Btree];
@@ -58,15 +58,29 @@ impl Engine {
     pub(super) fn exists_in(self, data_dir: &Path) -> bool {
         data_dir.join(self.file_name()).exists()
     }
+
+    /// Opens or creates the store of this engine in a data directory.
+    pub(super) fn open(
+        self,
+        config: &Config,
+        (disk, space): (&Arc<dyn Disk>, &Space),
+    ) -> Result<Store, StoreError> {
+        match self {
+            Self::Lsm => Store::open_lsm_on(space.volume.clone(), options(config, space)),
+            Self::Btree => Store::open_on(disk, options(config, space)),
+        }
+    }
 }
 
-fn options(config: &Config) -> StoreOptions {
+fn options(config: &Config, space: &Space) -> StoreOptions {
     let for_changes = config.checkpoint_bytes.saturating_mul(MEMORY_PER_CHECKPOINT_BYTE);
     let derived = config.cache_bytes.saturating_add(for_changes).max(MEMORY_BYTES_MIN);
     let mut options =
         StoreOptions::new(config.memory_bytes.unwrap_or(derived), Random::seeded().next());
     options.compaction_percent = config.compaction_percent;
     options.open_files = crate::process::store_files().try_into().unwrap_or(usize::MAX);
+    (options.file_bytes, options.spare_bytes) = (space.file_bytes, space.spare_bytes);
+    options.scrub_bytes = config.scrub_rate;
     options
 }
 
@@ -74,13 +88,11 @@ fn options(config: &Config) -> StoreOptions {
 pub(super) fn open(
     config: &Config,
     engine: Engine,
-    disk: &Arc<dyn Disk>,
+    (disk, space): (&Arc<dyn Disk>, &Space),
     log: &Recovered,
 ) -> Result<Store, Failure> {
-    let opened = match engine {
-        Engine::Lsm => Store::open_lsm(&config.data_dir, options(config)),
-        Engine::Btree => Store::open_on(disk, options(config)),
-    };
+    let opened = engine.open(config, (disk, space));
+    let opened = opened.and_then(|store| damage::check(config, &store).map(|()| store));
     let store =
         opened.map_err(|it| failure(config, engine.file_name(), it, (log, 0..config.groups)))?;
     for group in 0..config.groups {

@@ -1,11 +1,12 @@
 //! The Prometheus metrics of the shared store.
 
+use ringleader_node::DiskReport;
 use ringleader_storage::store::StoreStats;
 use std::fmt::Write as _;
 use std::time::Duration;
 
 /// The store's figures in Prometheus's text format.
-pub(crate) fn text(stats: &StoreStats) -> String {
+pub(crate) fn text(stats: &StoreStats, disk: Option<DiskReport>) -> String {
     let seconds = |micros| Duration::from_micros(micros).as_secs_f64();
     let mut text = String::new();
     let mut add = |name: &str, help: &str, value: &dyn std::fmt::Display| {
@@ -36,5 +37,22 @@ pub(crate) fn text(stats: &StoreStats) -> String {
         "Time that compaction has paused.",
         &seconds(stats.compaction_pause_micros),
     );
+    add(
+        "lacks_room",
+        "1 if a flush or compaction waits for free space.",
+        &u8::from(stats.lacks_room),
+    );
+    add("scrubbed_bytes_total", "Bytes that the scrub has verified.", &stats.scrubbed_bytes);
+    add("scrubs_total", "Finished passes of the scrub.", &stats.scrubs);
+    if let Some(disk) = disk {
+        add("disk_size_bytes", "The size of the disk.", &disk.space.total_bytes);
+        add("disk_free_bytes", "The free space on the disk.", &disk.space.free_bytes);
+        add(
+            "disk_reserve_bytes",
+            "The free space below which writes are refused.",
+            &disk.reserve_bytes,
+        );
+        add("disk_full", "1 if writes that add data are refused.", &u8::from(disk.is_full));
+    }
     text
 }

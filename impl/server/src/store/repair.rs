@@ -4,9 +4,11 @@
 //! `node.toml` first, and the new one into its place, `node.toml` last. So a node starts from all of the
 //! one, all of the other, or not at all; and then the next repair begins anew.
 
-use super::{Directory, Engine, IDENTITY, LOG, Marker, Start, Store, tree_name};
+use super::{Directory, Engine, IDENTITY, LOG, Marker, Space, Start, Store, damage, tree_name};
 use crate::config::Config;
 use crate::exit::Failure;
+use crate::kv;
+use ringleader_dynamo::Salvaged;
 use ringleader_storage::disk::Disk;
 use ringleader_wire::cluster::Identity;
 use std::fs;
@@ -57,6 +59,26 @@ impl<'c> Renewal<'c> {
         Ok(Self { store, old_identity, config, lock })
     }
 
+    /// Copies what can be read of the old store's keys and hints of Dynamo mode. Peers may have no copy.
+    pub(crate) fn salvage(&self) -> Result<Salvaged, Failure> {
+        let (config, directory) = (self.config, Directory(&self.config.data_dir));
+        let (space, engine) =
+            (Space::of(config, None), Engine::ALL.into_iter().find(|it| it.exists_in(directory.0)));
+        let open = || Some(engine?.open(config, (&self.lock, &space)).ok()?.view(kv::VIEW));
+        let log =
+            directory.log().is_dir().then(|| directory.open_log(config.id, None).ok()).flatten();
+        let mut is_log_complete = log.is_some();
+        let records = log.iter().flat_map(|(_, recovered)| recovered.records());
+        let records =
+            records.map_while(|record| record.inspect_err(|_| is_log_complete = false).ok());
+        let journal = records.filter(|it| it.stream == kv::STREAM).map(|it| it.payload);
+        let salvaged =
+            ringleader_dynamo::salvage(open, journal, &mut self.store.shared.view(kv::VIEW));
+        let mut salvaged = salvaged.map_err(|it| directory.failed("copy Dynamo mode:", it))?;
+        salvaged.is_complete &= is_log_complete;
+        Ok(salvaged)
+    }
+
     /// Leaves the directory as it was.
     pub(crate) fn abandon(self) {
         drop(self.store);
@@ -83,7 +105,7 @@ impl<'c> Renewal<'c> {
 fn moves(config: &Config, aside: &Path) -> Vec<(PathBuf, PathBuf)> {
     let (here, new) = (&config.data_dir, Directory(&config.data_dir).renewal());
     let trees = (0..config.groups).map(tree_name).flat_map(|it| [format!("{it}.staged"), it]);
-    let names = [IDENTITY, LOG].into_iter().chain(Engine::ALL.map(Engine::file_name));
+    let names = [IDENTITY, LOG, damage::NOTE].into_iter().chain(Engine::ALL.map(Engine::file_name));
     let names = names.map(str::to_owned).chain(trees);
     let old = names.clone().map(|name| (here.join(&name), aside.join(&name)));
     let new = names.rev().map(|name| (new.join(&name), here.join(&name)));

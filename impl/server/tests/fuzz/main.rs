@@ -26,6 +26,7 @@ mod node;
 mod port;
 mod random;
 mod signer;
+mod sizes;
 mod wire;
 
 use mutation::Envelope;

@@ -213,6 +213,13 @@ impl Cluster {
         body_of(self.exchange(id, line, "", ""))
     }
 
+    /// The sum of a metric's series.
+    pub(crate) fn metric(&self, id: usize, name: &str) -> u64 {
+        let text = self.exchange(id, "GET /metrics", "", "").unwrap();
+        let series = text.lines().filter(|line| line.split(['{', ' ']).next() == Some(name));
+        series.map(|line| line.rsplit(' ').next().unwrap().parse::<u64>().unwrap()).sum()
+    }
+
     pub(crate) fn status(&self, id: usize) -> Value {
         self.route(id, "GET /ringleader/status").unwrap()
     }

@@ -189,3 +189,28 @@ fn one_node_serves_alone_and_then_repairs_the_others() {
     }
     kv[0].await_status(|it| it["hint_bytes"] == 0);
 }
+
+#[test]
+fn a_repair_keeps_the_keys_that_have_no_other_copy() {
+    let cluster = Cluster::configure(tempfile::tempdir().unwrap(), 3, SETTINGS);
+    let mut nodes = [0, 1, 2].map(|id| Some(cluster.start(id, &["--bootstrap"])));
+    let mut kv = Kv::at(&cluster.endpoint(0));
+    eventually(|| kv.create("single", &Settings::new("siblings", 1, 1, 1)));
+    kv.await_status(|it| it["nodes"].as_array().unwrap().len() == 3 && it["transferring"] == false);
+    let (keys, options) = ((0..40).map(|it| it.to_string()), Options::default());
+    // The first half is in the store, and the second only in the journal.
+    for key in keys.clone() {
+        if key == "20" {
+            nodes[2].take().unwrap().stop();
+            nodes[2] = Some(cluster.start(2, &[]));
+        }
+        eventually(|| kv.put("single", &key, "value", &options));
+    }
+    nodes[2] = None;
+    cluster.expect("repair --config 2.toml --engine btree", 0, "nothing needs it");
+    nodes[2] = Some(cluster.start(2, &[]));
+    for key in keys {
+        let values = eventually(|| kv.get("single", &key, &options)).values;
+        assert!(values.contains(&b"value".to_vec()), "key {key} is lost");
+    }
+}

@@ -57,7 +57,7 @@ pub struct IndexUpdate {
     sequence: u64,
     place: Vec<u8>,
     /// None removes the entry.
-    entry: Option<PackedItem>,
+    pub(crate) entry: Option<PackedItem>,
 }
 
 impl IndexUpdate {

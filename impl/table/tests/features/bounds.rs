@@ -8,11 +8,14 @@ use ringleader_item::{
     Refusal, Rejection, ReturnCapacity, ReturnOld, Scan, Select, Step, TableStatus, TransactGet,
     TransactPart, UpdateError, UpdateProgram, ValueStep, WrittenProjection,
 };
+use ringleader_storage::disk::{Disk, SimulatedDisk};
 use ringleader_storage::engine::{Change, Engine, MemoryEngine, StageError};
+use ringleader_storage::store::{Store, StoreOptions};
 use ringleader_table::{Answer, Command, Found, Read, Tables, v2};
 use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::ops::Bound;
+use std::sync::Arc;
 
 /// What a frame can carry.
 const ANSWER_LENGTH_MAX: usize = 6 << 20;
@@ -305,4 +308,48 @@ fn consuming_a_queue_does_not_pass_what_was_consumed_again() {
     upkeep(&mut tables, 9);
     let passed = tables.engine().passed.take();
     assert!(i64::try_from(passed).unwrap() <= 4 * COUNT, "deletion: {passed} tombstones");
+}
+
+#[test]
+fn the_outbox_omits_the_place_of_an_item_that_is_too_long_for_its_index() {
+    let mut tables = replica();
+    run_v2(&mut tables, put(&large(1)));
+    let create = IndexUpdate::Create(global("by-text", "text", IndexProjection::KeysOnly));
+    run_v2(&mut tables, Command::UpdateTable(update(vec![create])));
+    while maintain(&mut tables, 0) {}
+    let mut lagging = v2::Command::new(delete("ann", 1), 1_000);
+    lagging.index_lag_ms = 500;
+    tables.apply_v2(tables.applied().next(), &lagging).unwrap();
+    assert!(contents(tables.engine()).values().all(|record| record.len() < 10_000));
+    assert!(maintain(&mut tables, 1_500));
+}
+
+#[test]
+fn a_backfill_waits_for_disk_space_and_other_tasks_do_not() {
+    let disk: Arc<dyn Disk> = Arc::new(SimulatedDisk::new());
+    let store = Store::open_on(&disk, StoreOptions::default()).unwrap();
+    let mut tables = Tables::open(store.view(0)).unwrap();
+    run(&mut tables, &Command::CreateTable(shop()));
+    for number in 0..600 {
+        run_v2(&mut tables, put(&order("ann", number, [("text", "a".into())])));
+    }
+    let create = IndexUpdate::Create(global("by-text", "text", IndexProjection::KeysOnly));
+    run_v2(&mut tables, Command::UpdateTable(update(vec![create])));
+    store.set_short_of_space(true);
+    assert!(!maintain(&mut tables, 0));
+    store.set_short_of_space(false);
+    assert!(maintain(&mut tables, 0));
+    store.set_short_of_space(true);
+    run_v2(&mut tables, Command::DeleteTable(name("orders")));
+    while maintain(&mut tables, 0) {}
+    assert!(contents(tables.engine()).len() < 10);
+}
+
+#[test]
+fn only_commands_that_store_items_add_data() {
+    let adds_data = |command: Command| ringleader_table::v3::Operation::from(command).adds_data();
+    let item = order("ann", 1, []);
+    assert!(adds_data(put(&item)) && adds_data(transaction(vec![put_part(&item)], None, 0, 0)));
+    assert!(!adds_data(delete("ann", 1)) && !adds_data(checks(1, &exists("text"))));
+    assert!(!adds_data(Command::DeleteTable(name("orders"))));
 }

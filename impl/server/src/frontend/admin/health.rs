@@ -2,7 +2,7 @@
 //!
 //! | path | 200 says | otherwise |
 //! |---|---|---|
-//! | `GET /livez` | the thread that serves requests runs, and the replica has not stopped | 503: look why it stopped |
+//! | `GET /livez` | the thread that serves requests runs, and no replica has stopped | 503: look why it stopped |
 //! | `GET /readyz` | requests that come here have a leader to go to | 503: send clients elsewhere meanwhile |
 
 use crate::service::Service;
@@ -12,8 +12,16 @@ use ringleader_replica::{Role, Status};
 const STOPPED: (StatusCode, &str) =
     (StatusCode::SERVICE_UNAVAILABLE, "the replica has stopped: an invariant is broken");
 
-/// The liveness of the node: none of its replicas of home groups has stopped.
+/// Whether a replica outside the home groups has stopped: of a partition, or of the control plane.
+pub(super) fn has_halted_partition(service: &Service) -> bool {
+    service.node.with_host(|host| host.halted().any(|group| !group.is_home())) == Some(true)
+}
+
+/// The liveness of the node: none of its replicas has stopped.
 pub(super) fn of_life(service: &Service) -> (StatusCode, &'static str) {
+    if has_halted_partition(service) {
+        return STOPPED;
+    }
     let reports = super::homes(service).filter_map(|home| service.node.report(home));
     first_problem(reports.map(|it| live(&it.status))).unwrap_or((StatusCode::OK, "live"))
 }

@@ -70,6 +70,7 @@ pub(super) fn is_transient(because: RefusedBecause) -> bool {
             | RefusedBecause::Stalled
             | RefusedBecause::Stopping
             | RefusedBecause::Behind
+            | RefusedBecause::DiskFull(_)
     )
 }
 

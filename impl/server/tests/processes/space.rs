@@ -1,0 +1,128 @@
+//! Deleted data leaves the disk, and a full disk stops only the writes that add data.
+
+use crate::cluster::{Cluster, Node, eventually};
+use crate::damage::store_files;
+use serde_json::{Value, json};
+
+const SETTINGS: &str = "election_timeout_ms = 1500\ncheckpoint_bytes = 1000000";
+
+const ITEMS: u32 = 40;
+const ITEM_BYTES: usize = 100_000;
+
+fn key(number: u32) -> Value {
+    json!({"id": {"S": number.to_string()}})
+}
+
+fn put(table: &str, number: u32) -> Value {
+    let mut item = key(number);
+    (item["owner"], item["text"]) = (json!({"S": "owner"}), json!({"S": "x".repeat(ITEM_BYTES)}));
+    json!({"TableName": table, "Item": item})
+}
+
+fn fill(cluster: &Cluster, table: &str) {
+    cluster.create_table(table);
+    for number in 0..ITEMS {
+        cluster.call(0, "PutItem", &put(table, number));
+    }
+}
+
+/// Waits until the store's files take about as much as this many full tables.
+fn await_tables(cluster: &Cluster, tables: u64) {
+    let table_bytes = u64::from(ITEMS) * ITEM_BYTES as u64;
+    eventually(|| {
+        let files = store_files(&cluster.path("data-0"));
+        let bytes: u64 = files.iter().filter_map(|it| it.metadata().ok()).map(|it| it.len()).sum();
+        let is_close = bytes.abs_diff(tables * table_bytes) < table_bytes / 2;
+        is_close.then_some(()).ok_or(format!("{bytes} bytes for {tables} tables"))
+    });
+}
+
+#[test]
+fn deleted_indexes_items_and_tables_leave_the_disk_without_further_writes() {
+    let cluster = Cluster::configure(tempfile::tempdir().unwrap(), 1, SETTINGS);
+    let _node = cluster.start(0, &["--bootstrap"]);
+    for table in ["first", "second"] {
+        fill(&cluster, table);
+    }
+    let change_index = |change: Value| {
+        let definitions = json!([{"AttributeName": "owner", "AttributeType": "S"}]);
+        let update = json!({"TableName": "first", "AttributeDefinitions": definitions, "GlobalSecondaryIndexUpdates": [change]});
+        cluster.call(0, "UpdateTable", &update);
+    };
+    let schema = json!([{"AttributeName": "owner", "KeyType": "HASH"}]);
+    let projection = json!({"ProjectionType": "ALL"});
+    change_index(
+        json!({"Create": {"IndexName": "copy", "KeySchema": schema, "Projection": projection}}),
+    );
+    cluster.call(0, "Scan", &json!({"TableName": "first", "IndexName": "copy", "Limit": 1}));
+
+    change_index(json!({"Delete": {"IndexName": "copy"}}));
+    for number in 0..ITEMS {
+        cluster.call(0, "DeleteItem", &json!({"TableName": "first", "Key": key(number)}));
+    }
+    await_tables(&cluster, 1);
+    cluster.call(0, "DeleteTable", &json!({"TableName": "second"}));
+    await_tables(&cluster, 0);
+}
+
+fn set_capacity(cluster: &Cluster, id: usize, bytes: u64) {
+    let text = format!("number = {bytes}\n[disk]\ncapacity_bytes = {bytes}\n");
+    std::fs::write(cluster.path("next"), text).unwrap();
+    std::fs::rename(cluster.path("next"), cluster.path(format!("faults-{id}"))).unwrap();
+}
+
+/// Waits until a node refuses a request because the disk of node 2 is full.
+fn await_refusal(mut request: impl FnMut() -> Result<Value, String>) {
+    eventually(|| match request() {
+        Err(error) if error.contains(" 503 ") && error.contains("the disk of node 2 is full") => {
+            Ok(())
+        }
+        other => Err(format!("{other:?}")),
+    });
+}
+
+/// Node 2 may lead or follow, and each node is asked, so the refusal takes every path.
+#[test]
+fn a_full_disk_refuses_writes_and_serves_reads_and_deletes_until_it_has_room() {
+    const RESERVE: u64 = 30_000_000;
+    let settings = format!("{SETTINGS}\ndisk_reserve_bytes = {RESERVE}");
+    let cluster = Cluster::configure(tempfile::tempdir().unwrap(), 3, &settings);
+    let start = |arguments: &[&str]| -> [Node; 3] {
+        std::array::from_fn(|id| {
+            cluster.start(id, &[&["--inject-faults", &format!("faults-{id}")], arguments].concat())
+        })
+    };
+    (0..3).for_each(|id| set_capacity(&cluster, id, 1 << 30));
+    let nodes = start(&["--bootstrap"]);
+    fill(&cluster, "large");
+    cluster.create_table("small");
+    eventually(|| cluster.route(0, "PUT /kv/carts"));
+    nodes.into_iter().for_each(Node::stop);
+
+    // The log stays in its first segment, so only the deleted table can make room.
+    let _nodes = start(&[]);
+    let segments = || std::fs::read_dir(cluster.path("data-2/log")).unwrap().flatten();
+    eventually(|| {
+        let count =
+            segments().filter(|it| it.path().extension().is_some_and(|it| it == "wal")).count();
+        (count == 2).then_some(()).ok_or(format!("{count} segments"))
+    });
+    set_capacity(&cluster, 2, RESERVE + (32 << 20) + 2_500_000);
+    let small = json!({"TableName": "small", "Item": key(0)});
+    for id in 0..3 {
+        await_refusal(|| cluster.ask(id, "PutItem", &small));
+        await_refusal(|| cluster.route(id, "PUT /kv/carts/key"));
+        let get = json!({"TableName": "large", "Key": key(9), "ConsistentRead": true});
+        assert!(cluster.call(id, "GetItem", &get).get("Item").is_some());
+        cluster.call(id, "DeleteItem", &json!({"TableName": "large", "Key": key(0)}));
+        eventually(|| cluster.route(id, "DELETE /kv/carts/key"));
+    }
+    assert_eq!(cluster.metric(2, "ringleader_store_disk_full"), 1);
+    assert!(cluster.metric(2, "ringleader_store_disk_free_bytes") < RESERVE);
+
+    cluster.call(0, "DeleteTable", &json!({"TableName": "large"}));
+    for id in 0..3 {
+        cluster.call(id, "PutItem", &small);
+        eventually(|| cluster.route(id, "PUT /kv/carts/key"));
+    }
+}
