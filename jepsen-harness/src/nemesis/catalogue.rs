@@ -410,7 +410,7 @@ pub const ALL: [Nemesis; 41] = [
         name: "flip-tree",
         victim: Victim::One,
         harm: Harm::Files(Damage::FlipTree),
-        does: "a bit flips in each page of one node's tree while it is down; restored at the heal",
+        does: "a bit flips in each table or page of one stopped node's store; restored at the heal",
         measured: "the node refuses to start, with exit code 4",
     },
 ];

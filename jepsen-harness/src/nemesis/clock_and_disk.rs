@@ -1,5 +1,7 @@
 //! Clock and disk faults: clock drift and jumps, slow or failing fsyncs, a full disk and power loss.
-//! The node simulates these itself, on an order from the harness.
+//! The node simulates these itself, on an order from the harness. Power loss can also use real devices.
+
+mod device;
 
 use std::time::Duration;
 
@@ -7,6 +9,7 @@ use anyhow::{Result, bail};
 use ringleader_client::InjectedFaults;
 use tokio::time::Instant;
 
+use self::device::Device;
 use super::Effect;
 use super::catalogue::Order;
 use crate::cluster::Cluster;
@@ -28,6 +31,7 @@ pub(super) struct Injected {
     victims: Vec<usize>,
     /// What each victim said when the order came into force, and when it said so.
     before: Vec<(InjectedFaults, Instant)>,
+    devices: Vec<Device>,
 }
 
 /// Gives the order, and waits until it is in force.
@@ -36,7 +40,16 @@ pub(super) async fn begin(
     cluster: &mut Cluster,
     victims: Vec<usize>,
 ) -> Result<Injected> {
-    let mut before = Vec::new();
+    let (mut before, mut devices) = (Vec::new(), Vec::new());
+    if order == Order::PowerLoss && Device::is_wanted() {
+        for node in &victims {
+            let node = cluster.node(*node);
+            node.kill()?;
+            node.killed().await?;
+            devices.push(Device::attach(node.data())?);
+            cluster.start_stopped().await?;
+        }
+    }
     for node in &victims {
         // A jump is over as soon as it is in force: what the clock showed before counts.
         let earlier = in_force(cluster, *node, 0).await?;
@@ -50,15 +63,28 @@ pub(super) async fn begin(
             now.unwrap_or(earlier)
         });
     }
-    Ok(Injected { order, victims, before })
+    Ok(Injected { order, victims, before, devices })
 }
 
 /// Measures, takes the order back, and starts what ended.
 pub(super) async fn end(injected: Injected, cluster: &mut Cluster) -> Result<Effect> {
-    let Injected { order, victims, before } = injected;
+    let Injected { order, victims, before, devices } = injected;
     let mut effect = Effect::Measured(String::new());
     for (node, before) in victims.iter().zip(&before) {
         effect = effect.and(&measured(order, cluster, *node, before).await?);
+    }
+    for (node, device) in victims.iter().zip(devices) {
+        let node = cluster.node(*node);
+        // It was not killed above if it did not answer.
+        if node.runs() {
+            node.kill()?;
+            node.killed().await?;
+        }
+        effect = effect.and(&if device.cut()? {
+            Effect::of(true, "its device lost what was not synced".into())
+        } else {
+            Effect::None("its device kept a file that was not synced".into())
+        });
     }
     for node in &victims {
         cluster.node(*node).take_back_order(entry(order).0)?;

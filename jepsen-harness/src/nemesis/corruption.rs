@@ -5,6 +5,7 @@
 use std::fs::{self, File};
 use std::io::{Read, Seek, SeekFrom, Write};
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 
@@ -19,10 +20,21 @@ const BLOCK_LENGTH: usize = 4096;
 
 const BTREE: &str = "store.btree";
 
+const LSM_TABLES: &str = "store.lsm/tables";
+
+/// A node that starts on a damaged table finds it within this time: by a read, or by its scrub.
+const SCRUB_MAX: Duration = Duration::from_mins(2);
+
 /// A node that is down, with a damaged disk.
 pub(super) struct Damaged {
     damage: Damage,
     victim: usize,
+    /// There is at least one.
+    changes: Vec<Change>,
+}
+
+/// The damage to one file.
+struct Change {
     path: PathBuf,
     /// Where it was damaged.
     offset: usize,
@@ -36,10 +48,15 @@ pub(super) struct Damaged {
 pub(super) async fn begin(damage: Damage, node: &mut Node, victim: usize) -> Result<Damaged> {
     node.kill()?;
     node.killed().await?;
-    let path = match damage {
-        Damage::FlipTree => store_file(node.data())?,
-        Damage::FlipLog | Damage::CutLog | Damage::TearLog => last_segment(node.data())?,
+    let paths = match damage {
+        Damage::FlipTree => store_files(node.data())?,
+        Damage::FlipLog | Damage::CutLog | Damage::TearLog => vec![last_segment(node.data())?],
     };
+    let changes = paths.into_iter().map(|path| change(damage, path)).collect::<Result<_>>()?;
+    Ok(Damaged { damage, victim, changes })
+}
+
+fn change(damage: Damage, path: PathBuf) -> Result<Change> {
     let content = read(&path)?;
     let end = content.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1);
     let (offset, count) = match damage {
@@ -48,7 +65,7 @@ pub(super) async fn begin(damage: Damage, node: &mut Node, victim: usize) -> Res
         Damage::FlipTree if path.ends_with(BTREE) => {
             (2 * BLOCK_LENGTH, end.saturating_sub(2 * BLOCK_LENGTH))
         }
-        Damage::FlipTree => (0, end),
+        Damage::FlipTree => (content.len() / 2, 1),
         Damage::CutLog => {
             let offset = (end / 2).next_multiple_of(BLOCK_LENGTH);
             (offset, content.len().saturating_sub(offset))
@@ -64,22 +81,33 @@ pub(super) async fn begin(damage: Damage, node: &mut Node, victim: usize) -> Res
     let bytes = content[offset..offset + count].to_vec();
     let mut length = None;
     match damage {
-        Damage::FlipLog => write(&path, offset, &[bytes[0] ^ 4])?,
-        Damage::FlipTree => write(&path, offset, &flipped(&bytes))?,
+        Damage::FlipTree if path.ends_with(BTREE) => write(&path, offset, &flipped(&bytes))?,
+        Damage::FlipLog | Damage::FlipTree => write(&path, offset, &[bytes[0] ^ 4])?,
         Damage::TearLog => write(&path, offset, &vec![0; count])?,
         Damage::CutLog => {
             length = Some(content.len() as u64);
             File::options().write(true).open(&path)?.set_len(offset as u64)?;
         }
     }
-    Ok(Damaged { damage, victim, path, offset, bytes, length })
+    Ok(Change { path, offset, bytes, length })
 }
 
 /// Starts the node on what it has, mends the disk where the node refuses, and starts it again.
 pub(super) async fn end(damaged: Damaged, cluster: &mut Cluster) -> Result<Effect> {
-    let Damaged { damage, victim, path, offset, bytes, length } = damaged;
-    let node = cluster.node(victim);
-    let refused = node.start_or_refuse().await?;
+    let Damaged { damage, victim, changes } = damaged;
+    let (node, Change { path, offset, bytes, .. }) = (cluster.node(victim), &changes[0]);
+    let mut refused = node.start_or_refuse().await?;
+    let is_table = path.parent().is_some_and(|it| it.ends_with(LSM_TABLES));
+    if is_table && refused.is_none() {
+        // A start reads only a small part of each table.
+        if node.storage_failed(SCRUB_MAX).await?.is_some() {
+            refused = node.start_or_refuse().await?;
+        } else if changes.iter().all(|it| !it.path.exists()) {
+            return Ok(Effect::None(
+                "compaction replaced the tables without reading the damage".into(),
+            ));
+        }
+    }
     let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
     match (damage, refused) {
         (Damage::TearLog, None) => {
@@ -87,10 +115,23 @@ pub(super) async fn end(damaged: Damaged, cluster: &mut Cluster) -> Result<Effec
             Ok(Effect::of(true, text))
         }
         (_, Some(words)) => {
-            if let Some(length) = length {
-                File::options().write(true).open(&path)?.set_len(length)?;
+            let is_named = |it: &Change| {
+                it.path.file_name().is_some_and(|name| {
+                    words.contains(&format!("{LSM_TABLES}/{}`", name.display()))
+                })
+            };
+            if is_table && !changes.iter().any(is_named) {
+                bail!("node {victim} named no damaged table: {words}");
             }
-            write(&path, offset, &bytes)?;
+            // A start removes the tables that the killed process had not finished.
+            for Change { path, offset, bytes, length } in
+                changes.iter().filter(|it| it.path.exists())
+            {
+                if let Some(length) = length {
+                    File::options().write(true).open(path)?.set_len(*length)?;
+                }
+                write(path, *offset, bytes)?;
+            }
             cluster.start_stopped().await?;
             // The node's own words: what is wrong and where.
             let words = words.split("ringleader: ").last().unwrap_or_default();
@@ -102,14 +143,20 @@ pub(super) async fn end(damaged: Damaged, cluster: &mut Cluster) -> Result<Effec
     }
 }
 
-/// A file of the store that a node reads when it starts: the B-tree, or the LSM tree's list of tables.
-fn store_file(data: &Path) -> Result<PathBuf> {
+/// The B-tree, or all tables of the LSM tree: from outside it is unknown which of them are in use.
+fn store_files(data: &Path) -> Result<Vec<PathBuf>> {
     if data.join(BTREE).exists() {
-        return Ok(data.join(BTREE));
+        return Ok(vec![data.join(BTREE)]);
     }
-    let current = read(&data.join("store.lsm/current"))?;
-    let version = current.first_chunk().context("store.lsm/current is cut")?;
-    Ok(data.join(format!("store.lsm/v{}", u64::from_le_bytes(*version))))
+    let directory = data.join(LSM_TABLES);
+    let entries = fs::read_dir(&directory);
+    let entries = entries.with_context(|| format!("cannot list {}", directory.display()))?;
+    let tables = entries.flatten().filter(|it| it.metadata().is_ok_and(|it| it.len() > 0));
+    let tables: Vec<PathBuf> = tables.map(|entry| entry.path()).collect();
+    if tables.is_empty() {
+        bail!("{} holds no table", directory.display());
+    }
+    Ok(tables)
 }
 
 /// The last file of the log that holds something beside its header.

@@ -1,0 +1,103 @@
+//! Puts a data directory on ext4 in a loop device, so that its power can be cut. It needs root.
+//!
+//! A node simulates power loss only for the files that it opens itself, and the LSM tree's library opens its
+//! own. A cut here is ext4's shutdown without a journal flush, as in xfstests: whatever has not reached the
+//! device is lost. It neither tears nor reorders sectors.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use anyhow::{Context, Result, ensure};
+
+/// Set to 1, this variable makes `power-loss` use devices.
+pub(super) const VARIABLE: &str = "JEPSEN_LOOP_DEVICES";
+
+/// `EXT4_IOC_SHUTDOWN` with `EXT4_GOING_FLAGS_NOLOGFLUSH`. No program that is usually installed sends it.
+const SHUT_DOWN: &str = "import fcntl, os, struct, sys\n\
+                         fcntl.ioctl(os.open(sys.argv[1], os.O_RDONLY), 0x8004587D, struct.pack('I', 2))";
+
+/// The image is sparse.
+const IMAGE_BYTES: u64 = 16 << 30;
+
+/// A file that is written just before the cut and never synced.
+const UNSYNCED: &str = "unsynced";
+
+/// A device that is mounted over a data directory.
+pub(super) struct Device {
+    data: PathBuf,
+    image: PathBuf,
+    is_mounted: bool,
+}
+
+fn run(command: &mut Command) -> Result<()> {
+    let output = command.output().with_context(|| format!("cannot run {command:?}"))?;
+    let said = String::from_utf8_lossy(&output.stderr);
+    ensure!(
+        output.status.success(),
+        "{command:?} failed, and {VARIABLE} needs root: {}",
+        said.trim()
+    );
+    Ok(())
+}
+
+impl Device {
+    pub(super) fn is_wanted() -> bool {
+        std::env::var_os(VARIABLE).is_some_and(|value| value == "1")
+    }
+
+    /// Copies the directory of a stopped node to a new device, and mounts that in its place.
+    pub(super) fn attach(data: &Path) -> Result<Self> {
+        let mut device =
+            Self { data: data.to_owned(), image: data.with_extension("img"), is_mounted: false };
+        fs::File::create(&device.image)?.set_len(IMAGE_BYTES)?;
+        run(Command::new("mkfs.ext4")
+            .args(["-q", "-J", "size=16", "-d"])
+            .args([data, &device.image]))?;
+        device.mount()?;
+        Ok(device)
+    }
+
+    fn mount(&mut self) -> Result<()> {
+        // Without `auto_da_alloc`, ext4 does not make up for a missing sync before a rename.
+        let options = ["-o", "loop,noauto_da_alloc,noinit_itable"];
+        run(Command::new("mount").args(options).args([&self.image, &self.data]))?;
+        self.is_mounted = true;
+        Ok(())
+    }
+
+    fn unmount(&mut self) -> Result<()> {
+        run(Command::new("umount").arg(&self.data))?;
+        self.is_mounted = false;
+        Ok(())
+    }
+
+    /// Cuts the power under a node that was just killed, and puts what survives into its directory. Returns
+    /// whether a file that was never synced is lost, without which the cut shows nothing.
+    pub(super) fn cut(mut self) -> Result<bool> {
+        let (unsynced, survived) = (self.data.join(UNSYNCED), self.data.with_extension("survived"));
+        fs::write(&unsynced, UNSYNCED)?;
+        run(Command::new("python3").args(["-c", SHUT_DOWN]).arg(&self.data))?;
+        self.unmount()?;
+        self.mount()?;
+        let is_lost = fs::read_to_string(&unsynced).ok().as_deref() != Some(UNSYNCED);
+        if unsynced.exists() {
+            fs::remove_file(unsynced)?;
+        }
+        run(Command::new("cp").arg("-a").args([&self.data, &survived]))?;
+        self.unmount()?;
+        fs::remove_dir_all(&self.data)?;
+        fs::rename(survived, &self.data)?;
+        Ok(is_lost)
+    }
+}
+
+impl Drop for Device {
+    /// The run has failed already if the device is still mounted, so further errors add nothing.
+    fn drop(&mut self) {
+        if self.is_mounted {
+            let _ = run(Command::new("umount").arg("--lazy").arg(&self.data));
+        }
+        let _ = fs::remove_file(&self.image);
+    }
+}
