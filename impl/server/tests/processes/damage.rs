@@ -169,22 +169,20 @@ fn deleting_an_item_that_is_too_long_for_a_later_index_is_no_damage() {
 fn the_scrub_stops_a_node_that_then_stays_down_until_its_file_is_intact() {
     let cluster = Cluster::configure(tempfile::tempdir().unwrap(), 1, "");
     let [mut node] = filled(&cluster, "lsm");
-    let read = |path: PathBuf| (std::fs::read(&path).unwrap(), path);
-    let mut files: Vec<_> = store_files(&cluster.path("data-0")).into_iter().map(read).collect();
-    damage(&cluster, 0);
+    let files = store_files(&cluster.path("data-0"));
+    let path = files.iter().max_by_key(|it| it.metadata().unwrap().len()).unwrap();
+    // The middle of the largest table is the padding of an item, which no start reads.
+    let file = std::fs::File::options().write(true).open(path).unwrap();
+    let middle = file.metadata().unwrap().len() / 2;
+    let intact = std::fs::read(path).unwrap()[usize::try_from(middle).unwrap()];
+    file.write_all_at(&[!intact], middle).unwrap();
     assert_eq!(node.exit_code(), Some(4));
-    files.retain(|(intact, path)| std::fs::read(path).is_ok_and(|bytes| bytes != *intact));
-    let names_one = |said: &str| {
-        let mut names = files.iter().map(|it| it.1.strip_prefix(cluster.path("data-0")).unwrap());
-        names.any(|name| said.contains(&format!("`{}` fails its checksum", name.display())))
-    };
-    assert!(names_one(&cluster.log(0)), "{}", cluster.log(0));
-    let (code, said) = cluster.run("serve --stop-with-stdin --config 0.toml");
-    assert!(code == 4 && names_one(&said), "{said}");
+    let name = path.strip_prefix(cluster.path("data-0")).unwrap();
+    let words = format!("`{}` fails its checksum", name.display());
+    assert!(cluster.log(0).contains(&words), "{}", cluster.log(0));
+    cluster.expect("serve --stop-with-stdin --config 0.toml", 4, &words);
 
-    for (intact, path) in &files {
-        std::fs::write(path, intact).unwrap();
-    }
+    file.write_all_at(&[intact], middle).unwrap();
     let _node = cluster.start(0, &[]);
     assert_balances(&cluster, 0, true);
     assert!(!cluster.path("data-0/damage.txt").exists());

@@ -99,6 +99,18 @@ fn a_restart_does_not_forget_that_there_is_space_to_reclaim() {
     small.restarted().assert_shrinks_to(100_000);
 }
 
+#[test]
+fn tombstones_go_unless_they_hide_an_entry_that_stays() {
+    let mut small = Small::filled();
+    let before = small.used();
+    let absent = |number: u32| [&[0; 4][..], &number.to_le_bytes().repeat(50)].concat();
+    let absent = (0..600).map(|number| Change::Delete { key: absent(number) });
+    small.apply(absent.chain([delete(1), delete(2)]));
+    small.store.flush().unwrap();
+    assert!(small.used() > before + 100_000);
+    small.assert_shrinks_to(before + 20_000);
+}
+
 /// Each round writes, deletes and lets time pass, so rewrites meet every kind of entry in every level.
 #[test]
 fn reclaiming_neither_loses_a_key_nor_brings_one_back() {
