@@ -169,7 +169,13 @@ impl Client {
         assert_eq!(self.kv("PUT", TABLE, r#"{"n": 1, "conflicts": "last-write-wins"}"#).await, 200);
     }
 
-    async fn add_index(&mut self, name: &str) {
+    /// Adds an index, after giving some items an attribute that is far too long for it.
+    async fn add_index(&mut self, name: &str, random: &mut Random) {
+        for _ in 0..ITEMS {
+            let mut item = key(random);
+            item[name] = json!({"S": text(random, &LIMITS[3..])});
+            self.ask("PutItem", &json!({"TableName": TABLE, "Item": item})).await;
+        }
         let index = json!({
             "IndexName": format!("by-{name}"), "KeySchema": schema(name),
             "Projection": {"ProjectionType": "ALL"},
@@ -214,7 +220,7 @@ impl Client {
     async fn round(&mut self, round: usize, random: &mut Random) {
         let indexes = &ATTRIBUTES[..round.min(ATTRIBUTES.len())];
         match ATTRIBUTES.get(round.wrapping_sub(1)) {
-            Some(name) => self.add_index(name).await,
+            Some(name) => self.add_index(name, random).await,
             None if round == 0 => self.create().await,
             None => {}
         }
