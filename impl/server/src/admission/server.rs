@@ -138,9 +138,9 @@ fn must_wait(
     ask: &Ask,
 ) -> bool {
     let Some(since) = server.fleet().serving_since(now, account.position) else { return false };
-    let served = now.0.saturating_sub(since.0);
+    let elapsed = now.0.saturating_sub(since.0);
     // A table that was created since then has started with a second of capacity.
-    if served >= WARM_UP || account.age < served {
+    if elapsed >= WARM_UP || account.age < elapsed {
         return false;
     }
     let budget = server.budget(now, account);

@@ -76,7 +76,7 @@ fn check_filter_is_projected<E>(table: &Table, query: &Query) -> Result<(), Stop
     let index = query.index.as_ref().filter(|index| table.has_global_index(index));
     let Some((index, filter)) = index.zip(query.filter.as_ref()) else { return Ok(()) };
     let layout = query.plan_page(&table.definition, &table.options)?.layout;
-    let lacking: Vec<_> = filter.roots().into_iter().filter(|root| !layout.holds(root)).collect();
+    let lacking: Vec<_> = filter.roots().filter(|root| !layout.holds(root)).collect();
     if lacking.is_empty() {
         return Ok(());
     }

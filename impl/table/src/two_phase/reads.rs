@@ -125,9 +125,9 @@ impl<E: Engine> Tables<E> {
         let (writes, applied) = (&self.open.writes, self.applied().0);
         let state_of = |key: Vec<u8>| {
             let is_unchanged = confirms_read(read_at, writes.written_at(&key, applied));
-            let writer = self.open.prepared(&key).filter(|it| it.lock.blocks(Access::StrongRead));
-            if let Some(writer) = writer.filter(|_| is_unchanged) {
-                return ItemState::Locked(writer.lock.transaction, writer.primary.clone());
+            let holder = self.open.prepared(&key).filter(|it| it.lock.blocks(Access::StrongRead));
+            if let Some(holder) = holder.filter(|_| is_unchanged) {
+                return ItemState::Locked(holder.lock.transaction, holder.primary.clone());
             }
             writes.release(&key);
             if is_unchanged { ItemState::Unchanged } else { ItemState::Written }
