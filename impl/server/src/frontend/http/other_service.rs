@@ -31,7 +31,7 @@ fn of_signature(headers: &HeaderMap) -> Option<&str> {
     scope.rsplit('/').next().filter(|it| *it != "dynamodb" && is_name(it))
 }
 
-/// The answer to a request that no route has taken, if it is meant for another service.
+/// The answer to a request, if it is meant for another service.
 pub(super) fn refusal(Parts { headers, .. }: &Parts) -> Option<HttpResponse> {
     let service = of_signature(headers).or_else(|| of_target(headers))?;
     let message = format!("This endpoint serves only DynamoDB and DynamoDB Streams, not {service}");

@@ -156,7 +156,7 @@ fn a_request_for_another_service_is_refused_in_its_own_protocol() {
             ("POST /", "content-type: application/x-amz-json-1.1\r\nx-amz-target: AnyScaleFrontendService.PutScalingPolicy".to_owned(), json.as_bytes()),
             ("POST /", "content-type: application/x-amz-json-1.0\r\nx-amz-target: AmazonSQS.ListQueues".to_owned(), json.as_bytes()),
             ("POST /", signed("sts") + "\r\ncontent-type: application/x-www-form-urlencoded", b"<ErrorResponse><Error><Code>"),
-            ("GET /bucket/key", signed("s3"), b"<Error><Code>"),
+            ("GET /", signed("s3"), b"<Error><Code>"),
             ("POST /service/a/operation/b", signed("monitoring") + "\r\nsmithy-protocol: rpc-v2-cbor", b"\xa2\x78\x06__type"),
         ] {
             let (head, body) = send(address, line, &headers).await;
