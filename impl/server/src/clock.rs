@@ -35,11 +35,15 @@ const FIRST_INTERVAL: Duration = Duration::from_millis(10);
 const OFF_INTERVAL: Duration = Duration::from_millis(250);
 const INTERVAL: Duration = Duration::from_secs(5);
 
+const DISPUTED: &str = "the clocks of the running nodes disagree and no majority settles it, so writes \
+                        are refused: correct the wrong clock, or start another node";
+
 thread_local! {
     // A node runs on one thread.
     /// The reference, as milliseconds to add to [`since_boot_ms`].
     static REFERENCE: Cell<Option<i64>> = const { Cell::new(None) };
     static IS_CHECKED: Cell<bool> = const { Cell::new(true) };
+    static IS_DISPUTED: Cell<bool> = const { Cell::new(false) };
 }
 
 /// What a node says about the time, in milliseconds since 1970.
@@ -60,6 +64,11 @@ pub(crate) fn unix_ms() -> u64 {
 /// False from the start of a node until it has compared its clock, or has found that it has nobody to ask.
 pub(crate) fn is_checked() -> bool {
     IS_CHECKED.get()
+}
+
+/// Why the clock is not checked although peers have answered, if that is so.
+pub(crate) fn dispute() -> Option<&'static str> {
+    IS_DISPUTED.get().then_some(DISPUTED)
 }
 
 /// How far the node's own clock is ahead of the reference, in the text format of Prometheus.
@@ -121,7 +130,7 @@ async fn watch(node: &Node<NodeState>) {
                 report(was_off);
             }
         }
-        sleep(if is_checked() { OFF_INTERVAL } else { FIRST_INTERVAL }).await;
+        sleep(if is_checked() || IS_DISPUTED.get() { OFF_INTERVAL } else { FIRST_INTERVAL }).await;
     }
 }
 
@@ -140,8 +149,10 @@ async fn compare(node: &Node<NodeState>, turn: usize) {
     let is_alone = peers.is_empty();
     peers.retain(|&peer| node.is_reachable(peer));
     if peers.is_empty() {
-        // A node that leads without any peer is the only voter.
-        if is_alone && !node.is_client() || node.leader(GroupId(0)) == Some(node.id()) {
+        let status = node.report(GroupId(0)).map(|it| it.status);
+        let is_only_voter = status.is_some_and(|it| it.voters.size() == 1)
+            && node.leader(GroupId(0)) == Some(node.id());
+        if is_alone && !node.is_client() || is_only_voter {
             REFERENCE.set(None);
             IS_CHECKED.set(true);
         }
@@ -155,6 +166,8 @@ async fn compare(node: &Node<NodeState>, turn: usize) {
     let (mut votes, mut tie_breaker) = (Vec::new(), REFERENCE.get());
     while let Some(answer) = asking.join_next().await {
         match answer.ok().flatten() {
+            // A stand-alone router takes the time that the nodes use.
+            Some(Answer::Offsets { checked, .. }) if node.is_client() => votes.extend(checked),
             Some(Answer::Offsets { own, checked }) => {
                 votes.push(own);
                 tie_breaker = tie_breaker.or(checked);
@@ -172,10 +185,15 @@ async fn compare(node: &Node<NodeState>, turn: usize) {
 
 fn adopt(node: &Node<NodeState>, mut votes: Vec<i64>, tie_breaker: Option<i64>) {
     if !votes.is_empty() {
-        // A stand-alone router takes the time of the nodes.
         votes.extend((!node.is_client()).then(|| offset_of(own_ms(), since_boot_ms())));
-        REFERENCE.set(median(votes, tie_breaker));
-        IS_CHECKED.set(true);
+        let reference = median(votes, tie_breaker);
+        if IS_DISPUTED.replace(reference.is_none()) != reference.is_none() && reference.is_none() {
+            tracing::warn!("{DISPUTED}");
+        }
+        if reference.is_some() {
+            REFERENCE.set(reference);
+            IS_CHECKED.set(true);
+        }
     }
 }
 
@@ -201,12 +219,12 @@ fn offset_of(unix_ms: u64, since_boot_ms: i64) -> i64 {
     i64::try_from(unix_ms).unwrap_or(i64::MAX).saturating_sub(since_boot_ms)
 }
 
-/// An even number of votes gets one more. Without that the earlier middle vote wins, because a time in the future
-/// does the greater harm.
+/// An even number of votes gets one more. Without that, there is no median if the two middle votes disagree.
 fn median(mut votes: Vec<i64>, tie_breaker: Option<i64>) -> Option<i64> {
     votes.extend(tie_breaker.filter(|_| votes.len().is_multiple_of(2)));
     votes.sort_unstable();
-    votes.get(votes.len().checked_sub(1)? / 2).copied()
+    let (lower, upper) = (*votes.get(votes.len().checked_sub(1)? / 2)?, votes[votes.len() / 2]);
+    (lower.abs_diff(upper) <= SKEW_MAX_MS).then_some(lower)
 }
 
 #[cfg(test)]
@@ -222,7 +240,10 @@ mod tests {
             assert_eq!(median(vec![wrong, 0], Some(0)), Some(0), "the third node is down");
             assert_eq!(median(vec![wrong, wrong, 0], Some(0)), Some(wrong));
         }
-        assert_eq!(median(vec![YEAR, 0], None), Some(0));
+        assert_eq!(
+            [YEAR, -YEAR, 7].map(|other| median(vec![other, 0], None)),
+            [None, None, Some(0)]
+        );
     }
 
     #[test]

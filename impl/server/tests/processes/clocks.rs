@@ -59,3 +59,19 @@ fn a_wrong_clock_dates_no_record_and_expires_no_item() {
         records.iter().map(|it| it["ApproximateCreationDateTime"].as_u64().unwrap()).collect();
     assert!(times.len() == 10 && times.iter().all(|it| it.abs_diff(now_s) < 3_600), "{times:?}");
 }
+
+#[test]
+fn two_nodes_that_disagree_about_the_time_take_no_write_until_a_third_settles_it() {
+    let cluster = Cluster::configure(tempfile::tempdir().unwrap(), 3, "election_timeout_ms = 1000");
+    set_clock(&cluster, 0, 1, -YEAR_MS);
+    let _behind = cluster.start(0, &["--bootstrap", "--inject-faults", "clock-0.toml"]);
+    let _right = cluster.start(1, &["--bootstrap"]);
+    let put = json!({"TableName": "events", "Item": {"id": {"S": "a"}}});
+    eventually(|| match cluster.ask(1, "PutItem", &put) {
+        Err(error) if error.contains("the clocks of the running nodes disagree") => Ok(()),
+        other => Err(format!("{other:?}")),
+    });
+    let _third = cluster.start(2, &["--bootstrap"]);
+    cluster.create_table("events");
+    cluster.call(1, "PutItem", &put);
+}

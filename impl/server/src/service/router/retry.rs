@@ -81,7 +81,9 @@ impl Router {
         while !clock::is_checked() {
             // Without a peer there is no leader either.
             if !Box::pin(retries.wait()).await {
-                return Err(encoding::refused(RefusedBecause::NoLeader));
+                let disputed =
+                    clock::dispute().map(|it| ApiError::new(ErrorKind::ServiceUnavailable, it));
+                return Err(disputed.unwrap_or_else(|| encoding::refused(RefusedBecause::NoLeader)));
             }
         }
         Ok(())
