@@ -32,6 +32,8 @@ pub struct Names {
     texts: Vec<String>,
     /// The index of each text.
     indexes: FxHashMap<String, u32>,
+    /// The index of each value that is neither a text nor a number, by its notation.
+    notations: FxHashMap<String, u32>,
 }
 
 impl Names {
@@ -47,6 +49,14 @@ impl Names {
         self.texts.push(text.to_owned());
         self.indexes.insert(text.to_owned(), index);
         Token::Text(index)
+    }
+
+    /// The token of the value with this notation. It differs from that of a text that reads the same.
+    pub(crate) fn token_of_notation(&mut self, notation: String) -> Token {
+        Token::Text(*self.notations.entry(notation).or_insert_with_key(|notation| {
+            self.texts.push(notation.clone());
+            u32::try_from(self.texts.len() - 1).expect("2^32 texts do not fit in memory")
+        }))
     }
 
     /// The text of a token, when it stands for one.

@@ -205,8 +205,8 @@ fn a_bad_file_is_named_with_line_and_expectation_and_exit_2() {
         ),
         (
             "item",
-            invoke.replace(r#""value":1"#, r#""value":1.5"#),
-            "line 1: value is 1.5; expected a whole number or a text",
+            invoke.replace(r#""value":1"#, r#""value":null"#),
+            "line 1: value is null; expected a value other than null",
         ),
         (
             "item",
@@ -222,7 +222,7 @@ fn a_bad_file_is_named_with_line_and_expectation_and_exit_2() {
         (
             "item",
             format!("{get}\n{}", r#"{"process":3,"type":"ok","f":"get","key":"k","time":6}"#),
-            "line 2: value is missing; expected a whole number, a text or null",
+            "line 2: value is missing; expected a value or null",
         ),
         (
             "item",

@@ -310,13 +310,12 @@ fn a_ci_job_passes_only_with_legal_histories() {
     let directory = Directory::new();
     let histories = directory.path("histories");
     fs::create_dir(&histories).unwrap();
-    let workflow = fs::read_to_string(package("ci/workflow.yml")).unwrap();
-    let step = workflow.lines().find_map(|line| line.trim().strip_prefix("run: linearizability/"));
-    let (script, arguments) = step.unwrap().split_once(' ').unwrap();
-    assert_eq!(arguments, "histories reports");
     let gate = || {
         let mut command = Command::new("bash");
-        command.arg(package(script)).args(arguments.split(' ')).current_dir(directory.0.path());
+        command
+            .arg(package("ci/gate.sh"))
+            .args(["histories", "reports"])
+            .current_dir(directory.0.path());
         let output = command.env("LINCHECK", PROGRAM).output().unwrap();
         (output.status.code().unwrap(), text(&output.stdout) + &text(&output.stderr))
     };
@@ -326,7 +325,8 @@ fn a_ci_job_passes_only_with_legal_histories() {
     };
     write("one", &[r#""f":"write","value":1"#]);
     write("two", &[r#""f":"enqueue","value":1"#]);
-    assert_eq!(gate(), (0, "all 2 histories are legal\n".to_owned()));
+    let (code, told) = gate();
+    assert!(code == 0 && told.ends_with("all 2 histories are legal\n"), "{told}");
     let verdicts = fs::read_to_string(directory.path("reports/verdicts.json")).unwrap();
     let verdicts: serde_json::Value = serde_json::from_str(&verdicts).unwrap();
     assert_eq!(verdicts["histories"].as_array().unwrap().len(), 2);
@@ -339,6 +339,11 @@ fn a_ci_job_passes_only_with_legal_histories() {
     fs::remove_file(Path::new(&histories).join("three")).unwrap();
     fs::write(Path::new(&histories).join("four"), "no history").unwrap();
     assert_eq!(gate().0, 2);
+    fs::remove_file(Path::new(&histories).join("four")).unwrap();
+    let repeats = package("tests/data/gate/broadcast-read-repeats.edn");
+    fs::copy(repeats, Path::new(&histories).join(".hidden")).unwrap();
+    let (code, told) = gate();
+    assert!(code == 0 && told.contains("note: a read has a message twice"), "{told}");
 }
 
 #[test]

@@ -219,7 +219,7 @@ impl Oracle<'_> {
             });
         has_read_writes
             && match self.kind {
-                Kind::Registers => true,
+                Kind::Registers => self.writes_follow_reads(state),
                 Kind::Versioned => {
                     state.iter().all(|values| values.iter().filter(is_numbered).is_sorted())
                 }
@@ -229,6 +229,26 @@ impl Oracle<'_> {
                     state[key].starts_with(&seen)
                 }),
             }
+    }
+
+    /// Whether each write of a register comes after the final, committed values that its transaction had read.
+    fn writes_follow_reads(&self, state: &State) -> bool {
+        let is_final = |key: usize, value: u64| {
+            (0..self.history.len())
+                .any(|at| self.writes(at).filter(|it| it.0 == key).last() == Some((key, value)))
+        };
+        self.history.iter().filter(|it| it.ending == "ok").all(|it| {
+            it.steps.iter().enumerate().all(|(at, step)| {
+                let Step::Write(key, written) = step else { return true };
+                let place = |value: &u64| state[*key].iter().position(|it| it == value);
+                it.steps[..at].iter().all(|earlier| match earlier {
+                    Step::Read(read, seen) if read == key => seen
+                        .last()
+                        .is_none_or(|it| !is_final(*key, *it) || place(it) < place(written)),
+                    Step::Read(..) | Step::Write(..) => true,
+                })
+            })
+        })
     }
 
     /// `started` has, for each transaction that has started, how many states there were by then.
@@ -430,7 +450,7 @@ fn each_anomaly_has_elles_name_and_its_weakest_level() {
             "read-committed",
             "ok 0 [:append :x 1]|ok 1 [:append :x 2]|ok 2 [:r :x [1]]|ok 3 [:r :x [2]]",
         ),
-        ("internal", "snapshot-isolation", "ok 0 [:append :x 1] [:r :x []]"),
+        ("internal", "read-committed", "ok 0 [:append :x 1] [:r :x []]"),
         (
             "lost-update",
             "snapshot-isolation",

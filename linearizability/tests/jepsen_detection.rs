@@ -34,56 +34,6 @@ fn check_run(history: &str, test_map: &str) -> (i32, String) {
 }
 
 #[test]
-fn json_lines_with_an_index_are_jepsens_unless_lincheck_may_have_written_them() {
-    // A stale read by the order of the lines, but all at one time.
-    let lines = |layout: &str| {
-        let mut text = String::new();
-        for (at, (f, value)) in [("write", "1"), ("write", "2"), ("read", "1")].iter().enumerate() {
-            for (index, kind) in [(2 * at, "invoke"), (2 * at + 1, "ok")] {
-                let line = layout.replace('F', f).replace('V', value).replace('T', kind);
-                let _ = writeln!(text, "{}", line.replace('I', &index.to_string()));
-            }
-        }
-        text
-    };
-    let jepsens = lines(r#"{"index":I,"time":5,"process":0,"type":"T","f":"F","value":V}"#);
-    assert_eq!(run_on(&["check"], &jepsens).0, 1);
-    assert_eq!(run_on(&["check", "--format", "json-lines"], &jepsens).0, 0);
-    for ambiguous in [
-        r#"{"f":"F","index":I,"process":0,"time":5,"type":"T","value":V}"#,
-        r#"{"index":I,"time":5,"process":0,"type":"T","f":"F","key":"k","value":V}"#,
-    ] {
-        let note = "with --format jepsen-json the history is illegal";
-        assert_told(run_on(&["check"], lines(ambiguous)), 0, note);
-    }
-    for plain in [
-        r#"{"time":5,"process":0,"type":"T","f":"F","value":V}"#,
-        r#"{"f":"F","index":I,"process":0,"time":5,"type":"T","value":1}"#,
-    ] {
-        let (code, told) = run_on(&["check"], lines(plain));
-        assert!(code == 0 && !told.contains("--format"), "{told}");
-    }
-}
-
-#[test]
-fn json_lines_without_an_index_are_jepsens_if_only_its_rules_allow_them() {
-    let invoke = r#"{"type":"invoke","f":"write","value":1,"process":0,"time":5}"#;
-    for second in [
-        r#"{"type":"ok","f":"write","value":1,"process":0,"time":4}"#,
-        r#"{"type":"info","f":"kill","process":"nemesis","time":6}"#,
-    ] {
-        let history = format!("{invoke}\n{second}\n");
-        assert_told(run_on(&["check"], &history), 0, "read as a Jepsen history");
-        assert_eq!(run_on(&["check", "--format", "json-lines"], &history).0, 2);
-        let (from, to) = (tempfile::NamedTempFile::new(), tempfile::NamedTempFile::new());
-        let (from, to) = (from.unwrap(), to.unwrap());
-        fs::write(from.path(), history).unwrap();
-        run(&["convert", "--to", "binary", from.path().to_str().unwrap()], to.path());
-        assert_eq!(run(&["check"], to.path()).0, 0);
-    }
-}
-
-#[test]
 fn a_set_with_several_or_final_reads_is_checked_as_set_full() {
     // The read that began last lacks an element, and the one that returned last does not.
     let history = edn("0 invoke add 1|0 ok add 1|0 invoke add 2|0 ok add 2
@@ -124,9 +74,13 @@ fn a_test_map_gives_its_strongest_level_or_a_note() {
     for (models, code, says) in [
         (":read-committed :snapshot-isolation", 0, "list-append  snapshot-isolation"),
         (":serializable :snapshot-isolation", 1, "list-append  serializable"),
-        (":read-atomic :snapshot-isolation", 0, "also asks for read-atomic;"),
-        (":monotonic-atomic-view", 1, "asks for monotonic-atomic-view, which no single level"),
-        (":serializable :strong-read-committed", 1, "strict-serializable, and --level sets"),
+        (":read-atomic :snapshot-isolation", 0, "list-append  snapshot-isolation"),
+        (":monotonic-atomic-view", 0, "list-append  monotonic-atomic-view"),
+        (":serializable :strong-read-committed", 1, "asks for serializable, strong-read-committed"),
+        (":parallel-snapshot-isolation", 0, "satisfies snapshot-isolation, which implies"),
+        (":update-serializable", 3, "cannot decide between the two"),
+        (":PL-3", 1, "list-append  serializable"),
+        (":read-committed :wishful", 3, "asks for wishful, which lincheck does not have"),
     ] {
         assert_told(check_run(skew, &format!(":consistency-models [{models}]")), code, says);
     }

@@ -32,7 +32,8 @@ fn every_case_has_its_verdict() {
         else {
             panic!("{row}")
         };
-        let (file, code) = (cases.join(file), i32::from(verdict == "illegal"));
+        let code = if verdict == "undecided" { 3 } else { i32::from(verdict == "illegal") };
+        let file = cases.join(file);
         let detected: Vec<&str> =
             ["check", "--level", level].into_iter().chain(options.split_whitespace()).collect();
         for arguments in [&detected, &[&detected[..], &["--model", model]].concat()] {
@@ -102,7 +103,7 @@ fn notations(events: &[(usize, &str, String, Value)]) -> Vec<Vec<u8>> {
     let (mut console, mut objects) =
         (String::new(), vec![json!({"type": "info", "f": "kill", "process": "nemesis"})]);
     for (index, (process, kind, f, value)) in events.iter().enumerate() {
-        let (time, notation) = (100 - index / 2, edn(value));
+        let (time, notation) = (100 + index / 2, edn(value));
         let event = format!("{process}\t:{kind}\t:{f}\t{notation}");
         let _ = writeln!(
             records,
@@ -150,7 +151,7 @@ fn every_workload_is_recognised_in_every_notation_with_and_without_independent_k
         ("mutex", "acquire null =|release null =|? null =", "acquire", "release"),
         ("counter  bounds", "add 1 =|add 2 =|read null ?", "3", "2"),
         ("set  final-read", "add 1 =|add 2 =|read null ?", "[2,1]", "[2]"),
-        ("set-full", "add 1 =|read null []|add 2 =|read null ?", "[1,2]", "[1]"),
+        ("set-full", "add 1 =|read null [1]|add 2 =|read null ?", "[1,2]", "[1]"),
         ("set-full", "add 1 =|add 2 =|read null [1,2]|read null ?", "[1,2]", "[1]"),
         ("set-full", "broadcast 1 =|broadcast 2 =|read null ?", "[1,2]", "[1]"),
         ("queue", "enqueue 1 =|enqueue 2 =|dequeue null ?", "1", "3"),
@@ -204,7 +205,8 @@ fn every_workload_is_recognised_in_every_notation_with_and_without_independent_k
                 fs::create_dir(&run).unwrap();
                 fs::write(run.join("history.edn"), content).unwrap();
             }
-            let (found, told) = run(&["check"], directory.path());
+            // Each operation has its own process, so a mutex is never released by its holder.
+            let (found, told) = run(&["check", "--release", "anyone"], directory.path());
             let verdict = if code == 0 { "  legal  " } else { "  illegal  " };
             let is_right =
                 |line: &&str| line.contains(&format!("  {model}  ")) && line.contains(verdict);
@@ -220,12 +222,8 @@ fn every_workload_is_recognised_in_every_notation_with_and_without_independent_k
 #[test]
 fn a_verdict_names_the_assumption_that_it_depends_on() {
     let cases = [
-        (
-            "write 1 =|read null null",
-            "",
-            0,
-            "with --nil-reads absent the history is not linearizable",
-        ),
+        ("write 1 =|read null null", "", 3, "with --nil-reads absent it is illegal"),
+        ("write 1 =|read null null", "--nil-reads unknown", 0, "  legal  "),
         (
             "write 1 =|read null null",
             "--nil-reads absent",

@@ -104,6 +104,20 @@ fn ok<'a>(history: &'a [Call], f: &'a str) -> impl Iterator<Item = &'a Call> + C
     history.iter().filter(move |it| it.f == f && it.is_ok())
 }
 
+/// The verdict if any operation named `f` succeeded; without one, only a violation counts.
+fn observed(history: &[Call], f: &str, holds: bool) -> Option<bool> {
+    (!holds || ok(history, f).next().is_some()).then_some(holds)
+}
+
+/// Whether every element that was read has an add that may have taken effect by then.
+fn is_founded(history: &[Call]) -> bool {
+    ok(history, "read").all(|read| {
+        let adds =
+            history.iter().filter(|it| it.f == "add" && it.ending != "fail" && !read.precedes(it));
+        read.numbers.iter().all(|value| adds.clone().any(|add| add.numbers == [*value]))
+    })
+}
+
 fn or_nil(value: i64) -> String {
     if value == 0 { "nil".to_owned() } else { value.to_string() }
 }
@@ -189,11 +203,17 @@ fn unordered_queue() {
 #[test]
 fn total_queue() {
     compare(queue_call, invariant(Workload::TotalQueue), |history| {
-        Some([1, 2].into_iter().all(|value| {
-            let count = |f| ok(history, f).filter(|it| it.numbers == [value]).count();
-            let is_attempted = history.iter().any(|it| it.f == "enqueue" && it.numbers == [value]);
-            count("dequeue") >= count("enqueue") && (is_attempted || count("dequeue") == 0)
-        }))
+        observed(
+            history,
+            "dequeue",
+            [1, 2].into_iter().all(|value| {
+                let count = |f| ok(history, f).filter(|it| it.numbers == [value]).count();
+                let is_attempted = history
+                    .iter()
+                    .any(|it| it.f == "enqueue" && it.ending != "fail" && it.numbers == [value]);
+                count("dequeue") >= count("enqueue") && (is_attempted || count("dequeue") == 0)
+            }),
+        )
     });
 }
 
@@ -211,10 +231,15 @@ fn bank_call(random: &mut Random, _: i64) -> Made {
 fn bank_totals() {
     for (total, negative_balances) in [(None, false), (Some(3), true)] {
         compare(bank_call, invariant(Workload::Bank { total, negative_balances }), |history| {
-            Some((0..10).filter(|it| total.is_none_or(|total| total == *it)).any(|total| {
-                let fits = |it: &[i64]| it[0] + it[1] == total && (negative_balances || it[0] >= 0);
-                ok(history, "read").all(|read| fits(&read.numbers))
-            }))
+            observed(
+                history,
+                "read",
+                (0..10).filter(|it| total.is_none_or(|total| total == *it)).any(|total| {
+                    let fits =
+                        |it: &[i64]| it[0] + it[1] == total && (negative_balances || it[0] >= 0);
+                    ok(history, "read").all(|read| fits(&read.numbers))
+                }),
+            )
         });
     }
 }
@@ -254,19 +279,14 @@ fn set_call(random: &mut Random, at: i64) -> Made {
 fn final_read_of_a_set() {
     compare(set_call, invariant(Workload::Set), |history| {
         let read = &ok(history, "read").max_by_key(|it| it.returned)?.numbers;
-        let is_attempted =
-            |value: &i64| history.iter().any(|it| it.f == "add" && it.numbers == [*value]);
-        Some(
-            ok(history, "add").all(|it| read.contains(&it.numbers[0]))
-                && read.iter().all(is_attempted),
-        )
+        Some(ok(history, "add").all(|it| read.contains(&it.numbers[0])) && is_founded(history))
     });
 }
 
 #[test]
 fn set_full() {
     compare(set_call, invariant(Workload::SetFull), |history| {
-        let (mut is_any_lost, mut is_any_stable) = (false, false);
+        let (mut is_any_lost, mut is_any_stable) = (!is_founded(history), false);
         for add in history.iter().filter(|it| it.f == "add") {
             let reads = ok(history, "read").filter(|it| it.returned > add.invoked);
             let (present, absent): (Vec<&Call>, Vec<&Call>) =
@@ -285,10 +305,14 @@ fn set_full() {
 #[test]
 fn linearizable_growing_set() {
     compare(set_call, invariant(Workload::LinearizableSet), |history| {
-        Some(has_order(history, &BTreeSet::new(), |state: &BTreeSet<i64>, call| {
-            let numbers = call.numbers.iter().copied().collect();
-            Vec::from_iter((call.f == "add" || *state == numbers).then(|| state | &numbers))
-        }))
+        observed(
+            history,
+            "read",
+            has_order(history, &BTreeSet::new(), |state: &BTreeSet<i64>, call| {
+                let numbers = call.numbers.iter().copied().collect();
+                Vec::from_iter((call.f == "add" || *state == numbers).then(|| state | &numbers))
+            }),
+        )
     });
 }
 
@@ -314,10 +338,14 @@ fn sums(
 #[test]
 fn counter_bounds() {
     compare(counter_call, invariant(Workload::CounterBounds), |history| {
-        Some(ok(history, "read").all(|read| {
-            let sums = sums(history, |add| add.precedes(read), |add| !read.precedes(add));
-            (sums.first()..=sums.last()).contains(&read.numbers.first())
-        }))
+        observed(
+            history,
+            "read",
+            ok(history, "read").all(|read| {
+                let sums = sums(history, |add| add.precedes(read), |add| !read.precedes(add));
+                (sums.first()..=sums.last()).contains(&read.numbers.first())
+            }),
+        )
     });
 }
 
@@ -340,16 +368,24 @@ fn long_fork() {
         if at < 2 {
             return ("write", format!("[[:w {at} 1]]"), vec![]);
         }
-        let seen: Vec<i64> = (0..3).map(|_| below(random, 2)).collect();
+        let seen: Vec<i64> = [2, 2, 1].into_iter().map(|bound| below(random, bound)).collect();
         let steps: Vec<_> = (0..3).map(|key| format!("[:r {key} {}]", or_nil(seen[key]))).collect();
         ("read", format!("[{}]", steps.concat()), seen)
     };
     // In some order of the three writes, every read sees a prefix.
     compare(make, invariant(Workload::LongFork), |history| {
         let orders = [[0, 1, 2], [0, 2, 1], [1, 0, 2], [1, 2, 0], [2, 0, 1], [2, 1, 0]];
-        Some(orders.iter().any(|order| {
-            ok(history, "read")
-                .all(|it| order.iter().rev().is_sorted_by_key(|key| it.numbers[*key]))
-        }))
+        let is_written = |key: usize| key < 2 && history[key].ending != "fail";
+        let is_founded =
+            ok(history, "read").all(|it| (0..3).all(|key| it.numbers[key] == 0 || is_written(key)));
+        observed(
+            history,
+            "read",
+            is_founded
+                && orders.iter().any(|order| {
+                    ok(history, "read")
+                        .all(|it| order.iter().rev().is_sorted_by_key(|key| it.numbers[*key]))
+                }),
+        )
     });
 }

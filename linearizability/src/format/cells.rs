@@ -221,7 +221,7 @@ fn condition(record: &Record, names: &mut Names) -> Result<Condition, Problem> {
     match (name.word(), value) {
         (Some("absent"), Datum::Bool(true)) => Ok(Condition::Absent),
         (Some("exists"), Datum::Bool(true)) => Ok(Condition::Exists),
-        (Some("equals"), value) => value.token(names).map(Condition::Equals).ok_or_else(wrong),
+        (Some("equals"), value) => value.any_token(names).map(Condition::Equals).ok_or_else(wrong),
         _ => Err(wrong()),
     }
 }
@@ -253,7 +253,7 @@ fn cas(record: &Record, names: &mut Names) -> Result<(Condition, Token), Problem
     let wrong = || record.wrong("value", "[from, to]");
     let pair = record.value.as_ref().and_then(Datum::members).ok_or_else(wrong)?;
     let [from, to] = pair else { return Err(wrong()) };
-    let from = from.optional_token(names).ok_or_else(wrong)?;
-    let value = to.token(names).ok_or_else(wrong)?;
+    let from = from.any_token(names);
+    let value = to.any_token(names).ok_or_else(wrong)?;
     Ok((from.map_or(Condition::EqualsNil, Condition::Equals), value))
 }

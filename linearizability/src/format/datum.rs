@@ -56,9 +56,37 @@ impl Datum {
         }
     }
 
-    /// The token of any value but nil.
-    pub(crate) fn any_token(&self, names: &mut Names) -> Option<Token> {
-        self.token(names).or_else(|| self.clone().scalar().token(names))
+    /// The token of any value but nil. The order of a map's entries does not matter.
+    pub fn any_token(&self, names: &mut Names) -> Option<Token> {
+        match self {
+            Self::Bool(_) | Self::Other(_) => Some(names.token_of_notation(format!("#{self}"))),
+            Self::Vector(_) | Self::Map(_) => Some(names.token_of_notation(self.notation())),
+            Self::Nil | Self::Number(_) | Self::Text(_) | Self::Keyword(_) => self.token(names),
+        }
+    }
+
+    /// The value as text, with the entries of every map sorted.
+    pub(crate) fn notation(&self) -> String {
+        if let Self::Vector(members) = self {
+            return format!(
+                "[{}]",
+                members.iter().map(Self::notation).collect::<Vec<_>>().join(",")
+            );
+        }
+        let Self::Map(entries) = self else { return self.to_string() };
+        let entry =
+            |(key, value): &(Self, Self)| format!("{}:{}", key.notation(), value.notation());
+        let mut entries: Vec<String> = entries.iter().map(entry).collect();
+        entries.sort_unstable();
+        format!("{{{}}}", entries.join(","))
+    }
+
+    /// A whole number from 0, which may be written as text.
+    pub(super) fn lenient_whole(&self) -> Option<u64> {
+        if let Self::Text(digits) | Self::Other(digits) = self {
+            return digits.parse().ok();
+        }
+        self.whole()
     }
 
     /// A text or a keyword. Where JSON stands for EDN, a text with a colon is a keyword.
@@ -117,7 +145,10 @@ impl From<&Datum> for serde_json::Value {
             Datum::Text(text) => Self::from(text.as_str()),
             // What no history counts with must not become something that one does.
             Datum::Other(text) => match serde_json::from_str(text) {
-                Ok(Self::Number(number)) => Self::Number(number),
+                // An integer beyond 64 bits would be rounded.
+                Ok(Self::Number(number)) if !number.is_f64() || text.contains(['.', 'e', 'E']) => {
+                    Self::Number(number)
+                }
                 _ => serde_json::json!({ "edn": text }),
             },
             Datum::Keyword(word) => Self::from(format!(":{word}")),

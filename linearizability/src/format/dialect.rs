@@ -48,7 +48,7 @@ pub trait Dialect {
 
 /// A key that must be there.
 pub(crate) fn key(record: &Record, names: &mut Names) -> Result<Token, Problem> {
-    let key = record.key.as_ref().and_then(|key| key.token(names));
+    let key = record.key.as_ref().and_then(|key| key.any_token(names));
     key.ok_or_else(|| record.wrong("key", "a text or a whole number"))
 }
 
@@ -63,8 +63,8 @@ pub(super) fn token(
     field: &'static str,
     names: &mut Names,
 ) -> Result<Token, Problem> {
-    let value = record.field(field).and_then(|value| value.token(names));
-    value.ok_or_else(|| record.wrong(field, "a whole number or a text"))
+    let value = record.field(field).and_then(|value| value.any_token(names));
+    value.ok_or_else(|| record.wrong(field, "a value other than null"))
 }
 
 /// The value of a field that must be there, and may be null.
@@ -73,8 +73,8 @@ pub(super) fn optional_token(
     field: &'static str,
     names: &mut Names,
 ) -> Result<Option<Token>, Problem> {
-    let value = record.field(field).and_then(|value| value.optional_token(names));
-    value.ok_or_else(|| record.wrong(field, "a whole number, a text or null"))
+    let value = record.field(field).map(|value| value.any_token(names));
+    value.ok_or_else(|| record.wrong(field, "a value or null"))
 }
 
 /// Whether the answer says that a condition was refused.
@@ -102,7 +102,7 @@ pub(super) fn same_value(
 ) -> Result<(), Problem> {
     use super::datum::Datum;
     match record.value.as_ref().filter(|again| **again != Datum::Nil) {
-        Some(again) if again.token(names) != Some(asked) => Err(Problem::Mismatch {
+        Some(again) if again.any_token(names) != Some(asked) => Err(Problem::Mismatch {
             field: "value",
             found: again.to_string(),
             line,

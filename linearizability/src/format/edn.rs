@@ -189,7 +189,18 @@ impl<'a> Parser<'a> {
     fn dispatch(&mut self, depth: usize) -> Result<Datum, EdnError> {
         let start = self.at - 1;
         if self.take('{') {
-            return self.members('}', depth);
+            // A set has no order, so equal sets must get the same one.
+            let mut set = self.members('}', depth)?;
+            if let Datum::Vector(members) = &mut set {
+                members.sort_by_cached_key(|member| {
+                    if let Datum::Number(number) = member {
+                        Ok(*number)
+                    } else {
+                        Err(member.notation())
+                    }
+                });
+            }
+            return Ok(set);
         }
         if self.take('<') {
             // How old versions of Clojure print Java objects.

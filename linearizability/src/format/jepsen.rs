@@ -1,7 +1,8 @@
 //! What the events of a Jepsen history mean, whichever way they are written down.
 //!
 //! - The order of the file decides what happened before what, as in Knossos and Elle. `:time` is
-//!   kept for display, and moved forward where it does not increase.
+//!   kept for display, and moved forward where it does not increase; [`recorded_time`] returns the
+//!   original.
 //! - `:fail` means that the operation had no effect. It is never an observation.
 //! - With `jepsen.independent`, every value is a pair `[key value]`. Whether a history is of that
 //!   kind is decided once, by the first invocation or result of a read that tells.
@@ -23,7 +24,15 @@ use super::{Fault, FormatError, Problem};
 const MARK: (&str, &str) = ("conventions", "jepsen");
 
 /// Clients that have a name instead of a number are numbered from here.
-const FIRST_NAMED_PROCESS: u64 = 1_000_000;
+pub(super) const FIRST_NAMED_PROCESS: u64 = 1_000_000;
+
+const RECORDED_TIME: &str = "recorded_time";
+
+/// The time of an event as its file gave it, before the reader moved it forward.
+#[must_use]
+pub fn recorded_time(record: &Record) -> u64 {
+    record.field(RECORDED_TIME).and_then(Datum::whole).unwrap_or(record.time)
+}
 
 /// Whether a history that starts with this event follows Jepsen's conventions.
 #[must_use]
@@ -140,7 +149,7 @@ impl<'a> Events<'a> {
     }
 
     fn entry(&mut self, mut fields: Fields) -> Result<Option<Entry>, Problem> {
-        let written = fields.time.as_ref().and_then(Datum::whole);
+        let written = fields.time.as_ref().and_then(Datum::lenient_whole);
         let next = self.time.map_or(0, |time| time.saturating_add(1));
         let time = written.map_or(next.max(1), |time| time.max(next));
         self.time = Some(time);
@@ -161,7 +170,7 @@ impl<'a> Events<'a> {
                 self.named_client(&Datum::Text(format!("line {}", self.line)), Kind::Ok)
             }
             None | Some(Datum::Nil) => Some(0),
-            Some(process) => process.whole().or_else(|| self.named_client(process, kind)),
+            Some(process) => process.lenient_whole().or_else(|| self.named_client(process, kind)),
         };
         let Some(process) = process else {
             let f = fields.f.as_ref().and_then(Datum::word);
@@ -179,6 +188,9 @@ impl<'a> Events<'a> {
         let mut record = fields.record(process, kind, time)?;
         if let Some(f) = record.f.as_mut().filter(|f| f.starts_with(':')) {
             f.remove(0);
+        }
+        if let Some(written) = written.filter(|it| *it != time).and_then(|it| it.try_into().ok()) {
+            record.more.push((RECORDED_TIME.to_owned(), Datum::Number(written)));
         }
         Ok(Some(Entry::Event(record)))
     }

@@ -1,10 +1,11 @@
 //! JSON objects as the fields of an event.
 //!
-//! Nearly all events consist of integers, strings without escapes, arrays and objects. Those are
-//! scanned directly into [`Datum`]s, which is several times faster than building a
-//! `serde_json::Value`. Everything else, including every error, is left to `serde_json`.
+//! Events are scanned directly into [`Datum`]s, which is several times faster than building a
+//! `serde_json::Value` and keeps every digit of a large integer. Escapes, decimals and all errors are
+//! left to `serde_json`.
 
 use serde_json::{Map, Value};
+use std::borrow::Cow;
 
 use super::datum::Datum;
 use super::record::Fields;
@@ -12,17 +13,25 @@ use super::record::Fields;
 /// Deeper values are left to `serde_json`, which has its own limit.
 const DEPTH_MAX: usize = 16;
 
-/// The object at the start of `text` and its length in bytes, if it is of the common kind.
+/// The object at the start of `text` and its length in bytes, if it is well formed and on one line.
 pub(super) fn common_object(text: &str) -> Option<(Fields, usize)> {
-    let mut scanner = Scanner { text, at: 0 };
+    scan(Scanner { text, at: 0, spans_lines: false })
+}
+
+/// The same for an object that may span lines.
+pub(super) fn indented_object(text: &str) -> Option<(Fields, usize)> {
+    scan(Scanner { text, at: 0, spans_lines: true })
+}
+
+fn scan(mut scanner: Scanner<'_>) -> Option<(Fields, usize)> {
     let mut fields = Fields::default();
     scanner.take(b'{')?;
     loop {
         let name = scanner.name()?;
         if name == "type" {
-            fields.set_kind(scanner.string()?);
+            fields.set_kind(&scanner.string()?);
         } else {
-            fields.set(name, scanner.value(0)?);
+            fields.set(&name, scanner.value(0)?);
         }
         if !scanner.continues(b'}')? {
             return Some((fields, scanner.at));
@@ -42,6 +51,7 @@ pub(super) fn fields_of(object: Map<String, Value>) -> Fields {
 struct Scanner<'a> {
     text: &'a str,
     at: usize,
+    spans_lines: bool,
 }
 
 impl<'a> Scanner<'a> {
@@ -49,7 +59,8 @@ impl<'a> Scanner<'a> {
     fn peek(&mut self) -> Option<u8> {
         loop {
             match *self.text.as_bytes().get(self.at)? {
-                b' ' => self.at += 1,
+                b' ' | b'\t' | b'\r' => self.at += 1,
+                b'\n' if self.spans_lines => self.at += 1,
                 byte => return Some(byte),
             }
         }
@@ -66,16 +77,22 @@ impl<'a> Scanner<'a> {
         (byte == b',' || byte == close).then_some(byte == b',')
     }
 
-    fn string(&mut self) -> Option<&'a str> {
+    fn string(&mut self) -> Option<Cow<'a, str>> {
         self.take(b'"')?;
         let rest = &self.text.as_bytes()[self.at..];
         let length = rest.iter().position(|byte| matches!(byte, b'"' | b'\\' | ..b' '))?;
         let start = self.at;
-        self.at += length + 1;
-        (rest[length] == b'"').then(|| &self.text[start..start + length])
+        if rest[length] == b'"' {
+            self.at += length + 1;
+            return Some(Cow::Borrowed(&self.text[start..start + length]));
+        }
+        let mut strings = serde_json::Deserializer::from_str(&self.text[start - 1..]).into_iter();
+        let string = strings.next()?.ok()?;
+        self.at = start - 1 + strings.byte_offset();
+        Some(Cow::Owned(string))
     }
 
-    fn name(&mut self) -> Option<&'a str> {
+    fn name(&mut self) -> Option<Cow<'a, str>> {
         let name = self.string()?;
         self.take(b':')?;
         Some(name)
@@ -88,7 +105,21 @@ impl<'a> Scanner<'a> {
         })
     }
 
-    /// A fraction or an exponent after it is rejected by whoever expects a comma there.
+    fn number(&mut self) -> Option<Datum> {
+        let start = self.at;
+        let is_part = |byte: &u8| matches!(byte, b'0'..=b'9' | b'-' | b'+' | b'.' | b'e' | b'E');
+        if let Some(number) = self.integer()
+            && !self.text.as_bytes().get(self.at).is_some_and(is_part)
+        {
+            return Some(Datum::Number(number));
+        }
+        self.at = start + self.text[start..].bytes().take_while(is_part).count();
+        let digits = &self.text[start..self.at];
+        let number = Datum::from(serde_json::from_str::<Value>(digits).ok()?);
+        let is_large = matches!(number, Datum::Other(_)) && !digits.contains(['.', 'e', 'E']);
+        Some(if is_large { Datum::Other(digits.to_owned()) } else { number })
+    }
+
     fn integer(&mut self) -> Option<i64> {
         let bytes = self.text.as_bytes();
         let negative = self.take(b'-').is_some();
@@ -106,13 +137,13 @@ impl<'a> Scanner<'a> {
 
     fn value(&mut self, depth: usize) -> Option<Datum> {
         match self.peek()? {
-            b'"' => self.string().map(|text| Datum::Text(text.to_owned())),
+            b'"' => self.string().map(|text| Datum::Text(text.into_owned())),
             b'n' => self.literal("null", Datum::Nil),
             b't' => self.literal("true", Datum::Bool(true)),
             b'f' => self.literal("false", Datum::Bool(false)),
             b'[' if depth < DEPTH_MAX => self.array(depth),
             b'{' if depth < DEPTH_MAX => self.object(depth),
-            _ => self.integer().map(Datum::Number),
+            _ => self.number(),
         }
     }
 
@@ -132,7 +163,7 @@ impl<'a> Scanner<'a> {
         let mut entries = Vec::new();
         let mut more = self.take(b'}').is_none();
         while more {
-            entries.push((Datum::Text(self.name()?.to_owned()), self.value(depth + 1)?));
+            entries.push((Datum::Text(self.name()?.into_owned()), self.value(depth + 1)?));
             more = self.continues(b'}')?;
         }
         Some(Datum::Map(entries))
@@ -145,8 +176,8 @@ mod tests {
 
     #[test]
     fn the_scanner_agrees_with_serde_json_or_declines() {
-        let common = r#"0 -7 9223372036854775807 "é" "" null true [] [[1,"a"],{}] {"a":[null]}"#;
-        let other = r#"01 -0 - 1.5 1e3 9223372036854775808 "a\"b" nul [1,] [1 {"a"} {"a":1,}"#;
+        let common = r#"0 -7 9223372036854775807 "é" "" null true [] [[1,"a"],{}] {"a":[null]} 1.5 1e3 9223372036854775808 "a\"b\u00e9""#;
+        let other = r#"01 - 1. 1e "a\x" nul [1,] [1 {"a"} {"a":1,}"#;
         let line = |value| format!(r#"{{"process":1, "type":"ok","time":2,"value": {value}}}"#);
         for line in common.split(' ').map(line) {
             let (fields, length) = common_object(&line).expect(&line);

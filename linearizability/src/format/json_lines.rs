@@ -9,12 +9,15 @@
 //! back), `fail` (it certainly had no effect) or `info` (nobody knows); lines of type `fault` are
 //! annotations.
 
+use rustc_hash::FxHashMap;
 use serde_json::Value as Json;
 
 use super::cells::Vocabulary;
-use super::dialect::read_with;
-use super::record::{Entry, Record};
-use super::{Document, Fault, FormatError, Problem, json};
+use super::datum::Datum;
+use super::dialect::{Each, read_with};
+use super::jepsen::FIRST_NAMED_PROCESS;
+use super::record::{Entry, Fields, Record};
+use super::{Document, Fault, FormatError, Problem, encoding, json, json_layout};
 use crate::models::cell::CellAction;
 
 /// Calls `each` for every line.
@@ -26,20 +29,21 @@ pub fn read(
     each: &mut dyn FnMut(usize, Entry) -> Result<(), Problem>,
 ) -> Result<(), FormatError> {
     let (mut rest, mut line) = (text, 0);
+    let mut reader = Reader::default();
     while !rest.is_empty() {
         line += 1;
         // A common object has no line break in it, so the line need not be looked for first.
         let entry = match json::common_object(rest) {
             Some((fields, length)) if rest.as_bytes().get(length) == Some(&b'\n') => {
                 rest = &rest[length + 1..];
-                fields.entry()
+                reader.numbered(fields)
             }
             _ => {
                 let content;
                 (content, rest) = rest.split_once('\n').unwrap_or((rest, ""));
                 match content.trim() {
                     "" => continue,
-                    content => entry(content),
+                    content => reader.entry(content),
                 }
             }
         };
@@ -48,15 +52,67 @@ pub fn read(
     Ok(())
 }
 
-/// Reads one line.
+/// Calls `each` for every event, in any layout: lines, an array, or indented objects. Events that
+/// share a line are numbered as if each had its own.
+///
+/// # Errors
+/// Names the first line that is wrong, or that `each` refuses.
+pub fn read_any_layout(bytes: &[u8], each: Each<'_>) -> Result<(), FormatError> {
+    let text = encoding::strict(bytes)?;
+    let first = text.trim_start().lines().next().unwrap_or_default().trim_end();
+    let is_broken =
+        || json::indented_object(text.trim_start()).is_none() && !first.starts_with('[');
+    if fields(first).is_ok() || is_broken() {
+        return read(&text, each);
+    }
+    let (mut reader, mut last) = (Reader::default(), 0);
+    json_layout::objects(&text, |line, fields| {
+        last = line.max(last + 1);
+        let entry = reader.numbered(fields);
+        entry.and_then(|entry| each(last, entry)).map_err(|problem| problem.at(last))
+    })
+}
+
+/// Reads the lines of one history, and numbers the processes that have a name.
+#[derive(Debug, Default)]
+pub struct Reader {
+    named: FxHashMap<String, i64>,
+}
+
+impl Reader {
+    /// Reads the next line.
+    ///
+    /// # Errors
+    /// What is wrong with it.
+    pub fn entry(&mut self, content: &str) -> Result<Entry, Problem> {
+        self.numbered(fields(content)?)
+    }
+
+    fn numbered(&mut self, mut fields: Fields) -> Result<Entry, Problem> {
+        if let Some(process @ Datum::Text(name)) = &fields.process
+            && process.lenient_whole().is_none()
+            && process.word() != Some("nemesis")
+        {
+            let next = (FIRST_NAMED_PROCESS + self.named.len() as u64).cast_signed();
+            fields.process = Some(Datum::Number(*self.named.entry(name.clone()).or_insert(next)));
+        }
+        fields.entry()
+    }
+}
+
+/// Reads one line. A process with a name needs a [`Reader`].
 ///
 /// # Errors
 /// What is wrong with it.
 pub fn entry(content: &str) -> Result<Entry, Problem> {
+    fields(content)?.entry()
+}
+
+fn fields(content: &str) -> Result<Fields, Problem> {
     if let Some((fields, length)) = json::common_object(content)
         && length == content.len()
     {
-        return fields.entry();
+        return Ok(fields);
     }
     let object = match serde_json::from_str(content) {
         Ok(Json::Object(object)) => object,
@@ -74,7 +130,7 @@ pub fn entry(content: &str) -> Result<Entry, Problem> {
             )));
         }
     };
-    json::fields_of(object).entry()
+    Ok(json::fields_of(object))
 }
 
 /// The line of an event.

@@ -3,7 +3,7 @@
 //! - A read that returns `nil` says nothing about a register: it is legal in every state.
 //! - Any value can be stored and compared, not only integers and strings; writing `nil` clears a
 //!   register.
-//! - The value of a completion replaces that of its invocation.
+//! - A write that is invoked with `nil` takes its value from its completion.
 
 use rustc_hash::FxHashMap;
 
@@ -51,7 +51,6 @@ pub fn read_registers(
                     is_cas.insert(record.process, record.f.as_deref() == Some("cas"));
                 }
                 let is_cas = is_cas.get(&record.process) == Some(&true);
-                flatten(record, is_cas);
                 let has_error = record.field("error").is_some()
                     || matches!(record.value, Some(Datum::Keyword(_)));
                 let failed = is_cas && record.kind == Kind::Fail && !has_error;
@@ -84,7 +83,7 @@ pub fn flatten(record: &mut Record, by_member: bool) {
     }
 }
 
-/// A vocabulary in which `nil` can be written, and completions overrule invocations.
+/// A vocabulary in which `nil` can be written, and a completion may supply the value of a write.
 struct Registers(Vocabulary);
 
 impl Dialect for Registers {
@@ -123,7 +122,9 @@ impl Dialect for Registers {
         names: &mut Names,
     ) -> Result<CellAction, Problem> {
         let has_value = record.value.as_ref().is_some_and(|value| *value != Datum::Nil);
-        let completed = if has_value { self.0.invoked(record, names).ok() } else { None };
+        let is_open = asked.call == CellCall::Delete && self.0 != Vocabulary::Item;
+        let completed =
+            if has_value && is_open { self.0.invoked(record, names).ok() } else { None };
         let call = completed.map_or(asked.call, |action| action.call);
         self.0.returned(record, &CellAction { key: asked.key, call }, line, names)
     }

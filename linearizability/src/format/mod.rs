@@ -14,6 +14,7 @@ pub mod edn;
 mod encoding;
 mod independent;
 mod json;
+mod json_layout;
 pub mod record;
 
 pub mod binary;

@@ -73,7 +73,7 @@ impl Dialect for Sets {
             SetCall::Read { .. } => {
                 let wrong = || record.wrong("value", "the elements, [..]");
                 let members = record.value.as_ref().and_then(Datum::members).ok_or_else(wrong)?;
-                let tokens = members.iter().map(|member| member.token(names));
+                let tokens = members.iter().map(|member| member.any_token(names));
                 SetCall::Read { seen: tokens.collect::<Option<_>>().ok_or_else(wrong)? }
             }
         };

@@ -195,7 +195,7 @@ impl Fields {
 }
 
 fn whole(field: &'static str, value: Option<&Datum>) -> Result<u64, Problem> {
-    value.and_then(Datum::whole).ok_or_else(|| wrong(field, value, WHOLE))
+    value.and_then(Datum::lenient_whole).ok_or_else(|| wrong(field, value, WHOLE))
 }
 
 fn wrong(field: &'static str, found: Option<&Datum>, expected: &'static str) -> Problem {

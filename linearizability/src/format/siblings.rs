@@ -76,7 +76,7 @@ fn tokens(
     match record.field(field) {
         None | Some(Datum::Nil) => Ok(BTreeSet::new()),
         Some(Datum::Vector(members)) => {
-            let tokens = members.iter().map(|member| member.token(names));
+            let tokens = members.iter().map(|member| member.any_token(names));
             tokens.collect::<Option<_>>().ok_or_else(wrong)
         }
         Some(_) => Err(wrong()),

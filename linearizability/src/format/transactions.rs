@@ -135,7 +135,7 @@ fn operations<O: TransactionDialect>(
 }
 
 fn key(datum: &Datum, names: &mut Names, expected: &'static str) -> Result<Token, &'static str> {
-    datum.token(names).ok_or(expected)
+    datum.any_token(names).ok_or(expected)
 }
 
 impl TransactionDialect for ListOperation {
@@ -146,12 +146,12 @@ impl TransactionDialect for ListOperation {
         let key = key(list, names, Self::EXPECTED)?;
         match (f.word(), value) {
             (Some("append"), value) => {
-                let value = value.token(names).ok_or(Self::EXPECTED)?;
+                let value = value.any_token(names).ok_or(Self::EXPECTED)?;
                 Ok(Self::Append { key, value })
             }
             (Some("r"), Datum::Nil) => Ok(Self::Read { key, seen: Vec::new() }),
             (Some("r"), Datum::Vector(values)) if answered => {
-                let seen = values.iter().map(|value| value.token(names)).collect::<Option<_>>();
+                let seen = values.iter().map(|value| value.any_token(names)).collect::<Option<_>>();
                 Ok(Self::Read { key, seen: seen.ok_or(Self::EXPECTED)? })
             }
             _ => Err(Self::EXPECTED),
@@ -180,7 +180,7 @@ impl TransactionDialect for VersionedOperation {
             _ => return Err(Self::EXPECTED),
         };
         let key = key(item, names, Self::EXPECTED)?;
-        let value = value.optional_token(names).ok_or(Self::EXPECTED)?;
+        let value = value.any_token(names);
         match f.word() {
             // Nothing comes after the greatest number, and 0 is the state before all.
             Some("w") if version.is_none_or(|it| (1..1 << 62).contains(&it)) => {

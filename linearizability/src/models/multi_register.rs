@@ -137,7 +137,6 @@ pub fn read(
             // Workloads name these operations freely; only the value counts.
             if let Entry::Event(record) = &mut entry {
                 record.f = None;
-                record.key = record.key.take().map(Datum::scalar);
             }
             each(line, entry)
         })
@@ -202,13 +201,27 @@ impl Dialect for Notation {
         &self,
         record: &Record,
         asked: &MultiAction,
-        _line: usize,
+        line: usize,
         names: &mut Names,
     ) -> Result<MultiAction, Problem> {
         if record.value.as_ref().is_none_or(|value| *value == Datum::Nil) {
             return Ok(asked.clone());
         }
-        Ok(MultiAction { key: asked.key, ..self.action(record, true, names)? })
+        let steps = self.action(record, true, names)?.steps;
+        // A read may return other registers than it named, but every write must be confirmed.
+        let is_write = |(_, step): &&(Token, Step)| matches!(step, Step::Write(_));
+        let confirms = |(asked, done): (&(Token, Step), &(Token, Step))| {
+            asked == done || *asked == (done.0, Step::Write(None))
+        };
+        let [invoked, done] = [&asked.steps, &steps].map(|it| it.iter().filter(is_write));
+        let is_same =
+            invoked.clone().count() == done.clone().count() && invoked.zip(done).all(confirms);
+        if !is_same && !asked.steps.is_empty() {
+            let found = record.value.as_ref().map(Datum::to_string).unwrap_or_default();
+            let invoked = "other writes".to_owned();
+            return Err(Problem::Mismatch { field: "value", found, line, invoked });
+        }
+        Ok(MultiAction { key: asked.key, steps })
     }
 }
 

@@ -29,7 +29,7 @@ pub(super) fn check(
     }
     let usual = totals.iter().max_by_key(|(_, (count, (at, _)))| (*count, Reverse(*at)));
     let Some((usual, (_, example))) = usual else {
-        return findings.note("no read succeeded, so there was nothing to check");
+        return;
     };
     let expected = total.map_or(*usual, i128::from);
     if total.is_none() {

@@ -2,7 +2,7 @@
 
 use rustc_hash::FxHashMap;
 
-use super::{Findings, Key, Placed, Role};
+use super::{Findings, Key, Placed, Role, is_before};
 
 /// With more separate ranges of possible sums, the check gives up.
 const RANGES_MAX: usize = 1 << 16;
@@ -30,9 +30,17 @@ impl Sums {
 pub(super) fn bounds(key: &Key<'_>, findings: &mut Findings<'_>) {
     let adds = key.attempted(Role::Write).map(|(_, it)| it).filter(|it| !it.action.failed);
     let invoked = Sums::of(adds.clone().map(|it| (it.invoked, it.action.integer())));
-    let returned = Sums::of(adds.filter_map(|it| Some((it.returned?, it.action.integer()))));
+    let returned =
+        Sums::of(adds.clone().filter_map(|it| Some((it.returned?, it.action.integer()))));
+    // The adds of each process by the time of their return, for reads that begin at that very time.
+    let mut own: FxHashMap<_, Vec<_>> = FxHashMap::default();
+    adds.for_each(|it| own.entry((it.process, it.returned)).or_default().push(it));
     for read in key.acknowledged(Role::Read) {
-        let surely = returned.until(|time| time < read.1.invoked);
+        let mut surely = returned.until(|time| time < read.1.invoked);
+        let tied = own.get(&(read.1.process, Some(read.1.invoked))).into_iter().flatten();
+        for amount in tied.filter(|it| is_before(it, read.1)).map(|it| it.action.integer()) {
+            surely = (surely.0 + amount.max(0), surely.1 + amount.min(0));
+        }
         let perhaps = invoked.until(|time| Some(time) <= read.1.returned);
         let (least, most, seen) =
             (surely.0 + perhaps.1, perhaps.0 + surely.1, read.1.action.integer());

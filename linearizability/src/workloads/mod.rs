@@ -1,7 +1,8 @@
 //! Jepsen's and Maelstrom's workloads that are judged by an invariant instead of a search.
 //!
 //! Each check has the rules of the checker of that name in `jepsen.checker`, `jepsen.tests` or
-//! Maelstrom. Independent keys are judged separately.
+//! Maelstrom, and also rejects a value that no operation can have written. Independent keys are judged
+//! separately.
 
 mod bank;
 mod calls;
@@ -72,6 +73,14 @@ pub struct Report {
 
 /// An operation, and its position in the history.
 type Placed<'a> = (usize, &'a Operation<Call>);
+
+/// Whether `first` returned before `second` was invoked. At equal times, a process's own order counts.
+fn is_before(first: &Operation<Call>, second: &Operation<Call>) -> bool {
+    first.precedes(second)
+        || first.process == second.process
+            && first.returned == Some(second.invoked)
+            && first.index < second.index
+}
 
 /// What the checks of all keys have found.
 struct Findings<'a> {
@@ -169,6 +178,9 @@ pub fn judge_with_accounts(
             Workload::UniqueIds => small::unique_ids(key, findings),
             Workload::Comments => small::comments(key, findings),
         }
+    }
+    if keys.values().all(|key| key.acknowledged(Role::Read).next().is_none()) {
+        findings.undecided("no read succeeded, so there was nothing to check");
     }
     let elapsed = start.elapsed();
     let finding = match (findings.first.is_empty(), findings.undecided.take()) {

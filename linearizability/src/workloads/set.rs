@@ -2,7 +2,7 @@
 
 use rustc_hash::{FxHashMap, FxHashSet};
 
-use super::{Findings, Key, Placed, Role};
+use super::{Findings, Key, Placed, Role, is_before};
 use crate::token::Token;
 
 const NEVER_READ: &str = "no read of the set succeeded";
@@ -18,16 +18,19 @@ fn contents(read: Placed<'_>) -> FxHashSet<Token> {
 fn unexpected(read: Placed<'_>, value: Token, findings: &mut Findings<'_>) {
     findings.violation("unexpected", &[read], |names| {
         format!(
-            "The read of line {} has {}, which was never added",
+            "The read of line {} has {}, which had not been added",
             read.1.index,
             names.show(value)
         )
     });
 }
 
-fn duplicates(read: Placed<'_>, findings: &mut Findings<'_>) {
+fn duplicates(key: &Key<'_>, read: Placed<'_>, findings: &mut Findings<'_>) {
     let mut seen = FxHashSet::default();
     if let Some(value) = read.1.action.elements().iter().find(|it| !seen.insert(**it)) {
+        if key.attempted(Role::Write).next().is_some_and(|(_, it)| it.action.f == "broadcast") {
+            return findings.note("a read has a message twice; broadcast delivers at least once");
+        }
         findings.violation("duplicate", &[read], |names| {
             format!("The read of line {} has {} twice", read.1.index, names.show(*value))
         });
@@ -44,32 +47,28 @@ pub(super) fn final_read(key: &Key<'_>, findings: &mut Findings<'_>) {
             let (value, line) = (names.show(element(add)), read.1.index);
             format!("The add of {value} (line {}) was acknowledged, but the final read (line {line}) lacks it", add.1.index)
         });
-        if !add.1.precedes(read.1) {
+        if !is_before(add.1, read.1) {
             findings.note(
                 "the last read is assumed to follow all adds; if it does not, use --model set-full",
             );
         }
     }
-    let attempted: FxHashSet<Token> = key.attempted(Role::Write).map(element).collect();
-    for value in read.1.action.elements().iter().filter(|it| !attempted.contains(it)) {
-        unexpected(read, *value, findings);
-    }
-    note_unfounded(key, found.iter().filter(|it| attempted.contains(it)), findings);
+    unfounded(key, findings);
 }
 
-/// Jepsen accepts elements that cannot be there in these cases; the user should know.
-fn note_unfounded<'a>(
-    key: &Key<'_>,
-    mut read: impl Iterator<Item = &'a Token>,
-    findings: &mut Findings<'_>,
-) {
-    let possible = key.attempted(Role::Write).filter(|(_, it)| !it.action.failed);
-    let possible: FxHashSet<Token> = possible.map(element).collect();
-    if read.any(|it| !possible.contains(it)) {
-        findings.note(
-            "an element was read whose add failed or is missing; Jepsen's checker allows that, \
-             --level linearizable does not",
-        );
+/// Reports each element of a read that no add can have put there: there was none, it failed, or it was
+/// invoked after the read had returned.
+pub(super) fn unfounded(key: &Key<'_>, findings: &mut Findings<'_>) {
+    let mut first_add = FxHashMap::default();
+    for add in key.attempted(Role::Write).filter(|(_, it)| !it.action.failed) {
+        first_add.entry(element(add)).or_insert(add.1);
+    }
+    for read in key.acknowledged(Role::Read) {
+        for value in read.1.action.elements() {
+            if first_add.get(value).is_none_or(|add| is_before(read.1, add)) {
+                unexpected(read, *value, findings);
+            }
+        }
     }
 }
 
@@ -96,7 +95,7 @@ pub(super) fn full(key: &Key<'_>, findings: &mut Findings<'_>) {
     let found = contents(last);
     for value in key.attempted(Role::Write).map(element).filter(|it| !found.contains(it)) {
         let known = elements.get_mut(&value).and_then(|(_, known)| known.take());
-        if let Some(known) = known.filter(|known| known.1.precedes(last.1)) {
+        if let Some(known) = known.filter(|known| is_before(known.1, last.1)) {
             findings.violation("lost", &[known, last], |names| {
                 let (value, line) = (names.show(value), last.1.index);
                 format!("Line {} shows that {value} was in the set, but the last read (line {line}) began later and lacks it", known.1.index)
@@ -107,9 +106,9 @@ pub(super) fn full(key: &Key<'_>, findings: &mut Findings<'_>) {
         elements.values().filter_map(|(_, it)| it.as_ref()?.1.returned).collect();
     known.sort_unstable();
     for read in &reads {
-        duplicates(*read, findings);
+        duplicates(key, *read, findings);
         let is_due = |value: &&Token| {
-            elements.get(value).and_then(|it| it.1).is_some_and(|known| known.1.precedes(read.1))
+            elements.get(value).and_then(|it| it.1).is_some_and(|known| is_before(known.1, read.1))
         };
         let has = read.1.action.elements().iter().filter(is_due).count();
         if has < known.partition_point(|at| *at < read.1.invoked) {
@@ -117,7 +116,7 @@ pub(super) fn full(key: &Key<'_>, findings: &mut Findings<'_>) {
                 .note("some reads are stale; set-full allows that, --level linearizable does not");
         }
     }
-    note_unfounded(key, found.iter(), findings);
+    unfounded(key, findings);
     let is_stable = |(value, (added, _)): (&Token, &(u64, Option<Placed<'_>>))| {
         let last = reads.iter().rfind(|(_, read)| read.returned >= Some(*added));
         last.is_some_and(|(at, read)| {
@@ -138,7 +137,7 @@ pub(super) fn full(key: &Key<'_>, findings: &mut Findings<'_>) {
 /// does, so it remains to check that no operation returned before one of an earlier layer was invoked.
 pub(super) fn linearizable(key: &Key<'_>, findings: &mut Findings<'_>) {
     let mut reads: Vec<Placed<'_>> = key.acknowledged(Role::Read).collect();
-    reads.sort_by_key(|(_, read)| read.action.elements().len());
+    reads.sort_by_cached_key(|read| contents(*read).len());
     let mut adds: FxHashMap<Token, Vec<Placed<'_>>> = FxHashMap::default();
     for add in key.attempted(Role::Write).filter(|(_, it)| !it.action.failed) {
         adds.entry(element(add)).or_default().push(add);
@@ -148,7 +147,7 @@ pub(super) fn linearizable(key: &Key<'_>, findings: &mut Findings<'_>) {
     // Further adds of an element may take effect at any time from the layer of its first one on.
     let mut repeated: Vec<(usize, Placed<'_>)> = Vec::new();
     for read in reads {
-        duplicates(read, findings);
+        duplicates(key, read, findings);
         let found = contents(read);
         if let Some((smaller, _)) = &previous
             && let Some(value) = smaller.1.action.elements().iter().find(|it| !found.contains(it))
@@ -180,7 +179,7 @@ pub(super) fn linearizable(key: &Key<'_>, findings: &mut Findings<'_>) {
     for (number, layer) in layers.iter().enumerate() {
         let more = std::iter::from_fn(|| repeated.next_if(|(of, _)| *of == number).map(|it| it.1));
         for operation in layer.iter().copied().chain(more) {
-            if let Some(later) = latest.filter(|later| operation.1.precedes(later.1)) {
+            if let Some(later) = latest.filter(|later| is_before(operation.1, later.1)) {
                 findings.violation("real-time-order", &[operation, later], |_| {
                     let (first, second) = (operation.1.index, later.1.index);
                     format!("Line {first} returned before line {second} was invoked, but the reads of the set require the opposite order")

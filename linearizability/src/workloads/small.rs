@@ -2,13 +2,23 @@
 
 use rustc_hash::{FxHashMap, FxHashSet};
 
-use super::{Findings, Key, Placed, Role};
+use super::{Findings, Key, Placed, Role, is_before};
 use crate::token::Token;
 
 /// Each key is written once, so a read that has `x` and lacks `y` shows that `x` was written first.
 pub(super) fn long_fork(key: &Key<'_>, findings: &mut Findings<'_>) {
     let mut written = FxHashSet::default();
     let writes = key.attempted(Role::Write).filter(|(_, it)| !it.action.failed);
+    let values: FxHashSet<_> = writes.clone().flat_map(|(_, it)| it.action.pairs()).collect();
+    for read in key.acknowledged(Role::Read) {
+        let mut pairs = read.1.action.pairs().iter().filter(|it| !values.contains(it));
+        if let Some((key, value)) = pairs.find_map(|(key, value)| Some((*key, (*value)?))) {
+            findings.violation("unexpected", &[read], |names| {
+                let (line, key, value) = (read.1.index, names.show(key), names.show(value));
+                format!("Line {line} read {value} from {key}, which was never written")
+            });
+        }
+    }
     if !writes.flat_map(|(_, it)| it.action.pairs()).all(|(key, _)| written.insert(*key)) {
         return findings
             .undecided("a key is written twice; such a history needs --model rw-register");
@@ -33,8 +43,8 @@ pub(super) fn long_fork(key: &Key<'_>, findings: &mut Findings<'_>) {
 }
 
 pub(super) fn total_queue(key: &Key<'_>, findings: &mut Findings<'_>) {
-    let attempted: FxHashSet<Token> =
-        key.attempted(Role::Write).map(|(_, it)| it.action.elements()[0]).collect();
+    let possible = key.attempted(Role::Write).filter(|(_, it)| !it.action.failed);
+    let attempted: FxHashSet<Token> = possible.map(|(_, it)| it.action.elements()[0]).collect();
     let mut dequeued: FxHashMap<Token, usize> = FxHashMap::default();
     for read in key.acknowledged(Role::Read) {
         for value in read.1.action.elements() {
@@ -90,6 +100,7 @@ pub(super) fn unique_ids(key: &Key<'_>, findings: &mut Findings<'_>) {
 }
 
 pub(super) fn comments(key: &Key<'_>, findings: &mut Findings<'_>) {
+    super::set::unfounded(key, findings);
     let mut writes: FxHashMap<Token, Placed<'_>> = FxHashMap::default();
     for write in key.attempted(Role::Write) {
         writes.entry(write.1.action.elements()[0]).or_insert(write);
@@ -100,7 +111,7 @@ pub(super) fn comments(key: &Key<'_>, findings: &mut Findings<'_>) {
         let seen: FxHashSet<&Token> = read.1.action.elements().iter().collect();
         let latest = seen.iter().filter_map(|it| writes.get(it)).max_by_key(|(at, _)| *at);
         let Some(latest) = latest else { continue };
-        let mut earlier = acknowledged.iter().take_while(|(_, it)| it.precedes(latest.1));
+        let mut earlier = acknowledged.iter().take_while(|(_, it)| is_before(it, latest.1));
         if let Some(missing) = earlier.find(|(_, it)| !seen.contains(&it.action.elements()[0])) {
             findings.violation("missing-write", &[*missing, *latest, read], |_| {
                 let (read, latest, missing) = (read.1.index, latest.1.index, missing.1.index);

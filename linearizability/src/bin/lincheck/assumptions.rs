@@ -4,6 +4,8 @@ use clap::{Args, ValueEnum};
 use lincheck::format::datum::Datum;
 use lincheck::format::edn;
 
+use crate::order::Order;
+
 #[derive(Args, Clone, Default)]
 #[command(next_help_heading = "Assumptions")]
 pub(crate) struct Assumptions {
@@ -11,13 +13,16 @@ pub(crate) struct Assumptions {
     /// a map from registers to values
     #[arg(long, value_name = "VALUE", value_parser = value, allow_hyphen_values = true)]
     pub(crate) initial: Option<Datum>,
-    /// What a read of nil means [default: unknown for registers in Jepsen histories, else absent]
+    /// What a read of nil means [default: both are checked for registers in Jepsen histories, else absent]
     #[arg(long, value_enum, value_name = "MEANING")]
     pub(crate) nil_reads: Option<NilReads>,
+    /// What orders the events where times are equal or step back [default: both are checked]
+    #[arg(long, value_enum, value_name = "BY")]
+    pub(crate) order: Option<Order>,
     /// What a cas means that fails without an error
     #[arg(long, value_enum, value_name = "MEANING", default_value_t)]
     pub(crate) failed_cas: FailedCas,
-    /// Who may release a mutex [default: anyone in Jepsen histories, else holder]
+    /// Who may release a mutex [default: both are checked in Jepsen histories, else holder]
     #[arg(long, value_enum, value_name = "WHO")]
     pub(crate) release: Option<Release>,
     /// The total of a bank's accounts [default: the total that most reads have]

@@ -12,12 +12,13 @@ use clap::Args;
 use lincheck::{Budget, MemoryLimit, ResourceLimits};
 
 use crate::assumptions::Assumptions;
+use crate::folder::{self, Inputs};
 use crate::names::{FormatName, LevelName, ModelName};
 use crate::output::{complain, progress, read, read_start, say, size};
 use crate::process::{Whose, cpu_seconds, peak_bytes, resident_bytes};
 use crate::report::{as_json, as_junit};
 use crate::subject::{Answer, Known, Question, decide, model_of};
-use crate::{store, text, ticker};
+use crate::{text, ticker};
 
 #[derive(Args)]
 pub(crate) struct Common {
@@ -49,7 +50,7 @@ pub(crate) struct Common {
     /// Report progress on standard error even if that is not a terminal
     #[arg(long)]
     progress: bool,
-    /// Histories, or store directories of Jepsen or Maelstrom; - is standard input
+    /// Histories, or directories that hold some; - is standard input
     #[arg(required = true, value_name = "FILE")]
     files: Vec<String>,
     #[command(flatten)]
@@ -62,6 +63,9 @@ pub(crate) struct Check {
     #[arg(long, value_name = "FILE")]
     #[allow(clippy::doc_markdown, reason = "this is help text")]
     junit: Option<PathBuf>,
+    /// Also write the JSON document to a file
+    #[arg(long, value_name = "FILE")]
+    json_file: Option<PathBuf>,
     #[command(flatten)]
     common: Common,
 }
@@ -121,16 +125,23 @@ fn bytes(text: &str) -> Result<u64, String> {
 
 /// Runs `check`; the exit code.
 pub(crate) fn run(arguments: &Check) -> u8 {
-    let (checked, mut told) = check_all(&arguments.common, false, arguments.junit.is_some());
-    if let Some(path) = &arguments.junit {
-        told = told.and(write(path, &as_junit(&checked)));
+    let Check { junit, json_file, common } = arguments;
+    let inputs = Inputs::of(&common.files);
+    let (checked, mut told) =
+        check_all(common, &inputs, false, junit.is_some() || json_file.is_some());
+    if let Some(path) = junit {
+        told = told.and(write(path, &as_junit(&checked, &inputs)));
+    }
+    if let Some(path) = json_file {
+        told = told.and(write(path, &format!("{}\n", as_json(&checked, &inputs))));
     }
     finish(&checked, told)
 }
 
 /// Runs `explain`; the exit code.
 pub(crate) fn explain(arguments: &Explain) -> u8 {
-    let (checked, told) = check_all(&arguments.common, true, false);
+    let (checked, told) =
+        check_all(&arguments.common, &Inputs::of(&arguments.common.files), true, false);
     finish(&checked, told)
 }
 
@@ -143,8 +154,13 @@ fn write(path: &Path, text: &str) -> Result<(), String> {
     std::fs::write(path, text).map_err(|error| format!("{}: {error}", path.display()))
 }
 
-fn check_all(common: &Common, evidence: bool, junit: bool) -> (Vec<Checked>, Result<(), String>) {
-    let files: Vec<String> = common.files.iter().flat_map(|it| store::expand(it)).collect();
+fn check_all(
+    common: &Common,
+    inputs: &Inputs,
+    evidence: bool,
+    reports: bool,
+) -> (Vec<Checked>, Result<(), String>) {
+    let files = &inputs.files;
     let threads = common.threads.or(std::thread::available_parallelism().ok());
     let budget = Budget { time: common.timeout, memory: common.max_memory, ..Budget::unlimited() };
     let question = Question {
@@ -155,7 +171,7 @@ fn check_all(common: &Common, evidence: bool, junit: bool) -> (Vec<Checked>, Res
         budget: budget.with_threads(threads.unwrap_or(NonZeroUsize::MIN)),
         page: common.html.is_some(),
         evidence,
-        reports: common.json || junit,
+        reports: common.json || reports,
     };
     let mut checked = Vec::new();
     let mut told = common.html.as_deref().map_or(Ok(()), |path| pages_go_to(path, files.len()));
@@ -194,11 +210,13 @@ fn check_all(common: &Common, evidence: bool, junit: bool) -> (Vec<Checked>, Res
         told = std::mem::replace(&mut told, Ok(())).and(written);
         checked.push(one);
     };
-    in_order(&files, &question, announce, check, &mut take);
-    if common.json {
-        told = told.and(say(&format!("{}\n", as_json(&checked))).map_err(stdout_failed));
-    }
-    (checked, told)
+    in_order(files, &question, announce, check, &mut take);
+    let last = if common.json {
+        format!("{}\n", as_json(&checked, inputs))
+    } else {
+        inputs.skipped_text()
+    };
+    (checked, told.and(say(&last).map_err(stdout_failed)))
 }
 
 /// Checks files, several at once, and hands the results over in the order of the files.
@@ -362,7 +380,7 @@ fn check_file(file: &str, question: &Question, known: &Known) -> Result<Decided,
     let whose = if alone { Whose::AllThreads } else { Whose::ThisThread };
     let (start, cpu_start) = (Instant::now(), cpu_seconds(whose));
     if file != "-" && Path::new(file).is_dir() {
-        return Err(store::why_empty(Path::new(file)));
+        return Err(folder::why_empty(Path::new(file)));
     }
     let is_too_large =
         limits.bytes_left().is_some_and(|room| size(file).is_some_and(|size| size > room));

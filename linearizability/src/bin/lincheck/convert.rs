@@ -4,7 +4,6 @@ use clap::{Args, ValueEnum};
 use lincheck::format::record::Entry;
 use lincheck::format::{binary, json_lines};
 
-use crate::json_origin;
 use crate::names::FormatName;
 use crate::output::{complain, read, write};
 
@@ -46,13 +45,7 @@ pub(crate) fn run(arguments: &Convert) -> u8 {
 fn convert(arguments: &Convert) -> Result<(), String> {
     let Convert { to, format, from, into } = arguments;
     let bytes = read(from).map_err(|error| format!("{from}: {error}"))?;
-    let is_detected = format.is_none();
-    let sink = FormatName::attempt(*format, &bytes, |mut format| {
-        // Only a check notices that the time steps back.
-        let is_json = is_detected && format == FormatName::JsonLines;
-        if is_json && json_origin::needs_jepsens_rules(&bytes) {
-            format = FormatName::JepsenJson;
-        }
+    let sink = FormatName::attempt(*format, &bytes, |format| {
         let mut sink = Sink::new(*to);
         let read = format.read(&bytes, &mut |_, entry| {
             sink.add(&entry);

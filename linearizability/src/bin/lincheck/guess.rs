@@ -8,6 +8,7 @@ use lincheck::format::jepsen;
 use lincheck::format::record::{Entry, Kind, Record};
 
 use crate::names::{FormatName, LevelName, ModelName};
+use crate::order;
 
 /// At least so many events are looked at; more while they fit several models.
 const EVENTS_MIN: usize = 1_000;
@@ -36,6 +37,10 @@ enum Trait {
     /// One key has several successful reads, or an add that completed after a read was invoked.
     ReadThroughout,
     FinalReads,
+    /// One key is added the same value twice, which fits a counter but not a set.
+    RepeatedAdds,
+    /// The first event says that the times order the events.
+    OrderedByTime,
 }
 
 /// What the start of a history shows.
@@ -48,6 +53,8 @@ pub(crate) struct Sample {
     /// The independent keys with a read, and those with a successful one.
     read: BTreeSet<Option<String>>,
     answered: BTreeSet<Option<String>>,
+    /// The keys and values of the adds, until one repeats.
+    added: BTreeSet<String>,
     events: usize,
     is_porcupine: bool,
 }
@@ -77,6 +84,21 @@ impl Sample {
         }
     }
 
+    /// Whether the start of a file has at least one event.
+    pub(crate) fn has_event(format: FormatName, start: &[u8]) -> bool {
+        let mut found = false;
+        // The error only stops the reader.
+        let _ = format.read(start, &mut |_, entry| {
+            found = matches!(entry, Entry::Event(_));
+            if found { Err(Problem::Empty) } else { Ok(()) }
+        });
+        found
+    }
+
+    pub(crate) fn is_ordered_by_time(&self) -> bool {
+        self.is(Trait::OrderedByTime)
+    }
+
     /// Whether the history follows Jepsen's conventions.
     pub(crate) fn is_jepsen(&self) -> bool {
         self.is(Trait::Jepsen)
@@ -100,6 +122,7 @@ impl Sample {
 
     fn add(&mut self, record: &Record) {
         self.note(Trait::Jepsen, self.events == 0 && jepsen::is_marked(record));
+        self.note(Trait::OrderedByTime, self.events == 0 && order::is_marked(record));
         self.events += 1;
         let f = record.f.as_deref();
         if let Some(f) = f.filter(|f| !self.has(f) && self.names.len() < 32) {
@@ -116,7 +139,9 @@ impl Sample {
             self.read.extend((f == Some("read")).then_some(key));
         }
         let Some(value) = record.value.as_ref().filter(|it| **it != Datum::Nil) else { return };
-        if jepsen::is_transaction(value) && self.add_steps(record, value) {
+        // In lincheck's own formats a register may hold any array.
+        let is_plain = !self.is_jepsen() && matches!(f, Some("put" | "get" | "put_if"));
+        if !is_plain && jepsen::is_transaction(value) && self.add_steps(record, value) {
             return;
         }
         let (is_list, is_map) = (matches!(value, Datum::Vector(_)), matches!(value, Datum::Map(_)));
@@ -125,6 +150,10 @@ impl Sample {
                 self.note(Trait::ReadsList, is_list);
                 self.note(Trait::ReadsMap, is_map);
                 self.note(Trait::ReadsScalar, f.is_some() && !is_list && !is_map);
+            }
+            (Kind::Invoke, Some("add")) if self.is_jepsen() && !self.is(Trait::RepeatedAdds) => {
+                let is_new = self.added.insert(format!("{:?} {value}", record.key));
+                self.note(Trait::RepeatedAdds, !is_new && matches!(value, Datum::Number(_)));
             }
             (Kind::Invoke, Some("read")) => self.note(Trait::ReadsByArgument, true),
             (Kind::Invoke, Some("write")) => self.note(Trait::WritesCollection, is_list || is_map),
@@ -223,7 +252,10 @@ impl Sample {
             (ModelName::Mutex, self.among(&["acquire", "release"])),
             (ModelName::UniqueIds, self.among(&["generate"])),
             (ModelName::Set, self.has("remove") || self.has("contains")),
-            (ModelName::Set, adds && is_jepsen && !self.is(Trait::ReadsScalar)),
+            (
+                ModelName::Set,
+                adds && is_jepsen && !self.is(Trait::ReadsScalar) && !self.is(Trait::RepeatedAdds),
+            ),
             (ModelName::Counter, adds),
         ];
         let found = candidates.into_iter().find(|(_, fits)| *fits);

@@ -1,73 +1,74 @@
-//! Tells lincheck's JSON lines from a Jepsen history in JSON lines. The two share their syntax, but
-//! differ in the order of events with one `time`, in their assumptions and in their default levels.
+//! Tells lincheck's JSON from a Jepsen history in JSON. The two share their syntax, but differ in what
+//! orders the events, in their assumptions and in their default levels. Only the fields of the events
+//! decide, never the layout of the file.
 
-use lincheck::format::json_lines;
-use lincheck::format::record::Entry;
+use std::borrow::Cow;
+
 use serde_json::{Deserializer, Map, Value};
 
 type Object = Map<String, Value>;
 
 /// The fields of lincheck's format that Jepsen's events do not have.
 const NATIVE_FIELDS: [&str; 9] =
-    ["key", "if", "failed", "old", "seen", "sum", "context", "phase", "conventions"];
+    ["key", "if", "failed", "old", "seen", "sum", "context", "phase", "ordered_by"];
 
 /// How many events decide the format before the file is read.
 const EVENTS_MAX: usize = 1_000;
 
-/// The file from its first object on.
-fn start(bytes: &[u8]) -> &[u8] {
-    &bytes[bytes.iter().position(|byte| *byte == b'{').unwrap_or(bytes.len())..]
+/// Drops the zero bytes of UTF-16, which leaves the ASCII names of the fields.
+fn narrow(bytes: &[u8]) -> Cow<'_, [u8]> {
+    match bytes {
+        [0xFF, 0xFE, ..] | [0xFE, 0xFF, ..] => {
+            bytes.iter().copied().filter(|it| *it != 0).collect()
+        }
+        _ => bytes.into(),
+    }
 }
 
 /// The objects, up to the first malformed one.
-fn objects(bytes: &[u8]) -> impl Iterator<Item = Object> {
-    Deserializer::from_slice(start(bytes)).into_iter().map_while(Result::ok)
+fn objects(mut bytes: &[u8]) -> impl Iterator<Item = Object> {
+    std::iter::from_fn(move || {
+        bytes = &bytes[bytes.iter().position(|byte| *byte == b'{')?..];
+        let mut objects = Deserializer::from_slice(bytes).into_iter();
+        let object = objects.next()?.ok()?;
+        bytes = &bytes[objects.byte_offset()..];
+        Some(object)
+    })
 }
 
-fn has_jepsens_fields(event: &Object) -> bool {
-    event.contains_key("f") && !NATIVE_FIELDS.iter().any(|name| event.contains_key(*name))
+fn word<'a>(event: &'a Object, field: &str) -> &'a str {
+    event.get(field).and_then(Value::as_str).unwrap_or_default()
 }
 
-/// Whether the first event has Jepsen's `index`, and does not name its conventions.
-pub(crate) fn may_be_jepsens(bytes: &[u8]) -> bool {
-    let first = objects(bytes).next();
-    first.is_some_and(|it| it.contains_key("index") && !it.contains_key("conventions"))
+fn is_of_nemesis(event: &Object) -> bool {
+    word(event, "process").trim_start_matches(':') == "nemesis"
 }
 
-/// Whether the events have an `index` and only Jepsen's fields, and lincheck did not write them.
+/// Whether an event has something that lincheck's format does not.
+fn has_jepsens_mark(event: &Object) -> bool {
+    let is_read = word(event, "type") == "invoke" && word(event, "f") == "read";
+    let pair = event.get("value").and_then(Value::as_array).map(Vec::as_slice);
+    let has_independent_key = is_read && matches!(pair, Some([_, Value::Null]));
+    event.contains_key("index")
+        || is_of_nemesis(event)
+        || word(event, "f").starts_with(':')
+        || has_independent_key
+}
+
+/// Whether the first event has no time, or the events have a mark of Jepsen's and no field of lincheck's.
 pub(crate) fn is_jepsens(bytes: &[u8]) -> bool {
-    let fits = |event: Object| event.contains_key("index") && has_jepsens_fields(&event);
-    may_be_jepsens(bytes) && !is_converted(bytes) && objects(bytes).take(EVENTS_MAX).all(fits)
+    let events: Vec<Object> = objects(&narrow(bytes)).take(EVENTS_MAX).collect();
+    let Some(first) = events.first().filter(|it| !it.contains_key("conventions")) else {
+        return false;
+    };
+    let is_native = |event: &Object| NATIVE_FIELDS.iter().any(|name| event.contains_key(*name));
+    !first.contains_key("time")
+        || events.iter().any(has_jepsens_mark) && !events.iter().any(is_native)
 }
 
-/// Whether the first line is exactly as `convert` writes it. The first release kept the `index` of a
-/// converted history without adding `conventions`, and its files keep their verdicts.
-fn is_converted(bytes: &[u8]) -> bool {
-    let line = start(bytes).split(|byte| *byte == b'\n').next().unwrap_or_default();
-    let line = String::from_utf8_lossy(line.trim_ascii());
-    matches!(json_lines::entry(&line), Ok(Entry::Event(it)) if json_lines::line_of(&it) == line)
-}
-
-/// Whether the first object has an `index`, has no `time`, or spans several lines.
-pub(crate) fn starts_like_jepsens(bytes: &[u8]) -> bool {
-    let mut objects = Deserializer::from_slice(start(bytes)).into_iter::<Object>();
-    let Some(Ok(first)) = objects.next() else { return false };
-    let is_indented = start(bytes)[..objects.byte_offset()].contains(&b'\n');
-    first.contains_key("index") || !first.contains_key("time") || is_indented
-}
-
-/// Whether the events have only Jepsen's fields, and do what only Jepsen allows: the time steps back,
-/// or a process has a name.
-pub(crate) fn needs_jepsens_rules(bytes: &[u8]) -> bool {
-    let (mut now, mut needs) = (None, false);
-    for event in objects(bytes) {
-        if !has_jepsens_fields(&event) {
-            return false;
-        }
-        if let Some(time) = event.get("time").and_then(Value::as_u64) {
-            needs |= now.replace(time) > Some(time);
-        }
-        needs |= event.get("process").is_some_and(Value::is_string);
-    }
-    needs
+/// Whether a file that is not valid in lincheck's format should be tried as Jepsen's.
+pub(crate) fn may_be_jepsens(bytes: &[u8]) -> bool {
+    let bytes = narrow(bytes);
+    objects(&bytes).next().is_some_and(|it| it.contains_key("index"))
+        || objects(&bytes).any(|it| is_of_nemesis(&it))
 }

@@ -3,10 +3,14 @@
 mod assumptions;
 mod check;
 mod convert;
+mod coverage;
+mod folder;
 mod generate;
 mod guess;
 mod json_origin;
+mod merge;
 mod names;
+mod order;
 mod output;
 mod process;
 mod report;
@@ -57,6 +61,13 @@ Examples:
 
 Exit codes: 0 written, 2 unusable input or arguments.";
 
+const MERGE_EXAMPLES: &str = "\
+Examples:
+  lincheck merge --output history.jsonl logs/*.jsonl
+  lincheck merge logs/*.jsonl | lincheck check -
+
+Exit codes: 0 written, 2 unusable input or arguments.";
+
 const GENERATE_EXAMPLES: &str = "\
 Examples:
   lincheck generate --operations 10000 --clients 20 --unknown 0.05 history.jsonl
@@ -86,6 +97,9 @@ enum Command {
     /// Write a history in another format
     #[command(after_help = CONVERT_EXAMPLES)]
     Convert(convert::Convert),
+    /// Merge the logs of several clients into one history, by their times
+    #[command(after_help = MERGE_EXAMPLES)]
+    Merge(merge::Merge),
     /// Write a random history that is legal, or illegal by one planted violation
     #[command(after_help = GENERATE_EXAMPLES)]
     Generate(generate::Generate),
@@ -111,6 +125,7 @@ fn main() -> ExitCode {
         Command::Explain(arguments) => check::explain(&arguments),
         Command::Watch(arguments) => watch::run(&arguments),
         Command::Convert(arguments) => convert::run(&arguments),
+        Command::Merge(arguments) => merge::run(&arguments),
         Command::Generate(arguments) => generate::run(&arguments),
         Command::Completions { shell } => completions(shell),
     })

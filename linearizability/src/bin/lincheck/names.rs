@@ -2,7 +2,7 @@
 
 use clap::ValueEnum;
 use lincheck::format::dialect::Each;
-use lincheck::format::{Format, FormatError, Vocabulary, jepsen_json};
+use lincheck::format::{Format, FormatError, Vocabulary, jepsen_json, json_lines};
 use lincheck::levels::isolation::Isolation;
 use lincheck::levels::session::Guarantee;
 
@@ -97,7 +97,7 @@ impl ModelName {
     pub(crate) fn has(self, level: LevelName) -> bool {
         use LevelName::{Bounds, Convergence, FinalRead, Linearizable, Sequential};
         let is_object = matches!(level, Linearizable | Sequential);
-        let is_isolation = level.isolation().is_some();
+        let is_isolation = level.is_isolation();
         level == self.level()
             || match self {
                 Self::Register | Self::CasRegister | Self::Item => {
@@ -144,14 +144,43 @@ pub(crate) enum LevelName {
     /// Each read of a counter lies between the acknowledged and the attempted adds
     Bounds,
     /// No write cycles (G0)
+    #[value(alias = "PL-1")]
     ReadUncommitted,
     /// No aborted or intermediate reads, no circular information flow (G1)
+    #[value(alias = "PL-2")]
     ReadCommitted,
+    /// Read committed without lost updates
+    #[value(alias = "PL-CS")]
+    CursorStability,
+    /// Once a transaction has seen one write of another, its later reads see all of them
+    MonotonicAtomicView,
+    /// A transaction sees all writes of another or none (no fractured reads)
+    ReadAtomic,
+    /// Read atomic, and concurrent transactions write different keys; may be undecided
+    UpdateAtomic,
+    /// Read atomic, and a transaction sees all that those it sees had seen; may be undecided
+    CausalCerone,
+    /// Transactions see prefixes of one order; may be undecided
+    Prefix,
+    /// No cycle with a single anti-dependency (G-single); may be undecided
+    #[value(alias = "PL-2+")]
+    ConsistentView,
+    /// Consistent view, and reads may only see later commits consistently; may be undecided
+    #[value(alias = "PL-FCV")]
+    ForwardConsistentView,
+    /// Snapshot isolation that allows long forks; may be undecided
+    ParallelSnapshotIsolation,
+    /// The transactions that write are serializable; may be undecided
+    #[value(alias = "PL-3U")]
+    UpdateSerializable,
     /// Transactions read from a snapshot, and concurrent ones write different keys
+    #[value(alias = "PL-SI")]
     SnapshotIsolation,
     /// No dependency cycles on items (G2-item)
+    #[value(alias = "PL-2.99")]
     RepeatableRead,
     /// Transactions have a serial order
+    #[value(alias = "conflict-serializable", alias = "PL-3")]
     Serializable,
     /// Read uncommitted, in the order of each process
     StrongSessionReadUncommitted,
@@ -168,11 +197,57 @@ pub(crate) enum LevelName {
     /// Snapshot isolation, in real time
     StrongSnapshotIsolation,
     /// Serializable, in real time
-    #[value(alias = "strong-serializable")]
+    #[value(alias = "strong-serializable", alias = "PL-SS")]
     StrictSerializable,
 }
 
+/// How a level without a check of its own is decided.
+#[derive(Clone, Copy)]
+pub(crate) struct Bounds {
+    /// A history that satisfies this level is legal.
+    pub(crate) stronger: LevelName,
+    /// One that violates any of these is illegal.
+    pub(crate) weaker: &'static [LevelName],
+    pub(crate) cycles: Cycles,
+}
+
+/// The cycles with one anti-dependency that a level forbids.
+#[derive(Clone, Copy)]
+pub(crate) enum Cycles {
+    None,
+    /// Those whose other edges are all reads.
+    Causal,
+    /// All of them.
+    Single,
+}
+
 impl LevelName {
+    pub(crate) fn is_isolation(self) -> bool {
+        self.isolation().is_some() || self.bounds().is_some()
+    }
+
+    pub(crate) fn bounds(self) -> Option<Bounds> {
+        const ATOMIC: &[LevelName] = &[LevelName::ReadAtomic];
+        const STABLE: &[LevelName] = &[LevelName::ReadAtomic, LevelName::CursorStability];
+        let all = [
+            (Self::UpdateAtomic, Self::SnapshotIsolation, STABLE, Cycles::None),
+            (Self::CausalCerone, Self::SnapshotIsolation, ATOMIC, Cycles::Causal),
+            (Self::Prefix, Self::SnapshotIsolation, ATOMIC, Cycles::Causal),
+            (Self::ConsistentView, Self::SnapshotIsolation, STABLE, Cycles::Single),
+            (Self::ForwardConsistentView, Self::SnapshotIsolation, STABLE, Cycles::Single),
+            (Self::ParallelSnapshotIsolation, Self::SnapshotIsolation, STABLE, Cycles::Single),
+            (Self::UpdateSerializable, Self::Serializable, STABLE, Cycles::Single),
+        ];
+        let (_, stronger, weaker, cycles) = all.into_iter().find(|(level, ..)| *level == self)?;
+        Some(Bounds { stronger, weaker, cycles })
+    }
+
+    /// Whether this isolation level is known to forbid all that `other` does.
+    pub(crate) fn implies(self, other: Self) -> bool {
+        let other = other.bounds().map_or(other, |bounds| bounds.stronger);
+        self.isolation().zip(other.isolation()).is_some_and(|(one, other)| one.is_at_least(other))
+    }
+
     pub(crate) fn isolation(self) -> Option<Isolation> {
         Isolation::named(&name(self))
     }
@@ -224,7 +299,7 @@ impl FormatName {
 
     pub(crate) fn read(self, bytes: &[u8], each: Each<'_>) -> Result<(), FormatError> {
         match self {
-            Self::JsonLines => Format::JsonLines.read(bytes, each),
+            Self::JsonLines => json_lines::read_any_layout(bytes, each),
             Self::JepsenLog => Format::JepsenLog.read(bytes, each),
             Self::JepsenEdn => Format::JepsenEdn.read(bytes, each),
             Self::JepsenJson => jepsen_json::read(bytes, each),
@@ -251,11 +326,7 @@ impl FormatName {
             return attempt(Self::JepsenJson);
         }
         attempt(format).or_else(|error| {
-            if json_origin::starts_like_jepsens(bytes) || json_origin::needs_jepsens_rules(bytes) {
-                attempt(Self::JepsenJson)
-            } else {
-                Err(error)
-            }
+            if json_origin::may_be_jepsens(bytes) { attempt(Self::JepsenJson) } else { Err(error) }
         })
     }
 }

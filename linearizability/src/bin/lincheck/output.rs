@@ -21,7 +21,9 @@ const START_BYTES: u64 = 1 << 18;
 pub(crate) fn read_start(file: &str) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     fs::File::open(file)?.take(START_BYTES).read_to_end(&mut bytes)?;
-    if let Some(last) = bytes.iter().rposition(|byte| *byte == b'\n') {
+    if bytes.len() as u64 == START_BYTES
+        && let Some(last) = bytes.iter().rposition(|byte| *byte == b'\n')
+    {
         bytes.truncate(last + 1);
     }
     Ok(bytes)

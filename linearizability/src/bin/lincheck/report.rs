@@ -7,10 +7,12 @@ use lincheck::levels::isolation::{Anomaly, Dependency, Isolation};
 use serde_json::{Value, json};
 
 use crate::check::{Checked, Decided};
+use crate::folder::Inputs;
 use crate::names::name;
 use crate::subject::{Answer, Placed};
+use crate::text;
 
-pub(crate) fn as_json(checked: &[Checked]) -> Value {
+pub(crate) fn as_json(checked: &[Checked], inputs: &Inputs) -> Value {
     let mut histories = Vec::new();
     let mut errors = Vec::new();
     for one in checked {
@@ -19,7 +21,11 @@ pub(crate) fn as_json(checked: &[Checked]) -> Value {
             Ok(decided) => histories.push(history(&one.file, decided)),
         }
     }
-    json!({ "version": 1, "histories": histories, "errors": errors })
+    let skipped = inputs.skipped.iter();
+    let skipped: Vec<Value> = skipped
+        .map(|it| json!({ "file": it.path.to_string_lossy(), "reason": it.reason }))
+        .collect();
+    json!({ "version": 1, "histories": histories, "errors": errors, "skipped": skipped })
 }
 
 fn history(file: &str, decided: &Decided) -> Value {
@@ -88,8 +94,8 @@ fn placed(Placed { line, process, key, operation, state }: &Placed) -> Value {
 }
 
 /// One test case for each file: an illegal one is a failure, one that was refused or is undecided
-/// an error.
-pub(crate) fn as_junit(checked: &[Checked]) -> String {
+/// an error. Notes are the output of their test case, and skipped files that of the suite.
+pub(crate) fn as_junit(checked: &[Checked], inputs: &Inputs) -> String {
     let verdict = |one: &Checked| one.result.as_ref().ok().map(Decided::verdict);
     let failures = checked.iter().filter(|one| verdict(one) == Some("illegal")).count();
     let errors =
@@ -121,10 +127,20 @@ pub(crate) fn as_junit(checked: &[Checked]) -> String {
                 }
             },
         };
-        let _ = writeln!(xml, "{body}</testcase>");
+        let remarks = one.result.as_ref().map(|it| text::remarks(&it.answer)).unwrap_or_default();
+        let _ = writeln!(xml, "{body}{}</testcase>", output(&remarks));
     }
+    xml.push_str(&output(&inputs.skipped_text()));
     xml.push_str("</testsuite>\n");
     xml
+}
+
+fn output(text: &str) -> String {
+    if text.is_empty() {
+        String::new()
+    } else {
+        format!("<system-out>{}</system-out>", escape(text))
+    }
 }
 
 fn element(element: &str, kind: &str, message: &str, text: &str) -> String {

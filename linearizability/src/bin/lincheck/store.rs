@@ -1,70 +1,46 @@
-//! The store directories of Jepsen and Maelstrom: `store/TEST/TIME/history.edn`, with links such as
-//! `latest` beside the runs.
+//! The settings that lie beside a history: the test map in the `jepsen.log` of a Jepsen or Maelstrom
+//! run, and `lincheck.json`.
 
-use std::fs;
-use std::path::{Path, PathBuf};
+use std::collections::BTreeMap;
+use std::path::Path;
 
 use clap::ValueEnum as _;
 use lincheck::format::datum::Datum;
 use lincheck::format::edn::Parser;
 
-use crate::names::LevelName;
+use crate::names::{LevelName, ModelName};
 use crate::output::read_start;
 
-/// The files of a run that hold its history, the best first.
-const HISTORIES: [&str; 5] =
-    ["history.edn", "history.json", "history.jsonl", "history.txt", "jepsen.log"];
+/// The file that names the model and the level of each history in its directory.
+pub(crate) const SETTINGS: &str = "lincheck.json";
 
-/// How far below a directory runs are looked for.
-const DEPTH_MAX: usize = 4;
-
-/// The files that an argument stands for: for a directory, the history of each run in or below it.
-pub(crate) fn expand(argument: &str) -> Vec<String> {
-    let mut files = Vec::new();
-    if argument != "-" {
-        collect(Path::new(argument), 0, &mut files);
+/// The model and the level that the [`SETTINGS`] beside a history give it.
+pub(crate) fn settings(file: &str) -> Result<(Option<ModelName>, Option<LevelName>), String> {
+    let path = Path::new(file).with_file_name(SETTINGS);
+    if file == "-" || !path.exists() {
+        return Ok((None, None));
     }
-    if files.is_empty() { vec![argument.to_owned()] } else { files }
-}
-
-fn collect(directory: &Path, depth: usize, files: &mut Vec<String>) {
-    let Ok(entries) = fs::read_dir(directory) else { return };
-    let present = HISTORIES.iter().map(|name| directory.join(name)).filter(|it| it.is_file());
-    // A run that was interrupted may have left an empty history beside its log.
-    if let Some(file) = present.min_by_key(|it| it.metadata().is_ok_and(|it| it.len() == 0)) {
-        return files.push(file.to_string_lossy().into_owned());
-    }
-    // Links only repeat runs.
-    let below = entries.flatten().filter(|it| it.file_type().is_ok_and(|it| it.is_dir()));
-    let mut below: Vec<PathBuf> = below.map(|it| it.path()).collect();
-    below.sort();
-    for directory in below.iter().filter(|_| depth < DEPTH_MAX) {
-        collect(directory, depth + 1, files);
-    }
-}
-
-/// Why a directory for which [`expand`] found nothing cannot be checked.
-pub(crate) fn why_empty(directory: &Path) -> String {
-    let binary =
-        ["test.jepsen", "test.fressian"].into_iter().find(|it| directory.join(it).exists());
-    match binary {
-        Some(file) => {
-            format!("this run has only the binary {file}; export its history as history.edn")
-        }
-        None => format!(
-            "a directory without a history; expected one of {} in or below it",
-            HISTORIES.join(", ")
-        ),
+    let wrong = |error: String| format!("{}: {error}", path.display());
+    let text = std::fs::read(&path).map_err(|error| wrong(error.to_string()))?;
+    let mut all: BTreeMap<String, BTreeMap<String, String>> =
+        serde_json::from_slice(&text).map_err(|error| wrong(error.to_string()))?;
+    let name = Path::new(file).file_name().unwrap_or_default().to_string_lossy();
+    let mut own = all.remove(name.as_ref()).unwrap_or_default();
+    let model = own.remove("model").map(|it| ModelName::from_str(&it, false)).transpose();
+    let level = own.remove("level").map(|it| LevelName::from_str(&it, false)).transpose();
+    match own.keys().next() {
+        Some(other) => Err(wrong(format!("unknown setting {other:?}; expected model or level"))),
+        None => Ok((model.map_err(wrong)?, level.map_err(wrong)?)),
     }
 }
 
 /// What the test map in a run's `jepsen.log` asks of the history.
 #[derive(Default)]
 pub(crate) struct TestMap {
-    /// Of its consistency models that lincheck has, the one that implies the others.
-    pub(crate) level: Option<LevelName>,
-    /// The consistency models that `level` does not cover.
-    unchecked: Vec<String>,
+    /// Its consistency models that lincheck has, without those that another one implies.
+    pub(crate) levels: Vec<LevelName>,
+    /// Its consistency models that lincheck does not have.
+    pub(crate) unknown: Vec<String>,
     pub(crate) accounts: Option<Vec<Datum>>,
     pub(crate) total: Option<i64>,
     pub(crate) negative_balances: bool,
@@ -74,7 +50,8 @@ impl TestMap {
     /// That of the run to which a history belongs; empty if it belongs to none.
     pub(crate) fn of(file: &str) -> Self {
         let path = Path::new(file);
-        let is_of_run = path.file_name().is_some_and(|name| HISTORIES.iter().any(|it| name == *it));
+        let is_of_run =
+            path.file_stem().is_some_and(|it| it == "history") || path.ends_with("jepsen.log");
         let log = path.with_file_name("jepsen.log");
         let log = is_of_run.then(|| read_start(&log.to_string_lossy()).ok()).flatten();
         let log = String::from_utf8_lossy(log.as_deref().unwrap_or_default());
@@ -84,7 +61,7 @@ impl TestMap {
             Parser::new(values.next()?).value().ok()
         };
         let models = field(":consistency-models");
-        let (level, unchecked) =
+        let (levels, unknown) =
             strongest(models.as_ref().and_then(Datum::members).unwrap_or_default());
         // A long list is abbreviated with `...`.
         let is_whole = |all: &Vec<Datum>| !all.iter().any(|it| matches!(it, Datum::Other(_)));
@@ -92,43 +69,28 @@ impl TestMap {
             accounts: field(":accounts")
                 .and_then(|it| Some(it.members()?.to_vec()))
                 .filter(is_whole),
-            level,
-            unchecked,
+            levels,
+            unknown,
             total: field(":total-amount").and_then(|it| i64::try_from(it.whole()?).ok()),
             negative_balances: field(":negative-balances?") == Some(Datum::Bool(true)),
         }
     }
-
-    /// How the isolation level follows from the test map, if that names any.
-    pub(crate) fn level_note(&self) -> Option<String> {
-        let unchecked = self.unchecked.join(", ");
-        match (self.level, self.unchecked.is_empty()) {
-            (None, true) => None,
-            (Some(_), true) => Some(
-                "the level is that of the test map in jepsen.log; --level sets another".to_owned(),
-            ),
-            (Some(_), false) => Some(format!(
-                "the level is that of the test map in jepsen.log, which also asks for {unchecked}; \
-                 lincheck has no such level, and --level sets another"
-            )),
-            (None, false) => Some(format!(
-                "the test map in jepsen.log asks for {unchecked}, which no single level of lincheck \
-                 matches; the verdict is for the stronger strict-serializable, and --level sets another"
-            )),
-        }
-    }
 }
 
-/// The level among `models` that implies all others that lincheck has, and the models that remain.
-fn strongest(models: &[Datum]) -> (Option<LevelName>, Vec<String>) {
-    let name = |model: &Datum| model.word().map_or_else(|| model.to_string(), str::to_owned);
-    let known = |name: &str| {
-        let level = LevelName::from_str(name, false).ok()?;
-        Some((level, level.isolation()?))
-    };
-    let mut names: Vec<String> = models.iter().map(name).collect();
-    let levels: Vec<_> = names.iter().filter_map(|name| known(name)).collect();
-    let best = levels.iter().find(|(_, it)| levels.iter().all(|(_, other)| it.is_at_least(*other)));
-    names.retain(|name| best.is_none() || known(name).is_none());
-    (best.map(|(level, _)| *level), names)
+/// The levels among `models` that no other one implies, and the models that are no level.
+fn strongest(models: &[Datum]) -> (Vec<LevelName>, Vec<String>) {
+    let (mut levels, mut unknown): (Vec<LevelName>, _) = (Vec::new(), Vec::new());
+    for model in models {
+        let name = model.word().map_or_else(|| model.to_string(), str::to_owned);
+        match LevelName::from_str(&name, false).ok().filter(|it| it.is_isolation()) {
+            Some(level) if levels.iter().any(|it| it.implies(level)) => {}
+            Some(level) => {
+                levels.retain(|it| !level.implies(*it));
+                levels.push(level);
+            }
+            None if name == "linearizable" => levels = vec![LevelName::StrictSerializable],
+            None => unknown.push(name),
+        }
+    }
+    (levels, unknown)
 }

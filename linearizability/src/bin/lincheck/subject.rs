@@ -1,10 +1,14 @@
 //! One input with its model and level: from bytes to a judgement, and a page if one is wanted.
 
+mod bounded;
 mod objects;
+mod own_order;
+mod readings;
 mod registers;
 mod transactions;
 mod workloads;
 
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
 use std::time::{Duration, Instant};
@@ -21,11 +25,13 @@ use lincheck::workloads::Workload;
 use lincheck::{Budget, MemoryLimit, Operation, ResourceLimits, Shortage};
 
 use crate::assumptions::Assumptions;
+use crate::coverage::Coverage;
 use crate::guess::Sample;
-use crate::json_origin;
 use crate::names::{FormatName, LevelName, ModelName, name};
+use crate::order::{self, Clock, Order};
 use crate::process::resident_bytes;
-use crate::store::TestMap;
+use crate::store::{self, TestMap};
+use readings::Doubt;
 
 /// How long a check under another assumption may take.
 const ALTERNATIVE_TIME: Duration = Duration::from_secs(2);
@@ -67,6 +73,10 @@ pub(crate) struct Answer {
     pub(crate) warning: Option<String>,
     /// The assumptions that the verdict depends on, and what would help an undecided one.
     pub(crate) notes: Vec<String>,
+    /// An assumption of the model's that a legal verdict may depend on.
+    doubt: Option<Doubt>,
+    /// Whether it is undecided only because the search with each client's own order gave up.
+    is_tie_open: bool,
     pub(crate) anomalies: Vec<Anomaly>,
     pub(crate) ruled_out: Vec<Isolation>,
     /// How often each invariant of a workload is violated.
@@ -94,6 +104,8 @@ impl Answer {
             reported: None,
             warning: None,
             notes: Vec::new(),
+            doubt: None,
+            is_tie_open: false,
             anomalies: Vec::new(),
             ruled_out: Vec::new(),
             violations: BTreeMap::new(),
@@ -112,6 +124,15 @@ impl Answer {
         let given_up = Judgement::given_up::<()>(&[], elapsed, Shortage::Time);
         let finding = Finding::Undecided { reason: reason.to_owned() };
         Self::new(asked, Judgement { finding, operations, unknown, ..given_up })
+    }
+
+    /// Withdraws the verdict and its evidence.
+    fn leave_undecided(&mut self, reason: String) {
+        self.judgement.finding = Finding::Undecided { reason };
+        (self.reported, self.warning, self.order) = (None, None, None);
+        self.anomalies.clear();
+        self.ruled_out.clear();
+        self.violations.clear();
     }
 
     /// The finding as the reports in JSON and XML have it.
@@ -148,6 +169,17 @@ pub(crate) struct Known {
     pub(crate) progress: Progress,
 }
 
+/// What reading an input has shown about its events.
+#[derive(Default)]
+struct Survey {
+    clock: Cell<Clock>,
+    coverage: RefCell<Coverage>,
+    /// The times step back, so the events are sorted before they are used.
+    must_sort: Cell<bool>,
+    /// The input is the logs of its processes, one after the other.
+    is_joined: Cell<bool>,
+}
+
 /// Why there is no verdict.
 enum Refusal {
     /// It is no history, or none that can be judged so.
@@ -178,10 +210,12 @@ struct Asked<'a> {
     question: &'a Question,
     limits: &'a ResourceLimits,
     known: &'a Known,
+    survey: &'a Survey,
     file: &'a str,
     bytes: &'a [u8],
     format: FormatName,
     is_jepsen: bool,
+    is_ordered_by_time: bool,
     test_map: &'a TestMap,
     model: ModelName,
     level: LevelName,
@@ -199,56 +233,70 @@ pub(crate) fn decide(
     known: &Known,
 ) -> Result<Answer, String> {
     let test_map = &TestMap::of(file);
-    let read_as = |format, question: &Question, limits: &ResourceLimits, known: &Known| {
+    let (model, level) = store::settings(file)?;
+    let question = &Question {
+        model: question.model.or(model),
+        level: question
+            .level
+            .or(level.filter(|it| question.model.is_none_or(|model| model.has(*it)))),
+        ..question.clone()
+    };
+    FormatName::attempt(question.format, bytes, |format| {
         let sample = Sample::of(format, bytes, (question.model, question.level))?;
         let model = question.model.map_or_else(|| sample.model(), Ok)?;
-        let follows_test = question.level.is_none() && model.level().isolation().is_some();
-        let of_test = test_map.level.filter(|it| follows_test && model.has(*it));
-        let level = question.level.or(of_test).unwrap_or_else(|| sample.level(model));
-        known.question.get_or_init(|| (model, level));
-        let is_jepsen = sample.is_jepsen();
-        let asked = Asked {
-            question,
-            limits,
-            known,
-            file,
-            bytes,
-            format,
-            is_jepsen,
-            test_map,
-            model,
-            level,
+        let follows_test = question.level.is_none() && model.level().is_isolation();
+        let at = |level| {
+            known.question.get_or_init(|| (model, level));
+            let asked = Asked {
+                question,
+                limits,
+                known,
+                survey: &Survey::default(),
+                file,
+                bytes,
+                format,
+                is_jepsen: sample.is_jepsen(),
+                is_ordered_by_time: sample.is_ordered_by_time(),
+                test_map,
+                model,
+                level,
+            };
+            known.progress.observe(|| asked.settled())
         };
-        let mut answer = known.progress.observe(|| asked.answer())?;
-        answer.notes.extend(test_map.level_note().filter(|_| follows_test));
-        Ok::<_, String>(answer)
-    };
-    let start = Instant::now();
-    let (format, mut answer) = FormatName::attempt(question.format, bytes, |format| {
-        Ok((format, read_as(format, question, limits, known)?))
-    })?;
-    if question.format.is_some() {
-        return Ok(answer);
-    }
-    if format == FormatName::JepsenJson && !json_origin::starts_like_jepsens(bytes) {
-        answer.notes.push(
-            "the file is read as a Jepsen history, in which the order of the lines decides, because \
-             it is not valid json-lines; --format json-lines says why"
-                .to_owned(),
-        );
-    }
-    let is_array = bytes.trim_ascii_start().starts_with(b"[");
-    if format == FormatName::JsonLines && !is_array && json_origin::may_be_jepsens(bytes) {
-        let limits = spare(question, limits, Some(ALTERNATIVE_TIME.max(4 * start.elapsed())));
-        let other = read_as(FormatName::JepsenJson, &question.bare(), &limits, &Known::default());
-        let verdict = other.map(|it| it.judgement.finding.name()).ok();
-        if let Some(verdict) = verdict.filter(|it| *it != answer.judgement.finding.name()) {
-            answer.notes.push(format!(
-                "the verdict assumes lincheck's own JSON lines, but the events have Jepsen's index; \
-                 with --format jepsen-json the history is {verdict}"
-            ));
+        if follows_test && test_map.levels.len() + test_map.unknown.len() > 0 {
+            return by_test_map(test_map, at);
         }
+        at(question.level.unwrap_or_else(|| sample.level(model)))
+    })
+}
+
+/// The worst answer among those at the levels that a test map asks for.
+fn by_test_map(
+    test_map: &TestMap,
+    at: impl Fn(LevelName) -> Result<Answer, String>,
+) -> Result<Answer, String> {
+    let mut answers =
+        test_map.levels.iter().map(|level| at(*level)).collect::<Result<Vec<_>, _>>()?;
+    if !test_map.unknown.is_empty() {
+        // No consistency model forbids a strictly serializable history.
+        let mut answer = at(LevelName::StrictSerializable)?;
+        let unknown = test_map.unknown.join(", ");
+        if answer.is_illegal() {
+            answer.leave_undecided(format!(
+                "the test map in jepsen.log asks for {unknown}, which lincheck does not have, and the \
+                 history violates the stronger strict-serializable; --level sets a level"
+            ));
+            answer.page = None;
+        }
+        answers.push(answer);
     }
+    let worst = answers.into_iter().min_by_key(|it| (!it.is_illegal(), it.is_legal()));
+    let mut answer = worst.ok_or("the test map names no level")?;
+    let levels = test_map.levels.iter().map(|it| name(*it)).chain(test_map.unknown.iter().cloned());
+    let levels = levels.collect::<Vec<_>>().join(", ");
+    answer
+        .notes
+        .push(format!("the test map in jepsen.log asks for {levels}; --level sets another level"));
     Ok(answer)
 }
 
@@ -315,7 +363,7 @@ impl Asked<'_> {
 
     fn has_initial_value(&self) -> bool {
         use ModelName::{Counter, Kv, LongFork, MultiRegister, RwRegister};
-        if self.level.isolation().is_some() {
+        if self.level.is_isolation() {
             return matches!(self.model, RwRegister | MultiRegister | LongFork);
         }
         matches!(self.level, LevelName::Linearizable | LevelName::Sequential)
@@ -335,6 +383,9 @@ impl Asked<'_> {
     }
 
     fn by_model(&self) -> Result<Answer, Refusal> {
+        if let Some(bounds) = self.level.bounds() {
+            return self.bounded(bounds);
+        }
         let is_linearizable = self.level == LevelName::Linearizable;
         let is_final = self.level == LevelName::FinalRead;
         let is_isolation = self.level.isolation().is_some();
@@ -374,6 +425,22 @@ impl Asked<'_> {
         Answer::new(Some((self.model, self.level)), judgement)
     }
 
+    /// The answer without its verdict, for this reason.
+    fn undecided(&self, mut answer: Answer, reason: String) -> Answer {
+        answer.asked = Some((self.model, self.level));
+        answer.leave_undecided(reason);
+        self.retitle(&mut answer);
+        answer
+    }
+
+    /// Makes the page of an answer show a verdict that has changed.
+    fn retitle(&self, answer: &mut Answer) {
+        if let Some(page) = answer.page.take() {
+            let Page { bars, faults, .. } = page;
+            answer.page = Some(Page { bars, faults, ..self.empty_page(&answer.judgement, &[]) });
+        }
+    }
+
     /// A page that has no operations yet.
     fn empty_page(&self, judgement: &Judgement, faults: &[Fault]) -> Page {
         let verdict = match judgement.finding {
@@ -399,12 +466,47 @@ impl Asked<'_> {
         Answer { page: self.question.page.then(page), ..self.done(judgement) }
     }
 
-    /// Calls `each` for every entry of the input, within the limits.
+    /// What orders the events, if an option or the file says so.
+    fn order(&self) -> Option<Order> {
+        self.question.assumptions.order.or(self.is_ordered_by_time.then_some(Order::Time))
+    }
+
+    /// Calls `each` for every entry of the input, in the order that applies and within the limits.
     fn entries(&self, each: Each<'_>) -> Result<(), FormatError> {
-        self.format.read(self.bytes, &mut |line, entry| {
+        let (mut clock, mut coverage, mut previous) = (Clock::default(), Coverage::default(), None);
+        let by_lines = self.order() == Some(Order::Lines);
+        let mut take = |line, mut entry| {
             self.limits.look_at(line).map_err(Problem::GivenUp)?;
+            if let Entry::Event(record) = &mut entry {
+                if by_lines {
+                    order::place_after(&mut previous, record);
+                }
+                clock.observe(record);
+                coverage.observe(record);
+            }
             each(line, entry)
-        })
+        };
+        let must_sort =
+            self.survey.must_sort.get() || self.is_jepsen && self.order() == Some(Order::Time);
+        let read = if must_sort {
+            let mut entries = Vec::new();
+            self.format.read(self.bytes, &mut |line, entry| {
+                entries.push((line, entry));
+                self.limits.look_at(line).map_err(Problem::GivenUp)
+            })?;
+            self.survey.is_joined.set(order::sort_by_time(&mut entries, self.is_jepsen));
+            entries.into_iter().try_for_each(|(line, entry)| {
+                take(line, entry).map_err(|problem| FormatError { line, problem })
+            })
+        } else {
+            self.format.read(self.bytes, &mut take)
+        };
+        // Some callers stop early on purpose, and must not replace what a full pass found.
+        if read.is_ok() || clock.is_unsorted {
+            self.survey.clock.set(clock);
+            self.survey.coverage.replace(coverage);
+        }
+        read
     }
 
     /// The same, with `adapt` applied to every event of a Jepsen history.

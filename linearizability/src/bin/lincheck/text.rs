@@ -10,7 +10,7 @@ use crate::subject::{Answer, Placed};
 
 /// One line for a file, and the evidence.
 pub(crate) fn of(file: &str, decided: &Decided) -> String {
-    let answer @ Answer { asked, judgement, warning, notes, .. } = &decided.answer;
+    let answer @ Answer { asked, judgement, .. } = &decided.answer;
     let model = asked.map_or("unknown model".to_owned(), |(model, _)| name(model));
     let level = match asked {
         Some((model, level)) if *level != model.level() => format!("  {}", name(*level)),
@@ -27,12 +27,7 @@ pub(crate) fn of(file: &str, decided: &Decided) -> String {
     if let Finding::Undecided { reason } = &judgement.finding {
         let _ = writeln!(text, "  {reason}");
     }
-    if let Some(warning) = warning {
-        let _ = writeln!(text, "  warning: {warning}");
-    }
-    for note in notes {
-        let _ = writeln!(text, "  note: {note}");
-    }
+    text.push_str(&remarks(answer));
     if let Finding::Illegal { listing, explanation, .. } = &judgement.finding {
         let [listing, prose, picture] =
             [listing, &explanation.prose, &explanation.picture].map(|text| indent(text));
@@ -48,6 +43,12 @@ pub(crate) fn of(file: &str, decided: &Decided) -> String {
         text.push('\n');
     }
     text
+}
+
+/// The warning and the notes, one on each line.
+pub(crate) fn remarks(answer: &Answer) -> String {
+    let warning = answer.warning.iter().map(|it| format!("  warning: {it}\n"));
+    warning.chain(answer.notes.iter().map(|it| format!("  note: {it}\n"))).collect()
 }
 
 fn anomalies(answer: &Answer, text: &mut String) {
@@ -72,6 +73,7 @@ pub(crate) fn advice(answer: &Answer) -> Vec<String> {
     let Finding::Undecided { reason } = &answer.judgement.finding else { return Vec::new() };
     let level = answer.asked.map(|(_, level)| level);
     let is_search = matches!(level, Some(LevelName::Linearizable | LevelName::Sequential))
+        && reason.contains("ran out")
         && !reason.contains("was read");
     let advice = [
         (reason.contains("time ran out"), "a longer --timeout may help"),
@@ -86,6 +88,10 @@ pub(crate) fn advice(answer: &Answer) -> Vec<String> {
             reason.contains("order of versions"),
             "the order of versions is known if values are distinct and each transaction reads a key \
              before it writes it, or if the workload is list-append",
+        ),
+        (
+            reason.contains("nothing was shown"),
+            "check that the system was running and that the clients reached it",
         ),
         (
             reason.contains("no read") || reason.contains("no final read"),

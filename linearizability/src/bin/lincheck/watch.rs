@@ -8,8 +8,8 @@ use std::time::Duration;
 use clap::Args;
 use lincheck::explain::{CellSpeech, KeyValueSpeech, ObjectSpeech, Speech};
 use lincheck::format::dialect::event;
-use lincheck::format::json_lines::entry;
-use lincheck::format::record::{Entry, Kind, Record};
+use lincheck::format::json_lines::Reader;
+use lincheck::format::record::{Entry, Kind};
 use lincheck::format::{Dialect, Problem, objects, texts};
 use lincheck::history::Event;
 use lincheck::models::{counter::Counter, mutex::Mutex, queue::Queue, set::Set};
@@ -17,7 +17,9 @@ use lincheck::stream::{Stream, StreamVerdict};
 use lincheck::{Cell, KeyValue, Model, Names};
 
 use crate::check::seconds;
+use crate::coverage::{Coverage, Gap};
 use crate::names::{ModelName, name};
+use crate::order::{self, Clock, Order};
 use crate::output::{complain, say};
 
 #[derive(Args)]
@@ -28,6 +30,9 @@ pub(crate) struct Watch {
     /// Operations of unknown outcome take effect within so long of their invocation, or never
     #[arg(long, value_name = "SECONDS", value_parser = seconds)]
     unknown_expires: Option<Duration>,
+    /// What orders the events where times are equal [default: both are checked]
+    #[arg(long, value_enum, value_name = "BY")]
+    order: Option<Order>,
     /// JSON lines, times in nanoseconds, up to the present end; - is standard input: `tail -f FILE | ..`
     /// follows a file
     #[arg(value_name = "FILE", default_value = "-")]
@@ -81,7 +86,16 @@ impl std::fmt::Display for Told {
 }
 
 fn by_model(arguments: &Watch, lines: &mut dyn BufRead) -> Result<Told, String> {
-    let watch = Watching { arguments, events: 0 };
+    let watch = Watching {
+        arguments,
+        events: 0,
+        reader: Reader::default(),
+        coverage: Coverage::default(),
+        clock: Clock::default(),
+        previous: None,
+        returned: HashMap::new(),
+        has_own_tie: false,
+    };
     match (arguments.model.vocabulary(), arguments.model) {
         (Some(vocabulary), _) => watch.run(lines, &vocabulary, Cell, |names, state| {
             CellSpeech { vocabulary, names }.state(state)
@@ -107,9 +121,28 @@ fn by_model(arguments: &Watch, lines: &mut dyn BufRead) -> Result<Told, String> 
     }
 }
 
+fn is_legal<M: Model>(verdict: &StreamVerdict<M>) -> bool {
+    matches!(verdict, StreamVerdict::Legal)
+}
+
 struct Watching<'a> {
     arguments: &'a Watch,
     events: u64,
+    reader: Reader,
+    coverage: Coverage,
+    clock: Clock,
+    /// The time of the last event in the order of the lines.
+    previous: Option<u64>,
+    /// The processes whose last operation returned at the present time.
+    returned: HashMap<u64, u64>,
+    /// Whether a process has invoked an operation at the very time at which its last one returned.
+    has_own_tie: bool,
+}
+
+/// One check for each way to order the events. The lines are the stricter order.
+struct Streams<M: Model + Clone> {
+    by_time: Stream<M>,
+    by_lines: Stream<M>,
 }
 
 impl Watching<'_> {
@@ -122,12 +155,20 @@ impl Watching<'_> {
     ) -> Result<Told, String> {
         let expiry = self.arguments.unknown_expires;
         let nanoseconds = expiry.map(|expiry| u64::try_from(expiry.as_nanos()).unwrap_or(u64::MAX));
-        let mut stream = Stream::new(model, nanoseconds);
+        let mut streams = Streams {
+            by_time: Stream::new(model.clone(), nanoseconds),
+            by_lines: Stream::new(model, nanoseconds),
+        };
+        let by_lines = self.arguments.order == Some(Order::Lines);
         let mut names = Names::default();
         let mut open: HashMap<u64, (D::Action, usize)> = HashMap::new();
         let mut text = String::new();
         let mut line = 0;
-        while matches!(stream.verdict(), StreamVerdict::Legal) {
+        while is_legal(if by_lines {
+            streams.by_lines.verdict()
+        } else {
+            streams.by_time.verdict()
+        }) {
             text.clear();
             if lines.read_line(&mut text).map_err(|error| format!("line {}: {error}", line + 1))?
                 == 0
@@ -137,15 +178,36 @@ impl Watching<'_> {
             line += 1;
             let content = text.trim().trim_start_matches('\u{feff}');
             if !content.is_empty() {
-                self.take(content, line, dialect, &mut names, &mut open, &mut stream)
+                self.take(content, line, dialect, &mut names, &mut open, &mut streams)
                     .map_err(|problem| format!("line {line}: {problem}"))?;
             }
         }
         if self.events == 0 {
             return Err(format!("line 1: {}", Problem::Empty));
         }
-        let verdict = stream.finish(); // what was decided stands
-        Ok(self.tell(&verdict, &names, say_state))
+        let (by_time, strict) = (streams.by_time.finish(), streams.by_lines.finish());
+        let verdict = if by_lines { &strict } else { &by_time };
+        // A stream cannot keep only each client's own order, so then the lines must confirm a pass.
+        let is_settled = self.arguments.order.is_some() && !self.has_own_tie;
+        let doubt = match self.coverage.gap() {
+            Some(Gap::Fatal(reason)) => Some(reason),
+            _ if is_settled || !self.clock.has_tie || is_legal(&strict) => None,
+            _ => Some(
+                "some times are equal, and the history is not legal in the order of its lines; --order \
+                 lines shows why, and `lincheck check --order time` uses only each client's own order"
+                    .to_owned(),
+            ),
+        };
+        Ok(match doubt.filter(|_| is_legal(verdict)) {
+            Some(reason) => {
+                let model = name(self.arguments.model);
+                Told {
+                    words: format!("{model}  {} events  undecided\n  {reason}", self.events),
+                    code: 3,
+                }
+            }
+            None => self.tell(verdict, &names, say_state),
+        })
     }
 
     fn take<D: Dialect, M: Model<Action = D::Action> + Clone>(
@@ -155,21 +217,29 @@ impl Watching<'_> {
         dialect: &D,
         names: &mut Names,
         open: &mut HashMap<u64, (D::Action, usize)>,
-        stream: &mut Stream<M>,
+        streams: &mut Streams<M>,
     ) -> Result<(), Problem> {
-        let Entry::Event(record) = entry(content)? else { return Ok(()) };
+        let Entry::Event(mut record) = self.reader.entry(content)? else { return Ok(()) };
         self.events += 1;
-        let Record { process, kind, time, .. } = record;
+        let (process, time) = (record.process, record.time);
+        self.coverage.observe(&record);
+        self.clock.observe(&record);
+        self.returned.retain(|_, returned| *returned == time);
+        self.has_own_tie |= self.returned.remove(&process).is_some();
+        self.returned.extend((record.kind == Kind::Ok).then_some((process, time)));
         let asked = open.get(&process).map(|(action, line)| (action, *line));
         let event = event(dialect, &record, names, asked)?;
-        if let Event::Invoke(action) = &event {
-            stream.event(process, time, line, event.clone())?;
-            open.insert(process, (action.clone(), line));
-            return Ok(());
+        if self.arguments.order != Some(Order::Lines) {
+            streams.by_time.event(process, time, line, event.clone())?;
         }
-        debug_assert_ne!(kind, Kind::Invoke);
-        open.remove(&process);
-        Ok(stream.event(process, time, line, event)?)
+        order::place_after(&mut self.previous, &mut record);
+        streams.by_lines.event(process, record.time, line, event.clone())?;
+        if let Event::Invoke(action) = event {
+            open.insert(process, (action, line));
+        } else {
+            open.remove(&process);
+        }
+        Ok(())
     }
 
     fn tell<M: Model<Key = lincheck::Token>>(

@@ -1,6 +1,5 @@
 //! The classes of anomalies, by Elle's names, and the levels that each rules out.
 
-use super::History;
 use super::graph::{Edge, Kind};
 use super::level::{Base, Isolation, Order};
 
@@ -27,10 +26,16 @@ pub(super) enum Class {
     FutureRead,
     /// A cycle of write-write and write-read dependencies.
     G1c,
-    /// A read that contradicts its transaction's earlier reads or writes.
+    /// A read that contradicts its transaction's earlier writes.
     Internal,
+    /// Two reads of one key in one transaction that differ.
+    NonRepeatable,
+    /// A read that misses a write of a transaction whose other write was read.
+    FracturedRead,
     /// Two transactions read one version of a key, and both wrote the key.
     LostUpdate,
+    /// A transaction read a list and appended to it, and another one appended in between.
+    GCursor,
     /// A cycle with one anti-dependency.
     GSingle,
     /// A cycle with several anti-dependencies, no two of them adjacent.
@@ -53,8 +58,11 @@ impl Class {
             Self::G1b => ("G1b", Base::ReadCommitted),
             Self::FutureRead => ("future-read", Base::ReadCommitted),
             Self::G1c => ("G1c", Base::ReadCommitted),
-            Self::Internal => ("internal", Base::Snapshot),
-            Self::LostUpdate => ("lost-update", Base::Snapshot),
+            Self::Internal => ("internal", Base::ReadCommitted),
+            Self::NonRepeatable => ("internal", Base::ReadAtomic),
+            Self::FracturedRead => ("fractured-read", Base::ReadAtomic),
+            Self::GCursor => ("G-cursor", Base::CursorStability),
+            Self::LostUpdate => ("lost-update", Base::CursorStability),
             Self::GSingle => ("G-single", Base::Snapshot),
             Self::GNonadjacent => ("G-nonadjacent", Base::Snapshot),
             Self::G2Item => ("G2-item", Base::RepeatableRead),
@@ -73,7 +81,7 @@ pub(super) struct Found {
     pub(super) transactions: Vec<u32>,
     /// The edges of a cycle, between transactions only.
     pub(super) cycle: Vec<Edge>,
-    /// What is wrong, unless it is a cycle.
+    /// What is wrong, unless the cycle says it all.
     pub(super) sentence: String,
     /// The level that was assumed to infer the order of versions that the cycle depends on.
     pub(super) inferred_at: Option<Isolation>,
@@ -102,8 +110,8 @@ impl Found {
         format!("{}{suffix}", self.class.definition().0)
     }
 
-    pub(super) fn rules_out(&self, level: Isolation, history: &History) -> bool {
+    pub(super) fn rules_out(&self, level: Isolation) -> bool {
         let weakest = Isolation { base: self.class.definition().1, order: self.order() };
-        level.implies(self.inferred_at.unwrap_or(weakest), history)
+        level.is_at_least(self.inferred_at.unwrap_or(weakest))
     }
 }

@@ -45,10 +45,10 @@ pub(super) fn find(
         let mut search = Search::new(&graph, transactions);
         for class in CLASSES {
             let known = found.iter().filter(|it| it.class == class);
-            let known = known.filter(|it| history.includes(*order, it.order()));
+            let known = known.filter(|it| *order >= it.order());
             let known: Vec<u32> = known.map(|it| region(it.transactions[0])).collect();
             for cycle in search.shortest(class, &region, &known) {
-                if !found.iter().any(|other| covers(other, &cycle, history)) {
+                if !found.iter().any(|other| covers(other, &cycle)) {
                     found.push(cycle);
                 }
             }
@@ -58,8 +58,8 @@ pub(super) fn find(
 }
 
 /// Whether `one` says all that `other` does: it has no further transactions, and rules out as much.
-fn covers(one: &Found, other: &Found, history: &History) -> bool {
-    let rules_out = |level| one.rules_out(level, history) || !other.rules_out(level, history);
+fn covers(one: &Found, other: &Found) -> bool {
+    let rules_out = |level| one.rules_out(level) || !other.rules_out(level);
     one.transactions.iter().all(|it| other.transactions.contains(it))
         && Isolation::ALL.into_iter().all(rules_out)
 }

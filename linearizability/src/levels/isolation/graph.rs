@@ -59,9 +59,13 @@ impl Graph {
             let writer = versions.list[*version as usize].writer;
             graph.add((writer, *reader), Kind::WriteRead, (*version, NONE), Basis::Observed);
         }
+        for Precedence { before, after, basis } in &versions.overwrites {
+            let [from, to] = [before, after].map(|it| versions.list[*it as usize].writer);
+            graph.add((from, to), Kind::WriteWrite, (*before, *after), *basis);
+        }
         let committed =
             (0..).zip(&history.transactions).filter(|(at, _)| versions.committed[*at as usize]);
-        if history.includes(order, Order::Session) {
+        if order >= Order::Session {
             for (at, transaction) in committed.clone() {
                 graph.add_order(transaction.previous, at, Kind::Session);
             }

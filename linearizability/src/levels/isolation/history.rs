@@ -2,7 +2,6 @@
 
 use std::ops::Range;
 
-use super::level::Order;
 use super::{NONE, number};
 use crate::format::Fault;
 use crate::format::transactions::TransactionDocument;
@@ -75,9 +74,6 @@ pub struct History {
     pub(super) divergent: Vec<Vec<Token>>,
     /// The value of every register before the first write.
     pub(super) initial: Option<Token>,
-    /// Whether the order of real time includes that of each session. In lincheck's own formats it
-    /// does not if a process is invoked at the very time of its last return.
-    pub(super) sessions_in_real_time: bool,
     pub(super) names: Names,
     pub(super) faults: Vec<Fault>,
     /// The source of a history whose "values" are version numbers.
@@ -97,7 +93,6 @@ impl History {
             longest: Vec::new(),
             divergent: Vec::new(),
             initial: None,
-            sessions_in_real_time: true,
             names: Names::default(),
             faults: Vec::new(),
             numbered: None,
@@ -139,26 +134,11 @@ impl History {
                 steps: start..number(history.steps.len()),
             });
         }
-        history.sessions_in_real_time = history.has_no_ties();
         history.keys.clone_from(&inferred.keys);
         history.names = document.names.clone();
         history.faults.clone_from(&document.faults);
         history.numbered = Some((document, inferred));
         Ok(history)
-    }
-
-    /// Whether each transaction was invoked strictly after the previous one of its session returned.
-    pub(super) fn has_no_ties(&self) -> bool {
-        self.transactions.iter().all(|it| {
-            let previous = self.transactions.get(it.previous as usize);
-            previous.is_none_or(|previous| previous.returned() < Some(it.invoked))
-        })
-    }
-
-    /// Whether keeping the order `wide` means keeping `narrow`.
-    pub(super) fn includes(&self, wide: Order, narrow: Order) -> bool {
-        let is_session = (wide, narrow) == (Order::RealTime, Order::Session);
-        wide >= narrow && (self.sessions_in_real_time || !is_session)
     }
 
     pub(super) fn steps_of(&self, transaction: u32) -> &[Step] {

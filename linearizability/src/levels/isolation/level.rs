@@ -1,12 +1,14 @@
 //! The isolation levels, and which implies which.
 
-use super::History;
-
 /// What transactions may observe of each other.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Base {
     ReadUncommitted,
     ReadCommitted,
+    /// Neither implies the next two, nor is implied by them.
+    CursorStability,
+    MonotonicAtomicView,
+    ReadAtomic,
     Snapshot,
     /// Differs from serializability only in predicate reads, which these histories do not have.
     RepeatableRead,
@@ -33,7 +35,7 @@ pub struct Isolation {
 }
 
 impl Isolation {
-    /// All levels; none implies a later one.
+    /// The levels that every report covers; none implies a later one.
     pub const ALL: [Self; 13] = [
         Self::new(Base::ReadUncommitted, Order::None),
         Self::new(Base::ReadCommitted, Order::None),
@@ -50,6 +52,14 @@ impl Isolation {
         Self::new(Base::Serializable, Order::RealTime),
     ];
 
+    /// The levels between read committed and snapshot isolation. A report covers one of them only if
+    /// it was asked for.
+    pub const INTERMEDIATE: &[Self] = &[
+        Self::new(Base::CursorStability, Order::None),
+        Self::new(Base::MonotonicAtomicView, Order::None),
+        Self::new(Base::ReadAtomic, Order::None),
+    ];
+
     const fn new(base: Base, order: Order) -> Self {
         Self { base, order }
     }
@@ -57,7 +67,7 @@ impl Isolation {
     /// The level of that [`name`](Self::name).
     #[must_use]
     pub fn named(name: &str) -> Option<Self> {
-        Self::ALL.into_iter().find(|level| level.name() == name)
+        Self::ALL.iter().chain(Self::INTERMEDIATE).copied().find(|level| level.name() == name)
     }
 
     /// Its name on the command line, which is also Elle's.
@@ -66,6 +76,9 @@ impl Isolation {
         match (self.order, self.base) {
             (Order::None, Base::ReadUncommitted) => "read-uncommitted",
             (Order::None, Base::ReadCommitted) => "read-committed",
+            (_, Base::CursorStability) => "cursor-stability",
+            (_, Base::MonotonicAtomicView) => "monotonic-atomic-view",
+            (_, Base::ReadAtomic) => "read-atomic",
             (Order::None, Base::Snapshot) => "snapshot-isolation",
             (Order::None, Base::RepeatableRead) => "repeatable-read",
             (Order::None, Base::Serializable) => "serializable",
@@ -83,16 +96,13 @@ impl Isolation {
     /// Whether it forbids all that `other` does, given that each process runs one transaction at a time.
     #[must_use]
     pub fn is_at_least(self, other: Self) -> bool {
-        self.base >= other.base && self.order >= other.order
+        let is_apart = other.base == Base::CursorStability
+            && matches!(self.base, Base::MonotonicAtomicView | Base::ReadAtomic);
+        self.base >= other.base && !is_apart && self.order >= other.order
     }
 
     /// Whether cycles with anti-dependencies can violate it.
     pub(super) fn has_anti_dependencies(self) -> bool {
         self.base >= Base::Snapshot
-    }
-
-    /// Whether `history` satisfies `other` if it satisfies this level.
-    pub(super) fn implies(self, other: Self, history: &History) -> bool {
-        self.base >= other.base && history.includes(self.order, other.order)
     }
 }

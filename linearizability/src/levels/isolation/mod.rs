@@ -7,7 +7,8 @@
 //! level's forbidden anomalies occurs. The check has four steps:
 //!
 //! 1. `versions` finds who wrote what each transaction read, what the history reveals about the
-//!    order of versions, and the anomalies that need no cycle.
+//!    order of versions, and the anomalies that need no cycle. `intermediate` adds those of the levels
+//!    between read committed and snapshot isolation.
 //! 2. `graph` turns that into dependencies between transactions.
 //! 3. `solver` looks for an order of the remaining versions that keeps the graph acyclic. That is
 //!    NP-complete in general, so it may give up: the verdict is then *undecided*. At repeatable read
@@ -21,6 +22,7 @@ mod anomaly;
 mod cycles;
 mod graph;
 mod history;
+mod intermediate;
 mod level;
 mod reader;
 mod replay;
@@ -83,9 +85,11 @@ pub fn judge(
     if let Err(shortage) = patience.look_ahead(bytes as u64) {
         return Ok(Report::undecided(history, format!("{shortage} ran out"), start.elapsed()));
     }
-    let versions = Versions::infer(history)?;
+    let mut versions = Versions::infer(history)?;
+    let violations = intermediate::violations(history, &versions, level);
+    versions.anomalies.extend(violations);
     let check = Check { history, versions: &versions, patience };
-    let is_refuted = versions.anomalies.iter().any(|it| it.rules_out(level, history));
+    let is_refuted = versions.anomalies.iter().any(|it| it.rules_out(level));
     let steps = if patience.left().is_some() { u64::MAX } else { check.steps(STEPS) };
     let outcome = (!is_refuted).then(|| check.solve(level, steps));
     let elapsed = start.elapsed();
@@ -115,7 +119,7 @@ impl Check<'_> {
         // Real time settles most choices, and what holds with it holds without.
         let strict = Isolation { order: Order::RealTime, ..level };
         let is_open = history.objects == Objects::Registers && level.has_anti_dependencies();
-        let guess = (is_open && strict != level && strict.implies(level, history))
+        let guess = (is_open && strict != level && strict.is_at_least(level))
             .then(|| solve(strict, self.steps(STEPS_OF_OTHERS)))
             .filter(|outcome| matches!(outcome, Outcome::Ordered(_)));
         // A serial order leaves fewer choices than snapshots do, and is often found sooner.
@@ -148,8 +152,8 @@ impl Check<'_> {
         found.extend(cycles::find(history, versions, &[], &Order::ALL));
         let holds = matches!(outcome, Some(Outcome::Ordered(_)));
         for level in Isolation::ALL.into_iter().filter(|it| it.has_anti_dependencies()) {
-            let is_settled = found.iter().any(|it| it.rules_out(level, history))
-                || holds && asked.implies(level, history);
+            let is_settled =
+                found.iter().any(|it| it.rules_out(level)) || holds && asked.is_at_least(level);
             if is_settled || versions.open_keys.is_empty() {
                 continue;
             }
@@ -159,7 +163,7 @@ impl Check<'_> {
             });
             if let Some(Outcome::Refuted { inferred, .. }) = other.as_ref().or(outcome) {
                 let cycles = cycles::find(history, versions, inferred, &[level.order]);
-                let cycle = (cycles.into_iter().filter(|it| it.rules_out(level, history)))
+                let cycle = (cycles.into_iter().filter(|it| it.rules_out(level)))
                     .min_by_key(|it| it.transactions.len());
                 let cycle = cycle.expect("the solver refutes a level by a cycle");
                 found.push(Found { inferred_at: Some(level), ..cycle });

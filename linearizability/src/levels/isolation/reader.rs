@@ -59,10 +59,8 @@ impl History {
             }
             Entry::Event(record) => reader.event(&record, line),
         })?;
-        let Reader { mut history, is_jepsen, .. } = reader;
-        let is_jepsen = is_jepsen.ok_or(Problem::Empty.at(1))?;
-        history.sessions_in_real_time = is_jepsen || history.has_no_ties();
-        Ok(history)
+        reader.is_jepsen.ok_or(Problem::Empty.at(1))?;
+        Ok(reader.history)
     }
 }
 
@@ -143,12 +141,15 @@ impl Reader {
         let asked = &mut steps[transaction.steps.start as usize..transaction.steps.end as usize];
         let answers = |(asked, step): (&Step, &Step)| {
             let is_read = !matches!(step.call, Call::Write(_));
-            asked == step || asked.key == step.key && asked.call == Call::Unanswered && is_read
+            // A Jepsen client may choose the value of a write when it performs it.
+            let is_open = if is_read { Call::Unanswered } else { Call::Write(None) };
+            asked == step
+                || asked.key == step.key && asked.call == is_open && (is_read || is_jepsen)
         };
         if asked.len() == self.steps.len() && asked.iter().zip(&self.steps).all(answers) {
             asked.copy_from_slice(&self.steps);
-        } else if is_jepsen {
-            // Elle looks only at the completion.
+        } else if is_jepsen && asked.is_empty() {
+            // The invocation did not say what the transaction would do.
             transaction.steps = number(steps.len())..number(steps.len() + self.steps.len());
             steps.extend(&self.steps);
         } else {

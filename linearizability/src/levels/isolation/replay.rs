@@ -34,7 +34,7 @@ pub(super) fn valid_prefix(history: &History, events: &[Event], level: Isolation
                 store[key].pop();
             }
             let follows = committed.get(transaction.previous as usize) != Some(&false);
-            follows || !history.includes(level.order, Order::Session)
+            follows || level.order < Order::Session
         }
         Event::Commit(at) => {
             let start = started_at[at as usize];

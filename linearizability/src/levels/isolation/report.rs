@@ -50,6 +50,8 @@ pub struct Anomaly {
     pub prose: String,
     /// The levels that forbid it.
     pub rules_out: Vec<Isolation>,
+    /// Whether it depends on an order of versions that follows only from assuming a level.
+    pub is_inferred: bool,
 }
 
 /// An edge of a cycle.
@@ -91,11 +93,11 @@ impl Report {
     ) -> Self {
         let mut report = Self::undecided(history, String::new(), elapsed);
         let mut found: Vec<&Found> = found.iter().collect();
-        found.sort_by_key(|it| (!it.rules_out(level, history), it.order(), it.class));
-        let words = Words { history, versions };
+        found.sort_by_key(|it| (!it.rules_out(level), it.order(), it.class));
+        let words = Words { history, versions, asked: level };
         report.anomalies = found.iter().map(|it| words.anomaly(it)).collect();
-        let is_ruled_out = |level: &Isolation| found.iter().any(|it| it.rules_out(*level, history));
-        report.ruled_out = Isolation::ALL.into_iter().filter(is_ruled_out).collect();
+        let is_ruled_out = |level: &Isolation| found.iter().any(|it| it.rules_out(*level));
+        report.ruled_out = words.levels().filter(is_ruled_out).collect();
         report.is_ambiguous = versions.ambiguous.is_some();
         if let ([value @ Some(_)], None) = (versions.unwritten.as_slice(), &history.numbered) {
             report.unwritten = Some(history.value_words(*value));
@@ -149,9 +151,17 @@ fn commits(events: &[Event]) -> Vec<usize> {
 struct Words<'a> {
     history: &'a History,
     versions: &'a Versions,
+    asked: Isolation,
 }
 
 impl Words<'_> {
+    /// The levels that the report covers, the weakest first.
+    fn levels(&self) -> impl Iterator<Item = Isolation> {
+        let (weak, strong) = Isolation::ALL.split_at(2);
+        let asked = Isolation::INTERMEDIATE.iter().filter(|it| **it == self.asked);
+        weak.iter().chain(asked).chain(strong).copied()
+    }
+
     fn name(&self, transaction: u32) -> String {
         format!("T{}", self.history.transactions[transaction as usize].line)
     }
@@ -170,7 +180,8 @@ impl Words<'_> {
         let (summary, mut prose) = if cycle.is_empty() {
             (format!("{name}: seen at {involved}"), found.sentence.clone())
         } else {
-            (format!("{name}: a cycle of {involved}"), String::new())
+            let lead = found.sentence.lines().flat_map(|line| [line, "\n"]).collect();
+            (format!("{name}: a cycle of {involved}"), lead)
         };
         for edge in &cycle {
             let _ = writeln!(prose, "{}", edge.reason);
@@ -181,7 +192,7 @@ impl Words<'_> {
             "So each of them must come before itself.\n"
         });
         let transactions = found.transactions.iter().map(|at| *at as usize).collect();
-        let rules_out = Isolation::ALL.into_iter().filter(|it| found.rules_out(*it, self.history));
+        let rules_out = self.levels().filter(|it| found.rules_out(*it));
         let lines =
             found.transactions.iter().map(|at| self.history.transactions[*at as usize].line);
         Anomaly {
@@ -192,6 +203,7 @@ impl Words<'_> {
             summary,
             prose,
             rules_out: rules_out.collect(),
+            is_inferred: found.inferred_at.is_some(),
         }
     }
 
@@ -214,6 +226,7 @@ impl Words<'_> {
         };
         let later = match (edge.basis, inferred_at) {
             (Basis::Update, _) => format!("{to} wrote {new} after it had read {old} too"),
+            (Basis::Overwritten, _) => format!("then read {new}, which {to} wrote"),
             (Basis::Inferred, Some(level)) => format!(
                 "{to} {wrote} {new} after that version ({} rules out the opposite order of {old} and {new})",
                 level.name()

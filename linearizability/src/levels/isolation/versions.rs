@@ -33,7 +33,7 @@ pub(super) struct Version {
     /// The writer's previous write to this key, or [`NONE`].
     earlier: u32,
     /// Whether it is the writer's last write to this key.
-    is_final: bool,
+    pub(super) is_final: bool,
     /// The final write of a transaction that read this version and then wrote the key, or [`NONE`].
     /// At snapshot isolation and above, that is the next version.
     pub(super) update: u32,
@@ -55,6 +55,8 @@ pub(super) enum Basis {
     Observed,
     /// The writer of the later one read the earlier one.
     Update,
+    /// The writer of the earlier one read the later one after its own write.
+    Overwritten,
     /// The solver found that the opposite order violates the level.
     Inferred,
 }
@@ -85,6 +87,10 @@ pub(super) struct Versions {
     /// Write-read dependencies that give no anti-dependency: version and reader.
     pub(super) irregular_reads: Vec<(u32, u32)>,
     pub(super) order: Vec<Precedence>,
+    /// Write-write dependencies of registers that reads reveal even at read uncommitted.
+    pub(super) overwrites: Vec<Precedence>,
+    /// Each read of another transaction's final version, as version and reader, in program order.
+    pub(super) reads: Vec<(u32, u32)>,
     pub(super) open_keys: Vec<OpenKey>,
     /// For each transaction, whether it counts as committed.
     pub(super) committed: Vec<bool>,

@@ -5,10 +5,9 @@ use std::collections::BTreeSet;
 use lincheck::ambiguity::Ambiguity;
 use lincheck::explain::{KeyValueSpeech, ObjectSpeech, Speech};
 use lincheck::format::datum::Datum;
-use lincheck::format::knossos::flatten;
 use lincheck::format::record::{Kind, Record};
 use lincheck::format::{Dialect, Document, objects, read_with, siblings, texts};
-use lincheck::judge::judge;
+use lincheck::judge::{Finding, Judgement, judge};
 use lincheck::levels::{convergence, sequential};
 use lincheck::models::counter::{Counter, CounterAction, CounterCall};
 use lincheck::models::mutex::{Mutex, MutexAction};
@@ -20,7 +19,8 @@ use lincheck::replay::Perform;
 use lincheck::workloads::{Workload, queue_history};
 use lincheck::{Budget, KeyValue, KeyValueAction, KeyValueCall, Model, Operation, Ruling, Token};
 
-use super::{ALTERNATIVE_TIME, Answer, Asked, Placed, Refusal};
+use super::own_order::{self, OwnOrder};
+use super::{ALTERNATIVE_TIME, Answer, Asked, Doubt, Placed, Refusal};
 use crate::assumptions::Release;
 use crate::names::LevelName;
 
@@ -50,11 +50,52 @@ impl Asked<'_> {
         // What the history itself takes is gone already, and so is the time for reading it.
         let (time, memory) = (self.limits.left(), self.limits.bytes_left());
         let budget = Budget { time, memory, ..self.question.budget };
-        let judgement = if self.level == LevelName::Sequential {
-            sequential::judge(document, model, speech, &budget)
-        } else {
-            judge(document, model, speech, &budget)
+        if self.level == LevelName::Sequential {
+            let judgement = sequential::judge(document, model, speech, &budget);
+            return self.with_orders(judgement, document, model, speech);
+        }
+        let judgement = judge(document, model, speech, &budget);
+        let ties = match &judgement.finding {
+            Finding::Legal(order) if self.survey.clock.get().has_tie => {
+                Some(own_order::ties(&document.operations, model))
+                    .filter(|it| !own_order::keeps(order, it))
+            }
+            Finding::Legal(_) | Finding::Illegal { .. } | Finding::Undecided { .. } => None,
         };
+        let Some(ties) = ties else { return self.with_orders(judgement, document, model, speech) };
+        // This search has no fast path. Unless the times must decide, the lines can still settle it.
+        let is_last = self.order().is_some() || self.survey.must_sort.get();
+        let budget = if is_last {
+            Budget { time: self.limits.left(), ..budget }
+        } else {
+            self.alternative_budget()
+        };
+        let (document, model, speech) =
+            (&own_order::ranked(document, &ties), &OwnOrder(model), &OwnOrder(speech));
+        let mut answer =
+            self.with_orders(judge(document, model, speech, &budget), document, model, speech);
+        if answer.is_illegal() {
+            answer.notes.push("where times are equal, each client's own order counts".to_owned());
+        } else if !answer.is_legal() {
+            answer.is_tie_open = !is_last;
+            answer
+                .notes
+                .push("many times are equal; a finer clock makes the check faster".to_owned());
+        }
+        answer
+    }
+
+    /// The answer, with the orders that its page or its evidence shows.
+    fn with_orders<M: Model>(
+        &self,
+        judgement: Judgement,
+        document: &Document<M::Action>,
+        model: &M,
+        speech: &impl Speech<M>,
+    ) -> Answer
+    where
+        M::Action: Perform,
+    {
         let history = &document.operations;
         let say =
             |it: &Operation<M::Action>| (speech.key(&model.key(&it.action)), speech.action(it));
@@ -168,7 +209,6 @@ impl Asked<'_> {
             if is_read && record.kind == Kind::Ok && record.value == Some(Datum::Nil) {
                 record.value = Some(Datum::Vector(Vec::new()));
             }
-            flatten(record, is_read);
         })?;
         let speech = ObjectSpeech { names: &document.names };
         Ok(if self.level == LevelName::Convergence {
@@ -179,7 +219,7 @@ impl Asked<'_> {
     }
 
     pub(super) fn queue(&self) -> Result<Answer, Refusal> {
-        let document = self.read(&objects::Queues, |record| flatten(record, false))?;
+        let document = self.read(&objects::Queues, |_| {})?;
         let mut answer = self.object(&document, &Queue, &ObjectSpeech { names: &document.names });
         if answer.is_illegal() {
             let unordered = map(&document.operations, |it| UnorderedAction(*it));
@@ -202,7 +242,7 @@ impl Asked<'_> {
     }
 
     pub(super) fn mutex(&self) -> Result<Answer, Refusal> {
-        let mut document = self.read(&objects::Mutexes, |record| flatten(record, false))?;
+        let mut document = self.read(&objects::Mutexes, |_| {})?;
         let usual = if self.is_jepsen { Release::Anyone } else { Release::Holder };
         let anyone = self.question.assumptions.release.unwrap_or(usual) == Release::Anyone;
         // If all processes count as one, any of them is the holder.
@@ -212,21 +252,20 @@ impl Asked<'_> {
         }
         let speech = MutexSpeech { words: ObjectSpeech { names: &document.names }, anyone };
         let mut answer = self.object(&document, &Mutex, &speech);
-        let may_differ = if anyone { answer.is_legal() } else { answer.is_illegal() };
-        if may_differ && self.alternative(&other, &Mutex) == Some(!anyone) {
-            answer.notes.push(if anyone {
-                "the verdict assumes that any process may release the mutex, as in Knossos; with \
-                 --release holder the history is not linearizable"
-            } else {
+        if anyone && self.question.assumptions.release.is_none() {
+            answer.doubt = Some(Doubt::Release);
+        } else if !anyone && answer.is_illegal() && self.alternative(&other, &Mutex) == Some(true) {
+            answer.notes.push(
                 "the verdict assumes that only its holder may release the mutex; with --release \
                  anyone the history is linearizable"
-            }.to_owned());
+                    .to_owned(),
+            );
         }
         Ok(answer)
     }
 
     pub(super) fn counter(&self) -> Result<Answer, Refusal> {
-        let document = self.read(&objects::Counters, |record| flatten(record, false))?;
+        let document = self.read(&objects::Counters, |_| {})?;
         let speech = ObjectSpeech { names: &document.names };
         let starting_at = |amount| {
             Preset::new(Counter, move |key| CounterAction {

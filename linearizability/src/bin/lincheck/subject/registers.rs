@@ -15,12 +15,9 @@ use lincheck::models::preset::{Preset, PresetSpeech};
 use lincheck::replay::Perform;
 use lincheck::{Cell, CellAction, CellCall, Model, Names, Operation, Token};
 
-use super::{Answer, Asked, Refusal};
+use super::{Answer, Asked, Doubt, Refusal};
 use crate::assumptions::{FailedCas, NilReads, initial_flag};
 use crate::names::{LevelName, ModelName};
-
-const NIL_NOTE: &str = "the verdict assumes that a read of nil is legal in every state, as in \
-                        Knossos; with --nil-reads absent the history is not linearizable";
 
 /// How many values are tried as the initial one.
 const CANDIDATES_MAX: usize = 3;
@@ -41,6 +38,10 @@ impl Asked<'_> {
         self.question.assumptions.nil_reads.map_or(is_knossos, |it| it == NilReads::Unknown)
     }
 
+    fn nil_doubt(&self, is_assumed: bool) -> Option<Doubt> {
+        (is_assumed && self.question.assumptions.nil_reads.is_none()).then_some(Doubt::NilReads)
+    }
+
     pub(super) fn registers(&self) -> Result<Answer, Refusal> {
         let vocabulary = self.model.vocabulary().unwrap_or(Vocabulary::CasRegister);
         let mut conventions = Conventions::NATIVE;
@@ -53,7 +54,7 @@ impl Asked<'_> {
                 read_with(&vocabulary, |each| self.entries(each))?
             });
         let initial = self.question.assumptions.initial();
-        let initial = initial.and_then(|it| it.clone().scalar().token(&mut document.names));
+        let initial = initial.and_then(|it| it.any_token(&mut document.names));
         let unknown = self.known.operations.get().map(|(_, unknown)| *unknown);
         let depends_on_nil = self.nil_is_unknown() && self.forget_nil_reads(&mut document, initial);
 
@@ -74,7 +75,7 @@ impl Asked<'_> {
         answer.judgement.unknown = unknown.unwrap_or(answer.judgement.unknown);
         if answer.is_legal() {
             answer.warning = Ambiguity::of_cells(&document.operations).warning();
-            answer.notes.extend(depends_on_nil.then(|| NIL_NOTE.to_owned()));
+            answer.doubt = self.nil_doubt(depends_on_nil);
         } else {
             let part = counterexample(&answer, &document.operations);
             let seen = part.iter().filter(|it| it.is_known()).filter_map(|it| it.action.saw()?);
@@ -85,8 +86,8 @@ impl Asked<'_> {
         Ok(answer)
     }
 
-    /// Makes reads of nil say nothing, unless the history is linearizable as it is. Returns whether it
-    /// is known not to be.
+    /// Makes reads of nil say nothing, unless the history is linearizable as it is. Returns whether any
+    /// read was changed.
     fn forget_nil_reads(
         &self,
         document: &mut Document<CellAction>,
@@ -103,10 +104,12 @@ impl Asked<'_> {
             None => self.alternative(history, &Cell),
             Some(value) => self.alternative(history, &Preset::register(value)),
         };
-        if is_legal != Some(true) {
+        // The quick check above does not know the clients' own order.
+        let is_needed = is_legal != Some(true) || self.survey.clock.get().has_tie;
+        if is_needed {
             history.iter_mut().filter(|it| reads_nil(it)).for_each(|it| it.returned = None);
         }
-        is_legal == Some(false)
+        is_needed
     }
 
     /// Says so if the history, or its failing key, is legal with one of the values `seen` as the initial one.
@@ -176,13 +179,7 @@ impl Asked<'_> {
         let model = multi_register_from(&mut document, self.question.assumptions.initial());
         let mut answer =
             self.object(&document, &model, &PresetSpeech(MultiSpeech(&document.names)));
-        if answer.is_legal() && nil_is_unknown {
-            let mut strict = read(Conventions::NATIVE)?;
-            let model = multi_register_from(&mut strict, self.question.assumptions.initial());
-            if self.alternative(&strict.operations, &model) == Some(false) {
-                answer.notes.push(NIL_NOTE.to_owned());
-            }
-        }
+        answer.doubt = self.nil_doubt(nil_is_unknown);
         let part = counterexample(&answer, &document.operations);
         let steps = part.iter().flat_map(|it| it.action.steps.iter());
         let seen =
@@ -239,7 +236,7 @@ fn multi_register_from(
 ) -> Preset<MultiRegister> {
     let registers = registers_of(document);
     let names = &mut document.names;
-    let token = |datum: &Datum, names: &mut Names| datum.clone().scalar().token(names);
+    let token = |datum: &Datum, names: &mut Names| datum.any_token(names);
     all_written(match initial {
         None => Vec::new(),
         Some(Datum::Map(entries)) => {

@@ -71,7 +71,7 @@ impl Asked<'_> {
         let limits = &spare(self.question, self.limits, Some(ALTERNATIVE_TIME));
         let value = Asked { limits, ..*self }.first_early_read()?;
         let mut names = Names::default();
-        let token = value.clone().scalar().token(&mut names)?;
+        let token = value.any_token(&mut names)?;
         let mut question = self.question.bare();
         question.assumptions.initial = Some(value);
         let other = Asked { question: &question, limits, known: &Known::default(), ..*self };

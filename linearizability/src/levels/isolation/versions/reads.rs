@@ -5,7 +5,7 @@ use rustc_hash::FxHashMap;
 use super::super::anomaly::Class;
 use super::super::history::{Call, Objects, Step};
 use super::super::{Lists, NONE, number};
-use super::{Basis, Inference, SEVERAL};
+use super::{Basis, Inference, Precedence, SEVERAL};
 use crate::token::Token;
 
 /// What the current transaction has done to a key so far.
@@ -130,6 +130,7 @@ impl Inference<'_> {
         // Writes are numbered in the order in which they are met here.
         let mut next_write = number(history.keys.len());
         for transaction in 0..number(history.transactions.len()) {
+            let first_read = reads.len();
             for step in history.steps_of(transaction) {
                 let own = &mut own[step.key as usize];
                 if own.transaction != transaction {
@@ -140,6 +141,11 @@ impl Inference<'_> {
                         own.written = next_write;
                         if own.read_first && self.version(next_write).is_final {
                             self.updated(own.read, next_write);
+                        }
+                        if own.read != NONE {
+                            for (version, _) in &reads[first_read..] {
+                                self.overwrite(*version, next_write, Basis::Update);
+                            }
                         }
                         next_write += 1;
                     }
@@ -152,6 +158,17 @@ impl Inference<'_> {
         }
         self.versions.readers = Lists::new(self.versions.list.len(), &reads.iter().copied());
         self.by_value = FxHashMap::default();
+    }
+
+    /// Notes that one write of a register came before another, if both are of one key.
+    fn overwrite(&mut self, before: u32, after: u32, basis: Basis) {
+        let is_register =
+            self.history.objects == Objects::Registers && self.history.numbered.is_none();
+        let (earlier, later) = (self.version(before), self.version(after));
+        if is_register && earlier.key == later.key && earlier.writer != NONE && later.writer != NONE
+        {
+            self.versions.overwrites.push(Precedence { before, after, basis });
+        }
     }
 
     /// The version of another transaction that a step read, if that is a regular read.
@@ -197,16 +214,20 @@ impl Inference<'_> {
                 format!("{read}, an intermediate state: {writer} wrote that key again before it committed.")
             });
         }
+        if !saw_own && own.written != NONE {
+            self.overwrite(own.written, version, Basis::Overwritten);
+        }
         if !it.is_final || !saw_own {
             self.versions.irregular_reads.push((version, reader));
             return None;
         }
+        self.versions.reads.push((version, reader));
         if own.read == NONE {
             (own.read, own.read_first) = (version, own.written == NONE);
         } else if own.read == version {
             return None;
         } else {
-            self.report(Class::Internal, &[reader], |it| {
+            self.report(Class::NonRepeatable, &[reader], |it| {
                 format!("{}, which contradicts its own earlier read of that key.", read(it))
             });
         }

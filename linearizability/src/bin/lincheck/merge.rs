@@ -1,0 +1,95 @@
+//! `merge`: one history from the logs of several clients.
+
+use std::cmp::Reverse;
+use std::collections::{BinaryHeap, HashMap, VecDeque};
+
+use clap::Args;
+use lincheck::format::datum::Datum;
+use lincheck::format::record::{Entry, Kind};
+
+use crate::convert::{Sink, Target};
+use crate::names::FormatName;
+use crate::order::{self, MARK};
+use crate::output::{complain, read, write};
+
+#[derive(Args)]
+pub(crate) struct Merge {
+    /// Where the history goes; - is standard output
+    #[arg(long, short, value_name = "FILE", default_value = "-")]
+    output: String,
+    /// The logs, in JSON lines, with times from one clock
+    #[arg(required = true, value_name = "LOG")]
+    logs: Vec<String>,
+}
+
+/// Runs `merge` and returns the exit code.
+pub(crate) fn run(arguments: &Merge) -> u8 {
+    let Err(error) = merge(arguments) else { return 0 };
+    complain(&error);
+    2
+}
+
+fn merge(Merge { output, logs }: &Merge) -> Result<(), String> {
+    let mut processes = HashMap::new();
+    let mut queues = Vec::new();
+    for (number, log) in logs.iter().enumerate() {
+        let mut entries = read_log(log).map_err(|error| format!("{log}: {error}"))?;
+        // Two logs may use the same numbers for different clients.
+        for entry in &mut entries {
+            if let Entry::Event(record) = entry {
+                let next = processes.len() as u64;
+                let own = Datum::Text(format!("{log}:{}", record.process));
+                record.process = *processes.entry((number, record.process)).or_insert(next);
+                record.more.retain(|(name, _)| name != MARK.0 && name != "client");
+                record
+                    .more
+                    .extend((record.kind == Kind::Invoke).then(|| ("client".to_owned(), own)));
+            }
+        }
+        queues.push(entries);
+    }
+    if processes.is_empty() {
+        return Err("the logs have no operation".to_owned());
+    }
+    let head = |queues: &[VecDeque<Entry>], number: usize| {
+        let time = match queues[number].front()? {
+            Entry::Event(record) => record.time,
+            Entry::Fault(fault) => fault.time,
+        };
+        Some(Reverse((time, number)))
+    };
+    let mut heads: BinaryHeap<_> = (0..queues.len()).filter_map(|it| head(&queues, it)).collect();
+    let (mut sink, mut mark) = (Sink::new(Target::JsonLines), Some(MARK));
+    while let Some(Reverse((_, number))) = heads.pop() {
+        let Some(mut entry) = queues[number].pop_front() else { continue };
+        if let Entry::Event(record) = &mut entry
+            && let Some((name, value)) = mark.take()
+        {
+            record.more.push((name.to_owned(), Datum::Text(value.to_owned())));
+        }
+        sink.add(&entry);
+        heads.extend(head(&queues, number));
+    }
+    write(output, &sink.finish()).map_err(|error| format!("{output}: {error}"))
+}
+
+/// The entries of a log, in the order of time.
+fn read_log(log: &str) -> Result<VecDeque<Entry>, String> {
+    let bytes = read(log).map_err(|error| error.to_string())?;
+    let (mut entries, mut clocks) = (Vec::new(), HashMap::new());
+    let read = FormatName::JsonLines.read(&bytes, &mut |line, entry| {
+        if let Entry::Event(record) = &entry
+            && let Some(before) = clocks.insert(record.process, record.time)
+            && before > record.time
+        {
+            return Err(
+                lincheck::history::EventError::ClockGoesBack { time: record.time, before }.into()
+            );
+        }
+        entries.push((line, entry));
+        Ok(())
+    });
+    read.map_err(|error| error.to_string())?;
+    order::sort_by_time(&mut entries, false);
+    Ok(entries.into_iter().map(|(_, entry)| entry).collect())
+}

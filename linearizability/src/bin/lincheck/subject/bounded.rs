@@ -1,0 +1,54 @@
+//! Isolation levels that have no check of their own, and are decided by stronger and weaker ones.
+
+use lincheck::levels::isolation::Anomaly;
+
+use super::{Answer, Asked, Refusal};
+use crate::names::{Bounds, Cycles, name};
+
+impl Asked<'_> {
+    pub(super) fn bounded(&self, bounds: Bounds) -> Result<Answer, Refusal> {
+        let at = |level| Asked { level, ..*self }.by_model();
+        let decided = |mut answer: Answer, note: String| {
+            answer.asked = Some((self.model, self.level));
+            answer.notes.push(note);
+            Ok(answer)
+        };
+        let (level, stronger) = (name(self.level), name(bounds.stronger));
+        let answer = at(bounds.stronger)?;
+        if answer.is_legal() {
+            return decided(
+                answer,
+                format!("the history satisfies {stronger}, which implies {level}"),
+            );
+        }
+        for weaker in bounds.weaker {
+            let (answer, weaker) = (at(*weaker)?, name(*weaker));
+            if answer.is_illegal() {
+                return decided(
+                    answer,
+                    format!("the history violates {weaker}, which {level} implies"),
+                );
+            }
+        }
+        if answer.is_illegal()
+            && answer.anomalies.first().is_some_and(|it| forbids(bounds.cycles, it))
+        {
+            return decided(answer, format!("{level} forbids this cycle"));
+        }
+        let reason = format!(
+            "the history is {} at {stronger}, and nothing was found that {level} forbids; lincheck \
+             cannot decide between the two, and --level sets another level",
+            answer.judgement.finding.name()
+        );
+        Ok(self.undecided(Answer { reported: None, ..answer }, reason))
+    }
+}
+
+fn forbids(cycles: Cycles, anomaly: &Anomaly) -> bool {
+    let is_single = anomaly.name == "G-single" && !anomaly.is_inferred;
+    match cycles {
+        Cycles::None => false,
+        Cycles::Causal => is_single && anomaly.cycle.iter().all(|edge| edge.kind != "ww"),
+        Cycles::Single => is_single,
+    }
+}

@@ -1,0 +1,158 @@
+//! Checks a history under each reading that its file allows, where the verdict could depend on the
+//! choice. If two readings disagree, the verdict is undecided and names the option that settles it.
+
+use std::time::{Duration, Instant};
+
+use lincheck::judge::Finding;
+
+use super::{Answer, Asked, Known, Question, Survey, spare};
+use crate::assumptions::{NilReads, Release};
+use crate::coverage::Gap;
+use crate::names::{FormatName, LevelName, ModelName};
+use crate::order::Order;
+
+/// Without `--timeout`, another reading gets this long, or four times as long as the first took.
+const READING_TIME: Duration = Duration::from_secs(10);
+
+/// An assumption that a verdict may depend on.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Doubt {
+    /// A read of nil is legal in every state.
+    NilReads,
+    /// Any process may release a mutex.
+    Release,
+    /// The JSON is Jepsen's, whose checks of sets and counters allow stale reads.
+    Level,
+    /// The order is not this one.
+    Order(Order),
+}
+
+impl Doubt {
+    /// The options that select the first reading and the other one, and what is in doubt.
+    const fn words(self) -> (&'static str, &'static str, &'static str) {
+        match self {
+            Self::NilReads => (
+                "--nil-reads unknown",
+                "--nil-reads absent",
+                "whether a read of nil is legal in every state, as in Knossos",
+            ),
+            Self::Release => (
+                "--release anyone",
+                "--release holder",
+                "whether any process may release the mutex, as in Knossos",
+            ),
+            Self::Level => (
+                "--format jepsen-json",
+                "--level linearizable",
+                "whether the file is a Jepsen history, in which reads may be stale",
+            ),
+            Self::Order(Order::Lines) => ("--order time", "--order lines", ORDER),
+            Self::Order(Order::Time) => ("--order lines", "--order time", ORDER),
+        }
+    }
+
+    /// The question under the other reading.
+    fn other(self, asked: &Asked<'_>) -> Question {
+        let mut question = Question { model: Some(asked.model), ..asked.question.bare() };
+        match self {
+            Self::NilReads => question.assumptions.nil_reads = Some(NilReads::Absent),
+            Self::Release => question.assumptions.release = Some(Release::Holder),
+            Self::Level => {
+                question.level = Some(LevelName::Linearizable);
+                question.model = question
+                    .model
+                    .map(|it| if it == ModelName::Set { ModelName::SetFull } else { it });
+            }
+            Self::Order(order) => question.assumptions.order = Some(order),
+        }
+        question
+    }
+}
+
+const ORDER: &str =
+    "whether the times or the lines order the events, as some times are equal or step back";
+
+impl Asked<'_> {
+    /// The answer, once every assumption behind it has been checked.
+    pub(super) fn settled(&self) -> Result<Answer, String> {
+        let start = Instant::now();
+        let mut answer = self.answer();
+        if answer.is_err() && self.survey.clock.get().is_unsorted {
+            self.survey.must_sort.set(true);
+            answer = self.answer();
+        }
+        let mut answer = answer?;
+        if answer.is_legal() {
+            match self.survey.coverage.borrow().gap() {
+                Some(Gap::Fatal(reason)) => return Ok(self.undecided(answer, reason)),
+                Some(Gap::Minor(note)) => answer.notes.push(note),
+                None => {}
+            }
+        }
+        if self.survey.must_sort.get() && self.order().is_none() {
+            answer.notes.push("the times step back, so the events were sorted by time".to_owned());
+        }
+        let time = self.limits.left().is_none().then(|| READING_TIME.max(4 * start.elapsed()));
+        for doubt in self.doubts(&answer) {
+            let (question, limits) = (&doubt.other(self), &spare(self.question, self.limits, time));
+            let (known, survey) = (&Known::default(), &Survey::default());
+            let (model, level) =
+                (question.model.unwrap_or(self.model), question.level.unwrap_or(self.level));
+            // A reading under which the file is no history is no alternative.
+            let Ok(other) =
+                (Asked { question, limits, known, survey, model, level, ..*self }).settled()
+            else {
+                continue;
+            };
+            let (verdict, otherwise) =
+                (answer.judgement.finding.name(), other.judgement.finding.name());
+            if answer.is_tie_open && other.is_legal() {
+                // The order of the lines is one that the times and each client's own order allow.
+                answer = Answer { page: answer.page, ..other };
+                self.retitle(&mut answer);
+            } else if verdict != otherwise {
+                let (first, second, subject) = doubt.words();
+                let reason = format!(
+                    "the verdict depends on {subject}: with {first} the history is {verdict}, and with \
+                     {second} it is {otherwise}"
+                );
+                let detail = match other.judgement.finding {
+                    Finding::Illegal { explanation, .. } => Some(explanation.summary),
+                    Finding::Undecided { reason } => Some(reason),
+                    Finding::Legal(_) => None,
+                };
+                answer.notes.extend(detail.map(|detail| format!("with {second}: {detail}")));
+                return Ok(self.undecided(answer, reason));
+            }
+        }
+        Ok(answer)
+    }
+
+    fn doubts(&self, answer: &Answer) -> Vec<Doubt> {
+        let mut doubts = Vec::new();
+        let (clock, is_legal) = (self.survey.clock.get(), answer.is_legal());
+        if is_legal {
+            doubts.extend(answer.doubt);
+            let is_guessed =
+                self.format == FormatName::JepsenJson && self.question.format.is_none();
+            let is_weaker =
+                matches!(self.model, ModelName::Set | ModelName::SetFull | ModelName::Counter);
+            let is_given =
+                self.question.level.is_some() || self.question.model == Some(ModelName::SetFull);
+            doubts.extend((is_guessed && is_weaker && !is_given).then_some(Doubt::Level));
+        }
+        if self.order().is_some() || self.survey.is_joined.get() {
+            return doubts;
+        }
+        let is_decided = is_legal || answer.is_illegal();
+        if self.survey.must_sort.get() {
+            doubts.extend(is_decided.then_some(Doubt::Order(Order::Lines)));
+        } else if clock.steps_back {
+            doubts.extend(is_decided.then_some(Doubt::Order(Order::Time)));
+        } else if clock.has_tie && (is_legal || answer.is_tie_open) {
+            // The lines only add to the order of the times, so an illegal history stays illegal.
+            doubts.push(Doubt::Order(Order::Lines));
+        }
+        doubts
+    }
+}

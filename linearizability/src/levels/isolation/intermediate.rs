@@ -1,0 +1,129 @@
+//! The anomalies of the levels between read committed and snapshot isolation.
+//!
+//! Read atomic and monotonic atomic view are checked as in Biswas and Enea, "On the complexity of
+//! checking transactional consistency" (OOPSLA 2019). If a transaction has seen a write of T and reads
+//! a key that T also wrote, the version that it reads must be T's or a later one. That fixes the order
+//! of the two versions, and the level holds exactly if those orders close no cycle. At monotonic atomic
+//! view only the earlier reads of a transaction count as seen; at read atomic all of them do.
+
+use rustc_hash::FxHashMap;
+
+use super::anomaly::{Class, EXAMPLES_MAX, Found};
+use super::history::Objects;
+use super::level::{Base, Isolation, Order};
+use super::versions::{Basis, Precedence, Versions};
+use super::{History, NONE, cycles};
+
+/// The violations of `level` that [`Versions::infer`] does not look for.
+pub(super) fn violations(history: &History, versions: &Versions, level: Isolation) -> Vec<Found> {
+    match level.base {
+        Base::CursorStability => overwritten_cursors(history, versions),
+        Base::MonotonicAtomicView | Base::ReadAtomic => fractured_reads(history, versions, level),
+        Base::ReadUncommitted
+        | Base::ReadCommitted
+        | Base::Snapshot
+        | Base::RepeatableRead
+        | Base::Serializable => Vec::new(),
+    }
+}
+
+fn name(history: &History, transaction: u32) -> String {
+    format!("T{}", history.transactions[transaction as usize].line)
+}
+
+/// Finds updates whose version is known not to follow the version that their transaction read.
+fn overwritten_cursors(history: &History, versions: &Versions) -> Vec<Found> {
+    if history.objects == Objects::Registers && history.numbered.is_none() {
+        return Vec::new();
+    }
+    // A version has several known successors only where their order is open.
+    let mut successors: FxHashMap<u32, Option<u32>> = FxHashMap::default();
+    for it in versions.order.iter().filter(|it| it.basis == Basis::Observed) {
+        successors.entry(it.before).and_modify(|next| *next = None).or_insert(Some(it.after));
+    }
+    let violation = |(at, read): (u32, &super::versions::Version)| {
+        let updater = versions.list.get(read.update as usize)?.writer;
+        let other = versions.list[(*successors.get(&at)?)? as usize].writer;
+        (other != updater).then(|| {
+            let (key, [one, two]) =
+                (history.key_words(read.key), [updater, other].map(|it| name(history, it)));
+            Found {
+                class: Class::GCursor,
+                transactions: vec![other, updater],
+                cycle: Vec::new(),
+                sentence: format!(
+                    "{one} read {key} and then wrote it, but {two} wrote {key} in between."
+                ),
+                inferred_at: None,
+            }
+        })
+    };
+    (0..).zip(&versions.list).filter_map(violation).take(EXAMPLES_MAX).collect()
+}
+
+/// A transaction read the version `read` although it saw `seen`, whose writer also wrote that key.
+#[derive(Clone, Copy)]
+struct Witness {
+    reader: u32,
+    read: u32,
+    seen: u32,
+}
+
+impl Witness {
+    fn anomaly(self, history: &History, versions: &Versions, level: Isolation) -> Found {
+        let [read, seen] = [self.read, self.seen].map(|it| versions.list[it as usize]);
+        let (reader, writer) = (name(history, self.reader), name(history, seen.writer));
+        let (key, seen_key) = (history.key_words(read.key), history.key_words(seen.key));
+        Found {
+            class: Class::FracturedRead,
+            transactions: vec![seen.writer, self.reader],
+            cycle: Vec::new(),
+            sentence: format!(
+                "{reader} saw the write of {writer} to {seen_key}, but read a version of {key} from \
+                 before the write of {writer} to {key}."
+            ),
+            inferred_at: Some(level),
+        }
+    }
+}
+
+fn fractured_reads(history: &History, versions: &Versions, level: Isolation) -> Vec<Found> {
+    let finals = (0..).zip(&versions.list).filter(|(_, it)| it.writer != NONE && it.is_final);
+    let written: FxHashMap<(u32, u32), u32> =
+        finals.map(|(at, it)| ((it.writer, it.key), at)).collect();
+    let mut found = Vec::new();
+    let mut witnesses: FxHashMap<(u32, u32), Witness> = FxHashMap::default();
+    for reads in versions.reads.chunk_by(|one, other| one.1 == other.1) {
+        for (place, &(read, reader)) in reads.iter().enumerate() {
+            let version = versions.list[read as usize];
+            let visible = if level.base == Base::ReadAtomic { reads } else { &reads[..place] };
+            for &(seen, _) in visible {
+                let writer = versions.list[seen as usize].writer;
+                let other = written.get(&(writer, version.key)).filter(|it| **it != read);
+                let (Some(other), witness) = (other, Witness { reader, read, seen }) else {
+                    continue;
+                };
+                if version.writer != NONE {
+                    witnesses.entry((*other, read)).or_insert(witness);
+                } else if found.len() < EXAMPLES_MAX {
+                    found.push(witness.anomaly(history, versions, level));
+                }
+            }
+        }
+    }
+    let order =
+        |&(before, after): &(u32, u32)| Precedence { before, after, basis: Basis::Inferred };
+    let inferred: Vec<Precedence> = witnesses.keys().map(order).collect();
+    let cycles = cycles::find(history, versions, &inferred, &[Order::None]);
+    for cycle in cycles.into_iter().filter(|it| matches!(it.class, Class::G0 | Class::G1c)) {
+        // A cycle without an inferred edge violates read committed, and is reported as that.
+        let mut edges = cycle.cycle.iter().filter(|edge| edge.basis == Basis::Inferred);
+        let Some(witness) = edges.find_map(|edge| witnesses.get(&edge.versions)) else { continue };
+        let mut anomaly = witness.anomaly(history, versions, level);
+        anomaly.transactions = cycle.transactions;
+        anomaly.transactions.retain(|it| *it != witness.reader);
+        anomaly.transactions.push(witness.reader);
+        found.push(Found { cycle: cycle.cycle, ..anomaly });
+    }
+    found
+}

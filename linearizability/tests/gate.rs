@@ -1,0 +1,354 @@
+//! A pass means something: the binary on histories that a careless check would let through, and on sound
+//! ones that it would reject.
+
+use std::fmt::Write as _;
+use std::fs;
+use std::path::Path;
+
+use serde_json::{Value, json};
+
+use crate::generator::Random;
+use crate::jepsen_files::{run, run_on};
+
+#[track_caller]
+fn assert_told((found, told): (i32, String), code: i32, says: &str) {
+    assert!(found == code && told.contains(says), "expected {code} and {says:?}: {found} {told}");
+}
+
+/// Events from `process f value invoked returned`, separated by `|`. A read's value is its result.
+fn events(operations: &str) -> Vec<Value> {
+    let mut events = Vec::new();
+    for operation in operations.split('|') {
+        let [process, f, value, invoked, returned] = operation.split(' ').collect::<Vec<_>>()[..]
+        else {
+            panic!("{operation}")
+        };
+        let [process, value, invoked, returned] = [process, value, invoked, returned]
+            .map(|it| serde_json::from_str::<Value>(it).unwrap());
+        let asked = if f == "read" { &Value::Null } else { &value };
+        events.push(
+            json!({"process": process, "type": "invoke", "f": f, "value": asked, "time": invoked}),
+        );
+        events.push(
+            json!({"process": process, "type": "ok", "f": f, "value": value, "time": returned}),
+        );
+    }
+    events
+}
+
+fn lines(events: &[Value]) -> String {
+    events.iter().map(|it| it.to_string() + "\n").collect()
+}
+
+fn check(options: &str, operations: &str) -> (i32, String) {
+    let arguments: Vec<&str> = ["check"].into_iter().chain(options.split_whitespace()).collect();
+    run_on(&arguments, lines(&events(operations)))
+}
+
+#[test]
+fn every_case_has_its_exit_code_with_and_without_its_model() {
+    let cases = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/gate");
+    let table = fs::read_to_string(cases.join("cases.tsv")).unwrap();
+    let report = tempfile::NamedTempFile::new().unwrap();
+    for row in table.lines().skip(1) {
+        let [file, model, level, code, says] = row.split('\t').collect::<Vec<_>>()[..] else {
+            panic!("{row}")
+        };
+        let (file, code) = (cases.join(file), code.parse().unwrap());
+        assert_told(run(&["check"], &file), code, says);
+        let junit = report.path().to_str().unwrap();
+        assert_told(
+            run(&["check", "--model", model, "--level", level, "--junit", junit], &file),
+            code,
+            says,
+        );
+        let xml = fs::read_to_string(junit).unwrap();
+        assert_eq!(xml.contains("failures=\"0\" errors=\"0\""), code == 0, "{row}: {xml}");
+    }
+    assert_eq!(fs::read_dir(cases).unwrap().count(), table.lines().count(), "a file has no row");
+}
+
+#[test]
+fn a_history_in_which_nothing_succeeded_is_undecided_in_every_model() {
+    let operations = [
+        ("write", "1"),
+        ("put", "1"),
+        ("append", "\"a\""),
+        ("add", "1"),
+        ("enqueue", "1"),
+        ("acquire", "null"),
+        ("generate", "null"),
+        ("txn", r#"[["append","x",1]]"#),
+        ("txn", r#"[["w","x",1]]"#),
+        ("transfer", r#"{"from":0,"to":1,"amount":1}"#),
+    ];
+    for (f, value) in operations {
+        for ending in ["fail", "info"] {
+            let event = |kind| {
+                format!(
+                    r#"{{"process":0,"type":"{kind}","f":"{f}","key":"k","value":{value},"time":1}}"#
+                )
+            };
+            let history = format!("{}\n{}\n", event("invoke"), event(ending));
+            assert_told(run_on(&["check"], &history), 3, " succeeded");
+            if f == "put" {
+                assert_told(
+                    run_on(&["watch", "--model", "item"], &history),
+                    3,
+                    "no operation succeeded",
+                );
+            }
+        }
+    }
+}
+
+#[test]
+fn a_run_in_which_all_reads_or_all_writes_failed_is_undecided() {
+    for (broken, rounds, code) in [("read", 10, 3), ("write", 10, 3), ("write", 1, 0)] {
+        let round =
+            |at: usize| format!("0 write {at} {0} {0}|0 read null {1} {1}", 2 * at, 2 * at + 1);
+        let mut events = events(&(0..rounds).map(round).collect::<Vec<_>>().join("|"));
+        for event in events.iter_mut().filter(|it| it["f"] == broken && it["type"] == "ok") {
+            event["type"] = "fail".into();
+        }
+        assert_told(run_on(&["check"], lines(&events)), code, &format!("no {broken} succeeded"));
+    }
+}
+
+#[test]
+fn the_layout_of_json_does_not_change_the_verdict() {
+    for (operations, code, with_index) in [
+        ("0 write 1 1 2|1 read 1 3 4", 0, 0),
+        ("0 write 1 1 2|1 read null 3 4", 1, 3),
+        ("0 add 1 1 2|1 read [] 3 4|1 read [1] 5 6", 1, 3),
+        ("0 write 1 1 2|0 read 1 7 8|1 write 2 3 4", 1, 3),
+    ] {
+        let plain = events(operations);
+        let changed = |change: &dyn Fn(usize, &mut Value)| {
+            let mut events = plain.clone();
+            events.iter_mut().enumerate().for_each(|(at, event)| change(at, event));
+            events
+        };
+        let as_text = changed(&|_, it| {
+            for name in ["process", "time"] {
+                it[name] = it[name].to_string().into();
+            }
+        });
+        let named = changed(&|_, it| it["process"] = format!("client {}", it["process"]).into());
+        let indexed = changed(&|at, it| it["index"] = at.into());
+        for (events, code) in
+            [(&plain, code), (&as_text, code), (&named, code), (&indexed, with_index)]
+        {
+            let indented: String =
+                events.iter().fold(String::new(), |text, it| text + &format!("{it:#}\n"));
+            for text in
+                [lines(events), json!(events).to_string(), format!("{:#}", json!(events)), indented]
+            {
+                let (found, told) = run_on(&["check"], &text);
+                assert_eq!(found, code, "{text}\n{told}");
+            }
+        }
+    }
+}
+
+#[test]
+fn readings_that_disagree_name_the_option_that_settles_them() {
+    // Equal times of two clients, and times that step back between interleaved clients.
+    for (operations, by_time, by_lines) in [
+        ("0 write 1 5 5|1 read null 5 5", 0, 1),
+        ("0 write 1 1 2|1 read 1 7 8|0 write 2 3 4", 1, 0),
+        ("0 write 1 1 2|1 write 2 7 8|0 read 1 3 4", 0, 1),
+    ] {
+        assert_told(check("", operations), 3, "with --order time the history is");
+        assert_eq!(check("--order time", operations).0, by_time, "{operations}");
+        assert_eq!(check("--order lines", operations).0, by_lines, "{operations}");
+    }
+    assert_eq!(check("", "0 write 1 5 5|1 read 1 5 5").0, 0);
+    let watch = |options: &[&str], operations| {
+        run_on(&[&["watch", "--model", "register"], options].concat(), lines(&events(operations))).0
+    };
+    assert_eq!(watch(&[], "0 write 1 5 5|0 read 1 5 5"), 0);
+    assert_eq!(watch(&[], "0 write 1 5 5|0 read null 5 5"), 3);
+    assert_eq!(watch(&["--order", "time"], "0 write 1 5 5|1 read null 5 5"), 0);
+    assert_eq!(watch(&["--order", "lines"], "0 write 1 5 5|1 read null 5 5"), 1);
+}
+
+#[test]
+fn a_clients_own_order_counts_at_equal_times_in_every_kind_of_check() {
+    for (options, operations) in [
+        ("", "0 enqueue 1 5 5|0 dequeue null 5 5"),
+        ("--level bounds", "0 add 1 5 5|0 read 0 5 5"),
+        ("--model set-full", "0 add 1 1 2|0 add 2 5 5|0 read [1] 5 5"),
+        ("", r#"0 txn [["append","x",1]] 5 5|0 txn [["r","x",[]]] 5 5"#),
+    ] {
+        assert_told(check(options, operations), 1, "  illegal  ");
+    }
+}
+
+/// Whether some order of `left` keeps the times and each process's order, and explains every read.
+fn has_order(left: &[(u64, bool, u64, u64, u64)], state: u64) -> bool {
+    left.is_empty()
+        || left.iter().enumerate().any(|(at, &(process, writes, value, invoked, _))| {
+            let is_first = left[..at].iter().all(|it| it.0 != process)
+                && left.iter().all(|it| it.4 >= invoked);
+            is_first
+                && (writes || value == state)
+                && has_order(&[&left[..at], &left[at + 1..]].concat(), value)
+        })
+}
+
+#[test]
+fn coarse_clocks_agree_with_trying_every_order() {
+    let (mut random, directory) = (Random(48), tempfile::tempdir().unwrap());
+    let mut expected = Vec::new();
+    for case in 0..crate::cases(300) {
+        let (mut clocks, mut operations) = ([0; 2], Vec::new());
+        for at in 0..3 + random.below(4) {
+            let (process, writes) = (random.below(2), at == 0 || random.below(2) == 0);
+            let clock = &mut clocks[usize::from(process == 1)];
+            let invoked = *clock + random.below(4) / 3;
+            *clock = invoked + random.below(4) / 3;
+            operations.push((
+                process,
+                writes,
+                if writes { 1 + random.below(2) } else { random.below(3) },
+                invoked,
+                *clock,
+            ));
+        }
+        let words = operations.iter().map(|&(process, writes, value, invoked, returned)| {
+            let value = if value == 0 { "null".to_owned() } else { value.to_string() };
+            format!(
+                "{process} {} {value} {invoked} {returned}",
+                if writes { "write" } else { "read" }
+            )
+        });
+        let text = lines(&events(&words.collect::<Vec<_>>().join("|")));
+        fs::write(directory.path().join(format!("{case:07}.jsonl")), &text).unwrap();
+        expected.push((if has_order(&operations, 0) { "legal" } else { "illegal" }, text));
+    }
+    let told = run(&["check", "--json", "--order", "time"], directory.path()).1;
+    let report: Value = serde_json::from_str(&told).unwrap();
+    for (at, (verdict, text)) in expected.iter().enumerate() {
+        assert_eq!(report["histories"][at]["verdict"], *verdict, "{text}");
+    }
+    assert!(told.matches("own order counts").count() > expected.len() / 20);
+}
+
+#[test]
+fn any_json_value_can_be_written_and_differs_from_every_other() {
+    let values = [
+        "18446744073709551615",
+        "18446744073709551616",
+        "18446744073709551617",
+        "1.5",
+        "true",
+        "\"#true\"",
+        "[1,2]",
+        "\"[1,2]\"",
+        r#"{"a":{"b":1,"c":2}}"#,
+        r#""a\"b""#,
+    ];
+    let history = |written: &str, read: &str| {
+        let mut text = String::new();
+        for (time, (kind, f, value)) in [
+            ("invoke", "put", written),
+            ("ok", "put", written),
+            ("invoke", "get", "null"),
+            ("ok", "get", read),
+        ]
+        .iter()
+        .enumerate()
+        {
+            let _ = writeln!(
+                text,
+                r#"{{"process":0,"type":"{kind}","f":"{f}","key":"k","value":{value},"time":{time}}}"#
+            );
+        }
+        run_on(&["check", "--model", "item"], text).0
+    };
+    for pair in values.windows(2) {
+        assert_eq!((history(pair[0], pair[0]), history(pair[0], pair[1])), (0, 1), "{pair:?}");
+    }
+    assert_eq!(history(values[8], r#"{"a":{"c":2,"b":1}}"#), 0);
+}
+
+#[test]
+fn a_reply_must_confirm_what_was_invoked() {
+    for (f, asked, answered, code) in [
+        ("write", "1", "2", 2),
+        ("write", "nil", "2", 0),
+        ("cas", "[nil 1]", "[nil 2]", 2),
+        ("txn", "[[:w :x 1]]", "[[:w :x 2]]", 2),
+        ("txn", "[[:write :x 1] [:write :y 1]]", "[[:write :x 1]]", 2),
+        ("txn", "nil", "[[:append :x 1]]", 0),
+    ] {
+        let history = format!(
+            "{{:process 0 :type :invoke :f :{f} :value {asked}}}\n{{:process 0 :type :ok :f :{f} :value {answered}}}"
+        );
+        let (found, told) = run_on(&["check"], &history);
+        assert_eq!(found, code, "{history}: {told}");
+    }
+}
+
+#[test]
+fn every_file_of_a_directory_is_checked_or_named() {
+    let directory = tempfile::tempdir().unwrap();
+    let write = |name: &str, text: &str| {
+        let path = directory.path().join(name);
+        fs::create_dir_all(path.parent().unwrap()).unwrap();
+        fs::write(path, text).unwrap();
+    };
+    let stale = lines(&events("0 write 1 1 2|1 read null 3 4"));
+    write("history.jsonl", &lines(&events("0 write 1 1 2|1 read 1 3 4")));
+    write("node-0.log", "{\"level\":\"info\",\"msg\":\"started\"}\n");
+    assert_told(run(&["check"], directory.path()), 0, "(not a history): node-0.log");
+    let report: Value =
+        serde_json::from_str(&run(&["check", "--json"], directory.path()).1).unwrap();
+    assert!(report["skipped"][0]["file"].as_str().unwrap().ends_with("node-0.log"));
+    for name in
+        ["history-item.jsonl", "history.json", "trace", "a/b/c/d/e/f/run.txt", ".hidden/x.out"]
+    {
+        write(name, &stale);
+        assert_told(run(&["check"], directory.path()), 1, name);
+        fs::remove_file(directory.path().join(name)).unwrap();
+    }
+    write("other.jsonl", &stale);
+    write("lincheck.json", r#"{"other.jsonl": {"level": "sequential"}}"#);
+    assert_told(run(&["check"], directory.path()), 0, "other.jsonl  cas-register  sequential");
+    write("broken.jsonl", "{\"process\":");
+    assert_told(run(&["check"], directory.path()), 2, "broken.jsonl");
+}
+
+#[test]
+fn notes_reach_the_console_junit_and_json() {
+    let directory = tempfile::tempdir().unwrap();
+    let [junit, json] =
+        ["a.xml", "a.json"].map(|it| directory.path().join(it).display().to_string());
+    let history = include_str!("data/gate/broadcast-read-repeats.edn");
+    let (_, console) = run_on(&["check", "--junit", &junit, "--json-file", &json], history);
+    for report in [console, fs::read_to_string(junit).unwrap(), fs::read_to_string(json).unwrap()] {
+        assert!(report.contains("a read has a message twice"), "{report}");
+    }
+}
+
+#[test]
+fn merged_logs_keep_their_clients_apart_and_their_times() {
+    let directory = tempfile::tempdir().unwrap();
+    let path = |name: &str| directory.path().join(name).display().to_string();
+    fs::write(path("a"), lines(&events("0 write 1 1 2|0 write 2 5 8"))).unwrap();
+    for (reads, code) in [("0 read 1 3 6|0 read 1 8 9", 0), ("0 read 1 3 6|0 read 1 9 10", 1)] {
+        fs::write(path("b"), lines(&events(reads))).unwrap();
+        assert_eq!(
+            run(&["merge", "--output", &path("all"), &path("a")], Path::new(&path("b"))).0,
+            0
+        );
+        assert_told(run(&["check"], Path::new(&path("all"))), code, "4 operations");
+    }
+    fs::write(path("b"), lines(&events("0 read 1 6 3"))).unwrap();
+    assert_told(
+        run(&["merge", &path("a")], Path::new(&path("b"))),
+        2,
+        "b: line 2: time 3 is before 6",
+    );
+}
