@@ -121,6 +121,21 @@ impl Archive {
     }
 }
 
+/// Writes `lincheck.json`, from which `lincheck check DIRECTORY` takes each history's model and level.
+pub(crate) fn write_settings<'a>(
+    directory: &Path,
+    histories: impl Iterator<Item = (&'a PathBuf, (&'a str, &'a str))>,
+) -> Result<()> {
+    let entry = |(path, (model, level)): (&PathBuf, (&str, &str))| {
+        let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
+        (name, serde_json::json!({"model": model, "level": level}))
+    };
+    let text = serde_json::Value::Object(histories.map(entry).collect());
+    let file = directory.join("lincheck.json");
+    fs::write(&file, format!("{text:#}\n"))
+        .with_context(|| format!("cannot write {}", file.display()))
+}
+
 /// Removes what the nodes of a run wrote to their disks: of no use where nothing went wrong.
 ///
 /// # Errors

@@ -3,7 +3,7 @@
 mod etcd;
 mod namespaces;
 pub mod node;
-mod ports;
+pub(crate) mod ports;
 pub(crate) mod view;
 
 use std::fmt;

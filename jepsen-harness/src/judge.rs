@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use lincheck::explain::{CellSpeech, ObjectSpeech};
+use lincheck::format::record::{Entry, Kind};
 use lincheck::format::{
     Dialect, Document, FormatError, Problem, Vocabulary, json_lines, objects, read_with,
     transactions,
@@ -24,7 +25,9 @@ use crate::workload::Question;
 
 /// How long the search may take. Histories of unique values take milliseconds; this is for those
 /// that a broken cluster tangled.
-const SEARCH_MAX: Duration = Duration::from_mins(1);
+pub(crate) const SEARCH_MAX: Duration = Duration::from_mins(1);
+
+pub(crate) const NOTHING_SUCCEEDED: &str = "no operation succeeded, so nothing was shown";
 
 /// What the checker found.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -63,8 +66,17 @@ pub fn judge(history: &Path, question: Question) -> Result<Judgement> {
         Err(error) if error.problem == Problem::Empty => {
             Ok(Judgement::Undecided { reason: error.problem.to_string() })
         }
+        Ok(Judgement::Legal { .. }) if !has_success(&text) => {
+            Ok(Judgement::Undecided { reason: NOTHING_SUCCEEDED.to_owned() })
+        }
         judged => judged.with_context(name),
     }
+}
+
+fn has_success(text: &str) -> bool {
+    let is_ok =
+        |line| matches!(json_lines::entry(line), Ok(Entry::Event(it)) if it.kind == Kind::Ok);
+    text.lines().any(is_ok)
 }
 
 /// Judges the list-append transactions in a file, as `lincheck check --model list-append` does.
@@ -124,7 +136,7 @@ fn read<D: Dialect>(dialect: &D, text: &str) -> Result<Document<D::Action>, Form
     read_with(dialect, |each| json_lines::read(text, each))
 }
 
-fn told(judged: lincheck::judge::Judgement) -> Judgement {
+pub(crate) fn told(judged: lincheck::judge::Judgement) -> Judgement {
     match judged.finding {
         Finding::Legal(_) => {
             Judgement::Legal { operations: judged.operations, took: judged.elapsed }

@@ -33,9 +33,11 @@ pub mod workload;
 pub mod judge;
 pub mod verdict;
 
+pub mod exec;
 pub mod kv;
 pub mod run;
 pub mod scenario;
+pub mod shrink;
 
 pub mod cross_check;
 pub mod models;

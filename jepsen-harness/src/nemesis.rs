@@ -22,6 +22,7 @@ use crate::history::Phase;
 use crate::recorder::Histories;
 use crate::schedule::PlannedFault;
 pub use catalogue::{Fault, Nemesis};
+pub(crate) use lifecycle::effect_of as link_effect;
 
 /// What a fault was and did.
 #[derive(Clone, Debug, Serialize)]
@@ -50,7 +51,7 @@ impl FaultReport {
     }
 }
 
-fn title(kind: &str, node: Option<usize>) -> String {
+pub(crate) fn title(kind: &str, node: Option<usize>) -> String {
     node.map_or(kind.to_owned(), |node| format!("{kind} {node}"))
 }
 
@@ -65,19 +66,19 @@ pub enum Effect {
 }
 
 impl Effect {
-    fn of(measured: bool, text: String) -> Self {
+    pub(crate) fn of(measured: bool, text: String) -> Self {
         if measured { Self::Measured(text) } else { Self::None(text) }
     }
 
     /// Both together: without effect if one of them was.
-    fn and(&self, other: &Self) -> Self {
+    pub(crate) fn and(&self, other: &Self) -> Self {
         let (one, two) = (self.text(), other.text());
         let text = if one.is_empty() { two.to_owned() } else { format!("{one}; {two}") };
         let measured = matches!((self, other), (Self::Measured(_), Self::Measured(_)));
         Self::of(measured, text)
     }
 
-    fn text(&self) -> &str {
+    pub(crate) fn text(&self) -> &str {
         match self {
             Self::Measured(text) | Self::None(text) => text,
         }

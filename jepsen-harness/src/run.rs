@@ -140,6 +140,8 @@ pub async fn run_scenario(
 ) -> Result<Outcome> {
     prepare(&plan.directory)?;
     let paths: Vec<PathBuf> = plan.workloads.iter().map(|kind| history_path(plan, *kind)).collect();
+    let settings = plan.workloads.iter().map(|kind| kind.question().settings());
+    crate::archive::write_settings(&plan.directory, paths.iter().zip(settings))?;
     let histories = Histories::create(&paths)
         .with_context(|| format!("cannot write histories to {}", plan.directory.display()))?;
 
@@ -394,7 +396,8 @@ async fn heal(
     let settled_ms = settled.elapsed().as_millis();
     progress("load finished and faults healed; running the final reads");
     let mut keys = 0;
-    for workload in workloads {
+    // A workload in which nothing succeeded is void, and failed reads would not make it a violation.
+    for workload in workloads.iter_mut().filter(|it| it.counts().acknowledged > 0) {
         match workload.read_all(&cluster.apis()).await {
             Ok(count) => keys += count as u64,
             Err(error) => {
@@ -404,7 +407,7 @@ async fn heal(
         }
     }
     let detail = format!("{} reads, leader after {settled_ms} ms", grouped(keys));
-    Some(Row::new(PART, Verdict::Holds, detail))
+    Some(Row::new(PART, if keys == 0 { Verdict::Void } else { Verdict::Holds }, detail))
 }
 
 /// The nodes did nothing odd, and stop when asked.
@@ -457,8 +460,18 @@ fn complaints_row(plan: &Plan, workload: &Workload) -> Option<Row> {
 }
 
 fn faults_row(plan: &Plan, planned: &[PlannedFault], faults: &[FaultReport]) -> Row {
+    faults_verdict(&plan.faults, plan.faults_min, planned, faults)
+}
+
+/// Whether at least `least` of the `wanted` faults were injected, and each had an effect.
+pub(crate) fn faults_verdict(
+    wanted: &[Fault],
+    least: usize,
+    planned: &[PlannedFault],
+    faults: &[FaultReport],
+) -> Row {
     const PART: &str = "faults had an effect";
-    if plan.faults.is_empty() {
+    if wanted.is_empty() {
         return Row::new(PART, Verdict::Holds, "none was asked for");
     }
     let idle: Vec<String> = faults
@@ -473,8 +486,7 @@ fn faults_row(plan: &Plan, planned: &[PlannedFault], faults: &[FaultReport]) -> 
     }
     let titles: Vec<String> = faults.iter().map(FaultReport::title).collect();
     let mut detail = format!("{} of {}: {}", faults.len(), planned.len(), titles.join(", "));
-    let spared: Vec<String> = plan
-        .faults
+    let spared: Vec<String> = wanted
         .iter()
         .map(Fault::to_string)
         .filter(|name| faults.iter().all(|fault| fault.kind != *name))
@@ -482,8 +494,8 @@ fn faults_row(plan: &Plan, planned: &[PlannedFault], faults: &[FaultReport]) -> 
     if !spared.is_empty() {
         detail = format!("{detail}; never injected: {}", spared.join(", "));
     }
-    if faults.len() < plan.faults_min {
-        let detail = format!("{detail}; at least {} wanted", plan.faults_min);
+    if faults.len() < least {
+        let detail = format!("{detail}; at least {least} wanted");
         return Row::new(PART, Verdict::Void, detail);
     }
     Row::new(PART, Verdict::Holds, detail)

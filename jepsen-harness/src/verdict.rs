@@ -92,13 +92,13 @@ pub fn table(rows: &[Row]) -> String {
     text
 }
 
-/// The rows as a JUnit document, for machines that collect test results.
+/// The rows as a JUnit document. A void row is an error, because a skipped test would count as a pass.
 #[must_use]
 pub fn junit(suite: &str, rows: &[Row]) -> String {
     let count = |verdict| rows.iter().filter(|row| row.verdict == verdict).count();
     let mut text = format!(
         "<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n\
-         <testsuite name=\"{}\" tests=\"{}\" failures=\"{}\" skipped=\"{}\">\n",
+         <testsuite name=\"{}\" tests=\"{}\" failures=\"{}\" skipped=\"0\" errors=\"{}\">\n",
         escape(suite),
         rows.len(),
         count(Verdict::Violated),
@@ -108,7 +108,7 @@ pub fn junit(suite: &str, rows: &[Row]) -> String {
         let (open, close) = match row.verdict {
             Verdict::Holds => ("<system-out>", "</system-out>"),
             Verdict::Violated => ("<failure>", "</failure>"),
-            Verdict::Void => ("<skipped/><system-out>", "</system-out>"),
+            Verdict::Void => ("<error type=\"void\">", "</error>"),
         };
         writeln!(
             text,
@@ -190,6 +190,15 @@ mod tests {
         let text = junit("verify", &[Row::new("a<b", Verdict::Violated, "x & \u{1b}y")]);
         assert!(text.contains("tests=\"1\" failures=\"1\" skipped=\"0\""), "{text}");
         assert!(text.contains("name=\"a&lt;b\"><failure>x &amp; y</failure>"), "{text}");
+    }
+
+    #[test]
+    fn junit_does_not_let_a_void_row_pass() {
+        let text = junit("jepsen", &[Row::new("operations", Verdict::Void, "none")]);
+        assert!(
+            text.contains("errors=\"1\"") && text.contains("<error type=\"void\">none</error>"),
+            "{text}"
+        );
     }
 
     #[test]

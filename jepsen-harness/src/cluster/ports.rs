@@ -18,7 +18,7 @@ const COUNT: u16 = 12_000;
 const _: () = assert!(FIRST + COUNT < 32_768);
 
 /// This many different free addresses on the loopback interface.
-pub(super) fn free(count: usize) -> Result<Vec<SocketAddr>> {
+pub(crate) fn free(count: usize) -> Result<Vec<SocketAddr>> {
     // Two runs that start at the same time must not try the same ports in the same order.
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     let seed = u64::from(now.subsec_nanos()) << 32 | u64::from(std::process::id());

@@ -144,7 +144,7 @@ pub(super) async fn end(held: Held, cluster: &mut Cluster) -> Result<Effect> {
     }
 }
 
-fn effect_of(condition: Condition, traffic: Traffic) -> Effect {
+pub(crate) fn effect_of(condition: Condition, traffic: Traffic) -> Effect {
     if condition.cut {
         partition::effect(traffic)
     } else {

@@ -278,7 +278,13 @@ impl Asked<'_> {
         let body =
             json!({"TableName": self.table, "Key": self.key(), "ConsistentRead": consistent});
         match client.call("GetItem", &body).await {
-            Outcome::Ok(answer) => self.read_item(answer.get("Item").and_then(Value::as_object)),
+            Outcome::Ok(answer) => match &answer["Item"] {
+                item @ (Value::Null | Value::Object(_)) => self.read_item(item.as_object()),
+                other
+                @ (Value::Bool(_) | Value::Number(_) | Value::String(_) | Value::Array(_)) => {
+                    Err(format!("an item that nobody wrote: {other}"))
+                }
+            },
             other @ (Outcome::ConditionFailed { .. }
             | Outcome::Refused(_)
             | Outcome::Unknown(_)) => read_failed(other),
@@ -289,8 +295,12 @@ impl Asked<'_> {
         Ok(match (self.kind, item) {
             (Kind::Counter, None) => Completion::read(0),
             (Kind::Set, item) => {
-                let elements = item.and_then(|item| item.get("s")?.get("NS")?.as_array());
-                let elements = elements.map_or(&[][..], Vec::as_slice);
+                let elements = match item.and_then(|item| item.get("s")) {
+                    None => &[][..],
+                    Some(set) => {
+                        set["NS"].as_array().ok_or_else(|| format!("no set of numbers: {set}"))?
+                    }
+                };
                 let numbers: Option<Vec<i64>> =
                     elements.iter().map(|one| one.as_str()?.parse().ok()).collect();
                 let numbers = numbers.ok_or_else(|| format!("no set of numbers: {elements:?}"))?;
@@ -334,7 +344,11 @@ impl Asked<'_> {
             return match client.call("DescribeTable", &json!({"TableName": name})).await {
                 Outcome::Ok(answer) => {
                     let units = &answer["Table"]["ProvisionedThroughput"]["ReadCapacityUnits"];
-                    Ok(Completion::read(units.as_i64()))
+                    Ok(Completion::read(
+                        units
+                            .as_i64()
+                            .ok_or_else(|| format!("a table that nobody made: {answer}"))?,
+                    ))
                 }
                 Outcome::Refused(reason) if reason.code == "ResourceNotFoundException" => {
                     Ok(Completion::read(None::<i64>))

@@ -5,7 +5,7 @@ use ringleader_client::{Client, Outcome};
 use serde_json::{Value, json};
 
 use crate::generator::Operation;
-use crate::history::Function;
+use crate::history::{Fields, Function};
 use crate::recorder::Completion;
 
 /// How reads are answered.
@@ -30,10 +30,7 @@ pub(super) async fn ask(
             let serializable = reads == EtcdReads::Serializable;
             let body = json!({"key": key, "serializable": serializable});
             match client.post("/v3/kv/range", &body).await {
-                Outcome::Ok(answer) => match value_in(&answer) {
-                    Ok(value) => Completion::read(value),
-                    Err(error) => Completion::NoEffect(error),
-                },
+                Outcome::Ok(answer) => Completion::read(value_in(&answer)),
                 Outcome::Refused(reason) | Outcome::Unknown(reason) => {
                     Completion::NoEffect(reason.to_string())
                 }
@@ -49,10 +46,13 @@ pub(super) async fn ask(
             let body = transaction(&key, operation);
             match client.post("/v3/kv/txn", &body).await {
                 Outcome::Ok(answer) if answer["succeeded"] == true => Completion::done(),
-                Outcome::Ok(answer) => match value_in(&answer["responses"][0]["response_range"]) {
-                    Ok(old) => Completion::condition_failed(old),
-                    Err(error) => Completion::Unknown(error),
-                },
+                Outcome::Ok(answer) => {
+                    let old = value_in(&answer["responses"][0]["response_range"]);
+                    Completion::Done(Fields::from_iter([
+                        ("failed".to_owned(), true.into()),
+                        ("old".to_owned(), old),
+                    ]))
+                }
                 other @ (Outcome::ConditionFailed { .. }
                 | Outcome::Refused(_)
                 | Outcome::Unknown(_)) => written(other),
@@ -97,12 +97,20 @@ fn written(outcome: Outcome<Value>) -> Completion {
     }
 }
 
-/// The number under the only key of a range; `None` if there is none.
-fn value_in(answer: &Value) -> Result<Option<i64>, String> {
-    let Some(first) = answer["kvs"].get(0) else { return Ok(None) };
-    let text = first["value"].as_str().and_then(unbase64);
-    let value = text.and_then(|text| String::from_utf8(text).ok()?.parse().ok());
-    value.map(Some).ok_or_else(|| format!("a value that nobody wrote: {first}"))
+/// The number under the only key of a range, or null if there is none. Anything else becomes a text,
+/// which no client writes, so the checker rejects the history.
+fn value_in(answer: &Value) -> Value {
+    let found = &answer["kvs"];
+    let number = match found.as_array().map(Vec::as_slice) {
+        None if found.is_null() => return Value::Null,
+        Some([]) => return Value::Null,
+        Some([only]) => only["value"].as_str().and_then(unbase64).and_then(|bytes| {
+            let text = String::from_utf8(bytes).ok()?;
+            text.parse::<i64>().ok().filter(|number| number.to_string() == text)
+        }),
+        Some(_) | None => None,
+    };
+    number.map_or_else(|| format!("garbage {found}").into(), Value::from)
 }
 
 fn number(value: &Value) -> String {
@@ -164,8 +172,21 @@ mod tests {
     #[test]
     fn a_failed_condition_tells_what_was_there() {
         let answer = json!({"kvs": [{"key": "azE=", "value": "MTc="}], "count": "1"});
-        assert_eq!(value_in(&answer), Ok(Some(17)));
-        assert_eq!(value_in(&json!({"header": {}})), Ok(None));
-        assert!(value_in(&json!({"kvs": [{"value": "eA=="}]})).is_err());
+        assert_eq!(value_in(&answer), 17);
+        assert_eq!(value_in(&json!({"header": {}})), Value::Null);
+    }
+
+    #[test]
+    fn bytes_that_no_client_wrote_are_recorded_as_text() {
+        let one = |bytes: &[u8]| json!({"value": base64(bytes)});
+        for found in [
+            json!([one(b"x")]),
+            json!([one(b"017")]),
+            json!([{}]),
+            json!([one(b"1"), one(b"2")]),
+            json!(7),
+        ] {
+            assert!(value_in(&json!({"kvs": found})).is_string(), "{found}");
+        }
     }
 }

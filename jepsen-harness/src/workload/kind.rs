@@ -135,6 +135,18 @@ impl Question {
         }
     }
 
+    /// The model and the level, as `lincheck` names them.
+    pub(crate) fn settings(self) -> (&'static str, &'static str) {
+        match self {
+            Self::Items => ("item", "linearizable"),
+            Self::Registers => ("cas-register", "linearizable"),
+            Self::Counters => ("counter", "linearizable"),
+            Self::Sets => ("set", "linearizable"),
+            Self::Transactions => ("versioned", "strict-serializable"),
+            Self::Sessions => ("item", "monotonic-reads"),
+        }
+    }
+
     /// How `lincheck check` is asked the same.
     #[must_use]
     pub fn arguments(self) -> &'static str {

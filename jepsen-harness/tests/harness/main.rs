@@ -2,6 +2,7 @@
 
 mod arguments;
 mod cluster;
+mod exec;
 mod judge;
 mod lonely;
 mod proxy;

@@ -1,32 +1,29 @@
 //! `jepsen`: fault-injection runs against a cluster of real processes.
 
-use std::fs;
-use std::net::{SocketAddr, ToSocketAddrs};
+mod shrink;
+mod system;
+
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
-use std::time::Duration;
 
 use clap::builder::PossibleValue;
 use clap::{Args, CommandFactory, Parser, Subcommand, ValueEnum};
 use jepsen_harness::archive::{Archive, Record, remove_disks};
-use jepsen_harness::binaries::{invocation, results_directory};
-use jepsen_harness::cluster::{NotANode, Reads};
+use jepsen_harness::binaries::results_directory;
 use jepsen_harness::command::{self, Failure, UNUSABLE, VOID};
-use jepsen_harness::nemesis::scaling;
-use jepsen_harness::nemesis::{Fault, catalogue};
+use jepsen_harness::exec::{self, Finished};
+use jepsen_harness::nemesis::{catalogue, scaling};
 use jepsen_harness::output;
 use jepsen_harness::progress::Progress;
 use jepsen_harness::report::statistics::next_write_ms;
-use jepsen_harness::report::{self, Report};
-use jepsen_harness::run::{Outcome, Plan, run_scenario};
-use jepsen_harness::scenario::Scenario;
-use jepsen_harness::schedule::seconds_min;
 use jepsen_harness::summary::Summary;
 use jepsen_harness::verdict::{Row, Verdict, junit, overall, table};
-use jepsen_harness::workload::{EtcdReads, Kind, Load, Size, Target};
+use jepsen_harness::workload::Kind;
 use serde_json::json;
 
-/// Inject faults into a three-node cluster under load, and check the client histories for
+use system::{System, command_line};
+
+/// Inject faults into a cluster under load, and check the client histories for
 /// consistency violations.
 #[derive(Parser)]
 #[command(
@@ -39,7 +36,9 @@ use serde_json::json;
   jepsen run --faults pause-leader+delay,bridge+lose --seconds 30
   jepsen run --partitions 64 --faults kill,kill-for-good,join,kill-zone --seconds 60
   jepsen run --target etcd --workload register --faults kill-leader,isolate-leader
+  jepsen run --target exec --config system.toml
   jepsen replay 7
+  jepsen shrink 7
 
 Exit codes: 0 holds, 1 violated, 2 bad arguments, 3 void (inconclusive), 101 a program is
 missing or did not build."
@@ -62,6 +61,8 @@ enum Command {
         /// Its number in `jepsen list`, or its directory.
         run: String,
     },
+    /// Find a shorter run with fewer faults that fails like a recorded one, and count how often it fails.
+    Shrink(shrink::Arguments),
     /// Print a shell completion script.
     Completions {
         /// The shell to write the script for.
@@ -79,6 +80,8 @@ enum TargetName {
     /// etcd 3.4 or later, through its HTTP gateway: three members started by the harness, or those at
     /// `--endpoint`.
     Etcd,
+    /// Any system, whose commands and client program `--config` describes.
+    Exec,
 }
 
 /// The expected result of a run.
@@ -90,16 +93,25 @@ enum Expected {
     Violation,
 }
 
-#[derive(Args)]
+#[derive(Args, Clone)]
 #[allow(clippy::struct_excessive_bools, reason = "each is a flag")]
 struct RunArguments {
     /// The workloads, comma-separated; see `jepsen list`. Several share the cluster, the clients
-    /// and the rate; `all` runs every one.
-    #[arg(long, default_value = "item")]
-    workload: String,
+    /// and the rate; `all` runs every one [default: item; for exec, all that the client supports].
+    #[arg(long)]
+    workload: Option<String>,
     /// The system under test.
     #[arg(long, value_enum, default_value_t = TargetName::Ringleader)]
     target: TargetName,
+    /// For exec: the TOML file that describes the system.
+    #[arg(long, value_name = "FILE")]
+    config: Option<PathBuf>,
+    /// For exec: the consistency or isolation level to check, instead of each workload's own.
+    #[arg(long)]
+    level: Option<String>,
+    /// For exec: a variable for the commands of the nodes and the clients; may be repeated.
+    #[arg(long, value_name = "NAME=VALUE")]
+    env: Vec<String>,
     /// The address of an external server; may be repeated. An external server supports only
     /// client-side network faults: partition-clients.
     #[arg(long, value_name = "HOST:PORT")]
@@ -108,9 +120,10 @@ struct RunArguments {
     #[arg(long)]
     serializable: bool,
     /// The faults to inject in turn, comma-separated; see `jepsen list`. `a+b` injects both at once;
-    /// `none` for none, `all` for each alone.
-    #[arg(long, default_value = "kill,pause,isolate,isolate-leader,kill-all")]
-    faults: String,
+    /// `none` for none, `all` for each alone [default: kill,pause,isolate,isolate-leader,kill-all; for exec,
+    /// those in the file, or those of these that apply].
+    #[arg(long)]
+    faults: Option<String>,
     /// The duration of the load.
     #[arg(long, default_value_t = 20, value_parser = clap::value_parser!(u64).range(1..=86_400))]
     seconds: u64,
@@ -173,7 +186,8 @@ fn main() -> ExitCode {
         Command::List => command::main(async { command::print(&list(), 0).map(|()| 0) }),
         Command::Run(arguments) => command::main(run_all(*arguments)),
         Command::Kv(arguments) => command::main(arguments.run()),
-        Command::Replay { run } => command::main(replay(run)),
+        Command::Replay { run } => command::main(async { run_all(recorded(&run)?.1).await }),
+        Command::Shrink(arguments) => command::main(shrink::run(arguments)),
         Command::Completions { shell } => {
             command::main(async { command::completions(shell, Arguments::command()) })
         }
@@ -184,7 +198,8 @@ fn archive() -> Archive {
     Archive::new(results_directory("jepsen"))
 }
 
-async fn replay(run: String) -> Result<u8, Failure> {
+/// The directory and the arguments of a recorded run, by its number or its directory.
+fn recorded(run: &str) -> Result<(PathBuf, RunArguments), Failure> {
     let directory = run.parse().map_or_else(|_| run.into(), |number| archive().directory(number));
     let record = Record::read(&directory).map_err(Failure::with(UNUSABLE))?;
     let words = std::iter::once("jepsen").chain(record.arguments.iter().map(String::as_str));
@@ -196,8 +211,8 @@ async fn replay(run: String) -> Result<u8, Failure> {
         );
         return Err(Failure::unusable(text));
     };
-    output::tell(&format!("{} {}", invocation("jepsen"), record.arguments.join(" ")));
-    run_all(*arguments).await
+    output::tell(&command_line(&record.arguments));
+    Ok((directory, *arguments))
 }
 
 fn list() -> String {
@@ -207,6 +222,8 @@ fn list() -> String {
         let (promise, arguments) = (question.promise(), question.arguments());
         text.extend([format!("  {name:21}  {}\n{:25}{promise}: {arguments}\n", kind.does(), "")]);
     }
+    text += "workloads of --target exec:\n";
+    text.extend(exec::workloads().map(|(name, does)| format!("  {name:21}  {does}\n")));
     text += "faults:\n";
     for (number, nemesis) in catalogue::ALL.iter().chain(scaling::ALL).enumerate() {
         if number == catalogue::ALL.len() {
@@ -230,29 +247,10 @@ fn list() -> String {
 }
 
 async fn run_all(arguments: RunArguments) -> Result<u8, Failure> {
-    let faults = catalogue::faults(&arguments.faults).map_err(Failure::unusable)?;
-    let workloads = parse_workloads(&arguments.workload)?;
-    let target = target(&arguments, &workloads, &faults)?;
-    let seconds_min = seconds_min(faults.len());
-    if arguments.seconds < seconds_min {
-        return Err(Failure::unusable(format!(
-            "--seconds {} is too short for {} faults; at least {seconds_min}, or fewer in --faults",
-            arguments.seconds,
-            faults.len()
-        )));
-    }
     let last_seed = command::last_seed(arguments.seed, arguments.repeat)?;
     let out = arguments.out.clone().unwrap_or_else(|| results_directory("jepsen"));
-    command::writable(&out, arguments.junit.as_deref())?;
     let progress = Progress::start();
-    let server = match arguments.target {
-        TargetName::Ringleader => command::programs(arguments.server.as_ref(), &[])?.0,
-        TargetName::Etcd if arguments.endpoint.is_empty() => {
-            command::installed("etcd", "Debian's package etcd-server", arguments.server.as_ref())?
-        }
-        TargetName::Dynamodb | TargetName::Etcd => PathBuf::new(),
-    };
-    let scenario = scenario(&arguments, &faults, &server)?;
+    let system = System::of(&arguments, || command::writable(&out, arguments.junit.as_deref()))?;
     let mut runs = Vec::new();
     let mut rows: Vec<Row> = Vec::new();
     let mut summary = Summary::default();
@@ -264,31 +262,19 @@ async fn run_all(arguments: RunArguments) -> Result<u8, Failure> {
             (Some(out), 1) => out.clone(),
             (Some(out), _) => out.join(format!("seed-{seed}")),
         };
-        let plan =
-            plan(&arguments, (&workloads, &faults), &target, seed, server.clone(), directory);
-        let mut record = Record::new(words(&arguments, seed));
-        let kept = fs::create_dir_all(&plan.directory).map_err(anyhow::Error::from);
-        kept.and_then(|()| record.write(&plan.directory)).map_err(Failure::with(UNUSABLE))?;
-        let outcome = run_scenario(&plan, &scenario, &|text| progress.say(text)).await;
-        let outcome = outcome.map_err(|error| {
-            let foreign = arguments.server.is_some() && error.is::<NotANode>();
-            Failure { code: if foreign { UNUSABLE } else { VOID }, error }
-        })?;
-        let verdict = outcome.verdict();
+        let finished = system.run(&arguments, seed, &directory, &|text| progress.say(text)).await?;
+        let verdict = finished.outcome.verdict();
         progress.say(&format!("seed {seed}: {verdict}"));
-        write_report(&plan, &outcome, &record.arguments).map_err(Failure::with(VOID))?;
-        record.verdict = Some(verdict.word().to_owned());
-        record.write(&plan.directory).map_err(Failure::with(VOID))?;
         if arguments.out.is_none() && verdict == Verdict::Holds {
-            remove_disks(&plan.directory).map_err(|it| Failure::with(VOID)(it.into()))?;
+            remove_disks(&directory).map_err(|it| Failure::with(VOID)(it.into()))?;
         }
-        summary.add(&outcome);
+        summary.add(&finished.outcome);
         if !arguments.json {
-            command::print(&text(seed, &plan, &outcome), verdict.exit_code())?;
+            command::print(&text(seed, &directory, &finished), verdict.exit_code())?;
         }
-        runs.push(document(seed, &outcome));
+        runs.push(document(seed, &finished));
         let seeded = |row: Row| Row { part: format!("seed {seed}: {}", row.part), ..row };
-        rows.extend(outcome.rows.into_iter().map(seeded));
+        rows.extend(finished.outcome.rows.into_iter().map(seeded));
     }
     if let Some(file) = &arguments.junit {
         command::write_junit(file, &junit("jepsen", &rows))?;
@@ -321,9 +307,10 @@ async fn run_all(arguments: RunArguments) -> Result<u8, Failure> {
 }
 
 /// What one run came to, for people.
-fn text(seed: u64, plan: &Plan, outcome: &Outcome) -> String {
+fn text(seed: u64, directory: &Path, finished: &Finished) -> String {
+    let outcome = &finished.outcome;
     let mut drawings = String::new();
-    for (headline, drawing) in outcome.counterexamples() {
+    for (headline, drawing) in finished.counterexamples.iter().cloned() {
         drawings.extend([headline, ":\n\n".into(), drawing, "\n".into()]);
     }
     format!(
@@ -331,149 +318,20 @@ fn text(seed: u64, plan: &Plan, outcome: &Outcome) -> String {
         outcome.verdict(),
         table(&outcome.rows),
         drawings,
-        plan.directory.join("report.html").display()
+        directory.join("report.html").display()
     )
 }
 
-/// What is spoken, and to whom; nobody of ours is started if there is anybody.
-fn target(
-    arguments: &RunArguments,
-    workloads: &[Kind],
-    faults: &[Fault],
-) -> Result<(Target, Vec<SocketAddr>), Failure> {
-    let reads =
-        if arguments.serializable { EtcdReads::Serializable } else { EtcdReads::Linearizable };
-    let target = match arguments.target {
-        TargetName::Ringleader | TargetName::Dynamodb => Target::Dynamo,
-        TargetName::Etcd => Target::Etcd(reads),
-    };
-    if arguments.serializable && arguments.target != TargetName::Etcd {
-        return Err(Failure::unusable("--serializable is for --target etcd".into()));
-    }
-    let started = arguments.endpoint.is_empty();
-    let fits = match arguments.target {
-        TargetName::Ringleader => started,
-        TargetName::Dynamodb => !started,
-        TargetName::Etcd => true,
-    };
-    if !fits {
-        let text = "--endpoint is required for --target dynamodb, optional for etcd, and not allowed for ringleader";
-        return Err(Failure::unusable(text.into()));
-    }
-    if let Some(kind) = workloads.iter().find(|kind| !target.supports(**kind)) {
-        return Err(Failure::unusable(format!("etcd has no operations for --workload {kind}")));
-    }
-    let inside = faults.iter().find(|fault| !fault.is_outside());
-    if let (false, Some(fault)) = (arguments.endpoint.is_empty(), inside) {
-        return Err(Failure::unusable(format!(
-            "the fault {fault} cannot be injected into an external server; \
-             use --faults partition-clients or --faults none"
-        )));
-    }
-    let strange = faults.iter().find(|fault| !fault.fits_etcd());
-    if let (TargetName::Etcd, Some(fault)) = (arguments.target, strange) {
-        return Err(Failure::unusable(format!("the fault {fault} needs --target ringleader")));
-    }
-    let address = |text: &String| {
-        let authority = text.strip_prefix("http://").unwrap_or(text).trim_end_matches('/');
-        let found = authority.to_socket_addrs().ok().and_then(|mut all| all.next());
-        found.ok_or_else(|| Failure::unusable(format!("--endpoint {text} is not HOST:PORT")))
-    };
-    let endpoints: Result<Vec<SocketAddr>, Failure> =
-        arguments.endpoint.iter().map(address).collect();
-    Ok((target, endpoints?))
-}
-
-fn scenario(
-    arguments: &RunArguments,
-    faults: &[Fault],
-    server: &Path,
-) -> Result<Scenario, Failure> {
-    let mut scenario = Scenario::default();
-    scenario.large_tables = arguments.large_tables;
-    scenario.partitions = arguments.partitions.unwrap_or(0).into();
-    scenario.partition_bytes = arguments.partition_bytes;
-    if let Some(fault) = faults.iter().find(|it| it.needs_partitions() && scenario.partitions == 0)
-    {
-        return Err(Failure::unusable(format!("the fault {fault} needs --partitions")));
-    }
-    let is_ours = arguments.target == TargetName::Ringleader;
-    if scenario == Scenario::default() || (is_ours && scenario.is_supported_by(server)) {
-        return Ok(scenario);
-    }
-    let text = "--large-tables and --partitions need --target ringleader, and a server with the settings memory_bytes and split_bytes";
-    Err(Failure::unusable(text.into()))
-}
-
-fn parse_workloads(text: &str) -> Result<Vec<Kind>, Failure> {
-    if text == "all" {
-        return Ok(Kind::ALL.to_vec());
-    }
-    let mut kinds: Vec<Kind> = Vec::new();
-    for name in text.split(',') {
-        let kind = name.trim().parse().map_err(Failure::unusable)?;
-        if kinds.contains(&kind) {
-            return Err(Failure::unusable(format!("--workload {text} names {kind} twice")));
-        }
-        kinds.push(kind);
-    }
-    Ok(kinds)
-}
-
-fn plan(
-    arguments: &RunArguments,
-    (workloads, faults): (&[Kind], &[Fault]),
-    (target, endpoints): &(Target, Vec<SocketAddr>),
-    seed: u64,
-    server: PathBuf,
-    directory: PathBuf,
-) -> Plan {
-    Plan {
-        server,
-        directory,
-        load_time: Duration::from_secs(arguments.seconds),
-        reads: if arguments.read_index { Reads::ReadIndex } else { Reads::Lease },
-        faults: faults.to_vec(),
-        seed,
-        load: Load {
-            clients: usize::from(arguments.clients),
-            rate: arguments.rate,
-            timeout: Duration::from_millis(arguments.timeout_ms),
-        },
-        workloads: workloads.to_vec(),
-        target: *target,
-        endpoints: endpoints.clone(),
-        size: Size {
-            keys: usize::from(arguments.keys),
-            operations_per_key: arguments.operations_per_key,
-        },
-        faults_min: faults.len(),
-    }
-}
-
-fn write_report(plan: &Plan, outcome: &Outcome, words: &[String]) -> anyhow::Result<()> {
-    let diagrams = outcome.counterexamples();
-    let report = Report {
-        title: "jepsen run",
-        command: &format!("{} {}", invocation("jepsen"), words.join(" ")),
-        seed: plan.seed,
-        rows: &outcome.rows,
-        diagrams: &diagrams,
-        outcome: Some(outcome),
-    };
-    report::write(&plan.directory.join("report.html"), &report)?;
-    Ok(())
-}
-
 /// What does the run of one seed again.
-fn words(arguments: &RunArguments, seed: u64) -> Vec<String> {
+fn words(arguments: &RunArguments, system: &System, seed: u64) -> Vec<String> {
+    let (workloads, faults) = system.names();
     let name = |value: &dyn Fn() -> Option<PossibleValue>| {
         value().map(|it| it.get_name().to_owned()).unwrap_or_default()
     };
     let mut words = vec!["run".to_owned()];
     for (option, value) in [
-        ("--workload", arguments.workload.clone()),
-        ("--faults", arguments.faults.clone()),
+        ("--workload", arguments.workload.clone().unwrap_or_else(|| workloads.join(","))),
+        ("--faults", arguments.faults.clone().unwrap_or_else(|| fault_list(&faults))),
         ("--seconds", arguments.seconds.to_string()),
         ("--seed", seed.to_string()),
         ("--clients", arguments.clients.to_string()),
@@ -492,6 +350,12 @@ fn words(arguments: &RunArguments, seed: u64) -> Vec<String> {
     if let Some(server) = &arguments.server {
         words.extend(["--server".to_owned(), server.display().to_string()]);
     }
+    if let Some(config) = &arguments.config {
+        let config = std::path::absolute(config).unwrap_or_else(|_| config.clone());
+        words.extend(["--config".to_owned(), config.display().to_string()]);
+    }
+    words.extend(arguments.level.iter().map(|level| format!("--level={level}")));
+    words.extend(arguments.env.iter().map(|variable| format!("--env={variable}")));
     let flags = [
         (arguments.serializable, "--serializable"),
         (arguments.read_index, "--read-index"),
@@ -506,7 +370,13 @@ fn words(arguments: &RunArguments, seed: u64) -> Vec<String> {
     words
 }
 
-fn document(seed: u64, outcome: &Outcome) -> serde_json::Value {
+/// The value of `--faults` for these faults.
+fn fault_list(faults: &[String]) -> String {
+    if faults.is_empty() { "none".to_owned() } else { faults.join(",") }
+}
+
+fn document(seed: u64, finished: &Finished) -> serde_json::Value {
+    let outcome = &finished.outcome;
     let faults = outcome.faults.iter().map(|fault| {
         let mut document = json!(fault);
         document["next_write_ms"] = next_write_ms(&outcome.lines, fault).into();
@@ -518,8 +388,8 @@ fn document(seed: u64, outcome: &Outcome) -> serde_json::Value {
         "parts": outcome.rows,
         "operations": outcome.counts,
         "faults": faults.collect::<Vec<_>>(),
-        "counterexample": outcome.played.iter().find_map(|played| played.counterexample.as_ref()),
-        "history": outcome.played.first().map(|played| &played.history),
-        "histories": outcome.documents(),
+        "counterexample": finished.counterexamples.first().map(|(_, drawing)| drawing),
+        "history": finished.histories[0]["history"],
+        "histories": finished.histories,
     })
 }

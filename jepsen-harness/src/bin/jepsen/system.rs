@@ -1,0 +1,307 @@
+//! Turns the arguments of `jepsen run` into a system under test, and runs it once.
+
+use std::fs;
+use std::net::{SocketAddr, ToSocketAddrs};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use jepsen_harness::archive::Record;
+use jepsen_harness::binaries::invocation;
+use jepsen_harness::cluster::{NotANode, Reads};
+use jepsen_harness::command::{self, Failure, UNUSABLE, VOID};
+use jepsen_harness::exec::{self, Choices, Finished, Test, Unusable};
+use jepsen_harness::nemesis::{Fault, catalogue};
+use jepsen_harness::report::{self, Report};
+use jepsen_harness::run::{Plan, run_scenario};
+use jepsen_harness::scenario::Scenario;
+use jepsen_harness::schedule::seconds_min;
+use jepsen_harness::workload::{EtcdReads, Kind, Load, Size, Target};
+
+use crate::{RunArguments, TargetName, words};
+
+const USUAL_FAULTS: &str = "kill,pause,isolate,isolate-leader,kill-all";
+
+/// A system with its workloads and faults.
+pub(crate) enum System {
+    /// One whose API the harness speaks.
+    Known {
+        workloads: Vec<Kind>,
+        faults: Vec<Fault>,
+        target: (Target, Vec<SocketAddr>),
+        server: PathBuf,
+        scenario: Scenario,
+    },
+    Exec(Box<Test>),
+}
+
+impl System {
+    /// Checks the arguments. `prepare` runs before anything is built.
+    pub(crate) fn of(
+        arguments: &RunArguments,
+        prepare: impl FnOnce() -> Result<(), Failure>,
+    ) -> Result<Self, Failure> {
+        if let Some(test) = test(arguments)? {
+            fit(arguments.seconds, test.faults())?;
+            prepare()?;
+            return Ok(Self::Exec(Box::new(test)));
+        }
+        let faults = arguments.faults.as_deref().unwrap_or(USUAL_FAULTS);
+        let faults = catalogue::faults(faults).map_err(Failure::unusable)?;
+        let workloads = parse_workloads(arguments.workload.as_deref().unwrap_or("item"))?;
+        let target = target(arguments, &workloads, &faults)?;
+        fit(arguments.seconds, &faults)?;
+        prepare()?;
+        let server = match arguments.target {
+            TargetName::Ringleader => command::programs(arguments.server.as_ref(), &[])?.0,
+            TargetName::Etcd if arguments.endpoint.is_empty() => command::installed(
+                "etcd",
+                "Debian's package etcd-server",
+                arguments.server.as_ref(),
+            )?,
+            TargetName::Dynamodb | TargetName::Etcd | TargetName::Exec => PathBuf::new(),
+        };
+        let scenario = scenario(arguments, &faults, &server)?;
+        Ok(Self::Known { workloads, faults, target, server, scenario })
+    }
+
+    /// The names of its workloads, and of its faults.
+    pub(crate) fn names(&self) -> (Vec<String>, Vec<String>) {
+        let (workloads, faults) = match self {
+            Self::Known { workloads, faults, .. } => {
+                (workloads.iter().map(|it| it.name()).collect(), &faults[..])
+            }
+            Self::Exec(test) => (test.workloads(), test.faults()),
+        };
+        (
+            workloads.into_iter().map(str::to_owned).collect(),
+            faults.iter().map(Fault::to_string).collect(),
+        )
+    }
+
+    /// Runs one seed, and leaves its record and its report in `directory`.
+    pub(crate) async fn run(
+        &self,
+        arguments: &RunArguments,
+        seed: u64,
+        directory: &Path,
+        progress: &dyn Fn(&str),
+    ) -> Result<Finished, Failure> {
+        let mut record = Record::new(words(arguments, self, seed));
+        let kept = fs::create_dir_all(directory).map_err(anyhow::Error::from);
+        kept.and_then(|()| record.write(directory)).map_err(Failure::with(UNUSABLE))?;
+        let finished = match self {
+            Self::Known { workloads, faults, target, server, scenario } => {
+                let plan = plan(
+                    arguments,
+                    (workloads, faults),
+                    target,
+                    seed,
+                    server.clone(),
+                    directory.to_owned(),
+                );
+                run_scenario(&plan, scenario, progress).await.map(Finished::from)
+            }
+            Self::Exec(test) => {
+                let (load_time, (load, size)) =
+                    (Duration::from_secs(arguments.seconds), load(arguments));
+                test.run(
+                    &exec::Run::new(directory.to_owned(), load_time, seed, load, size),
+                    progress,
+                )
+                .await
+            }
+        };
+        let finished = finished.map_err(|error| {
+            let is_unusable =
+                error.is::<Unusable>() || arguments.server.is_some() && error.is::<NotANode>();
+            Failure { code: if is_unusable { UNUSABLE } else { VOID }, error }
+        })?;
+        let report = Report {
+            title: "jepsen run",
+            command: &command_line(&record.arguments),
+            seed,
+            rows: &finished.outcome.rows,
+            diagrams: &finished.counterexamples,
+            outcome: Some(&finished.outcome),
+        };
+        report::write(&directory.join("report.html"), &report)
+            .map_err(|it| Failure::with(VOID)(it.into()))?;
+        record.verdict = Some(finished.outcome.verdict().word().to_owned());
+        record.write(directory).map_err(Failure::with(VOID))?;
+        Ok(finished)
+    }
+}
+
+/// The command with these arguments, as it is typed in a shell.
+pub(crate) fn command_line(words: &[String]) -> String {
+    let quoted = words.iter().map(|word| {
+        let is_plain = word.chars().all(|it| it.is_ascii_alphanumeric() || "-_=+,./:".contains(it));
+        if is_plain && !word.is_empty() {
+            word.clone()
+        } else {
+            format!("'{}'", word.replace('\'', "'\\''"))
+        }
+    });
+    std::iter::once(invocation("jepsen")).chain(quoted).collect::<Vec<_>>().join(" ")
+}
+
+fn fit(seconds: u64, faults: &[Fault]) -> Result<(), Failure> {
+    let (count, least) = (faults.len(), seconds_min(faults.len()));
+    if seconds >= least {
+        return Ok(());
+    }
+    Err(Failure::unusable(format!(
+        "--seconds {seconds} is too short for {count} faults; at least {least}, or fewer in --faults"
+    )))
+}
+
+/// The test that `--target exec` describes.
+fn test(arguments: &RunArguments) -> Result<Option<Test>, Failure> {
+    let is_exec = arguments.target == TargetName::Exec;
+    let options = [
+        ("--config", true, arguments.config.is_some()),
+        ("--level", true, arguments.level.is_some()),
+        ("--env", true, !arguments.env.is_empty()),
+        ("--endpoint", false, !arguments.endpoint.is_empty()),
+        ("--server", false, arguments.server.is_some()),
+        ("--serializable", false, arguments.serializable),
+        ("--read-index", false, arguments.read_index),
+        ("--large-tables", false, arguments.large_tables),
+        ("--partitions", false, arguments.partitions.is_some()),
+    ];
+    if let Some((option, ..)) =
+        options.iter().find(|(_, for_exec, is_given)| *is_given && *for_exec != is_exec)
+    {
+        let relation = if is_exec { "does not apply to" } else { "needs" };
+        return Err(Failure::unusable(format!("{option} {relation} --target exec")));
+    }
+    if !is_exec {
+        return Ok(None);
+    }
+    let file = arguments
+        .config
+        .as_ref()
+        .ok_or_else(|| Failure::unusable("--target exec needs --config FILE".into()))?;
+    let mut choices = Choices::default();
+    choices.workloads.clone_from(&arguments.workload);
+    choices.faults.clone_from(&arguments.faults);
+    choices.level.clone_from(&arguments.level);
+    choices.env.clone_from(&arguments.env);
+    Test::read(file, &choices).map(Some).map_err(Failure::with(UNUSABLE))
+}
+
+fn load(arguments: &RunArguments) -> (Load, Size) {
+    let RunArguments { clients, rate, timeout_ms, keys, operations_per_key, .. } = *arguments;
+    let load = Load { clients: clients.into(), rate, timeout: Duration::from_millis(timeout_ms) };
+    (load, Size { keys: keys.into(), operations_per_key })
+}
+
+/// What is spoken, and to whom; nobody of ours is started if there is anybody.
+fn target(
+    arguments: &RunArguments,
+    workloads: &[Kind],
+    faults: &[Fault],
+) -> Result<(Target, Vec<SocketAddr>), Failure> {
+    let reads =
+        if arguments.serializable { EtcdReads::Serializable } else { EtcdReads::Linearizable };
+    let target = match arguments.target {
+        TargetName::Ringleader | TargetName::Dynamodb | TargetName::Exec => Target::Dynamo,
+        TargetName::Etcd => Target::Etcd(reads),
+    };
+    if arguments.serializable && arguments.target != TargetName::Etcd {
+        return Err(Failure::unusable("--serializable is for --target etcd".into()));
+    }
+    let started = arguments.endpoint.is_empty();
+    let fits = match arguments.target {
+        TargetName::Ringleader | TargetName::Exec => started,
+        TargetName::Dynamodb => !started,
+        TargetName::Etcd => true,
+    };
+    if !fits {
+        let text = "--endpoint is required for --target dynamodb, optional for etcd, and not allowed for ringleader";
+        return Err(Failure::unusable(text.into()));
+    }
+    if let Some(kind) = workloads.iter().find(|kind| !target.supports(**kind)) {
+        return Err(Failure::unusable(format!("etcd has no operations for --workload {kind}")));
+    }
+    let inside = faults.iter().find(|fault| !fault.is_outside());
+    if let (false, Some(fault)) = (arguments.endpoint.is_empty(), inside) {
+        return Err(Failure::unusable(format!(
+            "the fault {fault} cannot be injected into an external server; \
+             use --faults partition-clients or --faults none"
+        )));
+    }
+    let strange = faults.iter().find(|fault| !fault.fits_etcd());
+    if let (TargetName::Etcd, Some(fault)) = (arguments.target, strange) {
+        return Err(Failure::unusable(format!("the fault {fault} needs --target ringleader")));
+    }
+    let address = |text: &String| {
+        let authority = text.strip_prefix("http://").unwrap_or(text).trim_end_matches('/');
+        let found = authority.to_socket_addrs().ok().and_then(|mut all| all.next());
+        found.ok_or_else(|| Failure::unusable(format!("--endpoint {text} is not HOST:PORT")))
+    };
+    let endpoints: Result<Vec<SocketAddr>, Failure> =
+        arguments.endpoint.iter().map(address).collect();
+    Ok((target, endpoints?))
+}
+
+fn scenario(
+    arguments: &RunArguments,
+    faults: &[Fault],
+    server: &Path,
+) -> Result<Scenario, Failure> {
+    let mut scenario = Scenario::default();
+    scenario.large_tables = arguments.large_tables;
+    scenario.partitions = arguments.partitions.unwrap_or(0).into();
+    scenario.partition_bytes = arguments.partition_bytes;
+    if let Some(fault) = faults.iter().find(|it| it.needs_partitions() && scenario.partitions == 0)
+    {
+        return Err(Failure::unusable(format!("the fault {fault} needs --partitions")));
+    }
+    let is_ours = arguments.target == TargetName::Ringleader;
+    if scenario == Scenario::default() || (is_ours && scenario.is_supported_by(server)) {
+        return Ok(scenario);
+    }
+    let text = "--large-tables and --partitions need --target ringleader, and a server with the settings memory_bytes and split_bytes";
+    Err(Failure::unusable(text.into()))
+}
+
+fn parse_workloads(text: &str) -> Result<Vec<Kind>, Failure> {
+    if text == "all" {
+        return Ok(Kind::ALL.to_vec());
+    }
+    let mut kinds: Vec<Kind> = Vec::new();
+    for name in text.split(',') {
+        let kind = name.trim().parse().map_err(Failure::unusable)?;
+        if kinds.contains(&kind) {
+            return Err(Failure::unusable(format!("--workload {text} names {kind} twice")));
+        }
+        kinds.push(kind);
+    }
+    Ok(kinds)
+}
+
+fn plan(
+    arguments: &RunArguments,
+    (workloads, faults): (&[Kind], &[Fault]),
+    (target, endpoints): &(Target, Vec<SocketAddr>),
+    seed: u64,
+    server: PathBuf,
+    directory: PathBuf,
+) -> Plan {
+    let (load, size) = load(arguments);
+    Plan {
+        server,
+        directory,
+        load_time: Duration::from_secs(arguments.seconds),
+        reads: if arguments.read_index { Reads::ReadIndex } else { Reads::Lease },
+        faults: faults.to_vec(),
+        seed,
+        load,
+        workloads: workloads.to_vec(),
+        target: *target,
+        endpoints: endpoints.clone(),
+        size,
+        faults_min: faults.len(),
+    }
+}

@@ -1,0 +1,286 @@
+//! Tests any system from a TOML file: commands start its nodes, and a client program in any language
+//! performs the operations. `docs/guide/testing-your-system.md` describes the file and the protocol.
+//!
+//! ```text
+//!   faults --> nodes (shell commands, with a preloaded library for clock and disk faults)
+//!                ^
+//!                | the system's own protocol
+//!   load ----> client programs (JSON lines on standard input and output) --> history --> check
+//! ```
+
+mod check;
+mod client;
+mod config;
+mod damage;
+mod faults;
+mod load;
+mod nodes;
+mod preload;
+mod process;
+mod workload;
+
+use std::fmt;
+use std::fs;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use anyhow::{Context, Result, bail};
+use serde_json::{Value, json};
+use tokio::time::Instant;
+
+use crate::generator::Random;
+use crate::history::Line;
+use crate::nemesis::{Fault, FaultReport, catalogue};
+use crate::recorder::Histories;
+use crate::run::{Outcome, faults_verdict};
+use crate::schedule;
+use crate::verdict::{Row, Verdict};
+use crate::workload::{Counts, Load, Size};
+use check::Level;
+use config::Config;
+use load::Clients;
+use nodes::Nodes;
+use workload::Workload;
+
+/// The faults of a run that names none, as far as they apply.
+const USUAL_FAULTS: &str = "kill,pause,isolate,isolate-leader,kill-all";
+
+/// The configuration or the client program is at fault, and not the system under test.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Unusable(String);
+
+impl fmt::Display for Unusable {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
+impl std::error::Error for Unusable {}
+
+/// What the command line changes about a configuration file.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Choices {
+    /// The workloads, comma-separated; by default all that the client supports.
+    pub workloads: Option<String>,
+    /// The faults, as for `jepsen run --faults`.
+    pub faults: Option<String>,
+    /// The level at which every workload is checked.
+    pub level: Option<String>,
+    /// `NAME=VALUE`, each replacing or adding an entry of the `env` table.
+    pub env: Vec<String>,
+}
+
+/// A system with the workloads and faults to test it with.
+#[derive(Debug)]
+pub struct Test {
+    config: Config,
+    workloads: Vec<(Workload, Level)>,
+    faults: Vec<Fault>,
+}
+
+/// How one run of a [`Test`] is loaded.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Run {
+    /// Where histories, logs and data go.
+    pub directory: PathBuf,
+    /// How long the load lasts.
+    pub load_time: Duration,
+    /// The seed of the operations and of the fault schedule.
+    pub seed: u64,
+    /// How the clients behave.
+    pub load: Load,
+    /// How many keys a workload uses.
+    pub size: Size,
+}
+
+impl Run {
+    /// A run with these settings.
+    #[must_use]
+    pub fn new(directory: PathBuf, load_time: Duration, seed: u64, load: Load, size: Size) -> Self {
+        Self { directory, load_time, seed, load, size }
+    }
+}
+
+/// What a run found.
+#[non_exhaustive]
+pub struct Finished {
+    /// The verdicts, the events and the faults.
+    pub outcome: Outcome,
+    /// The illegal parts of the histories, each with a headline.
+    pub counterexamples: Vec<(String, String)>,
+    /// For each workload, its counts, its history and how to check that again, as JSON.
+    pub histories: Value,
+}
+
+impl From<Outcome> for Finished {
+    fn from(outcome: Outcome) -> Self {
+        Self { counterexamples: outcome.counterexamples(), histories: outcome.documents(), outcome }
+    }
+}
+
+/// The workloads of this target, each with its operations.
+pub fn workloads() -> impl Iterator<Item = (&'static str, &'static str)> {
+    Workload::ALL.into_iter().map(|it| (it.name, it.does))
+}
+
+impl Test {
+    /// Reads a configuration file.
+    ///
+    /// # Errors
+    ///
+    /// If the file is wrong, or a choice does not fit the system that it describes.
+    pub fn read(file: &std::path::Path, choices: &Choices) -> Result<Self> {
+        let config =
+            Config::read(file, &choices.env).with_context(|| file.display().to_string())?;
+        let supported = &config.client.workloads;
+        let names: Vec<&str> = match choices.workloads.as_deref() {
+            None | Some("all") => supported.iter().map(String::as_str).collect(),
+            Some(list) => list.split(',').map(str::trim).collect(),
+        };
+        let mut workloads: Vec<(Workload, Level)> = Vec::new();
+        for name in names {
+            let workload = Workload::named(name)?;
+            if !supported.iter().any(|it| it == name) {
+                bail!(
+                    "the client does not support {name}; client.workloads has {}",
+                    supported.join(", ")
+                );
+            }
+            if workloads.iter().any(|(other, _)| other.name == name) {
+                bail!("the workload {name} is named twice");
+            }
+            let level = choices.level.as_ref().or(config.levels.get(name));
+            workloads.push((workload, Level::of(workload, level.map(String::as_str))?));
+        }
+        let given = choices.faults.as_ref().or(config.faults.as_ref());
+        let mut faults =
+            catalogue::faults(given.map_or(USUAL_FAULTS, |it| it)).map_err(anyhow::Error::msg)?;
+        if given.is_none_or(|it| it == "all") {
+            faults.retain(|it| faults::obstacle(it, &config).is_none() && !faults::loses_data(it));
+        }
+        for fault in &faults {
+            if let Some(obstacle) = faults::obstacle(fault, &config) {
+                bail!("the fault {fault} {obstacle}");
+            }
+        }
+        Ok(Self { config, workloads, faults })
+    }
+
+    /// The faults that take turns.
+    #[must_use]
+    pub fn faults(&self) -> &[Fault] {
+        &self.faults
+    }
+
+    /// The names of the workloads.
+    #[must_use]
+    pub fn workloads(&self) -> Vec<&'static str> {
+        self.workloads.iter().map(|(workload, _)| workload.name).collect()
+    }
+
+    /// Starts the system, loads it under faults, and checks the histories.
+    ///
+    /// # Errors
+    ///
+    /// If the system does not start, or with [`Unusable`] if a client or a hook misbehaves.
+    pub async fn run(&self, run: &Run, progress: &dyn Fn(&str)) -> Result<Finished> {
+        let make =
+            || fs::create_dir_all(&run.directory).and_then(|()| run.directory.canonicalize());
+        let directory =
+            make().with_context(|| format!("cannot make {}", run.directory.display()))?;
+        let path = |(workload, _): &(Workload, Level)| match self.workloads.len() {
+            1 => run.directory.join("history.jsonl"),
+            _ => run.directory.join(format!("history-{}.jsonl", workload.name)),
+        };
+        let paths: Vec<PathBuf> = self.workloads.iter().map(path).collect();
+        let settings = self.workloads.iter().map(|(workload, level)| (workload.model, level.name));
+        crate::archive::write_settings(&run.directory, paths.iter().zip(settings))?;
+        progress(&format!("starting {} nodes", self.config.nodes));
+        let mut nodes = Nodes::start(&self.config, &directory, &self.faults).await?;
+        let histories = Histories::create(&paths).context("cannot write the histories")?;
+        let mut random = Random::new(run.seed);
+        let planned = schedule::plan(&self.faults, run.load_time, self.config.nodes, &mut random);
+        let workloads: Vec<Workload> = self.workloads.iter().map(|(it, _)| *it).collect();
+        let mut clients = Clients::start(&workloads, run, &nodes, &histories, &mut random)?;
+        clients.warm_up().await?;
+        progress("load begins");
+
+        let (start, mut faults) = (Instant::now(), Vec::new());
+        let injected = async {
+            faults::inject(&mut nodes, &histories, &planned, start, progress, &mut faults).await?;
+            tokio::time::sleep_until((start + run.load_time).max(Instant::now() + faults::CALM))
+                .await;
+            nodes.settle().await
+        };
+        let survived = tokio::select! {
+            survived = injected => survived,
+            error = clients.failure() => return Err(error),
+        };
+        clients.stop().await?;
+        let mut findings = Vec::new();
+        match survived {
+            Err(error) if error.is::<Unusable>() => return Err(error),
+            Err(error) => {
+                findings.push(Row::new(
+                    "the system survives the faults",
+                    Verdict::Violated,
+                    format!("{error:#}"),
+                ));
+            }
+            Ok(()) => {
+                progress("load finished and faults healed; running the final reads");
+                findings.extend(clients.read_all().await?);
+            }
+        }
+        let tallies = clients.finish();
+        nodes.stop().await;
+        if tallies.iter().all(|it| it.counts.acknowledged == 0) {
+            // A system that never worked has not broken a promise either.
+            for row in &mut findings {
+                row.verdict = Verdict::Void;
+            }
+        }
+        findings.insert(0, faults_verdict(&self.faults, self.faults.len(), &planned, &faults));
+        progress("checking the history");
+        self.judge(run, (&histories, &paths), &tallies, findings, faults)
+    }
+
+    fn judge(
+        &self,
+        run: &Run,
+        (histories, paths): (&Histories, &[PathBuf]),
+        tallies: &[load::Tally],
+        findings: Vec<Row>,
+        faults: Vec<FaultReport>,
+    ) -> Result<Finished> {
+        let (rows, lines, played) = (findings, Vec::new(), Vec::new());
+        let mut outcome = Outcome { rows, lines, faults, counts: Counts::default(), played };
+        let (mut counterexamples, mut documents) = (Vec::new(), Vec::new());
+        for (place, (workload, level)) in self.workloads.iter().enumerate() {
+            let (history, tally) = (&paths[place], &tallies[place]);
+            let lines = histories.of(place).finish();
+            outcome
+                .lines
+                .extend(lines.with_context(|| format!("cannot write {}", history.display()))?);
+            outcome.counts = outcome.counts + tally.counts;
+            let checked = check::check(history, *workload, *level, tally.counts)?;
+            let rows = tally.rows(run.load_time).into_iter().chain([checked.row]);
+            outcome.rows.extend(rows.map(|row| match self.workloads.len() {
+                1 => row,
+                _ => Row { part: format!("{}: {}", workload.name, row.part), ..row },
+            }));
+            documents.push(json!({
+                "workload": workload.name, "operations": tally.counts, "history": history,
+                "counterexample": checked.counterexample, "anomalies": checked.anomalies,
+                "check": format!("--model {} --level {}", workload.model, level.name),
+            }));
+            let headline = format!("The invalid part of the history ({})", workload.name);
+            counterexamples.extend(checked.counterexample.map(|drawing| (headline, drawing)));
+        }
+        outcome.lines.sort_by_key(Line::time);
+        Ok(Finished { outcome, counterexamples, histories: documents.into() })
+    }
+}

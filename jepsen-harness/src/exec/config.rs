@@ -1,0 +1,161 @@
+//! The TOML file that describes a system.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use anyhow::{Context, Result, bail, ensure};
+use rustix::process::Signal;
+use serde::Deserialize;
+
+use super::check::Level;
+use super::workload::Workload;
+
+/// Each pair of nodes has two links, and each link a listening socket.
+const NODES_MAX: usize = 25;
+
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Config {
+    #[serde(default = "one")]
+    pub(super) nodes: usize,
+    /// The faults of a run that names none.
+    pub(super) faults: Option<String>,
+    pub(super) node: Node,
+    pub(super) client: Client,
+    /// The level of each workload that is not checked at its default.
+    #[serde(default)]
+    pub(super) levels: BTreeMap<String, String>,
+    /// Further variables for every command.
+    #[serde(default)]
+    pub(super) env: BTreeMap<String, String>,
+    /// The directory of the file, in which every command runs.
+    #[serde(skip)]
+    pub(super) directory: PathBuf,
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Node {
+    pub(super) setup: Option<String>,
+    pub(super) start: String,
+    pub(super) ready: Option<String>,
+    pub(super) leader: Option<String>,
+    pub(super) on_fault: Option<String>,
+    pub(super) on_heal: Option<String>,
+    #[serde(default = "thirty")]
+    start_seconds: u16,
+    #[serde(default)]
+    pub(super) stop_signal: StopSignal,
+    pub(super) ports: Option<Vec<u16>>,
+    pub(super) peer_ports: Option<Vec<u16>>,
+    #[serde(default)]
+    pub(super) peers_use_client_port: bool,
+    #[serde(default)]
+    pub(super) shared_addresses: bool,
+    /// A part of the path of the node's log, for the faults that damage it.
+    pub(super) log_file: Option<String>,
+    /// Who runs the node's commands if the harness is root.
+    pub(super) user: Option<String>,
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Client {
+    pub(super) command: String,
+    pub(super) workloads: Vec<String>,
+    #[serde(default = "ten")]
+    pub(super) hang_seconds: u16,
+}
+
+#[derive(Clone, Copy, Debug, Default, Deserialize)]
+#[serde(rename_all = "UPPERCASE")]
+pub(super) enum StopSignal {
+    #[default]
+    Term,
+    Int,
+    Quit,
+}
+
+impl From<StopSignal> for Signal {
+    fn from(signal: StopSignal) -> Self {
+        match signal {
+            StopSignal::Term => Self::TERM,
+            StopSignal::Int => Self::INT,
+            StopSignal::Quit => Self::QUIT,
+        }
+    }
+}
+
+const fn one() -> usize {
+    1
+}
+
+const fn ten() -> u16 {
+    10
+}
+
+const fn thirty() -> u16 {
+    30
+}
+
+impl Config {
+    /// Reads and validates a file. `env` has further variables, each `NAME=VALUE`.
+    pub(super) fn read(file: &Path, env: &[String]) -> Result<Self> {
+        let mut config: Self = toml::from_str(&fs::read_to_string(file)?)?;
+        config.directory = std::path::absolute(file)?.parent().context("it is no file")?.into();
+        for variable in env {
+            let (name, value) = variable
+                .split_once('=')
+                .with_context(|| format!("--env {variable} is not NAME=VALUE"))?;
+            config.env.insert(name.to_owned(), value.to_owned());
+        }
+        config.validate()?;
+        Ok(config)
+    }
+
+    /// How long a node may take to become ready, and any other command to finish.
+    pub(super) fn start_time(&self) -> Duration {
+        Duration::from_secs(self.node.start_seconds.into())
+    }
+
+    fn validate(&self) -> Result<()> {
+        let Self { nodes, node, client, .. } = self;
+        ensure!((1..=NODES_MAX).contains(nodes), "nodes is {nodes}; expected 1 to {NODES_MAX}");
+        ensure!(!node.start.trim().is_empty(), "node.start is empty");
+        ensure!(!client.command.trim().is_empty(), "client.command is empty");
+        ensure!(!client.workloads.is_empty(), "client.workloads is empty");
+        ensure!(node.start_seconds > 0, "node.start_seconds is 0; expected at least 1");
+        ensure!(
+            !(node.peers_use_client_port && node.peer_ports.is_some()),
+            "node.peer_ports has no effect with node.peers_use_client_port"
+        );
+        let mut taken = BTreeSet::from([0]);
+        for (name, ports) in [("ports", &node.ports), ("peer_ports", &node.peer_ports)] {
+            let Some(ports) = ports else { continue };
+            ensure!(
+                ports.len() == *nodes,
+                "node.{name} has {} ports for {nodes} nodes",
+                ports.len()
+            );
+            if let Some(port) = ports.iter().find(|port| !taken.insert(**port)) {
+                bail!("node.{name} has {port}; expected distinct ports from 1 to 65535");
+            }
+        }
+        for name in &client.workloads {
+            Workload::named(name).context("client.workloads")?;
+        }
+        for (name, level) in &self.levels {
+            ensure!(client.workloads.contains(name), "levels.{name} is not among client.workloads");
+            Level::of(Workload::named(name)?, Some(level))?;
+        }
+        let is_name = |name: &&String| {
+            !name.is_empty() && name.chars().all(|it| it.is_ascii_alphanumeric() || it == '_')
+        };
+        if let Some(name) = self.env.keys().find(|name| !is_name(name)) {
+            bail!("{name:?} is not the name of an environment variable");
+        }
+        Ok(())
+    }
+}

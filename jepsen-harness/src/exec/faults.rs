@@ -1,0 +1,258 @@
+//! Injects the faults of the catalog into a system that is described by commands.
+
+use std::time::Duration;
+
+use anyhow::{Context, Result};
+use rustix::process::Signal;
+use tokio::time::Instant;
+
+use super::config::Config;
+use super::damage::Damaged;
+use super::nodes::Nodes;
+use super::process::Process;
+use crate::history::Phase;
+use crate::nemesis::catalogue::{Harm, Order, Reach, Victim};
+use crate::nemesis::{Effect, Fault, FaultReport, Nemesis, link_effect, title};
+use crate::proxy::{Condition, Imposed};
+use crate::recorder::Histories;
+use crate::schedule::PlannedFault;
+
+/// The clients work undisturbed for at least this long after a recovery, however long that took.
+pub(super) const CALM: Duration = Duration::from_millis(700);
+
+/// Why a fault cannot be injected into this system, if so.
+pub(super) fn obstacle(fault: &Fault, config: &Config) -> Option<&'static str> {
+    if fault.needs_partitions() || fault.needs_plugs() {
+        return Some("needs --target ringleader");
+    }
+    fault.parts().iter().find_map(|Nemesis { harm, victim, .. }| match (harm, victim) {
+        (Harm::Links(_, condition), _) if condition.doubled + condition.swapped > 0 => Some(
+            "needs --target ringleader: TCP never repeats or reorders the bytes of a connection",
+        ),
+        (Harm::Links(Reach::Between | Reach::AgainstRing, _), _) if config.nodes < 3 => {
+            Some("needs at least three nodes")
+        }
+        (Harm::Links(..), _) | (_, Victim::Follower) if config.nodes < 2 => {
+            Some("needs at least two nodes")
+        }
+        (_, Victim::Leader | Victim::Follower)
+            if config.nodes > 1 && config.node.leader.is_none() =>
+        {
+            Some("needs the command node.leader")
+        }
+        _ => None,
+    })
+}
+
+/// Whether a fault destroys synced data, which only some systems promise to survive.
+pub(super) fn loses_data(fault: &Fault) -> bool {
+    fault.parts().iter().any(|it| matches!(it.harm, Harm::Files(_)))
+}
+
+/// A nemesis that is in effect.
+enum Held {
+    Down(Effect),
+    Paused,
+    Links(Imposed, Condition),
+    Clients(Imposed, Condition),
+    /// With each victim's count of the affected calls before it began.
+    Injected(Order, Vec<i64>),
+    /// The node refused to start with this file.
+    Refused(Damaged),
+}
+
+/// Injects the planned faults, timed from `start`. After each, the system must become ready again.
+pub(super) async fn inject(
+    nodes: &mut Nodes<'_>,
+    histories: &Histories,
+    plan: &[PlannedFault],
+    start: Instant,
+    progress: &dyn Fn(&str),
+    reports: &mut Vec<FaultReport>,
+) -> Result<()> {
+    let hooks = &nodes.config.node;
+    for planned in plan {
+        tokio::time::sleep_until((start + planned.at).max(Instant::now() + CALM)).await;
+        // A node that has exited by itself must not be mistaken for a victim.
+        nodes.settle().await?;
+        let (kind, start_ns) = (planned.fault.to_string(), histories.now());
+        let context = || format!("fault {kind}");
+        let mut parts: Vec<(&str, Option<usize>, Vec<usize>, Held)> = Vec::new();
+        for nemesis in planned.fault.parts() {
+            let hit: Vec<usize> = parts.iter().filter_map(|part| part.1).collect();
+            let victim = victim(nemesis, nodes, planned.node, &hit).await.with_context(context)?;
+            let victims: Vec<usize> = victim.map_or((0..nodes.all.len()).collect(), |id| vec![id]);
+            progress(&format!("fault: {}", title(nemesis.name, victim)));
+            histories.fault(nemesis.name, victim, Phase::Start);
+            let held = begin(nemesis.harm, nodes, victim, &victims).await.with_context(context)?;
+            for id in &victims {
+                nodes.hook("on_fault", hooks.on_fault.as_deref(), *id, nemesis.name).await?;
+            }
+            parts.push((nemesis.name, victim, victims, held));
+        }
+        let (struck_ns, node) = (histories.now(), parts.first().and_then(|part| part.1));
+        tokio::time::sleep(planned.hold).await;
+        let (mut effect, mut healed) = (Effect::Measured(String::new()), Vec::new());
+        for (name, victim, victims, held) in parts.into_iter().rev() {
+            effect = effect.and(&end(held, nodes, &victims).await.with_context(context)?);
+            healed.push((name, victim, victims));
+        }
+        nodes.start_stopped().await.with_context(|| format!("after the fault {kind}"))?;
+        for (name, victim, victims) in healed {
+            for id in victims {
+                nodes.hook("on_heal", hooks.on_heal.as_deref(), id, name).await?;
+            }
+            histories.fault(name, victim, Phase::End);
+        }
+        let end_ns = histories.now();
+        nodes.settle().await.with_context(|| format!("after the fault {kind}"))?;
+        progress(&format!("healed: {}", title(&kind, node)));
+        let recovered_ns = histories.now();
+        reports.push(FaultReport { kind, node, start_ns, struck_ns, end_ns, recovered_ns, effect });
+    }
+    Ok(())
+}
+
+/// Chooses the victim, by the seed or by role, and if possible none that is `hit`. `None`: all nodes.
+async fn victim(
+    nemesis: &Nemesis,
+    nodes: &Nodes<'_>,
+    drawn: usize,
+    hit: &[usize],
+) -> Result<Option<usize>> {
+    let count = nodes.all.len();
+    let any = |except: Option<usize>| {
+        let candidates =
+            (0..count).map(|step| (drawn + step) % count).filter(|id| Some(*id) != except);
+        candidates.min_by_key(|id| hit.contains(id))
+    };
+    Ok(match nemesis.victim {
+        Victim::All => None,
+        Victim::One => any(None),
+        Victim::Leader => Some(nodes.leader().await?),
+        Victim::Follower => any(Some(nodes.leader().await?)),
+    })
+}
+
+fn each_process(
+    nodes: &mut Nodes<'_>,
+    victims: &[usize],
+    count: impl Fn(&mut Process) -> usize,
+) -> usize {
+    victims.iter().filter_map(|id| nodes.all[*id].process.as_mut().map(&count)).sum()
+}
+
+async fn begin(
+    harm: Harm,
+    nodes: &mut Nodes<'_>,
+    victim: Option<usize>,
+    victims: &[usize],
+) -> Result<Held> {
+    let count = nodes.all.len();
+    Ok(match harm {
+        Harm::Kill => {
+            let killed = nodes.kill(victims).await?;
+            Held::Down(Effect::of(killed > 0, format!("{killed} processes died of signal 9")))
+        }
+        Harm::Restart | Harm::RestartEach => {
+            for id in victims {
+                nodes.terminate(*id).await?;
+                if harm == Harm::RestartEach {
+                    nodes.start_stopped().await?;
+                    nodes.settle().await?;
+                }
+            }
+            Held::Down(Effect::Measured(format!("{} nodes stopped when asked", victims.len())))
+        }
+        Harm::Pause => {
+            each_process(nodes, victims, |process| process.signal_all(Signal::STOP));
+            Held::Paused
+        }
+        Harm::Links(reach, condition) => Held::Links(
+            nodes.links.impose(condition, |from, to| reach.hits(victim, from, to, count)),
+            condition,
+        ),
+        Harm::Clients(condition) => {
+            let links =
+                nodes.client_links.as_ref().context("the clients do not go through links")?;
+            Held::Clients(links.impose(condition, |_, to| victims.contains(&to)), condition)
+        }
+        Harm::Injected(order) => {
+            let begin = |id: &usize| {
+                Ok(nodes.all[*id].preload.as_mut().context("no library is loaded")?.begin(order)?)
+            };
+            Held::Injected(order, victims.iter().map(begin).collect::<Result<_>>()?)
+        }
+        Harm::Files(damage) => {
+            let id = victim.context("a disk is damaged on one node only")?;
+            nodes.kill(victims).await?;
+            let log = nodes.config.node.log_file.as_deref();
+            let Some(damaged) = Damaged::new(damage, &nodes.all[id].data, log)? else {
+                return Ok(Held::Down(Effect::None("the node has no such file".to_owned())));
+            };
+            nodes.spawn(id)?;
+            if nodes.ready(id).await.is_ok() {
+                return Ok(Held::Down(Effect::Measured(format!(
+                    "{}, and the node started",
+                    damaged.text
+                ))));
+            }
+            nodes.kill(victims).await?;
+            Held::Refused(damaged)
+        }
+        Harm::Unplug => anyhow::bail!("the nodes are not in network namespaces"),
+    })
+}
+
+/// Heals a nemesis and says what it did. The caller starts the nodes that are down.
+async fn end(held: Held, nodes: &mut Nodes<'_>, victims: &[usize]) -> Result<Effect> {
+    Ok(match held {
+        Held::Down(effect) => effect,
+        Held::Paused => {
+            let stopped = each_process(nodes, victims, Process::stopped);
+            each_process(nodes, victims, |process| process.signal_all(Signal::CONT));
+            Effect::of(stopped > 0, format!("{stopped} processes were stopped"))
+        }
+        Held::Links(imposed, condition) => {
+            let effect = link_effect(condition, nodes.links.since(&imposed));
+            nodes.links.lift(&imposed);
+            match effect {
+                Effect::None(text) => {
+                    Effect::None(format!("{text}; do the nodes reach each other at $PEERS?"))
+                }
+                measured @ Effect::Measured(_) => measured,
+            }
+        }
+        Held::Clients(imposed, condition) => {
+            let links =
+                nodes.client_links.as_ref().context("the clients do not go through links")?;
+            let effect = link_effect(condition, links.since(&imposed));
+            links.lift(&imposed);
+            effect
+        }
+        Held::Injected(order, counts) => {
+            if order == Order::PowerLoss {
+                nodes.kill(victims).await?;
+            }
+            let mut effects = Vec::new();
+            for (id, before) in victims.iter().zip(counts) {
+                let node = &mut nodes.all[*id];
+                effects.push(
+                    node.preload.as_mut().context("no library is loaded")?.end(order, before)?,
+                );
+                // A node may stop when its disk fails.
+                let may_exit = matches!(order, Order::FullDisk | Order::FailingSync);
+                if may_exit && nodes.ready(*id).await.is_err() {
+                    nodes.kill(&[*id]).await?;
+                }
+            }
+            // A replica may have had nothing to write.
+            let is_measured = effects.iter().any(|it| matches!(it, Effect::Measured(_)));
+            Effect::of(is_measured, effects.iter().map(Effect::text).collect::<Vec<_>>().join("; "))
+        }
+        Held::Refused(damaged) => {
+            damaged.restore()?;
+            Effect::Measured(format!("{}, and the node refused to start", damaged.text))
+        }
+    })
+}

@@ -1,0 +1,291 @@
+//! Runs the client programs of every workload, and records what they report.
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use anyhow::Result;
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+use tokio::time::Instant;
+
+use super::Run;
+use super::client::{Client, Reply};
+use super::nodes::Nodes;
+use super::workload::{Workload, access};
+use crate::generator::{Operation, Random};
+use crate::recorder::{Completion, Histories, Recorder};
+use crate::verdict::{Row, Verdict, grouped};
+use crate::workload::Counts;
+use crate::workload::script::Script;
+
+/// How long a client pauses after an operation that did not succeed.
+const PAUSE: Duration = Duration::from_millis(25);
+/// How long the final reads may go on without any of them succeeding.
+const FINAL_READ_MAX: Duration = Duration::from_secs(20);
+/// Of so many clients of a node, one only reads.
+const READER_EACH: usize = 4;
+
+/// What became of a workload's operations.
+#[derive(Clone, Default)]
+pub(super) struct Tally {
+    pub(super) counts: Counts,
+    has_read: bool,
+    has_written: bool,
+    last_error: Option<String>,
+    /// The first answer that is wrong by itself.
+    complaint: Option<String>,
+}
+
+impl Tally {
+    /// Whether enough succeeded, and whether an answer was wrong by itself.
+    pub(super) fn rows(&self, load_time: Duration) -> Vec<Row> {
+        let Counts { acknowledged, failed, unknown } = self.counts;
+        let [ok, failed, unknown] = [acknowledged, failed, unknown].map(grouped);
+        let mut detail = format!("{ok} acknowledged, {failed} failed, {unknown} unknown");
+        let gaps = [
+            (acknowledged == 0, "nothing succeeded"),
+            (!self.has_written, "no write succeeded"),
+            (!self.has_read, "no read succeeded"),
+            (acknowledged < 5 * load_time.as_secs(), "fewer than five a second succeeded"),
+        ];
+        let gap = gaps.into_iter().find(|(applies, _)| *applies);
+        if let Some((_, gap)) = gap {
+            let error = self.last_error.as_ref().map(|it| format!("; the last error was {it:?}"));
+            detail = format!("{detail}; {gap}{}", error.unwrap_or_default());
+        }
+        let verdict = if gap.is_some() { Verdict::Void } else { Verdict::Holds };
+        let complaint = self
+            .complaint
+            .as_ref()
+            .map(|it| Row::new("every answer is possible", Verdict::Violated, it));
+        std::iter::once(Row::new("operations", verdict, detail)).chain(complaint).collect()
+    }
+}
+
+/// What the clients of one workload share.
+struct State {
+    script: Box<dyn Script>,
+    tally: Tally,
+    processes: u64,
+    /// How many clients have not replied yet.
+    starting: usize,
+}
+
+struct Worker {
+    workload: Workload,
+    /// The position of the workload in the run.
+    place: usize,
+    state: Arc<Mutex<State>>,
+    recorder: Arc<Recorder>,
+    client: Client,
+    node: usize,
+    /// Its process in the history. It takes a new one after an operation of unknown outcome.
+    process: Option<u64>,
+}
+
+fn lock(state: &Mutex<State>) -> MutexGuard<'_, State> {
+    state.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl Worker {
+    async fn work(
+        mut self,
+        only_reads: bool,
+        interval_us: u64,
+        stop: watch::Receiver<bool>,
+        mut random: Random,
+    ) -> Result<Self> {
+        let mut is_first = true;
+        while !*stop.borrow() {
+            let mut next =
+                Instant::now() + Duration::from_micros(random.below(2 * interval_us + 1));
+            let operation = if only_reads {
+                lock(&self.state).script.read()
+            } else {
+                lock(&self.state).script.next()
+            };
+            if !self.perform(&operation).await? {
+                next = next.max(Instant::now() + PAUSE);
+            }
+            lock(&self.state).starting -= usize::from(std::mem::take(&mut is_first));
+            let mut stop = stop.clone();
+            let _ = tokio::time::timeout_at(next, stop.wait_for(|is_stopped| *is_stopped)).await;
+        }
+        Ok(self)
+    }
+
+    /// Performs and records one operation. Returns whether the system answered.
+    async fn perform(&mut self, operation: &Operation) -> Result<bool> {
+        let process = *self.process.get_or_insert_with(|| {
+            let mut state = lock(&self.state);
+            state.processes += 1;
+            // Processes of different workloads differ, since the report joins their histories.
+            self.place as u64 * 10_000_000 + state.processes - 1
+        });
+        let scoped = self.workload.scoped(operation);
+        self.recorder.invoke(process, self.node, &scoped);
+        let (completion, garbage) = match self.client.ask(&scoped, self.workload.data).await? {
+            Reply::Completion(completion) => (completion, None),
+            Reply::Garbage(text) => (Completion::Unknown(text.clone()), Some(text)),
+        };
+        self.recorder.complete(process, self.node, &scoped, &completion);
+        let is_answered = garbage.is_some() || matches!(completion, Completion::Done(_));
+        let State { script, tally, .. } = &mut *lock(&self.state);
+        script.observe(operation, &completion);
+        tally.complaint = tally.complaint.take().or(garbage).or_else(|| script.complaints().pop());
+        match completion {
+            Completion::Done(fields) => {
+                let (reads, writes) = access(operation);
+                tally.counts.acknowledged += 1;
+                tally.has_read |= reads;
+                tally.has_written |= writes && !fields.contains_key("failed");
+            }
+            Completion::NoEffect(error) => {
+                tally.counts.failed += 1;
+                tally.last_error = Some(error);
+            }
+            Completion::Unknown(error) => {
+                tally.counts.unknown += 1;
+                tally.last_error = Some(error);
+                self.process = None;
+            }
+        }
+        Ok(is_answered)
+    }
+}
+
+/// The clients of all workloads.
+pub(super) struct Clients {
+    states: Vec<Arc<Mutex<State>>>,
+    stop: watch::Sender<bool>,
+    working: JoinSet<Result<Worker>>,
+    idle: Vec<Worker>,
+}
+
+impl Clients {
+    /// Starts each workload's share of the clients, and at least one for each node.
+    pub(super) fn start(
+        workloads: &[Workload],
+        run: &Run,
+        nodes: &Nodes<'_>,
+        histories: &Histories,
+        random: &mut Random,
+    ) -> Result<Self> {
+        let (stop, working) = (watch::Sender::new(false), JoinSet::new());
+        let mut clients = Self { states: Vec::new(), stop, working, idle: Vec::new() };
+        let count = (run.load.clients / workloads.len()).max(nodes.all.len());
+        let interval_us = 1_000_000 * (count * workloads.len()) as u64 / run.load.rate.max(1);
+        let time_limit =
+            run.load.timeout + Duration::from_secs(nodes.config.client.hang_seconds.into());
+        for (place, workload) in workloads.iter().copied().enumerate() {
+            let script = workload.script(Random::new(random.draw()), run.size);
+            let state = Arc::new(Mutex::new(State {
+                script,
+                tally: Tally::default(),
+                processes: 0,
+                starting: count,
+            }));
+            for own in 0..count {
+                let (number, node) = (place * count + own, own % nodes.all.len());
+                let mut command = nodes.client(node);
+                command.env("CLIENT_ID", number.to_string()).env("WORKLOAD", workload.name);
+                command.env("TIMEOUT_MS", run.load.timeout.as_millis().to_string());
+                let log = nodes.directory.join(format!("client-{number}.log"));
+                let client = Client::start(format!("client {number}"), command, log, time_limit)?;
+                let (state, recorder) = (Arc::clone(&state), histories.of(place));
+                let worker =
+                    Worker { workload, place, state, recorder, client, node, process: None };
+                let only_reads = own / nodes.all.len() % READER_EACH == 1;
+                let random = Random::new(random.draw());
+                clients.working.spawn(worker.work(
+                    only_reads,
+                    interval_us,
+                    clients.stop.subscribe(),
+                    random,
+                ));
+            }
+            clients.states.push(state);
+        }
+        Ok(clients)
+    }
+
+    /// Waits until every client program has replied once, so that no fault comes before the load.
+    pub(super) async fn warm_up(&mut self) -> Result<()> {
+        while self.states.iter().any(|state| lock(state).starting > 0) {
+            if let Ok(error) = tokio::time::timeout(PAUSE, self.failure()).await {
+                return Err(error);
+            }
+        }
+        Ok(())
+    }
+
+    /// Waits until a client misbehaves.
+    pub(super) async fn failure(&mut self) -> anyhow::Error {
+        match self.join().await {
+            Err(error) => error,
+            Ok(()) => std::future::pending().await,
+        }
+    }
+
+    /// Lets every client finish its operation.
+    pub(super) async fn stop(&mut self) -> Result<()> {
+        self.stop.send_replace(true);
+        self.join().await
+    }
+
+    async fn join(&mut self) -> Result<()> {
+        while let Some(worker) = self.working.join_next().await {
+            self.idle.push(worker??);
+        }
+        Ok(())
+    }
+
+    /// Reads every key once more. The clients take turns, since a replica may refuse reads.
+    pub(super) async fn read_all(&mut self) -> Result<Option<Row>> {
+        const PART: &str = "final reads after the heal";
+        self.idle.sort_by_key(|worker| worker.node);
+        let mut count = 0;
+        for (place, state) in self.states.iter().enumerate() {
+            let mut workers: Vec<&mut Worker> =
+                self.idle.iter_mut().filter(|it| it.place == place).collect();
+            if lock(state).tally.counts.acknowledged == 0 {
+                continue;
+            }
+            let (reads, mut turn) = (lock(state).script.last(), 0);
+            for read in reads {
+                let deadline = Instant::now() + FINAL_READ_MAX;
+                loop {
+                    turn = (turn + 1) % workers.len();
+                    if workers[turn].perform(&read).await? {
+                        break;
+                    }
+                    if Instant::now() >= deadline {
+                        let tally = &lock(state).tally;
+                        let (name, error) = (
+                            workers[0].workload.name,
+                            tally.last_error.as_deref().unwrap_or_default(),
+                        );
+                        let detail = format!(
+                            "no read of {name} succeeded for {} s: {error:?}",
+                            FINAL_READ_MAX.as_secs()
+                        );
+                        // If reads never worked, the client is as likely to be wrong as the system.
+                        let verdict =
+                            if tally.has_read { Verdict::Violated } else { Verdict::Void };
+                        return Ok(Some(Row::new(PART, verdict, detail)));
+                    }
+                    if turn == 0 {
+                        tokio::time::sleep(PAUSE).await;
+                    }
+                }
+                count += 1;
+            }
+        }
+        Ok((count > 0).then(|| Row::new(PART, Verdict::Holds, format!("{} reads", grouped(count)))))
+    }
+
+    /// Ends the client programs.
+    pub(super) fn finish(self) -> Vec<Tally> {
+        self.states.iter().map(|state| lock(state).tally.clone()).collect()
+    }
+}

@@ -1,0 +1,228 @@
+//! Controls the library that gives a node clock and disk faults. `preload.c` is that library.
+
+use std::collections::HashMap;
+use std::ffi::OsString;
+use std::fs::{self, File, OpenOptions};
+use std::io;
+use std::os::unix::fs::{FileExt as _, MetadataExt as _, chown};
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, Result};
+use rustix::time::{ClockId, clock_gettime};
+use tokio::process::Command;
+
+use super::Unusable;
+use super::damage::files;
+use crate::nemesis::Effect;
+use crate::nemesis::catalogue::Order;
+
+/// The 64-bit words of `struct control`.
+#[derive(Clone, Copy)]
+enum Word {
+    SyncDelayMs,
+    IsFull,
+    SyncFails,
+    LogsSyncs,
+    ClockReads,
+    SyncsDelayed,
+    WritesRefused,
+    SyncsFailed,
+    DiskCalls,
+    Current,
+}
+
+/// Two skews of four words follow those.
+const SKEWS: u64 = Word::Current as u64 + 1;
+const WORDS: u64 = SKEWS + 8;
+
+const MILLISECOND: i64 = 1_000_000;
+
+/// As `struct skew`.
+#[derive(Clone, Copy, Default)]
+struct Skew {
+    since: i64,
+    offset: i64,
+    ppm: i64,
+    wall: i64,
+}
+
+/// The library's settings for one node.
+pub(super) struct Preload {
+    library: PathBuf,
+    path: PathBuf,
+    control: File,
+    sync_log: PathBuf,
+    data: PathBuf,
+    skew: Skew,
+    /// The size of each file, by inode, when the node began to risk a power loss.
+    durable: HashMap<u64, u64>,
+}
+
+impl Preload {
+    /// Builds the library in a run's directory.
+    pub(super) fn compile(directory: &Path) -> Result<PathBuf> {
+        let (source, library) = (directory.join("preload.c"), directory.join("preload.so"));
+        if library.to_string_lossy().contains([' ', ':']) {
+            let text =
+                "LD_PRELOAD cannot name a path with a space or a colon; choose another --out";
+            return Err(Unusable(text.to_owned()).into());
+        }
+        fs::write(&source, include_str!("preload.c"))
+            .with_context(|| format!("cannot write {}", source.display()))?;
+        let mut compiler = std::process::Command::new("cc");
+        compiler.args(["-shared", "-fPIC", "-O1", "-o"]).arg(&library).arg(&source).arg("-ldl");
+        let problem = match compiler.output() {
+            Ok(output) if output.status.success() => return Ok(library),
+            Ok(output) => String::from_utf8_lossy(&output.stderr).into_owned(),
+            Err(error) => format!("cannot start cc: {error}"),
+        };
+        Err(Unusable(format!("clock and disk faults need a C compiler and glibc; {problem}"))
+            .into())
+    }
+
+    pub(super) fn new(
+        library: &Path,
+        id: usize,
+        data: &Path,
+        owner: Option<(u32, u32)>,
+    ) -> Result<Self> {
+        let path = library.with_file_name(format!("node-{id}.faults"));
+        let sync_log = path.with_extension("faults.syncs");
+        let create = |path: &Path| {
+            let file =
+                OpenOptions::new().read(true).write(true).create(true).truncate(true).open(path)?;
+            chown(path, owner.map(|it| it.0), owner.map(|it| it.1)).map(|()| file)
+        };
+        let control = create(&sync_log).and_then(|_| create(&path));
+        let control = control.with_context(|| format!("cannot write {}", path.display()))?;
+        control.set_len(8 * WORDS)?;
+        let (library, data) = (library.to_owned(), data.to_owned());
+        Ok(Self {
+            library,
+            path,
+            control,
+            sync_log,
+            data,
+            skew: Skew::default(),
+            durable: HashMap::new(),
+        })
+    }
+
+    /// Makes a command load the library.
+    pub(super) fn apply(&self, command: &mut Command) {
+        let mut libraries = OsString::from(&self.library);
+        if let Some(others) = std::env::var_os("LD_PRELOAD") {
+            libraries.push(":");
+            libraries.push(others);
+        }
+        command
+            .env("LD_PRELOAD", libraries)
+            .env("JEPSEN_CONTROL", &self.path)
+            .env("JEPSEN_DATA", &self.data);
+    }
+
+    fn get(&self, word: Word) -> io::Result<i64> {
+        let mut bytes = [0; 8];
+        self.control.read_exact_at(&mut bytes, 8 * word as u64)?;
+        Ok(i64::from_ne_bytes(bytes))
+    }
+
+    fn set(&self, word: Word, value: i64) -> io::Result<()> {
+        self.control.write_all_at(&value.to_ne_bytes(), 8 * word as u64)
+    }
+
+    /// Changes the clock from now on. What it has gained so far stays.
+    fn change_skew(&mut self, change: impl FnOnce(&mut Skew)) -> io::Result<()> {
+        let now = clock_gettime(ClockId::Monotonic);
+        let (now, skew) = (now.tv_sec * 1_000 * MILLISECOND + now.tv_nsec, &mut self.skew);
+        skew.offset += (now - skew.since) / 1_000 * skew.ppm / 1_000;
+        skew.since = now;
+        change(skew);
+        let bytes = [skew.since, skew.offset, skew.ppm, skew.wall].map(i64::to_ne_bytes).concat();
+        let next = 1 - self.get(Word::Current)?;
+        self.control.write_all_at(&bytes, 8 * (SKEWS + 4 * next.unsigned_abs()))?;
+        self.set(Word::Current, next)
+    }
+
+    /// Puts a fault into effect, and returns the count of its calls so far.
+    pub(super) fn begin(&mut self, order: Order) -> io::Result<i64> {
+        let before = self.get(counter(order).0)?;
+        match order {
+            Order::ClockRate(ppm) => self.change_skew(|it| it.ppm = ppm.into())?,
+            Order::ClockJump(ms) => {
+                self.change_skew(|it| it.offset += ms.cast_signed() * MILLISECOND)?;
+            }
+            Order::WallOffset(ms) => self.change_skew(|it| it.wall = ms * MILLISECOND)?,
+            Order::SlowDisk(ms) => self.set(Word::SyncDelayMs, ms.cast_signed())?,
+            Order::FullDisk => self.set(Word::IsFull, 1)?,
+            Order::FailingSync => self.set(Word::SyncFails, 1)?,
+            Order::PowerLoss => {
+                File::create(&self.sync_log)?;
+                // Syncs are logged before the sizes are taken, so that none falls between the two.
+                self.set(Word::LogsSyncs, 1)?;
+                self.durable =
+                    files(&self.data).iter().map(|(_, it)| (it.ino(), it.len())).collect();
+            }
+        }
+        Ok(before)
+    }
+
+    /// Ends a fault and says what it affected. For a power loss the node must be dead by now.
+    pub(super) fn end(&mut self, order: Order, before: i64) -> io::Result<Effect> {
+        let (counter, name) = counter(order);
+        let count = self.get(counter)? - before;
+        let mut text = format!("{count} {name}");
+        match order {
+            Order::ClockRate(_) => self.change_skew(|it| it.ppm = 0)?,
+            Order::ClockJump(_) => {}
+            Order::WallOffset(_) => self.change_skew(|it| it.wall = 0)?,
+            Order::SlowDisk(_) => self.set(Word::SyncDelayMs, 0)?,
+            Order::FullDisk => self.set(Word::IsFull, 0)?,
+            Order::FailingSync => self.set(Word::SyncFails, 0)?,
+            Order::PowerLoss => {
+                if self.get(Word::LogsSyncs)? == 0 {
+                    return Ok(Effect::None("the node could not record its syncs".to_owned()));
+                }
+                self.set(Word::LogsSyncs, 0)?;
+                // A node that bypasses the C library may have synced everything unseen.
+                if count > 0 {
+                    text = format!("{text}, {} unsynced bytes lost", self.drop_unsynced()?);
+                }
+            }
+        }
+        let unseen = "; the node made no such call through the C library";
+        Ok(if count > 0 { Effect::Measured(text) } else { Effect::None(text + unseen) })
+    }
+
+    /// Cuts each file back to its last synced size, and returns how many bytes that removed.
+    fn drop_unsynced(&mut self) -> io::Result<u64> {
+        let log = fs::read(&self.sync_log)?;
+        for [inode, size] in log.as_chunks::<8>().0.as_chunks::<2>().0 {
+            let durable = self.durable.entry(u64::from_ne_bytes(*inode)).or_default();
+            *durable = u64::from_ne_bytes(*size).max(*durable);
+        }
+        let durable = |inode| self.durable.get(&inode).copied().unwrap_or_default();
+        let mut lost = 0;
+        for (path, metadata) in files(&self.data) {
+            let size = durable(metadata.ino()).max(durable(0));
+            if size < metadata.len() {
+                OpenOptions::new().write(true).open(path)?.set_len(size)?;
+                lost += metadata.len() - size;
+            }
+        }
+        Ok(lost)
+    }
+}
+
+/// The counter of the calls that a fault affects, and what they are called.
+const fn counter(order: Order) -> (Word, &'static str) {
+    match order {
+        Order::ClockRate(_) | Order::ClockJump(_) | Order::WallOffset(_) => {
+            (Word::ClockReads, "readings of the clock")
+        }
+        Order::SlowDisk(_) => (Word::SyncsDelayed, "syncs delayed"),
+        Order::FullDisk => (Word::WritesRefused, "writes refused"),
+        Order::FailingSync => (Word::SyncsFailed, "syncs failed"),
+        Order::PowerLoss => (Word::DiskCalls, "writes and syncs"),
+    }
+}

@@ -1,0 +1,156 @@
+//! A shell command with all the processes that it starts.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::io::{self, Read as _, Seek as _, SeekFrom};
+use std::path::Path;
+use std::process::{ExitStatus, Stdio};
+use std::time::Duration;
+
+use rustix::process::{Pid, Signal, kill_process};
+use tokio::process::{Child, Command};
+use tokio::time::Instant;
+
+/// How much of the end of a log an error shows.
+const TAIL_LINES: usize = 8;
+const TAIL_BYTES: u64 = 2_000;
+
+/// A running command in its own process group. Dropping it kills all of its processes.
+pub(super) struct Process {
+    pub(super) child: Child,
+    group: i32,
+    /// The processes that were signalled, each with its start time, in case they lose their parent.
+    known: BTreeSet<(i32, u64)>,
+    /// Kills the group when its standard input closes, so also if the harness itself is killed.
+    watchdog: Option<Child>,
+}
+
+/// What `/proc` says about a live process.
+struct Status {
+    id: i32,
+    parent: i32,
+    group: i32,
+    started: u64,
+    is_stopped: bool,
+}
+
+impl Status {
+    fn of(id: i32) -> Option<Self> {
+        let text = fs::read_to_string(format!("/proc/{id}/stat")).ok()?;
+        let fields: Vec<&str> = text.rsplit_once(") ")?.1.split(' ').collect();
+        let (parent, group) = (fields.get(1)?.parse().ok()?, fields.get(2)?.parse().ok()?);
+        let (started, is_stopped) = (fields.get(19)?.parse().ok()?, fields[0] == "T");
+        // The main thread is a zombie while the others still exit and hold the sockets.
+        let is_gone = fields[0] == "Z" && fields[17] == "1";
+        (!is_gone).then_some(Self { id, parent, group, started, is_stopped })
+    }
+}
+
+impl Process {
+    /// Starts a command that ends soon.
+    pub(super) fn spawn(command: &mut Command) -> io::Result<Self> {
+        let child = command.process_group(0).kill_on_drop(true).spawn()?;
+        let group = child.id().and_then(|id| i32::try_from(id).ok());
+        let group = group.ok_or_else(|| io::Error::other("the process has no id"))?;
+        Ok(Self { child, group, known: BTreeSet::new(), watchdog: None })
+    }
+
+    /// Starts a command that runs until it is stopped.
+    pub(super) fn spawn_watched(command: &mut Command) -> io::Result<Self> {
+        let mut process = Self::spawn(command)?;
+        let mut watchdog = Command::new("sh");
+        watchdog.args(["-c", "read _; kill -s KILL -- \"-$0\"", &process.group.to_string()]);
+        watchdog.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null());
+        process.watchdog = Some(watchdog.process_group(0).kill_on_drop(true).spawn()?);
+        Ok(process)
+    }
+
+    pub(super) fn id(&self) -> u32 {
+        self.group.unsigned_abs()
+    }
+
+    /// How the command ended, if it has.
+    pub(super) fn exit(&mut self) -> Option<ExitStatus> {
+        self.child.try_wait().ok().flatten()
+    }
+
+    /// The live processes of the group and their descendants, some of which may have left the group.
+    fn members(&mut self) -> Vec<Status> {
+        let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
+        let all = entries.filter_map(|entry| Status::of(entry.file_name().to_str()?.parse().ok()?));
+        let is_root =
+            |it: &Status| it.group == self.group || self.known.contains(&(it.id, it.started));
+        let (mut members, mut others): (Vec<Status>, Vec<Status>) = all.partition(is_root);
+        let mut next = 0;
+        while let Some(parent) = members.get(next).map(|it| it.id) {
+            members.extend(others.extract_if(.., |it| it.parent == parent));
+            next += 1;
+        }
+        self.known = members.iter().map(|it| (it.id, it.started)).collect();
+        members
+    }
+
+    /// Signals every process, and returns how many there were.
+    pub(super) fn signal_all(&mut self, signal: Signal) -> usize {
+        self.members().iter().filter(|it| send(it.id, signal)).count()
+    }
+
+    /// Signals the process group, as a terminal does.
+    pub(super) fn signal_group(&mut self, signal: Signal) {
+        let group = self.group;
+        for member in self.members().iter().filter(|it| it.group == group) {
+            send(member.id, signal);
+        }
+    }
+
+    /// Sends `SIGKILL` to every process, and returns how many there were. They are stopped first, so
+    /// that none reacts to the death of another.
+    pub(super) fn kill(&mut self) -> usize {
+        if self.signal_all(Signal::STOP) == 0 { 0 } else { self.signal_all(Signal::KILL) }
+    }
+
+    /// How many processes are stopped by a signal.
+    pub(super) fn stopped(&mut self) -> usize {
+        self.members().iter().filter(|it| it.is_stopped).count()
+    }
+
+    /// Waits until no process is left; false if that takes longer than `time_limit`.
+    pub(super) async fn ended(&mut self, time_limit: Duration) -> bool {
+        let deadline = Instant::now() + time_limit;
+        while self.exit().is_none() || !self.members().is_empty() {
+            if Instant::now() >= deadline {
+                return false;
+            }
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+        true
+    }
+}
+
+impl Drop for Process {
+    fn drop(&mut self) {
+        self.kill();
+    }
+}
+
+/// False if the process is gone.
+fn send(id: i32, signal: Signal) -> bool {
+    Pid::from_raw(id).is_some_and(|id| kill_process(id, signal).is_ok())
+}
+
+/// The last lines of a log, indented and without control characters, for an error message.
+pub(super) fn tail(log: &Path) -> String {
+    let mut bytes = Vec::new();
+    let read = fs::File::open(log).and_then(|mut file| {
+        file.seek(SeekFrom::Start(file.metadata()?.len().saturating_sub(TAIL_BYTES)))?;
+        file.take(TAIL_BYTES).read_to_end(&mut bytes)
+    });
+    let text =
+        String::from_utf8_lossy(&bytes).replace(|it: char| it.is_control() && it != '\n', " ");
+    let lines: Vec<&str> = text.lines().collect();
+    if read.is_err() || lines.is_empty() {
+        return format!("{} is empty", log.display());
+    }
+    let last = lines[lines.len().saturating_sub(TAIL_LINES)..].join("\n    ");
+    format!("{} ends with:\n    {last}", log.display())
+}

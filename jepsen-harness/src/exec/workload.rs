@@ -1,0 +1,194 @@
+//! The workloads that a client program can support, and the operations of each.
+
+use anyhow::{Context, Result};
+use serde_json::{Value, json};
+
+use crate::generator::{Keys, Operation, Random};
+use crate::history::Function;
+use crate::recorder::Completion;
+use crate::workload::script::{Script, script};
+use crate::workload::{Kind, Size};
+
+/// The data type that a workload's history is checked against.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Data {
+    Registers,
+    Items,
+    Counters,
+    Sets,
+    GrowingSets,
+    Lists,
+    TransactionalRegisters,
+    Accounts,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Workload {
+    pub(super) name: &'static str,
+    pub(super) does: &'static str,
+    pub(super) data: Data,
+    /// Its model and its default level, as `lincheck` names them.
+    pub(super) model: &'static str,
+    pub(super) level: &'static str,
+    /// The built-in workload with the same operations.
+    kind: Option<Kind>,
+}
+
+const LINEARIZABLE: &str = "linearizable";
+const STRICT: &str = "strict-serializable";
+
+impl Workload {
+    #[rustfmt::skip]
+    pub(super) const ALL: [Self; 11] = [
+        Self::new("read-write", "read, write", Data::Registers, LINEARIZABLE, None),
+        Self::new("register", "read, write, cas", Data::Registers, LINEARIZABLE, Some(Kind::Register)),
+        Self::new("item", "get, put, put_if, delete", Data::Items, LINEARIZABLE, Some(Kind::Item)),
+        Self::new("hot-key", "the same on one key", Data::Items, LINEARIZABLE, Some(Kind::HotKey)),
+        Self::new("sessions", "get, put", Data::Items, "monotonic-reads", Some(Kind::Sessions)),
+        Self::new("counter", "add, read", Data::Counters, LINEARIZABLE, Some(Kind::Counter)),
+        Self::new("set", "add, remove, read", Data::Sets, LINEARIZABLE, Some(Kind::Set)),
+        Self::new("grow-set", "add, and one read at the end", Data::GrowingSets, "final-read", None),
+        Self::new("list-append", "txn of append and r", Data::Lists, STRICT, None),
+        Self::new("rw-register", "txn of w and r", Data::TransactionalRegisters, STRICT, None),
+        Self::new("bank", "txn that moves money", Data::Accounts, STRICT, Some(Kind::Bank)),
+    ];
+
+    const fn new(
+        name: &'static str,
+        does: &'static str,
+        data: Data,
+        level: &'static str,
+        kind: Option<Kind>,
+    ) -> Self {
+        let model = match data {
+            Data::Registers => "cas-register",
+            Data::Items => "item",
+            Data::Counters => "counter",
+            Data::Sets | Data::GrowingSets => "set",
+            Data::Lists => "list-append",
+            Data::TransactionalRegisters => "rw-register",
+            Data::Accounts => "versioned",
+        };
+        Self { name, does, data, model, level, kind }
+    }
+
+    pub(super) fn named(name: &str) -> Result<Self> {
+        Self::ALL.into_iter().find(|it| it.name == name).with_context(|| {
+            format!(
+                "no workload is called {name:?}; there are {}",
+                Self::ALL.map(|it| it.name).join(", ")
+            )
+        })
+    }
+
+    pub(super) fn script(self, mut random: Random, size: Size) -> Box<dyn Script> {
+        if let Some(kind) = self.kind {
+            return script(kind, random, size);
+        }
+        // Every read of a list returns all of it.
+        let most = if self.data == Data::Lists { 64 } else { u64::MAX };
+        let keys =
+            Keys::new(Random::new(random.draw()), size.keys, size.operations_per_key.min(most));
+        Box::new(Unique { data: self.data, random, keys, last_value: 0 })
+    }
+
+    /// The operation with keys that no other workload uses.
+    pub(super) fn scoped(self, operation: &Operation) -> Operation {
+        let mut scoped = operation.clone();
+        scoped.key = scoped.key.map(|key| format!("{}-{key}", self.name));
+        if let (Function::Txn, Some(Value::Array(steps))) =
+            (scoped.f, scoped.fields.get_mut("value"))
+        {
+            for step in steps {
+                step[1] = format!("{}-{}", self.name, step[1].as_str().unwrap_or_default()).into();
+            }
+        }
+        scoped
+    }
+}
+
+/// Whether an operation reads, and whether it writes.
+pub(super) fn access(operation: &Operation) -> (bool, bool) {
+    match operation.fields.get("value").and_then(Value::as_array) {
+        Some(steps) if operation.f == Function::Txn => {
+            (steps.iter().any(|it| it[0] == "r"), steps.iter().any(|it| it[0] != "r"))
+        }
+        _ => (!operation.writes(), operation.writes()),
+    }
+}
+
+/// Reads and writes of values that never repeat, alone or in transactions.
+struct Unique {
+    data: Data,
+    random: Random,
+    keys: Keys,
+    last_value: i64,
+}
+
+impl Unique {
+    fn is_transactional(&self) -> bool {
+        matches!(self.data, Data::Lists | Data::TransactionalRegisters)
+    }
+
+    fn value(&mut self) -> i64 {
+        self.last_value += 1;
+        self.last_value
+    }
+
+    /// One to four steps, of which this many in a hundred write.
+    fn transaction(&mut self, writes: u64) -> Operation {
+        let write = if self.data == Data::Lists { "append" } else { "w" };
+        let steps = (0..=self.random.below(4)).map(|_| match self.keys.pick() {
+            key if self.random.below(100) < writes => json!([write, key, self.value()]),
+            key => json!(["r", key, null]),
+        });
+        transaction(steps.collect())
+    }
+}
+
+fn transaction(steps: Vec<Value>) -> Operation {
+    Operation {
+        f: Function::Txn,
+        key: None,
+        fields: [("value".to_owned(), steps.into())].into_iter().collect(),
+    }
+}
+
+impl Script for Unique {
+    fn next(&mut self) -> Operation {
+        if self.is_transactional() {
+            return self.transaction(50);
+        }
+        let key = self.keys.pick();
+        if self.data == Data::GrowingSets {
+            Operation::on(Function::Add, &key).with("value", self.value())
+        } else if self.random.below(2) == 0 {
+            Operation::on(Function::Read, &key)
+        } else {
+            Operation::on(Function::Write, &key).with("value", self.value())
+        }
+    }
+
+    fn read(&mut self) -> Operation {
+        if self.is_transactional() {
+            self.transaction(0)
+        } else if self.data == Data::GrowingSets {
+            self.next()
+        } else {
+            Operation::on(Function::Read, &self.keys.pick())
+        }
+    }
+
+    fn observe(&mut self, _: &Operation, _: &Completion) {}
+
+    fn last(&self) -> Vec<Operation> {
+        let read = |key: &String| {
+            if self.is_transactional() {
+                transaction(vec![json!(["r", key, null])])
+            } else {
+                Operation::on(Function::Read, key)
+            }
+        };
+        self.keys.all().iter().map(read).collect()
+    }
+}

@@ -1,0 +1,141 @@
+//! `jepsen run --target exec` and `jepsen shrink`, with nodes and clients that are shell scripts. No
+//! verdict here depends on timing.
+
+#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+use std::fs;
+use std::process::Command;
+
+use serde_json::Value;
+use tempfile::TempDir;
+
+const NODE: &str =
+    "start = 'echo $$ > \"$DATA_DIR/pid\"; exec sleep 600'\nready = 'test -s \"$DATA_DIR/pid\"'";
+
+/// A directory with a `system.toml`, and a client that runs `reply` for each `$request`, whose id is `$id`.
+fn system(node: &str, client: &str, reply: &str) -> TempDir {
+    let directory = TempDir::new().unwrap();
+    let config = format!("[node]\n{node}\n[client]\ncommand = 'sh client.sh'\n{client}\n");
+    fs::write(directory.path().join("system.toml"), config).unwrap();
+    let script = format!("id=0\nwhile read -r request; do\nid=$((id + 1))\n{reply}\ndone\n");
+    fs::write(directory.path().join("client.sh"), script).unwrap();
+    directory
+}
+
+fn jepsen(directory: &TempDir, arguments: &str) -> (i32, String, String) {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_jepsen"));
+    let output =
+        command.args(arguments.split_whitespace()).current_dir(directory.path()).output().unwrap();
+    let text = |bytes| String::from_utf8(bytes).unwrap();
+    (output.status.code().unwrap(), text(output.stdout), text(output.stderr))
+}
+
+const RUN: &str = "run --target exec --config system.toml --out out --clients 2 --rate 200";
+
+#[track_caller]
+fn assert_run(directory: &TempDir, arguments: &str, code: i32, says: &str) {
+    let (found, out, error) = jepsen(directory, &format!("{RUN} {arguments}"));
+    assert!(
+        found == code && (out.contains(says) || error.contains(says)),
+        "{says}: {found}\n{out}{error}"
+    );
+}
+
+const ONE_WORKLOAD: &str = "workloads = ['read-write']";
+const SHORT: &str = "--faults none --seconds 1";
+const GARBAGE: &str = r#"echo "{\"id\":$id,\"type\":\"ok\",\"value\":\"garbage\"}""#;
+
+#[test]
+fn a_client_that_crashes_hangs_or_prints_nonsense_is_named_and_the_node_is_killed() {
+    for (reply, settings, says) in [
+        ("echo 'no driver' >&2; exit 7", "", "no driver"),
+        ("sleep 600", "hang_seconds = 0", "hangs: no reply within 1 s"),
+        ("echo connecting", "", "printed \"connecting\"; expected one JSON object"),
+        (r#"echo '{"id":0,"type":"ok"}'"#, "", "expected \"id\": 1"),
+    ] {
+        let directory = system(NODE, &format!("{ONE_WORKLOAD}\n{settings}"), reply);
+        assert_run(&directory, SHORT, 2, says);
+        let node = fs::read_to_string(directory.path().join("out/data-0/pid")).unwrap();
+        let is_running = || {
+            let status =
+                fs::read_to_string(format!("/proc/{}/stat", node.trim())).unwrap_or_default();
+            std::thread::sleep(std::time::Duration::from_millis(10));
+            status.contains("(sleep)") && !status.contains(") Z")
+        };
+        assert!(!(0..3_000).all(|_| is_running()), "the node outlived the run");
+    }
+}
+
+#[test]
+fn a_system_that_does_not_work_is_undecided() {
+    let refuses = r#"echo "{\"id\":$id,\"type\":\"fail\",\"error\":\"refused\"}""#;
+    assert_run(
+        &system(NODE, ONE_WORKLOAD, refuses),
+        SHORT,
+        3,
+        "nothing succeeded; the last error was \"refused\"",
+    );
+    assert_run(
+        &system("start = 'echo bad flag; exit 5'\nready = 'false'", ONE_WORKLOAD, refuses),
+        SHORT,
+        3,
+        "bad flag",
+    );
+    let silent = "start = 'sleep 600'\nready = 'false'\nstart_seconds = 1";
+    assert_run(&system(silent, ONE_WORKLOAD, refuses), SHORT, 3, "node 0 is not ready after 1 s");
+}
+
+#[test]
+fn garbage_is_a_violation_in_every_workload_that_reads_a_key() {
+    let workloads =
+        ["read-write", "register", "item", "hot-key", "sessions", "counter", "set", "grow-set"];
+    let directory = system(NODE, &format!("workloads = {workloads:?}"), GARBAGE);
+    let (code, out, error) = jepsen(&directory, &format!("{RUN} {SHORT} --json"));
+    assert_eq!(code, 1, "{out}{error}");
+    let report: Value = serde_json::from_str(&out).unwrap();
+    let parts = report["runs"][0]["parts"].as_array().unwrap();
+    for workload in workloads {
+        let is_own =
+            |it: &&Value| it["part"].as_str().unwrap().starts_with(&format!("{workload}: "));
+        assert!(
+            parts.iter().filter(is_own).any(|it| it["verdict"] == "violated"),
+            "{workload}: {out}"
+        );
+    }
+}
+
+#[test]
+fn a_wrong_configuration_is_refused_with_its_cause() {
+    let taken = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let taken = format!("ports = [{}]", taken.local_addr().unwrap().port());
+    for (setting, arguments, says) in [
+        ("redy = 'true'", SHORT, "unknown field `redy`"),
+        ("ports = [7001, 7002]", SHORT, "node.ports has 2 ports for 1 nodes"),
+        (&taken, SHORT, "cannot use port"),
+        ("setup = 'echo no space; false'", SHORT, "no space"),
+        ("", "--faults isolate", "the fault isolate needs at least two nodes"),
+        ("", "--faults reorder", "TCP never repeats or reorders"),
+        ("", "--workload bank", "the client does not support bank"),
+        ("", "--level serializable", "read-write has no level \"serializable\""),
+        ("", "--env BUG", "is not NAME=VALUE"),
+        ("", "--read-index", "--read-index does not apply to --target exec"),
+    ] {
+        assert_run(
+            &system(&format!("{NODE}\n{setting}"), ONE_WORKLOAD, GARBAGE),
+            arguments,
+            2,
+            says,
+        );
+    }
+}
+
+#[test]
+fn a_failure_that_needs_no_fault_shrinks_to_one_second_without_any() {
+    let directory = system(NODE, ONE_WORKLOAD, GARBAGE);
+    assert_run(&directory, "--faults kill --seconds 4", 1, "garbage");
+    let (code, out, error) = jepsen(&directory, "shrink out --confirm 2 --json");
+    assert_eq!(code, 0, "{out}{error}");
+    let report: Value = serde_json::from_str(&out).unwrap();
+    assert_eq!((&report["seconds"], &report["reproduced"]), (&1.into(), &2.into()), "{out}");
+    assert!(report["command"].as_str().unwrap().contains("--faults none --seconds 1"), "{out}");
+}
