@@ -1,22 +1,22 @@
-# An example for GitHub Actions: run the tests that record histories, then judge these. The reports
-# are kept whether it passes or not.
+# A job for your own repository. Copy it to .github/workflows/, and replace OWNER/ringleader with the
+# repository that you got Ringleader from, and the version with one of its tags.
 name: histories
 on: [push, pull_request]
+permissions:
+  contents: read
 jobs:
-  judge:
+  check:
     runs-on: ubuntu-latest
     steps:
       - uses: actions/checkout@v4
-      - name: Build the judge
-        run: cargo build --release -p lincheck --bin lincheck
       - name: Record histories
         run: ./run-your-tests --histories histories
-      - name: Judge them
-        run: linearizability/ci/gate.sh histories reports
-        env:
-          LINCHECK: target/release/lincheck
+      - name: Check them
+        uses: OWNER/ringleader@v0.1.0
+        with:
+          histories: histories
       - uses: actions/upload-artifact@v4
         if: always()
         with:
-          name: verdicts
-          path: reports
+          name: lincheck-reports
+          path: lincheck-reports

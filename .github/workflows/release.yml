@@ -1,0 +1,42 @@
+# Publishes prebuilt programs and Python wheels as a release of the repository that it runs in.
+name: release
+on:
+  push:
+    tags: ["v*"]
+permissions:
+  contents: read
+jobs:
+  build:
+    strategy:
+      matrix:
+        runner: [ubuntu-22.04, ubuntu-22.04-arm, macos-latest]
+    runs-on: ${{ matrix.runner }}
+    steps:
+      - uses: actions/checkout@v4
+      - run: .github/package-programs
+      - uses: PyO3/maturin-action@v1
+        with:
+          # On Linux it builds in a container with an old glibc, which must not reuse the runner's objects.
+          args: --release --manifest-path linearizability/Cargo.toml --target-dir target-wheel --out dist
+          manylinux: "2014"
+      - uses: actions/setup-python@v5
+        with:
+          python-version: "3.12"
+      - run: pip install pytest dist/*.whl && pytest linearizability/python/tests
+      - uses: actions/upload-artifact@v4
+        with:
+          name: dist-${{ matrix.runner }}
+          path: dist
+  publish:
+    needs: build
+    runs-on: ubuntu-latest
+    permissions:
+      contents: write
+    steps:
+      - uses: actions/download-artifact@v4
+        with:
+          path: dist
+          merge-multiple: true
+      - run: gh release create "$GITHUB_REF_NAME" dist/* --repo "$GITHUB_REPOSITORY" --verify-tag --generate-notes
+        env:
+          GH_TOKEN: ${{ github.token }}
