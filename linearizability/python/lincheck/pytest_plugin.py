@@ -21,14 +21,14 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     )
 
 
-@pytest.fixture
+@pytest.fixture  # type: ignore[untyped-decorator, unused-ignore]
 def lincheck_history(tmp_path: Path) -> Iterator[Recorder]:
     """A recorder that writes to the test's temporary directory."""
     with Recorder(tmp_path / "history.jsonl") as recorder:
         yield recorder
 
 
-@pytest.hookimpl(hookwrapper=True)
+@pytest.hookimpl(hookwrapper=True)  # type: ignore[untyped-decorator, unused-ignore]
 def pytest_runtest_makereport(
     item: pytest.Item, call: pytest.CallInfo[None]
 ) -> Generator[None, Any, None]:

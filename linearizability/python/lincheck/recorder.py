@@ -10,7 +10,7 @@ import weakref
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
-from typing import Any
+from typing import Any, final
 
 # The operations whose result is a value.
 READS = frozenset({"get", "read", "dequeue", "drain", "generate", "txn"})
@@ -39,6 +39,7 @@ class Operation:
         self.outcome, self.fields = "info", {"error": str(error)}
 
 
+@final
 class Recorder:
     """A history in a file. Each thread, and each asyncio task, is one client.
 

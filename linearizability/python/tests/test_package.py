@@ -11,9 +11,8 @@ import threading
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-import pytest
-
 import lincheck
+import pytest
 
 pytest_plugins = ["pytester"]
 

@@ -5,7 +5,7 @@ import os
 import sys
 from typing import Any
 
-import psycopg2  # type: ignore[import-untyped]
+import psycopg2  # type: ignore[import-untyped, unused-ignore]
 
 APPEND = """INSERT INTO lists VALUES (%s, ARRAY[%s::bigint])
     ON CONFLICT (key) DO UPDATE SET elements = lists.elements || excluded.elements"""
