@@ -4,12 +4,14 @@
 //! error only if it is in the wire protocol of the service that it called.
 
 use super::api::TARGET;
-use crate::frontend::response::{HttpResponse, plain};
+use crate::frontend::response::{CHECKSUM, HttpResponse, plain};
 use hyper::header::{AUTHORIZATION, CONTENT_TYPE, HeaderValue};
 use hyper::http::request::Parts;
 use hyper::{HeaderMap, StatusCode};
+use ringleader_api::header;
 
 const CODE: &str = "UnknownOperationException";
+const NAMESPACE: &str = "com.amazon.coral.service";
 const PROTOCOL: &str = "smithy-protocol";
 
 /// Only such a name is repeated in an answer, so it needs no escaping.
@@ -46,10 +48,12 @@ pub(super) fn refusal(Parts { headers, .. }: &Parts) -> Option<HttpResponse> {
     {
         ("text/xml", format!("<ErrorResponse>{xml}</ErrorResponse>").into())
     } else {
-        let json = format!(r#"{{"__type":"{CODE}","message":"{message}"}}"#);
+        let json = format!(r#"{{"__type":"{NAMESPACE}#{CODE}","message":"{message}"}}"#);
         ("application/x-amz-json-1.1", json.into())
     };
+    let checksum = HeaderValue::from(header::body_checksum(&body));
     let mut response = plain(StatusCode::BAD_REQUEST, content_type, body);
+    response.headers_mut().insert(&CHECKSUM, checksum);
     response.headers_mut().insert("x-amzn-errortype", HeaderValue::from_static(CODE));
     if let Some(protocol) = headers.get(PROTOCOL) {
         response.headers_mut().insert(PROTOCOL, protocol.clone());

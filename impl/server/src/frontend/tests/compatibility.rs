@@ -151,7 +151,7 @@ fn a_request_for_another_service_is_refused_in_its_own_protocol() {
                 "authorization: AWS4-HMAC-SHA256 Credential=A/20260101/local/{service}/aws4_request"
             )
         };
-        let json = r#"{"__type":"UnknownOperationException","message":"This endpoint serves only"#;
+        let json = r#"{"__type":"com.amazon.coral.service#UnknownOperationException","message":"This endpoint serves only"#;
         for (line, headers, beginning) in [
             ("POST /", "content-type: application/x-amz-json-1.1\r\nx-amz-target: AnyScaleFrontendService.PutScalingPolicy".to_owned(), json.as_bytes()),
             ("POST /", "content-type: application/x-amz-json-1.0\r\nx-amz-target: AmazonSQS.ListQueues".to_owned(), json.as_bytes()),
