@@ -1,4 +1,4 @@
-//! The harness in a test of somebody else's crate: one function that starts a cluster, loads it,
+//! The harness in a test of another crate: one function that starts a cluster, loads it,
 //! breaks it, and comes back with a verdict.
 //!
 //! ```sh
@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use jepsen_harness::cluster::Reads;
-use jepsen_harness::nemesis::catalogue::faults;
+use jepsen_harness::nemesis::catalog::faults;
 use jepsen_harness::run::{Plan, run};
 use jepsen_harness::verdict::{Verdict, table};
 use jepsen_harness::workload::{Kind, Load, Size, Target};

@@ -19,7 +19,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail};
 use serde_json::{Value, json};
 
-/// The items of this node, and of nobody else.
+/// The items of this node, which it never replicates.
 type Items = Arc<Mutex<BTreeMap<String, Value>>>;
 
 fn main() -> Result<()> {
@@ -111,7 +111,7 @@ fn answer(
     let key = |of: &Value| of["k"]["S"].as_str().unwrap_or_default().to_owned();
     let done = |answer| ("200 OK", answer);
     match operation {
-        // Everybody agrees that node 0 leads: the lie is in the data alone.
+        // All nodes report node 0 as the leader, so only the data is wrong.
         "status" => {
             let role = if id == 0 { "leader" } else { "follower" };
             done(json!({"version": 1, "id": id, "term": 1, "role": role, "leader": 0,

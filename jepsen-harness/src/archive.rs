@@ -16,7 +16,7 @@ pub struct Record {
     pub version: u32,
     /// The version of the harness.
     pub harness: String,
-    /// What `jepsen` was told, `--out` aside.
+    /// The arguments of `jepsen`, except `--out`.
     pub arguments: Vec<String>,
     /// What it came to; nothing while it runs, and if it was interrupted.
     #[serde(default)]
@@ -85,7 +85,7 @@ impl Archive {
             let directory = self.directory(number);
             match fs::create_dir(&directory) {
                 Ok(()) => break directory,
-                // Somebody else has begun one meanwhile.
+                // Another process took this number meanwhile.
                 Err(error) if error.kind() == io::ErrorKind::AlreadyExists => number += 1,
                 Err(error) => return Err(error),
             }

@@ -117,7 +117,7 @@ fn neighbour(name: &str) -> Result<PathBuf> {
     Ok(path)
 }
 
-/// Where results go unless told otherwise: `target/<name>` of the build this program comes from
+/// Where results go by default: `target/<name>` of the build this program comes from
 /// (it runs as `target/release/verify`), else `<name>` in the current directory.
 #[must_use]
 pub fn results_directory(name: &str) -> PathBuf {

@@ -87,16 +87,16 @@ pub struct Setup {
     pub directory: PathBuf,
     /// How clients reach the nodes.
     pub access: Access,
-    /// Whether nodes can be told to have a wrong clock or a bad disk.
+    /// Whether nodes accept injected clock and disk faults.
     pub injection: Injection,
     /// How a leader makes sure of itself before a strong read.
     pub reads: Reads,
 }
 
-/// Whether nodes can be told to have faults.
+/// Whether nodes accept injected faults.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Injection {
-    /// They are started as anybody would.
+    /// They are started as in production.
     Off,
     /// Each is started with a file that says which faults it has: at first none.
     On,
@@ -123,7 +123,7 @@ pub struct Cluster {
     dialers: Dialers,
     /// Between clients and nodes.
     client_links: Option<Links>,
-    /// Servers that somebody else started; then there are no nodes of ours.
+    /// External servers. If there are any, the harness starts no nodes.
     foreign: Vec<SocketAddr>,
     /// Last: they go when the nodes have gone.
     namespaces: Option<Namespaces>,
@@ -206,7 +206,7 @@ impl Cluster {
         Ok(cluster)
     }
 
-    /// Servers that somebody else started. They support only client-side network faults.
+    /// External servers. They support only client-side network faults.
     ///
     /// # Errors
     ///
@@ -395,7 +395,7 @@ impl Cluster {
         }
     }
 
-    /// Nodes that ended although nobody killed them, and how.
+    /// The nodes that exited by themselves, with their exit status.
     pub fn unexpected_exits(&mut self) -> Vec<String> {
         self.nodes.iter_mut().chain(&mut self.routers).filter_map(Node::deserted).collect()
     }

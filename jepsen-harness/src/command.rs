@@ -92,7 +92,7 @@ pub fn last_seed(first: u64, count: u64) -> Result<u64, Failure> {
     })
 }
 
-/// Prints what was found. A violation stands even if nobody can be told.
+/// Prints the result. A violation keeps its exit code even if printing fails.
 ///
 /// # Errors
 ///
@@ -107,7 +107,7 @@ fn lost(error: &io::Error) -> anyhow::Error {
     anyhow::anyhow!("cannot write to standard output: {error}")
 }
 
-/// Where a program of somebody else is: as given, or in the PATH.
+/// The path of a third-party program: as given, or in the PATH.
 ///
 /// # Errors
 ///

@@ -30,7 +30,7 @@ use tokio::time::Instant;
 
 use crate::generator::Random;
 use crate::history::Line;
-use crate::nemesis::{Fault, FaultReport, catalogue};
+use crate::nemesis::{Fault, FaultReport, catalog};
 use crate::recorder::Histories;
 use crate::run::{Outcome, faults_verdict};
 use crate::schedule;
@@ -157,7 +157,7 @@ impl Test {
         }
         let given = choices.faults.as_ref().or(config.faults.as_ref());
         let mut faults =
-            catalogue::faults(given.map_or(USUAL_FAULTS, |it| it)).map_err(anyhow::Error::msg)?;
+            catalog::faults(given.map_or(USUAL_FAULTS, |it| it)).map_err(anyhow::Error::msg)?;
         if given.is_none_or(|it| it == "all") {
             faults.retain(|it| faults::obstacle(it, &config).is_none() && !faults::loses_data(it));
         }

@@ -34,7 +34,7 @@ impl Line {
 /// An operation is invoked or returns.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct OperationLine {
-    /// Who asks.
+    /// The client.
     pub process: Process,
     /// Invoked, or how it ended.
     #[serde(rename = "type")]

@@ -8,7 +8,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use lincheck::explain::{CellSpeech, ObjectSpeech};
+use lincheck::explain::{CellFormatter, ObjectFormatter};
 use lincheck::format::record::{Entry, Kind};
 use lincheck::format::{
     Dialect, Document, FormatError, Problem, Vocabulary, json_lines, objects, read_with,
@@ -19,7 +19,7 @@ use lincheck::levels::session::{self, Guarantee};
 use lincheck::levels::transactions::{ListOperation, RealTime, VersionedOperation, judgement};
 use lincheck::models::counter::Counter;
 use lincheck::models::set::Set;
-use lincheck::{Budget, Cell, Patience};
+use lincheck::{Budget, Cell, ResourceLimits};
 
 use crate::workload::Question;
 
@@ -48,7 +48,7 @@ pub enum Judgement {
     },
     /// The search gave up.
     Undecided {
-        /// Why.
+        /// Why there is no verdict.
         reason: String,
     },
 }
@@ -62,7 +62,7 @@ pub fn judge(history: &Path, question: Question) -> Result<Judgement> {
     let name = || format!("history {}", history.display());
     let text = fs::read_to_string(history).with_context(name)?;
     match judged(&text, question) {
-        // Nobody got as far as asking anything: nothing to judge, and no broken file.
+        // No client sent a request. The file is valid, but there is nothing to check.
         Err(error) if error.problem == Problem::Empty => {
             Ok(Judgement::Undecided { reason: error.problem.to_string() })
         }
@@ -84,59 +84,59 @@ pub(crate) fn judge_lists(history: &Path) -> Result<Judgement> {
     let name = || format!("history {}", history.display());
     let text = fs::read_to_string(history).with_context(name)?;
     let document = transactions::read_with::<ListOperation>(|each| json_lines::read(&text, each));
-    let (document, patience) =
-        (document.with_context(name)?, Patience::new(Some(SEARCH_MAX), None));
-    Ok(match judgement::judge(&document, RealTime::Respected, &patience) {
-        Ok(judgement) => told(judgement),
+    let (document, limits) =
+        (document.with_context(name)?, ResourceLimits::new(Some(SEARCH_MAX), None));
+    Ok(match judgement::judge(&document, RealTime::Respected, &limits) {
+        Ok(judgement) => converted(judgement),
         Err(ambiguous) => Judgement::Undecided { reason: ambiguous.to_string() },
     })
 }
 
 fn judged(text: &str, question: Question) -> Result<Judgement, FormatError> {
     let budget = Budget::time(SEARCH_MAX);
-    let patience = Patience::new(Some(SEARCH_MAX), None);
+    let limits = ResourceLimits::new(Some(SEARCH_MAX), None);
     Ok(match question {
         Question::Items => cells(text, Vocabulary::Item, &budget)?,
         Question::Registers => cells(text, Vocabulary::CasRegister, &budget)?,
         Question::Counters => {
             let document = read(&objects::Counters, text)?;
-            let speech = ObjectSpeech { names: &document.names };
-            told(lincheck::judge::judge(&document, &Counter, &speech, &budget))
+            let formatter = ObjectFormatter { names: &document.names };
+            converted(lincheck::judge::judge(&document, &Counter, &formatter, &budget))
         }
         Question::Sets => {
             let document = read(&objects::Sets, text)?;
-            let speech = ObjectSpeech { names: &document.names };
-            told(lincheck::judge::judge(&document, &Set, &speech, &budget))
+            let formatter = ObjectFormatter { names: &document.names };
+            converted(lincheck::judge::judge(&document, &Set, &formatter, &budget))
         }
         Question::Transactions => {
             let document =
                 transactions::read_with::<VersionedOperation>(|each| json_lines::read(text, each))?;
-            match judgement::judge(&document, RealTime::Respected, &patience) {
-                Ok(judgement) => told(judgement),
+            match judgement::judge(&document, RealTime::Respected, &limits) {
+                Ok(judgement) => converted(judgement),
                 Err(ambiguous) => Judgement::Undecided { reason: ambiguous.to_string() },
             }
         }
         Question::Sessions => {
             let vocabulary = Vocabulary::Item;
             let document = read(&vocabulary, text)?;
-            let speech = CellSpeech { vocabulary, names: &document.names };
+            let formatter = CellFormatter { vocabulary, names: &document.names };
             let reads = [Guarantee::MonotonicReads];
-            told(session::judge(&document, &reads, &speech, &patience))
+            converted(session::judge(&document, &reads, &formatter, &limits))
         }
     })
 }
 
 fn cells(text: &str, vocabulary: Vocabulary, budget: &Budget) -> Result<Judgement, FormatError> {
     let document = read(&vocabulary, text)?;
-    let speech = CellSpeech { vocabulary, names: &document.names };
-    Ok(told(lincheck::judge::judge(&document, &Cell, &speech, budget)))
+    let formatter = CellFormatter { vocabulary, names: &document.names };
+    Ok(converted(lincheck::judge::judge(&document, &Cell, &formatter, budget)))
 }
 
 fn read<D: Dialect>(dialect: &D, text: &str) -> Result<Document<D::Action>, FormatError> {
     read_with(dialect, |each| json_lines::read(text, each))
 }
 
-pub(crate) fn told(judged: lincheck::judge::Judgement) -> Judgement {
+pub(crate) fn converted(judged: lincheck::judge::Judgement) -> Judgement {
     match judged.finding {
         Finding::Legal(_) => {
             Judgement::Legal { operations: judged.operations, took: judged.elapsed }

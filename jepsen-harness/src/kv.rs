@@ -21,7 +21,7 @@ use tokio::time::{Instant, sleep};
 use crate::cluster::{Access, Cluster, Injection, Make, NODES, Network, Reads, Setup};
 use crate::generator::Random;
 use crate::judge::{Judgement, judge};
-use crate::nemesis::{Effect, Fault, FaultReport, catalogue, inject_faults};
+use crate::nemesis::{Effect, Fault, FaultReport, catalog, inject_faults};
 use crate::recorder::Histories;
 use crate::schedule::{self, PlannedFault};
 use crate::verdict::{Row, Verdict, grouped};
@@ -139,7 +139,7 @@ impl Plan {
         let mut planned = schedule::plan(&self.faults, further, NODES, random);
         let mut at = further;
         for (name, hold) in [("isolate", PARTITION), ("kill", self.outage)] {
-            let fault = catalogue::faults(name).map_err(anyhow::Error::msg)?.remove(0);
+            let fault = catalog::faults(name).map_err(anyhow::Error::msg)?.remove(0);
             at += Duration::from_secs(1);
             planned.push(PlannedFault { at, fault, hold, node: random.index(NODES) });
             at += hold;

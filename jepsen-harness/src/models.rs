@@ -9,7 +9,7 @@ use anyhow::{Context, Result, bail};
 use serde::{Deserialize, Serialize};
 use tokio::process::Command;
 
-use crate::nemesis::{Fault, catalogue};
+use crate::nemesis::{Fault, catalog};
 use crate::verdict::{EXPECTED, Row, Verdict, grouped};
 use crate::workload::Kind;
 
@@ -206,7 +206,7 @@ impl InCluster {
     /// If one of them does not exist.
     pub fn parse(&self) -> Result<(Kind, Vec<Fault>)> {
         let kind = self.workload.parse().map_err(anyhow::Error::msg)?;
-        Ok((kind, catalogue::faults(&self.faults).map_err(anyhow::Error::msg)?))
+        Ok((kind, catalog::faults(&self.faults).map_err(anyhow::Error::msg)?))
     }
 }
 
@@ -302,9 +302,9 @@ mod tests {
         assert!(rows[1].detail.starts_with("READ-1 is violated; "), "{}", rows[1].detail);
         assert_eq!(rows[2].verdict, Verdict::Void);
         assert_eq!(rows[3].verdict, Verdict::Holds);
-        let told = "expected counterexample to LINEARIZABLE; ";
+        let expected = "expected counterexample to LINEARIZABLE; ";
         assert_eq!([rows[0].label(), rows[3].label()], ["holds", "expected"]);
-        assert!(rows[3].detail.starts_with(told), "{}", rows[3].detail);
+        assert!(rows[3].detail.starts_with(expected), "{}", rows[3].detail);
     }
 
     #[test]

@@ -4,7 +4,7 @@
 //! none is void. After each fault the cluster must recover by itself. The recovery time is measured,
 //! and a failure to recover is a violation.
 
-pub mod catalogue;
+pub mod catalog;
 mod clock_and_disk;
 mod corruption;
 mod lifecycle;
@@ -21,7 +21,9 @@ use crate::cluster::{Cluster, RECOVERY_MAX};
 use crate::history::Phase;
 use crate::recorder::Histories;
 use crate::schedule::PlannedFault;
-pub use catalogue::{Fault, Nemesis};
+#[doc(hidden)]
+pub use catalog as catalogue;
+pub use catalog::{Fault, Nemesis};
 pub(crate) use lifecycle::effect_of as link_effect;
 
 /// What a fault was and did.

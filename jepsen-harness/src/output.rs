@@ -17,7 +17,7 @@ pub fn print(text: &str) -> io::Result<()> {
     }
 }
 
-/// Writes a line to standard error. Nobody is left to hear that this failed.
+/// Writes a line to standard error. A failure to write is ignored.
 pub fn tell(line: &str) {
     let _ = writeln!(io::stderr(), "{line}");
 }

@@ -318,7 +318,7 @@ impl Links {
         Ok(Self { links, next: AtomicU64::new(1) })
     }
 
-    /// As [`Links::open`], but whoever dials a node does so at the same address, and the process that
+    /// As [`Links::open`], but all peers reach a node at the same address, and the process that
     /// dials tells the links apart.
     ///
     /// # Errors
@@ -343,7 +343,7 @@ impl Links {
         Ok(Self { links, next: AtomicU64::new(1) })
     }
 
-    /// Opens a link to each of these addresses, for whoever is outside: `(i, i)` leads to the `i`th.
+    /// Opens a link to each of these addresses, for clients: `(i, i)` leads to the `i`th.
     ///
     /// # Errors
     ///

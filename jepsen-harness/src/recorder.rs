@@ -22,7 +22,7 @@ pub enum Completion {
     Done(Fields),
     /// It certainly had no effect.
     NoEffect(String),
-    /// Nobody knows.
+    /// The outcome is unknown.
     Unknown(String),
 }
 
@@ -55,7 +55,7 @@ pub struct Recorder {
 struct Written {
     file: BufWriter<File>,
     lines: Vec<Line>,
-    /// The first error of the file; reported at the end, where somebody can act on it.
+    /// The first error of the file; reported at the end, where the caller can handle it.
     error: Option<io::Error>,
 }
 

@@ -105,7 +105,7 @@ fn verdicts(rows: &[Row]) -> Markup {
     }
 }
 
-/// The few numbers that everybody asks for first.
+/// The headline figures.
 fn figures(outcome: &Outcome) -> Markup {
     let buckets = buckets(&outcome.lines);
     let latencies = latencies_ns(&buckets);

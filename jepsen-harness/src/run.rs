@@ -50,7 +50,7 @@ pub struct Plan {
     pub target: Target,
     /// How many objects a workload uses.
     pub size: Size,
-    /// Servers that somebody else started; empty: three nodes of ours are.
+    /// External servers. If there are none, the harness starts three nodes.
     pub endpoints: Vec<SocketAddr>,
     /// Fewer faults void the run.
     pub faults_min: usize,
@@ -256,7 +256,7 @@ async fn start_growth(
     Some(growth)
 }
 
-/// What a foreign server may hold from an earlier run is told apart by the moment of this one; ours
+/// An external server may hold data of earlier runs, so this run is marked with its start time; ours
 /// start empty.
 fn prefix(plan: &Plan) -> String {
     if plan.endpoints.is_empty() {
@@ -331,7 +331,7 @@ fn setup(plan: &Plan) -> Setup {
 }
 
 /// Makes the directory, and removes what an earlier run left in it: only what a run makes, because
-/// the directory may be anybody's.
+/// the directory may hold the user's files.
 pub(crate) fn prepare(directory: &Path) -> Result<()> {
     fs::create_dir_all(directory)
         .with_context(|| format!("cannot make {}", directory.display()))?;
@@ -521,7 +521,7 @@ mod tests {
     use super::*;
 
     fn row(wanted: &str, injected: &[&str]) -> Row {
-        let faults = crate::nemesis::catalogue::faults(wanted).unwrap();
+        let faults = crate::nemesis::catalog::faults(wanted).unwrap();
         let plan = Plan {
             server: "ringleader".into(),
             directory: "out".into(),
@@ -554,8 +554,8 @@ mod tests {
         assert_eq!(row("kill,pause+delay,mute", &injected).verdict, Verdict::Holds);
         let void = row("kill,pause+delay,mute", &injected[..1]);
         assert_eq!(void.verdict, Verdict::Void);
-        let told = "never injected: pause+delay, mute; at least 3 wanted";
-        assert!(void.detail.ends_with(told), "{}", void.detail);
+        let expected = "never injected: pause+delay, mute; at least 3 wanted";
+        assert!(void.detail.ends_with(expected), "{}", void.detail);
         assert_eq!(row("kill", &[]).verdict, Verdict::Void);
         assert_eq!(row("none", &[]).verdict, Verdict::Holds);
     }

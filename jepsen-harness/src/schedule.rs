@@ -14,7 +14,7 @@ use crate::nemesis::Fault;
 pub struct PlannedFault {
     /// When it is injected, counted from the start of the load.
     pub at: Duration,
-    /// What happens.
+    /// The fault to inject.
     pub fault: Fault,
     /// How long it holds.
     pub hold: Duration,
@@ -71,7 +71,7 @@ pub fn plan(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::nemesis::catalogue::faults;
+    use crate::nemesis::catalog::faults;
 
     fn plan_of(faults: &[Fault], seconds: u64, seed: u64) -> Vec<PlannedFault> {
         plan(faults, Duration::from_secs(seconds), 3, &mut Random::new(seed))

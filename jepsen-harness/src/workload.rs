@@ -47,7 +47,7 @@ const FOLLOW_MAX: Duration = Duration::from_secs(10);
 /// A client whose request was refused or is unknown pauses this long, and up to twice as long:
 /// long enough not to spin on a dead node, short enough to meet it as soon as it is back.
 const PAUSE_MS: u64 = 20;
-/// Of so many clients of a node one only reads: the second, so that somebody writes where there are few.
+/// One in this many clients of a node only reads. It is the second, so that a lone client writes.
 const READER_EACH: usize = 4;
 /// At most so many different surprises are kept.
 const SURPRISES_MAX: usize = 5;
@@ -386,7 +386,7 @@ impl Connection {
         Self { shared: Arc::clone(shared), node, process, client }
     }
 
-    /// Asks what the generator says, at its share of the rate, until told to stop.
+    /// Sends the generator's operations at this client's share of the rate, until `stop` is set.
     async fn work(mut self, role: Role, stop: watch::Receiver<bool>, mut random: Random) {
         let clients = u64::try_from(self.shared.load.clients).unwrap_or(u64::MAX);
         let interval_us = 1_000_000 * clients / self.shared.load.rate.max(1);
@@ -464,7 +464,7 @@ impl Connection {
         };
         let replaced = bound && self.client.connections() != connections;
         let completion = match completion {
-            // Its connection had broken without a word: it was answered by whoever is there now.
+            // Its connection broke silently, so the answer may come from a restarted node.
             Completion::Done(_) if replaced && !operation.writes() => {
                 Completion::NoEffect("read over a new connection".into())
             }

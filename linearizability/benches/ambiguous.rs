@@ -63,7 +63,7 @@ fn run(name: &str, history: &[Operation<CellAction>]) -> bool {
     !verdict.starts_with("undecided")
 }
 
-/// A value nobody else writes, written and overwritten in a pause in the middle, and read too often
+/// A value that no other operation writes, written and overwritten in a pause in the middle, and read too often
 /// in the last pauses.
 fn plant(
     mut history: Vec<Operation<CellAction>>,

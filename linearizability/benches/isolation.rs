@@ -4,7 +4,7 @@
 //! and on registers without version numbers. CPU time of one thread, one run; the search includes the
 //! replay of the order. `cargo bench -p lincheck --bench isolation -- 1000000`
 
-use lincheck::Patience;
+use lincheck::ResourceLimits;
 use lincheck::format::Format;
 use lincheck::levels::isolation::{History, Isolation, Listing, Objects, judge};
 use stopwatch::cpu;
@@ -30,7 +30,7 @@ fn main() {
         );
         for name in ["snapshot-isolation", "strong-snapshot-isolation", "serializable"] {
             let (level, start) = (Isolation::named(name).expect("a level"), cpu());
-            let report = judge(&history, level, Listing::IfViolated, &Patience::ENDLESS);
+            let report = judge(&history, level, Listing::IfViolated, &ResourceLimits::ENDLESS);
             let verdict = report.expect("distinct values").judgement.finding.name();
             println!("  {name}: {verdict} in {:.2?}", cpu().saturating_sub(start));
         }

@@ -52,7 +52,7 @@ fn main() {
             let mut verdict = None;
             let time = least_of(11, || verdict = Some(check(&history, real_time)));
             let verdict = verdict.expect("it ran");
-            let told = match verdict {
+            let outcome = match verdict {
                 Verdict::Legal(order) => format!("legal, {} in order", order.len()),
                 Verdict::Illegal(anomalies) => {
                     let worst = &anomalies[0];
@@ -61,7 +61,7 @@ fn main() {
                 Verdict::Undecided { .. } => "undecided".to_owned(),
             };
             let (time, peak) = (milliseconds(time), peak_mb());
-            println!("{damage:?} {real_time:?}: {time} ms, {peak} MB peak, {told}");
+            println!("{damage:?} {real_time:?}: {time} ms, {peak} MB peak, {outcome}");
         }
     }
 }

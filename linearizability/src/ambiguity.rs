@@ -49,7 +49,7 @@ impl Ambiguity {
         )
     }
 
-    /// Looks at the texts of a history: appends of one text to one key count, whoever reads them.
+    /// Looks at the texts of a history: appends of one text to one key count, whether or not they are read.
     #[must_use]
     pub fn of_texts(history: &[Operation<KeyValueAction>]) -> Self {
         let written = |action: &KeyValueAction| match &action.call {
@@ -134,7 +134,7 @@ mod tests {
         };
         let history = [
             put(1, 10, Some(11)),
-            get(1, 20), // nobody else wrote 1 so far
+            get(1, 20), // no other write of 1 so far
             put(1, 30, None),
             get(1, 40),
             put(2, 50, Some(51)),

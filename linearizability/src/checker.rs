@@ -164,7 +164,7 @@ impl<M: Model> Partition<M> {
 /// Decides whether `history` is linearizable.
 ///
 /// The order of the slice means nothing, the indexes of its operations neither; positions in the
-/// verdict are positions in the slice. An interval that ends before it starts is nobody's
+/// verdict are positions in the slice. An interval that ends before it starts is not a valid
 /// operation and panics in debug builds; a [`Builder`](crate::history::Builder) never makes one.
 #[must_use]
 pub fn check<M: Model>(history: &[Operation<M::Action>], model: &M, budget: &Budget) -> Verdict<M> {
@@ -294,7 +294,7 @@ fn search_and_count<M: Model>(
     model: &M,
     budget: &Budget,
 ) -> (Verdict<M>, Cost) {
-    // Told before it is taken: copies of the operations and what is placed of them.
+    // Reported before allocating: copies of the operations and what is placed of them.
     let copies = history.len() * (size_of::<Operation<M::Action>>() + BYTES_PLACED);
     if let Some(first) = history.first()
         && budget.memory.is_some_and(|limit| limit < copies as u64)
@@ -364,7 +364,7 @@ fn search_partitions<M: Model>(
     let meter = Meter::new(budget.memory);
     open.sort_by_key(|partition| partition.operations.len());
     let mut cost = Cost::default();
-    // One key alone keeps nobody waiting.
+    // A single key delays no other, so it needs no step limit.
     let first_round = if open.len() > 1 { FIRST_ROUND_STEPS } else { u64::MAX };
     let mut steps = first_round.min(budget.steps);
     let verdict = loop {

@@ -21,11 +21,17 @@ mod prose;
 mod states;
 
 pub(crate) use lanes::draw;
-pub use objects::ObjectSpeech;
+pub use objects::ObjectFormatter;
 use prose::{Prose, Whole};
 
-/// Puts a model's things into words.
-pub trait Speech<M: Model> {
+#[doc(hidden)]
+pub use self::{
+    CellFormatter as CellSpeech, KeyValueFormatter as KeyValueSpeech, ModelFormatter as Speech,
+    ObjectFormatter as ObjectSpeech,
+};
+
+/// Formats a model's operations, states and keys for explanations.
+pub trait ModelFormatter<M: Model> {
     /// `put 7`, `get -> 7`.
     fn action(&self, operation: &Operation<M::Action>) -> String;
     /// `7`, `absent`.
@@ -52,16 +58,16 @@ pub trait Speech<M: Model> {
     }
 }
 
-/// Words for cells.
+/// Formats cells.
 #[derive(Clone, Copy, Debug)]
-pub struct CellSpeech<'a> {
+pub struct CellFormatter<'a> {
     /// What operations are called.
     pub vocabulary: Vocabulary,
     /// What tokens are called.
     pub names: &'a Names,
 }
 
-impl CellSpeech<'_> {
+impl CellFormatter<'_> {
     /// A value; a text that could be taken for something else is quoted.
     fn word(&self, token: crate::Token) -> String {
         match self.names.text(token) {
@@ -79,7 +85,7 @@ impl CellSpeech<'_> {
     }
 }
 
-impl Speech<Cell> for CellSpeech<'_> {
+impl ModelFormatter<Cell> for CellFormatter<'_> {
     fn action(&self, operation: &Operation<CellAction>) -> String {
         let name = self.vocabulary.name(operation.action.call);
         let show = |token| self.word(token);
@@ -131,14 +137,14 @@ impl Speech<Cell> for CellSpeech<'_> {
     }
 }
 
-/// Words for key-value pairs.
+/// Formats key-value pairs.
 #[derive(Clone, Copy, Debug)]
-pub struct KeyValueSpeech<'a> {
+pub struct KeyValueFormatter<'a> {
     /// What keys are called.
     pub names: &'a Names,
 }
 
-impl Speech<KeyValue> for KeyValueSpeech<'_> {
+impl ModelFormatter<KeyValue> for KeyValueFormatter<'_> {
     fn action(&self, operation: &Operation<KeyValueAction>) -> String {
         match &operation.action.call {
             KeyValueCall::Get { .. } if !operation.is_known() => "get -> ?".to_owned(),
@@ -174,7 +180,7 @@ pub struct Explanation {
 }
 
 impl Explanation {
-    /// For whoever gave no time to look for more.
+    /// A minimal explanation, for when no time is left to find a better one.
     pub(crate) fn short(key: &str, line: usize) -> Self {
         let summary = format!("key {key}: no order allows the operation of line {line}");
         let prose = "There was no time left to find a small counterexample.\n".to_owned();
@@ -195,10 +201,10 @@ pub fn explain<M: Model>(
     part: &[Operation<M::Action>],
     faults: &[Fault],
     model: &M,
-    speech: &impl Speech<M>,
+    formatter: &impl ModelFormatter<M>,
     budget: &Budget,
 ) -> Option<Explanation> {
-    explain_in(None, part, faults, (model, speech), budget).map(|(explanation, _)| explanation)
+    explain_in(None, part, faults, (model, formatter), budget).map(|(explanation, _)| explanation)
 }
 
 /// The history that a part is taken from, and the positions of its key's operations and of the part.
@@ -210,7 +216,7 @@ pub(crate) fn explain_in<M: Model>(
     origin: Option<Origin<'_, M::Action>>,
     part: &[Operation<M::Action>],
     faults: &[Fault],
-    (model, speech): (&M, &impl Speech<M>),
+    (model, formatter): (&M, &impl ModelFormatter<M>),
     budget: &Budget,
 ) -> Option<(Explanation, usize)> {
     let Verdict::Illegal(illegal) = check(part, model, budget) else { return None };
@@ -221,21 +227,21 @@ pub(crate) fn explain_in<M: Model>(
         operations: partition.iter().map(|at| &history[*at]).collect(),
         failing: &history[positions[position]],
     });
-    let prose = Prose { part, failing: &part[position], whole, model, speech };
-    let (key, failing) = (speech.key(&illegal.key), prose.name(prose.failing));
+    let prose = Prose { part, failing: &part[position], whole, model, formatter };
+    let (key, failing) = (formatter.key(&illegal.key), prose.name(prose.failing));
     let summary = match part.len() {
         1 => format!("key {key}: no order allows {failing}"),
         count => format!("key {key}: no order of {count} operations allows {failing}"),
     };
-    let label = |operation| abbreviate(&speech.action(operation), LABEL_WIDTH);
+    let label = |operation| abbreviate(&formatter.action(operation), LABEL_WIDTH);
     let picture = draw(part, &part.iter().map(label).collect::<Vec<_>>(), position, faults);
     Some((Explanation { summary, prose: prose.tell(budget), picture }, position))
 }
 
 /// Lists the operations of a counterexample, one per line.
 #[must_use]
-pub fn list<M: Model>(part: &[Operation<M::Action>], speech: &impl Speech<M>) -> String {
-    listing(part, |operation| speech.action(operation))
+pub fn list<M: Model>(part: &[Operation<M::Action>], formatter: &impl ModelFormatter<M>) -> String {
+    listing(part, |operation| formatter.action(operation))
 }
 
 fn listing<A>(part: &[Operation<A>], words: impl Fn(&Operation<A>) -> String) -> String {

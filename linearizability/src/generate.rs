@@ -35,7 +35,7 @@ pub struct Shape {
 pub enum Violation {
     /// A read of a value that was overwritten before the read began.
     StaleRead,
-    /// A read of a value that nobody wrote.
+    /// A read of a value that was never written.
     InventedRead,
     /// A read of a value whose write began after the read had ended.
     FutureRead,

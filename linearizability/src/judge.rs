@@ -4,7 +4,7 @@
 use std::time::{Duration, Instant};
 
 use crate::checker::{Budget, Cost, Verdict, check_and_count};
-use crate::explain::{Explanation, Speech, explain_in, list};
+use crate::explain::{Explanation, ModelFormatter, explain_in, list};
 use crate::format::Document;
 use crate::history::Operation;
 use crate::model::Model;
@@ -86,7 +86,7 @@ impl Judgement {
 pub fn judge<M: Model>(
     document: &Document<M::Action>,
     model: &M,
-    speech: &impl Speech<M>,
+    formatter: &impl ModelFormatter<M>,
     budget: &Budget,
 ) -> Judgement
 where
@@ -112,7 +112,7 @@ where
             let limits = Budget { time: left(), ..Budget::unlimited() };
             let origin = (&history[..], &illegal.partition[..], &counterexample.positions[..]);
             let explained =
-                explain_in(Some(origin), &part, &document.faults, (model, speech), &limits);
+                explain_in(Some(origin), &part, &document.faults, (model, formatter), &limits);
             assert!(
                 explained.is_some() || budget.time.is_some(),
                 "shrinking keeps the history illegal"
@@ -122,9 +122,9 @@ where
                 Some((_, failing)) if !history[illegal.position].is_known() => part[*failing].index,
                 _ => line(illegal.position),
             };
-            let key = speech.key(&illegal.key);
+            let key = formatter.key(&illegal.key);
             let (explanation, listing) = match explained {
-                Some((explanation, _)) => (explanation, list(&part, speech)),
+                Some((explanation, _)) => (explanation, list(&part, formatter)),
                 None => (Explanation::short(&key, first_line), String::new()),
             };
             Finding::Illegal { key, first_line, counterexample, listing, explanation }
@@ -134,7 +134,7 @@ where
                 "{} ran out at the return of line {} (key {})",
                 undecided.reason,
                 line(undecided.position),
-                speech.key(&undecided.key)
+                formatter.key(&undecided.key)
             ),
         },
     };

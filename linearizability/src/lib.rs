@@ -23,7 +23,7 @@
 //! | [`model`], [`models`] | what a legal step is, and ready models |
 //! | [`search`], [`checker`], [`stream`] | linearizability of one key, of a history, of a running one |
 //! | [`levels`], [`workloads`] | other consistency and isolation levels; Jepsen's invariants |
-//! | [`patience`], [`progress`] | resource limits, and how far a check has come |
+//! | [`limits`], [`progress`] | resource limits, and how far a check has come |
 //! | [`format`](mod@format), [`generate`](mod@generate) | reading, writing and making histories |
 //! | [`replay`], [`shrink`], [`explain`], [`ambiguity`], [`page`] | the evidence for a verdict |
 //! | [`judge`](mod@judge) | a verdict with its evidence |
@@ -53,7 +53,7 @@ pub mod search;
 
 pub mod checker;
 
-pub mod patience;
+pub mod limits;
 
 pub mod progress;
 
@@ -84,10 +84,13 @@ pub use checker::{
     check_by_search, check_by_zones, check_quickly, decide,
 };
 pub use history::Operation;
+pub use limits::{MemoryLimit, ResourceLimits};
 pub use model::{Access, Model, Nature, Quotient};
 pub use models::cell::{Cell, CellAction, CellCall, Condition, PutIfOutcome};
 pub use models::key_value::{KeyValue, KeyValueAction, KeyValueCall};
-pub use patience::{MemoryLimit, Patience, ResourceLimits};
 pub use search::{Rules, Shortage};
 pub use stream::{Stream, StreamLoad, StreamVerdict};
 pub use token::{Names, Token};
+
+#[doc(hidden)]
+pub use limits::{self as patience, Patience};

@@ -1,6 +1,6 @@
 //! Counts the bytes that searches hold, against one limit for all of them.
 //!
-//! What counts is the capacity of a search's own tables, told after each return that it decides;
+//! What counts is the capacity of a search's own tables, reported after each return that it decides;
 //! the input, the reader's text and the stack do not.
 
 use std::sync::atomic::{AtomicU64, Ordering};

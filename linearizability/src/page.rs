@@ -10,7 +10,7 @@ use std::fmt::Write as _;
 
 use serde_json::{Value, json};
 
-use crate::explain::Speech;
+use crate::explain::ModelFormatter;
 use crate::format::{Document, Fault};
 use crate::history::Operation;
 use crate::judge::{Finding, Judgement};
@@ -122,12 +122,12 @@ impl Page {
         judgement: &Judgement,
         document: &Document<M::Action>,
         model: &M,
-        speech: &impl Speech<M>,
+        formatter: &impl ModelFormatter<M>,
     ) -> Self {
         let history = &document.operations;
         let mut page = Self::new(title, verdict, judgement, &document.faults)
-            .with_bars(history, |it| (speech.key(&model.key(&it.action)), speech.action(it)));
-        page.orders = Order::all(judgement, history, model, speech);
+            .with_bars(history, |it| (formatter.key(&model.key(&it.action)), formatter.action(it)));
+        page.orders = Order::all(judgement, history, model, formatter);
         page
     }
 

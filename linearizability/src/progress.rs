@@ -29,7 +29,7 @@ impl Progress {
         (packed != 0).then_some((packed >> 32, packed & u64::from(u32::MAX)))
     }
 
-    /// The observer of this thread, or one that nobody looks at.
+    /// The observer of this thread, or one that discards its reports.
     pub(crate) fn current() -> Self {
         OBSERVER.with_borrow(Clone::clone).unwrap_or_default()
     }

@@ -164,7 +164,7 @@ impl Demands {
         }
     }
 
-    /// Whether a write may be in U: nobody names its value, and it admits no refused one.
+    /// Whether a write may be in U: no operation names its value, and it admits no refused one.
     fn allow_to_drop(&self, outline: &Outline) -> bool {
         let admits_refused = match (outline.is, outline.is_not) {
             (NONE, NONE) => self.refused_count > 0,
@@ -217,7 +217,7 @@ mod tests {
             &[Some(20), Some(20), Some(20)],
             &[true; 3],
         );
-        // Two writers: nobody knows which. A write that was known keeps its return.
+        // With two writers the source is ambiguous. A write that was known keeps its return.
         check(
             &[(write(1), 5, None), (write(1), 6, None), (read(1), 7, Some(20))],
             &[None, None, Some(20)],

@@ -86,7 +86,7 @@ pub(crate) fn replay_on<A: Perform>(
         if std::mem::replace(&mut placed[at], true) {
             return Err(ReplayError::Twice(at));
         }
-        // Whoever was invoked last among the earlier ones is violated first.
+        // It suffices to compare with the earlier operation that was invoked last.
         if let Some(earlier) = last_invoked
             && operation.precedes(&history[earlier])
         {

@@ -287,7 +287,7 @@ impl<M: Model + Clone> Lane<M> {
         while let Some(due) = self.due.front().copied() {
             let waits = match due {
                 Due::Call(number) => self.waiting(number).outcome == Outcome::Open,
-                // Somebody may yet be invoked at the same time.
+                // Another operation may yet be invoked at the same time.
                 Due::Return(_, time) => now.is_some_and(|now| time >= now),
             };
             if waits {

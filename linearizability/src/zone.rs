@@ -69,7 +69,7 @@ struct Cluster {
 /// What is known about a cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Status {
-    /// The outcome of the write is unknown, and nobody saw the value: it need not have happened.
+    /// The outcome of the write is unknown, and the value was never read: it need not have happened.
     Unseen,
     /// The write surely happened, and depends on nothing.
     Head,
@@ -134,7 +134,7 @@ impl<'a, M: Model> Zones<'a, M> {
         if !history.iter().take(64).any(|one| model.access(&one.action) != Access::Other) {
             return None;
         }
-        // Told before it is taken: what the tables come to at most, and a linearization.
+        // Reported before allocating: the largest size of the tables, and a linearization.
         let per_operation = if remembers { 128 } else { 64 };
         if !memory.has_room_for(history.len() * per_operation) {
             return None;
@@ -340,8 +340,8 @@ impl<'a, M: Model> Zones<'a, M> {
         }
     }
 
-    /// Absence was there before the first write, and after each delete. Whoever returned before the
-    /// first delete was invoked saw the first; of others one cannot tell.
+    /// Absence was there before the first write, and after each delete. A read that returned before the
+    /// first delete was invoked saw the first; for other reads it is ambiguous.
     fn settle_absences(&mut self) {
         for at in std::mem::take(&mut self.absences) {
             let operation = &self.history[at as usize];

@@ -448,9 +448,12 @@ fn every_level_keeps_to_time_and_memory() {
         {
             let arguments = ["check", "--level", level, limit, amount, file];
             let output = lincheck(&arguments, "");
-            let told = String::from_utf8(output.stdout).unwrap();
-            assert_eq!(output.status.code(), Some(3), "{arguments:?}: {told}");
-            assert!(told.contains("undecided") && told.contains(says), "{arguments:?}: {told}");
+            let printed = String::from_utf8(output.stdout).unwrap();
+            assert_eq!(output.status.code(), Some(3), "{arguments:?}: {printed}");
+            assert!(
+                printed.contains("undecided") && printed.contains(says),
+                "{arguments:?}: {printed}"
+            );
         }
     }
 }
@@ -475,10 +478,10 @@ fn nobody_waits_longer_for_an_input_that_never_ends() {
         let text = |bytes| String::from_utf8(bytes).unwrap();
         (output.status.code(), text(output.stdout), text(output.stderr))
     };
-    let (code, told, _) = waits(&["--model", "item"]);
-    assert!(code == Some(3) && told.contains("time ran out"), "{code:?} {told}");
-    let (code, told, _) = waits(&[]);
-    assert!(code == Some(3) && told.contains("unknown model"), "{code:?} {told}");
-    let (code, told, _) = waits(&["--json"]);
-    assert!(code == Some(3) && told.contains(r#""model":null"#), "{code:?} {told}");
+    let (code, printed, _) = waits(&["--model", "item"]);
+    assert!(code == Some(3) && printed.contains("time ran out"), "{code:?} {printed}");
+    let (code, printed, _) = waits(&[]);
+    assert!(code == Some(3) && printed.contains("unknown model"), "{code:?} {printed}");
+    let (code, printed, _) = waits(&["--json"]);
+    assert!(code == Some(3) && printed.contains(r#""model":null"#), "{code:?} {printed}");
 }

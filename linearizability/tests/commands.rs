@@ -138,12 +138,12 @@ fn each_level_has_its_own_verdict() {
     ];
     for (file, level, expected) in cases {
         let output = lincheck(&["check", "--level", level, file]);
-        let told = text(&output.stdout) + &text(&output.stderr);
-        assert_eq!(output.status.code(), expected, "{level}: {told}");
+        let printed = text(&output.stdout) + &text(&output.stderr);
+        assert_eq!(output.status.code(), expected, "{level}: {printed}");
     }
-    let told = text(&lincheck(&["check", &dirty]).stdout);
-    assert!(told.contains("G-single-realtime: a cycle of"), "{told}");
-    assert!(told.contains("So each of them must come before itself."), "{told}");
+    let printed = text(&lincheck(&["check", &dirty]).stdout);
+    assert!(printed.contains("G-single-realtime: a cycle of"), "{printed}");
+    assert!(printed.contains("So each of them must come before itself."), "{printed}");
     let refused = lincheck(&["check", "--level", "serializable", &stale]);
     let expected =
         format!("error: {stale}: model cas-register has no level serializable; it has lin");
@@ -156,8 +156,8 @@ fn a_legal_verdict_says_what_it_could_hide() {
     let ambiguous =
         [r#""f":"write","value":1"#, r#""f":"write","value":1"#, r#""f":"read">"value":1"#];
     let file = directory.file("ambiguous", &history(&ambiguous));
-    let told = text(&lincheck(&["check", &file]).stdout);
-    assert!(told.contains("warning: this history could hide 1 stale reads"), "{told}");
+    let printed = text(&lincheck(&["check", &file]).stdout);
+    assert!(printed.contains("warning: this history could hide 1 stale reads"), "{printed}");
     let document = text(&lincheck(&["check", "--json", &file]).stdout);
     let document: serde_json::Value = serde_json::from_str(&document).unwrap();
     let warning = document["histories"][0]["warning"].as_str().unwrap();
@@ -213,9 +213,9 @@ fn what_is_planted_is_found_and_what_is_not_is_not() {
                     continue; // of 20 values every one was written before
                 }
                 let output = lincheck(&[&legal[..], &["--violation", violation]].concat());
-                let told = text(&output.stderr);
-                assert!(output.status.success(), "{model} {more:?} {violation}: {told}");
-                assert!(told.contains("the search finds it illegal, too"), "{told}");
+                let printed = text(&output.stderr);
+                assert!(output.status.success(), "{model} {more:?} {violation}: {printed}");
+                assert!(printed.contains("the search finds it illegal, too"), "{printed}");
                 let checked = lincheck(&["check", "--model", model, &file]);
                 assert_eq!(checked.status.code(), Some(1), "{}", text(&checked.stdout));
             }
@@ -290,17 +290,17 @@ fn a_stream_is_judged_as_it_comes() {
         (output.status.code().unwrap(), text(&output.stdout) + &text(&output.stderr))
     };
     assert_eq!(watch(&[], &legal), (0, format!("{legal}  register  4 events  legal\n")));
-    let (code, told) = watch(&[], &stale);
+    let (code, printed) = watch(&[], &stale);
     let expected =
         "line 5 cannot be linearized (key 0, which held 2, not counting pending writes)\n";
-    assert!(code == 1 && told.contains("illegal") && told.ends_with(expected), "{told}");
+    assert!(code == 1 && printed.contains("illegal") && printed.ends_with(expected), "{printed}");
     let expected = "legal, if nothing of unknown outcome takes effect after 1.5 s\n";
-    let (code, told) = watch(&["--unknown-expires", "1.5"], &legal);
-    assert!(code == 0 && told.ends_with(expected), "{told}");
-    let (code, told) = watch(&[], &broken);
+    let (code, printed) = watch(&["--unknown-expires", "1.5"], &legal);
+    assert!(code == 0 && printed.ends_with(expected), "{printed}");
+    let (code, printed) = watch(&[], &broken);
     assert!(
-        code == 2 && told.starts_with(&format!("error: {broken}: line 5: malformed")),
-        "{told}"
+        code == 2 && printed.starts_with(&format!("error: {broken}: line 5: malformed")),
+        "{printed}"
     );
     assert_eq!(lincheck(&["watch", "--model", "versioned", &legal]).status.code(), Some(2));
 }
@@ -325,8 +325,8 @@ fn a_ci_job_passes_only_with_legal_histories() {
     };
     write("one", &[r#""f":"write","value":1"#]);
     write("two", &[r#""f":"enqueue","value":1"#]);
-    let (code, told) = gate();
-    assert!(code == 0 && told.ends_with("all 2 histories are legal\n"), "{told}");
+    let (code, printed) = gate();
+    assert!(code == 0 && printed.ends_with("all 2 histories are legal\n"), "{printed}");
     let verdicts = fs::read_to_string(directory.path("reports/verdicts.json")).unwrap();
     let verdicts: serde_json::Value = serde_json::from_str(&verdicts).unwrap();
     assert_eq!(verdicts["histories"].as_array().unwrap().len(), 2);
@@ -342,8 +342,8 @@ fn a_ci_job_passes_only_with_legal_histories() {
     fs::remove_file(Path::new(&histories).join("four")).unwrap();
     let repeats = package("tests/data/gate/broadcast-read-repeats.edn");
     fs::copy(repeats, Path::new(&histories).join(".hidden")).unwrap();
-    let (code, told) = gate();
-    assert!(code == 0 && told.contains("note: a read has a message twice"), "{told}");
+    let (code, printed) = gate();
+    assert!(code == 0 && printed.contains("note: a read has a message twice"), "{printed}");
 }
 
 #[test]

@@ -14,7 +14,7 @@ type Values = BTreeSet<Token>;
 enum Meaning {
     /// Saw these.
     Read(Values),
-    /// Takes these away and adds those. What it takes must have been written by somebody before it if
+    /// Takes these away and adds those. What it takes must have been written before it if
     /// `had_read`.
     Write { takes: Values, everything: bool, adds: Option<Token>, had_read: bool },
 }
@@ -162,7 +162,7 @@ fn outcome<'a, A: Meant + 'a>(writes: impl Iterator<Item = &'a Operation<A>>) ->
     values
 }
 
-/// What the definition says; nothing if nobody looked at the end.
+/// What the definition says; `None` without a final read.
 fn converged<A: Meant>(history: &[Operation<A>]) -> Option<bool> {
     let is_read = |it: &&Operation<A>| matches!(it.action.meaning(), Meaning::Read(_));
     let (reads, writes): (Vec<&Operation<A>>, Vec<_>) = history.iter().partition(is_read);

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use lincheck::explain::{CellSpeech, explain};
+use lincheck::explain::{CellFormatter, explain};
 use lincheck::format::{Document, Vocabulary};
 use lincheck::judge::{Finding, judge};
 use lincheck::{Budget, Cell, CellAction, Condition, Model, Names, Operation, PutIfOutcome, Token};
@@ -84,16 +84,17 @@ fn every_claim_about_values_holds_in_the_whole_history() {
             names: Names::default(),
             faults: Vec::new(),
         };
-        let speech = CellSpeech { vocabulary: Vocabulary::CasRegister, names: &document.names };
+        let formatter =
+            CellFormatter { vocabulary: Vocabulary::CasRegister, names: &document.names };
         let Finding::Illegal { explanation, counterexample, .. } =
-            judge(&document, &Cell, &speech, &Budget::unlimited()).finding
+            judge(&document, &Cell, &formatter, &Budget::unlimited()).finding
         else {
             continue;
         };
         let (history, prose) = (&document.operations, &explanation.prose);
-        let told = format!("{prose}{history:#?}");
+        let context = format!("{prose}{history:#?}");
         let sentences: Vec<&str> = prose.lines().collect();
-        assert_eq!(sentences.iter().collect::<BTreeSet<_>>().len(), sentences.len(), "{told}");
+        assert_eq!(sentences.iter().collect::<BTreeSet<_>>().len(), sentences.len(), "{context}");
         let failing = &history[lines_in(sentences[0])[0] - 1];
         let is_source = |it: &&Call| {
             it.index != failing.index
@@ -113,34 +114,34 @@ fn every_claim_about_values_holds_in_the_whole_history() {
                 } else {
                     history
                 };
-                assert_eq!(values_in(values), possible(scope, failing), "{told}");
+                assert_eq!(values_in(values), possible(scope, failing), "{context}");
                 of_states += u64::from(sentence.starts_with("By the whole history"));
             } else if let Some((value, origins)) = sentence.split_once(" can only come from ") {
-                assert_eq!(value, word(failing.action.saw().unwrap()), "{told}");
-                assert_eq!(lines_in(origins), sources, "{told}");
-                assert_eq!(origins.contains("the initial state"), value == "nil", "{told}");
+                assert_eq!(value, word(failing.action.saw().unwrap()), "{context}");
+                assert_eq!(lines_in(origins), sources, "{context}");
+                assert_eq!(origins.contains("the initial state"), value == "nil", "{context}");
                 of_sources += 1;
             } else if sentence.contains(" was never written") {
-                assert_eq!(history.iter().filter(is_source).count(), 0, "{told}");
+                assert_eq!(history.iter().filter(is_source).count(), 0, "{context}");
             } else if sentence.contains(" is first written by ") {
                 assert!(
                     sources.is_empty() && is_source(&&history[lines_in(sentence)[0] - 1]),
-                    "{told}"
+                    "{context}"
                 );
             } else if let Some(lines) = between(sentence, " of line", ", which had returned") {
                 let other = &history[lines_in(sentence)[0] - 1];
                 let mut lines = lines.split([' ', ',']).filter_map(|it| it.parse::<usize>().ok());
                 assert!(
                     lines.all(|it| history[it - 1].precedes(other)) && other.precedes(failing),
-                    "{told}"
+                    "{context}"
                 );
-                assert!(other.action.wrote().is_some() && !is_source(&other), "{told}");
+                assert!(other.action.wrote().is_some() && !is_source(&other), "{context}");
                 of_overwrites += 1;
             }
         }
         // Without the whole history, an explanation says what it speaks of.
         let part = counterexample.operations(history);
-        let alone = explain(&part, &[], &Cell, &speech, &Budget::unlimited()).unwrap().prose;
+        let alone = explain(&part, &[], &Cell, &formatter, &Budget::unlimited()).unwrap().prose;
         assert!(!alone.contains("whole history") && !alone.contains("never written"), "{alone}");
     }
     assert!(

@@ -108,8 +108,8 @@ fn what_was_converted_is_taken_by_the_same_models() {
     let odd = ["1.5", "3N", "99999999999999999999", "word"].map(|text| number(text).into_bytes());
     for file in corpus().into_iter().chain(odd) {
         let json = as_json_lines(&all_entries(&file).unwrap());
-        let told = String::from_utf8_lossy(&json);
-        assert_eq!(read_all(&json), read_all(&file), "{told}");
+        let shown = String::from_utf8_lossy(&json);
+        assert_eq!(read_all(&json), read_all(&file), "{shown}");
     }
 }
 

@@ -11,8 +11,11 @@ use crate::generator::Random;
 use crate::jepsen_files::{run, run_on};
 
 #[track_caller]
-fn assert_told((found, told): (i32, String), code: i32, says: &str) {
-    assert!(found == code && told.contains(says), "expected {code} and {says:?}: {found} {told}");
+fn assert_output((found, printed): (i32, String), code: i32, says: &str) {
+    assert!(
+        found == code && printed.contains(says),
+        "expected {code} and {says:?}: {found} {printed}"
+    );
 }
 
 /// Events from `process f value invoked returned`, separated by `|`. A read's value is its result.
@@ -55,9 +58,9 @@ fn every_case_has_its_exit_code_with_and_without_its_model() {
             panic!("{row}")
         };
         let (file, code) = (cases.join(file), code.parse().unwrap());
-        assert_told(run(&["check"], &file), code, says);
+        assert_output(run(&["check"], &file), code, says);
         let junit = report.path().to_str().unwrap();
-        assert_told(
+        assert_output(
             run(&["check", "--model", model, "--level", level, "--junit", junit], &file),
             code,
             says,
@@ -90,9 +93,9 @@ fn a_history_in_which_nothing_succeeded_is_undecided_in_every_model() {
                 )
             };
             let history = format!("{}\n{}\n", event("invoke"), event(ending));
-            assert_told(run_on(&["check"], &history), 3, " succeeded");
+            assert_output(run_on(&["check"], &history), 3, " succeeded");
             if f == "put" {
-                assert_told(
+                assert_output(
                     run_on(&["watch", "--model", "item"], &history),
                     3,
                     "no operation succeeded",
@@ -111,7 +114,7 @@ fn a_run_in_which_all_reads_or_all_writes_failed_is_undecided() {
         for event in events.iter_mut().filter(|it| it["f"] == broken && it["type"] == "ok") {
             event["type"] = "fail".into();
         }
-        assert_told(run_on(&["check"], lines(&events)), code, &format!("no {broken} succeeded"));
+        assert_output(run_on(&["check"], lines(&events)), code, &format!("no {broken} succeeded"));
     }
 }
 
@@ -144,8 +147,8 @@ fn the_layout_of_json_does_not_change_the_verdict() {
             for text in
                 [lines(events), json!(events).to_string(), format!("{:#}", json!(events)), indented]
             {
-                let (found, told) = run_on(&["check"], &text);
-                assert_eq!(found, code, "{text}\n{told}");
+                let (found, printed) = run_on(&["check"], &text);
+                assert_eq!(found, code, "{text}\n{printed}");
             }
         }
     }
@@ -159,7 +162,7 @@ fn readings_that_disagree_name_the_option_that_settles_them() {
         ("0 write 1 1 2|1 read 1 7 8|0 write 2 3 4", 1, 0),
         ("0 write 1 1 2|1 write 2 7 8|0 read 1 3 4", 0, 1),
     ] {
-        assert_told(check("", operations), 3, "with --order time the history is");
+        assert_output(check("", operations), 3, "with --order time the history is");
         assert_eq!(check("--order time", operations).0, by_time, "{operations}");
         assert_eq!(check("--order lines", operations).0, by_lines, "{operations}");
     }
@@ -181,7 +184,7 @@ fn a_clients_own_order_counts_at_equal_times_in_every_kind_of_check() {
         ("--model set-full", "0 add 1 1 2|0 add 2 5 5|0 read [1] 5 5"),
         ("", r#"0 txn [["append","x",1]] 5 5|0 txn [["r","x",[]]] 5 5"#),
     ] {
-        assert_told(check(options, operations), 1, "  illegal  ");
+        assert_output(check(options, operations), 1, "  illegal  ");
     }
 }
 
@@ -227,12 +230,12 @@ fn coarse_clocks_agree_with_trying_every_order() {
         fs::write(directory.path().join(format!("{case:07}.jsonl")), &text).unwrap();
         expected.push((if has_order(&operations, 0) { "legal" } else { "illegal" }, text));
     }
-    let told = run(&["check", "--json", "--order", "time"], directory.path()).1;
-    let report: Value = serde_json::from_str(&told).unwrap();
+    let printed = run(&["check", "--json", "--order", "time"], directory.path()).1;
+    let report: Value = serde_json::from_str(&printed).unwrap();
     for (at, (verdict, text)) in expected.iter().enumerate() {
         assert_eq!(report["histories"][at]["verdict"], *verdict, "{text}");
     }
-    assert!(told.matches("own order counts").count() > expected.len() / 20);
+    assert!(printed.matches("own order counts").count() > expected.len() / 20);
 }
 
 #[test]
@@ -286,8 +289,8 @@ fn a_reply_must_confirm_what_was_invoked() {
         let history = format!(
             "{{:process 0 :type :invoke :f :{f} :value {asked}}}\n{{:process 0 :type :ok :f :{f} :value {answered}}}"
         );
-        let (found, told) = run_on(&["check"], &history);
-        assert_eq!(found, code, "{history}: {told}");
+        let (found, printed) = run_on(&["check"], &history);
+        assert_eq!(found, code, "{history}: {printed}");
     }
 }
 
@@ -302,7 +305,7 @@ fn every_file_of_a_directory_is_checked_or_named() {
     let stale = lines(&events("0 write 1 1 2|1 read null 3 4"));
     write("history.jsonl", &lines(&events("0 write 1 1 2|1 read 1 3 4")));
     write("node-0.log", "{\"level\":\"info\",\"msg\":\"started\"}\n");
-    assert_told(run(&["check"], directory.path()), 0, "(not a history): node-0.log");
+    assert_output(run(&["check"], directory.path()), 0, "(not a history): node-0.log");
     let report: Value =
         serde_json::from_str(&run(&["check", "--json"], directory.path()).1).unwrap();
     assert!(report["skipped"][0]["file"].as_str().unwrap().ends_with("node-0.log"));
@@ -310,14 +313,14 @@ fn every_file_of_a_directory_is_checked_or_named() {
         ["history-item.jsonl", "history.json", "trace", "a/b/c/d/e/f/run.txt", ".hidden/x.out"]
     {
         write(name, &stale);
-        assert_told(run(&["check"], directory.path()), 1, name);
+        assert_output(run(&["check"], directory.path()), 1, name);
         fs::remove_file(directory.path().join(name)).unwrap();
     }
     write("other.jsonl", &stale);
     write("lincheck.json", r#"{"other.jsonl": {"level": "sequential"}}"#);
-    assert_told(run(&["check"], directory.path()), 0, "other.jsonl  cas-register  sequential");
+    assert_output(run(&["check"], directory.path()), 0, "other.jsonl  cas-register  sequential");
     write("broken.jsonl", "{\"process\":");
-    assert_told(run(&["check"], directory.path()), 2, "broken.jsonl");
+    assert_output(run(&["check"], directory.path()), 2, "broken.jsonl");
 }
 
 #[test]
@@ -343,10 +346,10 @@ fn merged_logs_keep_their_clients_apart_and_their_times() {
             run(&["merge", "--output", &path("all"), &path("a")], Path::new(&path("b"))).0,
             0
         );
-        assert_told(run(&["check"], Path::new(&path("all"))), code, "4 operations");
+        assert_output(run(&["check"], Path::new(&path("all"))), code, "4 operations");
     }
     fs::write(path("b"), lines(&events("0 read 1 6 3"))).unwrap();
-    assert_told(
+    assert_output(
         run(&["merge", &path("a")], Path::new(&path("b"))),
         2,
         "b: line 2: time 3 is before 6",

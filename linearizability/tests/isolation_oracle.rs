@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
-use lincheck::Patience;
+use lincheck::ResourceLimits;
 use lincheck::format::Format;
 use lincheck::format::transactions::read_with;
 use lincheck::judge::Finding;
@@ -307,7 +307,7 @@ fn read(text: &str, kind: Kind) -> History {
 }
 
 fn judge(history: &History, level: Isolation) -> Report {
-    isolation::judge(history, level, Listing::Always, &Patience::ENDLESS).unwrap()
+    isolation::judge(history, level, Listing::Always, &ResourceLimits::ENDLESS).unwrap()
 }
 
 fn compare(kind: Kind) {
@@ -348,7 +348,7 @@ fn compare(kind: Kind) {
                 Format::JepsenEdn.read(text.as_bytes(), each)
             });
             let other =
-                judgement::judge(&document.unwrap(), RealTime::Respected, &Patience::ENDLESS)
+                judgement::judge(&document.unwrap(), RealTime::Respected, &ResourceLimits::ENDLESS)
                     .unwrap();
             let ours = judge(&history, Isolation::named("strict-serializable").unwrap()).judgement;
             assert!([ours.finding.name(), "undecided"].contains(&other.finding.name()), "{text}");

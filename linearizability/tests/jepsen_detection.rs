@@ -20,8 +20,11 @@ fn edn(events: &str) -> String {
 }
 
 #[track_caller]
-fn assert_told((found, told): (i32, String), code: i32, says: &str) {
-    assert!(found == code && told.contains(says), "expected {code} and {says:?}: {found} {told}");
+fn assert_output((found, printed): (i32, String), code: i32, says: &str) {
+    assert!(
+        found == code && printed.contains(says),
+        "expected {code} and {says:?}: {found} {printed}"
+    );
 }
 
 /// Checks a run whose test map has these entries.
@@ -38,9 +41,9 @@ fn a_set_with_several_or_final_reads_is_checked_as_set_full() {
     // The read that began last lacks an element, and the one that returned last does not.
     let history = edn("0 invoke add 1|0 ok add 1|0 invoke add 2|0 ok add 2
         |1 invoke read nil|2 invoke read nil|2 ok read [1]|1 ok read [1 2]");
-    assert_told(run_on(&["check"], history), 1, "  set-full  ");
+    assert_output(run_on(&["check"], history), 1, "  set-full  ");
     let history = edn("0 invoke add 1|0 ok add 1|1 invoke read nil|1 ok read [1] :final? true");
-    assert_told(run_on(&["check"], history), 0, "  set-full  ");
+    assert_output(run_on(&["check"], history), 0, "  set-full  ");
 }
 
 #[test]
@@ -50,7 +53,7 @@ fn completions_without_a_process_share_no_session() {
         "{:type :ok :value [[:r :x 1]]} {:type :ok :value [[:w :x 1]]}",
         "{:value [[:append :x 1]]} {:value [[:r :x nil]]} {:value [[:r :x [1]]]}",
     ] {
-        assert_told(run_on(&["check"], history), 0, "  legal  ");
+        assert_output(run_on(&["check"], history), 0, "  legal  ");
     }
 }
 
@@ -64,7 +67,7 @@ fn independent_keys_and_repeated_writes_are_not_long_fork() {
         |1 invoke read [[:r 0 nil]]|1 ok read [[:r 0 2]]
         |1 invoke read [[:r 0 nil]]|1 ok read [[:r 0 1]]",
     ] {
-        assert_told(run_on(&["check"], edn(events)), 1, "  multi-register  ");
+        assert_output(run_on(&["check"], edn(events)), 1, "  multi-register  ");
     }
 }
 
@@ -82,7 +85,7 @@ fn a_test_map_gives_its_strongest_level_or_a_note() {
         (":PL-3", 1, "list-append  serializable"),
         (":read-committed :wishful", 3, "asks for wishful, which lincheck does not have"),
     ] {
-        assert_told(check_run(skew, &format!(":consistency-models [{models}]")), code, says);
+        assert_output(check_run(skew, &format!(":consistency-models [{models}]")), code, says);
     }
 }
 
@@ -98,12 +101,12 @@ fn independent_keys_survive_bare_reads_and_errors_in_the_place_of_values() {
     ] {
         for (value, code, says) in [("2", 0, "  legal  "), ("3", 1, "key 1: ")] {
             let history = edn(&events.replace('W', writes).replace('?', value));
-            assert_told(run_on(&["check"], history), code, says);
+            assert_output(run_on(&["check"], history), code, says);
         }
     }
     // Nothing shows a key here, so the register holds pairs.
     let history = edn(&format!("{writes}|0 invoke read nil|0 ok read [1 2]"));
-    assert_told(run_on(&["check"], history), 1, "read -> [1,2]");
+    assert_output(run_on(&["check"], history), 1, "read -> [1,2]");
 }
 
 #[test]
@@ -113,7 +116,7 @@ fn the_accounts_of_a_bank_are_those_of_the_test_map() {
     assert_eq!(run_on(&["check"], &history).0, 0);
     assert_eq!(check_run(&history, ":accounts [0 1 2]").0, 0);
     assert_eq!(check_run(&history, ":accounts (0 1 ...)").0, 0);
-    assert_told(check_run(&history, ":accounts [0 1]"), 1, "line 3 has account 2");
+    assert_output(check_run(&history, ":accounts [0 1]"), 1, "line 3 has account 2");
 }
 
 #[test]
@@ -134,9 +137,9 @@ fn a_note_names_the_initial_value_that_makes_a_history_legal() {
     ];
     for (events, level, initial) in cases {
         let note = format!("with --initial {initial} the history is");
-        assert_told(run_on(&["check", "--level", level], edn(events)), 1, &note);
+        assert_output(run_on(&["check", "--level", level], edn(events)), 1, &note);
         let arguments = ["check", "--level", level, "--initial", initial.trim_matches('\'')];
-        assert_told(run_on(&arguments, edn(events)), 0, "  legal  ");
+        assert_output(run_on(&arguments, edn(events)), 0, "  legal  ");
     }
 }
 
@@ -145,7 +148,7 @@ fn a_log_that_ends_within_an_event_may_be_truncated() {
     for start in ["INFO  jepsen.util - ", ""] {
         for end in ["0\t:o", "0\t:ok", "0\t:ok\t:wri"] {
             let log = format!("{start}0\t:invoke\t:write\t1\n{start}{end}");
-            assert_told(run_on(&["check"], log), 2, "the file may be truncated");
+            assert_output(run_on(&["check"], log), 2, "the file may be truncated");
         }
         let log = format!("{start}0\t:invoke\t:write\t1\n{start}0\t:o\n");
         assert!(!run_on(&["check"], log).1.contains("truncated"));
@@ -161,8 +164,8 @@ fn reports_keep_the_released_reason_for_write_skew() {
 {"process":2,"type":"invoke","f":"txn","value":[["r","a",null],["r","b",null]],"time":5}
 {"process":2,"type":"ok","value":[["r","a",[2]],["r","b",[1]]],"time":6}"#;
     for level in ["serializable", "strict-serializable"] {
-        let (_, told) = run_on(&["check", "--json", "--level", level], history);
-        let report = &serde_json::from_str::<Value>(&told).unwrap()["histories"][0];
+        let (_, printed) = run_on(&["check", "--json", "--level", level], history);
+        let report = &serde_json::from_str::<Value>(&printed).unwrap()["histories"][0];
         let reason = report["reason"].as_str().unwrap();
         assert!(reason.starts_with("G2: a cycle of the transaction by process "), "{reason}");
         assert_eq!(report["anomalies"][0]["name"], "G2-item");

@@ -37,8 +37,8 @@ fn every_case_has_its_verdict() {
         let detected: Vec<&str> =
             ["check", "--level", level].into_iter().chain(options.split_whitespace()).collect();
         for arguments in [&detected, &[&detected[..], &["--model", model]].concat()] {
-            let (found, told) = run(arguments, &file);
-            assert!(found == code && told.contains(says), "{row}: {told}");
+            let (found, printed) = run(arguments, &file);
+            assert!(found == code && printed.contains(says), "{row}: {printed}");
         }
         // Another format does not change what the history means.
         for format in ["json-lines", "binary"] {
@@ -206,14 +206,14 @@ fn every_workload_is_recognised_in_every_notation_with_and_without_independent_k
                 fs::write(run.join("history.edn"), content).unwrap();
             }
             // Each operation has its own process, so a mutex is never released by its holder.
-            let (found, told) = run(&["check", "--release", "anyone"], directory.path());
+            let (found, printed) = run(&["check", "--release", "anyone"], directory.path());
             let verdict = if code == 0 { "  legal  " } else { "  illegal  " };
             let is_right =
                 |line: &&str| line.contains(&format!("  {model}  ")) && line.contains(verdict);
             assert_eq!(
-                (found, told.lines().filter(is_right).count()),
+                (found, printed.lines().filter(is_right).count()),
                 (code, files.len()),
-                "{last}: {told}"
+                "{last}: {printed}"
             );
         }
     }
@@ -271,8 +271,8 @@ fn a_verdict_names_the_assumption_that_it_depends_on() {
     for (operations, options, code, says) in cases {
         let arguments: Vec<&str> =
             ["check"].into_iter().chain(options.split_whitespace()).collect();
-        let (found, told) = run_on(&arguments, &notations(&events(operations, None))[1]);
-        assert!(found == code && told.contains(says), "{operations} {options}: {told}");
+        let (found, printed) = run_on(&arguments, &notations(&events(operations, None))[1]);
+        assert!(found == code && printed.contains(says), "{operations} {options}: {printed}");
     }
 }
 
@@ -291,8 +291,8 @@ fn short_forms_and_maelstroms_final_reads() {
           {:process 0 :type :invoke :f :read :final? true} {:process 0 :type :ok :f :read :value -2 :final? true}", 0),
     ];
     for (history, code) in cases {
-        let (found, told) = run_on(&["check"], history);
-        assert_eq!(found, code, "{history}: {told}");
+        let (found, printed) = run_on(&["check"], history);
+        assert_eq!(found, code, "{history}: {printed}");
     }
 }
 
@@ -312,17 +312,18 @@ fn a_store_is_searched_for_runs_and_their_test_maps() {
     let log = "INFO jepsen.core: Running test:\n{:consistency-models\n [:snapshot-isolation]}\n";
     fs::write(run_directory.join("jepsen.log"), log).unwrap();
     for path in [store.path(), &store.path().join("latest")] {
-        let (code, told) = run(&["check"], path);
+        let (code, printed) = run(&["check"], path);
         assert!(
-            code == 0 && told.matches("history.edn  list-append  snapshot-isolation").count() == 1,
-            "{told}"
+            code == 0
+                && printed.matches("history.edn  list-append  snapshot-isolation").count() == 1,
+            "{printed}"
         );
     }
     assert_eq!(run(&["check", "--level", "serializable"], store.path()).0, 1);
 }
 
 #[test]
-fn an_unreadable_file_is_told_by_its_cause() {
+fn an_unreadable_file_is_reported_with_its_cause() {
     let cases: [(&[u8], &str); 9] = [
         (b"\x1f\x8b\x08\x00", "the file is compressed"),
         (b"JEPSEN\0\0\0\x01", "Jepsen's binary test file"),
@@ -335,8 +336,8 @@ fn an_unreadable_file_is_told_by_its_cause() {
         (b"{:process 0, :type :invoke, :f :poll}", "no model has the operations poll"),
     ];
     for (content, cause) in cases {
-        let (code, told) = run_on(&["check"], content);
-        assert!(code == 2 && told.contains(cause), "{cause}: {told}");
+        let (code, printed) = run_on(&["check"], content);
+        assert!(code == 2 && printed.contains(cause), "{cause}: {printed}");
     }
 }
 

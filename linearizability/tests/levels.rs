@@ -10,7 +10,7 @@ use lincheck::levels::session::{self, Guarantee};
 use lincheck::levels::transactions::{self, Access, Action, RealTime, Transactions};
 use lincheck::models::set::{SetAction, SetCall};
 use lincheck::replay::{Perform, replay_by_process};
-use lincheck::{Budget, Cell, CellAction, MemoryLimit, Operation, Patience, Shortage, Token};
+use lincheck::{Budget, Cell, CellAction, MemoryLimit, Operation, ResourceLimits, Shortage, Token};
 
 fn cases() -> u64 {
     std::env::var("LINCHECK_FUZZ_CASES").ok().and_then(|n| n.parse().ok()).unwrap_or(20_000)
@@ -374,15 +374,15 @@ fn the_linear_levels_give_up_when_time_or_memory_runs_out() {
     let history = [Operation::new(0, CellAction::put(token(0), token(1)), 1, Some(2))];
     let mut one = Transactions::with_capacity(1, 1);
     one.push((0, 1), (1, 2), [Access { version: 1, key: 0, action: Action::Write }]);
-    let no_time = Patience::new(Some(std::time::Duration::ZERO), None);
-    let no_memory = Patience::new(None, Some(MemoryLimit { most: 1_000, held: || 1_000 }));
-    for (patience, short) in [(no_time, Shortage::Time), (no_memory, Shortage::Memory)] {
-        let session = session::check_within(&history, &Guarantee::ALL, &patience);
+    let no_time = ResourceLimits::new(Some(std::time::Duration::ZERO), None);
+    let no_memory = ResourceLimits::new(None, Some(MemoryLimit { most: 1_000, held: || 1_000 }));
+    for (limits, short) in [(no_time, Shortage::Time), (no_memory, Shortage::Memory)] {
+        let session = session::check_within(&history, &Guarantee::ALL, &limits);
         assert_eq!(session.err(), Some(short));
-        assert_eq!(convergence::check_within(&history, &patience).err(), Some(short));
-        let transactions = transactions::check_within(&one, RealTime::Respected, &patience);
+        assert_eq!(convergence::check_within(&history, &limits).err(), Some(short));
+        let transactions = transactions::check_within(&one, RealTime::Respected, &limits);
         assert_eq!(transactions.err(), Some(short));
     }
-    let enough = Patience::new(None, Some(MemoryLimit { most: 1_000, held: || 999 }));
+    let enough = ResourceLimits::new(None, Some(MemoryLimit { most: 1_000, held: || 999 }));
     assert!(convergence::check_within(&history, &enough).is_ok());
 }

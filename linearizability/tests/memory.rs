@@ -43,7 +43,7 @@ unsafe impl GlobalAlloc for Counting {
     }
 }
 
-/// Bytes for each operation that nobody counts: its copy, narrowed, its place in the order, the list of its
+/// Bytes for each operation that the meter does not count: its copy, narrowed, its place in the order, the list of its
 /// key, and what sorts them.
 const UNCOUNTED: usize = 300;
 
@@ -64,7 +64,7 @@ fn what_is_counted_is_what_is_held() {
         let counted = usize::try_from(cost.peak_bytes).expect("a machine holds less");
         assert!(counted >= at_least, "{name}: {counted} bytes are too few to see anything");
         let least = held.saturating_sub(UNCOUNTED * shape.operations);
-        let told = format!("{name}: {counted} bytes are counted, {held} were held");
-        assert!((least..=held).contains(&counted), "{told}");
+        let message = format!("{name}: {counted} bytes are counted, {held} were held");
+        assert!((least..=held).contains(&counted), "{message}");
     }
 }

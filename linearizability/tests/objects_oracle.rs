@@ -173,7 +173,7 @@ fn counters() {
         let amount = random.below(4).cast_signed() - 1;
         let call = match random.below(4) {
             0 => CounterCall::Add { amount, sum: None },
-            // What nobody was told is not known.
+            // An operation that never returned has no sum.
             1 if drawn.returned.is_some() => CounterCall::Add { amount, sum: Some(sum + amount) },
             _ => CounterCall::Read { seen: sum },
         };

@@ -33,8 +33,8 @@ fn perform(state: Value, action: &CellAction) -> Option<Value> {
             match outcome {
                 PutIfOutcome::Applied => holds.then_some(Some(number(value))),
                 PutIfOutcome::Refused { old } => {
-                    let told_right = old.is_none_or(|old| old_value(old) == state);
-                    (!holds && told_right).then_some(state)
+                    let is_old_correct = old.is_none_or(|old| old_value(old) == state);
+                    (!holds && is_old_correct).then_some(state)
                 }
             }
         }

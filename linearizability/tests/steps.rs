@@ -1,6 +1,6 @@
 //! How many model steps a search takes and how many bytes it says that it holds, to the last one: the verdict
-//! does not depend on the rules of the search, so only this tells that each still does its work. Whoever changes the search on purpose takes over the
-//! numbers that the test prints.
+//! does not depend on the rules of the search, so only these numbers show that each rule still works.
+//! After a deliberate change to the search, copy the numbers that the test prints.
 
 use std::fs;
 

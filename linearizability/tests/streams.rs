@@ -83,11 +83,11 @@ fn is_legal(
         return true;
     }
     (0..history.len()).filter(|at| is_left(*at)).any(|at| {
-        // Whoever takes effect now does so before the last moment of all that must follow.
+        // The operation that takes effect now does so before the last moment of all that must follow.
         let may = (0..history.len()).all(|other| {
             !is_left(other) || !history[other].is_known() || last(other) >= history[at].invoked
         });
-        // And behind whoever took effect before: none of those was invoked after its last moment.
+        // And after those that took effect before: none of those was invoked after its last moment.
         let taken = (0..history.len()).filter(|other| !is_left(*other));
         let since = taken.map(|other| history[other].invoked).max().unwrap_or(0);
         if !may || since > last(at) {

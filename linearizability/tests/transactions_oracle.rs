@@ -184,7 +184,7 @@ fn lists_agree_with_trying_every_order() {
     assert!(classes.len() >= 12, "{classes:?}");
 }
 
-/// Value, version if told, greatest version so far.
+/// Value, version if reported, greatest version so far.
 type Versioned = BTreeMap<Token, (Option<Token>, Option<u64>, u64)>;
 
 fn execute_versioned(
@@ -237,9 +237,9 @@ fn versioned(random: &mut Random) -> Vec<Observed<VersionedOperation>> {
             if random.below(2) == 0 {
                 fresh += 1;
                 *entry = (Some(token(fresh)), entry.1 + 1 + random.below(2));
-                let told = matches!(observed.ending, Ending::Committed(_)).then_some(entry.1);
+                let reported = matches!(observed.ending, Ending::Committed(_)).then_some(entry.1);
                 let value = entry.0;
-                let write = VersionedOperation::Write { key, value, version: told };
+                let write = VersionedOperation::Write { key, value, version: reported };
                 observed.operations.push(write);
             } else {
                 let mut seen = *entry;
@@ -299,7 +299,7 @@ fn transactions(accesses: &[&[(u32, u64, Action)]]) -> Transactions {
 }
 
 #[test]
-fn the_worst_class_is_told_by_a_shortest_cycle() {
+fn the_worst_class_is_shown_by_a_shortest_cycle() {
     use Action::{Read, Write};
     // Three write in a circle, and two; the two also read in a circle, which is less bad.
     let circles = transactions(&[

@@ -3,15 +3,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use lincheck::explain::CellSpeech;
+use lincheck::explain::CellFormatter;
 use lincheck::format::dialect::Each;
 use lincheck::format::knossos::{self, Conventions};
 use lincheck::format::{Format, FormatError, Vocabulary};
 use lincheck::judge::{Judgement, judge};
-use lincheck::models::bank::{Bank, BankSpeech};
-use lincheck::models::multi_register::{self, MultiRegister, MultiSpeech};
-use lincheck::models::preset::{Preset, PresetSpeech};
-use lincheck::models::unordered_queue::{UnorderedQueue, UnorderedSpeech};
+use lincheck::models::bank::{Bank, BankFormatter};
+use lincheck::models::multi_register::{self, MultiRegister, MultiRegisterFormatter};
+use lincheck::models::preset::{Preset, PresetFormatter};
+use lincheck::models::unordered_queue::{UnorderedQueue, UnorderedQueueFormatter};
 use lincheck::workloads::{self, Workload, bank_history, queue_history};
 use lincheck::{Budget, Token};
 
@@ -133,8 +133,8 @@ fn a_register_with_an_initial_value_and_knossos_conventions() {
     let verdict = |source: Source<'_>| {
         let vocabulary = Vocabulary::CasRegister;
         let document = knossos::read_registers(vocabulary, Conventions::KNOSSOS, source).unwrap();
-        let speech = PresetSpeech(CellSpeech { vocabulary, names: &document.names });
-        judge(&document, &Preset::register(Token::from(1)), &speech, &Budget::unlimited())
+        let formatter = PresetFormatter(CellFormatter { vocabulary, names: &document.names });
+        judge(&document, &Preset::register(Token::from(1)), &formatter, &Budget::unlimited())
     };
     compare(make, verdict, |history| {
         Some(has_order(history, &1, |state, call| match (call.f, &call.numbers[..]) {
@@ -158,7 +158,12 @@ fn multi_register() {
     };
     let verdict = |source: Source<'_>| {
         let document = multi_register::read(Conventions::KNOSSOS, source).unwrap();
-        judge(&document, &MultiRegister, &MultiSpeech(&document.names), &Budget::unlimited())
+        judge(
+            &document,
+            &MultiRegister,
+            &MultiRegisterFormatter(&document.names),
+            &Budget::unlimited(),
+        )
     };
     compare(make, verdict, |history| {
         Some(has_order(history, &[0, 0], |state, call| {
@@ -185,7 +190,7 @@ fn unordered_queue() {
     let verdict = |source: Source<'_>| {
         let document = queue_history(&Workload::TotalQueue.read(source).unwrap());
         let model = UnorderedQueue::of(&document.operations);
-        judge(&document, &model, &UnorderedSpeech(&document.names), &Budget::unlimited())
+        judge(&document, &model, &UnorderedQueueFormatter(&document.names), &Budget::unlimited())
     };
     compare(queue_call, verdict, |history| {
         Some(has_order(history, &Vec::new(), |state: &Vec<i64>, call| {
@@ -249,7 +254,7 @@ fn linearizable_bank() {
     let verdict = |source: Source<'_>| {
         let workload = Workload::Bank { total: None, negative_balances: true };
         let document = bank_history(&workload.read(source).unwrap());
-        judge(&document, &Bank, &BankSpeech(&document.names), &Budget::unlimited())
+        judge(&document, &Bank, &BankFormatter(&document.names), &Budget::unlimited())
     };
     compare(bank_call, verdict, |history| {
         let step = |state: &[i64; 2], call: &Call| match call.numbers[..] {

@@ -149,7 +149,7 @@ fn intervals(unknown: &[bool]) -> Vec<Order> {
                     continue;
                 }
                 if invoked == all && returns != open {
-                    continue; // nobody is invoked afterwards: all may return now
+                    continue; // nothing is invoked afterwards: all may return now
                 }
                 for at in (0..count).filter(|at| returns & (1 << at) != 0) {
                     times[at].1 = Some(now);
@@ -221,7 +221,7 @@ fn compare(count: usize, variety: Variety) -> Counts {
     let mut by_unknown = std::collections::HashMap::new();
     let mut kinds = kinds(count, variety);
     if count == 5 {
-        // Reads of what nobody writes are in the smaller ones.
+        // The smaller histories cover reads of unwritten values.
         kinds.retain(|kinds| kinds.iter().all(|kind| kind.is_of_a_write(kinds)));
     }
     for kinds in kinds {

@@ -7,7 +7,7 @@ use std::time::Duration;
 use ringleader_client::{Client, Outcome, Status};
 use serde_json::{Value, json};
 
-/// The arguments of a member: whoever dials it does so at its address in `group`.
+/// The arguments of a member: its peers reach it at its address in `group`.
 pub(super) fn arguments(
     id: usize,
     data: &Path,
@@ -84,12 +84,12 @@ mod tests {
         assert_eq!((follower.id, follower.leader, follower.term), (1, Some(0), 4));
         assert_eq!(follower.role, "follower");
         assert_eq!(read(&own(json!("9")), &members).unwrap().role, "leader");
-        // A number that is zero is left out: nobody leads.
+        // A number that is zero is left out: there is no leader.
         assert_eq!(read(&own(Value::Null), &members).unwrap().leader, None);
     }
 
     #[test]
-    fn every_member_is_told_the_same_cluster() {
+    fn every_member_gets_the_same_cluster() {
         let at = |port| SocketAddr::from(([127, 0, 0, 1], port));
         let arguments = arguments(1, Path::new("d"), at(1), at(2), &[at(3), at(4)]);
         let cluster = "--initial-cluster=n0=http://127.0.0.1:3,n1=http://127.0.0.1:4".to_owned();

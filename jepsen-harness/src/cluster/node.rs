@@ -27,7 +27,7 @@ const START_MAX: Duration = Duration::from_secs(20);
 const STORAGE_FAILED: i32 = 4;
 /// How long a node may take to stop when asked.
 const STOP_MAX: Duration = Duration::from_secs(5);
-/// A member of etcd that stops first looks for somebody who takes over, also when all stop.
+/// An etcd member tries to transfer leadership before it stops, even when all members stop.
 const ETCD_STOP_MAX: Duration = Duration::from_secs(30);
 /// How long a node may take to tell its status before it counts as not answering.
 const STATUS_MAX: Duration = Duration::from_millis(300);
@@ -53,13 +53,13 @@ pub struct Node {
     /// must not come back as if it had promised nothing.
     born: bool,
     process: Option<Child>,
-    /// Its end tells the process to stop. Kept apart: whoever waits for a child closes what it holds.
+    /// Closing it stops the process. It is kept outside `Child`, because `wait` would close it.
     stdin: Option<ChildStdin>,
     /// Present from the start of the process to its ready line.
     starting: Option<BufReader<ChildStdout>>,
 }
 
-/// The faults that a node is told to have. Several nemeses may have told it something.
+/// The faults injected into a node, possibly by several nemeses.
 struct Orders {
     path: PathBuf,
     /// How often they were changed.
@@ -194,7 +194,7 @@ impl Node {
         self.change_orders(|given| drop(given.insert(key, value)))
     }
 
-    /// Takes back what [`Self::give_order`] told it.
+    /// Removes a fault that [`Self::give_order`] injected.
     ///
     /// # Errors
     ///
@@ -413,7 +413,7 @@ impl Node {
         Ok(())
     }
 
-    /// If the process ended although nobody killed it: how.
+    /// The exit status, if the process exited by itself.
     pub(super) fn deserted(&mut self) -> Option<String> {
         let status = self.process.as_mut()?.try_wait().ok()??;
         self.process = None;

@@ -5,7 +5,7 @@ use std::fs;
 use std::path::Path;
 
 use anyhow::{Context, Result};
-use lincheck::explain::CellSpeech;
+use lincheck::explain::CellFormatter;
 use lincheck::format::dialect::Each;
 use lincheck::format::{Vocabulary, json_lines, read_with, transactions};
 use lincheck::levels::isolation::{self, History, Isolation, Listing, Objects};
@@ -15,7 +15,7 @@ use lincheck::{Budget, Cell, ResourceLimits, workloads};
 
 use super::Unusable;
 use super::workload::{Data, Workload};
-use crate::judge::{self, Judgement, SEARCH_MAX, told};
+use crate::judge::{self, Judgement, SEARCH_MAX, converted};
 use crate::verdict::{Row, Verdict, grouped};
 use crate::workload::{Counts, Question};
 
@@ -122,28 +122,28 @@ fn judged(
             let vocabulary =
                 if data == Data::Items { Vocabulary::Item } else { Vocabulary::CasRegister };
             let document = read_with(&vocabulary, source)?;
-            let speech = CellSpeech { vocabulary, names: &document.names };
+            let formatter = CellFormatter { vocabulary, names: &document.names };
             if level.name == "sequential" {
-                return Ok(told(sequential::judge(
+                return Ok(converted(sequential::judge(
                     &document,
                     &Cell,
-                    &speech,
+                    &formatter,
                     &Budget::time(SEARCH_MAX),
                 )));
             }
             let guarantees = Guarantee::ALL
                 .into_iter()
                 .filter(|it| [it.name(), "session"].contains(&level.name));
-            return Ok(told(session::judge(
+            return Ok(converted(session::judge(
                 &document,
                 &guarantees.collect::<Vec<_>>(),
-                &speech,
+                &formatter,
                 &limits,
             )));
         }
         Data::GrowingSets => {
             let workload = workloads::Workload::Set;
-            return Ok(told(workloads::judge(&workload.read(source)?, workload).judgement));
+            return Ok(converted(workloads::judge(&workload.read(source)?, workload).judgement));
         }
         Data::Lists => History::read(Objects::Lists, None, source)?,
         Data::TransactionalRegisters => History::read(Objects::Registers, None, source)?,
@@ -155,5 +155,5 @@ fn judged(
     let isolation = Isolation::named(level.name).context("no isolation level")?;
     let report = isolation::judge(&transactions, isolation, Listing::Always, &limits)?;
     anomalies.extend(report.anomalies.into_iter().map(|it| it.name));
-    Ok(told(report.judgement))
+    Ok(converted(report.judgement))
 }

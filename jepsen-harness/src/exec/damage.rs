@@ -4,7 +4,7 @@ use std::fs::{self, Metadata};
 use std::io;
 use std::path::{Path, PathBuf};
 
-use crate::nemesis::catalogue::Damage;
+use crate::nemesis::catalog::Damage;
 
 const PAGE: usize = 4_096;
 const SECTOR: usize = 512;

@@ -11,7 +11,7 @@ use super::damage::Damaged;
 use super::nodes::Nodes;
 use super::process::Process;
 use crate::history::Phase;
-use crate::nemesis::catalogue::{Harm, Order, Reach, Victim};
+use crate::nemesis::catalog::{Harm, Order, Reach, Victim};
 use crate::nemesis::{Effect, Fault, FaultReport, Nemesis, link_effect, title};
 use crate::proxy::{Condition, Imposed};
 use crate::recorder::Histories;

@@ -14,7 +14,7 @@ use tokio::process::Command;
 use super::Unusable;
 use super::damage::files;
 use crate::nemesis::Effect;
-use crate::nemesis::catalogue::Order;
+use crate::nemesis::catalog::Order;
 
 /// The 64-bit words of `struct control`.
 #[derive(Clone, Copy)]

@@ -8,7 +8,7 @@ use serde_json::json;
 use super::{Plan, Workload, run};
 use crate::binaries::results_directory;
 use crate::command::{self, Failure, VOID};
-use crate::nemesis::catalogue;
+use crate::nemesis::catalog;
 use crate::progress::Progress;
 use crate::verdict::{junit, overall, table};
 
@@ -48,7 +48,7 @@ impl Arguments {
     ///
     /// If an argument is unusable or the run cannot be set up.
     pub async fn run(self) -> Result<u8, Failure> {
-        let faults = catalogue::faults(&self.faults).map_err(Failure::unusable)?;
+        let faults = catalog::faults(&self.faults).map_err(Failure::unusable)?;
         let out = self.out.unwrap_or_else(|| results_directory("jepsen").join("kv"));
         command::writable(&out, self.junit.as_deref())?;
         let (server, _) = command::programs(self.server.as_ref(), &[])?;

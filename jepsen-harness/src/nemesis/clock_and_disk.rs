@@ -11,7 +11,7 @@ use tokio::time::Instant;
 
 use self::device::Device;
 use super::Effect;
-use super::catalogue::Order;
+use super::catalog::Order;
 use crate::cluster::Cluster;
 
 /// A node notices a new order within some milliseconds; the rest is for a loaded machine.
@@ -93,7 +93,7 @@ pub(super) async fn end(injected: Injected, cluster: &mut Cluster) -> Result<Eff
     Ok(effect)
 }
 
-/// Whether the node ends by itself when it is told this.
+/// Whether this fault makes the node exit.
 fn fails(order: Order) -> bool {
     matches!(order, Order::FullDisk | Order::FailingSync)
 }
@@ -123,7 +123,7 @@ fn entry(order: Order) -> (&'static str, String) {
 
 /// What a node says of its faults, and when it looked at its clock: half way between question and answer,
 /// of several questions between those that were closest.
-async fn told(cluster: &mut Cluster, node: usize) -> Option<(InjectedFaults, Instant)> {
+async fn reported_faults(cluster: &mut Cluster, node: usize) -> Option<(InjectedFaults, Instant)> {
     let mut closest: Option<(Duration, InjectedFaults, Instant)> = None;
     for _ in 0..QUESTIONS_MAX {
         let asked = Instant::now();
@@ -149,7 +149,7 @@ async fn in_force(
 ) -> Result<(InjectedFaults, Instant)> {
     let deadline = Instant::now() + NOTICED_MAX;
     loop {
-        if let Some((faults, at)) = told(cluster, node).await
+        if let Some((faults, at)) = reported_faults(cluster, node).await
             && faults.number >= number
         {
             return Ok((faults, at));
@@ -178,8 +178,8 @@ async fn measured(
         };
         return Ok(Effect::Measured(format!("ended with exit code 4, saying \"{cause}\"")));
     }
-    let Some((now, at)) = told(cluster, node).await else {
-        // Another fault has stopped it meanwhile: what it did cannot be told.
+    let Some((now, at)) = reported_faults(cluster, node).await else {
+        // Another fault has stopped it meanwhile: the effect cannot be measured.
         return Ok(Effect::None(format!("node {node} does not answer")));
     };
     let shown_us = float(now.clock_us.saturating_sub(before.clock_us));

@@ -10,7 +10,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail};
 
 use super::Effect;
-use super::catalogue::Damage;
+use super::catalog::Damage;
 use crate::cluster::Cluster;
 use crate::cluster::node::Node;
 
@@ -176,7 +176,7 @@ fn last_segment(data: &Path) -> Result<PathBuf> {
     bail!("the log in {} holds nothing yet", directory.display());
 }
 
-/// One bit flips in each page: of a single one nobody outside knows whether the tree still uses it.
+/// One bit flips in each page: any single page may no longer be in use.
 fn flipped(pages: &[u8]) -> Vec<u8> {
     let mut flipped = pages.to_vec();
     for page in flipped.chunks_mut(BLOCK_LENGTH) {

@@ -2,7 +2,7 @@
 
 use anyhow::{Context, Result};
 
-use super::catalogue::{Harm, Nemesis, Reach, Victim};
+use super::catalog::{Harm, Nemesis, Reach, Victim};
 use super::clock_and_disk::{self, Injected};
 use super::corruption::{self, Damaged};
 use super::{Effect, packet_faults, partition, process, scaling};
@@ -21,7 +21,7 @@ pub(super) enum Held {
     Links(Imposed, Condition),
     /// A condition holds between clients and nodes.
     Clients(Imposed, Condition),
-    /// Nodes do what they were told to do wrong.
+    /// A clock or disk fault is active.
     Injected(Injected),
     /// A node is down, and its disk is not what it was.
     Files(Damaged),

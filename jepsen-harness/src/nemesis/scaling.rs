@@ -9,7 +9,7 @@ use ringleader_client::{Client, Outcome};
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
-use super::catalogue::{Harm, Nemesis, Victim};
+use super::catalog::{Harm, Nemesis, Victim};
 use super::lifecycle::Held;
 use super::{Effect, process};
 use crate::cluster::view::{NodeView, Partition, View};
@@ -129,7 +129,7 @@ async fn kill_for_good(cluster: &mut Cluster, victim: usize) -> Result<Effect> {
     let is_healed = |it: &View| it.node(id).is_some_and(|it| it.replicas == 0) && is_well(it);
     View::until(&apis, ("every partition has three copies again", MOVES_MAX), is_healed).await?;
     let copies = decided.elapsed();
-    // It is a member of nothing any more, so nobody relies on what its disk held.
+    // It is a member of nothing any more, so its data is no longer needed.
     cluster.node(victim).wipe()?;
     cluster.start_stopped().await?;
     let held = before.partitions.iter().filter(|it| it.replicas.iter().any(|it| it.node == id));

@@ -29,7 +29,7 @@ pub(super) async fn accept(
             tokio::task::yield_now().await;
             continue;
         };
-        // Whoever has hung up already, or is nobody of ours, is not waited for.
+        // A connection that is already closed, or does not come from a node, is dropped.
         let link = dialer(from, address, &dialers).and_then(|node| links.get(node)?.as_ref());
         if let Some(state) = link {
             connections += 1;

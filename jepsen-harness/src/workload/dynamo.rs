@@ -15,7 +15,7 @@ use crate::generator::Operation;
 use crate::history::{Fields, Function};
 use crate::recorder::Completion;
 
-/// Whoever wants a signature to know whom to answer gets one; nobody here checks it.
+/// A dummy signature, for servers that take the account from it without verifying it.
 const AUTHORIZATION: &str = "AWS4-HMAC-SHA256 \
     Credential=jepsen/20260101/us-east-1/dynamodb/aws4_request, SignedHeaders=host, Signature=00";
 /// How long making the table may take.
@@ -173,7 +173,7 @@ fn is_read(f: Function) -> bool {
 }
 
 /// A completion, or an answer that no correct node gives.
-type Told = Result<Completion, String>;
+type Attempt = Result<Completion, String>;
 
 /// Every request of the load is well formed and its table exists: a node that says otherwise is
 /// wrong.
@@ -184,7 +184,7 @@ const NEVER: [&str; 4] = [
     "ResourceNotFoundException",
 ];
 
-fn without_effect(reason: &Reason) -> Told {
+fn without_effect(reason: &Reason) -> Attempt {
     if NEVER.contains(&reason.code.as_str()) {
         return Err(reason.to_string());
     }
@@ -192,7 +192,7 @@ fn without_effect(reason: &Reason) -> Told {
 }
 
 /// A write without an answer may have happened.
-fn write_failed<T>(outcome: Outcome<T>) -> Told {
+fn write_failed<T>(outcome: Outcome<T>) -> Attempt {
     match outcome {
         Outcome::Ok(_) => Ok(Completion::done()),
         Outcome::ConditionFailed { old } => {
@@ -204,12 +204,12 @@ fn write_failed<T>(outcome: Outcome<T>) -> Told {
     }
 }
 
-fn written(outcome: Outcome<()>) -> Told {
+fn written(outcome: Outcome<()>) -> Attempt {
     write_failed(outcome)
 }
 
 /// A read without an answer had no effect all the same.
-fn read_failed<T>(outcome: Outcome<T>) -> Told {
+fn read_failed<T>(outcome: Outcome<T>) -> Attempt {
     match outcome {
         Outcome::Refused(reason) => without_effect(&reason),
         Outcome::Unknown(reason) => Ok(Completion::NoEffect(reason.to_string())),
@@ -241,7 +241,7 @@ impl Asked<'_> {
         key
     }
 
-    async fn put(&self, client: &mut Client) -> Told {
+    async fn put(&self, client: &mut Client) -> Attempt {
         let value = &self.operation.fields["value"];
         let (condition, value) = match (self.operation.f, value.as_array()) {
             (Function::Cas, Some(pair)) => (Some(json!({"equals": pair[0]})), pair[1].clone()),
@@ -256,7 +256,7 @@ impl Asked<'_> {
         written(client.put(&self.table, &item, condition.as_ref()).await)
     }
 
-    async fn read(&self, client: &mut Client) -> Told {
+    async fn read(&self, client: &mut Client) -> Attempt {
         let consistent = self.kind != Kind::Sessions;
         if self.operation.fields.contains_key("through") {
             let body = json!({
@@ -291,7 +291,7 @@ impl Asked<'_> {
         }
     }
 
-    fn read_item(&self, item: Option<&Item>) -> Told {
+    fn read_item(&self, item: Option<&Item>) -> Attempt {
         Ok(match (self.kind, item) {
             (Kind::Counter, None) => Completion::read(0),
             (Kind::Set, item) => {
@@ -312,7 +312,7 @@ impl Asked<'_> {
     }
 
     /// `ADD` to a counter or a set, `DELETE` from a set.
-    async fn update(&self, client: &mut Client) -> Told {
+    async fn update(&self, client: &mut Client) -> Attempt {
         let number = self.operation.value().unwrap_or_default().to_string();
         let (expression, operand) = match (self.kind, self.operation.f) {
             (Kind::Counter, _) => ("ADD v :n", json!({"N": number})),
@@ -337,7 +337,7 @@ impl Asked<'_> {
     }
 
     /// A table is an item whose value is the capacity that it was made with.
-    async fn table(&self, client: &mut Client) -> Told {
+    async fn table(&self, client: &mut Client) -> Attempt {
         let name = format!("{}-{}", self.table, self.name());
         let f = self.operation.f;
         if f == Function::Get {
@@ -378,7 +378,7 @@ impl Asked<'_> {
             json!({"ReadCapacityUnits": units, "WriteCapacityUnits": 1});
         match client.call("CreateTable", &body).await {
             Outcome::Refused(reason) if reason.code == "ResourceInUseException" => {
-                // Which one is in its way it does not say.
+                // The error does not say which one is in the way.
                 let failed = [("failed".to_owned(), true.into())];
                 Ok(Completion::Done(failed.into_iter().collect()))
             }
@@ -389,8 +389,8 @@ impl Asked<'_> {
         }
     }
 
-    /// Reads accounts at one moment; if money is to move, writes them if nobody did meanwhile.
-    async fn transaction(&self, client: &mut Client) -> Told {
+    /// Reads accounts at one moment; if money is to move, writes them unless they changed meanwhile.
+    async fn transaction(&self, client: &mut Client) -> Attempt {
         let steps = self.operation.fields["value"].as_array().cloned().unwrap_or_default();
         let reads: Vec<&str> = steps
             .iter()

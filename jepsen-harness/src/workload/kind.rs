@@ -18,7 +18,7 @@ pub enum Kind {
     Bank,
     /// Eventual reads of items.
     Sessions,
-    /// Everybody works on one item.
+    /// All clients work on one item.
     HotKey,
     /// Tables are made, described and deleted.
     Tables,

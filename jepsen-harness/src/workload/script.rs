@@ -93,7 +93,7 @@ impl Cells {
         let condition = match self.random.below(4) {
             0 => Condition::Absent,
             1 => Condition::Exists,
-            // A value nobody wrote where none was seen yet: such a condition always fails.
+            // If no value was seen yet, expect one that is never written, so the condition fails.
             _ => Condition::Equals(self.seen.get(key).copied().unwrap_or(0)),
         };
         self.write_to(Function::PutIf, key).with("if", condition)

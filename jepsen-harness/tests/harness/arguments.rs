@@ -111,7 +111,7 @@ fn both_programs_print_completions() {
 fn the_list_names_every_fault_once() {
     let (code, stdout, _) = run(JEPSEN, &["list"]);
     assert_eq!(code, Some(0));
-    for nemesis in &jepsen_harness::nemesis::catalogue::ALL {
+    for nemesis in &jepsen_harness::nemesis::catalog::ALL {
         let name = format!("  {} ", nemesis.name);
         let named = stdout.lines().filter(|line| line.starts_with(&name));
         assert_eq!(named.count(), 1, "{name}");

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use jepsen_harness::binaries::{SERVER, find};
 use jepsen_harness::cluster::Reads;
-use jepsen_harness::nemesis::catalogue;
+use jepsen_harness::nemesis::catalog;
 use jepsen_harness::run::{Plan, run};
 use jepsen_harness::verdict::{Verdict, table};
 use jepsen_harness::workload::{Kind, Load, Size, Target};
@@ -21,7 +21,7 @@ static NODE: LazyLock<PathBuf> = LazyLock::new(|| find(&[SERVER]).unwrap().remov
 
 /// Runs these faults, one per slot of 3.5 s, and demands that everything holds.
 async fn survives(names: &str, seed: u64) {
-    let faults = catalogue::faults(names).unwrap();
+    let faults = catalog::faults(names).unwrap();
     let directory = TempDir::new().unwrap();
     let seconds = 4 * faults.len() as u64;
     let plan = Plan {

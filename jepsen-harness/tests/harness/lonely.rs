@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use jepsen_harness::cluster::Reads;
-use jepsen_harness::nemesis::catalogue;
+use jepsen_harness::nemesis::catalog;
 use jepsen_harness::run::{Plan, run};
 use jepsen_harness::verdict::Verdict;
 use jepsen_harness::workload::{Kind, Load, Size, Target};
@@ -21,7 +21,7 @@ fn lonely() -> PathBuf {
 }
 
 fn plan(directory: PathBuf, faults: &str, seconds: u64) -> Plan {
-    let faults = catalogue::faults(faults).unwrap();
+    let faults = catalog::faults(faults).unwrap();
     Plan {
         server: lonely(),
         directory,

@@ -7,7 +7,7 @@ use crate::model::Model;
 /// Places looked at; with more the question stays open.
 const PLACES_MAX: u32 = 1_000;
 
-/// With more operations it stays open at once: nobody reads that many, and each place looks at all pairs.
+/// With more operations it stays open at once: that many are too long to read, and each place looks at all pairs.
 const OPERATIONS_MAX: usize = 32;
 
 /// The search through the orders of `part` without one operation.

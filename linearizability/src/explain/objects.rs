@@ -1,8 +1,8 @@
-//! Words for sets, queues, mutexes and counters.
+//! Formats sets, queues, mutexes and counters.
 
 use std::collections::{BTreeSet, VecDeque};
 
-use super::Speech;
+use super::ModelFormatter;
 use crate::history::Operation;
 use crate::models::counter::{Counter, CounterAction, CounterCall};
 use crate::models::mutex::{Mutex, MutexAction, MutexCall};
@@ -10,14 +10,14 @@ use crate::models::queue::{Queue, QueueAction, QueueCall, Taken};
 use crate::models::set::{Set, SetAction, SetCall};
 use crate::token::{Names, Token};
 
-/// Words for objects whose values need only be named.
+/// Formats objects whose values need only be named.
 #[derive(Clone, Copy, Debug)]
-pub struct ObjectSpeech<'a> {
+pub struct ObjectFormatter<'a> {
     /// What tokens are called.
     pub names: &'a Names,
 }
 
-impl ObjectSpeech<'_> {
+impl ObjectFormatter<'_> {
     fn show(self, token: Token) -> String {
         self.names.show(token).to_string()
     }
@@ -28,7 +28,7 @@ impl ObjectSpeech<'_> {
     }
 }
 
-impl Speech<Set> for ObjectSpeech<'_> {
+impl ModelFormatter<Set> for ObjectFormatter<'_> {
     fn action(&self, operation: &Operation<SetAction>) -> String {
         match &operation.action.call {
             SetCall::Add { value } => format!("add {}", self.show(*value)),
@@ -53,7 +53,7 @@ impl Speech<Set> for ObjectSpeech<'_> {
     }
 }
 
-impl Speech<Queue> for ObjectSpeech<'_> {
+impl ModelFormatter<Queue> for ObjectFormatter<'_> {
     fn action(&self, operation: &Operation<QueueAction>) -> String {
         match operation.action.call {
             QueueCall::Enqueue { value } => format!("enqueue {}", self.show(value)),
@@ -86,7 +86,7 @@ impl Speech<Queue> for ObjectSpeech<'_> {
     }
 }
 
-impl Speech<Mutex> for ObjectSpeech<'_> {
+impl ModelFormatter<Mutex> for ObjectFormatter<'_> {
     fn action(&self, operation: &Operation<MutexAction>) -> String {
         match operation.action.call {
             MutexCall::Acquire => "acquire",
@@ -105,7 +105,7 @@ impl Speech<Mutex> for ObjectSpeech<'_> {
     }
 }
 
-impl Speech<Counter> for ObjectSpeech<'_> {
+impl ModelFormatter<Counter> for ObjectFormatter<'_> {
     fn action(&self, operation: &Operation<CounterAction>) -> String {
         match operation.action.call {
             CounterCall::Add { amount, sum: Some(sum) } if operation.is_known() => {

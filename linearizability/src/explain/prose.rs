@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::states::{self, Possible};
-use super::{Speech, abbreviate, because, enumerate};
+use super::{ModelFormatter, abbreviate, because, enumerate};
 use crate::checker::{Budget, Verdict, check};
 use crate::history::Operation;
 use crate::model::Model;
@@ -27,12 +27,12 @@ pub(super) struct Prose<'a, M: Model, S> {
     pub(super) failing: &'a Operation<M::Action>,
     pub(super) whole: Option<Whole<'a, M::Action>>,
     pub(super) model: &'a M,
-    pub(super) speech: &'a S,
+    pub(super) formatter: &'a S,
 }
 
-impl<'a, M: Model, S: Speech<M>> Prose<'a, M, S> {
+impl<'a, M: Model, S: ModelFormatter<M>> Prose<'a, M, S> {
     pub(super) fn name(&self, it: &Operation<M::Action>) -> String {
-        format!("{} by process {} (line {})", self.speech.action(it), it.process, it.index)
+        format!("{} by process {} (line {})", self.formatter.action(it), it.process, it.index)
     }
 
     fn others(&self) -> impl Iterator<Item = &'a Operation<M::Action>> + Clone + use<'a, M, S> {
@@ -45,11 +45,11 @@ impl<'a, M: Model, S: Speech<M>> Prose<'a, M, S> {
         let (name, invoked) = (self.name(self.failing), self.failing.invoked);
         let returned = self.failing.returned.unwrap_or(invoked);
         let mut sentences = vec![format!("{name} ran from {invoked} to {returned}.")];
-        if self.speech.lists_states() {
+        if self.formatter.lists_states() {
             self.states(budget, &mut sentences);
         }
-        let told = self.sources(&mut sentences);
-        self.order(&told, &mut sentences);
+        let mentioned = self.sources(&mut sentences);
+        self.order(&mentioned, &mut sentences);
         let mut seen = std::collections::BTreeSet::new();
         sentences.retain(|sentence| seen.insert(sentence.clone()));
         sentences.join("\n") + "\n"
@@ -72,11 +72,11 @@ impl<'a, M: Model, S: Speech<M>> Prose<'a, M, S> {
         };
         let words = |states: &mut dyn Iterator<Item = &M::State>| {
             let mut words: Vec<_> =
-                states.map(|it| abbreviate(&self.speech.state(it), STATE_WIDTH)).collect();
+                states.map(|it| abbreviate(&self.formatter.state(it), STATE_WIDTH)).collect();
             words.sort_by(|one, other| (one.len(), one).cmp(&(other.len(), other)));
             words
         };
-        let key = self.speech.key(&self.model.key(&self.failing.action));
+        let key = self.formatter.key(&self.model.key(&self.failing.action));
         let all = words(&mut states.iter());
         let held = if is_complete {
             format!("only {}", enumerate(all, "or"))
@@ -97,11 +97,12 @@ impl<'a, M: Model, S: Speech<M>> Prose<'a, M, S> {
 
     /// Where what the failing operation saw can come from, and what overwrote it. Returns the latter.
     fn sources(&self, sentences: &mut Vec<String>) -> Vec<&'a Operation<M::Action>> {
-        let Self { failing, speech, model, .. } = *self;
-        let is_source = |it: &Operation<M::Action>| speech.is_source(&failing.action, &it.action);
+        let Self { failing, formatter, model, .. } = *self;
+        let is_source =
+            |it: &Operation<M::Action>| formatter.is_source(&failing.action, &it.action);
         let sources: Vec<_> =
             self.others().filter(|it| is_source(it) && !failing.precedes(it)).collect();
-        let Some(value) = speech.needed(&failing.action) else {
+        let Some(value) = formatter.needed(&failing.action) else {
             if !sources.is_empty() {
                 let names = enumerate(sources.iter().map(|it| self.name(it)), "or");
                 sentences.push(format!("What it saw can come from {names}."));
@@ -109,7 +110,7 @@ impl<'a, M: Model, S: Speech<M>> Prose<'a, M, S> {
             return Vec::new();
         };
         let overwrites = self.others().filter(|it| {
-            speech.written(&it.action).is_some() && !is_source(it) && it.precedes(failing)
+            formatter.written(&it.action).is_some() && !is_source(it) && it.precedes(failing)
         });
         let is_initial = model.step(&model.initial(), &failing.action).is_some();
         let mut origins: Vec<String> = sources.iter().map(|it| self.name(it)).collect();
@@ -125,7 +126,7 @@ impl<'a, M: Model, S: Speech<M>> Prose<'a, M, S> {
         let rest: Vec<_> = self.others().cloned().collect();
         let has_order =
             matches!(check(&rest, model, &Budget::steps(STEPS_FOR_STATES)), Verdict::Legal(_));
-        let (mut left, mut initial_left, mut told) = (sources, is_initial, Vec::new());
+        let (mut left, mut initial_left, mut mentioned) = (sources, is_initial, Vec::new());
         for other in overwrites.clone() {
             let lines = |sources: Vec<&Operation<M::Action>>| {
                 let plural = if sources.len() > 1 { "s" } else { "" };
@@ -165,10 +166,10 @@ impl<'a, M: Model, S: Speech<M>> Prose<'a, M, S> {
                     other.returned.unwrap_or(other.invoked),
                     failing.index
                 ));
-                told.push(other);
+                mentioned.push(other);
             }
         }
-        told
+        mentioned
     }
 
     /// That no write can be the source of a value.
@@ -177,7 +178,8 @@ impl<'a, M: Model, S: Speech<M>> Prose<'a, M, S> {
             return format!("Nothing in this excerpt had begun to write {value} by then.");
         };
         let others = || operations.iter().filter(|it| !std::ptr::eq(**it, *failing));
-        if let Some(later) = others().find(|it| self.speech.is_source(&failing.action, &it.action))
+        if let Some(later) =
+            others().find(|it| self.formatter.is_source(&failing.action, &it.action))
         {
             return format!(
                 "{value} is first written by {}, which was invoked only at {}.",
@@ -186,16 +188,19 @@ impl<'a, M: Model, S: Speech<M>> Prose<'a, M, S> {
             );
         }
         let bare = |text: &str| text.trim_matches(['"', ':', '#']).to_owned();
-        let mut written = others().filter_map(|it| self.speech.written(&it.action));
+        let mut written = others().filter_map(|it| self.formatter.written(&it.action));
         let alike = written.find(|it| bare(it) == bare(value));
         let alike = alike.map(|it| format!(" ({it} was)")).unwrap_or_default();
         format!("{value} was never written{alike}; operations that failed do not count.")
     }
 
     /// How the other operations stand to the failing one in time.
-    fn order(&self, told: &[&Operation<M::Action>], sentences: &mut Vec<String>) {
+    fn order(&self, mentioned: &[&Operation<M::Action>], sentences: &mut Vec<String>) {
         let failing = self.failing;
-        for other in self.others().filter(|it| !told.iter().any(|told| std::ptr::eq(*told, *it))) {
+        for other in self
+            .others()
+            .filter(|it| !mentioned.iter().any(|mentioned| std::ptr::eq(*mentioned, *it)))
+        {
             // The last ones say it for those that had to come before them.
             if self.others().any(|between| other.precedes(between) && between.precedes(failing)) {
                 continue;

@@ -44,7 +44,7 @@ const FAULT_BEGINS: u8 = 4;
 const FAULT_ENDS: u8 = 5;
 const END: u8 = 7;
 
-/// Nesting beyond this is nobody's history.
+/// The deepest nesting that is accepted.
 const DEPTH_MAX: usize = 64;
 
 /// Calls `each` for every entry, with its number.

@@ -160,7 +160,7 @@ pub fn event<D: Dialect>(
     if record.kind == Kind::Invoke {
         return Ok(Event::Invoke(dialect.invoked(record, names)?));
     }
-    // Whoever takes the events refuses what ends nothing.
+    // The consumer of the events rejects a completion without an invocation.
     let Some((asked, line)) = open else { return Ok(Event::Unknown) };
     let mismatch = |field, found: String, invoked: String| {
         Err(Problem::Mismatch { field, found, line, invoked })

@@ -6,7 +6,7 @@
 
 use super::datum::Datum;
 
-/// Nesting beyond this is nobody's history.
+/// The deepest nesting that is accepted.
 const DEPTH_MAX: usize = 64;
 
 /// What was expected where, with the line counted from the start of the text.

@@ -105,7 +105,7 @@ impl<'a> Events<'a> {
 
     /// Ends the history.
     pub(super) fn finish(mut self) -> Result<(), FormatError> {
-        // If nothing told, a read without a key makes it more likely that the pairs are plain values.
+        // Without other evidence, a read without a key makes it more likely that the pairs are plain values.
         let has_bare_read = self.held.iter().any(|(_, entry)| match entry {
             Entry::Event(record) => independent::is_bare_read(record),
             Entry::Fault(_) => false,

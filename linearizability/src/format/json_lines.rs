@@ -6,7 +6,7 @@
 //! ```
 //!
 //! The package's README documents all fields. `type` is `invoke`, `ok` (it happened, and this came
-//! back), `fail` (it certainly had no effect) or `info` (nobody knows); lines of type `fault` are
+//! back), `fail` (it certainly had no effect) or `info` (the outcome is unknown); lines of type `fault` are
 //! annotations.
 
 use rustc_hash::FxHashMap;

@@ -62,7 +62,7 @@ pub struct Fault {
     pub node: Option<u64>,
     /// Whether this is the end of it.
     pub ended: bool,
-    /// When.
+    /// The time of the event.
     pub time: u64,
 }
 
@@ -151,7 +151,7 @@ pub enum Problem {
         field: &'static str,
         /// What stands there.
         found: String,
-        /// What should.
+        /// What was expected instead.
         expected: &'static str,
     },
     /// An operation that the model does not have.
@@ -177,7 +177,7 @@ pub enum Problem {
     /// A sequence of events that no client can produce.
     #[error(transparent)]
     Event(#[from] EventError),
-    /// Whoever reads has no time or no memory left.
+    /// The time or memory limit was reached while reading.
     #[error("{0} ran out while reading")]
     GivenUp(Shortage),
     /// There is nothing in it.

@@ -234,8 +234,8 @@ impl Dialect for Counters {
         let call = match asked.call {
             CounterCall::Add { amount, .. } => {
                 same_value(record, Token::from(amount), line, names)?;
-                let told = record.field("sum").is_some();
-                let sum = if told { Some(number(record, "sum")?) } else { None };
+                let has_sum = record.field("sum").is_some();
+                let sum = if has_sum { Some(number(record, "sum")?) } else { None };
                 CounterCall::Add { amount, sum }
             }
             CounterCall::Read { .. } => CounterCall::Read { seen: number(record, "value")? },

@@ -3,7 +3,7 @@
 use super::datum::Datum;
 use super::{Fault, Problem};
 
-/// What happened.
+/// The type of an event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
     /// A client asked.
@@ -46,7 +46,7 @@ impl Kind {
 pub struct Record {
     /// The client.
     pub process: u64,
-    /// What happened.
+    /// The type of an event.
     pub kind: Kind,
     /// When, on one clock.
     pub time: u64,

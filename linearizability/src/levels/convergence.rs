@@ -10,7 +10,7 @@
 //! writes, in which no write comes before another that had returned before it was invoked, so that
 //! each final read saw what all acknowledged writes and some of unknown outcome leave, one after the
 //! other in that order. What an unknown write does may reach the processes at different times, so
-//! each read may have its own ones. Besides, no read, final or not, sees a value that nobody had
+//! each read may have its own ones. Besides, no read, final or not, sees a value that no operation had
 //! begun to write.
 //!
 //! Trying every order is not needed:
@@ -23,7 +23,7 @@
 //! - *Siblings*: see `siblings`.
 //!
 //! # Limits
-//! A key that was written and has no final read is undecided: nobody looked after the last write.
+//! A key that was written and has no final read is undecided: no read follows the last write.
 //! A final read that came too early for the store to be quiet looks like disagreement: let the
 //! workload wait before it reads.
 
@@ -38,9 +38,9 @@ use crate::explain::{Explanation, draw};
 use crate::format::Document;
 use crate::history::Operation;
 use crate::judge::{Finding, Judgement};
+use crate::limits::ResourceLimits;
 use crate::models::cell::{CellAction, CellCall};
 use crate::models::set::{SetAction, SetCall};
-use crate::patience::Patience;
 use crate::search::Shortage;
 use crate::shrink::Counterexample;
 use crate::token::{Names, Token};
@@ -112,7 +112,7 @@ impl Converge for SetAction {
 pub enum Violation {
     /// Two final reads saw different values: their positions.
     Disagreement(usize, usize),
-    /// A read saw a value that nobody had begun to write: its position, and the value.
+    /// A read saw a value that no operation had begun to write: its position, and the value.
     Invented(usize, Token),
     /// An acknowledged write is gone, and so is all that can have replaced it: the positions of the
     /// write and of a final read.
@@ -157,29 +157,29 @@ struct Read {
 /// Decides whether a history converged.
 ///
 /// # Panics
-/// Never: its patience is endless.
+/// Never: it has no limits.
 #[must_use]
 pub fn check<A: Converge>(history: &[Operation<A>]) -> Verdict {
-    check_within(history, &Patience::ENDLESS).expect("it had all the time")
+    check_within(history, &ResourceLimits::ENDLESS).expect("it had all the time")
 }
 
-/// Like [`check`], as long as there is patience.
+/// Like [`check`], within resource limits.
 ///
 /// # Errors
 /// What ran out.
 pub fn check_within<A: Converge>(
     history: &[Operation<A>],
-    patience: &Patience,
+    limits: &ResourceLimits,
 ) -> Result<Verdict, Shortage> {
     let mut keys: BTreeMap<Token, OneKey> = BTreeMap::new();
     for (at, operation) in history.iter().enumerate() {
-        patience.look_at(at)?;
+        limits.look_at(at)?;
         let key = keys.entry(operation.action.key()).or_default();
         key.add(at, operation);
     }
     let mut missing = None;
     for key in keys.values() {
-        match key.check(history, patience)? {
+        match key.check(history, limits)? {
             Verdict::Legal => {}
             Verdict::NoFinalRead(at) => missing = missing.or(Some(at)),
             illegal @ Verdict::Illegal(_) => return Ok(illegal),
@@ -213,10 +213,14 @@ impl OneKey {
         }
     }
 
-    fn check<A>(&self, history: &[Operation<A>], patience: &Patience) -> Result<Verdict, Shortage> {
-        patience.look()?;
+    fn check<A>(
+        &self,
+        history: &[Operation<A>],
+        limits: &ResourceLimits,
+    ) -> Result<Verdict, Shortage> {
+        limits.look()?;
         for (step, read) in self.reads.iter().enumerate() {
-            patience.look_at(step)?;
+            limits.look_at(step)?;
             let begun =
                 |value: &&Token| self.begun.get(value).is_some_and(|begun| *begun <= read.returned);
             if let Some(value) = read.seen.iter().find(|value| !begun(value)) {
@@ -229,13 +233,13 @@ impl OneKey {
             return Ok(acknowledged.map_or(Verdict::Legal, |at| Verdict::NoFinalRead(*at)));
         }
         for (step, (element, writes)) in self.places.iter().enumerate() {
-            patience.look_at(step)?;
+            limits.look_at(step)?;
             if let Some(violation) = one_place(history, *element, writes, &finals) {
                 return Ok(Verdict::Illegal(violation));
             }
         }
         for read in finals {
-            patience.look()?;
+            limits.look()?;
             if let Some(violation) = self.puts.accounted_for(history, read) {
                 return Ok(Verdict::Illegal(violation));
             }
@@ -306,11 +310,11 @@ fn one_place<A>(
 pub fn judge<A: Converge>(
     document: &Document<A>,
     say: &impl Fn(&Operation<A>) -> String,
-    patience: &Patience,
+    limits: &ResourceLimits,
 ) -> Judgement {
     let history = &document.operations;
     let start = Instant::now();
-    let verdict = match check_within(history, patience) {
+    let verdict = match check_within(history, limits) {
         Ok(verdict) => verdict,
         Err(shortage) => return Judgement::given_up(history, start.elapsed(), shortage),
     };

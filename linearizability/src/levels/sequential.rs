@@ -22,7 +22,7 @@ use std::rc::Rc;
 use std::time::Instant;
 
 use crate::checker::{self, Budget, Cost, since};
-use crate::explain::{Explanation, Speech, draw, list};
+use crate::explain::{Explanation, ModelFormatter, draw, list};
 use crate::format::Document;
 use crate::history::Operation;
 use crate::judge::{Finding, Judgement};
@@ -349,7 +349,7 @@ const SHRINK_TIME: std::time::Duration = std::time::Duration::from_secs(5);
 pub fn judge<M: Model>(
     document: &Document<M::Action>,
     model: &M,
-    speech: &impl Speech<M>,
+    formatter: &impl ModelFormatter<M>,
     budget: &Budget,
 ) -> Judgement
 where
@@ -375,9 +375,9 @@ where
                 Verdict::Illegal(stuck) => stuck,
                 Verdict::Legal(_) | Verdict::Undecided(_) => 0,
             };
-            let labels: Vec<String> = part.iter().map(|it| speech.action(it)).collect();
+            let labels: Vec<String> = part.iter().map(|it| formatter.action(it)).collect();
             let keys: std::collections::BTreeSet<String> =
-                part.iter().map(|it| speech.key(&model.key(&it.action))).collect();
+                part.iter().map(|it| formatter.key(&model.key(&it.action))).collect();
             let keys: Vec<String> = keys.into_iter().collect();
             let summary = format!(
                 "keys {}: no order of {} operations keeps the order of each process",
@@ -394,7 +394,7 @@ where
                 key: keys.join(", "),
                 first_line: history[furthest].index,
                 counterexample: Counterexample { positions, cut: u64::MAX },
-                listing: list(&part, speech),
+                listing: list(&part, formatter),
                 explanation: Explanation { summary, prose, picture },
             }
         }

@@ -4,7 +4,7 @@
 //! consistent replicated data" (1994), section 3; the form by an order of versions follows Viotti
 //! and Vukolic, "Consistency in non-transactional distributed storage systems" (2016), section 3.4.
 //!
-//! A cell passes through versions in *some* order, the same for all processes; nobody tells which,
+//! A cell passes through versions in *some* order, the same for all processes; the order is not recorded,
 //! and real time says nothing. Values are distinct, so a value names its version, and each
 //! guarantee asks something of that order, for each process and key:
 //!
@@ -16,13 +16,13 @@
 //! | writes follow reads | read `a`, then writes `b` | `b` is later |
 //!
 //! A guarantee holds if some order has all that it asks, that is if there is no cycle; a cycle is
-//! the counterexample. Nothing read may be invented: a read of what nobody had begun to write is a
+//! the counterexample. Nothing read may be invented: a read of what no operation had begun to write is a
 //! violation at every level.
 //!
 //! # Limits
 //! Each key by itself: what a write to one key says of another (causality) is not judged. Writes of
 //! unknown outcome can be read, but ask nothing. Reads of absence are left out where a key is ever
-//! deleted, and refused conditions where no old value was told. A value that is written twice makes
+//! deleted, and refused conditions where no old value was reported. A value that is written twice makes
 //! the key's order ambiguous: undecided.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
@@ -30,12 +30,12 @@ use std::fmt::Write as _;
 use std::time::Instant;
 
 use crate::checker::Cost;
-use crate::explain::{CellSpeech, Explanation, Speech, draw, list};
+use crate::explain::{CellFormatter, Explanation, ModelFormatter, draw, list};
 use crate::format::Document;
 use crate::history::Operation;
 use crate::judge::{Finding, Judgement};
+use crate::limits::ResourceLimits;
 use crate::models::cell::{CellAction, CellValue};
-use crate::patience::Patience;
 use crate::search::Shortage;
 use crate::shrink::Counterexample;
 use crate::token::Token;
@@ -79,7 +79,7 @@ impl Guarantee {
 pub enum Verdict {
     /// Every key has an order of versions with all that was asked.
     Legal,
-    /// A read of what nobody had begun to write before it returned: its position.
+    /// A read of what no operation had begun to write before it returned: its position.
     Invented(usize),
     /// What was asked goes round in a circle.
     Cycle(Vec<Demand>),
@@ -90,7 +90,7 @@ pub enum Verdict {
 /// One thing that the order of a key's versions must have.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Demand {
-    /// Who asks.
+    /// The guarantee that requires this order.
     pub guarantee: Guarantee,
     /// The position of the earlier operation of the process.
     pub first: usize,
@@ -128,29 +128,29 @@ struct OneKey<'a> {
 /// Decides whether a history has the guarantees.
 ///
 /// # Panics
-/// Never: its patience is endless.
+/// Never: it has no limits.
 #[must_use]
 pub fn check(history: &[Operation<CellAction>], guarantees: &[Guarantee]) -> Verdict {
-    check_within(history, guarantees, &Patience::ENDLESS).expect("it had all the time")
+    check_within(history, guarantees, &ResourceLimits::ENDLESS).expect("it had all the time")
 }
 
-/// Like [`check`], as long as there is patience.
+/// Like [`check`], within resource limits.
 ///
 /// # Errors
 /// What ran out.
 pub fn check_within(
     history: &[Operation<CellAction>],
     guarantees: &[Guarantee],
-    patience: &Patience,
+    limits: &ResourceLimits,
 ) -> Result<Verdict, Shortage> {
     let mut keys: BTreeMap<Token, Vec<usize>> = BTreeMap::new();
     for (at, operation) in history.iter().enumerate() {
-        patience.look_at(at)?;
+        limits.look_at(at)?;
         keys.entry(operation.action.key).or_default().push(at);
     }
     let mut ambiguous = None;
     for positions in keys.values() {
-        match OneKey::check(history, positions, guarantees, patience)? {
+        match OneKey::check(history, positions, guarantees, limits)? {
             Verdict::Legal => {}
             Verdict::Ambiguous(first, second) => {
                 ambiguous = ambiguous.or(Some(Verdict::Ambiguous(first, second)));
@@ -166,7 +166,7 @@ impl<'a> OneKey<'a> {
         history: &'a [Operation<CellAction>],
         positions: &[usize],
         guarantees: &[Guarantee],
-        patience: &Patience,
+        limits: &ResourceLimits,
     ) -> Result<Verdict, Shortage> {
         let deleted = positions.iter().any(|at| history[*at].action.wrote() == Some(None));
         let mut key = OneKey {
@@ -178,7 +178,7 @@ impl<'a> OneKey<'a> {
         };
         let mut writers: Vec<usize> = vec![usize::MAX];
         for (step, at) in positions.iter().enumerate() {
-            patience.look_at(step)?;
+            limits.look_at(step)?;
             if let Some(Some(value)) = history[*at].action.wrote() {
                 if let Some(version) = key.versions.insert(value, writers.len()) {
                     return Ok(Verdict::Ambiguous(writers[version], *at));
@@ -195,7 +195,7 @@ impl<'a> OneKey<'a> {
             sessions.entry(history[*at].process).or_default().push(*at);
         }
         for session in sessions.values_mut() {
-            patience.look()?;
+            limits.look()?;
             session.sort_by_key(|at| history[*at].invoked);
             key.demand(session, guarantees);
         }
@@ -204,7 +204,7 @@ impl<'a> OneKey<'a> {
                 key.edge(0, version, Guarantee::MonotonicWrites, None);
             }
         }
-        patience.look()?;
+        limits.look()?;
         Ok(key.cycle().map_or(Verdict::Legal, Verdict::Cycle))
     }
 
@@ -412,7 +412,7 @@ impl<'a> OneKey<'a> {
             earlier = earlier.or(self.values[edge.from]);
             let Some(later) = self.values[edge.to] else { continue };
             if edge.operation.is_none() {
-                (first, earlier) = (None, None); // absence comes before all: nobody asks that
+                (first, earlier) = (None, None); // absence precedes every version without any guarantee
             } else if let Some(second) = edge.operation {
                 let first = first.take().unwrap_or(second);
                 let earlier = earlier.take().unwrap_or(later);
@@ -429,19 +429,19 @@ impl<'a> OneKey<'a> {
 pub fn judge(
     document: &Document<CellAction>,
     guarantees: &[Guarantee],
-    speech: &CellSpeech<'_>,
-    patience: &Patience,
+    formatter: &CellFormatter<'_>,
+    limits: &ResourceLimits,
 ) -> Judgement {
     let history = &document.operations;
     let start = Instant::now();
-    let verdict = match check_within(history, guarantees, patience) {
+    let verdict = match check_within(history, guarantees, limits) {
         Ok(verdict) => verdict,
         Err(shortage) => return Judgement::given_up(history, start.elapsed(), shortage),
     };
     let elapsed = start.elapsed();
     let name = |at: usize| {
         let operation = &history[at];
-        let action = speech.action(operation);
+        let action = formatter.action(operation);
         format!("{action} by process {} (line {})", operation.process, operation.index)
     };
     let finding = match verdict {
@@ -455,12 +455,12 @@ pub fn judge(
         },
         Verdict::Invented(at) => {
             let summary = format!("{} saw what nobody had begun to write", name(at));
-            illegal(document, speech, vec![at], summary.clone() + ".\n", summary)
+            illegal(document, formatter, vec![at], summary.clone() + ".\n", summary)
         }
         Verdict::Cycle(demands) => {
             let mut prose = String::new();
             for demand in &demands {
-                let show = |value: CellValue| speech.state(&value);
+                let show = |value: CellValue| formatter.state(&value);
                 let (earlier, later) = (show(demand.earlier), show(demand.later));
                 let guarantee = demand.guarantee.name();
                 let second = name(demand.second);
@@ -486,9 +486,9 @@ pub fn judge(
             let mut names: Vec<&str> = demands.iter().map(|it| it.guarantee.name()).collect();
             names.sort_unstable();
             names.dedup();
-            let key = speech.key(&history[positions[0]].action.key);
+            let key = formatter.key(&history[positions[0]].action.key);
             let summary = format!("key {key}: no order of the values has {}", names.join(" and "));
-            illegal(document, speech, positions, prose, summary)
+            illegal(document, formatter, positions, prose, summary)
         }
     };
     let unknown = history.iter().filter(|operation| !operation.is_known()).count();
@@ -497,20 +497,20 @@ pub fn judge(
 
 fn illegal(
     document: &Document<CellAction>,
-    speech: &CellSpeech<'_>,
+    formatter: &CellFormatter<'_>,
     positions: Vec<usize>,
     prose: String,
     summary: String,
 ) -> Finding {
     let part: Vec<_> = positions.iter().map(|at| document.operations[*at].clone()).collect();
-    let labels: Vec<String> = part.iter().map(|operation| speech.action(operation)).collect();
+    let labels: Vec<String> = part.iter().map(|operation| formatter.action(operation)).collect();
     let failing = part.len() - 1;
     let picture = draw(&part, &labels, failing, &document.faults);
     Finding::Illegal {
-        key: speech.key(&part[failing].action.key),
+        key: formatter.key(&part[failing].action.key),
         first_line: part[failing].index,
         counterexample: Counterexample { positions, cut: u64::MAX },
-        listing: list(&part, speech),
+        listing: list(&part, formatter),
         explanation: Explanation { summary, prose, picture },
     }
 }

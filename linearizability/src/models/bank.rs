@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::explain::Speech;
+use crate::explain::ModelFormatter;
 use crate::history::Operation;
 use crate::model::{Model, Nature};
 use crate::replay::Perform;
@@ -93,11 +93,14 @@ impl Perform for BankAction {
     }
 }
 
-/// Words for banks.
+/// Formats banks.
 #[derive(Clone, Copy, Debug)]
-pub struct BankSpeech<'a>(pub &'a Names);
+pub struct BankFormatter<'a>(pub &'a Names);
 
-impl Speech<Bank> for BankSpeech<'_> {
+#[doc(hidden)]
+pub use BankFormatter as BankSpeech;
+
+impl ModelFormatter<Bank> for BankFormatter<'_> {
     fn action(&self, operation: &Operation<BankAction>) -> String {
         match &operation.action {
             BankAction::Read(_, seen) => format!("read -> {}", self.state(&Some(Arc::clone(seen)))),

@@ -73,7 +73,7 @@ pub enum PutIfOutcome {
     Applied,
     /// The condition did not hold.
     Refused {
-        /// The value found instead, if it was told.
+        /// The value found instead, if the system reported it.
         old: Option<CellValue>,
     },
 }
@@ -108,7 +108,7 @@ impl CellAction {
         Self { key, call: CellCall::PutIf { condition, value, outcome } }
     }
 
-    /// The value that the action proves to have been there: read, expected, or told by a refusal.
+    /// The value that the action proves to have been there: read, expected, or reported by a refusal.
     #[must_use]
     pub fn saw(&self) -> Option<CellValue> {
         match self.guard() {
@@ -271,7 +271,7 @@ impl Cell {
             operation.returned = outline.returned;
             let is_named = outline.writes == register::NONE || named[outline.writes as usize];
             match &mut operation.action.call {
-                // What a refused put would have written nobody can tell either.
+                // The value of a refused put cannot be observed either.
                 CellCall::PutIf { value, outcome: PutIfOutcome::Refused { .. }, .. } => {
                     *value = Token::Unobserved;
                 }

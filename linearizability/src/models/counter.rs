@@ -24,7 +24,7 @@ pub enum CounterCall {
     Add {
         /// The number.
         amount: i64,
-        /// The sum afterwards, if it was told.
+        /// The sum afterwards, if the system reported it.
         sum: Option<i64>,
     },
     /// Read the sum.

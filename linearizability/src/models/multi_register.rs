@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::explain::Speech;
+use crate::explain::ModelFormatter;
 use crate::format::datum::Datum;
 use crate::format::dialect::key_or_only;
 use crate::format::knossos::Conventions;
@@ -225,11 +225,14 @@ impl Dialect for Notation {
     }
 }
 
-/// Words for groups of registers.
+/// Formats groups of registers.
 #[derive(Clone, Copy, Debug)]
-pub struct MultiSpeech<'a>(pub &'a Names);
+pub struct MultiRegisterFormatter<'a>(pub &'a Names);
 
-impl Speech<MultiRegister> for MultiSpeech<'_> {
+#[doc(hidden)]
+pub use MultiRegisterFormatter as MultiSpeech;
+
+impl ModelFormatter<MultiRegister> for MultiRegisterFormatter<'_> {
     fn action(&self, operation: &Operation<MultiAction>) -> String {
         let show = |value: Option<Token>| value.map_or("nil".to_owned(), |it| self.key(&it));
         let words = |(register, step): &(Token, Step)| match (self.0.show(*register), *step) {

@@ -1,7 +1,7 @@
 //! A model whose keys start in another state than its own initial one.
 
 use super::cell::{Cell, CellAction};
-use crate::explain::Speech;
+use crate::explain::ModelFormatter;
 use crate::history::Operation;
 use crate::model::{Access, Model, Nature, Quotient};
 use crate::token::Token;
@@ -94,11 +94,14 @@ impl<M: Model<Key = Token>> Model for Preset<M> {
     }
 }
 
-/// The words of a model, for its [`Preset`].
+/// Adapts a model's formatter to its [`Preset`].
 #[derive(Clone, Copy, Debug)]
-pub struct PresetSpeech<S>(pub S);
+pub struct PresetFormatter<S>(pub S);
 
-impl<M: Model<Key = Token>, S: Speech<M>> Speech<Preset<M>> for PresetSpeech<S> {
+#[doc(hidden)]
+pub use PresetFormatter as PresetSpeech;
+
+impl<M: Model<Key = Token>, S: ModelFormatter<M>> ModelFormatter<Preset<M>> for PresetFormatter<S> {
     fn action(&self, operation: &Operation<M::Action>) -> String {
         self.0.action(operation)
     }

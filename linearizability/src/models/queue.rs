@@ -1,6 +1,6 @@
 //! Queues under keys, first in, first out. Every queue starts empty.
 //!
-//! The state is the whole queue. Concurrent enqueues that nobody has dequeued yet can stand in any
+//! The state is the whole queue. Concurrent enqueues that have not been dequeued yet can stand in any
 //! order, and each order is a state: with many clients this is slow.
 
 use std::collections::VecDeque;
@@ -43,7 +43,7 @@ pub enum Taken {
     Value(Token),
     /// The queue was empty.
     Nothing,
-    /// Nobody knows: whatever was first then, if anything.
+    /// Unknown: whatever was first then, if anything.
     Unknown,
 }
 

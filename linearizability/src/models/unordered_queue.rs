@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use super::queue::{Queue, QueueAction, QueueCall, Taken};
-use crate::explain::{ObjectSpeech, Speech};
+use crate::explain::{ModelFormatter, ObjectFormatter};
 use crate::history::Operation;
 use crate::model::{Model, Nature};
 use crate::replay::Perform;
@@ -107,19 +107,25 @@ impl Perform for UnorderedAction {
     }
 }
 
-/// Words for unordered queues.
+/// Formats unordered queues.
 #[derive(Clone, Copy, Debug)]
-pub struct UnorderedSpeech<'a>(pub &'a Names);
+pub struct UnorderedQueueFormatter<'a>(pub &'a Names);
 
-impl Speech<UnorderedQueue> for UnorderedSpeech<'_> {
+#[doc(hidden)]
+pub use UnorderedQueueFormatter as UnorderedSpeech;
+
+impl ModelFormatter<UnorderedQueue> for UnorderedQueueFormatter<'_> {
     fn action(&self, operation: &Operation<UnorderedAction>) -> String {
         let Operation { process, action, invoked, returned, index } = *operation;
         let operation = Operation { process, action: action.0, invoked, returned, index };
-        Speech::<Queue>::action(&ObjectSpeech { names: self.0 }, &operation)
+        ModelFormatter::<Queue>::action(&ObjectFormatter { names: self.0 }, &operation)
     }
 
     fn state(&self, state: &Vec<Token>) -> String {
-        Speech::<Queue>::state(&ObjectSpeech { names: self.0 }, &state.iter().copied().collect())
+        ModelFormatter::<Queue>::state(
+            &ObjectFormatter { names: self.0 },
+            &state.iter().copied().collect(),
+        )
     }
 
     fn key(&self, (key, value): &(Token, Option<Token>)) -> String {
@@ -128,7 +134,7 @@ impl Speech<UnorderedQueue> for UnorderedSpeech<'_> {
     }
 
     fn is_source(&self, reader: &UnorderedAction, writer: &UnorderedAction) -> bool {
-        Speech::<Queue>::is_source(&ObjectSpeech { names: self.0 }, &reader.0, &writer.0)
+        ModelFormatter::<Queue>::is_source(&ObjectFormatter { names: self.0 }, &reader.0, &writer.0)
     }
 
     fn lists_states(&self) -> bool {

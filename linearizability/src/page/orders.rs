@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use crate::checker::{Budget, Verdict, check};
-use crate::explain::Speech;
+use crate::explain::ModelFormatter;
 use crate::history::Operation;
 use crate::judge::{Finding, Judgement};
 use crate::model::{Model, Nature};
@@ -34,10 +34,10 @@ impl Order {
         judgement: &Judgement,
         history: &[Operation<M::Action>],
         model: &M,
-        speech: &impl Speech<M>,
+        formatter: &impl ModelFormatter<M>,
     ) -> Option<Self> {
         let named =
-            |name, order: &[usize]| Self { name, steps: states(order, history, model, speech) };
+            |name, order: &[usize]| Self { name, steps: states(order, history, model, formatter) };
         match &judgement.finding {
             Finding::Undecided { .. } => None,
             Finding::Legal(order) => Some(named("linearization".to_owned(), order)),
@@ -53,16 +53,16 @@ impl Order {
         judgement: &Judgement,
         history: &[Operation<M::Action>],
         model: &M,
-        speech: &impl Speech<M>,
+        formatter: &impl ModelFormatter<M>,
     ) -> Vec<Self> {
-        let mut orders = Vec::from_iter(Self::longest(judgement, history, model, speech));
+        let mut orders = Vec::from_iter(Self::longest(judgement, history, model, formatter));
         if let Finding::Illegal { counterexample, .. } = &judgement.finding {
             let part = counterexample.operations(history);
             for (number, order) in (1..).zip(partial(&part, model)) {
                 let order: Vec<usize> =
                     order.into_iter().map(|at| counterexample.positions[at]).collect();
                 let name = format!("the counterexample alone, attempt {number}");
-                orders.push(Self { name, steps: states(&order, history, model, speech) });
+                orders.push(Self { name, steps: states(&order, history, model, formatter) });
             }
         }
         orders
@@ -74,7 +74,7 @@ fn states<M: Model>(
     order: &[usize],
     history: &[Operation<M::Action>],
     model: &M,
-    speech: &impl Speech<M>,
+    formatter: &impl ModelFormatter<M>,
 ) -> Vec<(usize, String)> {
     let mut states: BTreeMap<M::Key, M::State> = BTreeMap::new();
     let mut steps = Vec::with_capacity(order.len());
@@ -83,7 +83,7 @@ fn states<M: Model>(
         let key = model.key(action);
         let state = states.remove(&key).unwrap_or_else(|| model.initial());
         let Some(after) = model.step(&state, action) else { break };
-        steps.push((at, speech.state(&after)));
+        steps.push((at, formatter.state(&after)));
         states.insert(key, after);
     }
     steps

@@ -4,7 +4,7 @@
 //! A *cluster* is a write, the reads of its value, the swap that replaces that value, the reads of the
 //! swap's value, and so on. Nothing else can take effect in the midst of a cluster. If the intervals of
 //! its operations have a moment in common, all of them can take effect at any such moment: they are one
-//! write, of a value that nobody reads. If not, the cluster lasts from its first return to its last
+//! write, of a value that is never read. If not, the cluster lasts from its first return to its last
 //! invocation: it is one write and one read. What remains has few kinds of operations, and is quickly
 //! searched.
 //!

@@ -31,7 +31,7 @@ const WIDTH_MAX: usize = 256;
 /// At more configurations on the way to a return it tries to go on with a few.
 const WIDTH_EASY: usize = 12;
 
-/// How few.
+/// The number of configurations that a narrow search keeps.
 const WIDTH_NARROW: usize = 3;
 
 /// Configurations that are expanded.
@@ -199,7 +199,7 @@ fn outlines<M: Model>(history: &[Operation<M::Action>], model: &M) -> Option<Vec
         }
     }
     let named = narrow(&mut outlines, values.len());
-    // Rule 3: the first value that nobody names stands for all of them.
+    // Rule 3: the first value that no operation names stands for all of them.
     let first = named.iter().zip(0..).find(|(named, _)| !**named).map_or(NONE, |(_, value)| value);
     for outline in &mut outlines {
         if outline.writes != NONE && !named[outline.writes as usize] {
@@ -572,8 +572,8 @@ mod tests {
     use crate::generate::{Shape, generate};
     use crate::models::cell::{Cell, CellAction};
 
-    /// The verdict does not depend on what the rules spare; these numbers do. Whoever changes the search on
-    /// purpose takes over what the test prints.
+    /// The verdict does not depend on what the rules spare; these numbers do. After changing the search on
+    /// purpose, copy the numbers that the test prints.
     #[test]
     fn so_many_configurations_are_expanded() {
         let (mut expansions, mut steps, mut illegal) = (0, 0, 0);

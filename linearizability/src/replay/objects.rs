@@ -67,9 +67,9 @@ impl Perform for CounterAction {
     fn perform(&self, sums: &mut Self::Whole) -> bool {
         let sum = sums.entry(self.key).or_default();
         match self.call {
-            CounterCall::Add { amount, sum: told } => {
+            CounterCall::Add { amount, sum: reported } => {
                 *sum = sum.wrapping_add(amount);
-                told.is_none_or(|told| told == *sum)
+                reported.is_none_or(|reported| reported == *sum)
             }
             CounterCall::Read { seen } => seen == *sum,
         }

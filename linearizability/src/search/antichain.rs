@@ -172,7 +172,7 @@ impl<const W: usize> Antichain<W> {
         wider
     }
 
-    /// A kind that nobody has used yet.
+    /// Adds a kind that no configuration has used yet.
     pub(crate) fn add_kind(&mut self) {
         self.rebuild(self.kinds + 1, |used, row| {
             row.extend_from_slice(used);
@@ -188,7 +188,7 @@ impl<const W: usize> Antichain<W> {
         });
     }
 
-    /// Whoever used operations of a kind has used one less; the others have it in that slot.
+    /// Configurations that used operations of this kind now count one less; the others get it in `slot`.
     pub(crate) fn take_back(&mut self, kind: usize, slot: usize) {
         let old = std::mem::replace(self, Self::new(self.kinds, self.dominance));
         let mut row = Vec::with_capacity(self.kinds);

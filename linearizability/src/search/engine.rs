@@ -21,7 +21,7 @@ pub struct Limits<'a> {
     pub steps: u64,
     /// Time of day.
     pub deadline: Option<Instant>,
-    /// Set when nobody waits for the outcome any more.
+    /// Set when the search is cancelled.
     pub stop: Option<&'a AtomicBool>,
 }
 
@@ -89,7 +89,7 @@ pub enum Outcome<S> {
 /// Configurations expanded between two looks at the clock, the stop flag and the memory.
 const EXPANSIONS_PER_LOOK: u32 = 256;
 
-/// Steps of witnesses at which those that nobody needs are forgotten for the first time.
+/// The number of witness steps that triggers the first garbage collection.
 pub(crate) const WITNESS_STEPS_FIRST: usize = 1 << 18;
 
 /// The limits ran out.
@@ -110,7 +110,7 @@ pub(crate) struct Search<'a, S, const W: usize> {
     pub(crate) automaton: Automaton<S>,
     pub(crate) rules: Rules,
     limits: Limits<'a>,
-    /// Bytes held, told to the meter.
+    /// Bytes held, as reported to the meter.
     memory: Option<Share<'a>>,
     /// Model steps so far.
     pub(crate) steps: u64,
@@ -133,7 +133,7 @@ pub(crate) struct Search<'a, S, const W: usize> {
     /// For one expansion: how many of each kind were used, and the states that kinds reached.
     pub(crate) used: Vec<u32>,
     pub(crate) reached: Vec<u32>,
-    /// Bytes held by others than the tables here, told by the portfolio.
+    /// Bytes held outside these tables, as reported by the portfolio.
     pub(crate) bytes_elsewhere: usize,
 }
 

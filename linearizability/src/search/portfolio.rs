@@ -45,15 +45,15 @@ struct Scale {
     back: usize,
     /// How far before the death the first relaxed search begins, in events.
     relaxed_back: usize,
-    /// How often the narrow search dies without getting further before the first relaxed search: most
-    /// deaths are no fault of the history, and a few events back it finds its way.
-    patience: usize,
+    /// How often the narrow search fails without progress before the first relaxed search. Most
+    /// failures are not violations, and backtracking a few events resolves them.
+    relax_at_level: usize,
     /// Configurations of the first relaxed search on a death.
     relaxed: usize,
     /// Model steps that relaxed searches may take beyond half of those of the others, before
     /// [`RELAXED_GROWTH`].
     relaxed_steps: u64,
-    /// Steps of witnesses at which those that nobody needs are forgotten for the first time.
+    /// The number of witness steps that triggers the first garbage collection.
     witness: usize,
 }
 
@@ -66,7 +66,7 @@ impl Scale {
         short: 512,
         back: 64,
         relaxed_back: 1024,
-        patience: 3,
+        relax_at_level: 3,
         relaxed: 1024,
         relaxed_steps: 1 << 12,
         witness: WITNESS_STEPS_FIRST,
@@ -81,7 +81,7 @@ impl Scale {
         short: 0,
         back: 2,
         relaxed_back: 2,
-        patience: 1,
+        relax_at_level: 1,
         relaxed: 4,
         relaxed_steps: 64,
         witness: 8,
@@ -346,7 +346,7 @@ impl<S: Stepper, const W: usize> Portfolio<'_, S, W> {
         self.is_exact = false;
         self.deepest = self.deepest.max(event);
         self.level += 1;
-        if self.level >= self.scale.patience && self.is_dead_relaxed(event)? {
+        if self.level >= self.scale.relax_at_level && self.is_dead_relaxed(event)? {
             return Ok(Some(self.illegal()));
         }
         let shift = GROWTH.saturating_pow(u32::try_from(self.level - 1).unwrap_or(u32::MAX));

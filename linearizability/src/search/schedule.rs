@@ -170,7 +170,7 @@ mod tests {
             Operation::new(0, put(1), 10, Some(20)),
             Operation::new(1, put(2), 20, Some(40)), // touches the first: concurrent
             Operation::new(2, put(1), 21, None),
-            Operation::new(3, CellAction::get(key, None), 22, None), // nobody knows what it saw
+            Operation::new(3, CellAction::get(key, None), 22, None), // its result is unknown
             Operation::new(4, put(3), 23, None),
             Operation::new(5, put(2), 30, Some(35)),
             Operation::new(6, put(1), 34, None),

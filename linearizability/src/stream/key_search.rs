@@ -10,7 +10,7 @@ use crate::search::{Limits, Rules, Shortage};
 /// Configurations of a key at most; beyond that the cheapest ones are kept.
 const WIDTH: usize = 4096;
 
-/// States and actions of a key that have numbers, before those that nobody needs lose theirs. With
+/// States and actions of a key that have numbers, before the unused ones lose theirs. With
 /// more of them the tables of a few keys outgrow the processor's nearest memory.
 const NUMBERS_MAX: usize = 1 << 9;
 
@@ -32,7 +32,7 @@ pub(super) struct KeySearch<M: Model, const W: usize> {
     slots: usize,
     /// Unknown operations in the order of invocation: that time, their action and their index.
     expiring: VecDeque<(u64, u32, usize)>,
-    /// At that many numbers, those that nobody needs lose theirs.
+    /// At that many numbers, the unused ones are released.
     renumber_at: usize,
 }
 

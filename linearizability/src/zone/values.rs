@@ -7,7 +7,7 @@ use crate::token::Token;
 /// Two tables with the same purpose. Values that lie near the first one written, as those of a
 /// counter do, have a place by themselves: neighbours in the history are neighbours in memory. The
 /// others, and those that another key has written too, are hashed. A place holds the number of a
-/// cluster plus one; zero is empty, so that memory that nobody touches costs nothing.
+/// cluster plus one; zero is empty, so that untouched memory costs nothing.
 ///
 /// The hashed ones come to their table all at once, after the history was read, region by region: one by
 /// one each would cost a miss of the cache. Until then only those written lately are found,

@@ -1,4 +1,4 @@
-//! The AWS SDK for Rust, once through the calls that everybody uses: `sdk-rust ENDPOINT`. Says `ok`,
+//! The AWS SDK for Rust, once through the most common calls: `sdk-rust ENDPOINT`. Says `ok`,
 //! or panics at the first answer that is not what AWS documents.
 
 use aws_sdk_dynamodb::Client;

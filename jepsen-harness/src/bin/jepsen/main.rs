@@ -12,7 +12,7 @@ use jepsen_harness::archive::{Archive, Record, remove_disks};
 use jepsen_harness::binaries::results_directory;
 use jepsen_harness::command::{self, Failure, UNUSABLE, VOID};
 use jepsen_harness::exec::{self, Finished};
-use jepsen_harness::nemesis::{catalogue, scaling};
+use jepsen_harness::nemesis::{catalog, scaling};
 use jepsen_harness::output;
 use jepsen_harness::progress::Progress;
 use jepsen_harness::report::statistics::next_write_ms;
@@ -225,13 +225,13 @@ fn list() -> String {
     text += "workloads of --target exec:\n";
     text.extend(exec::workloads().map(|(name, does)| format!("  {name:21}  {does}\n")));
     text += "faults:\n";
-    for (number, nemesis) in catalogue::ALL.iter().chain(scaling::ALL).enumerate() {
-        if number == catalogue::ALL.len() {
+    for (number, nemesis) in catalog::ALL.iter().chain(scaling::ALL).enumerate() {
+        if number == catalog::ALL.len() {
             text += "faults with --partitions:\n";
         }
-        let catalogue::Nemesis { name, does, measured, .. } = nemesis;
+        let catalog::Nemesis { name, does, measured, .. } = nemesis;
         text.extend([format!("  {name:21}  {does}\n{:25}effect: {measured}\n", "")]);
-        let aliases = catalogue::ALIASES.iter().filter(|(_, of)| of == name);
+        let aliases = catalog::ALIASES.iter().filter(|(_, of)| of == name);
         text.extend(aliases.map(|(alias, _)| format!("{:25}alias: {alias}\n", "")));
     }
     text += "Faults compose: kill-leader+delay injects both at once. `all` injects each in turn, except those that\nneed root and those that break the clock assumption of leases (stopping-clock-leader, clock-jump).\n";

@@ -10,7 +10,7 @@ use jepsen_harness::binaries::invocation;
 use jepsen_harness::cluster::{NotANode, Reads};
 use jepsen_harness::command::{self, Failure, UNUSABLE, VOID};
 use jepsen_harness::exec::{self, Choices, Finished, Test, Unusable};
-use jepsen_harness::nemesis::{Fault, catalogue};
+use jepsen_harness::nemesis::{Fault, catalog};
 use jepsen_harness::report::{self, Report};
 use jepsen_harness::run::{Plan, run_scenario};
 use jepsen_harness::scenario::Scenario;
@@ -46,7 +46,7 @@ impl System {
             return Ok(Self::Exec(Box::new(test)));
         }
         let faults = arguments.faults.as_deref().unwrap_or(USUAL_FAULTS);
-        let faults = catalogue::faults(faults).map_err(Failure::unusable)?;
+        let faults = catalog::faults(faults).map_err(Failure::unusable)?;
         let workloads = parse_workloads(arguments.workload.as_deref().unwrap_or("item"))?;
         let target = target(arguments, &workloads, &faults)?;
         fit(arguments.seconds, &faults)?;
@@ -196,7 +196,7 @@ fn load(arguments: &RunArguments) -> (Load, Size) {
     (load, Size { keys: keys.into(), operations_per_key })
 }
 
-/// What is spoken, and to whom; nobody of ours is started if there is anybody.
+/// The API to use, and the external servers. If there are any, no node is started.
 fn target(
     arguments: &RunArguments,
     workloads: &[Kind],

@@ -127,22 +127,22 @@ fn bytes(text: &str) -> Result<u64, String> {
 pub(crate) fn run(arguments: &Check) -> u8 {
     let Check { junit, json_file, common } = arguments;
     let inputs = Inputs::of(&common.files);
-    let (checked, mut told) =
+    let (checked, mut reported) =
         check_all(common, &inputs, false, junit.is_some() || json_file.is_some());
     if let Some(path) = junit {
-        told = told.and(write(path, &as_junit(&checked, &inputs)));
+        reported = reported.and(write(path, &as_junit(&checked, &inputs)));
     }
     if let Some(path) = json_file {
-        told = told.and(write(path, &format!("{}\n", as_json(&checked, &inputs))));
+        reported = reported.and(write(path, &format!("{}\n", as_json(&checked, &inputs))));
     }
-    finish(&checked, told)
+    finish(&checked, reported)
 }
 
 /// Runs `explain`; the exit code.
 pub(crate) fn explain(arguments: &Explain) -> u8 {
-    let (checked, told) =
+    let (checked, reported) =
         check_all(&arguments.common, &Inputs::of(&arguments.common.files), true, false);
-    finish(&checked, told)
+    finish(&checked, reported)
 }
 
 #[expect(clippy::needless_pass_by_value, reason = "the form that map_err takes")]
@@ -174,9 +174,9 @@ fn check_all(
         reports: common.json || reports,
     };
     let mut checked = Vec::new();
-    let mut told = common.html.as_deref().map_or(Ok(()), |path| pages_go_to(path, files.len()));
-    if told.is_err() {
-        return (checked, told);
+    let mut reported = common.html.as_deref().map_or(Ok(()), |path| pages_go_to(path, files.len()));
+    if reported.is_err() {
+        return (checked, reported);
     }
     let is_watched = common.progress || io::stderr().is_terminal();
     let announce = |number: usize, file: &str| {
@@ -207,7 +207,7 @@ fn check_all(
                 }
             }
         }
-        told = std::mem::replace(&mut told, Ok(())).and(written);
+        reported = std::mem::replace(&mut reported, Ok(())).and(written);
         checked.push(one);
     };
     in_order(files, &question, announce, check, &mut take);
@@ -216,7 +216,7 @@ fn check_all(
     } else {
         inputs.skipped_text()
     };
-    (checked, told.and(say(&last).map_err(stdout_failed)))
+    (checked, reported.and(say(&last).map_err(stdout_failed)))
 }
 
 /// Checks files, several at once, and hands the results over in the order of the files.
@@ -314,13 +314,13 @@ fn exit_code(checked: &[Checked]) -> u8 {
     }
 }
 
-fn finish(checked: &[Checked], told: Result<(), String>) -> u8 {
+fn finish(checked: &[Checked], reported: Result<(), String>) -> u8 {
     let code = exit_code(checked);
-    match told {
+    match reported {
         Ok(()) => code,
         Err(error) => {
             complain(&error);
-            // Whoever waits for a verdict must not take silence for one.
+            // A verdict that could not be written must not look like a pass.
             if code == 1 { 1 } else { 2 }
         }
     }
@@ -333,7 +333,7 @@ const GRACE_MIN: Duration = Duration::from_millis(2);
 ///
 /// What is searched looks at the clock itself and says where it was; what is not, such as splitting
 /// a history by key, replaying an order or giving back memory, may be in the middle of something.
-/// Then nobody waits for it: it ends at its next look, or with the process.
+/// That thread is abandoned: it ends at its next check of the limits, or with the process.
 fn check_in_time(file: &str, question: &Question, known: &Arc<Known>) -> Result<Decided, String> {
     let Some(time) = question.budget.time else {
         return check_file(file, question, known);
@@ -354,7 +354,7 @@ fn check_in_time(file: &str, question: &Question, known: &Arc<Known>) -> Result<
             let asked = match (known.question.get(), question.model) {
                 (Some(known), _) => Some(*known),
                 (None, Some(model)) => Some((model, question.level.unwrap_or(model.level()))),
-                // Whoever asks a pipe again waits again.
+                // Reading a pipe again would block again.
                 (None, None) if size(file).is_none() => None,
                 (None, None) => {
                     let start = read_start(file).map_err(|error| error.to_string())?;

@@ -50,7 +50,7 @@ pub(crate) struct Generate {
 enum ViolationName {
     /// A value that was overwritten before the read began
     StaleRead,
-    /// A value that nobody wrote
+    /// A value that was never written
     InventedRead,
     /// A value whose write began after the read had ended
     FutureRead,

@@ -53,7 +53,7 @@ fn say_bytes(bytes: &[u8]) -> io::Result<()> {
     }
 }
 
-/// Writes an error to standard error. Nobody is left to hear that this failed.
+/// Writes an error to standard error. A failure to write is ignored.
 pub(crate) fn complain(error: &str) {
     let _ = writeln!(io::stderr(), "error: {error}");
 }

@@ -64,7 +64,7 @@ impl Question {
 
 /// A judgement, and what goes with it.
 pub(crate) struct Answer {
-    /// Nothing if time ran out before any of the input came that would have told.
+    /// `None` if time ran out before enough input arrived to detect them.
     pub(crate) asked: Option<(ModelName, LevelName)>,
     pub(crate) judgement: Judgement,
     /// The finding for the reports in JSON and XML, where they keep the words of an earlier release.

@@ -6,7 +6,7 @@ use std::io::{self, BufRead, BufReader};
 use std::time::Duration;
 
 use clap::Args;
-use lincheck::explain::{CellSpeech, KeyValueSpeech, ObjectSpeech, Speech};
+use lincheck::explain::{CellFormatter, KeyValueFormatter, ModelFormatter, ObjectFormatter};
 use lincheck::format::dialect::event;
 use lincheck::format::json_lines::Reader;
 use lincheck::format::record::{Entry, Kind};
@@ -49,8 +49,8 @@ pub(crate) fn run(arguments: &Watch) -> u8 {
         .and_then(|mut lines| by_model(arguments, lines.as_mut()));
     match verdict {
         Ok(verdict) => {
-            let told = say(&format!("{}  {verdict}\n", arguments.file));
-            match (verdict.code, told) {
+            let printed = say(&format!("{}  {verdict}\n", arguments.file));
+            match (verdict.code, printed) {
                 (code, Ok(())) => code,
                 (code, Err(error)) => {
                     complain(&format!("cannot write to standard output: {error}"));
@@ -74,18 +74,18 @@ fn open(file: &str) -> io::Result<Box<dyn BufRead>> {
 }
 
 /// A verdict in words, and the exit code that says it.
-struct Told {
+struct Report {
     words: String,
     code: u8,
 }
 
-impl std::fmt::Display for Told {
+impl std::fmt::Display for Report {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         formatter.write_str(&self.words)
     }
 }
 
-fn by_model(arguments: &Watch, lines: &mut dyn BufRead) -> Result<Told, String> {
+fn by_model(arguments: &Watch, lines: &mut dyn BufRead) -> Result<Report, String> {
     let watch = Watching {
         arguments,
         events: 0,
@@ -98,23 +98,23 @@ fn by_model(arguments: &Watch, lines: &mut dyn BufRead) -> Result<Told, String> 
     };
     match (arguments.model.vocabulary(), arguments.model) {
         (Some(vocabulary), _) => watch.run(lines, &vocabulary, Cell, |names, state| {
-            CellSpeech { vocabulary, names }.state(state)
+            CellFormatter { vocabulary, names }.state(state)
         }),
         (None, ModelName::Kv) => watch.run(lines, &texts::Texts, KeyValue, |names, state| {
-            KeyValueSpeech { names }.state(state)
+            KeyValueFormatter { names }.state(state)
         }),
         (None, ModelName::Set) => watch.run(lines, &objects::Sets, Set, |names, state| {
-            Speech::<Set>::state(&ObjectSpeech { names }, state)
+            ModelFormatter::<Set>::state(&ObjectFormatter { names }, state)
         }),
         (None, ModelName::Queue) => watch.run(lines, &objects::Queues, Queue, |names, state| {
-            Speech::<Queue>::state(&ObjectSpeech { names }, state)
+            ModelFormatter::<Queue>::state(&ObjectFormatter { names }, state)
         }),
         (None, ModelName::Mutex) => watch.run(lines, &objects::Mutexes, Mutex, |names, state| {
-            Speech::<Mutex>::state(&ObjectSpeech { names }, state)
+            ModelFormatter::<Mutex>::state(&ObjectFormatter { names }, state)
         }),
         (None, ModelName::Counter) => {
             watch.run(lines, &objects::Counters, Counter, |names, state| {
-                Speech::<Counter>::state(&ObjectSpeech { names }, state)
+                ModelFormatter::<Counter>::state(&ObjectFormatter { names }, state)
             })
         }
         (None, model) => Err(format!("model {} cannot be watched", name(model))),
@@ -152,7 +152,7 @@ impl Watching<'_> {
         dialect: &D,
         model: M,
         say_state: impl Fn(&Names, &M::State) -> String,
-    ) -> Result<Told, String> {
+    ) -> Result<Report, String> {
         let expiry = self.arguments.unknown_expires;
         let nanoseconds = expiry.map(|expiry| u64::try_from(expiry.as_nanos()).unwrap_or(u64::MAX));
         let mut streams = Streams {
@@ -201,7 +201,7 @@ impl Watching<'_> {
         Ok(match doubt.filter(|_| is_legal(verdict)) {
             Some(reason) => {
                 let model = name(self.arguments.model);
-                Told {
+                Report {
                     words: format!("{model}  {} events  undecided\n  {reason}", self.events),
                     code: 3,
                 }
@@ -247,7 +247,7 @@ impl Watching<'_> {
         verdict: &StreamVerdict<M>,
         names: &Names,
         say_state: impl Fn(&Names, &M::State) -> String,
-    ) -> Told {
+    ) -> Report {
         let Watch { model, unknown_expires, .. } = self.arguments;
         let model = name(*model);
         let events = self.events;
@@ -279,6 +279,6 @@ impl Watching<'_> {
             }
         };
         let expiry = if code == 0 { expiry } else { String::new() };
-        Told { words: format!("{model}  {events} events  {words}{expiry}"), code }
+        Report { words: format!("{model}  {events} events  {words}{expiry}"), code }
     }
 }

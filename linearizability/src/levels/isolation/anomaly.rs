@@ -6,7 +6,7 @@ use super::level::{Base, Isolation, Order};
 /// The kinds of anomalies, the worst first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) enum Class {
-    /// A read of a value that nobody wrote.
+    /// A read of a value that was never written.
     Garbage,
     /// A list that has one element twice.
     DuplicateElements,

@@ -102,7 +102,7 @@ impl History {
     /// A history of registers whose answers carry version numbers.
     ///
     /// # Errors
-    /// If a version that nobody reported could be that of two writes.
+    /// If an unreported version could be that of two writes.
     pub fn of_versioned(
         document: TransactionDocument<VersionedOperation>,
     ) -> Result<Self, Ambiguous> {

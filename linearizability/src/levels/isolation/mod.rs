@@ -42,7 +42,7 @@ use solver::Outcome;
 use versions::Versions;
 
 use super::transactions::list_append::Ambiguous;
-use crate::patience::Patience;
+use crate::limits::ResourceLimits;
 use crate::search::Shortage;
 
 /// Solver steps for the level that was asked for, when there is no time limit: some seconds.
@@ -77,20 +77,20 @@ pub fn judge(
     history: &History,
     level: Isolation,
     listing: Listing,
-    patience: &Patience,
+    limits: &ResourceLimits,
 ) -> Result<Report, Ambiguous> {
     let start = Instant::now();
     let bytes =
         history.transactions.len() * BYTES_PER_TRANSACTION + history.steps.len() * BYTES_PER_STEP;
-    if let Err(shortage) = patience.look_ahead(bytes as u64) {
+    if let Err(shortage) = limits.look_ahead(bytes as u64) {
         return Ok(Report::undecided(history, format!("{shortage} ran out"), start.elapsed()));
     }
     let mut versions = Versions::infer(history)?;
     let violations = intermediate::violations(history, &versions, level);
     versions.anomalies.extend(violations);
-    let check = Check { history, versions: &versions, patience };
+    let check = Check { history, versions: &versions, limits };
     let is_refuted = versions.anomalies.iter().any(|it| it.rules_out(level));
-    let steps = if patience.left().is_some() { u64::MAX } else { check.steps(STEPS) };
+    let steps = if limits.left().is_some() { u64::MAX } else { check.steps(STEPS) };
     let outcome = (!is_refuted).then(|| check.solve(level, steps));
     let elapsed = start.elapsed();
     let holds = matches!(outcome, Some(Outcome::Ordered(_))) && versions.ambiguous.is_none();
@@ -105,7 +105,7 @@ pub fn judge(
 struct Check<'a> {
     history: &'a History,
     versions: &'a Versions,
-    patience: &'a Patience,
+    limits: &'a ResourceLimits,
 }
 
 impl Check<'_> {
@@ -114,8 +114,8 @@ impl Check<'_> {
     }
 
     fn solve(&self, level: Isolation, steps: u64) -> Outcome {
-        let Self { history, versions, patience } = *self;
-        let solve = |level, steps| solver::solve(history, versions, level, steps, patience);
+        let Self { history, versions, limits } = *self;
+        let solve = |level, steps| solver::solve(history, versions, level, steps, limits);
         // Real time settles most choices, and what holds with it holds without.
         let strict = Isolation { order: Order::RealTime, ..level };
         let is_open = history.objects == Objects::Registers && level.has_anti_dependencies();
@@ -147,7 +147,7 @@ impl Check<'_> {
     /// All anomalies: those that the history shows by itself, and for each weakest level that only
     /// the solver refutes, one cycle. `outcome` is the solver's at the level `asked`.
     fn anomalies(&self, asked: Isolation, outcome: Option<&Outcome>) -> Vec<Found> {
-        let Self { history, versions, patience } = *self;
+        let Self { history, versions, limits } = *self;
         let mut found = versions.anomalies.clone();
         found.extend(cycles::find(history, versions, &[], &Order::ALL));
         let holds = matches!(outcome, Some(Outcome::Ordered(_)));
@@ -157,7 +157,7 @@ impl Check<'_> {
             if is_settled || versions.open_keys.is_empty() {
                 continue;
             }
-            let other = (level != asked).then(|| match patience.look() {
+            let other = (level != asked).then(|| match limits.look() {
                 Ok(()) => self.solve(level, self.steps(STEPS_OF_OTHERS)),
                 Err(_) => Outcome::Undecided(Shortage::Time),
             });

@@ -23,7 +23,7 @@ use super::graph::{Graph, Kind};
 use super::level::{Base, Isolation};
 use super::versions::{Basis, OpenKey, Precedence, Versions};
 use super::{History, NONE, number};
-use crate::patience::Patience;
+use crate::limits::ResourceLimits;
 use crate::progress;
 use crate::search::Shortage;
 
@@ -111,9 +111,9 @@ pub(super) fn solve(
     versions: &Versions,
     level: Isolation,
     steps: u64,
-    patience: &Patience,
+    limits: &ResourceLimits,
 ) -> Outcome {
-    if let Err(shortage) = patience.look() {
+    if let Err(shortage) = limits.look() {
         return Outcome::Undecided(shortage);
     }
     let width = if level.base == Base::Snapshot { 2 } else { 1 };
@@ -166,7 +166,7 @@ pub(super) fn solve(
             return Outcome::Refuted { inferred, events: nodes.events(order.into_iter()) };
         }
     };
-    let mut solver = Solver { nodes, dag, facts: Vec::new(), steps, patience };
+    let mut solver = Solver { nodes, dag, facts: Vec::new(), steps, limits };
     match solver.run(&mut keys) {
         Ok(None) => Outcome::Ordered(nodes.events(solver.dag.order())),
         Ok(Some(last)) => {
@@ -208,7 +208,7 @@ struct Solver<'a> {
     dag: Dag,
     facts: Vec<Fact>,
     steps: u64,
-    patience: &'a Patience,
+    limits: &'a ResourceLimits,
 }
 
 impl Solver<'_> {
@@ -236,7 +236,7 @@ impl Solver<'_> {
             overlaps.sort_by_key(|(_, later)| self.place(*later));
             for (done, (one, other)) in overlaps.iter().copied().enumerate() {
                 if done % 256 == 0 {
-                    self.patience.look()?;
+                    self.limits.look()?;
                     progress::report(done, overlaps.len());
                 }
                 let in_order = self.place(one) < self.place(other);

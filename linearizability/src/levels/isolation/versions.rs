@@ -2,7 +2,7 @@
 //!
 //! | history | known order |
 //! |---|---|
-//! | lists | that of the longest list read; appends that nobody read come after it |
+//! | lists | that of the longest list read; unread appends come after it |
 //! | registers | the initial value comes first; a transaction writes after what it read |
 //! | version numbers | that of the numbers |
 //!
@@ -106,7 +106,7 @@ struct Inference<'a> {
     history: &'a History,
     versions: Versions,
     by_value: FxHashMap<(u32, Option<Token>), u32>,
-    /// For each key, the version of each element of its longest list; [`NONE`] if nobody wrote it.
+    /// For each key, the version of each element of its longest list; [`NONE`] if it was never written.
     elements: Vec<Vec<u32>>,
     /// The keys whose reads contradict each other.
     diverges: Vec<bool>,

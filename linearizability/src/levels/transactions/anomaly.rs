@@ -7,7 +7,7 @@ use super::{NEVER, Transactions};
 /// The kinds of anomalies, the worst first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum AnomalyClass {
-    /// A read of something that nobody wrote.
+    /// A read of a value that was never written.
     Garbage,
     /// A transaction did not see what it had seen or written itself just before.
     Internal,
@@ -126,8 +126,8 @@ pub struct Anomaly {
     pub evidence: Vec<Dependency>,
 }
 
-/// The words in which an anomaly is told.
-pub trait TransactionSpeech {
+/// Formats the keys, versions and transactions of an anomaly.
+pub trait TransactionFormatter {
     /// A key: `x`.
     fn key(&self, key: u32) -> String;
     /// A version of a key, after "version" or alone: `version 3`, `[1 2 3]`.
@@ -135,6 +135,9 @@ pub trait TransactionSpeech {
     /// All that the transaction did, in its order: `append x 3, read y -> [1 2]`.
     fn transaction(&self, at: u32) -> String;
 }
+
+#[doc(hidden)]
+pub use TransactionFormatter as TransactionSpeech;
 
 impl Anomaly {
     /// Whether the evidence is a cycle.
@@ -169,7 +172,11 @@ impl Anomaly {
 
     /// The whole story: each edge, and why it cannot be.
     #[must_use]
-    pub fn prose(&self, transactions: &Transactions, speech: &impl TransactionSpeech) -> String {
+    pub fn prose(
+        &self,
+        transactions: &Transactions,
+        formatter: &impl TransactionFormatter,
+    ) -> String {
         let mut prose = String::new();
         for edge in &self.evidence {
             let (from, to) = (name(transactions, edge.from), name(transactions, edge.to));
@@ -178,7 +185,7 @@ impl Anomaly {
                 | Reason::WriteRead { key, version }
                 | Reason::ReadWrite { key, version }
                 | Reason::Version { key, version } => {
-                    (speech.key(key), speech.version(key, version))
+                    (formatter.key(key), formatter.version(key, version))
                 }
                 Reason::RealTime => (String::new(), String::new()),
             };

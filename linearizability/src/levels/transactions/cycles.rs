@@ -14,7 +14,7 @@ use super::anomaly::{Anomaly, AnomalyClass, Dependency, Reason};
 use super::order::{Way, take};
 use super::versions::{INNER, Versions, number};
 use super::{Action, NEVER, RealTime, Transactions};
-use crate::patience::Patience;
+use crate::limits::ResourceLimits;
 use crate::search::Shortage;
 
 /// Edges that one class may look at. Beyond that the shortest cycle so far is taken: with so many
@@ -22,7 +22,7 @@ use crate::search::Shortage;
 const EDGES_PER_CLASS: u64 = 1 << 22;
 
 /// And so many without having found a cycle of the class, which only one with exactly one
-/// anti-dependency can need: then a cycle of a milder class is told.
+/// anti-dependency can need: then a cycle of a milder class is reported.
 const EDGES_IN_VAIN: u64 = 1 << 26;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -93,9 +93,9 @@ pub(super) fn worst(
     versions: &mut Versions,
     done: Vec<bool>,
     real_time: RealTime,
-    patience: &Patience,
+    limits: &ResourceLimits,
 ) -> Result<Anomaly, Shortage> {
-    let (_, gone) = take(transactions, versions, (Way::Backward, done), real_time, patience)?;
+    let (_, gone) = take(transactions, versions, (Way::Backward, done), real_time, limits)?;
     let members = (0..number(gone.len())).filter(|at| !gone[*at as usize]).collect();
     let graph = Graph::of(transactions, versions, members, real_time);
     let patterns = PATTERNS.iter().filter(|it| !it.time || real_time == RealTime::Respected);
@@ -323,7 +323,7 @@ struct Search<'a> {
     components: Vec<u32>,
     /// In which round a node was reached.
     reached: Vec<u32>,
-    /// How.
+    /// The step by which it was reached.
     through: Vec<Step>,
     round: u32,
 }

@@ -3,7 +3,7 @@
 use std::fmt::Write as _;
 use std::time::Instant;
 
-use super::anomaly::{Anomaly, TransactionSpeech};
+use super::anomaly::{Anomaly, TransactionFormatter};
 use super::list_append::{self, Ambiguous, Ending, Inferred, ListOperation, Observed};
 use super::read_write::{self, VersionedOperation};
 use super::{RealTime, Verdict, check_inferred_within};
@@ -13,7 +13,7 @@ use crate::format::Fault;
 use crate::format::transactions::{TransactionDialect, TransactionDocument};
 use crate::history::Operation;
 use crate::judge::{Finding, Judgement};
-use crate::patience::Patience;
+use crate::limits::ResourceLimits;
 use crate::token::{Names, Token};
 
 /// A kind of transactions that can be judged.
@@ -99,12 +99,12 @@ fn list(names: &Names, values: &[Token]) -> String {
     format!("[{dots}{}]", shown.join(" "))
 }
 
-struct Speech<'a, O> {
+struct DocumentFormatter<'a, O> {
     document: &'a TransactionDocument<O>,
     inferred: &'a Inferred,
 }
 
-impl<O: Judged> TransactionSpeech for Speech<'_, O> {
+impl<O: Judged> TransactionFormatter for DocumentFormatter<'_, O> {
     fn key(&self, key: u32) -> String {
         let token = self.inferred.keys.get(key as usize);
         token.map_or("?".to_owned(), |token| self.document.names.show(*token).to_string())
@@ -161,13 +161,13 @@ const BYTES_PER_ACCESS: usize = 48;
 pub fn judge<O: Judged>(
     document: &TransactionDocument<O>,
     real_time: RealTime,
-    patience: &Patience,
+    limits: &ResourceLimits,
 ) -> Result<Judgement, Ambiguous> {
     let start = Instant::now();
     let observed = &document.transactions;
     let accesses: usize = observed.iter().map(|it| it.operations.len()).sum();
     let bytes = observed.len() * BYTES_PER_TRANSACTION + accesses * BYTES_PER_ACCESS;
-    if let Err(shortage) = patience.look_ahead(bytes as u64) {
+    if let Err(shortage) = limits.look_ahead(bytes as u64) {
         return Ok(Judgement {
             finding: Finding::Undecided { reason: format!("{shortage} ran out") },
             operations: observed.len(),
@@ -177,8 +177,7 @@ pub fn judge<O: Judged>(
         });
     }
     let inferred = O::infer(&document.transactions)?;
-    let verdict =
-        patience.look().and_then(|()| check_inferred_within(&inferred, real_time, patience));
+    let verdict = limits.look().and_then(|()| check_inferred_within(&inferred, real_time, limits));
     let elapsed = start.elapsed();
     let finding = match verdict {
         Err(shortage) => Finding::Undecided { reason: format!("{shortage} ran out") },
@@ -200,12 +199,12 @@ fn tell<O: Judged>(
     document: &TransactionDocument<O>,
     inferred: &Inferred,
 ) -> Finding {
-    let speech = Speech { document, inferred };
+    let formatter = DocumentFormatter { document, inferred };
     match verdict {
         Verdict::Legal(order) => Finding::Legal(order.into_iter().map(|at| at as usize).collect()),
         Verdict::Undecided { transaction, key } => {
             let line = document.transactions[transaction as usize].line;
-            let key = speech.key(key);
+            let key = formatter.key(key);
             Finding::Undecided {
                 reason: format!(
                     "the version of the write to {key} of line {line}, of unknown outcome, was \
@@ -213,20 +212,20 @@ fn tell<O: Judged>(
                 ),
             }
         }
-        Verdict::Illegal(anomalies) => illegal(&anomalies, inferred, &speech, &document.faults),
+        Verdict::Illegal(anomalies) => illegal(&anomalies, inferred, &formatter, &document.faults),
     }
 }
 
 fn illegal<O: Judged>(
     anomalies: &[Anomaly],
     inferred: &Inferred,
-    speech: &Speech<'_, O>,
+    formatter: &DocumentFormatter<'_, O>,
     faults: &[Fault],
 ) -> Finding {
     let worst = &anomalies[0];
     let transactions = &inferred.transactions;
     let summary = worst.summary(transactions);
-    let mut prose = worst.prose(transactions, speech);
+    let mut prose = worst.prose(transactions, formatter);
     for other in &anomalies[1..] {
         let sentence = format!("Also: {}.", other.summary(transactions));
         if !prose.contains(&sentence) {
@@ -236,7 +235,7 @@ fn illegal<O: Judged>(
     let mut positions: Vec<usize> =
         worst.transactions().into_iter().map(|at| at as usize).collect();
     positions.sort_unstable();
-    let operations = as_operations(speech.document);
+    let operations = as_operations(formatter.document);
     let part: Vec<Operation<String>> = positions.iter().map(|at| operations[*at].clone()).collect();
     let failing = worst.evidence[0].to as usize;
     let failing = positions.iter().position(|at| *at == failing).unwrap_or(0);

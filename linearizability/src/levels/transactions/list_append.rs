@@ -2,13 +2,13 @@
 //!
 //! Source: Elle (VLDB 2020), sections 4.1 and 4.2. If appended values are distinct, the longest
 //! list read of a key names the installer of each of its versions in their order, and every other
-//! read must be a prefix of it. Beyond Elle, appends that surely happened but that nobody read are
+//! read must be a prefix of it. Beyond Elle, committed appends that were never read are
 //! put behind the longest list:
 //!
 //! - one whose transaction read the longest list itself comes next; two such lost an update;
 //! - several others may come in any order. A *marker*, a transaction of our own, stands after the
 //!   longest list's installer and readers and before all of them, so that nothing else is said of
-//!   their order; and nothing needs to be, as nobody read any of them.
+//!   their order; and nothing needs to be, as none of them was read.
 
 use std::collections::{HashMap, HashSet};
 
@@ -23,7 +23,7 @@ pub enum Ending {
     Committed(u64),
     /// It certainly had no effect.
     Aborted,
-    /// Nobody knows.
+    /// The outcome is unknown.
     Unknown,
 }
 
@@ -61,7 +61,7 @@ pub enum ListOperation {
     },
 }
 
-/// Why versions cannot be told from the values.
+/// Why versions cannot be inferred from the values.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "line {line}: writes a value that line {first} writes to the same key; expected distinct values"
@@ -73,7 +73,7 @@ pub struct Ambiguous {
     pub first: u32,
     /// The key.
     pub key: Token,
-    /// The value; nothing for a removal, or where values are not told.
+    /// The value; nothing for a removal, or where values are not reported.
     pub value: Option<Token>,
 }
 
@@ -81,7 +81,7 @@ pub struct Ambiguous {
 #[derive(Clone, Debug)]
 pub struct Inferred {
     /// The transactions, each at its position in the input; those that were aborted, or that
-    /// nobody saw, without accesses. `Transactions::markers` of our own stand behind them.
+    /// were never observed, without accesses. The synthetic `Transactions::markers` follow them.
     pub transactions: Transactions,
     /// What is wrong already.
     pub anomalies: Vec<Anomaly>,
@@ -98,7 +98,7 @@ const LISTED_MAX: usize = 16;
 #[derive(Clone, Copy, Debug)]
 struct Append {
     transaction: u32,
-    /// Its rank in the longest list, from 1; 0 if nobody read it.
+    /// Its rank in the longest list, from 1; 0 if it was never read.
     version: u64,
 }
 
@@ -149,7 +149,7 @@ struct Own<'a> {
     base: Option<&'a [Token]>,
     /// What it appended.
     appended: Vec<Token>,
-    /// The rank of its first append that somebody read.
+    /// The rank of its first append that was read.
     first: Option<usize>,
 }
 
@@ -342,7 +342,7 @@ impl Inference<'_> {
         ends
     }
 
-    /// Puts appends that happened but that nobody read behind the longest list.
+    /// Places committed but unread appends after the longest list.
     fn place_unread(&mut self, drafts: &mut Drafts) {
         let mut unread: Vec<(u32, u32)> = self
             .appends

@@ -26,10 +26,10 @@
 //! executing transactions as soon as all before them are, edges are never stored, and real time
 //! costs a look at the earliest return of those that wait.
 //!
-//! Transactions of unknown outcome count only if somebody saw a version that they installed: one
-//! that nobody saw can be taken out of any serial order. What they read is not known.
+//! Transactions of unknown outcome count only if a read saw a version that they installed: one
+//! that was never observed can be taken out of any serial order. What they read is not known.
 //!
-//! What is wrong besides cycles (a read of what nobody wrote, of an aborted or an intermediate
+//! What is wrong besides cycles (a read of an unwritten value, of an aborted or an intermediate
 //! version, a transaction that contradicts itself) is reported first; see [`AnomalyClass`].
 
 pub mod anomaly;
@@ -49,10 +49,10 @@ pub use read_write::VersionedOperation;
 use order::{Way, take};
 use versions::Versions;
 
-use crate::patience::Patience;
+use crate::limits::ResourceLimits;
 use crate::search::Shortage;
 
-/// Marks a write whose version nobody knows, in [`Access::version`].
+/// Marks a write whose version is unknown, in [`Access::version`].
 pub const UNPLACED: u64 = u64::MAX;
 
 /// Marks a transaction that never returned, in [`Transaction::returned`].
@@ -84,7 +84,7 @@ pub struct Access {
 pub struct Transaction {
     /// When it was invoked.
     pub invoked: u64,
-    /// When it returned; [`NEVER`] if its outcome was not told.
+    /// When it returned; [`NEVER`] if its outcome is unknown.
     pub returned: u64,
     /// The client.
     pub process: u32,
@@ -117,7 +117,7 @@ impl Transactions {
     /// Adds a transaction that took effect, with its accesses in their order.
     ///
     /// `returned` is [`NEVER`] for one of unknown outcome whose effect was seen. One whose effect
-    /// nobody saw, and one that was aborted, does not belong here.
+    /// was never observed, and one that was aborted, does not belong here.
     ///
     /// # Panics
     /// Beyond 2^32 accesses.
@@ -132,7 +132,7 @@ impl Transactions {
         self.list.push(Transaction { invoked, returned, process, line, end });
     }
 
-    /// Adds a transaction of our own that nobody invoked: it only stands between others.
+    /// Adds a synthetic transaction, which only orders other transactions.
     fn push_marker(&mut self, accesses: impl IntoIterator<Item = Access>) {
         self.push((0, 0), (0, NEVER), accesses);
         self.markers += 1;
@@ -210,10 +210,10 @@ pub enum Verdict {
 /// When the order found does not replay. That is a bug of this crate.
 #[must_use]
 pub fn check(transactions: &Transactions, real_time: RealTime) -> Verdict {
-    check_within(transactions, real_time, &Patience::ENDLESS).expect("it had all the time")
+    check_within(transactions, real_time, &ResourceLimits::ENDLESS).expect("it had all the time")
 }
 
-/// Like [`check`], as long as there is patience.
+/// Like [`check`], within resource limits.
 ///
 /// # Errors
 /// What ran out.
@@ -223,19 +223,19 @@ pub fn check(transactions: &Transactions, real_time: RealTime) -> Verdict {
 pub fn check_within(
     transactions: &Transactions,
     real_time: RealTime,
-    patience: &Patience,
+    limits: &ResourceLimits,
 ) -> Result<Verdict, Shortage> {
     let mut versions = match Versions::of(transactions) {
         Ok(versions) => versions,
         Err(anomalies) => return Ok(Verdict::Illegal(anomalies)),
     };
-    patience.look()?;
+    limits.look()?;
     let nothing = vec![false; transactions.len()];
     let forward = (Way::Forward, nothing);
-    let (order, done) = take(transactions, &mut versions, forward, real_time, patience)?;
-    patience.look()?;
+    let (order, done) = take(transactions, &mut versions, forward, real_time, limits)?;
+    limits.look()?;
     if order.len() < transactions.len() {
-        let worst = cycles::worst(transactions, &mut versions, done, real_time, patience)?;
+        let worst = cycles::worst(transactions, &mut versions, done, real_time, limits)?;
         return Ok(Verdict::Illegal(vec![worst]));
     }
     Ok(match replay::replay(transactions, &order, real_time) {
@@ -254,26 +254,27 @@ pub fn check_within(
     })
 }
 
-/// Decides what was told from values: see [`list_append::infer`] and [`read_write::infer`].
+/// Checks transactions whose versions were inferred from values: see [`list_append::infer`] and [`read_write::infer`].
 ///
 /// # Panics
 /// As [`check`].
 #[must_use]
 pub fn check_inferred(inferred: &Inferred, real_time: RealTime) -> Verdict {
-    check_inferred_within(inferred, real_time, &Patience::ENDLESS).expect("it had all the time")
+    check_inferred_within(inferred, real_time, &ResourceLimits::ENDLESS)
+        .expect("it had all the time")
 }
 
-/// Like [`check_inferred`], as long as there is patience.
+/// Like [`check_inferred`], within resource limits.
 ///
 /// # Errors
 /// What ran out.
 pub fn check_inferred_within(
     inferred: &Inferred,
     real_time: RealTime,
-    patience: &Patience,
+    limits: &ResourceLimits,
 ) -> Result<Verdict, Shortage> {
     if inferred.anomalies.is_empty() {
-        return check_within(&inferred.transactions, real_time, patience);
+        return check_within(&inferred.transactions, real_time, limits);
     }
     let mut anomalies = inferred.anomalies.clone();
     anomalies.sort_by_key(|anomaly| anomaly.class);

@@ -8,7 +8,7 @@
 //! something happens to it. So each access is looked at a few times, and each time at one place in
 //! memory, which is what the time goes to.
 //!
-//! Real time needs nothing but the earliest return among those that wait: whoever comes later in
+//! Real time needs nothing but the earliest return among those that wait: a transaction later in
 //! the order of invocation has not returned before this one was invoked.
 //!
 //! The same backwards ([`Way::Backward`]) takes away what has no successor left.
@@ -18,7 +18,7 @@ use std::collections::BinaryHeap;
 
 use super::versions::{FETCHED, INNER, NOBODY, Versions, number};
 use super::{Action, NEVER, RealTime, Transactions};
-use crate::patience::Patience;
+use crate::limits::ResourceLimits;
 use crate::search::Shortage;
 
 /// In which direction transactions are taken.
@@ -76,7 +76,7 @@ pub(super) fn take(
     versions: &mut Versions,
     (way, done): (Way, Vec<bool>),
     real_time: RealTime,
-    patience: &Patience,
+    limits: &ResourceLimits,
 ) -> Result<(Vec<u32>, Vec<bool>), Shortage> {
     let arrivals = arrivals(transactions, way, &done);
     if way == Way::Backward {
@@ -94,7 +94,7 @@ pub(super) fn take(
         order: Vec::with_capacity(arrivals.len()),
     };
     for (step, at) in arrivals.iter().copied().enumerate() {
-        patience.look_at(step)?;
+        limits.look_at(step)?;
         if step % FETCHED == 0 {
             for next in arrivals[step..].iter().take(FETCHED) {
                 let range = transactions.range(*next as usize);
@@ -103,7 +103,7 @@ pub(super) fn take(
         }
         let begins = way.begins(transactions, at);
         if real_time == RealTime::Respected && execution.horizon() < begins {
-            break; // so do all after it, and nobody is left who could change that
+            break; // the same holds for all later ones, and no remaining transaction can change it
         }
         execution.advance(at, 0);
         while let Some(woken) = execution.woken.pop() {

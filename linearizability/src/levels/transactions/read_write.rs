@@ -1,8 +1,8 @@
 //! Reads and writes whose answers carry version numbers, with or without values.
 //!
 //! A write that returned tells its version, a read the version that it saw. The write of a
-//! transaction of unknown outcome has none; if its value was seen with a version that nobody else
-//! wrote, that was it. A write of such a transaction that nobody saw, while another write of it was
+//! transaction of unknown outcome has none; if its value was seen with a version that no other transaction
+//! wrote, that is its version. An unobserved write of such a transaction, while another write of it was
 //! seen, stands somewhere unknown: then only a serial order that also replays with it is *legal*,
 //! see [`Verdict::Undecided`](super::Verdict::Undecided).
 
@@ -22,7 +22,7 @@ pub enum VersionedOperation {
         key: Token,
         /// The value; nothing if it was deleted, or if the history tells no values.
         value: Option<Token>,
-        /// The version, if it was told.
+        /// The version, if the system reported it.
         version: Option<u64>,
     },
     /// Reads the value.
@@ -52,10 +52,10 @@ struct Candidate {
 struct Inference {
     keys: Vec<Token>,
     numbers: HashMap<Token, u32>,
-    /// Versions that were told, with their values.
-    told: HashMap<(u32, u64), (u32, Option<Token>)>,
+    /// Reported versions, with their values.
+    reported: HashMap<(u32, u64), (u32, Option<Token>)>,
     candidates: HashMap<(u32, Option<Token>), Candidate>,
-    /// Versions of writes that nobody told, by transaction, key and value.
+    /// Inferred versions of writes, by transaction, key and value.
     resolved: HashMap<(u32, u32, Option<Token>), u64>,
     anomalies: Vec<Anomaly>,
     /// Whether the history tells values at all.
@@ -65,7 +65,7 @@ struct Inference {
 /// Gives every write its version.
 ///
 /// # Errors
-/// When a version that nobody told could be that of two writes of one value.
+/// If an unreported version could be that of two writes of one value.
 ///
 /// # Panics
 /// Beyond 2^32 transactions.
@@ -118,7 +118,7 @@ impl Inference {
                         let key = self.key(key);
                         match (version, value, observed.ending) {
                             (Some(version), value, Ending::Committed(_)) => {
-                                self.told.insert((key, version), (transaction, value));
+                                self.reported.insert((key, version), (transaction, value));
                             }
                             (_, value, ending) => {
                                 let aborted = ending == Ending::Aborted;
@@ -153,10 +153,10 @@ impl Inference {
             let VersionedOperation::Read { key, value, version } = *operation else { continue };
             let token = key;
             let key = self.numbers[&key];
-            if version == 0 || self.told.contains_key(&(key, version)) {
+            if version == 0 || self.reported.contains_key(&(key, version)) {
                 continue;
             }
-            // A version that nobody is found to have written is garbage, the tables will say.
+            // A version without a writer is reported as garbage later.
             let Some(candidate) = self.candidates.get(&(key, value)).copied() else { continue };
             if let Some(other) = candidate.other {
                 let line = input[other as usize].line;
@@ -172,7 +172,7 @@ impl Inference {
             if known != version {
                 self.report(AnomalyClass::DuplicateWrite, (writer, reader), key, version);
             }
-            self.told.insert((key, version), (writer, value));
+            self.reported.insert((key, version), (writer, value));
         }
         Ok(())
     }
@@ -184,7 +184,7 @@ impl Inference {
             let key = self.numbers[&key];
             let written = match version {
                 0 => Some(None),
-                _ => self.told.get(&(key, version)).map(|(_, written)| *written),
+                _ => self.reported.get(&(key, version)).map(|(_, written)| *written),
             };
             if self.values && written.is_some_and(|written| written != value) {
                 self.report(AnomalyClass::Garbage, (reader, reader), key, version);
@@ -209,8 +209,8 @@ impl Inference {
         let access = |operation: &VersionedOperation| match *operation {
             VersionedOperation::Write { key, value, version } => {
                 let key = self.numbers[&key];
-                let told = version.filter(|_| committed);
-                let version = version_of(key, value, told).unwrap_or(UNPLACED);
+                let reported = version.filter(|_| committed);
+                let version = version_of(key, value, reported).unwrap_or(UNPLACED);
                 Some(Access { version, key, action: Action::Write })
             }
             VersionedOperation::Read { key, version, .. } => {

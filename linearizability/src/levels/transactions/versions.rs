@@ -8,7 +8,7 @@ use super::{Access, Action, Transactions, UNPLACED};
 /// The installer of a version that no transaction installed: the state before all.
 pub(super) const NOBODY: u32 = u32::MAX;
 
-/// The place of an access that depends on nobody: a read of what the transaction itself saw or
+/// The place of an access that depends on no other transaction: a read of what the transaction itself saw or
 /// wrote before, or a write without a known version.
 pub(super) const INNER: u32 = u32::MAX;
 
@@ -26,7 +26,7 @@ pub(super) const FETCHED: usize = 32;
 pub(super) struct Version {
     /// The transaction that installed it, or [`NOBODY`].
     pub(super) installer: u32,
-    /// How many transactions that are not done read it from somebody else. The installer of the
+    /// How many transactions not yet done read it from another one. The installer of the
     /// next version does not count.
     pub(super) readers: u32,
     /// The last of the transactions that wait for something to happen to it, or [`NOBODY`].
@@ -106,7 +106,7 @@ impl Versions {
         Some(start + u32::try_from(found).expect("less than a 32-bit end"))
     }
 
-    /// Finds the version of each access, and counts its readers; reports reads of what nobody wrote,
+    /// Finds the version of each access, and counts its readers; reports reads of unwritten values,
     /// and transactions that do not see what they saw or wrote themselves.
     ///
     /// Without `numbers` it takes the writes of a key to be numbered 1, 2, 3, finds the installers on

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use lincheck::ambiguity::Ambiguity;
-use lincheck::explain::{KeyValueSpeech, ObjectSpeech, Speech};
+use lincheck::explain::{KeyValueFormatter, ModelFormatter, ObjectFormatter};
 use lincheck::format::datum::Datum;
 use lincheck::format::record::{Kind, Record};
 use lincheck::format::{Dialect, Document, objects, read_with, siblings, texts};
@@ -11,8 +11,8 @@ use lincheck::judge::{Finding, Judgement, judge};
 use lincheck::levels::{convergence, sequential};
 use lincheck::models::counter::{Counter, CounterAction, CounterCall};
 use lincheck::models::mutex::{Mutex, MutexAction};
-use lincheck::models::preset::{Preset, PresetSpeech};
-use lincheck::models::unordered_queue::{UnorderedAction, UnorderedQueue, UnorderedSpeech};
+use lincheck::models::preset::{Preset, PresetFormatter};
+use lincheck::models::unordered_queue::{UnorderedAction, UnorderedQueue, UnorderedQueueFormatter};
 use lincheck::models::{queue::Queue, set::Set};
 use lincheck::page::Order;
 use lincheck::replay::Perform;
@@ -42,7 +42,7 @@ impl Asked<'_> {
         &self,
         document: &Document<M::Action>,
         model: &M,
-        speech: &impl Speech<M>,
+        formatter: &impl ModelFormatter<M>,
     ) -> Answer
     where
         M::Action: Perform,
@@ -51,10 +51,10 @@ impl Asked<'_> {
         let (time, memory) = (self.limits.left(), self.limits.bytes_left());
         let budget = Budget { time, memory, ..self.question.budget };
         if self.level == LevelName::Sequential {
-            let judgement = sequential::judge(document, model, speech, &budget);
-            return self.with_orders(judgement, document, model, speech);
+            let judgement = sequential::judge(document, model, formatter, &budget);
+            return self.with_orders(judgement, document, model, formatter);
         }
-        let judgement = judge(document, model, speech, &budget);
+        let judgement = judge(document, model, formatter, &budget);
         let ties = match &judgement.finding {
             Finding::Legal(order) if self.survey.clock.get().has_tie => {
                 Some(own_order::ties(&document.operations, model))
@@ -62,7 +62,9 @@ impl Asked<'_> {
             }
             Finding::Legal(_) | Finding::Illegal { .. } | Finding::Undecided { .. } => None,
         };
-        let Some(ties) = ties else { return self.with_orders(judgement, document, model, speech) };
+        let Some(ties) = ties else {
+            return self.with_orders(judgement, document, model, formatter);
+        };
         // This search has no fast path. Unless the times must decide, the lines can still settle it.
         let is_last = self.order().is_some() || self.survey.must_sort.get();
         let budget = if is_last {
@@ -70,10 +72,14 @@ impl Asked<'_> {
         } else {
             self.alternative_budget()
         };
-        let (document, model, speech) =
-            (&own_order::ranked(document, &ties), &OwnOrder(model), &OwnOrder(speech));
-        let mut answer =
-            self.with_orders(judge(document, model, speech, &budget), document, model, speech);
+        let (document, model, formatter) =
+            (&own_order::ranked(document, &ties), &OwnOrder(model), &OwnOrder(formatter));
+        let mut answer = self.with_orders(
+            judge(document, model, formatter, &budget),
+            document,
+            model,
+            formatter,
+        );
         if answer.is_illegal() {
             answer.notes.push("where times are equal, each client's own order counts".to_owned());
         } else if !answer.is_legal() {
@@ -91,17 +97,18 @@ impl Asked<'_> {
         judgement: Judgement,
         document: &Document<M::Action>,
         model: &M,
-        speech: &impl Speech<M>,
+        formatter: &impl ModelFormatter<M>,
     ) -> Answer
     where
         M::Action: Perform,
     {
         let history = &document.operations;
-        let say =
-            |it: &Operation<M::Action>| (speech.key(&model.key(&it.action)), speech.action(it));
+        let say = |it: &Operation<M::Action>| {
+            (formatter.key(&model.key(&it.action)), formatter.action(it))
+        };
         let mut answer = self.with_page(judgement, document, say);
         if let Some(page) = &mut answer.page {
-            page.orders = Order::all(&answer.judgement, history, model, speech);
+            page.orders = Order::all(&answer.judgement, history, model, formatter);
         }
         if self.question.evidence {
             let place = |(at, state): (usize, String)| {
@@ -109,7 +116,7 @@ impl Asked<'_> {
                 let (line, process) = (it.index, it.process);
                 Placed { line, process, key: Some(key), operation, state: Some(state) }
             };
-            let order = Order::longest(&answer.judgement, history, model, speech);
+            let order = Order::longest(&answer.judgement, history, model, formatter);
             answer.order = order.map(|order| order.steps.into_iter().map(place).collect());
         }
         answer
@@ -181,9 +188,9 @@ impl Asked<'_> {
 
     pub(super) fn strings(&self) -> Result<Answer, Refusal> {
         let document = self.read(&texts::Texts, |_| {})?;
-        let speech = KeyValueSpeech { names: &document.names };
+        let formatter = KeyValueFormatter { names: &document.names };
         let mut answer = match self.question.assumptions.initial() {
-            None => self.object(&document, &KeyValue, &speech),
+            None => self.object(&document, &KeyValue, &formatter),
             Some(initial) => {
                 let value = if let Datum::Text(text) = initial {
                     text.clone()
@@ -194,7 +201,7 @@ impl Asked<'_> {
                     key,
                     call: KeyValueCall::Put { value: value.as_str().into() },
                 };
-                self.object(&document, &Preset::new(KeyValue, put), &PresetSpeech(speech))
+                self.object(&document, &Preset::new(KeyValue, put), &PresetFormatter(formatter))
             }
         };
         if answer.is_legal() {
@@ -210,17 +217,18 @@ impl Asked<'_> {
                 record.value = Some(Datum::Vector(Vec::new()));
             }
         })?;
-        let speech = ObjectSpeech { names: &document.names };
+        let formatter = ObjectFormatter { names: &document.names };
         Ok(if self.level == LevelName::Convergence {
-            self.converge(&document, |it| Speech::<Set>::action(&speech, it))
+            self.converge(&document, |it| ModelFormatter::<Set>::action(&formatter, it))
         } else {
-            self.object(&document, &Set, &speech)
+            self.object(&document, &Set, &formatter)
         })
     }
 
     pub(super) fn queue(&self) -> Result<Answer, Refusal> {
         let document = self.read(&objects::Queues, |_| {})?;
-        let mut answer = self.object(&document, &Queue, &ObjectSpeech { names: &document.names });
+        let mut answer =
+            self.object(&document, &Queue, &ObjectFormatter { names: &document.names });
         if answer.is_illegal() {
             let unordered = map(&document.operations, |it| UnorderedAction(*it));
             if self.alternative(&unordered, &UnorderedQueue::of(&unordered)) == Some(true) {
@@ -238,7 +246,7 @@ impl Asked<'_> {
         let document = Workload::TotalQueue.read(|each| self.entries(each))?;
         let document = self.have_read(queue_history(&document));
         let model = UnorderedQueue::of(&document.operations);
-        Ok(self.object(&document, &model, &UnorderedSpeech(&document.names)))
+        Ok(self.object(&document, &model, &UnorderedQueueFormatter(&document.names)))
     }
 
     pub(super) fn mutex(&self) -> Result<Answer, Refusal> {
@@ -250,8 +258,9 @@ impl Asked<'_> {
         if anyone {
             std::mem::swap(&mut document.operations, &mut other);
         }
-        let speech = MutexSpeech { words: ObjectSpeech { names: &document.names }, anyone };
-        let mut answer = self.object(&document, &Mutex, &speech);
+        let formatter =
+            MutexFormatter { words: ObjectFormatter { names: &document.names }, anyone };
+        let mut answer = self.object(&document, &Mutex, &formatter);
         if anyone && self.question.assumptions.release.is_none() {
             answer.doubt = Some(Doubt::Release);
         } else if !anyone && answer.is_illegal() && self.alternative(&other, &Mutex) == Some(true) {
@@ -266,7 +275,7 @@ impl Asked<'_> {
 
     pub(super) fn counter(&self) -> Result<Answer, Refusal> {
         let document = self.read(&objects::Counters, |_| {})?;
-        let speech = ObjectSpeech { names: &document.names };
+        let formatter = ObjectFormatter { names: &document.names };
         let starting_at = |amount| {
             Preset::new(Counter, move |key| CounterAction {
                 key,
@@ -280,7 +289,7 @@ impl Asked<'_> {
                 return Err(format!("--initial is {other}; expected a whole number").into());
             }
         };
-        let mut answer = self.object(&document, &starting_at(initial), &PresetSpeech(speech));
+        let mut answer = self.object(&document, &starting_at(initial), &PresetFormatter(formatter));
         if answer.is_illegal()
             && let Some(other) = counter_offset(&document.operations).filter(|it| *it != initial)
             && self.holds_otherwise(&document.operations, &starting_at(other))
@@ -328,23 +337,23 @@ fn counter_offset(history: &[Operation<CounterAction>]) -> Option<i64> {
     })
 }
 
-/// Words for a mutex, which has no particular holder if anyone may release it.
-struct MutexSpeech<'a> {
-    words: ObjectSpeech<'a>,
+/// Formats a mutex, which has no particular holder if anyone may release it.
+struct MutexFormatter<'a> {
+    words: ObjectFormatter<'a>,
     anyone: bool,
 }
 
-impl Speech<Mutex> for MutexSpeech<'_> {
+impl ModelFormatter<Mutex> for MutexFormatter<'_> {
     fn action(&self, operation: &Operation<MutexAction>) -> String {
-        Speech::<Mutex>::action(&self.words, operation)
+        ModelFormatter::<Mutex>::action(&self.words, operation)
     }
 
     fn state(&self, holder: &Option<u64>) -> String {
-        let state = Speech::<Mutex>::state(&self.words, holder);
+        let state = ModelFormatter::<Mutex>::state(&self.words, holder);
         if self.anyone && holder.is_some() { "held".to_owned() } else { state }
     }
 
     fn key(&self, key: &Token) -> String {
-        Speech::<Mutex>::key(&self.words, key)
+        ModelFormatter::<Mutex>::key(&self.words, key)
     }
 }

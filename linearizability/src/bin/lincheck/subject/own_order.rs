@@ -7,7 +7,7 @@
 
 use std::collections::HashMap;
 
-use lincheck::explain::Speech;
+use lincheck::explain::ModelFormatter;
 use lincheck::format::Document;
 use lincheck::replay::Perform;
 use lincheck::{Model, Nature, Operation};
@@ -107,7 +107,7 @@ impl<M: Model> Model for OwnOrder<'_, M> {
     }
 }
 
-impl<M: Model, S: Speech<M>> Speech<OwnOrder<'_, M>> for OwnOrder<'_, S> {
+impl<M: Model, S: ModelFormatter<M>> ModelFormatter<OwnOrder<'_, M>> for OwnOrder<'_, S> {
     fn action(&self, operation: &Operation<Ranked<M::Action>>) -> String {
         self.0.action(
             &super::objects::map(std::slice::from_ref(operation), |it| it.action.clone())[0],

@@ -3,15 +3,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use lincheck::ambiguity::Ambiguity;
-use lincheck::explain::{CellSpeech, Speech};
+use lincheck::explain::{CellFormatter, ModelFormatter};
 use lincheck::format::datum::Datum;
 use lincheck::format::edn;
 use lincheck::format::knossos::{self, Conventions};
 use lincheck::format::{Document, Vocabulary, read_with};
 use lincheck::judge::Finding;
 use lincheck::levels::session;
-use lincheck::models::multi_register::{self, MultiAction, MultiRegister, MultiSpeech, Step};
-use lincheck::models::preset::{Preset, PresetSpeech};
+use lincheck::models::multi_register::{
+    self, MultiAction, MultiRegister, MultiRegisterFormatter, Step,
+};
+use lincheck::models::preset::{Preset, PresetFormatter};
 use lincheck::replay::Perform;
 use lincheck::{Cell, CellAction, CellCall, Model, Names, Operation, Token};
 
@@ -58,19 +60,22 @@ impl Asked<'_> {
         let unknown = self.known.operations.get().map(|(_, unknown)| *unknown);
         let depends_on_nil = self.nil_is_unknown() && self.forget_nil_reads(&mut document, initial);
 
-        let speech = CellSpeech { vocabulary, names: &document.names };
+        let formatter = CellFormatter { vocabulary, names: &document.names };
         let guarantees = self.level.guarantees();
         if !guarantees.is_empty() {
-            let judgement = session::judge(&document, &guarantees, &speech, self.limits);
-            let say = |it: &Operation<CellAction>| (speech.key(&it.action.key), speech.action(it));
+            let judgement = session::judge(&document, &guarantees, &formatter, self.limits);
+            let say =
+                |it: &Operation<CellAction>| (formatter.key(&it.action.key), formatter.action(it));
             return Ok(self.with_page(judgement, &document, say));
         }
         if self.level == LevelName::Convergence {
-            return Ok(self.converge(&document, |it| speech.action(it)));
+            return Ok(self.converge(&document, |it| formatter.action(it)));
         }
         let mut answer = match initial {
-            None => self.object(&document, &Cell, &speech),
-            Some(value) => self.object(&document, &Preset::register(value), &PresetSpeech(speech)),
+            None => self.object(&document, &Cell, &formatter),
+            Some(value) => {
+                self.object(&document, &Preset::register(value), &PresetFormatter(formatter))
+            }
         };
         answer.judgement.unknown = unknown.unwrap_or(answer.judgement.unknown);
         if answer.is_legal() {
@@ -177,8 +182,11 @@ impl Asked<'_> {
         let conventions = if nil_is_unknown { Conventions::KNOSSOS } else { Conventions::NATIVE };
         let mut document = self.have_read(read(conventions)?);
         let model = multi_register_from(&mut document, self.question.assumptions.initial());
-        let mut answer =
-            self.object(&document, &model, &PresetSpeech(MultiSpeech(&document.names)));
+        let mut answer = self.object(
+            &document,
+            &model,
+            &PresetFormatter(MultiRegisterFormatter(&document.names)),
+        );
         answer.doubt = self.nil_doubt(nil_is_unknown);
         let part = counterexample(&answer, &document.operations);
         let steps = part.iter().flat_map(|it| it.action.steps.iter());

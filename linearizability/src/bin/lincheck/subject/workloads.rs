@@ -1,7 +1,7 @@
 //! Workloads that are judged by an invariant.
 
 use lincheck::format::Document;
-use lincheck::models::bank::{Bank, BankSpeech};
+use lincheck::models::bank::{Bank, BankFormatter};
 use lincheck::workloads::{self, Call, Report, Workload, bank_history};
 
 use super::{Answer, Asked, Refusal};
@@ -39,7 +39,7 @@ impl Asked<'_> {
             let document = bank_history(&document);
             answer = Answer {
                 notes: answer.notes,
-                ..self.object(&document, &Bank, &BankSpeech(&document.names))
+                ..self.object(&document, &Bank, &BankFormatter(&document.names))
             };
         }
         Ok(answer)

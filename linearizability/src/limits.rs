@@ -17,17 +17,17 @@ pub struct MemoryLimit {
     pub held: fn() -> u64,
 }
 
-/// The standard name of [`Patience`].
-pub type ResourceLimits = Patience;
+#[doc(hidden)]
+pub use ResourceLimits as Patience;
 
 /// Resource limits: a deadline and a memory limit, either of which may be missing.
 #[derive(Clone, Copy, Debug)]
-pub struct Patience {
+pub struct ResourceLimits {
     deadline: Option<Instant>,
     memory: Option<MemoryLimit>,
 }
 
-impl Patience {
+impl ResourceLimits {
     /// As long as it takes.
     pub const ENDLESS: Self = Self { deadline: None, memory: None };
 

@@ -57,7 +57,7 @@ impl Nemesis {
 pub enum Victim {
     /// One node, by the seed.
     One,
-    /// Whoever leads at the time of injection.
+    /// The leader at the time of injection.
     Leader,
     /// A node that does not lead at the time of injection, by the seed.
     Follower,
@@ -82,13 +82,13 @@ pub enum Harm {
     Clients(Condition),
     /// The victims' plugs are pulled: every packet is lost, those of clients too.
     Unplug,
-    /// What the node itself does wrong when told to.
+    /// A clock or disk fault, injected inside the node.
     Injected(Order),
     /// Bytes on its disk change while it is down.
     Files(Damage),
 }
 
-/// What a node is told to do wrong.
+/// A clock or disk fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Order {
     /// Its clock gains so many millionths.
@@ -452,7 +452,7 @@ impl Fault {
         self.0.iter().any(|nemesis| matches!(nemesis.harm, Harm::Clients(_)))
     }
 
-    /// Whether it can be done to servers that somebody else started.
+    /// Whether it can be injected into external servers.
     #[must_use]
     pub fn is_outside(&self) -> bool {
         self.0.iter().all(|nemesis| {
@@ -535,7 +535,7 @@ impl FromStr for Fault {
         if stopping.len() > 1 && stopping.iter().any(|nemesis| nemesis.victim == Victim::All) {
             return Err(format!("the fault {text} stops all nodes and then some of them again"));
         }
-        // The others must hold what a damaged disk loses, and nobody may fail beside it.
+        // The others must hold what a damaged disk loses, so no other node may fail at the same time.
         let damages = |nemesis: &&Nemesis| matches!(nemesis.harm, Harm::Files(_));
         if parts.len() > 1 && parts.iter().any(damages) {
             return Err(format!("the fault {text} damages a disk, which it may only do alone"));
