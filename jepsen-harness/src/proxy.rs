@@ -14,7 +14,7 @@ mod shared_listener;
 use std::collections::BTreeMap;
 use std::io;
 use std::net::{IpAddr, SocketAddr, UdpSocket};
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -55,6 +55,8 @@ struct State {
     /// All of that together.
     condition: watch::Sender<Condition>,
     counters: Counters,
+    /// See [`Links::opaque`].
+    is_opaque: AtomicBool,
 }
 
 /// What a link has seen so far.
@@ -121,6 +123,7 @@ impl State {
             imposed: Mutex::default(),
             condition: watch::Sender::new(Condition::WHOLE),
             counters: Counters::default(),
+            is_opaque: AtomicBool::new(false),
         })
     }
 
@@ -221,9 +224,14 @@ async fn carry(from: TcpStream, state: Arc<State>, number: u64) {
         to.set_nodelay(true)?;
         let (from_read, from_write) = from.into_split();
         let (to_read, to_write) = to.into_split();
+        let there = pump(from_read, to_write, &state, 2 * number);
+        let back = pump(to_read, from_write, &state, 2 * number + 1);
+        if state.is_opaque.load(Ordering::Relaxed) {
+            return tokio::try_join!(there, back).map(drop);
+        }
         tokio::select! {
-            result = pump(from_read, to_write, &state, 2 * number) => result,
-            result = pump(to_read, from_write, &state, 2 * number + 1) => result,
+            result = there => result,
+            result = back => result,
         }
     };
     tokio::select! {
@@ -234,6 +242,7 @@ async fn carry(from: TcpStream, state: Arc<State>, number: u64) {
     }
 }
 
+/// Carries one direction until the sender closes it. An error ends both directions.
 async fn pump(
     mut from: OwnedReadHalf,
     mut to: OwnedWriteHalf,
@@ -242,27 +251,29 @@ async fn pump(
 ) -> io::Result<()> {
     let mut watched = state.condition.subscribe();
     let mut chunk = vec![0; 16 * 1024];
-    let mut pipe = Pipe::new(Random::new(seed));
-    loop {
+    let is_opaque = state.is_opaque.load(Ordering::Relaxed);
+    let mut pipe = if is_opaque { Pipe::opaque } else { Pipe::new }(Random::new(seed));
+    let mut is_open = true;
+    while is_open || is_opaque && pipe.queued_bytes() > 0 {
         let condition = *watched.borrow_and_update();
         let due = if condition.stalled { None } else { pipe.next_due() };
         tokio::select! {
             biased;
             changed = watched.changed() => if changed.is_err() {
                 // The link is gone.
-                return Ok(());
+                return Err(io::ErrorKind::ConnectionAborted.into());
             },
             () = wait_until(due) => {}
-            read = from.read(&mut chunk), if pipe.queued_bytes() < UNDER_WAY_MAX => {
+            read = from.read(&mut chunk), if is_open && pipe.queued_bytes() < UNDER_WAY_MAX => {
                 let length = read?;
                 if length == 0 {
-                    return Ok(());
+                    is_open = false;
+                    continue;
                 }
                 let fates = pipe.push(&chunk[..length], &condition, Instant::now());
                 let Ok(fates) = fates else {
-                    let mut traffic = state.counters.lock();
-                    traffic.lost += 1;
-                    return Ok(());
+                    state.counters.lock().lost += 1;
+                    return Err(io::ErrorKind::ConnectionReset.into());
                 };
                 if condition != Condition::WHOLE {
                     state.counters.tell(fates);
@@ -280,6 +291,8 @@ async fn pump(
             }
         }
     }
+    // Dropping `to` passes the end of the stream on.
+    Ok(())
 }
 
 /// Until then; without a time, for ever.
@@ -329,12 +342,14 @@ impl Links {
         for (to, target) in peers.iter().enumerate() {
             let listener = TcpListener::bind(("127.0.0.1", 0)).await?;
             let address = listener.local_addr()?;
-            let state = |from| (from != to).then(|| State::to(*target));
-            let states: Vec<Option<Arc<State>>> = (0..peers.len()).map(state).collect();
+            let states: Vec<Arc<State>> = peers.iter().map(|_| State::to(*target)).collect();
             let accepting = shared_listener::accept(listener, states.clone(), Arc::clone(dialers));
             let accepting = Arc::new(Accepting(tokio::spawn(accepting)));
             for (from, state) in states.into_iter().enumerate() {
-                if let Some(state) = state {
+                if from == to {
+                    // A node may dial its own address, and no fault affects that connection.
+                    state.is_opaque.store(true, Ordering::Relaxed);
+                } else {
                     let accepting = Arc::clone(&accepting);
                     links.insert((from, to), Link { address, state, _accepting: accepting });
                 }
@@ -354,6 +369,13 @@ impl Links {
             links.insert((to, to), Link::open(*target).await?);
         }
         Ok(Self { links, next: AtomicU64::new(1) })
+    }
+
+    /// Makes the links fit any protocol. They look for no frames, and each direction of a connection
+    /// ends by itself, after everything that was sent on it has arrived.
+    pub(crate) fn opaque(self) -> Self {
+        self.links.values().for_each(|link| link.state.is_opaque.store(true, Ordering::Relaxed));
+        self
     }
 
     /// The link that `from` dials to reach `to`; between nodes none to itself.
@@ -402,6 +424,34 @@ impl Links {
     pub fn heal(&self) {
         for link in self.links.values() {
             link.set(Condition::WHOLE);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    /// The request starts like a frame, and ends with a half-close. The server replies and closes.
+    #[tokio::test]
+    async fn an_opaque_link_delivers_everything_that_was_sent_before_a_close() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let links = Links::outside(&[listener.local_addr().unwrap()]).await.unwrap().opaque();
+        let late = Condition { delay: Duration::from_millis(20), ..Condition::WHOLE };
+        for condition in [Condition::WHOLE, late] {
+            links.impose(condition, |_, _| true);
+            let mut client = TcpStream::connect(links.get(0, 0).unwrap().address()).await.unwrap();
+            client.write_all(b"RLOCK").await.unwrap();
+            client.shutdown().await.unwrap();
+            let (mut request, mut reply) = (String::new(), String::new());
+            let (mut server, _) = listener.accept().await.unwrap();
+            server.read_to_string(&mut request).await.unwrap();
+            server.write_all(b"locked").await.unwrap();
+            drop(server);
+            client.read_to_string(&mut reply).await.unwrap();
+            assert_eq!([request, reply], ["RLOCK", "locked"], "{condition:?}");
         }
     }
 }

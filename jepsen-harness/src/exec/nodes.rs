@@ -65,11 +65,11 @@ impl<'a> Nodes<'a> {
         } else {
             Links::open(&peers).await
         };
-        let links = links.context("cannot open a port for the links")?;
+        let links = links.context("cannot open a port for the links")?.opaque();
         let mut client_links = None;
         if faults.iter().any(Fault::concerns_clients) {
-            client_links =
-                Some(Links::outside(&addresses).await.context("cannot open a port for clients")?);
+            let links = Links::outside(&addresses).await;
+            client_links = Some(links.context("cannot open a port for clients")?.opaque());
         }
         let owner = owner(config)?;
         let library = faults

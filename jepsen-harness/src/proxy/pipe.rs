@@ -69,6 +69,11 @@ impl Pipe {
         }
     }
 
+    /// A pipe that looks for no frames.
+    pub(super) fn opaque(random: Random) -> Self {
+        Self { framed: Some(false), ..Self::new(random) }
+    }
+
     pub(super) fn queued_bytes(&self) -> usize {
         self.queued_bytes
     }

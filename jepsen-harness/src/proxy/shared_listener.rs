@@ -17,11 +17,7 @@ use super::{State, take};
 pub type Dialers = Arc<Vec<AtomicU32>>;
 
 /// Accepts connections, and gives each to the link of the node that dials; `links` are by that node.
-pub(super) async fn accept(
-    listener: TcpListener,
-    links: Vec<Option<Arc<State>>>,
-    dialers: Dialers,
-) {
+pub(super) async fn accept(listener: TcpListener, links: Vec<Arc<State>>, dialers: Dialers) {
     let Ok(address) = listener.local_addr() else { return };
     let mut connections = 0;
     loop {
@@ -30,7 +26,7 @@ pub(super) async fn accept(
             continue;
         };
         // A connection that is already closed, or does not come from a node, is dropped.
-        let link = dialer(from, address, &dialers).and_then(|node| links.get(node)?.as_ref());
+        let link = dialer(from, address, &dialers).and_then(|node| links.get(node));
         if let Some(state) = link {
             connections += 1;
             take(stream, state, connections);
@@ -38,7 +34,7 @@ pub(super) async fn accept(
     }
 }
 
-/// The node whose process holds the other end of this connection.
+/// The node whose process, or another in the group that it leads, holds the other end of this connection.
 fn dialer(from: SocketAddr, address: SocketAddr, dialers: &[AtomicU32]) -> Option<usize> {
     let sockets = fs::read_to_string("/proc/net/tcp").ok()?;
     let socket = format!("socket:[{}]", socket_between(&sockets, from.port(), address.port())?);
@@ -48,10 +44,20 @@ fn dialer(from: SocketAddr, address: SocketAddr, dialers: &[AtomicU32]) -> Optio
             fs::read_link(file.path()).is_ok_and(|target| target.as_os_str() == socket.as_str())
         })
     };
-    dialers.iter().position(|process| {
-        let process = process.load(Ordering::Relaxed);
-        process != 0 && holds(process)
+    let processes: Vec<u32> = dialers.iter().map(|it| it.load(Ordering::Relaxed)).collect();
+    processes.iter().position(|process| *process != 0 && holds(*process)).or_else(|| {
+        fs::read_dir("/proc").ok()?.flatten().find_map(|entry| {
+            let process: u32 = entry.file_name().to_str()?.parse().ok()?;
+            let group = group_of(process).filter(|group| *group != 0)?;
+            processes.iter().position(|leader| *leader == group).filter(|_| holds(process))
+        })
     })
+}
+
+fn group_of(process: u32) -> Option<u32> {
+    let status = fs::read_to_string(format!("/proc/{process}/stat")).ok()?;
+    // The state and the parent follow the name, and then the group.
+    status.rsplit_once(") ")?.1.split(' ').nth(2)?.parse().ok()
 }
 
 /// The number of the socket at port `from` of a connection to port `to`, of the kernel's list.
