@@ -91,6 +91,10 @@ impl fmt::Display for Shown<'_> {
             Token::Text(_) => match self.names.text(self.token).unwrap_or("(nameless)") {
                 // The text "7" is not the number 7.
                 text if text.parse::<i64>().is_ok() => write!(formatter, "{text:?}"),
+                // Corrupt bytes must stay visible, and must not reach a terminal.
+                text if text.contains(char::is_control) || text.trim() != text => {
+                    write!(formatter, "{text:?}")
+                }
                 text => formatter.write_str(text),
             },
             Token::Unobserved => formatter.write_str("(a value nobody observed)"),

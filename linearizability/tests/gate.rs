@@ -119,6 +119,61 @@ fn a_run_in_which_all_reads_or_all_writes_failed_is_undecided() {
 }
 
 #[test]
+fn a_history_in_which_no_result_could_show_a_lost_write_is_undecided() {
+    const UNREAD: &str = "no key was read after it was written";
+    let run = |process: u64, f: &str, value: &str, times: std::ops::Range<u64>| {
+        let operation = |at| format!("{process} {f} {value} {} {}", 2 * at, 2 * at + 1);
+        events(&times.map(operation).collect::<Vec<_>>().join("|"))
+    };
+    let on = |key: Value, mut events: Vec<Value>| {
+        for event in &mut events {
+            event["key"] = key.clone();
+        }
+        events
+    };
+    let (writes, reads) = (run(0, "write", "1", 1..11), run(1, "read", "null", 11..12));
+    for (events, code, says) in [
+        (writes.clone(), 3, UNREAD),
+        (run(0, "write", "1", 0..2), 0, UNREAD),
+        (run(0, "read", "null", 0..10), 3, UNREAD),
+        ([run(1, "read", "null", 0..1), writes.clone()].concat(), 3, UNREAD),
+        ([on(1.into(), writes.clone()), on("1".into(), reads.clone())].concat(), 3, UNREAD),
+        ([on(1.into(), run(0, "write", "1", 0..1)), reads].concat(), 3, "others have none"),
+        ([writes.clone(), run(1, "read", "1", 11..12)].concat(), 0, "  legal  "),
+        ([writes, run(1, "cas", "[1,2]", 11..12)].concat(), 0, "  legal  "),
+        (run(0, "txn", "[]", 0..1), 3, "no operation succeeded"),
+    ] {
+        let model = if events[0]["f"] == "txn" { "list-append" } else { "cas-register" };
+        assert_output(run_on(&["check", "--model", model], lines(&events)), code, says);
+        if model == "cas-register" {
+            assert_eq!(run_on(&["watch", "--model", model], lines(&events)).0, code, "{says}");
+        }
+    }
+}
+
+#[test]
+fn a_bank_without_money_passes_only_if_that_is_its_total() {
+    for balances in ["nil", "{}", "{0 0, 1 0}"] {
+        let history = format!(
+            "{{:process 0 :type :invoke :f :transfer :value {{:from 0 :to 1 :amount 1}}}}
+             {{:process 0 :type :ok :f :transfer :value {{:from 0 :to 1 :amount 1}}}}
+             {{:process 1 :type :invoke :f :read :value nil}}
+             {{:process 1 :type :ok :f :read :value {balances}}}"
+        );
+        assert_output(run_on(&["check"], &history), 3, "--total sets the expected total");
+        assert_output(run_on(&["check", "--total", "100"], &history), 1, "wrong-total");
+        assert_output(run_on(&["check", "--total", "0"], &history), 0, "  legal  ");
+    }
+}
+
+#[test]
+fn a_corrupt_value_is_shown_with_escapes() {
+    for (value, shown) in [(r#""8\u0000""#, r#"read -> "8\0""#), (r#""8\n""#, r#"read -> "8\n""#)] {
+        assert_output(check("", &format!("0 write 8 1 2|1 read {value} 3 4")), 1, shown);
+    }
+}
+
+#[test]
 fn the_layout_of_json_does_not_change_the_verdict() {
     for (operations, code, with_index) in [
         ("0 write 1 1 2|1 read 1 3 4", 0, 0),

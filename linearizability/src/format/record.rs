@@ -46,7 +46,7 @@ impl Kind {
 pub struct Record {
     /// The client.
     pub process: u64,
-    /// The type of an event.
+    /// The type of this event.
     pub kind: Kind,
     /// When, on one clock.
     pub time: u64,

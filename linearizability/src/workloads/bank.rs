@@ -37,6 +37,11 @@ pub(super) fn check(
             "the total is taken to be {expected}, as most reads have it; --total sets it"
         ));
     }
+    if total.is_none() && expected == 0 && !may_be_negative {
+        findings.undecided(
+            "most reads found no money, so all of it may be lost; --total sets the expected total",
+        );
+    }
     let is_unexpected = |account| accounts.is_some_and(|all| !all.contains(account));
     for read in reads {
         let (call, line) = (&read.1.action, read.1.index);

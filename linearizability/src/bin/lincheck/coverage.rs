@@ -1,6 +1,6 @@
 //! Whether enough operations of a history succeeded for a pass to mean something.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 use lincheck::format::datum::Datum;
 use lincheck::format::jepsen;
@@ -16,17 +16,37 @@ struct Tally {
     has_succeeded: bool,
 }
 
-/// Counts reads and writes until one of each has succeeded.
+/// What an operation does.
+#[derive(Clone)]
+struct Access {
+    reads: bool,
+    writes: bool,
+    /// Its result depends on the state even if it is a write, as that of a `cas` does.
+    is_conditional: bool,
+    keys_read: Vec<String>,
+    keys_written: Vec<String>,
+}
+
+/// Counts reads and writes until one of each has succeeded, and a result could have shown a write.
 #[derive(Clone, Default)]
 pub(crate) struct Coverage {
-    /// Whether each process's open operation reads, and whether it writes.
-    open: HashMap<u64, (bool, bool)>,
+    /// The open operation of each process.
+    open: HashMap<u64, Access>,
     reads: Tally,
     writes: Tally,
+    keys_written: HashSet<String>,
     has_succeeded: bool,
     /// A read returned something other than an empty state.
     has_seen_data: bool,
+    /// Some result could have shown a lost write.
+    has_evidence: bool,
+    /// Whether an invocation had no key, and whether one had a key. Transactions do not count.
+    keyed: [bool; 2],
 }
+
+/// Why a history with [`Coverage::has_missing_keys`] does not pass.
+pub(crate) const MISSING_KEYS: &str =
+    "some operations have a key and others have none; give every invocation its key";
 
 /// What a history lacks.
 pub(crate) enum Gap {
@@ -38,42 +58,67 @@ pub(crate) enum Gap {
 
 impl Coverage {
     pub(crate) fn observe(&mut self, record: &Record) {
-        if self.reads.has_succeeded && self.writes.has_succeeded {
+        if record.kind == Kind::Invoke && record.f.as_deref() != Some("txn") {
+            self.keyed[usize::from(record.key.is_some())] = true;
+        }
+        if self.reads.has_succeeded && self.writes.has_succeeded && self.has_evidence {
             return;
         }
         if record.kind == Kind::Invoke {
-            let (reads, writes) = access(record);
-            self.reads.attempted += usize::from(reads);
-            self.writes.attempted += usize::from(writes);
-            self.open.insert(record.process, (reads, writes));
+            let mut access = Access::of(record);
+            self.reads.attempted += usize::from(access.reads);
+            self.writes.attempted += usize::from(access.writes);
+            self.keys_written.extend(access.keys_written.drain(..));
+            self.open.insert(record.process, access);
             return;
         }
         let invoked = self.open.remove(&record.process);
-        if record.kind == Kind::Ok {
-            let (reads, writes) = invoked.unwrap_or_else(|| access(record));
-            let is_refused = record.field("failed") == Some(&Datum::Bool(true));
-            self.has_succeeded = true;
-            self.reads.has_succeeded |= reads || is_refused;
-            self.writes.has_succeeded |= writes && !is_refused;
-            self.has_seen_data |= reads && record.value.as_ref().is_some_and(has_data);
+        if record.kind != Kind::Ok {
+            return;
         }
+        let access = invoked.unwrap_or_else(|| Access::of(record));
+        let is_refused = record.field("failed") == Some(&Datum::Bool(true));
+        let read = record.value.as_ref().filter(|_| access.reads);
+        self.has_succeeded |= access.reads || access.writes;
+        self.reads.has_succeeded |= access.reads || is_refused;
+        self.writes.has_succeeded |= access.writes && !is_refused;
+        self.has_seen_data |= read.is_some_and(has_data);
+        let mut steps = record.value.as_ref().and_then(steps).into_iter().flatten();
+        let has_versions = steps.any(|step| step.len() > 3);
+        self.has_evidence |= self.has_seen_data
+            || matches!(read, Some(Datum::Map(balances)) if !balances.is_empty())
+            || access.is_conditional
+            || has_versions
+            || record.field("sum").is_some()
+            || access.keys_read.iter().any(|key| self.keys_written.contains(key));
+    }
+
+    /// Whether only some operations have a key. The others would be checked as a key of their own.
+    pub(crate) fn has_missing_keys(&self) -> bool {
+        self.keyed == [true; 2]
     }
 
     pub(crate) fn gap(&self) -> Option<Gap> {
         if !self.has_succeeded {
             return Some(Gap::Fatal("no operation succeeded, so nothing was shown".to_owned()));
         }
-        let gap = |name: &str, tally: Tally, is_fatal: bool| {
-            let text = format!("no {name} succeeded, of {} attempted", tally.attempted);
+        let failed = |name: &str, tally: Tally, is_fatal: bool| {
             (tally.attempted > 0 && !tally.has_succeeded).then(|| {
-                if is_fatal && tally.attempted >= ATTEMPTS_MIN {
-                    Gap::Fatal(format!("{text}, so nothing was shown"))
-                } else {
-                    Gap::Minor(text)
-                }
+                let text = format!("no {name} succeeded, of {} attempted", tally.attempted);
+                (text, is_fatal && tally.attempted >= ATTEMPTS_MIN)
             })
         };
-        gap("read", self.reads, true).or_else(|| gap("write", self.writes, !self.has_seen_data))
+        let unobserved = (!self.has_evidence).then(|| {
+            let is_fatal = self.reads.attempted.max(self.writes.attempted) >= ATTEMPTS_MIN;
+            ("no key was read after it was written".to_owned(), is_fatal)
+        });
+        let gaps = [
+            failed("read", self.reads, true),
+            failed("write", self.writes, !self.has_seen_data),
+            unobserved,
+        ];
+        let (text, is_fatal) = gaps.into_iter().flatten().min_by_key(|(_, is_fatal)| !is_fatal)?;
+        Some(if is_fatal { Gap::Fatal(text + ", so nothing was shown") } else { Gap::Minor(text) })
     }
 }
 
@@ -83,15 +128,28 @@ fn steps(value: &Datum) -> Option<impl Iterator<Item = &[Datum]> + Clone> {
     Some(steps.iter().filter_map(Datum::members))
 }
 
-/// Whether an operation reads, and whether it writes.
-fn access(record: &Record) -> (bool, bool) {
-    let is_read = |step: &[Datum]| matches!(step[0].word(), Some("r" | "read"));
-    if let Some(mut steps) = record.value.as_ref().and_then(steps) {
-        return (steps.clone().any(is_read), !steps.all(is_read));
+impl Access {
+    fn of(record: &Record) -> Self {
+        let f = record.f.as_deref().unwrap_or_default();
+        let (mut keys_read, mut keys_written) = (Vec::new(), Vec::new());
+        let mut add = |is_read: bool, key: Option<&Datum>| {
+            let keys = if is_read { &mut keys_read } else { &mut keys_written };
+            keys.push(key.map(Datum::to_string).unwrap_or_default());
+        };
+        match record.value.as_ref().and_then(steps) {
+            Some(steps) => {
+                steps.for_each(|it| add(matches!(it[0].word(), Some("r" | "read")), it.get(1)));
+            }
+            None if f == "txn" && record.value == Some(Datum::Vector(Vec::new())) => {}
+            None => {
+                let reads = ["get", "read", "contains", "dequeue", "drain", "generate"];
+                add(reads.contains(&f), record.key.as_ref());
+            }
+        }
+        let (reads, writes) = (!keys_read.is_empty(), !keys_written.is_empty());
+        let is_conditional = ["cas", "put_if", "acquire", "release"].contains(&f);
+        Self { reads, writes, is_conditional, keys_read, keys_written }
     }
-    let reads = ["get", "read", "contains", "dequeue", "drain", "generate"];
-    let reads = reads.contains(&record.f.as_deref().unwrap_or_default());
-    (reads, !reads)
 }
 
 fn has_data(value: &Datum) -> bool {

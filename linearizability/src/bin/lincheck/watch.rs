@@ -17,7 +17,7 @@ use lincheck::stream::{Stream, StreamVerdict};
 use lincheck::{Cell, KeyValue, Model, Names};
 
 use crate::check::seconds;
-use crate::coverage::{Coverage, Gap};
+use crate::coverage::{Coverage, Gap, MISSING_KEYS};
 use crate::names::{ModelName, name};
 use crate::order::{self, Clock, Order};
 use crate::output::{complain, say};
@@ -191,6 +191,7 @@ impl Watching<'_> {
         let is_settled = self.arguments.order.is_some() && !self.has_own_tie;
         let doubt = match self.coverage.gap() {
             Some(Gap::Fatal(reason)) => Some(reason),
+            _ if self.coverage.has_missing_keys() => Some(MISSING_KEYS.to_owned()),
             _ if is_settled || !self.clock.has_tie || is_legal(&strict) => None,
             _ => Some(
                 "some times are equal, and the history is not legal in the order of its lines; --order \

@@ -7,7 +7,7 @@ use lincheck::judge::Finding;
 
 use super::{Answer, Asked, Known, Question, Survey, spare};
 use crate::assumptions::{NilReads, Release};
-use crate::coverage::Gap;
+use crate::coverage::{Gap, MISSING_KEYS};
 use crate::names::{FormatName, LevelName, ModelName};
 use crate::order::Order;
 
@@ -83,6 +83,10 @@ impl Asked<'_> {
         }
         let mut answer = answer?;
         if answer.is_legal() {
+            // A Jepsen read that never returned has no key.
+            if !self.is_jepsen && self.survey.coverage.borrow().has_missing_keys() {
+                return Ok(self.undecided(answer, MISSING_KEYS.to_owned()));
+            }
             match self.survey.coverage.borrow().gap() {
                 Some(Gap::Fatal(reason)) => return Ok(self.undecided(answer, reason)),
                 Some(Gap::Minor(note)) => answer.notes.push(note),
