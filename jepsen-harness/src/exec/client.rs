@@ -96,6 +96,9 @@ impl Client {
             ),
             Ok(Ok(0) | Err(_)) => {
                 match timeout(Duration::from_secs(2), self.process.child.wait()).await {
+                    Ok(Ok(status)) if matches!(status.code(), Some(126 | 127)) => {
+                        format!("exited ({status}): sh cannot run client.command")
+                    }
                     Ok(Ok(status)) => format!(
                         "exited ({status}). A client must catch errors, and reply fail or info"
                     ),
@@ -193,7 +196,8 @@ fn answer(reply: &Fields, operation: &Operation, data: Data) -> Result<Reply, St
         let steps = steps(reply, operation, data)?;
         let is_wrong = |step: &&Value| {
             data == Data::Lists && step[0] == "r" && !step[2].is_null() && !is_list(&step[2])
-                || data == Data::Accounts && !step[3].is_u64()
+                || data == Data::Accounts
+                    && step[3].as_i64().is_none_or(|version| version < i64::from(step[0] == "w"))
         };
         if let Some(step) = steps.iter().find(is_wrong) {
             return garbage(step);
@@ -266,6 +270,24 @@ mod tests {
         ] {
             let error = read(line, operation, Data::Lists).unwrap_err();
             assert!(error.contains(expected), "{line}: {error}");
+        }
+    }
+
+    #[test]
+    fn an_impossible_version_of_an_account_is_the_fault_of_the_system() {
+        let write = Operation::on(Function::Txn, "k")
+            .with("value", json!([["w", "a", 5]]))
+            .with("amount", 1);
+        for (version, is_garbage) in [
+            ("1", false),
+            ("0", true),
+            ("-1", true),
+            ("null", true),
+            ("18446744073709551615", true),
+        ] {
+            let line = format!(r#"{{"id":7,"type":"ok","value":[["w","a",5,{version}]]}}"#);
+            let reply = read(&line, &write, Data::Accounts).unwrap();
+            assert_eq!(matches!(reply, Reply::Garbage(_)), is_garbage, "{version}");
         }
     }
 

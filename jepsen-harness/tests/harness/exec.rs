@@ -49,6 +49,12 @@ const GARBAGE: &str = r#"echo "{\"id\":$id,\"type\":\"ok\",\"value\":\"garbage\"
 fn a_client_that_crashes_hangs_or_prints_nonsense_is_named_and_the_node_is_killed() {
     for (reply, settings, says) in [
         ("echo 'no driver' >&2; exit 7", "", "no driver"),
+        ("exit 0", "", "exited (exit status: 0)"),
+        ("exec ./no-such-client", "", "sh cannot run client.command"),
+        (r"printf '\377\033[2J\n'", "", r"\u{1b}[2J"),
+        ("head -c 17000000 /dev/zero", "", "a line of more than 16 MiB"),
+        (&format!("{GARBAGE}; {GARBAGE}"), "", "expected \"id\": 2"),
+        ("printf '{}'", "hang_seconds = 0", "must flush each reply with a newline"),
         ("sleep 600", "hang_seconds = 0", "hangs: no reply within 1 s"),
         ("echo connecting", "", "printed \"connecting\"; expected one JSON object"),
         (r#"echo '{"id":0,"type":"ok"}'"#, "", "expected \"id\": 1"),
@@ -101,6 +107,17 @@ fn garbage_is_a_violation_in_every_workload_that_reads_a_key() {
             parts.iter().filter(is_own).any(|it| it["verdict"] == "violated"),
             "{workload}: {out}"
         );
+    }
+}
+
+#[test]
+fn garbage_is_a_violation_in_every_workload_of_transactions() {
+    let reply = r#"s/"f":"txn"/"type":"ok","total":800/; s/null\]/"garbage"]/g"#;
+    let versions = r#"s/\(["0-9]\)\]/\1,1]/g"#;
+    for (workload, more) in [("list-append", ""), ("rw-register", ""), ("bank", versions)] {
+        let client = format!("echo \"$request\" | sed '{reply}; {more}'");
+        let directory = system(NODE, &format!("workloads = ['{workload}']"), &client);
+        assert_run(&directory, SHORT, 1, "garbage");
     }
 }
 
