@@ -198,7 +198,8 @@ impl Test {
         let paths: Vec<PathBuf> = self.workloads.iter().map(path).collect();
         let settings = self.workloads.iter().map(|(workload, level)| (workload.model, level.name));
         crate::archive::write_settings(&run.directory, paths.iter().zip(settings))?;
-        progress(&format!("starting {} nodes", self.config.nodes));
+        let plural = if self.config.nodes == 1 { "" } else { "s" };
+        progress(&format!("starting {} node{plural}", self.config.nodes));
         let mut nodes = Nodes::start(&self.config, &directory, &self.faults).await?;
         let histories = Histories::create(&paths).context("cannot write the histories")?;
         let mut random = Random::new(run.seed);
@@ -215,10 +216,13 @@ impl Test {
                 .await;
             nodes.settle().await
         };
-        let survived = tokio::select! {
+        let mut survived = tokio::select! {
             survived = injected => survived,
             error = clients.failure() => return Err(error),
         };
+        if survived.is_ok() {
+            survived = clients.await_writes(self.config.start_time()).await;
+        }
         clients.stop().await?;
         let mut findings = Vec::new();
         match survived {

@@ -44,7 +44,7 @@ def test_the_guide_shows_the_files_of_the_store():
     assert block("python") == (HERE / "store/client.py").read_text()
 
 
-@pytest.mark.parametrize("bug", ["none", "stale-reads", "lost-writes", "corrupt-values"])
+@pytest.mark.parametrize("bug", ["none", "stale-reads", "lost-writes", "corrupt-values", "corrupt-bytes"])
 def test_the_guide_alone_finds_each_bug_of_the_store(work, bug, monkeypatch):
     shutil.copy(HERE / "store/store.py", work)
     (work / "system.toml").write_text(block("toml"))

@@ -1,9 +1,10 @@
 //! Runs the client programs of every workload, and records what they report.
 
+use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use anyhow::Result;
+use anyhow::{Result, bail};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
@@ -30,7 +31,10 @@ const READER_EACH: usize = 4;
 pub(super) struct Tally {
     pub(super) counts: Counts,
     has_read: bool,
-    has_written: bool,
+    /// How many writes took effect.
+    writes: u64,
+    /// The nodes whose clients have not had a single success.
+    silent_nodes: BTreeSet<usize>,
     last_error: Option<String>,
     /// The first answer that is wrong by itself.
     complaint: Option<String>,
@@ -44,7 +48,7 @@ impl Tally {
         let mut detail = format!("{ok} acknowledged, {failed} failed, {unknown} unknown");
         let gaps = [
             (acknowledged == 0, "nothing succeeded"),
-            (!self.has_written, "no write succeeded"),
+            (self.writes == 0, "no write succeeded"),
             (!self.has_read, "no read succeeded"),
             (acknowledged < 5 * load_time.as_secs(), "fewer than five a second succeeded"),
         ];
@@ -52,6 +56,11 @@ impl Tally {
         if let Some((_, gap)) = gap {
             let error = self.last_error.as_ref().map(|it| format!("; the last error was {it:?}"));
             detail = format!("{detail}; {gap}{}", error.unwrap_or_default());
+        }
+        if acknowledged > 0 {
+            for node in &self.silent_nodes {
+                detail = format!("{detail}; note: nothing succeeded on node {node}");
+            }
         }
         let verdict = if gap.is_some() { Verdict::Void } else { Verdict::Holds };
         let complaint = self
@@ -64,6 +73,7 @@ impl Tally {
 
 /// What the clients of one workload share.
 struct State {
+    name: &'static str,
     script: Box<dyn Script>,
     tally: Tally,
     processes: u64,
@@ -138,7 +148,8 @@ impl Worker {
                 let (reads, writes) = access(operation);
                 tally.counts.acknowledged += 1;
                 tally.has_read |= reads;
-                tally.has_written |= writes && !fields.contains_key("failed");
+                tally.writes += u64::from(writes && !fields.contains_key("failed"));
+                tally.silent_nodes.remove(&self.node);
             }
             Completion::NoEffect(error) => {
                 tally.counts.failed += 1;
@@ -180,8 +191,9 @@ impl Clients {
         for (place, workload) in workloads.iter().copied().enumerate() {
             let script = workload.script(Random::new(random.draw()), run.size);
             let state = Arc::new(Mutex::new(State {
+                name: workload.name,
                 script,
-                tally: Tally::default(),
+                tally: Tally { silent_nodes: (0..nodes.all.len()).collect(), ..Tally::default() },
                 processes: 0,
                 starting: count,
             }));
@@ -214,6 +226,30 @@ impl Clients {
         while self.states.iter().any(|state| lock(state).starting > 0) {
             if let Ok(error) = tokio::time::timeout(PAUSE, self.failure()).await {
                 return Err(error);
+            }
+        }
+        Ok(())
+    }
+
+    /// Waits until one more write of each workload succeeds. A system that has stopped taking writes
+    /// has a legal history, and must not pass for that.
+    pub(super) async fn await_writes(&mut self, limit: Duration) -> Result<()> {
+        let deadline = Instant::now() + limit;
+        let before: Vec<u64> = self.states.iter().map(|state| lock(state).tally.writes).collect();
+        // A workload that has never written is undecided.
+        for (place, before) in before.into_iter().enumerate().filter(|(_, writes)| *writes > 0) {
+            while lock(&self.states[place]).tally.writes == before {
+                if Instant::now() >= deadline {
+                    let State { name, tally, .. } = &*lock(&self.states[place]);
+                    bail!(
+                        "no write of {name} succeeded for {} s at the end of the load: {:?}",
+                        limit.as_secs(),
+                        tally.last_error.as_deref().unwrap_or_default()
+                    );
+                }
+                if let Ok(error) = tokio::time::timeout(PAUSE, self.failure()).await {
+                    return Err(error);
+                }
             }
         }
         Ok(())

@@ -17,9 +17,15 @@ def perform(request: dict[str, Any]) -> dict[str, Any]:
     with connection:
         try:
             connection.sendall(json.dumps(message).encode() + b"\n")
-            return {"type": "ok", "value": json.loads(connection.makefile().readline())}
-        except (OSError, ValueError) as error:
+            reply = connection.makefile("rb").readline()
+        except OSError as error:
             return {"type": "info", "error": str(error)}  # it may have taken effect
+    if not reply.endswith(b"\n"):
+        return {"type": "info", "error": "the connection closed"}
+    try:
+        return {"type": "ok", "value": json.loads(reply)}
+    except ValueError:
+        return {"type": "ok", "value": repr(reply)}  # a corrupt value must reach the checker
 
 
 for line in sys.stdin:

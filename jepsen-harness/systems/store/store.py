@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Any
 
 BUG = os.environ.get("BUG", "none")
-if BUG not in ("none", "stale-reads", "lost-writes", "corrupt-values", "no-fsync"):
+if BUG not in ("none", "stale-reads", "lost-writes", "corrupt-values", "corrupt-bytes", "no-fsync"):
     raise SystemExit(f"there is no bug {BUG!r}")
 
 
@@ -69,7 +69,10 @@ class Handler(socketserver.StreamRequestHandler):
     def handle(self) -> None:
         try:
             for line in self.rfile:
-                self.wfile.write(json.dumps(node.perform(json.loads(line))).encode() + b"\n")
+                reply = json.dumps(node.perform(json.loads(line))).encode()
+                if BUG == "corrupt-bytes" and reply.endswith(b"0"):
+                    reply = b"\xff" + reply[1:]
+                self.wfile.write(reply + b"\n")
         except (OSError, ValueError):
             return
 

@@ -92,6 +92,22 @@ fn a_system_that_does_not_work_is_undecided() {
 }
 
 #[test]
+fn a_system_that_stops_taking_writes_fails_and_a_node_that_never_answers_is_named() {
+    let reply = r#"case "$NODE_ID $id" in
+        '0 1') echo '{"id":1,"type":"ok"}' ;;
+        *) echo "{\"id\":$id,\"type\":\"fail\",\"error\":\"read-only\"}" ;;
+    esac"#;
+    let node = "start = 'exec sleep 600'\nready = 'true'\nstart_seconds = 1";
+    let directory = system(node, "workloads = ['grow-set']", reply);
+    let config = directory.path().join("system.toml");
+    fs::write(&config, format!("nodes = 2\n{}", fs::read_to_string(&config).unwrap())).unwrap();
+    let (code, out, error) = jepsen(&directory, &format!("{RUN} {SHORT}"));
+    assert_eq!(code, 1, "{out}{error}");
+    assert!(out.contains("no write of grow-set succeeded for 1 s"), "{out}");
+    assert!(out.contains("nothing succeeded on node 1") && !out.contains("on node 0"), "{out}");
+}
+
+#[test]
 fn garbage_is_a_violation_in_every_workload_that_reads_a_key() {
     let workloads =
         ["read-write", "register", "item", "hot-key", "sessions", "counter", "set", "grow-set"];
