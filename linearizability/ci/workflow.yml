@@ -1,5 +1,5 @@
 # A job for your own repository. Copy it to .github/workflows/, and replace OWNER/ringleader with the
-# repository that you got Ringleader from, and the version with one of its tags.
+# repository that you got Ringleader from, and VERSION with one of its tags or commits.
 name: histories
 on: [push, pull_request]
 permissions:
@@ -12,7 +12,7 @@ jobs:
       - name: Record histories
         run: ./run-your-tests --histories histories
       - name: Check them
-        uses: OWNER/ringleader@v0.1.0
+        uses: OWNER/ringleader@VERSION
         with:
           histories: histories
       - uses: actions/upload-artifact@v4

@@ -289,14 +289,15 @@ fn a_stream_is_judged_as_it_comes() {
         let output = lincheck(&[&["watch", "--model", "register"], more, &[file]].concat());
         (output.status.code().unwrap(), text(&output.stdout) + &text(&output.stderr))
     };
-    assert_eq!(watch(&[], &legal), (0, format!("{legal}  register  4 events  legal\n")));
+    let note = "  note: no key was read after it was written\n";
+    assert_eq!(watch(&[], &legal), (0, format!("{legal}  register  4 events  legal\n{note}")));
     let (code, printed) = watch(&[], &stale);
     let expected =
         "line 5 cannot be linearized (key 0, which held 2, not counting pending writes)\n";
     assert!(code == 1 && printed.contains("illegal") && printed.ends_with(expected), "{printed}");
-    let expected = "legal, if nothing of unknown outcome takes effect after 1.5 s\n";
+    let expected = format!("legal, if nothing of unknown outcome takes effect after 1.5 s\n{note}");
     let (code, printed) = watch(&["--unknown-expires", "1.5"], &legal);
-    assert!(code == 0 && printed.ends_with(expected), "{printed}");
+    assert!(code == 0 && printed.ends_with(&expected), "{printed}");
     let (code, printed) = watch(&[], &broken);
     assert!(
         code == 2 && printed.starts_with(&format!("error: {broken}: line 5: malformed")),

@@ -139,14 +139,14 @@ fn a_history_in_which_no_result_could_show_a_lost_write_is_undecided() {
         ([run(1, "read", "null", 0..1), writes.clone()].concat(), 3, UNREAD),
         ([on(1.into(), writes.clone()), on("1".into(), reads.clone())].concat(), 3, UNREAD),
         ([on(1.into(), run(0, "write", "1", 0..1)), reads].concat(), 3, "others have none"),
-        ([writes.clone(), run(1, "read", "1", 11..12)].concat(), 0, "  legal  "),
-        ([writes, run(1, "cas", "[1,2]", 11..12)].concat(), 0, "  legal  "),
+        ([writes.clone(), run(1, "read", "1", 11..12)].concat(), 0, "  legal"),
+        ([writes, run(1, "cas", "[1,2]", 11..12)].concat(), 0, "  legal"),
         (run(0, "txn", "[]", 0..1), 3, "no operation succeeded"),
     ] {
         let model = if events[0]["f"] == "txn" { "list-append" } else { "cas-register" };
         assert_output(run_on(&["check", "--model", model], lines(&events)), code, says);
         if model == "cas-register" {
-            assert_eq!(run_on(&["watch", "--model", model], lines(&events)).0, code, "{says}");
+            assert_output(run_on(&["watch", "--model", model], lines(&events)), code, says);
         }
     }
 }
@@ -170,6 +170,24 @@ fn a_bank_without_money_passes_only_if_that_is_its_total() {
 fn a_corrupt_value_is_shown_with_escapes() {
     for (value, shown) in [(r#""8\u0000""#, r#"read -> "8\0""#), (r#""8\n""#, r#"read -> "8\n""#)] {
         assert_output(check("", &format!("0 write 8 1 2|1 read {value} 3 4")), 1, shown);
+    }
+}
+
+#[test]
+fn values_that_differ_only_in_invalid_bytes_are_different() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let history = r#"{:process 0 :type :invoke :f :write :value "W"}
+        {:process 0 :type :ok :f :write :value "W"}
+        {:process 1 :type :invoke :f :read :value nil}
+        {:process 1 :type :ok :f :read :value "R"}"#;
+    for (read, code, says) in [(0xFF, 0, "  legal  "), (0xFE, 1, "read -> \u{fffd}fe")] {
+        let bytes = history.bytes().map(|byte| match byte {
+            b'W' => 0xFF,
+            b'R' => read,
+            other => other,
+        });
+        fs::write(&file, bytes.collect::<Vec<u8>>()).unwrap();
+        assert_output(run(&["check"], file.path()), code, says);
     }
 }
 
@@ -374,6 +392,11 @@ fn every_file_of_a_directory_is_checked_or_named() {
     write("other.jsonl", &stale);
     write("lincheck.json", r#"{"other.jsonl": {"level": "sequential"}}"#);
     assert_output(run(&["check"], directory.path()), 0, "other.jsonl  cas-register  sequential");
+    write("lincheck.json", r#"{"other.jsonl": {"level": "sequential"}, "run.out": {}}"#);
+    assert_output(run(&["check"], directory.path()), 2, "run.out");
+    write("run.out", "the server did not start\n");
+    assert_output(run(&["check"], directory.path()), 2, "run.out");
+    write("lincheck.json", r#"{"other.jsonl": {"level": "sequential"}}"#);
     write("broken.jsonl", "{\"process\":");
     assert_output(run(&["check"], directory.path()), 2, "broken.jsonl");
 }

@@ -48,6 +48,9 @@ def test_each_thread_is_one_client(lincheck_history):
         list(pool.map(client, range(4)))
     clients = {(it["process"], it["value"][0]) for it in events(lincheck_history) if it["type"] == "invoke"}
     assert len(clients) == len({process for process, _ in clients}) == 4
+    assert lincheck.check(lincheck_history, model="register").verdict == "undecided"
+    with lincheck_history.operation("read", "k") as read:
+        read.ok([0, 2])
     lincheck.assert_legal(lincheck_history, model="register")
 
 

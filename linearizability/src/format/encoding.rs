@@ -1,6 +1,7 @@
 //! From the bytes of a file to its text.
 
 use std::borrow::Cow;
+use std::fmt::Write as _;
 
 use super::{FormatError, Problem};
 
@@ -23,9 +24,19 @@ fn with_line_feeds(text: Cow<'_, str>) -> Cow<'_, str> {
     if has_only_returns { text.replace('\r', "\n").into() } else { text }
 }
 
-/// As [`strict`], but invalid bytes become replacement characters, as they do in Jepsen's readers.
+/// As [`strict`], but accepts invalid bytes, as Jepsen's readers do. Each becomes a replacement
+/// character and two hex digits, so that a corrupt value still differs from the one that was written.
 pub(super) fn lossy(bytes: &[u8]) -> Cow<'_, str> {
-    strict(bytes).unwrap_or_else(|_| with_line_feeds(String::from_utf8_lossy(without_mark(bytes))))
+    strict(bytes).unwrap_or_else(|_| {
+        let mut text = String::with_capacity(bytes.len());
+        for chunk in without_mark(bytes).utf8_chunks() {
+            text.push_str(chunk.valid());
+            for byte in chunk.invalid() {
+                let _ = write!(text, "{}{byte:02x}", char::REPLACEMENT_CHARACTER);
+            }
+        }
+        with_line_feeds(text.into())
+    })
 }
 
 /// As [`lossy`], without what crashes and terminals leave in logs: NUL bytes and colour codes.

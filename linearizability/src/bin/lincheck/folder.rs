@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use crate::guess::Sample;
 use crate::names::FormatName;
 use crate::output::read_start;
-use crate::store::SETTINGS;
+use crate::store::{SETTINGS, read_settings};
 
 /// The files in which Jepsen writes one history, the best first.
 const COPIES: [&str; 3] = ["history.edn", "history.txt", "jepsen.log"];
@@ -58,18 +58,23 @@ impl Inputs {
             }
             let paths =
                 fs::read_dir(&directory).and_then(|all| all.map(|it| Ok(it?.path())).collect());
-            let Ok(mut paths): std::io::Result<Vec<PathBuf>> = paths else {
+            let Ok(paths): std::io::Result<Vec<PathBuf>> = paths else {
                 // Its check reports the error.
                 self.files.push(directory.to_string_lossy().into_owned());
                 continue;
             };
-            paths.sort();
             // A run that was interrupted may have left an empty history beside its log.
             let copies = COPIES.iter().map(|name| directory.join(name)).filter(|it| it.is_file());
             let best = copies.min_by_key(|it| it.metadata().is_ok_and(|it| it.len() == 0));
-            let (below, files): (Vec<_>, Vec<_>) = paths.into_iter().partition(|it| it.is_dir());
+            let (below, mut files): (BTreeSet<_>, BTreeSet<_>) =
+                paths.into_iter().partition(|it| it.is_dir());
+            // A history that the settings name is always checked, so a missing one is an error.
+            // Settings that cannot be read are reported with each history.
+            let named = read_settings(&directory.join(SETTINGS)).unwrap_or_default();
+            let named: BTreeSet<PathBuf> = named.keys().map(|it| directory.join(it)).collect();
+            files.extend(named.iter().cloned());
             for file in files {
-                match why_skipped(&file, best.as_deref()) {
+                match why_skipped(&file, best.as_deref()).filter(|_| !named.contains(&file)) {
                     Some(reason) => self.skip(file, reason),
                     None => self.files.push(file.to_string_lossy().into_owned()),
                 }

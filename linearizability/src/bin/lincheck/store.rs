@@ -14,6 +14,14 @@ use crate::output::read_start;
 /// The file that names the model and the level of each history in its directory.
 pub(crate) const SETTINGS: &str = "lincheck.json";
 
+/// The entries of a [`SETTINGS`] file, by the name of their history.
+pub(crate) fn read_settings(
+    path: &Path,
+) -> Result<BTreeMap<String, BTreeMap<String, String>>, String> {
+    let text = std::fs::read(path).map_err(|error| error.to_string())?;
+    serde_json::from_slice(&text).map_err(|error| error.to_string())
+}
+
 /// The model and the level that the [`SETTINGS`] beside a history give it.
 pub(crate) fn settings(file: &str) -> Result<(Option<ModelName>, Option<LevelName>), String> {
     let path = Path::new(file).with_file_name(SETTINGS);
@@ -21,9 +29,7 @@ pub(crate) fn settings(file: &str) -> Result<(Option<ModelName>, Option<LevelNam
         return Ok((None, None));
     }
     let wrong = |error: String| format!("{}: {error}", path.display());
-    let text = std::fs::read(&path).map_err(|error| wrong(error.to_string()))?;
-    let mut all: BTreeMap<String, BTreeMap<String, String>> =
-        serde_json::from_slice(&text).map_err(|error| wrong(error.to_string()))?;
+    let mut all = read_settings(&path).map_err(wrong)?;
     let name = Path::new(file).file_name().unwrap_or_default().to_string_lossy();
     let mut own = all.remove(name.as_ref()).unwrap_or_default();
     let model = own.remove("model").map(|it| ModelName::from_str(&it, false)).transpose();

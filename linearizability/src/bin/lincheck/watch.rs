@@ -189,8 +189,9 @@ impl Watching<'_> {
         let verdict = if by_lines { &strict } else { &by_time };
         // A stream cannot keep only each client's own order, so then the lines must confirm a pass.
         let is_settled = self.arguments.order.is_some() && !self.has_own_tie;
-        let doubt = match self.coverage.gap() {
-            Some(Gap::Fatal(reason)) => Some(reason),
+        let gap = self.coverage.gap();
+        let doubt = match &gap {
+            Some(Gap::Fatal(reason)) => Some(reason.clone()),
             _ if self.coverage.has_missing_keys() => Some(MISSING_KEYS.to_owned()),
             _ if is_settled || !self.clock.has_tie || is_legal(&strict) => None,
             _ => Some(
@@ -199,16 +200,19 @@ impl Watching<'_> {
                     .to_owned(),
             ),
         };
-        Ok(match doubt.filter(|_| is_legal(verdict)) {
-            Some(reason) => {
-                let model = name(self.arguments.model);
-                Report {
-                    words: format!("{model}  {} events  undecided\n  {reason}", self.events),
-                    code: 3,
-                }
-            }
-            None => self.tell(verdict, &names, say_state),
-        })
+        let mut report = self.report(verdict, &names, say_state);
+        if !is_legal(verdict) {
+            return Ok(report);
+        }
+        if let Some(reason) = doubt {
+            let model = name(self.arguments.model);
+            let words = format!("{model}  {} events  undecided\n  {reason}", self.events);
+            return Ok(Report { words, code: 3 });
+        }
+        if let Some(Gap::Minor(note)) = gap {
+            report.words = format!("{}\n  note: {note}", report.words);
+        }
+        Ok(report)
     }
 
     fn take<D: Dialect, M: Model<Action = D::Action> + Clone>(
@@ -243,7 +247,7 @@ impl Watching<'_> {
         Ok(())
     }
 
-    fn tell<M: Model<Key = lincheck::Token>>(
+    fn report<M: Model<Key = lincheck::Token>>(
         &self,
         verdict: &StreamVerdict<M>,
         names: &Names,
