@@ -56,10 +56,10 @@ pub enum Access {
     Links,
 }
 
-/// Whose nodes they are.
+/// The system that the nodes run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Make {
-    /// Ours.
+    /// Ringleader servers.
     Ringleader,
     /// Members of etcd, 3.4 or later.
     Etcd,
@@ -79,7 +79,7 @@ pub enum Network {
 pub struct Setup {
     /// What the nodes are connected by.
     pub network: Network,
-    /// Whose nodes they are.
+    /// The system that the nodes run.
     pub make: Make,
     /// The program of the node.
     pub server: PathBuf,
@@ -375,7 +375,7 @@ impl Cluster {
 
     async fn agreed(&self, time_limit: Duration, voices: usize) -> Result<usize> {
         if self.nodes.is_empty() {
-            // Who leads foreign servers is their own affair.
+            // The leader of external servers is not tracked.
             return Ok(0);
         }
         let deadline = Instant::now() + time_limit;

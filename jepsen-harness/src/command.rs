@@ -21,11 +21,11 @@ pub const VOID: u8 = 3;
 /// Exit code of a build that failed, or of a bug of ours.
 pub const BROKEN: u8 = 101;
 
-/// An end of a program before its verdict: why, and the exit code.
+/// The error and the exit code of a program that ends before its verdict.
 pub struct Failure {
     /// The exit code.
     pub code: u8,
-    /// For people.
+    /// The message for the user.
     pub error: anyhow::Error,
 }
 

@@ -65,7 +65,7 @@ pub type Fields = Map<String, Value>;
 pub enum Stage {
     /// About to be sent.
     Invoke,
-    /// Answered.
+    /// It completed with a result.
     Ok,
     /// Certainly without effect.
     Fail,

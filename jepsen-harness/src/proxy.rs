@@ -180,7 +180,7 @@ impl Drop for Link {
     }
 }
 
-/// This machine's address on the network of `target`, where those who dial it are too.
+/// This machine's address on the network of `target`, which the nodes that dial it share.
 fn facing(target: SocketAddr) -> io::Result<IpAddr> {
     if target.ip().is_loopback() {
         return Ok(target.ip());
@@ -303,7 +303,7 @@ async fn wait_until(due: Option<Instant>) {
     }
 }
 
-/// Links by who dials whom.
+/// The links, by the node that dials and the node that is dialed.
 pub struct Links {
     links: BTreeMap<(usize, usize), Link>,
     next: AtomicU64,

@@ -64,7 +64,7 @@ impl Summary {
         }
     }
 
-    /// For people.
+    /// The summary as text for a terminal.
     #[must_use]
     pub fn text(&self) -> String {
         let Counts { acknowledged, failed, unknown } = self.operations;

@@ -4,11 +4,11 @@ use std::fmt::{self, Write as _};
 
 use serde::Serialize;
 
-/// What one part of a run came to. The order is that of severity.
+/// The result of one check of a run, ordered by severity.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Verdict {
-    /// As promised.
+    /// The check passed.
     Holds,
     /// Inconclusive: too few operations, a fault without effect, a search that gave up.
     Void,

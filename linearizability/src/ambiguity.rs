@@ -1,8 +1,8 @@
 //! What a legal verdict may hide: reads that more than one write can explain.
 //!
 //! Where values are not distinct, a stale read has to find only *some* write of its value that is
-//! not over yet, and one of unknown outcome never is. A verdict *legal* then says little, however
-//! right it is; who reads it must know.
+//! not over yet, and one of unknown outcome never is. The verdict *legal* is then correct but
+//! weak, so it comes with a warning.
 
 use std::collections::HashMap;
 use std::hash::BuildHasher as _;

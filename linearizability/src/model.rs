@@ -35,7 +35,7 @@ pub enum Access {
     Read(Option<Token>),
     /// Legal on any value but one; changes nothing.
     Check {
-        /// That one.
+        /// The value on which it is illegal.
         unless: Option<Token>,
     },
     /// Legal on any value; writes this one.

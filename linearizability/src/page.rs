@@ -30,7 +30,7 @@ pub struct Bar {
     pub returned: Option<u64>,
     /// What it did.
     pub label: String,
-    /// To what.
+    /// The key that it accessed.
     pub key: String,
     /// Its line in the input.
     pub line: usize,

@@ -268,7 +268,7 @@ mod tests {
         stays(&[unknown(over(3, 1)), known(refusal(3))], &[false, true]);
         stays(&[unknown(over(4, 1)), known(refusal(3))], &[true, true]);
         stays(&[unknown(over(3, 1)), known(refusal(3)), known(refusal(4))], &[true; 3]);
-        // Who stays names values too: 2 is found by a swap that can write the 3 that is refused.
+        // An operation that is kept names values too: 2 is found by a swap that can write the 3 that is refused.
         stays(
             &[unknown(write(2)), unknown(swap(2, 3)), known(refusal(3)), known(write(5))],
             &[true; 4],

@@ -104,11 +104,11 @@ fn cut_after_the_failure<M: Model>(
     (kept, u64::MAX)
 }
 
-/// More operations than that are not near.
+/// The most operations that [`near_the_end`] considers.
 const NEAR_MAX: usize = 256;
 
-/// Who may owe its legality to more writes than that says nothing alone: a refusal that does not tell
-/// what it found, say, owes it to nearly all.
+/// An operation that may depend on more writes than this proves nothing alone. For example, a refusal
+/// that does not report what it found may depend on nearly every write.
 const SOURCES_MAX: usize = 32;
 
 /// So many operations that saw the same as the failing one are near it: they say that the write had its
@@ -300,7 +300,7 @@ mod tests {
     }
 
     /// A refusal that does not tell what it found may owe itself to nearly every write; a write of
-    /// unknown outcome is known only by those who saw it.
+    /// unknown outcome is known only through the operations that saw it.
     #[test]
     fn a_violation_among_refusals_and_unknown_writes_is_shrunk_at_once() {
         for seed in 0..4 {

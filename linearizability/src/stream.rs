@@ -106,9 +106,9 @@ struct Lane<M: Model> {
 
 /// Few operations on one key are pending at once; the search is faster if it has room for no more.
 enum Room<M: Model> {
-    /// For 64.
+    /// A search with room for 64 open operations.
     Usual(Box<KeySearch<M, 1>>),
-    /// For 256.
+    /// A search with room for 256.
     Wide(Box<KeySearch<M, 4>>),
 }
 

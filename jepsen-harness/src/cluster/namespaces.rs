@@ -26,7 +26,7 @@ pub(super) struct Namespaces {
 }
 
 impl Namespaces {
-    /// Makes them.
+    /// Creates the namespaces.
     ///
     /// # Errors
     ///

@@ -198,7 +198,7 @@ impl Node {
     ///
     /// # Errors
     ///
-    /// As there.
+    /// As for [`Self::give_order`].
     pub fn take_back_order(&mut self, key: &'static str) -> Result<u64> {
         self.change_orders(|given| drop(given.remove(key)))
     }

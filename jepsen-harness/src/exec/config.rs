@@ -56,7 +56,7 @@ pub(super) struct Node {
     pub(super) shared_addresses: bool,
     /// A part of the path of the node's log, for the faults that damage it.
     pub(super) log_file: Option<String>,
-    /// Who runs the node's commands if the harness is root.
+    /// The user that runs the node's commands if the harness is root.
     pub(super) user: Option<String>,
 }
 

@@ -56,7 +56,7 @@ pub(super) async fn victim(
     }
 }
 
-/// Injects it.
+/// Injects the fault.
 pub(super) async fn begin(
     nemesis: &Nemesis,
     cluster: &mut Cluster,

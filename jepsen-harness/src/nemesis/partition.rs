@@ -22,7 +22,7 @@ pub enum Reach {
     Between,
     /// Those against the direction of a ring: each node hears one other, a different majority each.
     AgainstRing,
-    /// Every one.
+    /// All links.
     Every,
 }
 

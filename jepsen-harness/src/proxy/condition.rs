@@ -25,16 +25,16 @@ pub struct Condition {
     pub doubled: u32,
     /// So many of a thousand messages are overtaken by later ones.
     pub swapped: u32,
-    /// At most so much passes in a second.
+    /// The bandwidth limit.
     pub bytes_per_second: Option<u32>,
 }
 
 impl Condition {
-    /// Closed.
+    /// Connections are closed.
     pub const CUT: Self = Self { cut: true, ..Self::WHOLE };
-    /// Held back.
+    /// Connections stay open, and their data is held back.
     pub const STALLED: Self = Self { stalled: true, ..Self::WHOLE };
-    /// As if nothing stood between.
+    /// Data passes unchanged.
     pub const WHOLE: Self = Self {
         cut: false,
         stalled: false,

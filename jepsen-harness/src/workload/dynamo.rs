@@ -136,7 +136,7 @@ pub(super) struct Answered {
     pub(super) surprise: Option<String>,
 }
 
-/// Asks once.
+/// Sends one operation, without retries.
 pub(super) async fn ask(
     client: &mut Client,
     kind: Kind,

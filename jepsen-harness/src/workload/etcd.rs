@@ -17,7 +17,7 @@ pub enum EtcdReads {
     Serializable,
 }
 
-/// Asks once. Unknown operations of other workloads are refused by [`super::Target::supports`].
+/// Sends one operation, without retries. [`super::Target::supports`] refuses other workloads.
 pub(super) async fn ask(
     client: &mut Client,
     reads: EtcdReads,

@@ -6,7 +6,7 @@
 //! and [`knossos`] hold the conventions of those tools. [`transactions`] are read separately, since
 //! each has several operations.
 //!
-//! Whatever stands in a file, reading it never panics; errors name the line and what was expected.
+//! Reading never panics on any input; errors name the line and what was expected.
 
 pub mod datum;
 mod detect;

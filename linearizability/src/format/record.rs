@@ -56,7 +56,7 @@ pub struct Record {
     pub key: Option<Datum>,
     /// What was asked or answered, if the line says.
     pub value: Option<Datum>,
-    /// Whatever else the line says.
+    /// The other fields of the line.
     pub more: Vec<(String, Datum)>,
 }
 

@@ -166,7 +166,7 @@ impl Condition {
 /// What an operation demands of the value before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Guard {
-    /// Nothing.
+    /// Any value, or none.
     Any,
     /// Exactly this value.
     Is(CellValue),

@@ -1,5 +1,4 @@
-//! Mutexes under keys: who acquired it holds it, and only the holder releases it. Every mutex
-//! starts free.
+//! One mutex for each key. It starts free, and only the process that acquired it can release it.
 
 use crate::model::{Model, Nature};
 use crate::token::Token;

@@ -49,7 +49,7 @@ impl Perform for QueueAction {
 }
 
 impl Perform for MutexAction {
-    /// Who holds what.
+    /// The holder of each mutex.
     type Whole = BTreeMap<Token, u64>;
 
     fn perform(&self, held: &mut Self::Whole) -> bool {

@@ -22,7 +22,7 @@ pub(crate) struct Configuration<const W: usize> {
 }
 
 /// No member.
-const NOBODY: u32 = u32::MAX;
+const NO_PLACE: u32 = u32::MAX;
 
 /// Room for that many configurations is made at once; most histories need no more.
 const ROOM_FIRST: usize = 16;
@@ -120,12 +120,12 @@ impl<const W: usize> Antichain<W> {
             if self.last.is_empty() {
                 self.reserve(ROOM_FIRST);
             }
-            self.last.resize(state + 1, (0, NOBODY));
+            self.last.resize(state + 1, (0, NO_PLACE));
         }
         let (mark, newest) = self.last[state];
-        let newest = if mark == self.mark { newest } else { NOBODY };
+        let newest = if mark == self.mark { newest } else { NO_PLACE };
         let mut place = newest;
-        while place != NOBODY {
+        while place != NO_PLACE {
             let at = place as usize;
             place = self.before[at];
             if !self.members[at].live {

@@ -43,7 +43,7 @@
 //! 2. *Hiding.* When a constant write takes effect, all pending total operations are free.
 //! 3. *Antichain.* A configuration is dropped when a kept one is at least that.
 //! 4. *Earliest first.* Of two equal available operations c1 and c2, of which c1 returns first, c2 need
-//!    not be used: who used c1 instead can copy a later use of c1 by c2, which is invoked already
+//!    not be used: a configuration that used c1 can copy a later use of c1 by c2, which is invoked already
 //!    and returns later. But if c1 is free and c2 unmet, using c2 meets an obligation that using c1
 //!    does not, unless both are the same constant write, after which c2 changes nothing and is met.
 //!    An unknown operation need not be used while an equal known one is available.

@@ -40,7 +40,7 @@ pub(crate) fn write(file: &str, bytes: &[u8]) -> io::Result<()> {
     if file == "-" { say_bytes(bytes) } else { fs::write(file, bytes) }
 }
 
-/// Writes to standard output. A reader who closed the pipe has read enough: no error.
+/// Writes to standard output. A closed pipe is not an error.
 pub(crate) fn say(text: &str) -> io::Result<()> {
     say_bytes(text.as_bytes())
 }

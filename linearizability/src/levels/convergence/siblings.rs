@@ -63,9 +63,9 @@ impl Converge for SiblingAction {
 #[derive(Default)]
 pub(super) struct Puts {
     all: Vec<Put>,
-    /// Who put a value.
+    /// The puts that wrote each value.
     writers: BTreeMap<Token, Vec<usize>>,
-    /// Who named a value as read.
+    /// The puts that named each value in their context.
     replacers: BTreeMap<Token, Vec<usize>>,
 }
 

@@ -6,7 +6,7 @@
 //! A history satisfies a level if the versions of each key have an order in which none of the
 //! level's forbidden anomalies occurs. The check has four steps:
 //!
-//! 1. `versions` finds who wrote what each transaction read, what the history reveals about the
+//! 1. `versions` finds the writer of each value that was read, what the history reveals about the
 //!    order of versions, and the anomalies that need no cycle. `intermediate` adds those of the levels
 //!    between read committed and snapshot isolation.
 //! 2. `graph` turns that into dependencies between transactions.

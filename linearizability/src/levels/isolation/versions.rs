@@ -1,4 +1,4 @@
-//! Who wrote each version, who read it, and what the history reveals about their order.
+//! The writer and the readers of each version, and what the history reveals about their order.
 //!
 //! | history | known order |
 //! |---|---|

@@ -107,7 +107,7 @@ pub(super) fn worst(
     Ok(classify(transactions, versions, &graph, &cycle))
 }
 
-/// Who read each version, among few transactions: sorted by version, then by reader.
+/// The readers of each version among a few transactions, sorted by version, then by reader.
 struct Readers(Vec<(u32, u32)>);
 
 impl Readers {

@@ -94,7 +94,7 @@ pub struct Inferred {
 /// At most so many anomalies are listed; each proves the verdict alone.
 const LISTED_MAX: usize = 16;
 
-/// Who appended what.
+/// The transaction that appended an element.
 #[derive(Clone, Copy, Debug)]
 struct Append {
     transaction: u32,
@@ -362,7 +362,7 @@ impl Inference<'_> {
             let mut writers: Vec<u32> = writers.iter().map(|(_, writer)| *writer).collect();
             let touched_last =
                 |writer: &u32, action: Action| ends.contains(&(*writer, key, action));
-            // Who wrote the end of it goes on at once; who read it writes the next version.
+            // The writer of the list's end continues it; otherwise its reader writes the next version.
             let own_end = writers.iter().position(|it| touched_last(it, Action::Write));
             let readers: Vec<usize> =
                 (0..writers.len()).filter(|at| touched_last(&writers[*at], Action::Read)).collect();

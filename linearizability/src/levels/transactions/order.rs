@@ -16,7 +16,7 @@
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
-use super::versions::{FETCHED, INNER, NOBODY, Versions, number};
+use super::versions::{FETCHED, INNER, NO_TRANSACTION, Versions, number};
 use super::{Action, NEVER, RealTime, Transactions};
 use crate::limits::ResourceLimits;
 use crate::search::Shortage;
@@ -31,7 +31,7 @@ pub(super) enum Way {
 }
 
 impl Way {
-    /// When the transaction begins for one who looks in this direction.
+    /// The time at which the transaction begins, seen in this direction.
     fn begins(self, transactions: &Transactions, at: u32) -> u64 {
         let transaction = &transactions.list()[at as usize];
         match self {
@@ -80,7 +80,7 @@ pub(super) fn take(
 ) -> Result<(Vec<u32>, Vec<bool>), Shortage> {
     let arrivals = arrivals(transactions, way, &done);
     if way == Way::Backward {
-        versions.nobody_waits(); // those who waited on the way here wait for something else now
+        versions.clear_waiters(); // the waiters of the forward pass do not apply to this one
     }
     let mut execution = Execution {
         transactions,
@@ -157,7 +157,7 @@ impl Execution<'_> {
         }
         let is_write = self.transactions.accesses[position].action == Action::Write;
         let versions = &self.versions.list;
-        let open = |installer: u32| installer != NOBODY && !self.done[installer as usize];
+        let open = |installer: u32| installer != NO_TRANSACTION && !self.done[installer as usize];
         match (self.way, is_write) {
             (Way::Forward, false) => open(versions[place as usize].installer).then_some(place),
             (Way::Forward, true) => {
@@ -183,11 +183,11 @@ impl Execution<'_> {
         self.neighbour[at as usize] = std::mem::replace(waiting, at);
     }
 
-    /// Wakes all who wait for something to happen to the version.
+    /// Wakes the transactions that wait for the version.
     fn wake(&mut self, version: u32) {
         let waiting = &mut self.versions.list[version as usize].waiting;
-        let mut next = std::mem::replace(waiting, NOBODY);
-        while next != NOBODY {
+        let mut next = std::mem::replace(waiting, NO_TRANSACTION);
+        while next != NO_TRANSACTION {
             self.woken.push(next);
             next = self.neighbour[next as usize];
         }
@@ -203,7 +203,7 @@ impl Execution<'_> {
             }
             if self.transactions.accesses[position].action == Action::Write {
                 self.wake(place);
-            } else if self.versions.next_installer(place, NOBODY) != Some(owner) {
+            } else if self.versions.next_installer(place, NO_TRANSACTION) != Some(owner) {
                 let readers = &mut self.versions.list[place as usize].readers;
                 *readers -= 1;
                 if *readers == 0 {

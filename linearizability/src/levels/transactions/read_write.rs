@@ -39,7 +39,7 @@ pub enum VersionedOperation {
 /// At most so many anomalies are listed; each proves the verdict alone.
 const LISTED_MAX: usize = 16;
 
-/// Who wrote a value without knowing its version.
+/// The writer of a value whose version is unknown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Candidate {
     transaction: u32,

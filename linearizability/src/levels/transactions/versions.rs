@@ -1,4 +1,4 @@
-//! Who installed each version and who read it, in flat tables.
+//! The installer and the readers of each version, in flat tables.
 
 use std::collections::HashMap;
 
@@ -6,7 +6,7 @@ use super::anomaly::{Anomaly, AnomalyClass, Dependency, Reason};
 use super::{Access, Action, Transactions, UNPLACED};
 
 /// The installer of a version that no transaction installed: the state before all.
-pub(super) const NOBODY: u32 = u32::MAX;
+pub(super) const NO_TRANSACTION: u32 = u32::MAX;
 
 /// The place of an access that depends on no other transaction: a read of what the transaction itself saw or
 /// wrote before, or a write without a known version.
@@ -24,17 +24,17 @@ pub(super) const FETCHED: usize = 32;
 /// One version of one key.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Version {
-    /// The transaction that installed it, or [`NOBODY`].
+    /// The transaction that installed it, or [`NO_TRANSACTION`].
     pub(super) installer: u32,
     /// How many transactions not yet done read it from another one. The installer of the
     /// next version does not count.
     pub(super) readers: u32,
-    /// The last of the transactions that wait for something to happen to it, or [`NOBODY`].
+    /// The last of the transactions that wait for it, or [`NO_TRANSACTION`].
     pub(super) waiting: u32,
 }
 
 impl Version {
-    const NONE: Self = Self { installer: NOBODY, readers: 0, waiting: NOBODY };
+    const NONE: Self = Self { installer: NO_TRANSACTION, readers: 0, waiting: NO_TRANSACTION };
 }
 
 /// All versions of all keys, a key's together and in order, the state before all first.
@@ -51,7 +51,7 @@ pub(super) struct Versions {
 }
 
 impl Versions {
-    /// Sorts out who wrote and read what.
+    /// Finds the installer and the readers of each version.
     ///
     /// # Errors
     /// What is wrong already without looking at cycles.
@@ -81,7 +81,7 @@ impl Versions {
     /// The installer of the version after that one, if it is another transaction than `except`.
     pub(super) fn next_installer(&self, version: u32, except: u32) -> Option<u32> {
         let installer = self.list.get(version as usize + 1)?.installer;
-        (installer != NOBODY && installer != except).then_some(installer)
+        (installer != NO_TRANSACTION && installer != except).then_some(installer)
     }
 
     /// Brings versions into the cache. Histories are long and their keys many, so that nearly each
@@ -90,9 +90,9 @@ impl Versions {
         fetch(&self.list, places.iter().map(|place| *place as usize));
     }
 
-    /// Forgets who waited for what.
-    pub(super) fn nobody_waits(&mut self) {
-        self.list.iter_mut().for_each(|version| version.waiting = NOBODY);
+    /// Empties the list of waiting transactions of every version.
+    pub(super) fn clear_waiters(&mut self) {
+        self.list.iter_mut().for_each(|version| version.waiting = NO_TRANSACTION);
     }
 
     /// The position of a version.
@@ -150,7 +150,7 @@ impl Versions {
                 };
                 let version = &mut self.list[place as usize];
                 if counted_up && is_write {
-                    if access.version == 0 || version.installer != NOBODY {
+                    if access.version == 0 || version.installer != NO_TRANSACTION {
                         return false;
                     }
                     version.installer = transaction;
@@ -186,7 +186,7 @@ impl Versions {
         if access.action == Action::Read {
             return known == UNPLACED || known == access.version;
         }
-        // Who read the version before and installs the next one does not count as its reader.
+        // A transaction that reads a version and installs the next does not count as its reader.
         let first = &accesses[first];
         if first.action == Action::Read && first.version == self.number(access.key, place - 1) {
             self.list[place as usize - 1].readers -= 1;
@@ -205,7 +205,7 @@ impl Versions {
     /// Sorts the installers of each key by the numbers of their versions.
     fn sort(&mut self, transactions: &Transactions) {
         let keys = self.starts.len() - 1;
-        let mut pairs = vec![(0_u64, NOBODY); self.list.len()];
+        let mut pairs = vec![(0_u64, NO_TRANSACTION); self.list.len()];
         let mut next: Vec<u32> = self.starts[..keys].iter().map(|start| start + 1).collect();
         for at in 0..transactions.len() {
             for access in transactions.accesses(at).iter().filter(|it| is_placed_write(it)) {
@@ -235,7 +235,7 @@ impl Versions {
                 }
                 let key = number(key);
                 let (from, to) = (list[at - 1].installer, list[at].installer);
-                if from == NOBODY {
+                if from == NO_TRANSACTION {
                     let reason = Reason::Version { key, version: 0 };
                     let garbage = AnomalyClass::Garbage;
                     report(&mut anomalies, garbage, vec![Dependency::alone(to, reason)]);
@@ -260,7 +260,7 @@ impl Versions {
     fn intermediate_reads(&self, transactions: &Transactions, anomalies: &mut Vec<Anomaly>) {
         let overwritten = |pair: &[Version]| {
             pair[0].readers > 0
-                && pair[0].installer != NOBODY
+                && pair[0].installer != NO_TRANSACTION
                 && pair[0].installer == pair[1].installer
         };
         let pairs = self.list.windows(2).enumerate();
