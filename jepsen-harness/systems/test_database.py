@@ -3,6 +3,7 @@
 import json
 import os
 import shutil
+import signal
 import subprocess
 from pathlib import Path
 
@@ -42,7 +43,7 @@ def run(tmp_path):
         command = f"run --target exec --config system.toml --out out --json --clients 6 --rate 300 {options}"
         done = subprocess.run([JEPSEN, *command.split()], cwd=tmp_path, capture_output=True, text=True, check=False)
         assert done.returncode == code, done.stdout + done.stderr
-        return json.loads(done.stdout)["runs"][0]
+        return done.stderr if code == 2 else json.loads(done.stdout)["runs"][0]
 
     return run
 
@@ -85,6 +86,15 @@ def test_shared_addresses_connect_every_pair_and_can_be_cut(run, tmp_path, start
 def test_chosen_ports_are_used_again_after_a_restart(run, tmp_path):
     run(0, "kill-all", nodes=2, settings="ports = [28101, 28102]\npeer_ports = [28103, 28104]")
     assert (tmp_path / "out/node-1.log").read_text().count("listening on 28102 and 28104") == 2
+
+
+@pytest.mark.parametrize("fault", ["kill", "restart"])
+def test_a_server_that_faults_do_not_reach_is_refused(run, tmp_path, fault):
+    try:
+        error = run(2, fault, nodes=1, start="setsid -f sh -c 'echo $$ >> pids; exec {}'; sleep 600")
+    finally:
+        os.kill(int((tmp_path / "pids").read_text().split()[0]), signal.SIGKILL)
+    assert "node 0 still listens" in error
 
 
 @pytest.mark.parametrize(

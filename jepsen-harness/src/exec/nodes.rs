@@ -262,7 +262,23 @@ impl<'a> Nodes<'a> {
                 bail!("a node outlived SIGKILL by {} s", self.config.start_time().as_secs());
             }
         }
+        for id in victims {
+            self.ensure_down(*id).await?;
+        }
         Ok(count)
+    }
+
+    /// Fails if a node still listens after its processes have ended, since faults then miss its server.
+    async fn ensure_down(&self, id: usize) -> Result<()> {
+        let address = self.all[id].address;
+        if let Ok(Err(_)) = timeout(QUESTION_MAX, TcpStream::connect(address)).await {
+            return Ok(());
+        }
+        Err(Unusable(format!(
+            "node {id} still listens at {address} after its processes ended; node.start must run the \
+             server itself, and not through a daemon such as Docker or systemd"
+        ))
+        .into())
     }
 
     /// Asks a node to stop, and waits until it has.
@@ -273,7 +289,7 @@ impl<'a> Nodes<'a> {
             let seconds = self.config.start_time().as_secs();
             bail!("node {id} did not stop within {seconds} s of node.stop_signal");
         }
-        Ok(())
+        self.ensure_down(id).await
     }
 
     /// Stops every node, and kills those that take long.
