@@ -267,6 +267,11 @@ impl Driver {
         self.storage.failure.borrow().clone()
     }
 
+    /// See [`Peer::set_hint_bytes_max`].
+    pub fn set_hint_bytes_max(&mut self, bytes: u64) {
+        self.peer.set_hint_bytes_max(bytes);
+    }
+
     /// The state machine.
     #[must_use]
     pub fn peer(&self) -> &Peer {

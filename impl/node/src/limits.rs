@@ -175,5 +175,8 @@ pub(crate) const SPACE_INTERVAL: RangeInclusive<Duration> =
 /// A node whose disk is full measures it and tells its peers this often.
 pub(crate) const FULL_INTERVAL: Duration = Duration::from_millis(200);
 
-/// They believe it for this long, so that a full node which has stopped blocks no writes.
+/// A follower that has used half of its disk's reserve for this long counts as failed, and stops no writes.
+pub(crate) const EXHAUSTED_MAX: Duration = Duration::from_secs(15);
+
+/// Peers believe a full disk for this long, so that a full node which has stopped blocks no writes.
 pub(crate) const FULL_ANNOUNCED_FOR: Duration = Duration::from_secs(3);

@@ -3,7 +3,7 @@
 //! The driver borrows the host only between two awaits, and never while it calls other code. So a reader
 //! can look at a replica directly, without a message.
 
-use crate::space::Space;
+use crate::space::{Room, Space};
 use ringleader_core::host::{GroupId, NodeId};
 use ringleader_core::ids::{LogIndex, ReplicaId};
 use ringleader_replica::host::Host;
@@ -99,7 +99,12 @@ impl<S: ReplicatedState> Local<S> {
     }
 
     /// A member whose disk is full, if the local replica leads the group and the command adds data.
-    pub(crate) fn lacks_room(&self, group: GroupId, command: &Command) -> Option<NodeId> {
+    pub(crate) fn lacks_room(
+        &self,
+        own: NodeId,
+        group: GroupId,
+        command: &Command,
+    ) -> Option<NodeId> {
         let members = || {
             let of_host = |host: &Host<S>| {
                 let raft = host.replica(group)?.group();
@@ -108,7 +113,12 @@ impl<S: ReplicatedState> Local<S> {
             };
             self.with_host(of_host).flatten().unwrap_or_default()
         };
-        self.space.first_full(members).filter(|_| S::adds_data(command))
+        let full = self.space.first(own, Room::Full, members).filter(|_| S::adds_data(command))?;
+        if S::may_use_reserve(command) {
+            self.space.first(own, Room::Exhausted, members)
+        } else {
+            Some(full)
+        }
     }
 
     /// A peer says that the configuration at `index` lacks the local replica, or that replica is gone.

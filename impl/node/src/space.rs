@@ -3,7 +3,9 @@
 //! A follower has to apply whatever its leader commits. So a node whose disk is full announces that to its
 //! peers, and every leader of a group with a replica there refuses the commands that add data.
 
-use crate::limits::{FULL_ANNOUNCED_FOR, FULL_INTERVAL, SPACE_INTERVAL, SPACE_SERVICE};
+use crate::limits::{
+    EXHAUSTED_MAX, FULL_ANNOUNCED_FOR, FULL_INTERVAL, SPACE_INTERVAL, SPACE_SERVICE,
+};
 use crate::node::Node;
 use bytes::Bytes;
 use ringleader_core::host::NodeId;
@@ -30,10 +32,19 @@ pub struct DiskReport {
     pub is_full: bool,
 }
 
+/// How short of space a disk is. The numbers are the wire form.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Room {
+    Enough = 0,
+    Full = 1,
+    /// Half of the reserve is used too.
+    Exhausted = 2,
+}
+
 /// A message of [`SPACE_SERVICE`]. Releases that do not know it ignore it.
 pub(crate) enum Notice {
-    /// Whether the sender's disk is full.
-    Full(bool),
+    /// The state of the sender's disk.
+    Room(Room),
     /// The sender refuses this request because the disk of that node is full. A plain refusal follows.
     Refused(Ticket, NodeId),
 }
@@ -41,7 +52,7 @@ pub(crate) enum Notice {
 impl Notice {
     pub(crate) fn encode(&self) -> Bytes {
         match self {
-            Self::Full(is_full) => vec![u8::from(*is_full)].into(),
+            Self::Room(room) => vec![*room as u8].into(),
             Self::Refused(ticket, node) => {
                 [ticket.incarnation.0, ticket.number, node.0].map(u64::to_be_bytes).concat().into()
             }
@@ -50,7 +61,9 @@ impl Notice {
 
     pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
         match bytes.as_chunks() {
-            ([], &[is_full]) => Some(Self::Full(is_full != 0)),
+            ([], [0]) => Some(Self::Room(Room::Enough)),
+            ([], [1]) => Some(Self::Room(Room::Full)),
+            ([], [_]) => Some(Self::Room(Room::Exhausted)),
             (&[incarnation, number, node], []) => {
                 let [incarnation, number, node] =
                     [incarnation, number, node].map(u64::from_be_bytes);
@@ -65,29 +78,50 @@ impl Notice {
 #[derive(Debug, Default)]
 pub(crate) struct Space {
     report: Cell<Option<DiskReport>>,
-    /// Each with the time at which its announcement expires.
-    full: RefCell<BTreeMap<NodeId, Instant>>,
+    full: RefCell<BTreeMap<NodeId, FullDisk>>,
+}
+
+/// What a node has announced.
+#[derive(Clone, Copy, Debug)]
+struct FullDisk {
+    room: Room,
+    since: Instant,
+    expires: Instant,
 }
 
 impl Space {
-    pub(crate) fn set_full(&self, node: NodeId, is_full: bool) {
+    pub(crate) fn set(&self, node: NodeId, room: Room) {
         let (mut full, now) = (self.full.borrow_mut(), Instant::now());
-        full.retain(|&other, until| other != node && *until > now);
-        if is_full {
-            full.insert(node, now + FULL_ANNOUNCED_FOR);
+        full.retain(|_, it| it.expires > now);
+        let since = full.remove(&node).filter(|it| it.room == room).map_or(now, |it| it.since);
+        if room != Room::Enough {
+            full.insert(node, FullDisk { room, since, expires: now + FULL_ANNOUNCED_FOR });
         }
     }
 
-    /// The first of some nodes whose disk is full. They are not looked at while no disk is.
-    pub(crate) fn first_full<I: IntoIterator<Item = NodeId>>(
+    /// The first of some nodes whose disk is at least so short of space. They are not looked at while no disk
+    /// is full.
+    ///
+    /// A node whose disk stays exhausted may be unable to apply the deletions that would free it. It counts as
+    /// failed instead, if it is not `own` and the others are a majority.
+    pub(crate) fn first<I: IntoIterator<Item = NodeId>>(
         &self,
+        own: NodeId,
+        least: Room,
         nodes: impl FnOnce() -> I,
     ) -> Option<NodeId> {
         let full = self.full.borrow();
         if full.is_empty() {
             return None;
         }
-        nodes().into_iter().find(|node| full.contains_key(node))
+        let nodes: Vec<_> = nodes().into_iter().collect();
+        let is_stuck = |node: &NodeId| {
+            let disk = full.get(node).filter(|it| *node != own && it.room == Room::Exhausted);
+            disk.is_some_and(|it| it.since.elapsed() >= EXHAUSTED_MAX)
+        };
+        let can_spare = 2 * nodes.iter().filter(|node| is_stuck(node)).count() < nodes.len();
+        let mut counted = nodes.into_iter().filter(|node| !(can_spare && is_stuck(node)));
+        counted.find(|node| full.get(node).is_some_and(|it| it.room >= least))
     }
 }
 
@@ -126,7 +160,7 @@ impl<S: ReplicatedState + 'static> Node<S> {
         &self,
         nodes: impl FnOnce() -> I,
     ) -> Option<NodeId> {
-        self.0.local.space.first_full(nodes)
+        self.0.local.space.first(self.id(), Room::Full, nodes)
     }
 
     /// Returns the time until the next one, which is shorter the less space is left.
@@ -144,13 +178,18 @@ impl<S: ReplicatedState + 'static> Node<S> {
         let usable = space.free_bytes.saturating_add(reusable);
         let is_full = reserve_bytes > 0 && (usable < needed || stats.lacks_room);
         known.report.set(Some(DiskReport { space, reserve_bytes, is_full }));
-        known.set_full(self.id(), is_full);
+        let room = match (is_full, usable < reserve_bytes / 2) {
+            (false, _) => Room::Enough,
+            (true, false) => Room::Full,
+            (true, true) => Room::Exhausted,
+        };
+        known.set(self.id(), room);
         if let Some(store) = self.store() {
             store.set_short_of_space(!known.full.borrow().is_empty());
         }
         if is_full || was_full {
             for peer in self.peers() {
-                self.send(peer, SPACE_SERVICE, Notice::Full(is_full).encode());
+                self.send(peer, SPACE_SERVICE, Notice::Room(room).encode());
             }
         }
         let free_bytes = space.free_bytes;
@@ -170,5 +209,44 @@ impl<S: ReplicatedState + 'static> Node<S> {
         } else {
             until_full.clamp(*SPACE_INTERVAL.start(), *SPACE_INTERVAL.end())
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_announced_disk_is_full_before_it_is_exhausted() {
+        let (space, node) = (Space::default(), NodeId(2));
+        for (room, expected) in [
+            (Room::Full, [true, false]),
+            (Room::Exhausted, [true, true]),
+            (Room::Enough, [false, false]),
+        ] {
+            let Some(Notice::Room(room)) = Notice::decode(&Notice::Room(room).encode()) else {
+                panic!("{room:?} was not decoded");
+            };
+            space.set(node, room);
+            let found = [Room::Full, Room::Exhausted]
+                .map(|it| space.first(NodeId(0), it, || [node]).is_some());
+            assert_eq!(found, expected);
+        }
+    }
+
+    #[test]
+    fn a_minority_whose_disks_stay_exhausted_stops_no_writes() {
+        let (space, nodes) = (Space::default(), || [0, 1, 2].map(NodeId));
+        let exhaust = |node| {
+            space.set(NodeId(node), Room::Exhausted);
+            assert_eq!(space.first(NodeId(0), Room::Full, nodes), Some(NodeId(node)));
+            space.full.borrow_mut().get_mut(&NodeId(node)).unwrap().since -= EXHAUSTED_MAX;
+            space.set(NodeId(node), Room::Exhausted);
+        };
+        exhaust(2);
+        assert_eq!(space.first(NodeId(0), Room::Full, nodes), None);
+        assert_eq!(space.first(NodeId(2), Room::Full, nodes), Some(NodeId(2)));
+        exhaust(1);
+        assert_eq!(space.first(NodeId(0), Room::Full, nodes), Some(NodeId(1)));
     }
 }

@@ -91,6 +91,13 @@ pub trait ReplicatedState:
         true
     }
 
+    /// Whether a command that adds data is taken until half of a full disk's reserve is used, because
+    /// deletions wait for it.
+    #[must_use]
+    fn may_use_reserve(_command: &Command) -> bool {
+        false
+    }
+
     /// Sets the configuration that is in effect for the commands which are applied next.
     fn set_members(&mut self, _members: Membership) {}
 

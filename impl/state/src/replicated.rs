@@ -107,7 +107,11 @@ impl<E: Engine> ReplicatedState for TableState<E> {
     }
 
     fn adds_data(command: &Command) -> bool {
-        tables::adds_data(command.as_bytes())
+        tables::operation(command.as_bytes()).is_some_and(|it| it.adds_data())
+    }
+
+    fn may_use_reserve(command: &Command) -> bool {
+        tables::operation(command.as_bytes()).is_some_and(|it| it.may_use_reserve())
     }
 
     fn set_members(&mut self, members: Membership) {

@@ -68,8 +68,8 @@ pub(crate) fn prefetch<E: Engine>(tables: &Tables<E>, entry: &[u8]) {
     }
 }
 
-/// Whether an entry stores items or index entries.
-pub(crate) fn adds_data(entry: &[u8]) -> bool {
+/// The operation of an entry of any version. None if it is not a command of the tables.
+pub(crate) fn operation(entry: &[u8]) -> Option<v3::Operation> {
     let operation = match entry {
         [VERSION_3_TAG, content @ ..] => {
             codec::decode::<v3::Command>(content, COMMAND_LENGTH_MAX).map(|it| it.operation)
@@ -78,7 +78,7 @@ pub(crate) fn adds_data(entry: &[u8]) -> bool {
             .map(|it| v3::Operation::Base(it.operation)),
         _ => codec::decode::<Command>(entry, COMMAND_LENGTH_MAX).map(Into::into),
     };
-    operation.is_ok_and(|operation| operation.adds_data())
+    operation.ok()
 }
 
 /// Answers a query.

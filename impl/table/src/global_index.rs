@@ -220,6 +220,10 @@ impl<E: Engine> Tables<E> {
         place: &[u8],
     ) -> Result<(), Stop<E::Error>> {
         let key = [&layout::index(table, name)[..], place].concat();
+        // An item that is older than its indexes may have a place of 800 KB in each, without an entry there.
+        if place.len() > PLACE_LENGTH_MAX && self.entry_size(draft, &key)?.is_none() {
+            return Ok(());
+        }
         let removed = self.count_entry(draft, (table, name), &key, place, None)?;
         // Finding the size of a large entry is as much work as writing it.
         if !draft.is_v1() {
@@ -227,6 +231,10 @@ impl<E: Engine> Tables<E> {
         }
         draft.delete(key);
         Ok(())
+    }
+
+    fn entry_size(&self, draft: &Draft, key: &[u8]) -> Result<Option<usize>, Stop<E::Error>> {
+        Ok(draft.entry(key).map_or_else(|| self.stored_size(key), |size| Ok(*size))?)
     }
 
     /// Counts that an entry now has a size, or is gone, and returns its size before. It may have been
@@ -239,10 +247,7 @@ impl<E: Engine> Tables<E> {
         place: &[u8],
         after: Option<usize>,
     ) -> Result<usize, Stop<E::Error>> {
-        let before = match draft.entry(key) {
-            Some(size) => *size,
-            None => self.stored_size(key)?,
-        };
+        let before = self.entry_size(draft, key)?;
         draft.set_entry(key.to_vec(), after);
         let (source, counted) =
             (Source::new(table, Some(name.clone())), Counted::index(table, name));

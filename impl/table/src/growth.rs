@@ -34,4 +34,11 @@ impl v3::Operation {
             Self::Base(_) | Self::Partition(_) | Self::Changes(_) | Self::TwoPhase(_) => false,
         }
     }
+
+    /// Whether deletions wait behind this, so that it may add data to a full disk's reserve. A table keeps a
+    /// deleted item until its indexes have received all earlier changes.
+    #[must_use]
+    pub fn may_use_reserve(&self) -> bool {
+        matches!(self, Self::Changes(changes::Operation::Deliver(_)))
+    }
 }

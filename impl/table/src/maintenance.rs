@@ -77,7 +77,11 @@ impl<E: Engine> Tables<E> {
         let expiry = expiry.map(|seconds| seconds.saturating_mul(1_000));
         // The leader watches unfinished transactions.
         let watch = self.has_unfinished_transactions().then(|| now_unix_ms.saturating_add(500));
-        Ok(expiry.into_iter().chain(watch).chain(self.trim_due_unix_ms()).min())
+        // It also watches the streams of deleted tables, which end early if a disk is full.
+        let recheck = self.oldest_of_deleted_tables().map(|_| now_unix_ms.saturating_add(2_000));
+        let trim =
+            self.trim_time_unix_ms(now_unix_ms).map(|_| now_unix_ms).or(self.trim_due_unix_ms());
+        Ok([expiry, watch, recheck, trim].into_iter().flatten().min())
     }
 
     /// The next background operation that is due.

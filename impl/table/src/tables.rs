@@ -244,6 +244,9 @@ impl<E: Engine> Tables<E> {
         let answer = evaluate(self, &mut draft)
             .and_then(|answer| self.follow_definitions(&mut draft).map(|()| answer));
         self.samplers.settle(answer.is_ok());
+        if answer.as_ref().is_err_and(Self::is_pending) {
+            self.engine.note_pending_entry();
+        }
         let answer = answer?;
         draft.finish(|counted| self.count(counted));
         if let Some(mut fork) = draft.fork.take() {

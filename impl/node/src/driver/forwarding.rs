@@ -89,7 +89,7 @@ impl<S: ReplicatedState> Driver<S> {
                 client.stage = Stage::Here;
                 let (group, command) = (client.request.group, client.request.command.clone());
                 if asked.is_write()
-                    && let Some(node) = self.local.lacks_room(group, &command)
+                    && let Some(node) = self.local.lacks_room(self.network.id(), group, &command)
                 {
                     self.requests.end(number, Outcome::Refused(RefusedBecause::DiskFull(node)));
                     return Ok(());
@@ -202,7 +202,7 @@ impl<S: ReplicatedState> Driver<S> {
 
     pub(super) fn on_space_notice(&mut self, from: NodeId, notice: &[u8]) {
         match Notice::decode(notice) {
-            Some(Notice::Full(is_full)) => self.local.space.set_full(from, is_full),
+            Some(Notice::Room(room)) => self.local.space.set(from, room),
             Some(Notice::Refused(Ticket { incarnation, number, .. }, node)) => {
                 let is_sent =
                     self.requests.client(number).is_some_and(|it| it.stage == Stage::Sent(from));

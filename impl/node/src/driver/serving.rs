@@ -57,7 +57,8 @@ impl<S: ReplicatedState> Driver<S> {
             Some(_) if access == Access::Write && is_behind() => Response::Behind,
             Some(_)
                 if access == Access::Write
-                    && let Some(node) = self.local.lacks_room(group, &command) =>
+                    && let Some(node) =
+                        self.local.lacks_room(self.network.id(), group, &command) =>
             {
                 self.services.send(
                     peer.from,

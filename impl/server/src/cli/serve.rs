@@ -104,6 +104,7 @@ async fn serve(arguments: &Arguments, config: &Config) -> Result<(), Failure> {
     }
     let config = &Config { checkpoint_bytes, ..config.clone() };
     let mut tuning = config.tuning();
+    tuning.held_back_bytes = tuning.held_back_bytes.min(store.space.held_back_bytes);
     if arguments.replay_flight {
         tuning.replay = Replay::Checked;
     }

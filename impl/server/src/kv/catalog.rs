@@ -105,15 +105,17 @@ impl Kv {
     /// Brings this node's layout up to date. Returns false if the control plane does not answer.
     pub(super) async fn refresh(&self, local: &Local) -> bool {
         let is_fresh = timeout(LOOKUP, self.registry.refresh()).await.unwrap_or(false);
+        local.has_asked.set(true);
         if let (_, Some(layout)) = self.stored_layout() {
             local.adopt(layout);
         }
         is_fresh
     }
 
-    /// A table by its name. Only a table that this node has never heard of needs the control plane.
+    /// A table by its name. Only a table that this node has never heard of needs the control plane. It is
+    /// also asked once after a start, because the table may have been deleted and created again meanwhile.
     pub(super) async fn table(&self, local: &Local, name: &str) -> Result<Table, Problem> {
-        if let Some(table) = local.layout().table_named(name) {
+        if let Some(table) = local.layout().table_named(name).filter(|_| local.has_asked.get()) {
             return Ok(table.clone());
         }
         let is_fresh = Box::pin(self.refresh(local)).await;

@@ -37,6 +37,8 @@ pub(super) struct Local {
     pub(super) driver: RefCell<Driver>,
     waiting: RefCell<BTreeMap<u64, oneshot::Sender<Result<Answer, Failure>>>>,
     requests: Cell<u64>,
+    /// Whether the node has asked the control plane for the layout since it started.
+    pub(super) has_asked: Cell<bool>,
     /// The driver may have outputs.
     wake: Notify,
 }
@@ -73,13 +75,14 @@ impl Local {
             bypassed: None,
             held_max: config.checkpoint_bytes as u64,
         };
-        let (waiting, requests, wake) = Default::default();
+        let (waiting, requests, has_asked, wake) = Default::default();
         let local = Rc::new(Self {
             node: node.clone(),
             store,
             driver: driver.into(),
             waiting,
             requests,
+            has_asked,
             wake,
         });
 
@@ -165,6 +168,7 @@ impl Local {
     async fn run(self: Rc<Self>, mut log: Log) {
         let mut ticks = interval(TICK);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let hint_bytes_max = self.driver.borrow().peer().config().hint_bytes_max;
         let stopped = self.node.stopped();
         tokio::pin!(stopped);
         while self.carry_out(&mut log) {
@@ -182,6 +186,8 @@ impl Local {
                 _ = ticks.tick(), if is_active => {
                     let mut driver = self.driver.borrow_mut();
                     log.release(&mut driver, &self.store);
+                    let is_full = self.node.disk_report().is_some_and(|disk| disk.is_full);
+                    driver.set_hint_bytes_max(if is_full { 0 } else { hint_bytes_max });
                     driver.tick(now());
                     self.node.wake_store();
                 }

@@ -1,6 +1,6 @@
 //! A leader's work on change records: delivering them to global indexes, and trimming old ones.
 
-use super::encoding;
+use super::encoding::{self, Encoder};
 use super::router::Router;
 use super::streams::read_log;
 use crate::workers;
@@ -16,14 +16,15 @@ use ringleader_table::v3;
 /// Steps after which a group goes to the back of the queue.
 const STEPS_MAX: usize = 256;
 
-fn is_trim_due(state: &NodeState, now_unix_ms: u64) -> bool {
-    state.tables().trim_due_unix_ms().is_some_and(|due| due <= now_unix_ms)
+fn trim_time(state: &NodeState, now_unix_ms: u64) -> Option<u64> {
+    state.tables().trim_time_unix_ms(now_unix_ms)
 }
 
 /// Whether [`work`] has something to do in a group.
 pub(super) fn is_due(router: &Router, group: GroupId, now_unix_ms: u64) -> bool {
-    let look =
-        |state: &NodeState| state.tables().has_index_work() || is_trim_due(state, now_unix_ms);
+    let look = |state: &NodeState| {
+        state.tables().has_index_work() || trim_time(state, now_unix_ms).is_some()
+    };
     router.node().reader(group).read_eventual(look) == Some(true)
 }
 
@@ -48,9 +49,10 @@ pub(super) async fn work(router: Router, group: GroupId) {
 async fn step(router: &Router, group: GroupId) -> Result<bool, ApiError> {
     let (node, encoder) = (router.node(), router.encoder());
     let now_unix_ms = encoder.now_unix_ms();
-    let trims = node.reader(group).read_eventual(|it| is_trim_due(it, now_unix_ms)) == Some(true);
-    if trims {
-        propose(router, group, Operation::Trim).await?;
+    let trim_time = node.reader(group).read_eventual(|it| trim_time(it, now_unix_ms)).flatten();
+    let trims = trim_time.is_some();
+    if let Some(unix_ms) = trim_time {
+        propose(router, encoder.at(unix_ms), group, Operation::Trim).await?;
     }
     let lag_ms = u64::from(encoder.index_lag_ms());
     let until_unix_ms = if lag_ms == 0 { u64::MAX } else { now_unix_ms.saturating_sub(lag_ms) };
@@ -63,8 +65,13 @@ async fn step(router: &Router, group: GroupId) -> Result<bool, ApiError> {
     Ok(trims || feeds)
 }
 
-async fn propose(router: &Router, group: GroupId, operation: Operation) -> Result<(), ApiError> {
-    let entry = router.encoder().command(v3::Operation::Changes(operation))?;
+async fn propose(
+    router: &Router,
+    encoder: Encoder,
+    group: GroupId,
+    operation: Operation,
+) -> Result<(), ApiError> {
+    let entry = encoder.command(v3::Operation::Changes(operation))?;
     match router.node().write_here(group, entry).await {
         Outcome::Done(_) => Ok(()),
         Outcome::Unknown => Err(ApiError::outcome_unknown()),
@@ -81,7 +88,7 @@ struct Leader<'r> {
 
 impl routed::Leader<Router> for Leader<'_> {
     async fn propose(&self, operation: Operation) -> Result<(), ApiError> {
-        propose(self.router, self.group, operation).await
+        propose(self.router, self.router.encoder(), self.group, operation).await
     }
 
     async fn read_log(

@@ -58,6 +58,11 @@ impl Encoder {
         self.session.is_some()
     }
 
+    /// The same, for commands that carry another time.
+    pub(super) fn at(self, now_unix_ms: u64) -> Self {
+        Self { now_unix_ms, ..self }
+    }
+
     /// The log entry of an operation.
     pub(crate) fn command(self, operation: v3::Operation) -> Result<Command, ApiError> {
         if self.has_version_3() {

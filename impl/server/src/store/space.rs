@@ -36,6 +36,8 @@ pub(crate) struct Space {
     /// The disks to watch, each with its reserve.
     pub(crate) reserves: Vec<(Volume, u64)>,
     pub(crate) checkpoint_bytes: usize,
+    /// The most commands that the log keeps for a peer that is down. Deleting data cannot free them.
+    pub(crate) held_back_bytes: usize,
     pub(super) file_bytes: u64,
     pub(super) spare_bytes: u64,
 }
@@ -65,6 +67,7 @@ impl Space {
             volume,
             reserves,
             checkpoint_bytes,
+            held_back_bytes: log_part.saturating_mul(2),
             file_bytes,
             spare_bytes: SPARE_BYTES.min(reserve / 2),
         }

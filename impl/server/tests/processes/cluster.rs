@@ -213,6 +213,10 @@ impl Cluster {
         body_of(self.exchange(id, line, "", ""))
     }
 
+    pub(crate) fn route_with(&self, id: usize, line: &str, body: &str) -> Result<Value, String> {
+        body_of(self.exchange(id, line, "", body))
+    }
+
     /// The sum of a metric's series.
     pub(crate) fn metric(&self, id: usize, name: &str) -> u64 {
         let text = self.exchange(id, "GET /metrics", "", "").unwrap();

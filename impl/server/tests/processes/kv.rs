@@ -191,6 +191,25 @@ fn one_node_serves_alone_and_then_repairs_the_others() {
 }
 
 #[test]
+fn a_restarted_node_does_not_serve_a_table_that_was_replaced_while_it_was_down() {
+    let cluster = Cluster::configure(tempfile::tempdir().unwrap(), 3, SETTINGS);
+    let [_first, _second, third] = [0, 1, 2].map(|id| cluster.start(id, &["--bootstrap"]));
+    let (mut kv, settings) = (Kv::at(&cluster.endpoint(0)), Settings::new("siblings", 3, 1, 1));
+    eventually(|| kv.create("carts", &settings));
+    eventually(|| kv.put("carts", "key", "old", &plain().w(3)));
+    drop(third);
+    eventually(|| {
+        cluster
+            .route(0, "DELETE /kv/carts")
+            .or_else(|error| error.contains(" 404 ").then_some(Value::Null).ok_or(error))
+    });
+    eventually(|| kv.create("carts", &settings));
+
+    let _third = cluster.start(2, &[]);
+    assert_eq!(Kv::at(&cluster.endpoint(2)).values("carts", "key", &plain()), [""; 0]);
+}
+
+#[test]
 fn a_repair_keeps_the_keys_that_have_no_other_copy() {
     let cluster = Cluster::configure(tempfile::tempdir().unwrap(), 3, SETTINGS);
     let mut nodes = [0, 1, 2].map(|id| Some(cluster.start(id, &["--bootstrap"])));

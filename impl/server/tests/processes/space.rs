@@ -71,6 +71,41 @@ fn set_capacity(cluster: &Cluster, id: usize, bytes: u64) {
     std::fs::rename(cluster.path("next"), cluster.path(format!("faults-{id}"))).unwrap();
 }
 
+#[test]
+fn the_log_that_is_kept_for_a_stopped_node_does_not_fill_a_small_disk() {
+    let cluster = Cluster::configure(tempfile::tempdir().unwrap(), 3, SETTINGS);
+    let [_first, _second, third] = [0, 1, 2].map(|id| {
+        set_capacity(&cluster, id, 150_000_000);
+        cluster.start(id, &["--bootstrap", "--inject-faults", &format!("faults-{id}")])
+    });
+    cluster.create_table("small");
+    third.stop();
+    for _ in 0..800 {
+        cluster.call(0, "PutItem", &put("small", 0));
+    }
+}
+
+#[test]
+fn a_node_whose_disk_is_full_takes_no_hints() {
+    let settings = format!("{SETTINGS}\ndisk_reserve_bytes = 500000000\nkv_timeout_ms = 300");
+    let cluster = Cluster::configure(tempfile::tempdir().unwrap(), 3, &settings);
+    let [_first, _second, third] = [(0, 1 << 30), (1, 1 << 28), (2, 1 << 30)].map(|(id, bytes)| {
+        set_capacity(&cluster, id, bytes);
+        cluster.start(id, &["--bootstrap", "--inject-faults", &format!("faults-{id}")])
+    });
+    eventually(|| cluster.route_with(0, "PUT /kv/carts", r#"{"n": 1, "r": 1, "w": 1}"#));
+    drop(third);
+    let hints =
+        |id| cluster.route(id, "GET /ringleader/kv").unwrap()["hint_bytes"].as_u64().unwrap();
+    let mut key = 0;
+    eventually(|| {
+        key += 1;
+        let _ = cluster.route(key % 2, &format!("PUT /kv/carts/{key}?sloppy=true"));
+        (key >= 30 && hints(0) > 0).then_some(()).ok_or(format!("no hint after {key} puts"))
+    });
+    assert_eq!(hints(1), 0);
+}
+
 /// Waits until a node refuses a request because the disk of node 2 is full.
 fn await_refusal(mut request: impl FnMut() -> Result<Value, String>) {
     eventually(|| match request() {

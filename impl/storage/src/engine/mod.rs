@@ -183,6 +183,10 @@ pub trait Engine {
         false
     }
 
+    /// Hints that the next log entry could not be evaluated because a read is pending. Until it is applied, the
+    /// engine's cache grows as far as needed to hold everything that it reads.
+    fn note_pending_entry(&self) {}
+
     /// Whether disk space is scarce, so that background work which takes more of it should wait. Replicas
     /// differ in this, so it may decide what is proposed, but never what a command does.
     fn is_short_of_space(&self) -> bool {

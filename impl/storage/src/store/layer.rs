@@ -251,9 +251,10 @@ impl Layers {
         }
     }
 
-    /// Removes the oldest cache layer if the cache is over its limits.
-    pub(super) fn evict(&mut self, bytes_max: usize) -> Option<Layer> {
-        let is_over = self.cache.len() > CACHE_LAYERS_MAX || self.cache_bytes() > bytes_max;
+    /// Removes the oldest cache layer if the cache is over its limits. It may have more layers for `growth_bytes`.
+    pub(super) fn evict(&mut self, bytes_max: usize, growth_bytes: usize) -> Option<Layer> {
+        let layers_max = CACHE_LAYERS_MAX + growth_bytes / self.layer_bytes;
+        let is_over = self.cache.len() > layers_max || self.cache_bytes() > bytes_max;
         is_over.then(|| self.cache.pop_back())?
     }
 }

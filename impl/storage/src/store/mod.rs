@@ -50,6 +50,7 @@ mod schedule;
 mod snapshot;
 mod span;
 mod view;
+mod working_set;
 
 use std::cell::{Cell, OnceCell, RefCell};
 use std::fmt;
@@ -71,9 +72,9 @@ use self::error::{Result, guarded};
 use self::layer::Layers;
 use self::layout::Space;
 use self::maintenance::Maintenance;
-use self::options::WORKING_SET_BYTES;
 use self::schedule::{Queues, Schedule};
 use self::span::Span;
+use self::working_set::WORKING_SET_BYTES;
 use crate::disk::{Disk, Volume};
 
 /// The format version that this release writes. Versions 1 and 2 are those of
@@ -237,6 +238,7 @@ impl Store {
     pub fn remove_view(&self, id: u64) {
         let mut state = self.0.state.borrow_mut();
         state.catalog.remove_view(id);
+        state.schedule.working_set.end_waiting(id);
         state.request_flush();
     }
 

@@ -2,10 +2,6 @@
 
 use std::hash::{BuildHasher, RandomState};
 
-/// The cache may grow to this size, whatever the budget, while calls are waiting for fetches. It holds
-/// everything that one command or page reads, so a repeated call always gets further.
-pub(super) const WORKING_SET_BYTES: usize = 32 << 20;
-
 /// The default of [`StoreOptions::file_bytes`]. Each file is synced as a whole, which delays the log.
 const FILE_BYTES: u64 = 32 << 20;
 

@@ -7,8 +7,8 @@ use super::error::{Result, StoreError};
 use super::fetch::Misses;
 use super::flush::{DELETED_RANGES_MAX, Flush, SharedFlush};
 use super::job::{Compacted, Compaction, Job, JobDone, Outcome, Retired, Work};
-use super::options::WORKING_SET_BYTES;
 use super::snapshot::PartReads;
+use super::working_set::{WORKING_SET_BYTES, WorkingSet};
 use super::{State, Store};
 
 /// Flushes wait for compaction at this many runs in level 0. The delta then fills, which slows writers.
@@ -76,6 +76,7 @@ pub(super) struct Schedule {
     pub(super) wanted_version: u64,
     pub(super) flushes: u64,
     pub(super) fetches: u64,
+    pub(super) working_set: WorkingSet,
     flushing: Option<Flushing>,
     compacting: Compacting,
     /// The number of pending reads when the last flush finished.
@@ -215,7 +216,11 @@ impl State {
     fn evict(&mut self, bytes_min: usize, queues: &mut Queues) {
         let dirty = self.layers.delta_bytes() + self.layers.frozen_bytes();
         let left = self.options.memory_bytes.saturating_sub(self.options.backend_bytes() + dirty);
-        while let Some(layer) = self.layers.evict(left.max(bytes_min)) {
+        let growth = self.schedule.working_set.growth_bytes();
+        let bytes_max =
+            if growth == 0 { left.max(bytes_min) } else { left.max(WORKING_SET_BYTES) + growth };
+        while let Some(layer) = self.layers.evict(bytes_max, growth) {
+            self.schedule.working_set.note_evicted(layer.bytes());
             queues.retired.push(Box::new(layer));
         }
     }

@@ -137,6 +137,7 @@ impl Engine for View {
             }
             write(&mut state.layers, &view.live.layout, changes);
             view.live.applied = index;
+            state.schedule.working_set.end_waiting(self.id);
             state.catalog.view_changed(self.id, view);
             Ok(())
         })
@@ -243,6 +244,10 @@ impl Engine for View {
 
     fn is_pending(error: &StoreError) -> bool {
         matches!(error, StoreError::Pending)
+    }
+
+    fn note_pending_entry(&self) {
+        self.store.0.state.borrow_mut().schedule.working_set.note_attempt(self.id);
     }
 
     fn is_short_of_space(&self) -> bool {

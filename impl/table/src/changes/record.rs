@@ -13,6 +13,9 @@ use ringleader_storage::engine::Engine;
 use serde::{Deserialize, Serialize};
 use std::ops::{Bound, Range};
 
+/// The age below which no record is removed to free a full disk.
+const EARLY_TRIM_AGE_MS: u64 = 10_000;
+
 /// The weight of undelivered records at which a partition throttles writes that would add one.
 pub(super) const BACKLOG_BYTES_MAX: u64 = 32 << 20;
 
@@ -141,6 +144,35 @@ impl<E: Engine> Tables<E> {
         let streams = changes.streams.values().filter_map(|it| it.stream.disabled_unix_ms);
         let oldest = records.chain(shards).chain(streams).min()?;
         Some(oldest.saturating_add(RETENTION_MS + TRIM_DELAY_MS))
+    }
+
+    /// The time from which the oldest stream record or stream of a deleted table is kept, if there is one.
+    pub(crate) fn oldest_of_deleted_tables(&self) -> Option<u64> {
+        self.oldest_kept(|table| self.by_id(table).is_none())
+    }
+
+    fn oldest_kept(&self, is_wanted: impl Fn(TableId) -> bool) -> Option<u64> {
+        let heads = self.changes.heads.iter().filter(|(table, _)| is_wanted(**table));
+        let streams = self.changes.streams.values().filter(|it| is_wanted(it.table_id));
+        let disabled = streams.filter_map(|it| it.stream.disabled_unix_ms);
+        heads.filter_map(|(_, head)| head.oldest_unix_ms).chain(disabled).min()
+    }
+
+    /// The time with which a leader should propose [`Operation::Trim`](super::Operation::Trim) now, if at all.
+    /// While a disk is full it lies ahead, so that the streams of deleted tables end early, but never so far that
+    /// another table loses a record.
+    #[must_use]
+    pub fn trim_time_unix_ms(&self, now_unix_ms: u64) -> Option<u64> {
+        if self.trim_due_unix_ms().is_some_and(|due| due <= now_unix_ms) {
+            return Some(now_unix_ms);
+        }
+        let deleted =
+            self.oldest_of_deleted_tables().filter(|_| self.engine().is_short_of_space())?;
+        let of_others = self.oldest_kept(|table| self.by_id(table).is_some());
+        // A record that is proposed at the same time may be a little older than this clock.
+        let horizon =
+            of_others.unwrap_or(u64::MAX).min(now_unix_ms.saturating_sub(EARLY_TRIM_AGE_MS));
+        (deleted < horizon).then(|| horizon.saturating_add(RETENTION_MS))
     }
 
     pub(super) fn trim(&self, draft: &mut Draft) -> Result<(), Stop<E::Error>> {

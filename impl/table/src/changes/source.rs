@@ -148,13 +148,22 @@ impl<E: Engine> Tables<E> {
             serial: feed.serial,
         };
         let is_scanning = feeds.values().any(|it| matches!(it.backfill, Backfill::Scanning(_)));
+        // An acknowledgement goes on with the backfill, unless the backlog is too long for that. So while a disk is
+        // full, records are delivered only as far as such a backlog remains.
+        let waits = is_scanning
+            && self.engine().is_short_of_space()
+            && head.backlog_bytes < 2 * BACKFILL_BACKLOG_BYTES_MAX;
         Ok(Some(Work {
             name: table.definition.name.clone(),
             table: table.id,
             range,
             handover: head.log.handover(),
-            batch: self.batch(table, feeds, range.first(), until_unix_ms)?,
-            can_backfill: is_scanning && head.backlog_bytes < BACKFILL_BACKLOG_BYTES_MAX,
+            batch: if waits {
+                None
+            } else {
+                self.batch(table, feeds, range.first(), until_unix_ms)?
+            },
+            can_backfill: is_scanning && !waits && head.backlog_bytes < BACKFILL_BACKLOG_BYTES_MAX,
             filled: filled.map(id).collect(),
         }))
     }

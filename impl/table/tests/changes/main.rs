@@ -134,6 +134,31 @@ fn records_are_kept_for_a_day_and_outlive_their_table() {
 }
 
 #[test]
+fn a_full_disk_ends_the_stream_of_a_deleted_table_and_of_no_other() {
+    with_shop(BOTH, |groups| {
+        let (label, disk) = (label(groups), groups.all[HOME].engine().store().clone());
+        for at in 0..600 {
+            store(groups, &key("ann", at));
+        }
+        disk.set_short_of_space(true);
+        assert_eq!(groups.all[HOME].trim_time_unix_ms(60_000), None);
+        disk.set_short_of_space(false);
+        groups.apply(HOME, Command::DeleteTable(shop::name("orders")));
+        groups.settle();
+        assert_eq!(groups.all[HOME].trim_time_unix_ms(60_000), None);
+        assert_eq!(groups.all[HOME].next_maintenance(60_000).unwrap(), Some(62_000));
+        assert_eq!(groups.records(label).len(), 600);
+
+        disk.set_short_of_space(true);
+        while let Some(unix_ms) = groups.all[HOME].trim_time_unix_ms(60_000) {
+            groups.now_unix_ms = unix_ms;
+            groups.change(HOME, Operation::Trim);
+        }
+        assert_eq!(shop::contents(groups.all[HOME].engine()), BTreeMap::new());
+    });
+}
+
+#[test]
 fn the_partitions_of_a_deleted_table_are_kept_as_long_as_its_stream() {
     with_shop(BOTH, |groups| {
         groups.fork(source(None), MIDDLE);
@@ -243,6 +268,39 @@ fn an_index_is_active_once_every_partition_has_filled_it() {
         groups.settle();
         assert_eq!(index_status(groups, "added"), TableStatus::Active);
         assert_eq!((groups.scan(Some("added")).len(), stored_records(groups)), (1_200, 0));
+    });
+}
+
+#[test]
+fn while_a_disk_is_full_a_backfill_waits_and_deletes_are_not_throttled() {
+    with_shop(None, |groups| {
+        let text = AttributeValue::S("x".repeat(400_000));
+        let large = |at| order("ann", at, [("state", "open".into()), ("text", text.clone())]);
+        for at in 0..100 {
+            store(groups, &large(at));
+        }
+        groups.fork(source(None), MIDDLE);
+        add_index(groups, "state");
+        groups.send_schema();
+        let disk = groups.all[1].engine().store().clone();
+        disk.set_short_of_space(true);
+        for at in 2..100 {
+            assert!(!is_rejected(&groups.write(&key("ann", at), delete("ann", at))));
+            let work = groups.work(1).unwrap();
+            assert!(!work.can_backfill);
+            if work.batch.is_some() {
+                groups.feed(1);
+            }
+        }
+        let deliveries = groups.sent.iter().map(|it| Operation::Deliver(it.clone()));
+        assert!(
+            deliveries
+                .map(v3::Operation::Changes)
+                .all(|it| !it.adds_data() && it.may_use_reserve())
+        );
+        disk.set_short_of_space(false);
+        groups.settle();
+        assert_eq!(groups.scan(Some("added")).len(), 2);
     });
 }
 

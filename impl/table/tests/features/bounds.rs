@@ -325,6 +325,23 @@ fn the_outbox_omits_the_place_of_an_item_that_is_too_long_for_its_index() {
 }
 
 #[test]
+fn a_delete_writes_no_tombstone_for_a_place_that_is_too_long_for_its_index() {
+    let disk: Arc<dyn Disk> = Arc::new(SimulatedDisk::new());
+    let store = Store::open_on(&disk, StoreOptions::default()).unwrap();
+    store.blocking(|| {
+        let mut tables = Tables::open(store.view(0)).unwrap();
+        run(&mut tables, &Command::CreateTable(shop()));
+        run_v2(&mut tables, put(&large(1)));
+        let create = IndexUpdate::Create(global("by-text", "text", IndexProjection::KeysOnly));
+        run_v2(&mut tables, Command::UpdateTable(update(vec![create])));
+        while maintain(&mut tables, 0) {}
+        store.flush().unwrap();
+        run_v2(&mut tables, delete("ann", 1));
+        assert!(store.stats().delta_bytes < 10_000);
+    });
+}
+
+#[test]
 fn a_backfill_waits_for_disk_space_and_other_tasks_do_not() {
     let disk: Arc<dyn Disk> = Arc::new(SimulatedDisk::new());
     let store = Store::open_on(&disk, StoreOptions::default()).unwrap();
@@ -343,6 +360,28 @@ fn a_backfill_waits_for_disk_space_and_other_tasks_do_not() {
     run_v2(&mut tables, Command::DeleteTable(name("orders")));
     while maintain(&mut tables, 0) {}
     assert!(contents(tables.engine()).len() < 10);
+}
+
+#[test]
+fn a_transaction_that_reads_more_than_the_cache_holds_is_applied() {
+    let disk: Arc<dyn Disk> = Arc::new(SimulatedDisk::new());
+    let store = Store::open_on(&disk, StoreOptions::new(1 << 20, 1)).unwrap();
+    let mut tables = store.blocking(|| Tables::open(store.view(0)).unwrap());
+    store.blocking(|| {
+        run(&mut tables, &Command::CreateTable(shop()));
+        let text = "x".repeat(400_000);
+        for number in 0..100 {
+            run_v2(&mut tables, put(&order("ann", number, [("text", text.as_str().into())])));
+        }
+    });
+    store.run_jobs().unwrap();
+    let command = v2::Command::new(checks(100, &exists("text")), 0);
+    while tables.apply_v2(tables.applied().next(), &command).is_err() {
+        assert!(store.misses() < 500, "each attempt gets further");
+        store.run_jobs().unwrap();
+    }
+    store.run_jobs().unwrap();
+    assert!(store.stats().cache_bytes <= 32 << 20);
 }
 
 #[test]

@@ -311,6 +311,11 @@ impl Peer {
         &self.config
     }
 
+    /// Changes [`Config::hint_bytes_max`]. Hints that are stored stay.
+    pub fn set_hint_bytes_max(&mut self, bytes: u64) {
+        self.config.hint_bytes_max = bytes;
+    }
+
     /// The latest layout that this node knows.
     #[must_use]
     pub fn layout(&self) -> &Arc<Layout> {
