@@ -10,9 +10,7 @@ mod answer;
 mod names;
 mod request;
 
-pub use answer::{
-    encode_iterator, encode_iterator_in, encode_records, encode_stream, encode_streams,
-};
+pub use answer::{encode_iterator, encode_records, encode_stream, encode_streams};
 pub(crate) use names::label_text;
 pub use names::{ITERATOR_LIFETIME_MS, SequenceNumber, ShardIterator, StreamName, shard_text};
 pub(crate) use request::translate;

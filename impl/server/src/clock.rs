@@ -13,7 +13,8 @@ use ringleader_node::{CallError, Node};
 use ringleader_state::NodeState;
 use rustix::time::{ClockId, clock_gettime};
 use serde::{Deserialize, Serialize};
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeSet;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use tokio::task::{JoinSet, spawn_local};
 use tokio::time::{Instant, sleep, timeout};
@@ -44,6 +45,8 @@ thread_local! {
     static REFERENCE: Cell<Option<i64>> = const { Cell::new(None) };
     static IS_CHECKED: Cell<bool> = const { Cell::new(true) };
     static IS_DISPUTED: Cell<bool> = const { Cell::new(false) };
+    /// The peers that lacked the service when they were last asked.
+    static EARLIER_PEERS: RefCell<BTreeSet<NodeId>> = const { RefCell::new(BTreeSet::new()) };
 }
 
 /// What a node says about the time, in milliseconds since 1970.
@@ -69,6 +72,16 @@ pub(crate) fn is_checked() -> bool {
 /// Why the clock is not checked although peers have answered, if that is so.
 pub(crate) fn dispute() -> Option<&'static str> {
     IS_DISPUTED.get().then_some(DISPUTED)
+}
+
+/// Whether a peer runs a release from before clocks were compared. No feature level separates the two.
+pub(crate) fn has_peer_of_earlier_release() -> bool {
+    EARLIER_PEERS.with_borrow(|peers| !peers.is_empty())
+}
+
+/// Records whether a peer runs such a release.
+pub(crate) fn note_release(peer: NodeId, is_earlier: bool) {
+    EARLIER_PEERS.with_borrow_mut(|it| if is_earlier { it.insert(peer) } else { it.remove(&peer) });
 }
 
 /// How far the node's own clock is ahead of the reference, in the text format of Prometheus.
@@ -147,6 +160,7 @@ fn report(is_off: bool) {
 async fn compare(node: &Node<NodeState>, turn: usize) {
     let mut peers = node.peers();
     let is_alone = peers.is_empty();
+    EARLIER_PEERS.with_borrow_mut(|earlier| earlier.retain(|peer| peers.contains(peer)));
     peers.retain(|&peer| node.is_reachable(peer));
     if peers.is_empty() {
         let status = node.report(GroupId(0)).map(|it| it.status);
@@ -207,9 +221,13 @@ enum Answer {
 async fn ask(node: Node<NodeState>, peer: NodeId) -> Option<Answer> {
     let sent = since_boot_ms();
     let answer = match timeout(ANSWER_MAX, node.call(peer, SERVICE, Bytes::new())).await.ok()? {
-        Err(CallError::NotSent) if node.is_reachable(peer) => return Some(Answer::EarlierRelease),
+        Err(CallError::NotSent) if node.is_reachable(peer) => {
+            note_release(peer, true);
+            return Some(Answer::EarlierRelease);
+        }
         answer => answer.ok()?,
     };
+    note_release(peer, false);
     let Reading { own, checked } = serde_json::from_slice(&answer).ok()?;
     let at = sent.midpoint(since_boot_ms());
     Some(Answer::Offsets { own: offset_of(own, at), checked: checked.map(|it| offset_of(it, at)) })

@@ -111,13 +111,23 @@ async fn page(
     next_token: Option<String>,
     capacity: ReturnCapacity,
 ) -> Result<String, ApiError> {
-    let table = backend.table(&bound.statement.table, bound.consistent_read).await?;
-    let (checksum, size) = (bound.checksum, bound.size);
-    let planning = backend.compute(size, move || {
-        let Verb::Select(selection) = &bound.statement.verb else { unreachable!("it is a read") };
-        select::plan(&bound, selection, &table, capacity)
-    });
-    let (plan, rows) = planning.await?;
+    let (checksum, size, bound) = (bound.checksum, bound.size, Arc::new(bound));
+    let plan = async |consistent| -> Result<_, ApiError> {
+        let table = backend.table(&bound.statement.table, consistent).await?;
+        let bound = Arc::clone(&bound);
+        let planning = backend.compute(size, move || {
+            let Verb::Select(selection) = &bound.statement.verb else {
+                unreachable!("it is a read")
+            };
+            select::plan(&bound, selection, &table, capacity)
+        });
+        planning.await
+    };
+    let (plan, rows) = match plan(bound.consistent_read).await {
+        // Only the current schema may refuse a statement.
+        Err(error) if error.status() < 500 && !bound.consistent_read => plan(true).await?,
+        planned => planned?,
+    };
     let position = next_token.map(|token| Position::decode(&token, checksum, plan.len()));
     let mut position = position.transpose()?.unwrap_or_default();
     let (mut items, mut sums, mut bytes) = (Vec::new(), Vec::new(), 0);
@@ -233,14 +243,25 @@ async fn batch(
     capacity: ReturnCapacity,
 ) -> Result<String, ApiError> {
     let consistent = statements.iter().flatten().any(needs_latest);
-    let (mut catalogue, mut keys) = (Catalogue::default(), BTreeSet::new());
+    let (mut catalogue, mut current, mut keys) =
+        (Catalogue::default(), Catalogue::default(), BTreeSet::new());
     let (mut names, mut compiled) = (Vec::new(), Vec::new());
     for bound in statements {
         let name = bound.as_ref().ok().map(|bound| bound.statement.table.clone());
         let compiling = async {
             let bound = bound?;
-            let table = catalogue.table(backend, &bound.statement.table, consistent).await?;
-            compile(backend, bound, table, capacity, "BatchExecuteStatement").await
+            let (name, operation) = (&bound.statement.table, "BatchExecuteStatement");
+            if !consistent {
+                let table = catalogue.table(backend, name, false).await?;
+                // Only the current schema may refuse a statement.
+                if let Ok(single) =
+                    compile(backend, bound.clone(), table, capacity, operation).await
+                {
+                    return Ok(single);
+                }
+            }
+            let table = current.table(backend, name, true).await?;
+            compile(backend, bound, table, capacity, operation).await
         };
         let single = compiling.await;
         if let Ok((_, key)) = &single

@@ -110,12 +110,6 @@ fn push_shard(out: &mut String, shard: &Shard) {
 
 /// The body of the answer to `GetShardIterator`.
 #[must_use]
-pub fn encode_iterator_in(iterator: &ShardIterator, place: &Place) -> Vec<u8> {
-    body(|members| members.text("ShardIterator", &iterator.text_in(place)))
-}
-
-/// [`encode_iterator_in`] without the stream's resource name in front. `GetRecords` takes both forms.
-#[must_use]
 pub fn encode_iterator(iterator: &ShardIterator) -> Vec<u8> {
     body(|members| members.text("ShardIterator", &iterator.text()))
 }
@@ -134,7 +128,7 @@ pub fn encode_records(
             push_object(out, |members| push_record(members, details, shard, record, place));
         });
         if let Some(next) = next {
-            members.text("NextShardIterator", &next.text_in(place));
+            members.text("NextShardIterator", &next.text());
         }
     })
 }

@@ -174,6 +174,8 @@ pub struct ShardIterator {
     pub position: Option<u64>,
     /// When it was given out, in milliseconds since 1970.
     pub issued_unix_ms: u64,
+    /// The resource name of the stream, if the iterator's text begins with it.
+    arn: Option<String>,
 }
 
 impl ShardIterator {
@@ -185,23 +187,33 @@ impl ShardIterator {
         position: Option<u64>,
         now_unix_ms: u64,
     ) -> Self {
-        let table_id = stream.table_id;
-        Self { stream: stream.into(), table_id, shard, position, issued_unix_ms: now_unix_ms }
+        let (table_id, issued_unix_ms) = (stream.table_id, now_unix_ms);
+        Self { stream: stream.into(), table_id, shard, position, issued_unix_ms, arn: None }
+    }
+
+    /// Makes the iterator's text begin with the resource name of its stream, as on AWS. `GetRecords` takes both
+    /// forms.
+    #[must_use]
+    pub fn with_arn(self, place: &Place) -> Self {
+        Self { arn: Some(self.stream.arn(place)), ..self }
+    }
+
+    /// The text that a client gets.
+    pub(super) fn text(&self) -> String {
+        match &self.arn {
+            Some(arn) => format!("{arn}|1|{}", self.encoded_fields()),
+            None => self.encoded_fields(),
+        }
     }
 
     /// Its fields and their checksum, in base 64.
-    pub(super) fn text(&self) -> String {
+    fn encoded_fields(&self) -> String {
         let Self { stream: StreamName { table, label }, table_id, issued_unix_ms, .. } = self;
         let position = self.position.map(|it| it.to_string()).unwrap_or_default();
         let (id, shard) = (table_id.0, shard_text(self.shard));
         let fields = format!("1|{table}|{label}|{id}|{shard}|{position}|{issued_unix_ms}");
         let checksum = crc32fast::hash(fields.as_bytes()).to_be_bytes();
         URL_SAFE_NO_PAD.encode([&checksum, fields.as_bytes()].concat())
-    }
-
-    /// The same after the resource name of its stream, as on AWS.
-    pub(super) fn text_in(&self, place: &Place) -> String {
-        format!("{}|1|{}", self.stream.arn(place), self.text())
     }
 
     /// Either form, and the account that it names, if any.
@@ -223,6 +235,7 @@ impl ShardIterator {
             shard: parse_shard(shard)?,
             position: position.parse().ok(),
             issued_unix_ms: issued.parse().ok()?,
+            arn: None,
         };
         (iterator.text() == text).then_some(iterator)
     }
@@ -286,11 +299,13 @@ mod tests {
             shard: ShardId::new(6, Token(u128::MAX)),
             position: Some(7),
             issued_unix_ms: 8,
+            arn: None,
         };
         let text = iterator.text();
         assert!(text.len() <= 2_048 && shard_text(iterator.shard).len() <= 65);
         assert_eq!(ShardIterator::parse_any(&text), Some((None, iterator.clone())));
-        let (place, whole) = (Place::default(), iterator.text_in(&Place::default()));
+        let place = Place::default();
+        let whole = iterator.clone().with_arn(&place).text();
         assert!(whole.starts_with("arn:aws:dynamodb:") && whole.len() <= 2_048, "{whole}");
         let parsed = ShardIterator::parse_any(&whole);
         assert_eq!(parsed, Some((Some(place.account.as_str()), iterator.clone())));

@@ -25,11 +25,17 @@ const ACCEPTED: &[&str] = &[
 const ODD: &[&str] = &["", "'", "\"", "\"\"", "''", "--", "/*", "é", ".", "1e400", "1.", ";", "`"];
 
 /// A table with one item, which checks what it is asked.
-struct OneItem;
+struct OneItem {
+    /// Whether an eventual read of the schema finds an earlier table with another key.
+    is_behind: bool,
+}
 
 impl Backend for OneItem {
-    async fn table(&self, _: &TableName, _: bool) -> Result<TableDetails, ApiError> {
-        let (definition, id) = (table(), TableId(1));
+    async fn table(&self, _: &TableName, consistent: bool) -> Result<TableDetails, ApiError> {
+        let (mut definition, id) = (table(), TableId(1));
+        if self.is_behind && !consistent {
+            definition.key_schema.partition.kind = ringleader_item::KeyKind::N;
+        }
         let description =
             TableDescription { definition, id, created_unix_ms: 0, expiry_attribute: None };
         Ok(TableReport::from(description).into())
@@ -63,10 +69,14 @@ impl Backend for OneItem {
 }
 
 fn execute(operation: &str, body: &Value) -> Result<Value, ApiError> {
+    execute_on(&OneItem { is_behind: false }, operation, body)
+}
+
+fn execute_on(backend: &OneItem, operation: &str, body: &Value) -> Result<Value, ApiError> {
     let target = format!("DynamoDB_20120810.{operation}");
     let call = parse_call(&target, body.to_string().as_bytes(), Wording::Latest)?;
     let Call::Statements(statements) = call else { panic!("{call:?}") };
-    let executing = std::pin::pin!(statements.execute(&OneItem));
+    let executing = std::pin::pin!(statements.execute(backend));
     let Poll::Ready(answer) = executing.poll(&mut Context::from_waker(Waker::noop())) else {
         panic!("nothing here waits")
     };
@@ -95,6 +105,17 @@ fn the_statements_to_start_from_are_accepted() {
     for text in ACCEPTED {
         let [single, transaction, _] = answers(text);
         assert!(single.is_ok() || transaction.is_ok(), "{text}: {single:?}");
+    }
+}
+
+#[test]
+fn the_schema_of_a_lagging_replica_refuses_no_select() {
+    let statement = json!({"Statement": "SELECT * FROM abc WHERE p = 'x'"});
+    let batch = json!({"Statements": [statement]});
+    for (operation, body) in [("ExecuteStatement", &statement), ("BatchExecuteStatement", &batch)] {
+        let expected = execute(operation, body).unwrap();
+        assert!(!expected.to_string().contains("Error"), "{expected}");
+        assert_eq!(execute_on(&OneItem { is_behind: true }, operation, body), Ok(expected));
     }
 }
 

@@ -109,7 +109,7 @@ impl Server {
             (&Method::OPTIONS, "/") if parts.headers.contains_key(ORIGIN) => {
                 return preflight(&parts.headers);
             }
-            _ if let Some(response) = other_service::refusal(&parts) => return response,
+            (_, "/") if let Some(response) = other_service::refusal(&parts) => return response,
             (&Method::GET, "/") => {
                 let host = parts.headers.get(HOST).and_then(|it| it.to_str().ok());
                 let text = format!("healthy: {} ", host.unwrap_or(&self.service.endpoint));
@@ -117,6 +117,8 @@ impl Server {
             }
             _ => match self.answer_admin(&parts, (ends, activity)).await {
                 Some(response) => return response,
+                // A monitoring system may sign its requests to our own routes for any service.
+                None if let Some(response) = other_service::refusal(&parts) => return response,
                 None => {
                     (StatusCode::NOT_FOUND, "text/xml", "<UnknownOperationException/>\n".into())
                 }

@@ -113,19 +113,22 @@ impl Service {
         let (mut progress, mut retries) = (Progress::default(), Retries::default());
         let mut is_checked = false;
         while !left.is_empty() {
+            let groups = self.groups_of(&left);
+            let bytes = left.values().flatten().map(size::of_batched).sum();
+            let is_divided =
+                bytes > BATCH_PART_BYTES_MAX || groups.iter().any(|it| *it != groups[0]);
+            // The check sees the writes in the client's order, so it reports the error that one group would.
+            if is_divided && !is_checked {
+                self.check_whole(BatchWrite { tables: left.clone(), ..batch.clone() }, bytes)
+                    .await?;
+                is_checked = true;
+                continue;
+            }
             let mut parts = Vec::new();
-            for (group, tables) in self.writes_by_group(std::mem::take(&mut left)) {
+            for (group, tables) in writes_by_group(std::mem::take(&mut left), groups) {
                 let mut of_group = parts_of(BatchWrite { tables, ..batch.clone() }).into_iter();
                 parts.extend(of_group.next().map(|first| (group, first)));
                 of_group.for_each(|later| merge_writes(&mut left, later.tables));
-            }
-            if !is_checked && (parts.len() > 1 || !left.is_empty()) {
-                let mut tables = left.clone();
-                for (_, part) in &parts {
-                    merge_writes(&mut tables, part.tables.clone());
-                }
-                self.check_whole(BatchWrite { tables, ..batch.clone() }).await?;
-                is_checked = true;
             }
             let writing =
                 parts.into_iter().map(|(group, part)| write_part(self.router.clone(), group, part));
@@ -150,19 +153,14 @@ impl Service {
         Ok(Answer::BatchWriteItem { unprocessed, collections, consumed, called })
     }
 
-    fn writes_by_group(&self, tables: Writes) -> BTreeMap<GroupId, Writes> {
-        let mut parts: BTreeMap<_, Writes> = BTreeMap::new();
-        for (table, writes) in tables {
-            for write in writes {
-                let group = self.router.group_of(&Target::of_batched(&table, &write));
-                parts.entry(group).or_default().entry(table.clone()).or_default().push(write);
-            }
-        }
-        parts
+    /// The group of each write, in order.
+    fn groups_of(&self, tables: &Writes) -> Vec<GroupId> {
+        let writes = tables.iter().flat_map(|(table, all)| all.iter().map(move |it| (table, it)));
+        writes.map(|(table, it)| self.router.group_of(&Target::of_batched(table, it))).collect()
     }
 
     /// Refuses before any part is written what a table would refuse in one of them.
-    async fn check_whole(&self, whole: BatchWrite) -> Result<(), ApiError> {
+    async fn check_whole(&self, whole: BatchWrite, bytes: usize) -> Result<(), ApiError> {
         let reading = whole.tables.iter().map(|(name, writes)| {
             // The partition that is asked is one that the batch needs anyway.
             let first = writes.first().zip(self.router.cached_schema(name));
@@ -175,7 +173,6 @@ impl Service {
         });
         let schemas = concurrently(reading.collect()).await.into_iter();
         let schemas = schemas.collect::<Result<BTreeMap<_, _>, _>>()?;
-        let bytes = whole.tables.values().flatten().map(size::of_batched).sum();
         let checking = workers::run(bytes, move || {
             check_batch_with(&whole, |name| {
                 let schema = schemas.get(name).map(|it| (&it.description, &it.options));
@@ -184,6 +181,16 @@ impl Service {
         });
         Ok(checking.await?)
     }
+}
+
+fn writes_by_group(tables: Writes, groups: Vec<GroupId>) -> BTreeMap<GroupId, Writes> {
+    let (mut parts, mut groups) = (BTreeMap::<_, Writes>::new(), groups.into_iter());
+    for (table, writes) in tables {
+        for (write, group) in writes.into_iter().zip(&mut groups) {
+            parts.entry(group).or_default().entry(table.clone()).or_default().push(write);
+        }
+    }
+    parts
 }
 
 /// The answer of a group to some writes, as from [`Router::write_in`].

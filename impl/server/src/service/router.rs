@@ -217,7 +217,7 @@ impl Router {
     }
 
     /// Forgets a table, so that its next request goes to its home group.
-    fn forget(&self, table: &TableName) {
+    pub(crate) fn forget(&self, table: &TableName) {
         if self.0.tables.borrow_mut().remove(table).is_some() {
             self.0.partitions.borrow_mut().retain(|_, link| link.table.as_ref() != Some(table));
             increment(&self.0.generation);

@@ -6,9 +6,9 @@
 use super::encoding::not_understood;
 use super::router::{Consistency, Key, Retries, Router, Target, concurrently};
 use super::{Service, unix_ms};
-use crate::workers;
+use crate::{clock, workers};
 use ringleader_api::streams::{
-    ShardIterator, ShardPage, Start, StreamName, StreamRequest, StreamStatus, encode_iterator_in,
+    ShardIterator, ShardPage, Start, StreamName, StreamRequest, StreamStatus, encode_iterator,
     encode_records, encode_stream, encode_streams,
 };
 use ringleader_api::{ApiError, ErrorKind};
@@ -208,7 +208,18 @@ impl Service {
         if position.is_some_and(|position| position < found.trimmed.min(end)) {
             return Err(ApiError::trimmed());
         }
-        Ok(encode_iterator_in(&ShardIterator::new(&stream, id, position, unix_ms()), &self.place))
+        Ok(encode_iterator(&self.issue(&stream, id, position)))
+    }
+
+    /// A new iterator. Any node may get the next request, and an earlier release refuses an iterator with an ARN.
+    fn issue(
+        &self,
+        stream: &StreamDetails,
+        shard: ShardId,
+        position: Option<u64>,
+    ) -> ShardIterator {
+        let iterator = ShardIterator::new(stream, shard, position, unix_ms());
+        if clock::has_peer_of_earlier_release() { iterator } else { iterator.with_arn(&self.place) }
     }
 
     /// The position of the first of these records that is not older than a time, or the position after them. Times
@@ -264,8 +275,7 @@ impl Service {
                 return Err(not_understood());
             }
         };
-        let next =
-            page.next.map(|next| ShardIterator::new(&page.stream, shard, Some(next), unix_ms()));
+        let next = page.next.map(|next| self.issue(&page.stream, shard, Some(next)));
         let images = page.records.iter().flat_map(|record| record.old.iter().chain(&record.new));
         let (bytes, place) = (images.map(|it| it.as_bytes().len()).sum(), self.place.clone());
         let encode =

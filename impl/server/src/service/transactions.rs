@@ -66,7 +66,19 @@ impl Service {
         while let Some(group) = self.only_group(&targets) {
             let sent = TransactWrite { capacity, ..write.clone() };
             let command = Command::Transact { write: sent, fingerprint, now_unix_ms: unix_ms() };
-            if let Some(answer) = self.router.write_in(group, command.into()).await? {
+            let answer = match self.router.write_in(group, command.into()).await {
+                // A group that has given the first item away checks the request without knowing its token.
+                Err(error) if write.token.is_some() && error.is_invalid_request() => {
+                    let Target { table, key, .. } = targets[0];
+                    self.router.current_schema(table, key).await?;
+                    if self.router.group_of(&targets[0]) == group {
+                        return Err(error);
+                    }
+                    None
+                }
+                answer => answer?,
+            };
+            if let Some(answer) = answer {
                 let (mut consumed, collections) = all_written(answer)?;
                 if may_span && consumed.iter().any(|it| it.kind == ConsumedKind::TransactionRead) {
                     return Box::pin(self.answer_repeated(&write)).await;

@@ -162,6 +162,8 @@ fn a_request_for_another_service_is_refused_in_its_own_protocol() {
             let (head, body) = send(address, line, &headers).await;
             assert!(head.starts_with("HTTP/1.1 400 ") && body.starts_with(beginning), "{headers}: {head}");
         }
+        let (head, _) = send(address, "GET /metrics", &signed("aps")).await;
+        assert!(head.starts_with("HTTP/1.1 200 "), "{head}");
     });
 }
 

@@ -102,6 +102,39 @@ fn what_a_new_index_refuses_has_no_partial_effect_and_the_error_of_one_group() {
 }
 
 #[test]
+fn a_cold_router_finds_the_token_of_a_transaction_that_a_new_index_would_refuse() {
+    local(async {
+        let shop = Shop::start().await;
+        shop.split_in_four().await;
+        let put = json!({"Put": {"TableName": "orders", "Item": numbered_colour()}});
+        let request = json!({"ClientRequestToken": "once", "TransactItems": [put]});
+        assert_eq!(shop.ask("TransactWriteItems", &request).await, json!({}));
+        shop.add_index_elsewhere().await;
+        shop.router.forget(&orders());
+        assert_eq!(shop.ask("TransactWriteItems", &request).await, json!({}));
+    });
+}
+
+#[test]
+fn a_batch_over_several_partitions_is_refused_for_its_first_invalid_write() {
+    local(async {
+        let shop = Shop::cached().await;
+        for first in 0..8 {
+            let put = |number: u64| {
+                let mut item = item(number % 8);
+                item["price"] =
+                    if number == first { json!({"S": "1"}) } else { json!({"B": "AA=="}) };
+                json!({"PutRequest": {"Item": item}})
+            };
+            let puts: Vec<_> = (first..first + 8).map(put).collect();
+            let answer =
+                shop.ask("BatchWriteItem", &json!({"RequestItems": {"orders": puts}})).await;
+            assert!(answer.to_string().contains("Expected: N Actual: S"), "{answer}");
+        }
+    });
+}
+
+#[test]
 fn a_cold_router_learns_all_tables_of_a_transaction_at_once() {
     local(async {
         let shop = Shop::start().await;
