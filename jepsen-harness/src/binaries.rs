@@ -23,6 +23,9 @@ pub const SERVER: Program = Program { package: "ringleader", name: "ringleader" 
 /// The model checker.
 pub const MODEL: Program = Program { package: "ringleader-checker", name: "model" };
 
+/// The package behind `cargo verify`.
+const LAUNCHER: &str = "ringleader-launcher";
+
 /// Where each of these programs is, in the same order.
 ///
 /// # Errors
@@ -31,6 +34,8 @@ pub const MODEL: Program = Program { package: "ringleader-checker", name: "model
 pub fn find(programs: &[Program]) -> Result<Vec<PathBuf>> {
     let installed = || -> Result<Vec<_>> { programs.iter().map(|it| neighbour(it.name)).collect() };
     match env::var_os("CARGO") {
+        // The launcher has just built them.
+        Some(_) if is_run_as(LAUNCHER) => installed(),
         Some(cargo) if is_run_from_checkout() => build(Path::new(&cargo), programs),
         // Another project's cargo, running a test or a task that calls an installed program.
         Some(cargo) => installed().or_else(|_| build(Path::new(&cargo), programs)),
@@ -40,8 +45,11 @@ pub fn find(programs: &[Program]) -> Result<Vec<PathBuf>> {
 
 /// Whether cargo started this program from Ringleader's workspace.
 fn is_run_from_checkout() -> bool {
-    let package = env::var_os("CARGO_PKG_NAME");
-    env::var_os("CARGO").is_some() && package.is_some_and(|it| it == env!("CARGO_PKG_NAME"))
+    is_run_as(env!("CARGO_PKG_NAME")) || is_run_as(LAUNCHER)
+}
+
+fn is_run_as(package: &str) -> bool {
+    env::var_os("CARGO").is_some() && env::var_os("CARGO_PKG_NAME").is_some_and(|it| it == package)
 }
 
 /// The command that starts a program for this user: its cargo alias in a checkout, otherwise its name.

@@ -13,7 +13,7 @@ const PROMISED: [(&str, &str, &str); 7] = [
     ("lincheck", "lincheck", "lincheck"),
     ("ringleader", "ringleader", "ringleader"),
     ("jepsen", "jepsen-harness", "jepsen"),
-    ("verify", "jepsen-harness", "verify"),
+    ("verify", "ringleader-launcher", "launch-verify"),
 ];
 
 /// The aliases in cargo's configuration, word by word.

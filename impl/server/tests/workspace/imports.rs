@@ -35,7 +35,9 @@ const SERVER: &str = "ringleader";
 const LINCHECK: &str = "lincheck";
 const HARNESS: &str = "jepsen-harness";
 
-const RULES: [Rule; 20] = [
+const RULES: &[Rule] = &[
+    // It is built before everything else, alone.
+    Rule { package: "ringleader-launcher", imports: &[], never: &[] },
     Rule { package: CORE, imports: &[], never: &["tokio", "rand", "getrandom"] },
     // An oracle that shares code with the accused proves little.
     Rule { package: LINCHECK, imports: &[], never: &["tokio"] },

@@ -1,6 +1,7 @@
 //! `simulate`: runs seeds, and draws the first one that fails.
 
 mod batch;
+mod dynamo;
 mod hosts;
 mod output;
 
@@ -95,6 +96,9 @@ struct Arguments {
 #[derive(clap::Subcommand)]
 enum Other {
     Hosts(hosts::Arguments),
+    /// Simulate Dynamo mode. Exits with 1 if a guarantee or a bound does not hold.
+    #[command(subcommand)]
+    Dynamo(dynamo::Command),
 }
 
 fn main() -> ExitCode {
@@ -118,6 +122,11 @@ impl Arguments {
         }
         if let Some(Other::Hosts(arguments)) = &self.other {
             return Ok(if hosts::run(arguments)? { HOLDS } else { VIOLATED });
+        }
+        if let Some(Other::Dynamo(command)) = &self.other {
+            let ran =
+                dynamo::run(command.clone()).inspect_err(|error| eprintln!("simulate: {error:#}"));
+            return Ok(if ran.is_ok() { HOLDS } else { VIOLATED });
         }
         if let Some(path) = &self.hot_partition {
             return self.replay_hot_partition(path);
