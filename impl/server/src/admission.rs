@@ -6,11 +6,10 @@
 //!
 //! | Module | Contents |
 //! |---|---|
-//! | [`settings`] | the mode and the limits |
 //! | `catalog` | cached tables, with their plans and leases |
 //! | `claims`, `gate` | what a request costs; admitting and settling it |
 //! | `leases`, `server` | the two ends of the lease protocol |
-//! | `rules`, `switches`, `scaling` | changes of capacity by users and by the server |
+//! | `tables`, `rules`, `switches`, `scaling` | changes of capacity by users and by the server |
 //! | `splits` | the node's load and the splits that the control plane is asked for |
 //! | `usage`, [`report`], `insights` | statistics, and the ways to see them |
 
@@ -23,15 +22,15 @@ pub(crate) mod report;
 mod rules;
 mod scaling;
 mod server;
-pub(crate) mod settings;
 mod splits;
 mod switches;
+mod tables;
 mod usage;
 
-pub(crate) use catalog::Partition;
-pub(crate) use server::run;
-
-use crate::random::Random;
+use crate::config::Config;
+use crate::config::admission::Settings;
+use crate::service::Service;
+use crate::system::Random;
 use bytes::Bytes;
 use catalog::Table;
 use ringleader_core::admission::fleet::Fleet;
@@ -47,20 +46,12 @@ use ringleader_table::partition;
 use ringleader_wire::codec;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use settings::{AdmissionMode, Settings};
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::time::Instant;
-
-/// The services that nodes offer each other.
-const HEARTBEAT: u8 = 20;
-const LEASE: u8 = 21;
-const NODE_BUDGET: u8 = 22;
-const TABLE_CHANGED: u8 = 23;
-const USAGE: u8 = 24;
 
 const MESSAGE_LENGTH_MAX: usize = 4 << 20;
 
@@ -99,6 +90,7 @@ struct BudgetId {
 pub(crate) struct Admission {
     mode: Mode,
     settings: Settings,
+    service: Rc<Service>,
     node: Node<NodeState>,
     started: Instant,
     tables: RefCell<BTreeMap<TableName, Rc<Table>>>,
@@ -113,27 +105,27 @@ pub(crate) struct Admission {
 }
 
 impl Admission {
-    /// `None` if the mode is off. [`run`] starts its tasks.
-    pub(crate) fn new(
-        mode: AdmissionMode,
-        settings: &Settings,
-        node: &Node<NodeState>,
-    ) -> Option<Rc<Self>> {
-        let (mode, now) = (mode.generation()?, Tick(0));
+    /// Starts the peer services and the tasks of admission control. `None` if the mode is off.
+    pub(crate) fn start(config: &Config, service: &Rc<Service>) -> Option<Rc<Self>> {
+        let (mode, now) = (config.admission.generation()?, Tick(0));
+        let (settings, node) = (&config.admission_settings, &service.node);
         let timeout = settings.failover_ms * 1_000;
-        let fleet = Fleet::new(now, node.id(), &node.peers(), Random::seeded().next(), timeout);
-        Some(Rc::new(Self {
+        let servers = Fleet::new(now, node.id(), &node.peers(), Random::seeded().next(), timeout);
+        let admission = Rc::new(Self {
+            service: Rc::clone(service),
             mode,
             settings: settings.clone(),
             node: node.clone(),
             started: Instant::now(),
             tables: RefCell::default(),
-            server: RefCell::new(Server::new(fleet)),
+            server: RefCell::new(Server::new(servers)),
             node_budget: RefCell::new(NodeBudget::new(now, settings.node_units * UNIT)),
             heat: RefCell::default(),
             wanted_partitions: RefCell::default(),
             has_new_peer: Notify::new(),
-        }))
+        });
+        admission.spawn_tasks();
+        Some(admission)
     }
 
     fn now(&self) -> Tick {

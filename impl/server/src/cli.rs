@@ -85,7 +85,7 @@ pub(crate) fn run() -> Result<(), Failure> {
         Command::Completions { shell } => {
             let mut script = Vec::new();
             clap_complete::generate(shell, &mut Arguments::command(), "ringleader", &mut script);
-            // Whoever reads may have seen enough.
+            // The reader may have closed the pipe.
             let _ = io::stdout().write_all(&script);
             Ok(())
         }

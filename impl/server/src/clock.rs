@@ -7,20 +7,19 @@
 //! compared clocks have made it too.
 
 use crate::faults::wall_offset_ms;
+use crate::peer_service::PeerService;
+use crate::system::task::spawn_until_stopped;
+use crate::system::{self, since_boot_ms};
 use bytes::Bytes;
 use ringleader_core::host::{GroupId, NodeId};
 use ringleader_node::{CallError, Node};
 use ringleader_state::NodeState;
-use rustix::time::{ClockId, clock_gettime};
 use serde::{Deserialize, Serialize};
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
-use tokio::task::{JoinSet, spawn_local};
+use std::time::Duration;
+use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
-
-/// The node service that answers with a [`Reading`], as JSON.
-const SERVICE: u8 = 31;
 
 /// How far a node's clock may be from the reference and still be used.
 const SKEW_MAX_MS: u64 = 5_000;
@@ -64,7 +63,7 @@ pub(crate) fn unix_ms() -> u64 {
     reference_ms().filter(|reference| reference.abs_diff(own) > SKEW_MAX_MS).unwrap_or(own)
 }
 
-/// False from the start of a node until it has compared its clock, or has found that it has nobody to ask.
+/// False from the start of a node until it has compared its clock, or has found that it has no peer to ask.
 pub(crate) fn is_checked() -> bool {
     IS_CHECKED.get()
 }
@@ -94,31 +93,21 @@ pub(crate) fn metrics() -> String {
 /// Answers the comparisons of peers, and makes those of this node until it stops.
 pub(crate) fn start(node: &Node<NodeState>) {
     IS_CHECKED.set(false);
-    node.serve(SERVICE, |_, _| {
+    node.serve(PeerService::Clock.into(), |_, _| {
         let reading = Reading { own: own_ms(), checked: is_checked().then(unix_ms) };
         let answer = serde_json::to_vec(&reading).expect("numbers are JSON");
         Box::pin(std::future::ready(answer.into()))
     });
-    let node = node.clone();
-    spawn_local(async move {
-        tokio::select! {
-            () = watch(&node) => {}
-            () = node.stopped() => {}
-        }
-    });
+    spawn_until_stopped(node, Box::pin(watch(node.clone())));
 }
 
-/// The machine's clock. A time before 1970 is taken for 1970.
+/// The machine's clock with any injected fault, in microseconds since 1970. It is not checked against the peers.
+pub(crate) fn own_us() -> u64 {
+    system::unix_us().saturating_add_signed(wall_offset_ms().saturating_mul(1_000))
+}
+
 fn own_ms() -> u64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    let ms = u64::try_from(since.as_millis()).unwrap_or(u64::MAX);
-    ms.saturating_add_signed(wall_offset_ms())
-}
-
-/// A clock that is never set, and that goes on while the machine is suspended.
-fn since_boot_ms() -> i64 {
-    let time = clock_gettime(ClockId::Boottime);
-    time.tv_sec * 1_000 + time.tv_nsec / 1_000_000
+    own_us() / 1_000
 }
 
 fn reference_ms() -> Option<u64> {
@@ -133,11 +122,11 @@ fn is_off() -> bool {
     offset_ms().unsigned_abs() > SKEW_MAX_MS
 }
 
-async fn watch(node: &Node<NodeState>) {
+async fn watch(node: Node<NodeState>) {
     let (mut due, mut was_off) = (Instant::now(), false);
     for turn in 0.. {
         if !is_checked() || is_off() || Instant::now() >= due {
-            compare(node, turn).await;
+            compare(&node, turn).await;
             due = Instant::now() + INTERVAL;
             if std::mem::replace(&mut was_off, is_off()) != was_off {
                 report(was_off);
@@ -220,7 +209,10 @@ enum Answer {
 
 async fn ask(node: Node<NodeState>, peer: NodeId) -> Option<Answer> {
     let sent = since_boot_ms();
-    let answer = match timeout(ANSWER_MAX, node.call(peer, SERVICE, Bytes::new())).await.ok()? {
+    let answer = match timeout(ANSWER_MAX, node.call(peer, PeerService::Clock.into(), Bytes::new()))
+        .await
+        .ok()?
+    {
         Err(CallError::NotSent) if node.is_reachable(peer) => {
             note_release(peer, true);
             return Some(Answer::EarlierRelease);

@@ -1,14 +1,15 @@
 //! The configuration of one node: a TOML file, overridden by [`Flags`].
 
 pub(crate) mod address;
+pub(crate) mod admission;
 pub(crate) mod flags;
 mod kv;
 pub(crate) mod placement;
 pub(crate) mod tls;
 
-use crate::admission::settings::{AdmissionMode, Settings};
 use crate::auth::credentials::Credentials;
 use crate::auth::signature::Verifier;
+use crate::config::admission::{AdmissionMode, Settings};
 use crate::config::flags::Flags;
 use crate::config::tls::{ApiTls, NodeTls};
 use crate::exit::Failure;
@@ -95,7 +96,7 @@ pub(crate) struct Config {
     /// The region's name in resource names, and in the scope of signatures.
     #[serde(default = "region")]
     pub(crate) region: String,
-    /// A file of access keys, in the form that AWS's tools read. Without it everybody may do
+    /// A file of access keys, in the form that AWS's tools read. Without it any client may do
     /// everything.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) credentials: Option<PathBuf>,
@@ -175,7 +176,7 @@ pub(crate) struct Config {
     /// How long a node that is being drained may be silent before the ring gives it up.
     #[serde(default = "kv::abandon_after")]
     pub(crate) kv_abandon_after: u64,
-    /// Encrypts what clients say: they use `https`. Without it they are heard by everybody on the way.
+    /// Encrypts the clients' connections: they use `https`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) api_tls: Option<ApiTls>,
     /// Encrypts what nodes say to each other, and takes no peer without a certificate. All nodes of a
@@ -323,7 +324,7 @@ impl Config {
         let text =
             path.map(std::fs::read_to_string).transpose().map_err(|error| unusable(&error))?;
         let text = text.unwrap_or_default();
-        // A flag that nobody gave is no line of it; a path that is no UTF-8 cannot be one.
+        // A flag that was not given is no line of it; a path that is no UTF-8 cannot be one.
         let flags = toml::to_string(flags).map_err(|error| unusable(&error))?;
         let settings = Figment::new().merge(Toml::string(&text)).merge(Toml::string(&flags));
         let config = Self::extract(settings).map_err(|error| unusable(&one_line(*error)))?;
@@ -360,7 +361,7 @@ impl Config {
         Ok(Some(secret.to_vec()))
     }
 
-    /// Says so if clients must sign, but whoever reaches the peer port need not prove anything.
+    /// Says so if clients must sign, but the peer port takes any connection.
     pub(crate) fn open_peer_port(&self) -> Option<String> {
         let is_open = self.peer_secret_file.is_none() && self.peer_tls.is_none();
         (is_open && self.credentials.is_some()).then(|| {
@@ -403,7 +404,7 @@ impl Config {
             return Err(format!("members: id {id} is not below {ID_END}"));
         }
         if self.first_members().is_empty() {
-            return Err("members: nobody is among them".to_owned());
+            return Err("members: the list is empty".to_owned());
         }
         if let Some(id) = self.log_replicas.iter().find(|&&id| id >= ID_END) {
             return Err(format!("log_replicas: id {id} is not below {ID_END}"));
@@ -601,7 +602,7 @@ mod tests {
         assert_eq!(config.peers().into_keys().collect::<Vec<_>>(), [ReplicaId(0)]);
         let group = config.group();
         assert_eq!(group.voters.size(), 2);
-        // Whoever promised the leader not to elect another has waited before its own timer fires.
+        // A follower that promised the leader not to elect another has waited before its own timer fires.
         let lease = group.timing.lease.unwrap();
         assert_eq!((lease.span, lease.wait()), (Tick(200_000), Tick(244_445)));
         assert!(lease.wait() < group.election_timeout);
@@ -650,7 +651,7 @@ mod tests {
             with("allowed_origins = [\"https://a.example/\"]").starts_with("allowed_origins: ")
         );
         let members = format!("members = []\n{GOOD}");
-        assert_eq!(load(&members).unwrap_err(), "members: nobody is among them");
+        assert_eq!(load(&members).unwrap_err(), "members: the list is empty");
         let logs = |ids| load(&format!("log_replicas = {ids}\n{GOOD}")).unwrap_err();
         assert_eq!(logs("[0, 1]"), "log_replicas: no member is left to hold the tables");
         assert_eq!(logs("[64]"), "log_replicas: id 64 is not below 64");

@@ -2,14 +2,14 @@
 //!
 //! | module | runs on | job |
 //! |---|---|---|
-//! | [`birth`] | the leader of group 0 | creates the control group |
+//! | [`bootstrap`] | the leader of group 0 | creates the control group |
 //! | [`leader`] | the leader of the control group | runs the planner and answers requests |
 //! | [`agent`] | every node | reports the local replicas and takes the planner's steps |
 //! | [`registry`] | every node and router | caches nodes, home groups and values; finds the leader |
 //! | [`directory`] | every node and router | looks up partitions |
 
 mod agent;
-mod birth;
+mod bootstrap;
 mod directory;
 mod leader;
 pub(crate) mod messages;
@@ -17,30 +17,54 @@ mod registry;
 mod thresholds;
 
 pub(crate) use directory::Directory;
-pub(crate) use registry::{PATIENCE, PutError, Registry};
+pub(crate) use registry::{ASK_TIMEOUT, PutError, Registry};
 
-use crate::admission::Admission;
 use crate::config::Config;
-use ringleader_core::control::{NodeInfo, NodeRecord, Policy};
-use ringleader_core::host::NodeId;
+use crate::system::task::{spawn, spawn_until_stopped};
+use ringleader_core::control::{Cut, Extent, Holding, NodeInfo, NodeRecord, Policy};
+use ringleader_core::host::{GroupId, NodeId};
 use ringleader_core::ids::{ReplicaId, Tick};
 use ringleader_state::NodeState;
 use std::rc::Rc;
 use std::time::Duration;
 use thresholds::Thresholds;
-use tokio::task::spawn_local;
+use tokio::time::sleep;
 
 type Node = ringleader_node::Node<NodeState>;
 
 /// A node reports at least this often.
 const REPORT_INTERVAL_MAX: Duration = Duration::from_secs(1);
 
-/// Starts the control plane's tasks on a node. A stand-alone router only compares its clock.
-pub(crate) fn start(node: &Node, config: &Config, admission: Option<Rc<Admission>>) -> Registry {
-    crate::clock::start(node);
-    let Some(store) = node.store() else { return Registry::new(node.clone(), Vec::new()) };
+/// How often a router asks the control plane for changes to the list of nodes.
+const REFRESH_INTERVAL: Duration = Duration::from_secs(2);
+
+/// What admission control contributes to a node's reports.
+pub(crate) trait LoadAdvisor {
+    /// The load of the partitions that this node leads, in percent of its capacity.
+    fn load_percent(&self) -> u32;
+
+    /// Whether a partition that this node leads should be split for heat.
+    fn is_hot(&self, group: GroupId, extent: &Extent) -> bool;
+
+    /// The next cut of a partition that is wider than its table's provisioned throughput allows.
+    fn planned_cut(&self, group: GroupId, extent: &Extent) -> Option<Cut>;
+
+    /// On an overloaded node, asks to detach the busiest table of a home group, because the control plane
+    /// moves only partitions.
+    fn relieve(&self, group: GroupId, holdings: &mut [Holding]);
+}
+
+/// The registry of a node or of a stand-alone router.
+pub(crate) fn registry(node: &Node, config: &Config) -> Registry {
+    let presumed = |store| presumed_nodes(node.id(), config, &node_info(config, store));
+    Registry::new(node.clone(), node.store().map(|it| presumed(it.id())).unwrap_or_default())
+}
+
+/// Starts the control plane's tasks on a node. A stand-alone router only keeps its registry up to date.
+pub(crate) fn start(registry: &Registry, config: &Config, advisor: Option<Rc<dyn LoadAdvisor>>) {
+    let node = registry.node();
+    let Some(store) = node.store() else { return drop(spawn(keep_fresh(registry.clone()))) };
     let info = node_info(config, store.id());
-    let registry = Registry::new(node.clone(), presumed_nodes(node.id(), config, &info));
     let splits = Thresholds { bytes: config.split_bytes, load: config.split_load };
     let interval = (Duration::from_secs(config.heal_after) / 4).min(REPORT_INTERVAL_MAX);
     let mut policy = Policy::healing_after(Tick(config.heal_after.saturating_mul(1_000_000)));
@@ -48,21 +72,18 @@ pub(crate) fn start(node: &Node, config: &Config, admission: Option<Rc<Admission
     policy.rebalance = config.rebalance;
     let configured = config.replicas.iter().map(|it| it.id).chain(config.log_replicas.clone());
     policy.configured = configured.map(ReplicaId).collect();
-    run(node, birth::run(registry.clone()));
-    run(node, leader::run(node.clone(), policy));
-    run(node, agent::run(registry.clone(), info, splits, interval, admission));
-    registry
+    spawn_until_stopped(node, Box::pin(bootstrap::run(registry.clone())));
+    spawn_until_stopped(node, Box::pin(leader::run(node.clone(), policy)));
+    let agent = agent::run(registry.clone(), info, splits, interval, advisor);
+    spawn_until_stopped(node, Box::pin(agent));
 }
 
-/// Runs a task until it ends or the node stops.
-fn run(node: &Node, task: impl Future<Output = ()> + 'static) {
-    let node = node.clone();
-    spawn_local(async move {
-        tokio::select! {
-            () = task => {}
-            () = node.stopped() => {}
-        }
-    });
+/// Nodes hear of new nodes when they report. A router has to ask.
+async fn keep_fresh(registry: Registry) {
+    loop {
+        registry.refresh().await;
+        sleep(REFRESH_INTERVAL).await;
+    }
 }
 
 /// What this node says about itself.

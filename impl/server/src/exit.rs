@@ -8,7 +8,7 @@ pub(crate) enum Failure {
     /// Arguments or configuration, or what they point at, cannot be used: 2.
     #[error("{0}")]
     Configuration(String),
-    /// Nobody answered: 3.
+    /// No node answered: 3.
     #[error("{0}")]
     NoAnswer(String),
     /// The storage failed, or does not hold what it must: 4.

@@ -1,4 +1,4 @@
-//! Faults that a node is told to have, for fault injection without privileges: a wrong clock, a bad
+//! Faults that a node is configured to have, for fault injection without privileges: a wrong clock, a bad
 //! disk. Only a node that was started with `--inject-faults FILE` has any; it says so loudly, at its
 //! start and at each change, and its status says what the faults did.
 //!
@@ -74,7 +74,7 @@ struct DiskOrder {
 
 /// What the status says of injected faults.
 #[derive(Clone, Copy, Debug, Serialize)]
-pub(crate) struct Toll {
+pub(crate) struct FaultReport {
     /// The version of the file that is in force.
     number: u64,
     /// What the replica's clock shows.
@@ -129,9 +129,9 @@ impl Injected {
         Ok(injected)
     }
 
-    pub(crate) fn toll(&self) -> Toll {
+    pub(crate) fn report(&self) -> FaultReport {
         let disk = self.disk.toll();
-        Toll {
+        FaultReport {
             number: self.number.load(Ordering::Acquire),
             clock_us: u64::try_from(self.skew.shows().as_micros()).unwrap_or(u64::MAX),
             wall_offset_ms: wall_offset_ms(),
@@ -201,17 +201,17 @@ mod tests {
 
         write("number = 1\n[clock]\njumped_ms = 5000\n");
         let injected = Injected::start(&path).unwrap();
-        let first = injected.toll();
+        let first = injected.report();
         assert_eq!(first.number, 1);
         write("number = 2\n[clock]\njumped_ms = 3605000\n[disk]\nfull = true\n");
-        while injected.toll().number < 2 {
+        while injected.report().number < 2 {
             std::thread::yield_now();
         }
-        let passed_us = injected.toll().clock_us - first.clock_us;
+        let passed_us = injected.report().clock_us - first.clock_us;
         // One more hour, not the five seconds again.
         assert!((3_600_000_000..3_604_000_000).contains(&passed_us), "{passed_us}");
         // What is no file of faults changes nothing.
         write("number = three");
-        assert_eq!(injected.toll().number, 2);
+        assert_eq!(injected.report().number, 2);
     }
 }

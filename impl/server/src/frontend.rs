@@ -3,19 +3,24 @@
 mod admin;
 mod answers;
 mod connections;
+mod dispatch;
 mod http;
 mod native;
 mod pacer;
 mod response;
 mod state;
 
+use crate::admission::Admission;
 use crate::auth::signature::Verifier;
 use crate::config::Config;
 use crate::config::tls::ApiTls;
 use crate::exit::Failure;
+use crate::kv::Kv;
 use crate::limits::{CROWDED_IDLE_MIN, DRAIN_MAX, HANDSHAKE_TIMEOUT, NATIVE_LONG_REQUESTS_MAX};
 use crate::metrics::{Metrics, SUM_UP_INTERVAL};
 use crate::service::Service;
+use crate::system::task::spawn;
+use crate::system::{TcpListener, TcpStream};
 use answers::AnswerMemory;
 use connections::{Activity, Connections};
 use http::body::BodyMemory;
@@ -30,19 +35,30 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
-use tokio::task::spawn_local;
 use tokio::time::{sleep, timeout};
 use tokio_rustls::TlsAcceptor;
 
 /// Wait after a connection could not be accepted, most likely for want of descriptors.
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
+/// The layers that answer clients.
+pub(crate) struct Backend {
+    pub(crate) service: Rc<Service>,
+    /// `None` unless requests are throttled.
+    pub(crate) admission: Option<Rc<Admission>>,
+    pub(crate) kv: Kv,
+}
+
+/// A client's connection, plain or encrypted. As a trait object, it lets each protocol be compiled once.
+trait Stream: AsyncRead + AsyncWrite + Unpin {}
+
+impl<T: AsyncRead + AsyncWrite + Unpin> Stream for T {}
+
 /// How the API port treats its clients.
 pub(crate) struct Settings {
     tls: Option<TlsAcceptor>,
-    /// Without one, everybody may do everything.
+    /// Without one, no request needs a signature.
     verifier: Option<Verifier>,
     origins: Origins,
     /// Connections that may be open at once.
@@ -60,13 +76,15 @@ impl Settings {
 pub(crate) async fn run(
     listener: TcpListener,
     Settings { tls, verifier, origins, connections }: Settings,
-    service: Service,
+    Backend { service, admission, kv }: Backend,
     stop: impl Future<Output = ()>,
 ) {
-    let metrics = Metrics::new(service.groups.all().len());
-    spawn_local(sum_up(metrics.handle()));
+    let metrics = Metrics::new(service.homes.len());
+    spawn(sum_up(metrics.handle()));
     let server = Rc::new(Server {
         service,
+        admission,
+        kv,
         verifier,
         origins,
         bodies: BodyMemory::new(),
@@ -76,9 +94,8 @@ pub(crate) async fn run(
         pacer: Pacer::default(),
         metrics,
     });
-    crate::admission::run(&server);
     let paced = Rc::clone(&server);
-    spawn_local(async move { paced.pacer.run().await });
+    spawn(async move { paced.pacer.run().await });
     let (open, shutdown) = (Rc::new(Connections::default()), Shutdown::default());
     tokio::select! {
         never = accept(&listener, (tls, connections), &server, (&open, &shutdown)) => match never {},
@@ -141,7 +158,7 @@ async fn accept(
                 let _slot = slot;
                 server.pacer.pace(Box::pin(accepted.serve(&server, stream, tls))).await;
             };
-            spawn_local(task).abort_handle()
+            spawn(task).abort_handle()
         });
     }
 }
@@ -172,26 +189,20 @@ impl Accepted {
     /// Finds out the protocol, and answers requests until the connection ends.
     async fn serve(self, server: &Rc<Server>, stream: TcpStream, tls: Option<TlsAcceptor>) {
         let client = self.ends.client;
-        let Some(tls) = tls else {
-            let is_native = native::is_spoken(&stream).await;
-            return self.serve_as(server, stream, matches!(is_native, Ok(true))).await;
+        let (is_native, stream): (_, Box<dyn Stream>) = match tls {
+            None => (matches!(native::is_spoken(&stream).await, Ok(true)), Box::new(stream)),
+            Some(tls) => match timeout(HANDSHAKE_TIMEOUT, tls.accept(stream)).await {
+                Ok(Ok(stream)) => {
+                    (stream.get_ref().1.alpn_protocol() == Some(TLS_PROTOCOL), Box::new(stream))
+                }
+                Ok(Err(error)) => {
+                    return tracing::debug!(%client, %error, "a client's TLS handshake failed");
+                }
+                Err(_) => {
+                    return tracing::debug!(%client, "a client did not finish its TLS handshake");
+                }
+            },
         };
-        match timeout(HANDSHAKE_TIMEOUT, tls.accept(stream)).await {
-            Ok(Ok(stream)) => {
-                let is_native = stream.get_ref().1.alpn_protocol() == Some(TLS_PROTOCOL);
-                self.serve_as(server, stream, is_native).await;
-            }
-            Ok(Err(error)) => tracing::debug!(%client, %error, "a client's TLS handshake failed"),
-            Err(_) => tracing::debug!(%client, "a client did not finish its TLS handshake"),
-        }
-    }
-
-    async fn serve_as(
-        self,
-        server: &Rc<Server>,
-        stream: impl AsyncRead + AsyncWrite + Unpin + 'static,
-        is_native: bool,
-    ) {
         let Self { ends, activity, watcher, stopping } = self;
         if is_native {
             drop(watcher);

@@ -1,7 +1,7 @@
 //! The Prometheus metrics of a node: `GET /metrics`.
 //!
 //! Requests are counted by operation and by how they ended; where the replica stands is looked up when
-//! somebody asks.
+//! a client asks.
 
 use hyper::StatusCode;
 use metrics::{Counter, Gauge, Histogram, Key, Label, Level, Metadata, Recorder, Unit};
@@ -21,7 +21,7 @@ const BUCKETS: [f64; 16] = [
     5.0, 10.0,
 ];
 
-/// How often what was recorded is summed up: nobody may ever ask for it.
+/// How often what was recorded is summed up: no client may ever ask for it.
 pub(crate) const SUM_UP_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Reads a number of the replica as it is now.

@@ -1,29 +1,33 @@
-//! Puts a node together from its configuration and its store.
+//! Assembles a node from its configuration and its store, or a stand-alone router from its connection.
+
+pub(crate) mod cluster_settings;
+mod identity;
 
 use crate::admission::Admission;
-use crate::cluster;
+use crate::clock;
 use crate::config::Config;
 use crate::config::tls::NodeTls;
-use crate::control;
+use crate::control::{self, LoadAdvisor};
 use crate::exit::Failure;
 use crate::faults::Injected;
+use crate::frontend::Backend;
 use crate::kv::Kv;
 use crate::limits::SNAPSHOT_PART_BYTES;
-use crate::random::Random;
-use crate::service::groups::Groups;
-use crate::service::router::Router;
-use crate::service::{Service, cluster_settings, maintenance};
+use crate::router::Router;
+use crate::service::{Service, maintenance};
 use crate::store::{REPAIR_ADVICE, Store};
+use crate::system::Random;
+use crate::system::TcpListener;
+use crate::system::task::spawn;
 use ringleader_api::Place;
 use ringleader_core::host::{GroupId, NodeId};
 use ringleader_node::{Cluster, Hosted, Node, NodeError, NodeOptions, Options, Running};
 use ringleader_replica::Tuning;
 use ringleader_replica::host::{Opener, States};
 use ringleader_state::{Agenda, NodeState};
+use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::net::TcpListener;
-use tokio::task::spawn_local;
 
 /// Starts the replicas and their background tasks. Returns what answers clients, and what must be polled
 /// for as long as the node is to run. `joined` has the id and the peer address of a node that the
@@ -35,7 +39,7 @@ pub(crate) fn start(
     store: Store,
     peers: TcpListener,
     faults: Option<Arc<Injected>>,
-) -> Result<(Service, Running), Failure> {
+) -> Result<(Backend, Running), Failure> {
     let options = Options {
         group: config.group(),
         peers: config.peers(),
@@ -51,65 +55,65 @@ pub(crate) fn start(
     if let Some((id, address)) = joined {
         options = options.joined(id, address);
     }
-    let agenda = Agenda::default();
+    let schedule = Agenda::default();
     let states =
-        States::Stored { store: shared_store, home_groups: config.groups, open: opener(&agenda) };
+        States::Stored { store: shared_store, home_groups: config.groups, open: opener(&schedule) };
     let (node, running) = Node::start(options, wal, &recovered, states, peers)
         .map_err(|error| failure(config, &error))?;
     node.watch_disks(space.reserves);
-    spawn_local(cluster::store_changes(cluster.clone(), identity, config.data_dir.clone()));
-    spawn_local(cluster::settle(node.clone(), homes(config, &node)));
+    spawn(identity::store_changes(cluster, identity, config.data_dir.clone()));
+    spawn(identity::settle(node.clone(), homes(config, &node)));
     cluster_settings::serve(&node, config);
-    let mut service = service(config, node, agenda, faults);
-    service.kv = Kv::start(&service.node, &service.registry, config)?;
-    spawn_tasks(&service);
-    Ok((service, running))
+    // The driver has not run yet, so the peer services that start below miss no call.
+    let (service, admission) = start_service(config, node, faults);
+    let kv = Kv::start(&service.node, &service.registry, config)?;
+    spawn(maintenance::run(service.router.clone(), schedule));
+    Ok((Backend { service, admission, kv }, running))
 }
 
-/// What answers clients, in a node or in a stand-alone router.
-pub(crate) fn service(
+/// Starts the tasks of a stand-alone router, whose `node` has no store.
+pub(crate) fn start_router(config: &Config, node: Node<NodeState>) -> Backend {
+    let (service, admission) = start_service(config, node, None);
+    Backend { kv: Kv::forwarding(&service.node, &service.registry), service, admission }
+}
+
+/// Starts the layers that nodes and routers share.
+fn start_service(
     config: &Config,
     node: Node<NodeState>,
-    agenda: Agenda,
     faults: Option<Arc<Injected>>,
-) -> Service {
+) -> (Rc<Service>, Option<Rc<Admission>>) {
+    clock::start(&node);
+    let registry = control::registry(&node, config);
     let index_lag = Duration::from_millis(config.index_lag_ms);
-    let admission = Admission::new(config.admission, &config.admission_settings, &node);
-    let registry = control::start(&node, config, admission.clone());
     let router = Router::new(node.clone(), config.groups, index_lag);
     router.set_directory(control::Directory::new(registry.clone()));
-    Service {
-        kv: Kv::forwarding(&node, &registry),
+    let service = Rc::new(Service {
         registry,
         router,
-        admission,
-        groups: Groups::new(homes(config, &node)),
-        cluster: node.cluster().clone(),
+        homes: homes(config, &node).into_iter().map(|it| it.handle).collect(),
         node,
-        agenda,
         place: Place { region: config.region.clone(), ..Place::default() },
         random: Random::seeded(),
         endpoint: config.api_address.to_string(),
         error_wording: config.error_wording,
         faults,
-    }
+    });
+    let admission = Admission::start(config, &service);
+    let advisor = admission.clone().map(|it| it as Rc<dyn LoadAdvisor>);
+    control::start(&service.registry, config, advisor);
+    (service, admission)
 }
 
 fn homes(config: &Config, node: &Node<NodeState>) -> Vec<Hosted<NodeState>> {
     (0..config.groups).map(|group| node.group(GroupId(group.into()), &[])).collect()
 }
 
-/// Registers the services that peers call, and spawns the background tasks of every subsystem. The driver
-/// has not run yet, so no call or message is missed.
-fn spawn_tasks(service: &Service) {
-    spawn_local(maintenance::run(service.router.clone(), service.agenda.clone()));
-}
-
 /// Opens the state machine of any group.
-fn opener(agenda: &Agenda) -> Opener<NodeState> {
-    let agenda = agenda.clone();
+fn opener(schedule: &Agenda) -> Opener<NodeState> {
+    let schedule = schedule.clone();
     Box::new(move |group, view| {
-        Ok(NodeState::open(view, SNAPSHOT_PART_BYTES)?.with_agenda(group, agenda.clone()))
+        Ok(NodeState::open(view, SNAPSHOT_PART_BYTES)?.with_agenda(group, schedule.clone()))
     })
 }
 

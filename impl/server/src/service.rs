@@ -1,67 +1,50 @@
-//! One API request: from its typed form to commands and reads, and from their results to bytes.
+//! One API request: from its typed form to commands and reads, and from their results to an answer.
+//!
+//! A request that reaches this layer has been admitted.
 
 mod batch;
-mod capacity;
 mod changes;
-pub(crate) mod cluster_settings;
-pub(crate) mod encoding;
-pub(crate) mod groups;
 pub(crate) mod maintenance;
 mod pages;
-pub(crate) mod router;
-mod size;
 mod streams;
 mod tables;
 mod transactions;
 
-pub(crate) use crate::clock::unix_ms;
-
-use crate::admission::Admission;
 use crate::config::ErrorWording;
 use crate::control::Registry;
 use crate::faults::Injected;
-use crate::random::Random;
-use crate::workers;
-use encoding::not_understood;
-use groups::Groups;
+use crate::router::encoding::not_understood;
+use crate::router::{Consistency, Key, Router, Target};
+use crate::system::Random;
 use ring::digest::{SHA256, digest};
 use ringleader_api::answer::Written;
-use ringleader_api::{Answer, ApiError, Call, ErrorKind, Place, Request, Wording, partiql};
-use ringleader_item::{Consumed, Get, ItemCollection, ReturnCapacity, TableDetails, TableName};
-use ringleader_node::{Cluster, Node};
-use ringleader_state::{Agenda, NodeState};
+use ringleader_api::{Answer, ApiError, Place, Request, Wording};
+use ringleader_item::{Consumed, Get, ItemCollection, TableName};
+use ringleader_node::{Handle, Node};
+use ringleader_replica::Status;
+use ringleader_state::NodeState;
 use ringleader_table::{Answer as TableAnswer, Command, Found, Read, v2, v3};
-use router::{Consistency, Key, Router, Target};
 use std::collections::BTreeMap;
-use std::rc::Rc;
 use std::sync::Arc;
 
-/// What answers requests: the node's replicas, and what a request may need beside them.
+/// What executes requests: the router, and what a request may need beside it.
 pub(crate) struct Service {
     pub(crate) node: Node<NodeState>,
-    /// When each local replica has background work.
-    pub(crate) agenda: Agenda,
     pub(crate) router: Router,
     /// What the control plane has said about nodes and home groups.
     pub(crate) registry: Registry,
-    /// `None` unless requests are throttled.
-    pub(crate) admission: Option<Rc<Admission>>,
-    /// The home groups.
-    pub(crate) groups: Groups,
-    /// The cluster id and the feature level.
-    pub(crate) cluster: Cluster,
-    /// Dynamo mode.
-    pub(crate) kv: crate::kv::Kv,
+    /// The home groups, by number. There is at least one.
+    pub(crate) homes: Vec<Handle>,
     pub(crate) place: Place,
     pub(crate) random: Random,
     /// Where this node says that requests should go: host and port.
     pub(crate) endpoint: String,
     pub(crate) error_wording: ErrorWording,
-    /// What it was told to do wrong, if anything.
+    /// The injected faults, if any.
     pub(crate) faults: Option<Arc<Injected>>,
 }
 
-/// What the tree holds for a key, if anything. Nobody has looked at the bytes.
+/// What the store holds for a key, if anything, not yet decoded.
 pub(crate) struct Stored(pub(crate) Option<Vec<u8>>);
 
 /// What several writes cost and which item collections they wrote to.
@@ -75,92 +58,13 @@ impl Service {
         }
     }
 
-    /// The answer to a request that needs nobody else, if this is one: then [`Service::answer`], whose
-    /// future is large, is not needed.
-    pub(crate) fn answer_at_once(&self, call: &Call) -> Option<Vec<u8>> {
-        let Call::Request(Request::GetItem(get)) = call else { return None };
-        self.whole_item(get)
-    }
-
-    /// Answers a request. `invocation` is the id that an SDK sends with every attempt of one call.
-    pub(crate) async fn answer(
-        &self,
-        call: Call,
-        invocation: Option<&str>,
-    ) -> Result<Vec<u8>, ApiError> {
-        let Call::Request(request) = call else {
-            // On the heap, so that the future of a request on items stays small.
-            return Box::pin(self.answer_other(call, invocation)).await;
-        };
-        if let Request::DescribeTable(name) = &request {
-            return Box::pin(self.describe_table(name)).await;
-        }
-        if let Request::DeleteTable(name) = &request {
-            return Box::pin(self.delete_table(name)).await;
-        }
-        let answer = self.execute(request).await?;
-        // Only the descriptions of tables, which are encoded above, name the region.
-        let place = Place { region: String::new(), account: String::new() };
-        Ok(workers::run(size::of_answer(&answer), move || answer.encode(&place)).await)
-    }
-
-    /// Answers a call that is more than a [`Request`].
-    async fn answer_other(
-        &self,
-        call: Call,
-        invocation: Option<&str>,
-    ) -> Result<Vec<u8>, ApiError> {
-        match call {
-            Call::CreateTable(table) => self.create_table(*table, invocation).await,
-            Call::UpdateTable(change) => self.update_table(*change).await,
-            Call::LegacyUpdate(update) => {
-                let answer = self.answer(Request::UpdateItem(update).into(), invocation).await;
-                answer.map_err(ApiError::of_legacy_update)
-            }
-            Call::Statements(statements) => statements.execute(self).await,
-            Call::Streams(request) => self.answer_streams(*request).await,
-            Call::Feature(request) => {
-                if let Some((admission, request)) = self.admission.as_ref().zip(request.insights())
-                {
-                    return admission.insights(self, &request).await;
-                }
-                let table = match request.table() {
-                    Some(name) => self.table(name, Consistency::Strong).await.map(Some),
-                    None => Ok(None),
-                };
-                let table = table.map(|table| table.map(|table| table.report.description));
-                request.answer(table.as_ref().map(Option::as_ref).map_err(Clone::clone))
-            }
-            Call::InAccount { account, call } if account == self.place.account => {
-                self.answer(*call, invocation).await
-            }
-            Call::InAccount { account, .. } => {
-                let ours = &self.place.account;
-                let message = format!(
-                    "Access is denied: the resource is in account {account}, not in {ours}"
-                );
-                Err(ApiError::new(ErrorKind::AccessDenied, message))
-            }
-            Call::Invalid { operation, table, error } => {
-                let found = self.table(&table, Consistency::Strong).await;
-                found
-                    .map_err(|it| if operation == "Query" { it } else { it.of_table() })
-                    .and(Err(error))
-            }
-            Call::Request(_) | _ => Err(ApiError::not_supported(call.operation())),
-        }
+    /// The status of this node's replica of each home group.
+    pub(crate) fn home_statuses(&self) -> Vec<Status> {
+        self.homes.iter().map(Handle::status).collect()
     }
 
     /// Executes a request whose answer is no description of a table.
     pub(crate) async fn execute(&self, request: Request) -> Result<Answer, ApiError> {
-        match &self.admission {
-            Some(admission) => Box::pin(admission.execute(self, request)).await,
-            None => self.execute_admitted(request).await,
-        }
-    }
-
-    /// [`Service::execute`] without admission control.
-    pub(crate) async fn execute_admitted(&self, request: Request) -> Result<Answer, ApiError> {
         let of_resource = |error: ApiError| error.of_resource(&self.place);
         Ok(match request {
             Request::PutItem(put) => Answer::PutItem(self.write_item(Command::Put(put)).await?),
@@ -211,7 +115,7 @@ impl Service {
             }
             Request::DescribeLimits => Answer::DescribeLimits,
             Request::DescribeEndpoints => Answer::DescribeEndpoints(self.endpoint.clone()),
-            // These come as calls of their own, or are answered by `answer`.
+            // These come as calls of their own, or the front end answers them.
             Request::CreateTable(_)
             | Request::UpdateTable(_)
             | Request::DescribeTable(_)
@@ -219,25 +123,8 @@ impl Service {
         })
     }
 
-    /// The answer to a read that wants a whole item and nothing else, printed from the bytes in which
-    /// this node's replica stores it. None if that is not enough: then [`Service::get`] finds out why.
-    fn whole_item(&self, get: &Get) -> Option<Vec<u8>> {
-        ringleader_api::answer::encode_stored(self.stored(get)?.0.as_deref())
-    }
-
-    /// The stored form of the item that a read wants whole, if there is one. None if this node's replica
-    /// cannot say so alone, or there is more to say.
+    /// The stored form of an item. `None` if this node's replica cannot answer alone.
     pub(crate) fn stored(&self, get: &Get) -> Option<Stored> {
-        if get.projection.is_some() || get.capacity != ReturnCapacity::None {
-            return None;
-        }
-        match &self.admission {
-            Some(admission) => admission.read_at_once(get, || self.stored_here(get)),
-            None => self.stored_here(get),
-        }
-    }
-
-    fn stored_here(&self, get: &Get) -> Option<Stored> {
         let look = |state: &NodeState| state.tables().stored_item(get);
         let target = Target::new(&get.table, Key::Attributes(&get.key));
         let looked = self.router.read_here(&target, Consistency::of(get.consistent_read), look);
@@ -280,28 +167,6 @@ fn all_written(answer: v3::Answer) -> Result<AllWritten, ApiError> {
         return Err(ApiError::outcome_unknown());
     };
     Ok((consumed, collections))
-}
-
-impl partiql::Backend for Service {
-    async fn table(&self, name: &TableName, consistent: bool) -> Result<TableDetails, ApiError> {
-        // A follower may not know yet of an index that the client has been told about.
-        let consistency = if consistent { Consistency::Strong } else { Consistency::Fresh };
-        self.table_from_any_group(name, consistency).await
-    }
-
-    async fn execute(&self, request: Request) -> Result<Answer, ApiError> {
-        // One request may run dozens of reads, which must not keep the thread together.
-        tokio::task::yield_now().await;
-        Service::execute(self, request).await
-    }
-
-    async fn compute<T: Send + 'static>(
-        &self,
-        bytes: usize,
-        work: impl FnOnce() -> T + Send + 'static,
-    ) -> T {
-        workers::run(bytes, work).await
-    }
 }
 
 fn fingerprint(bytes: &[u8]) -> u128 {

@@ -44,6 +44,10 @@ use std::sync::Arc;
 /// What to do if only other replicas hold what this one has promised.
 pub(crate) const REPAIR_ADVICE: &str = "`ringleader repair` makes the store anew from its peers";
 
+/// The view of the store, and the stream of the log, that Dynamo mode uses.
+pub(crate) const KV_VIEW: u64 = 100;
+pub(crate) const KV_STREAM: u64 = 100;
+
 const IDENTITY: &str = "node.toml";
 const LOG: &str = "log";
 
@@ -170,7 +174,7 @@ impl Directory<'_> {
         })
     }
 
-    /// The data directory itself. It is locked by whoever has it open.
+    /// The data directory itself. The process that has it open locks it.
     fn tree_disk(&self, faults: Option<&Injected>) -> Result<Arc<dyn Disk>, Failure> {
         DirectoryDisk::open(self.0)
             .and_then(|disk| with_faults(Arc::new(disk), faults))

@@ -2,6 +2,7 @@
 //! encoding and compressing long bodies.
 
 use crate::limits::{INLINE_BYTES_MAX, WORKERS_MAX};
+use crate::system::task::blocking;
 use tokio::sync::Semaphore;
 
 /// Bounds the threads, and with them the memory that their work takes.
@@ -18,16 +19,11 @@ pub(crate) async fn run<T: Send + 'static>(
     // On the heap, so that the future of a short request stays small.
     Box::pin(async {
         let permit = WORKERS.acquire().await.expect("the semaphore is never closed");
-        let working = tokio::task::spawn_blocking(move || {
+        blocking(move || {
             let _permit = permit;
             work()
-        });
-        match working.await.map_err(tokio::task::JoinError::try_into_panic) {
-            Ok(result) => result,
-            Err(Ok(panic)) => std::panic::resume_unwind(panic),
-            // The runtime is shutting down.
-            Err(Err(_)) => std::future::pending().await,
-        }
+        })
+        .await
     })
     .await
 }

@@ -4,10 +4,11 @@
 //! node announces a change.
 
 use super::leases::Slot;
-use super::settings::PARTITIONS_MAX;
 use super::usage::Usage;
-use super::{Access, Admission, BudgetId, TABLE_CHANGED, encode};
-use crate::service::{Service, unix_ms};
+use super::{Access, Admission, BudgetId, encode};
+use crate::clock::unix_ms;
+use crate::config::admission::PARTITIONS_MAX;
+use crate::peer_service::PeerService;
 use ringleader_api::{ApiError, ErrorKind};
 use ringleader_core::admission::budget::{Plan, covers, divide};
 use ringleader_core::admission::fleet::position_of;
@@ -31,11 +32,11 @@ const WAIT_MAX: Duration = Duration::from_millis(500);
 
 /// A partition of a table or a global index.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Partition {
-    pub(crate) range: KeyRange,
-    pub(crate) group: GroupId,
+pub(super) struct Partition {
+    pub(super) range: KeyRange,
+    pub(super) group: GroupId,
     /// The nodes of its replicas, as far as they are known.
-    pub(crate) nodes: Vec<NodeId>,
+    pub(super) nodes: Vec<NodeId>,
 }
 
 /// A table, with everything that has capacity of its own.
@@ -132,14 +133,10 @@ impl Admission {
     }
 
     /// The table for a request.
-    pub(super) async fn table(
-        &self,
-        service: &Service,
-        name: &TableName,
-    ) -> Result<Rc<Table>, ApiError> {
+    pub(super) async fn table(&self, name: &TableName) -> Result<Rc<Table>, ApiError> {
         match self.fresh(name) {
             Some(table) => Ok(table),
-            None => Box::pin(self.load(service, name)).await,
+            None => Box::pin(self.load(name)).await,
         }
     }
 
@@ -151,30 +148,26 @@ impl Admission {
     }
 
     /// Tells all nodes that a table was created, changed or deleted.
-    pub(crate) fn announce_change(&self, name: &TableName) {
+    pub(super) fn announce_change(&self, name: &TableName) {
         self.invalidate(name);
         for node in self.node.peers().into_iter().chain([self.node.id()]) {
-            self.node.send(node, TABLE_CHANGED, encode(name));
+            self.node.send(node, PeerService::TableChanged.into(), encode(name));
         }
     }
 
     /// Reads a table into the cache. While its group is unavailable, the cached version stays in use.
-    pub(super) async fn load(
-        &self,
-        service: &Service,
-        name: &TableName,
-    ) -> Result<Rc<Table>, ApiError> {
+    pub(super) async fn load(&self, name: &TableName) -> Result<Rc<Table>, ApiError> {
         let begun = Instant::now();
         let needs_latest = self.cached(name).is_none_or(|it| it.loaded.get().is_none());
         let mut details = None;
         if needs_latest {
-            let latest = timeout(WAIT_MAX, service.definition(name, true)).await;
+            let latest = timeout(WAIT_MAX, self.definition(name, true)).await;
             details = latest.ok().filter(|it| !it.as_ref().is_err_and(|it| it.status() >= 500));
         }
         let details = match details {
             Some(details) => details,
-            None if self.cached(name).is_none() => service.definition(name, false).await,
-            None => timeout(WAIT_MAX, service.definition(name, false)).await.unwrap_or_else(|_| {
+            None if self.cached(name).is_none() => self.definition(name, false).await,
+            None => timeout(WAIT_MAX, self.definition(name, false)).await.unwrap_or_else(|_| {
                 Err(ApiError::new(ErrorKind::ServiceUnavailable, "The table cannot be read"))
             }),
         };
@@ -204,7 +197,7 @@ impl Admission {
         }
         let old = cached.filter(|it| it.description.id == description.id);
         let sources = [own].into_iter().chain(indexes).map(|(index, provisioned, capacity)| {
-            let partitions = service.known_partitions(name, index.as_ref());
+            let partitions = self.known_partitions(name, index.as_ref());
             let old = old.as_ref().and_then(|it| it.source(index.as_ref()));
             self.source(&description, index, (provisioned, capacity), partitions, old)
         });

@@ -7,9 +7,10 @@ use super::catalog::{Source, Table};
 use super::claims::{Claim, read_price, tokens};
 use super::leases::Slot;
 use super::{Access, Admission};
-use crate::service::{Service, Stored, unix_ms};
+use crate::clock::unix_ms;
+use crate::service::Stored;
 use ringleader_api::throttling::{Limit, Throttled};
-use ringleader_api::{Answer, ApiError, ErrorKind, Request};
+use ringleader_api::{Answer, ApiError, ErrorKind, Place, Request};
 use ringleader_core::admission::Cause;
 use ringleader_item::capacity::Price;
 use ringleader_item::{
@@ -32,7 +33,7 @@ impl Claim {
         self.source.slot(self.access, self.token)
     }
 
-    fn denial(&self, service: &Service, cause: Cause) -> Denial {
+    fn denial(&self, place: &Place, cause: Cause) -> Denial {
         let Source { table, index, provisioned, .. } = &*self.source;
         let limit = match (cause, provisioned) {
             (Cause::Unavailable, _) => return Denial { part: self.part, reason: None },
@@ -42,7 +43,7 @@ impl Claim {
             (Cause::Table | Cause::Node | _, Some(_)) => Limit::Provisioned,
             (Cause::Table | Cause::Partition | Cause::Node | _, None) => Limit::OnDemandKeyRange,
         };
-        let (table, index) = (service.place.table(table), index.as_ref().map(IndexName::as_str));
+        let (table, index) = (place.table(table), index.as_ref().map(IndexName::as_str));
         let reason = match self.access {
             Access::Read => Throttled::read(limit, &table, index),
             Access::Write => Throttled::write(limit, &table, index),
@@ -63,25 +64,21 @@ fn error_of(denials: Vec<Denial>) -> ApiError {
 impl Admission {
     /// Executes a request if its tables have the capacity.
     #[expect(clippy::wildcard_enum_match_arm, reason = "`claims` tells the others apart")]
-    pub(crate) async fn execute(
-        self: &Rc<Self>,
-        service: &Service,
-        request: Request,
-    ) -> Result<Answer, ApiError> {
+    pub(crate) async fn execute(self: &Rc<Self>, request: Request) -> Result<Answer, ApiError> {
         let claims = match request {
-            Request::BatchGetItem(batch) => return Box::pin(self.batch_get(service, batch)).await,
+            Request::BatchGetItem(batch) => return Box::pin(self.batch_get(batch)).await,
             Request::BatchWriteItem(batch) => {
-                return Box::pin(self.batch_write(service, batch)).await;
+                return Box::pin(self.batch_write(batch)).await;
             }
             Request::TagResource(_)
             | Request::UntagResource(_)
             | Request::ListTagsOfResource(_) => {
-                return Box::pin(Self::on_tags(service, request)).await;
+                return Box::pin(self.on_tags(request)).await;
             }
-            _ => self.claims(service, &request).await?,
+            _ => self.claims(&request).await?,
         };
-        let Some(claims) = claims else { return service.execute_admitted(request).await };
-        if let Err(denial) = self.admit(service, &claims).await {
+        let Some(claims) = claims else { return self.service.execute(request).await };
+        if let Err(denial) = self.admit(&claims).await {
             let is_transaction =
                 matches!(request, Request::TransactGetItems(_) | Request::TransactWriteItems(_));
             let Some(reason) = denial.reason.as_ref().filter(|_| is_transaction) else {
@@ -92,7 +89,7 @@ impl Admission {
                 parts.map(|part| (part == denial.part).then_some(reason)),
             ));
         }
-        self.run(service, request, &claims).await
+        self.run(request, &claims).await
     }
 
     /// Serves a read from this node's replica without waiting, if the lease covers it.
@@ -112,12 +109,8 @@ impl Admission {
     }
 
     /// The table of a request; `None` if it does not exist, which the request itself reports.
-    async fn existing(
-        &self,
-        service: &Service,
-        name: &TableName,
-    ) -> Result<Option<Rc<Table>>, ApiError> {
-        match self.table(service, name).await {
+    async fn existing(&self, name: &TableName) -> Result<Option<Rc<Table>>, ApiError> {
+        match self.table(name).await {
             Ok(table) => Ok(Some(table)),
             Err(error) if error.kind() == ErrorKind::ResourceNotFound => Ok(None),
             Err(error) => Err(error),
@@ -126,15 +119,10 @@ impl Admission {
 
     /// `None` for a request that uses no capacity or that its table will refuse.
     #[expect(clippy::wildcard_enum_match_arm, reason = "the other requests use no capacity")]
-    async fn claims(
-        &self,
-        service: &Service,
-        request: &Request,
-    ) -> Result<Option<Vec<Claim>>, ApiError> {
+    async fn claims(&self, request: &Request) -> Result<Option<Vec<Claim>>, ApiError> {
         let (mut all, mut part) = (Vec::new(), 0);
         let mut add = async |name: &TableName, of: &dyn Fn(&Table) -> Option<Vec<Claim>>| {
-            let Some(claims) = self.existing(service, name).await?.and_then(|table| of(&table))
-            else {
+            let Some(claims) = self.existing(name).await?.and_then(|table| of(&table)) else {
                 return Ok::<_, ApiError>(false);
             };
             all.extend(claims.into_iter().map(|claim| Claim { part, ..claim }));
@@ -175,7 +163,7 @@ impl Admission {
     }
 
     /// Takes the tokens of all claims, or of none.
-    async fn admit(self: &Rc<Self>, service: &Service, claims: &[Claim]) -> Result<(), Denial> {
+    async fn admit(self: &Rc<Self>, claims: &[Claim]) -> Result<(), Denial> {
         if !self.settings.throttle {
             return Ok(());
         }
@@ -195,7 +183,7 @@ impl Admission {
             }
             let mut usage = claim.source.usage.borrow_mut();
             usage.count_throttled(unix_ms(), claim.access, claim.key(), *cost, cause);
-            return Err(claim.denial(service, cause));
+            return Err(claim.denial(&self.service.place, cause));
         }
         Ok(())
     }
@@ -203,13 +191,12 @@ impl Admission {
     /// Executes an admitted request and settles its claims.
     async fn run(
         self: &Rc<Self>,
-        service: &Service,
         mut request: Request,
         claims: &[Claim],
     ) -> Result<Answer, ApiError> {
         let wanted =
             capacity_of(&mut request).map(|it| std::mem::replace(it, ReturnCapacity::Indexes));
-        let mut answer = service.execute_admitted(request).await;
+        let mut answer = self.service.execute(request).await;
         match &mut answer {
             Ok(answer) => {
                 let consumed = accounts_of(answer, wanted.unwrap_or_default());
@@ -266,7 +253,6 @@ impl Admission {
     /// Admits each operation of a batch on its own. Returns those that were throttled.
     async fn admit_each<T>(
         self: &Rc<Self>,
-        service: &Service,
         operations: &mut Vec<T>,
         claims_of: impl Fn(&T) -> Vec<Claim>,
         (admitted, denials): (&mut Vec<Claim>, &mut Vec<Denial>),
@@ -279,7 +265,7 @@ impl Admission {
                 continue;
             }
             let claims = claims_of(&operation);
-            if let Err(denial) = self.admit(service, &claims).await {
+            if let Err(denial) = self.admit(&claims).await {
                 denials.push(denial);
                 throttled.push(operation);
             } else {
@@ -293,29 +279,24 @@ impl Admission {
     /// The tables of a batch; `None` if one does not exist.
     async fn all_existing<T>(
         &self,
-        service: &Service,
         batch: &BTreeMap<TableName, T>,
     ) -> Result<Option<BTreeMap<TableName, Rc<Table>>>, ApiError> {
         let mut tables = BTreeMap::new();
         for name in batch.keys() {
-            let Some(table) = self.existing(service, name).await? else { return Ok(None) };
+            let Some(table) = self.existing(name).await? else { return Ok(None) };
             tables.insert(name.clone(), table);
         }
         Ok(Some(tables))
     }
 
-    async fn batch_write(
-        self: &Rc<Self>,
-        service: &Service,
-        mut batch: BatchWrite,
-    ) -> Result<Answer, ApiError> {
-        let tables = self.all_existing(service, &batch.tables).await?.unwrap_or_default();
+    async fn batch_write(self: &Rc<Self>, mut batch: BatchWrite) -> Result<Answer, ApiError> {
+        let tables = self.all_existing(&batch.tables).await?.unwrap_or_default();
         let valid = check_batch_with(&batch, |name| {
             let table = tables.get(name).ok_or_else(|| Refusal::TableNotFound(name.clone()))?;
             Ok((&table.description, &table.options))
         });
         if valid.is_err() {
-            return service.execute_admitted(Request::BatchWriteItem(batch)).await;
+            return self.service.execute(Request::BatchWriteItem(batch)).await;
         }
         let (mut claims, mut denials, mut left) = (Vec::new(), Vec::new(), Vec::new());
         for (name, writes) in &mut batch.tables {
@@ -325,15 +306,14 @@ impl Admission {
                     tables[name].delete(key, Price::Plain).unwrap_or_default()
                 }
             };
-            let throttled =
-                self.admit_each(service, writes, claims_of, (&mut claims, &mut denials)).await;
+            let throttled = self.admit_each(writes, claims_of, (&mut claims, &mut denials)).await;
             left.extend((!throttled.is_empty()).then(|| (name.clone(), throttled)));
         }
         batch.tables.retain(|_, writes| !writes.is_empty());
         if batch.tables.is_empty() {
             return Err(error_of(denials));
         }
-        let mut answer = self.run(service, Request::BatchWriteItem(batch), &claims).await?;
+        let mut answer = self.run(Request::BatchWriteItem(batch), &claims).await?;
         if let Answer::BatchWriteItem { unprocessed, .. } = &mut answer {
             for (name, writes) in left {
                 unprocessed.entry(name).or_default().extend(writes);
@@ -342,12 +322,8 @@ impl Admission {
         Ok(answer)
     }
 
-    async fn batch_get(
-        self: &Rc<Self>,
-        service: &Service,
-        mut batch: BatchGet,
-    ) -> Result<Answer, ApiError> {
-        let tables = self.all_existing(service, &batch.tables).await?.unwrap_or_default();
+    async fn batch_get(self: &Rc<Self>, mut batch: BatchGet) -> Result<Answer, ApiError> {
+        let tables = self.all_existing(&batch.tables).await?.unwrap_or_default();
         let is_valid = |(name, wanted): (&TableName, &KeysAndAttributes)| {
             let schema = &tables.get(name)?.description.definition.key_schema;
             let key = |key| schema.key_of_attributes(key).ok().map(|it| it.as_bytes().to_vec());
@@ -355,15 +331,14 @@ impl Admission {
             Some(distinct.len() == wanted.keys.len())
         };
         if !batch.tables.iter().all(|it| is_valid(it) == Some(true)) {
-            return service.execute_admitted(Request::BatchGetItem(batch)).await;
+            return self.service.execute(Request::BatchGetItem(batch)).await;
         }
         let (mut claims, mut denials, mut left) = (Vec::new(), Vec::new(), Vec::new());
         for (name, wanted) in &mut batch.tables {
             let price = read_price(wanted.consistent_read);
             let claims_of = |key: &Item| Vec::from_iter(tables[name].get(key, price));
-            let keys = self
-                .admit_each(service, &mut wanted.keys, claims_of, (&mut claims, &mut denials))
-                .await;
+            let keys =
+                self.admit_each(&mut wanted.keys, claims_of, (&mut claims, &mut denials)).await;
             left.extend(
                 (!keys.is_empty())
                     .then(|| (name.clone(), KeysAndAttributes { keys, ..wanted.clone() })),
@@ -373,7 +348,7 @@ impl Admission {
         if batch.tables.is_empty() {
             return Err(error_of(denials));
         }
-        let mut answer = self.run(service, Request::BatchGetItem(batch), &claims).await?;
+        let mut answer = self.run(Request::BatchGetItem(batch), &claims).await?;
         if let Answer::BatchGetItem { found, unprocessed, .. } = &mut answer {
             for (name, mut wanted) in left {
                 found.entry(name.clone()).or_default();

@@ -5,7 +5,7 @@
 use super::Admission;
 use super::report::TrafficReport;
 use super::scaling::check_tags;
-use crate::service::{Service, unix_ms};
+use crate::clock::unix_ms;
 use ringleader_api::insights::{InsightsAction, InsightsRequest};
 use ringleader_api::{Answer, ApiError, ErrorKind, Request};
 use ringleader_item::{IndexName, TableDefinition, TableName, TagTable, UntagTable};
@@ -35,16 +35,15 @@ fn summary(table: &TableName, index: Option<&str>, status: &str, mode: Option<&s
 
 impl Admission {
     /// Executes a request on tags: checks scaling policies, and hides the tags of this module.
-    pub(super) async fn on_tags(
-        service: &Service,
-        mut request: Request,
-    ) -> Result<Answer, ApiError> {
+    pub(super) async fn on_tags(&self, mut request: Request) -> Result<Answer, ApiError> {
         if let Request::TagResource(tag) = &request {
             check_tags(&tag.tags)?;
+            return self.change_tags(&tag.table.clone(), request).await;
         } else if let Request::UntagResource(untag) = &mut request {
             untag.keys.retain(|key| !key.starts_with(TAG_PREFIX));
+            return self.change_tags(&untag.table.clone(), request).await;
         }
-        let mut answer = service.execute_admitted(request).await?;
+        let mut answer = self.service.execute(request).await?;
         if let Answer::ListTagsOfResource(tags) = &mut answer {
             tags.retain(|key, _| !key.starts_with(TAG_PREFIX));
         }
@@ -54,15 +53,14 @@ impl Admission {
     /// Answers one of the three operations of Contributor Insights.
     pub(crate) async fn insights(
         self: &Rc<Self>,
-        service: &Service,
         request: &InsightsRequest,
     ) -> Result<Vec<u8>, ApiError> {
         let (Some(name), false) =
             (&request.table, matches!(request.action, InsightsAction::List { .. }))
         else {
-            return Ok(list(service, request).await?.to_string().into_bytes());
+            return Ok(list(self, request).await?.to_string().into_bytes());
         };
-        let table = service.definition(name, true).await.map_err(ApiError::of_table)?;
+        let table = self.definition(name, true).await.map_err(ApiError::of_table)?;
         let (definition, index) = (&table.description().definition, request.index.as_deref());
         if let Some(index) = index
             && definition.global_indexes.iter().all(|it| it.name.as_str() != index)
@@ -76,12 +74,12 @@ impl Admission {
             InsightsAction::Enable { mode } => {
                 let mode = mode.as_deref().unwrap_or(ALL_KEYS);
                 let tags = [(key, format!("{mode} {}", unix_ms()))].into();
-                service.execute_admitted(Request::TagResource(TagTable { table, tags })).await?;
+                self.change_tags(name, Request::TagResource(TagTable { table, tags })).await?;
                 summary(name, index, "ENABLING", Some(mode))
             }
             InsightsAction::Disable => {
                 let untag = UntagTable { table, keys: vec![key] };
-                service.execute_admitted(Request::UntagResource(untag)).await?;
+                self.change_tags(name, Request::UntagResource(untag)).await?;
                 summary(name, index, "DISABLING", None)
             }
             InsightsAction::Describe | InsightsAction::List { .. } | _ => {
@@ -121,19 +119,18 @@ impl Admission {
 }
 
 /// Disables it for an index that was deleted, so that a later index of that name does not inherit the status.
-pub(super) async fn forget_index(service: &Service, table: &TableName, index: &IndexName) {
-    let Ok(details) = service.definition(table, true).await else { return };
+pub(super) async fn forget_index(admission: &Admission, table: &TableName, index: &IndexName) {
+    let Ok(details) = admission.definition(table, true).await else { return };
     if status(&details.description().definition, Some(index.as_str())).is_some() {
         let untag = UntagTable { table: table.clone(), keys: vec![format!("{TAG_PREFIX}{index}")] };
-        if let Err(error) = Box::pin(service.execute_admitted(Request::UntagResource(untag))).await
-        {
+        if let Err(error) = admission.change_tags(table, Request::UntagResource(untag)).await {
             tracing::warn!(%table, %index, %error, "Contributor Insights stays enabled");
         }
     }
 }
 
 /// The tables and indexes for which it is enabled. The token is the number of entries before the page.
-async fn list(service: &Service, request: &InsightsRequest) -> Result<Value, ApiError> {
+async fn list(admission: &Admission, request: &InsightsRequest) -> Result<Value, ApiError> {
     let (mut skipped, mut limit) = (0, usize::MAX);
     if let InsightsAction::List { next_token, max_results } = &request.action {
         let invalid = |_| ApiError::new(ErrorKind::Validation, "The NextToken is invalid");
@@ -142,11 +139,11 @@ async fn list(service: &Service, request: &InsightsRequest) -> Result<Value, Api
     }
     let names = match &request.table {
         Some(name) => vec![name.clone()],
-        None => service.table_names().await?,
+        None => admission.table_names().await?,
     };
     let mut all = Vec::new();
     for name in names {
-        let table = match service.definition(&name, true).await {
+        let table = match admission.definition(&name, true).await {
             Err(error)
                 if request.table.is_none() && error.kind() == ErrorKind::ResourceNotFound =>
             {

@@ -2,7 +2,9 @@
 
 use super::catalog::Partition;
 use super::server::{LeaseAnswer, LeaseRequest, NodeAnswer, NodeRequest};
-use super::{Admission, BudgetId, LEASE, NODE_BUDGET, decode, encode};
+use super::{Admission, BudgetId, decode, encode};
+use crate::peer_service::PeerService;
+use crate::system::task::spawn;
 use ringleader_core::admission::fleet::position_of;
 use ringleader_core::admission::lease::{Decision, Lease};
 use ringleader_core::admission::{Ask, Cause, Grant};
@@ -14,7 +16,6 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::time::Duration;
 use tokio::sync::Notify;
-use tokio::task::spawn_local;
 use tokio::time::{sleep, timeout};
 
 /// How long one call may take.
@@ -74,7 +75,7 @@ impl Admission {
                 Decision::Ask(ask) => self.refill(slot, ask),
                 Decision::Wait | _ => {}
             }
-            if u128::from(now.0 - begun.0) > self.patience().as_micros() {
+            if u128::from(now.0 - begun.0) > self.wait_max().as_micros() {
                 return Err(Cause::Unavailable);
             }
             slot.answered.notified().await;
@@ -92,22 +93,22 @@ impl Admission {
     }
 
     /// How long a request waits for tokens: long enough for a failover.
-    fn patience(&self) -> Duration {
+    fn wait_max(&self) -> Duration {
         Duration::from_millis(self.settings.failover_ms) + 2 * CALL_TIMEOUT
     }
 
-    /// Sends an `Ask` in a task of its own, so that a request that is cancelled leaves nobody waiting.
+    /// Sends an `Ask` in a task of its own, so that a request that is cancelled leaves no other request waiting.
     fn refill(self: &Rc<Self>, slot: &Rc<Slot>, ask: Ask) {
         let (this, slot) = (Rc::clone(self), Rc::clone(slot));
-        spawn_local(async move {
-            match timeout(this.patience(), this.ask_server(&slot, ask)).await {
+        spawn(async move {
+            match timeout(this.wait_max(), this.ask_server(&slot, ask)).await {
                 Ok(mut grant) => {
                     if grant.burst > 0 {
                         grant = this.tell_leader(&slot, ask.debt, grant).await;
                     } else if grant.reserved > 0 || ask.debt > 0 {
                         // The leader cannot refuse these, so no request waits for it.
                         let (this, slot) = (Rc::clone(&this), Rc::clone(&slot));
-                        spawn_local(async move { this.tell_leader(&slot, ask.debt, grant).await });
+                        spawn(async move { _ = this.tell_leader(&slot, ask.debt, grant).await });
                     }
                     slot.lease.borrow_mut().receive(this.now(), &grant);
                     // Debt that arose meanwhile must not wait for the next request.
@@ -128,7 +129,9 @@ impl Admission {
         loop {
             let server = slot.server.take().or_else(|| self.first_server(slot, attempts));
             let answer = match server {
-                Some(server) => self.call(server, LEASE, request.clone()).await,
+                Some(server) => {
+                    self.call(server, PeerService::CapacityLease, request.clone()).await
+                }
                 None => None,
             };
             match answer {
@@ -174,7 +177,7 @@ impl Admission {
         };
         let request = NodeRequest { group, budget: slot.budget.clone(), debt, grant };
         let Some(NodeAnswer { grant, leader }) =
-            self.call(node, NODE_BUDGET, encode(&request)).await
+            self.call(node, PeerService::NodeBudget, encode(&request)).await
         else {
             return grant;
         };
@@ -187,9 +190,11 @@ impl Admission {
     pub(super) async fn call<T: DeserializeOwned>(
         &self,
         to: NodeId,
-        service: u8,
+        service: PeerService,
         request: bytes::Bytes,
     ) -> Option<T> {
-        decode(&timeout(CALL_TIMEOUT, self.node.call(to, service, request)).await.ok()?.ok()?)
+        decode(
+            &timeout(CALL_TIMEOUT, self.node.call(to, service.into(), request)).await.ok()?.ok()?,
+        )
     }
 }

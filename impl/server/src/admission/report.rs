@@ -3,15 +3,17 @@
 use super::catalog::{Source, Table};
 pub(crate) use super::usage::DISTINCT_KEYS_MAX;
 use super::usage::{HotKey, Traffic, Usage};
-use super::{Access, Admission, USAGE, encode};
-use crate::service::unix_ms;
+use super::{Access, Admission, encode};
+use crate::clock::unix_ms;
+use crate::control::LoadAdvisor as _;
+use crate::peer_service::PeerService;
+use crate::system::task::concurrently;
 use ringleader_core::admission::{Cause, UNIT};
 use ringleader_item::{IndexName, TableId, TableName};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::rc::Rc;
-use tokio::task::JoinSet;
 
 const HOTTEST_KEYS_SHOWN: usize = 10;
 /// Tables in one answer of a node. Each has at most 21 sources of about 40 KB.
@@ -106,21 +108,23 @@ impl Admission {
         let tables: Vec<Rc<Table>> =
             self.tables.borrow().values().filter(is_wanted).cloned().collect();
         let names: Vec<TableName> = tables.iter().map(|it| it.sources[0].table.clone()).collect();
-        let mut calls = JoinSet::new();
+        let mut calls = Vec::new();
         for peer in self.node.peers() {
             let (this, names) = (Rc::clone(self), names.clone());
-            calls.spawn_local(async move {
+            calls.push(async move {
                 let mut all = Usages::new();
                 for some in names.chunks(TABLES_PER_CALL) {
                     all.extend(
-                        this.call::<Usages>(peer, USAGE, encode(&some)).await.ok_or(peer.0)?,
+                        this.call::<Usages>(peer, PeerService::Usage, encode(&some))
+                            .await
+                            .ok_or(peer.0)?,
                     );
                 }
                 Ok(all)
             });
         }
         let (mut usages, mut report) = (self.local_usage(&names), Report::off());
-        for answer in calls.join_all().await {
+        for answer in concurrently(calls).await {
             match answer {
                 Ok(more) => {
                     for (key, usage) in more {

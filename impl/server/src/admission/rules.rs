@@ -4,7 +4,7 @@
 
 use super::scaling::check_tags;
 use super::{Access, Admission, insights, switches};
-use crate::service::{Service, unix_ms};
+use crate::clock::unix_ms;
 use ringleader_api::{ApiError, ErrorKind};
 use ringleader_core::admission::billing;
 use ringleader_item::{
@@ -22,7 +22,7 @@ fn date(unix_ms: u64) -> String {
 }
 
 impl Admission {
-    pub(crate) fn check_creation(&self, table: &TableDefinition) -> Result<(), ApiError> {
+    pub(super) fn check_creation(&self, table: &TableDefinition) -> Result<(), ApiError> {
         check_tags(&table.tags)?;
         let indexes = table.global_indexes.iter().filter_map(|index| index.throughput);
         table
@@ -34,9 +34,8 @@ impl Admission {
     }
 
     /// Returns the table if the change is a switch to on-demand mode that counts.
-    pub(crate) async fn check_change(
+    pub(super) async fn check_change(
         &self,
-        service: &Service,
         change: &TableChange,
     ) -> Result<Option<TableId>, ApiError> {
         let update = &change.update;
@@ -50,12 +49,12 @@ impl Admission {
         if !self.settings.limit_changes {
             return Ok(None);
         }
-        let table = service.definition(&update.table, true).await.map_err(ApiError::of_table)?;
+        let table = self.definition(&update.table, true).await.map_err(ApiError::of_table)?;
         check_decreases(&table, change, unix_ms())?;
         let is_provisioned = table.description().definition.billing.throughput().is_some();
         let is_switch = is_provisioned && update.billing == Some(BillingMode::PayPerRequest);
         if is_switch {
-            let next = switches::next(&service.registry, table.description().id).await;
+            let next = switches::next(&self.service.registry, table.description().id).await;
             if unix_ms() < next {
                 return Err(exceeded(format_args!(
                     "Update to PayPerRequest mode are limited to {} times in 1 day(s). Next update \
@@ -69,17 +68,13 @@ impl Admission {
     }
 
     /// Follows up a change that has succeeded. `switched` is what [`Admission::check_change`] returned.
-    pub(crate) async fn note_change(
-        service: &Service,
-        change: &TableChange,
-        switched: Option<TableId>,
-    ) {
+    pub(super) async fn note_change(&self, change: &TableChange, switched: Option<TableId>) {
         if let Some(table) = switched {
-            switches::record(&service.registry, table, unix_ms()).await;
+            switches::record(&self.service.registry, table, unix_ms()).await;
         }
         for update in &change.update.indexes {
             if let IndexUpdate::Delete(index) = update {
-                insights::forget_index(service, &change.update.table, index).await;
+                insights::forget_index(self, &change.update.table, index).await;
             }
         }
     }

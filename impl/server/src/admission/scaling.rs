@@ -6,7 +6,6 @@
 
 use super::catalog::{Source, Table, warm_units};
 use super::{Access, Admission, BudgetId};
-use crate::service::Service;
 use ringleader_api::{ApiError, ErrorKind};
 use ringleader_core::admission::billing::PeakMeter;
 use ringleader_core::admission::scaling::{Policy, Scaler};
@@ -78,7 +77,7 @@ pub(super) struct Controllers {
 
 impl Controllers {
     /// Feeds all controllers, and makes the changes that they ask for. Called about once a second.
-    pub(super) async fn run(&mut self, admission: &Admission, service: &Service) {
+    pub(super) async fn run(&mut self, admission: &Admission) {
         let mut old = std::mem::take(self);
         let tables: Vec<Rc<Table>> = admission.tables.borrow().values().cloned().collect();
         for table in tables {
@@ -90,7 +89,7 @@ impl Controllers {
                 }
                 let (name, index) =
                     (source.table.as_str(), source.index.as_ref().map(IndexName::as_str));
-                match timeout(CHANGE_TIMEOUT, apply(service, source, wanted)).await {
+                match timeout(CHANGE_TIMEOUT, apply(admission, source, wanted)).await {
                     Ok(Ok(())) => tracing::info!(table = name, index, ?wanted, "capacity changed"),
                     Ok(Err(error)) => {
                         tracing::debug!(table = name, index, %error, "capacity not changed");
@@ -137,11 +136,11 @@ impl Controllers {
 
 /// Changes the read and write units of a source, unless a user has changed them since they were cached.
 async fn apply(
-    service: &Service,
+    admission: &Admission,
     source: &Source,
     [reads, writes]: [Option<u64>; 2],
 ) -> Result<(), ApiError> {
-    let latest = service.definition(&source.table, true).await?;
+    let latest = admission.definition(&source.table, true).await?;
     let definition = &latest.description().definition;
     let provisioned = match &source.index {
         Some(name) => definition
@@ -180,7 +179,8 @@ async fn apply(
         let signed = |units: Option<u64>| units.and_then(|it| it.try_into().ok());
         capacity.warm = Rates::new(signed(reads), signed(writes));
     }
-    service.change_capacity(change).await
+    admission.service.check_billing_mode(&change).await?;
+    admission.update_table(&change).await.map(drop)
 }
 
 #[cfg(test)]

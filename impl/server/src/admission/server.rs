@@ -1,11 +1,9 @@
 //! A node as admission server and as leader of partitions, and the periodic work of both roles.
 
 use super::scaling::Controllers;
-use super::{
-    Admission, BudgetId, HEARTBEAT, HEAT_LIFETIME, LEASE, NODE_BUDGET, TABLE_CHANGED, USAGE,
-    decode, encode,
-};
-use crate::service::Service;
+use super::{Admission, BudgetId, HEAT_LIFETIME, decode, encode};
+use crate::peer_service::PeerService;
+use crate::system::task::spawn;
 use ringleader_api::ErrorKind;
 use ringleader_core::admission::fleet::{Heartbeat, position_of};
 use ringleader_core::admission::server::{Account, Server};
@@ -21,7 +19,6 @@ use std::collections::BTreeSet;
 use std::future::ready;
 use std::rc::Rc;
 use std::time::Duration;
-use tokio::task::spawn_local;
 use tokio::time::{Instant, sleep, timeout};
 
 const HEARTBEATS_PER_TIMEOUT: u32 = 6;
@@ -73,22 +70,11 @@ pub(super) struct NodeAnswer {
     pub(super) leader: Option<NodeId>,
 }
 
-/// Starts the services and tasks of a service's admission control, if it has any.
-pub(crate) fn run(owner: &Rc<impl AsRef<Service> + 'static>) {
-    let Some(admission) = (**owner).as_ref().admission.clone() else { return };
-    let owner: Rc<dyn AsRef<Service>> = Rc::clone(owner) as _;
-    if !admission.node.is_client() {
-        serve(&admission, &owner);
-        spawn_local(Rc::clone(&admission).send_heartbeats());
-    }
-    spawn_local(async move { admission.maintain((*owner).as_ref()).await });
-}
-
-/// The handlers hold weak references, because the node that keeps them is a part of their owner.
-fn serve(admission: &Rc<Admission>, owner: &Rc<dyn AsRef<Service>>) {
+/// The handlers hold weak references, because admission control holds the node that keeps them.
+fn serve(admission: &Rc<Admission>) {
     let (node, weak) = (&admission.node, Rc::downgrade(admission));
     let this = weak.clone();
-    node.listen(HEARTBEAT, move |from, message| {
+    node.listen(PeerService::AdmissionHeartbeat.into(), move |from, message| {
         if let Some((this, heartbeat)) = this.upgrade().zip(decode::<Heartbeat>(&message)) {
             this.server.borrow_mut().fleet_mut().receive(this.now(), from, heartbeat);
             if heartbeat.acknowledges.is_none() {
@@ -97,31 +83,29 @@ fn serve(admission: &Rc<Admission>, owner: &Rc<dyn AsRef<Service>>) {
         }
     });
     let this = weak.clone();
-    node.serve(NODE_BUDGET, move |_, message| {
+    node.serve(PeerService::NodeBudget.into(), move |_, message| {
         let answer = this.upgrade().zip(decode(&message)).map(|(this, it)| this.admit_here(it));
         Box::pin(ready(answer.as_ref().map(encode).unwrap_or_default()))
     });
     let this = weak.clone();
-    node.serve(USAGE, move |_, message| {
+    node.serve(PeerService::Usage.into(), move |_, message| {
         let usage =
             this.upgrade().zip(decode::<Vec<_>>(&message)).map(|(this, it)| this.local_usage(&it));
         Box::pin(ready(usage.as_ref().map(encode).unwrap_or_default()))
     });
-    let (this, service) = (weak.clone(), Rc::downgrade(owner));
-    node.serve(LEASE, move |_, message| {
-        let parts = this.upgrade().zip(service.upgrade()).zip(decode(&message));
+    let this = weak.clone();
+    node.serve(PeerService::CapacityLease.into(), move |_, message| {
+        let parts = this.upgrade().zip(decode(&message));
         Box::pin(async move {
-            let Some(((this, owner), request)) = parts else { return bytes::Bytes::new() };
-            this.grant((*owner).as_ref(), request).await.as_ref().map(encode).unwrap_or_default()
+            let Some((this, request)) = parts else { return bytes::Bytes::new() };
+            this.grant(request).await.as_ref().map(encode).unwrap_or_default()
         })
     });
-    let (this, service) = (weak, Rc::downgrade(owner));
-    node.listen(TABLE_CHANGED, move |_, message| {
-        let parts = this.upgrade().zip(service.upgrade()).zip(decode::<TableName>(&message));
-        let Some(((this, owner), name)) = parts else { return };
+    node.listen(PeerService::TableChanged.into(), move |_, message| {
+        let Some((this, name)) = weak.upgrade().zip(decode::<TableName>(&message)) else { return };
         this.invalidate(&name);
-        spawn_local(async move {
-            this.reload((*owner).as_ref(), &name).await;
+        spawn(async move {
+            this.reload(&name).await;
             // A later index of the same name must not inherit the debt of a deleted one.
             this.drop_unused();
         });
@@ -148,16 +132,24 @@ fn must_wait(
 }
 
 impl Admission {
+    pub(super) fn spawn_tasks(self: &Rc<Self>) {
+        if !self.node.is_client() {
+            serve(self);
+            spawn(Rc::clone(self).send_heartbeats());
+        }
+        spawn(Rc::clone(self).maintain());
+    }
+
     /// `None` if the table cannot be read now.
-    async fn grant(&self, service: &Service, request: LeaseRequest) -> Option<LeaseAnswer> {
+    async fn grant(&self, request: LeaseRequest) -> Option<LeaseAnswer> {
         let LeaseRequest { table: name, budget, token, group, ask } = request;
-        let mut table = self.table(service, &name).await;
+        let mut table = self.table(&name).await;
         let source_of = |it: &super::Table| {
             it.source(budget.index.as_ref()).filter(|_| it.description.id == budget.table).cloned()
         };
         if table.as_ref().is_ok_and(|it| source_of(it).is_none()) {
             self.invalidate(&name);
-            table = self.table(service, &name).await;
+            table = self.table(&name).await;
         }
         let table = match table {
             Ok(table) => table,
@@ -205,7 +197,7 @@ impl Admission {
                 server.fleet_mut().heartbeats(now)
             };
             for (to, heartbeat) in heartbeats {
-                self.node.send(to, HEARTBEAT, encode(&heartbeat));
+                self.node.send(to, PeerService::AdmissionHeartbeat.into(), encode(&heartbeat));
             }
             // Nothing is served until the peers have answered, so the first rounds follow each other fast.
             sleep(HEARTBEAT_INTERVAL_MIN).await;
@@ -217,13 +209,13 @@ impl Admission {
         }
     }
 
-    async fn maintain(&self, service: &Service) {
+    async fn maintain(self: Rc<Self>) {
         let (mut controllers, mut listed) = (Controllers::default(), None::<Instant>);
         loop {
             sleep(RELOAD_INTERVAL).await;
             let mut due = BTreeSet::new();
             if listed.is_none_or(|at| at.elapsed() > LIST_INTERVAL)
-                && let Ok(Ok(names)) = timeout(RELOAD_TIMEOUT, service.table_names()).await
+                && let Ok(Ok(names)) = timeout(RELOAD_TIMEOUT, self.table_names()).await
             {
                 listed = Some(Instant::now());
                 due.extend(names.into_iter().chain(self.tables.borrow().keys().cloned()));
@@ -233,26 +225,29 @@ impl Admission {
                 (is_old && table.used.get().elapsed() < IN_USE).then(|| name.clone())
             }));
             for name in due {
-                self.reload(service, &name).await;
+                self.reload(&name).await;
                 tokio::task::yield_now().await;
             }
             if !self.node.is_client() {
                 self.drop_unused();
                 self.node_budget.borrow_mut().set_pressure(self.now(), self.pressure());
-                controllers.run(self, service).await;
+                controllers.run(&self).await;
             }
         }
     }
 
     /// Reloads a table, and applies a new plan at once: it must hold before the next request comes.
-    async fn reload(&self, service: &Service, name: &TableName) {
+    async fn reload(&self, name: &TableName) {
         // The router of this node learns of splits only from its own requests.
         let sources = self.cached(name).map(|it| it.sources.clone()).unwrap_or_default();
         for source in sources.iter().filter(|it| it.is_map_stale.take()) {
-            let _ = timeout(RELOAD_TIMEOUT, service.router.partitions(name, source.index.as_ref()))
-                .await;
+            let _ = timeout(
+                RELOAD_TIMEOUT,
+                self.service.router.partitions(name, source.index.as_ref()),
+            )
+            .await;
         }
-        let Ok(Ok(table)) = timeout(RELOAD_TIMEOUT, self.load(service, name)).await else { return };
+        let Ok(Ok(table)) = timeout(RELOAD_TIMEOUT, self.load(name)).await else { return };
         let mut server = self.server.borrow_mut();
         for source in table.sources.iter().filter(|_| !self.node.is_client()) {
             for access in super::Access::BOTH {

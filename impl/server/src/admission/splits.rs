@@ -3,6 +3,7 @@
 
 use super::catalog::pieces_of;
 use super::{Admission, HEAT_LIFETIME};
+use crate::control::LoadAdvisor;
 use ringleader_core::control::{Cut, Extent, Holding};
 use ringleader_core::host::GroupId;
 use ringleader_state::control::source_of;
@@ -10,23 +11,19 @@ use ringleader_state::control::source_of;
 /// The load from which the control plane takes leaders away from a node.
 const OVERLOADED_PERCENT: u32 = 80;
 
-impl Admission {
-    /// The load of the partitions that this node leads, in percent of its capacity.
-    pub(crate) fn load_percent(&self) -> u32 {
+impl LoadAdvisor for Admission {
+    fn load_percent(&self) -> u32 {
         self.node_budget.borrow_mut().load_percent(self.now())
     }
 
-    /// Whether a partition that this node leads should be split for heat.
-    pub(crate) fn is_hot(&self, group: GroupId, extent: &Extent) -> bool {
+    fn is_hot(&self, group: GroupId, extent: &Extent) -> bool {
         let heat = self.heat.borrow();
         source_of(extent)
             .and_then(|it| heat.get(&(group, it)))
             .is_some_and(|at| at.elapsed() < HEAT_LIFETIME)
     }
 
-    /// On an overloaded node, asks to detach the busiest table of a home group, because the control plane
-    /// moves only partitions.
-    pub(crate) fn relieve(&self, group: GroupId, holdings: &mut [Holding]) {
+    fn relieve(&self, group: GroupId, holdings: &mut [Holding]) {
         let is_overloaded = group.is_home() && self.load_percent() >= OVERLOADED_PERCENT;
         if !is_overloaded || self.node.peers().is_empty() {
             return;
@@ -38,8 +35,7 @@ impl Admission {
         }
     }
 
-    /// The next cut of a partition that is wider than its table's provisioned throughput allows.
-    pub(crate) fn planned_cut(&self, group: GroupId, extent: &Extent) -> Option<Cut> {
+    fn planned_cut(&self, group: GroupId, extent: &Extent) -> Option<Cut> {
         let wanted = *self.wanted_partitions.borrow().get(&source_of(extent)?)?;
         let pieces = pieces_of(extent.descriptor.range, wanted);
         let middle = pieces.get((pieces.len() / 2).checked_sub(1)?)?;

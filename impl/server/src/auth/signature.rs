@@ -1,4 +1,4 @@
-//! Whether a request was signed by somebody who holds a secret: AWS Signature Version 4
+//! Whether a request was signed by the holder of a secret: AWS Signature Version 4
 //! ("Signing AWS API requests", IAM user guide).
 //!
 //! ```text
@@ -35,7 +35,7 @@ const EXPIRES_SECONDS_MAX: u64 = 7 * 24 * 3_600;
 const SERVICE: &str = "dynamodb";
 const TERMINATOR: &str = "aws4_request";
 
-/// Signing keys that are kept: one per access key and day, so a small fleet of clients around midnight.
+/// Signing keys that are kept: one per access key and day, so a few clients around midnight.
 const SIGNING_KEYS_MAX: usize = 64;
 
 /// Checks signatures.
@@ -157,7 +157,7 @@ impl Verifier {
         })
     }
 
-    /// Checks what somebody shows who signs in on a native connection.
+    /// Checks the proof of a client that signs in on a native connection.
     ///
     /// # Errors
     /// The answer to give to those who may not.

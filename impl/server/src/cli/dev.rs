@@ -1,12 +1,12 @@
 //! `ringleader dev`: a cluster on this machine, each node a process of this very binary.
 
 use super::endpoint::{self, Trust};
-use crate::admission::settings::{AdmissionMode, Settings};
+use crate::config::admission::{AdmissionMode, Settings};
 use crate::config::{Config, ErrorWording, Replica, placement};
 use crate::exit::Failure;
 use crate::limits::REPLICAS_MAX;
-use crate::random::Random;
 use crate::store;
+use crate::system::Random;
 use serde::{Deserialize, Serialize};
 use std::fs;
 use std::io::{self, Write as _};
@@ -32,7 +32,7 @@ const ZONES: [&str; 3] = ["zone-a", "zone-b", "zone-c"];
 /// A node that has to read a long log takes longer than this only if something is wrong.
 const READY_TIMEOUT: Duration = Duration::from_mins(1);
 
-/// A node that is told to stop makes its tree durable first.
+/// A node that is asked to stop makes its store durable first.
 const STOP_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Run a whole cluster on this machine, each node a process.
@@ -115,7 +115,7 @@ struct Cluster {
 }
 
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
-    crate::process::create_private_files();
+    crate::system::process::create_private_files();
     let runtime = crate::cli::serve::runtime()?;
     runtime.block_on(dev(arguments))
 }
@@ -180,7 +180,7 @@ fn in_memory() -> Result<TempDir, Failure> {
     made.map_err(|error| in_data(Path::new(MEMORY), "make a directory", error))
 }
 
-/// Says a line on standard output. Whoever started us may be gone, and that is no reason to stop.
+/// Says a line on standard output. The parent process may be gone, and that is no reason to stop.
 fn say(line: std::fmt::Arguments<'_>) {
     let mut out = io::stdout().lock();
     let _ = writeln!(out, "{line}").and_then(|()| out.flush());
@@ -383,7 +383,7 @@ async fn await_reports(configs: &[Config]) {
         loop {
             let address = address.clone();
             let ask = move || endpoint::cluster(&address, &Trust::default());
-            if let Ok(Ok(cluster)) = tokio::task::spawn_blocking(ask).await
+            if let Ok(cluster) = crate::system::task::blocking(ask).await
                 && cluster["nodes"].as_array().is_some_and(|it| it.len() >= nodes)
             {
                 return;

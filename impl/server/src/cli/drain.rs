@@ -111,7 +111,7 @@ fn wait(arguments: &Arguments, node: u64) -> Result<&'static str, Failure> {
     }
 }
 
-/// Prints a line. Whoever reads may have seen enough.
+/// Prints a line. The reader may have closed the pipe.
 fn say(line: &str) {
     let _ = writeln!(io::stdout(), "{line}");
 }

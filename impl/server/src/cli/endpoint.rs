@@ -2,8 +2,8 @@
 
 use crate::auth::credentials::Secret;
 use crate::auth::signature;
+use crate::clock::unix_ms;
 use crate::config::tls::{self, host_of};
-use crate::service::unix_ms;
 use hyper::header::HOST;
 use hyper::{Method, Request};
 use serde_json::Value;

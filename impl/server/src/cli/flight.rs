@@ -39,8 +39,8 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let recording =
         recording::decode(&bytes).map_err(|it| Failure::Configuration(it.to_string()))?;
     let mut out = BufWriter::new(io::stdout().lock());
-    match tell(&recording, arguments, &mut out) {
-        // Whoever reads may have seen enough.
+    match replay(&recording, arguments, &mut out) {
+        // The reader may have closed the pipe.
         Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(()),
         Err(error) => Err(Failure::Configuration(format!("cannot write: {error}"))),
         Ok(ended) => ended,
@@ -61,7 +61,7 @@ fn read(file: Option<&Path>) -> Result<Vec<u8>, Failure> {
 }
 
 /// The inner result is whether it ended as it had.
-pub(crate) fn tell(
+pub(crate) fn replay(
     recording: &Recording,
     arguments: &Arguments,
     out: &mut impl Write,
@@ -72,7 +72,7 @@ pub(crate) fn tell(
     let ended = retell(recording, &mut |now, input, effects| {
         number += 1;
         if number > skipped && written.is_ok() {
-            written = tell_step(now.0, input, effects, out);
+            written = print_step(now.0, input, effects, out);
         }
         if let Some(Effect::Halt { invariant }) = effects.last() {
             broken = Some(*invariant);
@@ -95,7 +95,7 @@ pub(crate) fn tell(
     Ok(Ok(()))
 }
 
-fn tell_step(
+fn print_step(
     now: u64,
     input: &Input<Replicated>,
     effects: &[Effect<Replicated>],

@@ -10,9 +10,9 @@ use crate::config::tls::NodeTls;
 use crate::control::messages::{Request, Response};
 use crate::control::{self, Registry};
 use crate::exit::Failure;
-use crate::random::Random;
-use crate::service::cluster_settings;
+use crate::node::cluster_settings;
 use crate::store;
+use crate::system::Random;
 use ringleader_core::control::Refusal;
 use ringleader_core::host::NodeId;
 use ringleader_node::{Cluster, Node};
@@ -26,14 +26,14 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 /// How long a node tries to join. The cluster may be starting too.
-const PATIENCE: Duration = Duration::from_secs(30);
+const JOIN_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// How long one attempt waits for a connection, and then for an answer.
 const ATTEMPT: Duration = Duration::from_secs(3);
 
 const RETRY_DELAY: Duration = Duration::from_millis(200);
 
-/// What the cluster told a node when it joined.
+/// What the cluster returned to a node when it joined.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Joined {
@@ -97,17 +97,17 @@ impl Joined {
 }
 
 fn write_durably(directory: &Path, text: &str) -> io::Result<()> {
-    let draft = directory.join(format!("{FILE}.new"));
-    let mut file = fs::File::create(&draft)?;
+    let unfinished = directory.join(format!("{FILE}.new"));
+    let mut file = fs::File::create(&unfinished)?;
     file.write_all(text.as_bytes())?;
     file.sync_all()?;
-    fs::rename(draft, directory.join(FILE))?;
+    fs::rename(unfinished, directory.join(FILE))?;
     fs::File::open(directory)?.sync_all()?;
     fs::File::open(std::path::absolute(directory)?.parent().unwrap_or(directory))?.sync_all()
 }
 
 async fn ask(config: &Config, seed: &str) -> Result<Joined, Failure> {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + JOIN_TIMEOUT;
     // It stands in for the store's id until the node's first report, and makes the request repeatable.
     let token = Random::seeded().next();
     loop {
@@ -152,7 +152,7 @@ fn peer_address(seed: &str) -> io::Result<String> {
 async fn attempt(config: &Config, client: &Node<NodeState>, token: u64) -> Result<Joined, Failure> {
     let peer = client.connected(ATTEMPT).await.map_err(Failure::NoAnswer)?;
     let Some(shared) = cluster_settings::ask(client, peer).await else {
-        return Err(Failure::NoAnswer("the node does not tell its settings".to_owned()));
+        return Err(Failure::NoAnswer("the node does not report its settings".to_owned()));
     };
     if shared.requires_signatures && config.credentials.is_none() {
         return Err(Failure::Configuration(

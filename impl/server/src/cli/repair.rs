@@ -5,8 +5,8 @@ use crate::config::flags::Flags;
 use crate::config::tls::NodeTls;
 use crate::exit::Failure;
 use crate::limits::SNAPSHOT_PART_BYTES;
-use crate::random::Random;
 use crate::store::{Renewal, Store};
+use crate::system::Random;
 use ringleader_core::group::SnapshotMark;
 use ringleader_core::ids::ReplicaId;
 use ringleader_node::repair::{RepairError, fetch_in_cluster, identity_of};
@@ -56,7 +56,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         )));
     }
     let tls = config.peer_tls.as_ref().map(NodeTls::load).transpose()?;
-    crate::process::create_private_files();
+    crate::system::process::create_private_files();
     let secret = config.peer_secret()?;
     let runtime = crate::cli::serve::runtime()?;
     // A node whose directory was taken from under it holds no lock that we could see, but its port.

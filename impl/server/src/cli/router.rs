@@ -1,31 +1,29 @@
 //! `ringleader router`: the API without a store, in front of a cluster.
 
-use super::serve::{bind, runtime, told_to_stop};
+use super::serve::{bind, runtime, stop_request};
 use crate::config::address::Address;
 use crate::config::tls::{ApiTls, NodeTls};
 use crate::config::{Config, ErrorWording};
 use crate::exit::Failure;
-use crate::service::cluster_settings::{self, SharedSettings};
-use crate::{frontend, node, process};
+use crate::node::cluster_settings::{self, SharedSettings};
+use crate::system::process;
+use crate::{frontend, node};
 use figment::Figment;
 use figment::providers::{Format, Toml};
 use ringleader_node::{Cluster, Node};
-use ringleader_state::{Agenda, NodeState};
+use ringleader_state::NodeState;
 use ringleader_wire::cluster::{FeatureLevel, Identity};
 use serde::{Deserialize, Serialize};
 use std::io::{self, Write as _};
 use std::mem::ManuallyDrop;
 use std::path::PathBuf;
 use std::time::Duration;
-use tokio::task::{LocalSet, spawn_local};
+use tokio::task::LocalSet;
 use tokio::time::{Instant, sleep};
 
 /// How long a router waits for its cluster at the start.
 const CONNECT_MAX: Duration = Duration::from_secs(10);
 const CONNECT_INTERVAL: Duration = Duration::from_millis(100);
-
-/// How often a router asks the control plane for changes to the list of nodes.
-const REFRESH_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Serve the API in front of a cluster, without storing anything.
 #[derive(Debug, clap::Args)]
@@ -46,7 +44,7 @@ pub(crate) struct Arguments {
     settings: Settings,
 }
 
-/// Each is absent unless somebody gave it.
+/// Each is absent unless it was given.
 #[derive(Debug, clap::Args, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 #[command(
@@ -140,29 +138,21 @@ async fn route(
         .map_err(|cause| Failure::Configuration(format!("join {}: {cause}", seeds.join(","))))?;
     shared.apply_to(&mut config)?;
     let settings = frontend::Settings::of(&config, connections)?;
-    let service = node::service(&config, node, Agenda::default(), None);
-    let registry = service.registry.clone();
-    spawn_local(async move {
-        // Nodes hear of new nodes when they report. A router has to ask.
-        loop {
-            registry.refresh().await;
-            sleep(REFRESH_INTERVAL).await;
-        }
-    });
-    let told = told_to_stop(arguments.stop_with_stdin)?;
+    let backend = node::start_router(&config, node);
+    let stop_requested = stop_request(arguments.stop_with_stdin)?;
     let address =
         api.local_addr().map_or_else(|_| config.api_address.to_string(), |it| it.to_string());
-    // Whoever started us may not be listening, and that is no reason to stop.
+    // The parent process may not be listening, and that is no reason to stop.
     let _ = writeln!(io::stdout(), "ringleader router ready: api {address}");
     let stop = async {
-        let reason = told.await;
+        let reason = stop_requested.await;
         tracing::info!(reason, "stopping");
     };
-    frontend::run(api, settings, service, stop).await;
+    frontend::run(api, settings, backend, stop).await;
     Ok(())
 }
 
-/// Waits until a node has told the cluster's settings, and the cluster can serve a router.
+/// Waits until a node has reported the cluster's settings, and the cluster can serve a router.
 async fn connect(node: &Node<NodeState>) -> Result<SharedSettings, String> {
     let deadline = Instant::now() + CONNECT_MAX;
     loop {

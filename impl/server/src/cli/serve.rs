@@ -1,4 +1,4 @@
-//! `ringleader serve`: one node, until it is told to stop or its storage fails.
+//! `ringleader serve`: one node, until it is asked to stop or its storage fails.
 
 use super::join::Joined;
 use crate::config::address::Address;
@@ -7,7 +7,9 @@ use crate::config::{Config, tls};
 use crate::exit::Failure;
 use crate::faults::Injected;
 use crate::store::{Start, Store};
-use crate::{frontend, node, process, store};
+use crate::system::task::spawn;
+use crate::system::{TcpListener, process};
+use crate::{frontend, node, store};
 use ringleader_core::host::NodeId;
 use ringleader_replica::flight::Replay;
 use std::convert::Infallible;
@@ -15,7 +17,6 @@ use std::io::{self, Write as _};
 use std::mem::ManuallyDrop;
 use std::path::PathBuf;
 use tokio::io::AsyncReadExt;
-use tokio::net::TcpListener;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::oneshot;
 use tokio::task::LocalSet;
@@ -59,7 +60,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let runtime = ManuallyDrop::new(runtime()?);
     let tasks = LocalSet::new();
     let ended = tasks.block_on(&runtime, serve(arguments, &config));
-    // Reads from the log that are still running have nobody left to report to.
+    // Reads from the log that are still running have no receiver left.
     ManuallyDrop::into_inner(runtime).shutdown_background();
     ended
 }
@@ -109,24 +110,24 @@ async fn serve(arguments: &Arguments, config: &Config) -> Result<(), Failure> {
         tuning.replay = Replay::Checked;
     }
     let own = joined.as_ref().map(|it| (NodeId(it.node), config.advertised()));
-    let (service, running) = node::start(config, tuning, own, store, peers, faults)?;
-    let node = service.node.clone();
+    let (backend, running) = node::start(config, tuning, own, store, peers, faults)?;
+    let node = backend.service.node.clone();
     joined.map(|it| it.introduce(&node)).transpose()?;
     let id = node.id();
     let settings = frontend::Settings::of(config, connections)?;
     let (stop_serving, stopped_serving) = oneshot::channel::<Infallible>();
-    let clients = frontend::run(api, settings, service, async {
+    let clients = frontend::run(api, settings, backend, async {
         let Err(_dropped) = stopped_serving.await;
     });
-    let clients = tokio::task::spawn_local(clients);
-    let told = told_to_stop(arguments.stop_with_stdin)?;
-    tokio::task::spawn_local(async move {
+    let clients = spawn(clients);
+    let stop_requested = stop_request(arguments.stop_with_stdin)?;
+    spawn(async move {
         // Not within the line below: where that is not logged, it is not evaluated either.
-        let reason = told.await;
+        let reason = stop_requested.await;
         tracing::info!(reason, "stopping");
         node.hand_over().await;
         drop(stop_serving);
-        // It panicked or ended: there is nobody to wait for.
+        // It panicked or ended: there is nothing to wait for.
         let _ = clients.await;
         node.stop().await;
     });
@@ -147,13 +148,13 @@ pub(super) async fn bind(setting: &str, address: &Address) -> Result<TcpListener
 fn announce(id: NodeId, config: &Config) {
     let Config { api_address, peer_address, .. } = config;
     let mut out = io::stdout().lock();
-    // Whoever started us may not be listening, and that is no reason to stop.
+    // The parent process may not be listening, and that is no reason to stop.
     let _ = writeln!(out, "ringleader node {id} ready: api {api_address}, peers {peer_address}");
     let _ = out.flush();
 }
 
 /// Waits for SIGTERM, SIGINT, or the end of standard input, and says which came.
-pub(super) fn told_to_stop(
+pub(super) fn stop_request(
     with_stdin: bool,
 ) -> Result<impl Future<Output = &'static str>, Failure> {
     let listen = |kind| {

@@ -41,7 +41,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         let nodes = answers.iter().flat_map(|(endpoint, answer)| node_lines(endpoint, answer));
         nodes.chain(cluster.iter().flat_map(cluster_lines)).collect()
     };
-    // Whoever reads may have seen enough.
+    // The reader may have closed the pipe.
     let _ = writeln!(io::stdout(), "{}", lines.join("\n"));
     let silent: Vec<&str> =
         answers.iter().filter(|(_, answer)| answer.is_err()).map(|&(it, _)| it).collect();

@@ -3,11 +3,11 @@
 
 use super::address::Address;
 use super::{Engine, ErrorWording};
-use crate::admission::settings::AdmissionMode;
+use crate::config::admission::AdmissionMode;
 use serde::Serialize;
 use std::path::PathBuf;
 
-/// Each is named as in the file, and absent unless somebody gave it.
+/// Each is named as in the file, and absent unless it was given.
 #[derive(Clone, Debug, Default, clap::Args, Serialize)]
 #[command(
     next_help_heading = "Settings (flags override the environment, which overrides the file)"

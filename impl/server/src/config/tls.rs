@@ -43,7 +43,7 @@ pub(crate) struct NodeTls {
     certificate: PathBuf,
     /// The certificate's private key.
     key: PathBuf,
-    /// Who signed the certificates of all nodes. Whoever has one of them is taken for a node.
+    /// Who signed the certificates of all nodes. Any holder of one is taken for a node.
     authority: PathBuf,
 }
 

@@ -1,11 +1,12 @@
 //! The control plane's tasks on every node: one observes the local replicas and reports them, and the
 //! steps that the leader orders run beside it.
 
-use super::messages::{ORDERS, Request, Response, decode};
-use super::{Node, Registry, Thresholds};
-use crate::admission::Admission;
-use crate::random::Random;
-use crate::service::unix_ms;
+use super::messages::{Request, Response, decode};
+use super::{LoadAdvisor, Node, Registry, Thresholds};
+use crate::clock::unix_ms;
+use crate::peer_service::PeerService;
+use crate::system::Random;
+use crate::system::task::spawn;
 use ringleader_core::control::{Agent, Holding, NodeInfo, Orders, ReplicaReport};
 use ringleader_core::host::GroupId;
 use ringleader_core::ids::{LogIndex, Term};
@@ -20,7 +21,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 use tokio::sync::Notify;
-use tokio::task::spawn_local;
 use tokio::time::{Instant, sleep, timeout};
 
 /// How often all replicas are checked for changes.
@@ -33,7 +33,7 @@ const REPORT_GAP: Duration = Duration::from_millis(10);
 const RATE_WINDOW: Duration = Duration::from_secs(1);
 
 /// A report that takes longer has gone to a leader that hangs.
-const REPORT_PATIENCE: Duration = Duration::from_millis(1500);
+const REPORT_TIMEOUT: Duration = Duration::from_millis(1500);
 
 /// How long a reason for not splitting must hold before it is logged.
 const REFUSAL_LOG_DELAY: Duration = Duration::from_secs(10);
@@ -47,7 +47,7 @@ struct Shared {
     wake: Notify,
 }
 
-/// What tells cheaply that an idle replica has not changed: term, commit, applied index, roster version.
+/// What shows cheaply that an idle replica has not changed: term, commit, applied index, peer list version.
 type Mark = (Term, LogIndex, LogIndex, u64);
 
 /// The request rates of one range.
@@ -95,7 +95,7 @@ struct Observer {
     shared: Rc<Shared>,
     registry: Registry,
     splits: SplitPolicy,
-    admission: Option<Rc<Admission>>,
+    advisor: Option<Rc<dyn LoadAdvisor>>,
     started: Instant,
     seen: BTreeMap<GroupId, Seen>,
 }
@@ -106,7 +106,7 @@ pub(super) async fn run(
     info: NodeInfo,
     thresholds: Thresholds,
     interval: Duration,
-    admission: Option<Rc<Admission>>,
+    advisor: Option<Rc<dyn LoadAdvisor>>,
 ) {
     let node = registry.node().clone();
     let agent = RefCell::new(Agent::new(node.id(), info, Random::seeded().next()));
@@ -118,14 +118,14 @@ pub(super) async fn run(
     });
     let (watcher, executor) = (Rc::clone(&shared), Rc::clone(&shared));
     node.on_change(move |group| watcher.note_change(group));
-    node.listen(ORDERS, move |_, orders| {
+    node.listen(PeerService::ControlOrders.into(), move |_, orders| {
         if let Some(orders) = decode(&orders) {
             executor.obey(orders);
         }
     });
     let (started, splits) = (Instant::now(), thresholds.policy(registry.storage_nodes()));
     let mut observer =
-        Observer { shared, registry, splits, admission, started, seen: BTreeMap::new() };
+        Observer { shared, registry, splits, advisor, started, seen: BTreeMap::new() };
     let (mut next_scan, mut next_report) = (started, started);
     loop {
         let scans = Instant::now() >= next_scan;
@@ -163,7 +163,7 @@ impl Shared {
                 control::call_for(&mut self.agent.borrow_mut(), host, revision, step, unix_ms())
             });
             let (Some(call), shared) = (call.flatten(), Rc::clone(self)) else { continue };
-            spawn_local(async move {
+            spawn(async move {
                 shared.make(group, revision, call).await;
                 shared.note_change(group);
             });
@@ -175,7 +175,7 @@ impl Shared {
         match call {
             Call::Assign { roster, create } => {
                 if let Err(refusal) = node.assign(group, roster, create).await {
-                    tracing::warn!(group = group.0, %refusal, "roster refused");
+                    tracing::warn!(group = group.0, %refusal, "peer list refused");
                 }
             }
             Call::Change(change) => {
@@ -196,12 +196,12 @@ impl Shared {
 
 impl Observer {
     async fn report(&self) {
-        if let Some(admission) = &self.admission {
-            self.shared.agent.borrow_mut().set_load(admission.load_percent());
+        if let Some(advisor) = &self.advisor {
+            self.shared.agent.borrow_mut().set_load(advisor.load_percent());
         }
         let report = self.shared.agent.borrow_mut().report();
         let request = Request::Report { report, known: self.registry.revision() };
-        let answer = self.registry.ask(&request, REPORT_PATIENCE).await;
+        let answer = self.registry.ask(&request, REPORT_TIMEOUT).await;
         let mut is_accepted = false;
         if let Some(Response::Reported { is_in_sequence, changes }) = answer {
             self.registry.learn(changes);
@@ -247,18 +247,18 @@ impl Observer {
         let state = host.replica(group)?.state();
         let now_ms = self.started.elapsed().as_millis().try_into().unwrap_or(u64::MAX);
         for holding in &mut leader.holdings {
-            let admission = self.admission.as_ref();
-            let is_hot = admission.is_some_and(|it| it.is_hot(group, &holding.extent));
+            let advisor = self.advisor.as_ref();
+            let is_hot = advisor.is_some_and(|it| it.is_hot(group, &holding.extent));
             control::advise(state, holding, &self.splits, now_ms, is_hot);
             holding.cut =
-                admission.and_then(|it| it.planned_cut(group, &holding.extent)).or(holding.cut);
+                advisor.and_then(|it| it.planned_cut(group, &holding.extent)).or(holding.cut);
             let key = (holding.extent.table, holding.extent.index.clone());
             let meter = measure(meters.remove(&key), state, holding);
             (holding.reads, holding.writes) = meter.rates;
             seen.meters.insert(key, meter);
         }
-        if let Some(admission) = &self.admission {
-            admission.relieve(group, &mut leader.holdings);
+        if let Some(advisor) = &self.advisor {
+            advisor.relieve(group, &mut leader.holdings);
         }
         let refusal = leader.holdings.iter().find_map(|it| it.not_split.as_ref());
         if seen.refusal.is_due(refusal, Instant::now()) {

@@ -17,7 +17,7 @@ use tokio::sync::OnceCell;
 use tokio::time::Instant;
 
 /// How long a look-up waits for each page.
-const PATIENCE: Duration = Duration::from_secs(1);
+const PAGE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// For how long an answer is given again.
 const REUSE: Duration = Duration::from_millis(100);
@@ -61,7 +61,7 @@ impl Directory {
         let (mut all, mut next) = (Vec::new(), Some((None, Token(0))));
         while let Some(from) = next.take() {
             let answer =
-                self.registry.ask(&Request::Routes { table: table.0, from }, PATIENCE).await;
+                self.registry.ask(&Request::Routes { table: table.0, from }, PAGE_TIMEOUT).await;
             if let Some(Response::Routes { routes, next: rest }) = answer {
                 all.extend(routes);
                 next = rest;

@@ -4,7 +4,8 @@
 //! effect is committed. If an update fails, the planner is dropped and made anew from the stored state.
 
 use super::Node;
-use super::messages::{LEADER, ORDERS, Request, Response, decode, encode};
+use super::messages::{Request, Response, decode, encode};
+use crate::peer_service::PeerService;
 use ringleader_core::control::{
     GroupRecord, NodeState, Overview, Plan, Planner, Policy, Record, Refusal, Task,
 };
@@ -26,28 +27,28 @@ const PAGE: usize = 2048;
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// One planner, from its start to the first update that fails.
-struct Office {
+struct PlannerState {
     node: Node,
     home_groups: u32,
     started: Instant,
     planner: RefCell<Planner>,
     /// The committed part of what nodes cache.
     overview: RefCell<Overview>,
-    /// The committed revision. The sender is dropped when the office ends.
+    /// The committed revision. The sender is dropped when the planner ends.
     committed: watch::Receiver<u64>,
     work: Notify,
 }
 
 /// Answers requests, and runs a planner whenever this node leads the control group.
 pub(super) async fn run(node: Node, policy: Policy) {
-    let current: Rc<RefCell<Option<Rc<Office>>>> = Rc::default();
+    let current: Rc<RefCell<Option<Rc<PlannerState>>>> = Rc::default();
     let (serving, server) = (Rc::clone(&current), node.clone());
-    node.serve(LEADER, move |_, request| {
-        let office = serving.borrow().clone().filter(|_| leading_term(&server).is_some());
+    node.serve(PeerService::ControlLeader.into(), move |_, request| {
+        let state = serving.borrow().clone().filter(|_| leading_term(&server).is_some());
         let leader = server.leader(GroupId::CONTROL);
         Box::pin(async move {
-            encode(&match (office, decode(&request)) {
-                (Some(office), Some(request)) => office.answer(request).await,
+            encode(&match (state, decode(&request)) {
+                (Some(state), Some(request)) => state.answer(request).await,
                 (None, _) => Response::NotLeader(leader),
                 (_, None) => Response::Unknown,
             })
@@ -59,7 +60,7 @@ pub(super) async fn run(node: Node, policy: Policy) {
         {
             tracing::info!(term = term.0, "leading the control plane");
             let committed = watch::Sender::new(planner.state().counters.revision);
-            let office = Rc::new(Office {
+            let state = Rc::new(PlannerState {
                 node: node.clone(),
                 home_groups: policy.home_groups,
                 started: Instant::now(),
@@ -68,8 +69,8 @@ pub(super) async fn run(node: Node, policy: Policy) {
                 committed: committed.subscribe(),
                 work: Notify::new(),
             });
-            current.replace(Some(Rc::clone(&office)));
-            office.govern(term, &committed).await;
+            current.replace(Some(Rc::clone(&state)));
+            state.plan_until_deposed(term, &committed).await;
             current.replace(None);
         }
         sleep(POLL_INTERVAL).await;
@@ -101,13 +102,13 @@ async fn start_planner(node: &Node, policy: Policy) -> Option<Planner> {
     }
 }
 
-impl Office {
+impl PlannerState {
     fn now(&self) -> Tick {
         Tick(self.started.elapsed().as_micros().try_into().unwrap_or(u64::MAX))
     }
 
     /// Plans until the term ends or an update fails.
-    async fn govern(&self, term: Term, committed: &watch::Sender<u64>) {
+    async fn plan_until_deposed(&self, term: Term, committed: &watch::Sender<u64>) {
         if let Some(roster) = self.node.report(GroupId::CONTROL).and_then(|it| it.roster) {
             let mut record = GroupRecord::new(roster, None);
             record.parent = Some(GroupId(0));
@@ -117,13 +118,16 @@ impl Office {
             let plan = self.planner.borrow_mut().plan(self.now());
             if let Some(plan) = plan {
                 let changes = self.planner.borrow().overview(self.overview.borrow().revision);
+                let planned_on = plan.update.expected;
+                assert_eq!(planned_on, *committed.borrow(), "CONTROL-1: an earlier update is open");
                 if !self.commit(&plan).await {
                     return;
                 }
                 self.overview.borrow_mut().merge(changes.unwrap_or_default());
-                committed.send_replace(plan.update.expected + 1);
+                committed.send_replace(planned_on + 1);
                 for (node, orders) in &plan.orders {
-                    self.node.send(*node, ORDERS, encode(orders));
+                    assert_eq!(orders.revision, planned_on + 1, "CONTROL-1: uncommitted orders");
+                    self.node.send(*node, PeerService::ControlOrders.into(), encode(orders));
                 }
             }
             if self.planner.borrow().has_work() {

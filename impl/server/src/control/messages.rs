@@ -13,15 +13,6 @@ use ringleader_wire::limits::COMMAND_LENGTH_MAX;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-/// The service that takes a [`Request`] and gives a [`Response`].
-pub(super) const LEADER: u8 = 1;
-
-/// The one-way service that takes [`ringleader_core::control::Orders`].
-pub(super) const ORDERS: u8 = 2;
-
-/// The service that answers with the id of the node's store.
-pub(super) const STORE_ID: u8 = 3;
-
 /// A request to the leader. `known` is the revision of the sender's cached overview.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum Request {
@@ -66,7 +57,7 @@ pub(crate) enum Request {
 pub(crate) enum Response {
     /// The request had no effect. This node may lead.
     NotLeader(Option<NodeId>),
-    /// The leader lost its office while it committed the request.
+    /// The leader lost its leadership while it committed the request.
     Unknown,
     Refused(Refusal),
     Done,

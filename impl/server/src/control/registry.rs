@@ -3,7 +3,8 @@
 //! The cache is kept in the store, so a node that restarts while the control group is down still has it.
 
 use super::Node;
-use super::messages::{LEADER, Request, Response, decode, encode};
+use super::messages::{Request, Response, decode, encode};
+use crate::peer_service::PeerService;
 use ringleader_core::control::{GroupRecord, NodeRecord, NodeState, Overview, Refusal};
 use ringleader_core::host::{GroupId, NodeId};
 use ringleader_node::CallError;
@@ -17,7 +18,7 @@ use tokio::time::{Instant, sleep, timeout};
 const RECORD: &[u8] = b"coverview";
 
 /// How long a request looks for a leader: several elections.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(5);
+pub(crate) const ASK_TIMEOUT: Duration = Duration::from_secs(5);
 
 const SEARCH_DELAY: Duration = Duration::from_millis(50);
 
@@ -123,7 +124,7 @@ impl Registry {
     /// Brings the cache up to date with everything that was committed before. Returns false if the control
     /// plane does not answer.
     pub(crate) async fn refresh(&self) -> bool {
-        let answer = self.ask(&Request::Refresh { known: self.revision() }, PATIENCE).await;
+        let answer = self.ask(&Request::Refresh { known: self.revision() }, ASK_TIMEOUT).await;
         let Some(Response::Changes(changes)) = answer else { return false };
         self.learn(changes);
         true
@@ -138,7 +139,7 @@ impl Registry {
         bytes: Option<Vec<u8>>,
     ) -> Result<u64, PutError> {
         let request = Request::Put { key: key.to_owned(), expected, bytes, known: self.revision() };
-        match self.ask(&request, PATIENCE).await {
+        match self.ask(&request, ASK_TIMEOUT).await {
             Some(Response::Stored { version, changes }) => {
                 self.learn(changes);
                 Ok(version)
@@ -187,8 +188,8 @@ impl Registry {
 
     /// The answer of the control leader, or `None` if none came in time. A request that a leader may have
     /// seen is not sent again.
-    pub(crate) async fn ask(&self, request: &Request, patience: Duration) -> Option<Response> {
-        let (request, deadline) = (encode(request), Instant::now() + patience);
+    pub(crate) async fn ask(&self, request: &Request, wait: Duration) -> Option<Response> {
+        let (request, deadline) = (encode(request), Instant::now() + wait);
         let mut candidates = Vec::new();
         let mut hints_left = SEARCH_NODES_MAX;
         loop {
@@ -196,7 +197,8 @@ impl Registry {
                 (candidates, hints_left) = (self.candidates(), SEARCH_NODES_MAX);
             }
             if let Some(asked) = candidates.pop() {
-                let call = self.0.node.call(asked, LEADER, request.clone());
+                let call =
+                    self.0.node.call(asked, PeerService::ControlLeader.into(), request.clone());
                 let answer = timeout(deadline - Instant::now(), call).await;
                 self.0.leader.set(None);
                 match answer.ok()?.map(|it| decode(&it)) {

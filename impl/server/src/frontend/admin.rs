@@ -1,6 +1,6 @@
 //! The routes for operators and their tools.
 //!
-//! Health, status, partitions and metrics are open to everybody: they name tables and show no item. The flight
+//! Health, status, partitions and metrics are open to every client: they name tables and show no item. The flight
 //! recording, drains and changes of members are administrative: they are served to clients on the node's own
 //! machine, never to a web page, and with `credentials` only if they are signed.
 
@@ -38,18 +38,18 @@ impl Server {
                 status::of(&self.service, self.verifier.is_some()),
             ),
             (&Method::GET, "/ringleader/kv") => {
-                plain(StatusCode::OK, "application/json", self.service.kv.status()?.to_string())
+                plain(StatusCode::OK, "application/json", self.kv.status()?.to_string())
             }
             (&Method::GET, "/metrics") => {
                 let mut text = self
                     .metrics
-                    .text(&service.groups.statuses(), health::has_halted_partition(service))
+                    .text(&service.home_statuses(), health::has_halted_partition(service))
                     + &service.router.metrics();
                 text += &table_metrics::text(&service.node);
                 text.extend(self.service.node.store().map(|it| {
                     crate::store::metrics::text(&it.stats(), service.node.disk_report())
                 }));
-                let capacity = self.service.admission.as_ref().map(|it| it.metrics());
+                let capacity = self.admission.as_ref().map(|it| it.metrics());
                 let text = text + &capacity.unwrap_or_default();
                 plain(StatusCode::OK, "text/plain; version=0.0.4", text)
             }
@@ -59,7 +59,7 @@ impl Server {
                 plain(
                     StatusCode::OK,
                     "application/json",
-                    capacity::document(&self.service, shows_keys).await,
+                    capacity::document(self.admission.as_ref(), shows_keys).await,
                 )
             }
             (&Method::GET, "/readyz") if self.service.node.is_client() => {

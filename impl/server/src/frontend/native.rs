@@ -10,12 +10,13 @@ use crate::limits::{
     BODY_TIMEOUT, BODY_UNIT_LENGTH, CLIENT_SLICE, NATIVE_ANSWERS_BYTES_MAX, NATIVE_READ_BYTES,
     NATIVE_REQUESTS_MAX, NATIVE_TASKS_MAX,
 };
-use crate::service::router::{Sent, Settled};
-use crate::service::{self, Stored, encoding};
+use crate::router::encoding;
+use crate::router::{Sent, Settled};
+use crate::service::{self, Stored};
+use crate::system::{Random, TcpStream};
 use crate::workers;
 use bytes::{Bytes, BytesMut};
 use hyper::StatusCode;
-use ring::rand::{SecureRandom as _, SystemRandom};
 use ringleader_api::native::{self, Challenge, NativeAnswer, NativeRequest, StoredItem};
 use ringleader_api::{Answer, ApiError, ErrorKind, Request};
 use ringleader_item::{Get, PackedItem};
@@ -31,7 +32,6 @@ use std::io;
 use std::rc::Rc;
 use std::time::Instant;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
-use tokio::net::TcpStream;
 use tokio::sync::{SemaphorePermit, watch};
 use tokio::task::{JoinSet, yield_now};
 use tokio::time::{sleep_until, timeout};
@@ -91,7 +91,7 @@ struct Conversation<'a> {
     answers: Vec<u8>,
     /// Room for writes that have ended.
     ended: Vec<(u64, Outcome)>,
-    /// Whoever asks may do so: signatures are not wanted, or a key was shown.
+    /// The client may send requests: it has signed in, or need not.
     is_signed_in: bool,
     /// To show a key with.
     challenge: Option<Challenge>,
@@ -115,7 +115,7 @@ pub(super) async fn serve(
             return Closed::NotSignedIn;
         }
         let was_full = !conversation.may_ask();
-        conversation.tell_ended();
+        conversation.reply_to_ended();
         if let Err(closed) = conversation.write_answers(&mut stream).await {
             return closed;
         }
@@ -135,15 +135,15 @@ pub(super) async fn serve(
             biased;
             () = conversation.pipe.some_ended() => {}
             Some(Ok((number, answer, _unsent))) = conversation.tasks.join_next() => {
-                conversation.tell(number, &answer);
+                conversation.reply(number, &answer);
             }
             read = stream.read_buf(&mut bytes), if has_room && !is_stopping => match read {
                 Ok(0) => return io::Error::from(io::ErrorKind::UnexpectedEof).into(),
                 Ok(_) => {}
                 Err(error) => return error.into(),
             },
-            // The listener is gone: as if told to stop.
-            told = stopping.changed(), if !is_stopping => if told.is_err() {
+            // The listener is gone: the same as a request to stop.
+            changed = stopping.changed(), if !is_stopping => if changed.is_err() {
                 return Closed::Stopping;
             },
             () = sleep_until(conversation.must_arrive_by), if conversation.units.is_some() => {
@@ -232,7 +232,7 @@ impl<'a> Conversation<'a> {
             self.open.insert(self.last, Open { id, operation, begun, _units: units, sent: None });
             match request {
                 Ok(request) => self.begin(self.last, request).await,
-                Err(error) => self.tell(self.last, &NativeAnswer::<PackedItem>::from(&error)),
+                Err(error) => self.reply(self.last, &NativeAnswer::<PackedItem>::from(&error)),
             }
             if begun - start > CLIENT_SLICE {
                 yield_now().await;
@@ -265,13 +265,13 @@ impl<'a> Conversation<'a> {
     }
 
     async fn begin(&mut self, number: u64, request: NativeRequest) {
-        let may_wait = self.server.service.admission.is_some() || !crate::clock::is_checked();
+        let may_wait = self.server.admission.is_some() || !crate::clock::is_checked();
         let command = match request {
             NativeRequest::Get(get) => return self.get(number, get),
             NativeRequest::Json { operation, body } => return self.json(number, operation, body),
             NativeRequest::Leads => {
-                let leads = self.server.service.groups.statuses()[0].role == Role::Leader;
-                return self.tell(number, &NativeAnswer::<PackedItem>::Leads(leads));
+                let leads = self.server.service.homes[0].status().role == Role::Leader;
+                return self.reply(number, &NativeAnswer::<PackedItem>::Leads(leads));
             }
             NativeRequest::Challenge => return self.challenge(number),
             NativeRequest::SignIn { access_key, session_token, proof } => {
@@ -279,7 +279,7 @@ impl<'a> Conversation<'a> {
                     Ok(()) => NativeAnswer::<PackedItem>::SignedIn,
                     Err(error) => NativeAnswer::from(&error),
                 };
-                return self.tell(number, &answer);
+                return self.reply(number, &answer);
             }
             NativeRequest::Put(put) if may_wait => {
                 return self.execute(number, Request::PutItem(put));
@@ -296,20 +296,14 @@ impl<'a> Conversation<'a> {
                 self.pipe.write_to(&sent.handle(), number, sent.entry.clone()).await;
                 self.open.entry(number).and_modify(|open| open.sent = Some(sent));
             }
-            Err(error) => self.tell(number, &NativeAnswer::<PackedItem>::from(&error)),
+            Err(error) => self.reply(number, &NativeAnswer::<PackedItem>::from(&error)),
         }
     }
 
     fn challenge(&mut self, number: u64) {
-        let mut challenge = Challenge::default();
-        let answer = if SystemRandom::new().fill(&mut challenge).is_ok() {
-            self.challenge = Some(challenge);
-            NativeAnswer::<PackedItem>::Challenge(challenge)
-        } else {
-            let message = "The system has no random numbers";
-            NativeAnswer::from(&ApiError::new(ErrorKind::ServiceUnavailable, message))
-        };
-        self.tell(number, &answer);
+        let challenge: Challenge = Random::secret();
+        self.challenge = Some(challenge);
+        self.reply(number, &NativeAnswer::<PackedItem>::Challenge(challenge));
     }
 
     /// A challenge is good for one attempt.
@@ -320,7 +314,7 @@ impl<'a> Conversation<'a> {
         proof: &[u8; 32],
     ) -> Result<(), ApiError> {
         let challenge = self.challenge.take().ok_or_else(|| {
-            let message = "Nobody can sign in without a challenge: ask for one first";
+            let message = "Signing in needs a challenge: ask for one first";
             ApiError::new(ErrorKind::IncompleteSignature, message)
         })?;
         if let Some(verifier) = &self.server.verifier {
@@ -331,8 +325,8 @@ impl<'a> Conversation<'a> {
     }
 
     fn get(&mut self, number: u64, get: Get) {
-        if let Some(Stored(stored)) = self.server.service.stored(&get) {
-            return self.tell(number, &NativeAnswer::Item(stored.as_deref().map(StoredItem)));
+        if let Some(Stored(stored)) = self.server.stored(&get) {
+            return self.reply(number, &NativeAnswer::Item(stored.as_deref().map(StoredItem)));
         }
         self.execute(number, Request::GetItem(get));
     }
@@ -341,7 +335,7 @@ impl<'a> Conversation<'a> {
     fn execute(&mut self, number: u64, request: Request) {
         let server = Rc::clone(self.server);
         self.spawn(number, async move {
-            match server.service.execute(request).await {
+            match server.execute(request).await {
                 Ok(Answer::GetItem { item, .. }) => NativeAnswer::Item(item),
                 Ok(Answer::PutItem(it) | Answer::DeleteItem(it)) => {
                     NativeAnswer::Item(it.attributes)
@@ -379,12 +373,12 @@ impl<'a> Conversation<'a> {
     }
 
     /// Answers the writes that have ended.
-    fn tell_ended(&mut self) {
+    fn reply_to_ended(&mut self) {
         let mut ended = std::mem::take(&mut self.ended);
         self.pipe.take_ended(&mut ended);
         for (number, outcome) in ended.drain(..) {
             match self.server.service.router.settle(outcome) {
-                Settled::Done(answer) => self.tell(number, &written(answer)),
+                Settled::Done(answer) => self.reply(number, &written(answer)),
                 Settled::Open(outcome) => self.retry(number, outcome),
             }
         }
@@ -400,7 +394,7 @@ impl<'a> Conversation<'a> {
         self.spawn(number, async move { written(router.finish_item(sent, outcome).await) });
     }
 
-    fn tell<Stored: serde::Serialize>(&mut self, number: u64, answer: &NativeAnswer<Stored>) {
+    fn reply<Stored: serde::Serialize>(&mut self, number: u64, answer: &NativeAnswer<Stored>) {
         let Some(open) = self.open.remove(&number) else { return };
         let status = match answer {
             NativeAnswer::Failed { status, .. } => {

@@ -4,21 +4,27 @@ use super::answers::AnswerMemory;
 use super::http::body::BodyMemory;
 use super::http::origin::Origins;
 use super::pacer::Pacer;
+use crate::admission::Admission;
 use crate::auth::signature::Verifier;
+use crate::kv::Kv;
 use crate::metrics::Metrics;
 use crate::service::Service;
 use crate::workers;
 use bytes::Bytes;
 use ringleader_api::{Answer, ApiError, Call};
 use std::net::SocketAddr;
+use std::rc::Rc;
 use tokio::sync::Semaphore;
 
 /// The operation of a request that cannot be read.
 pub(super) const NO_OPERATION: &str = "none";
 
 pub(super) struct Server {
-    pub(super) service: Service,
-    /// Without one, everybody may do everything.
+    pub(super) service: Rc<Service>,
+    /// `None` unless requests are throttled.
+    pub(super) admission: Option<Rc<Admission>>,
+    pub(super) kv: Kv,
+    /// Without one, no request needs a signature.
     pub(super) verifier: Option<Verifier>,
     pub(super) origins: Origins,
     /// Bounds the bytes of HTTP request bodies in memory.
@@ -32,12 +38,6 @@ pub(super) struct Server {
     pub(super) listens_everywhere: bool,
     pub(super) pacer: Pacer,
     pub(super) metrics: Metrics,
-}
-
-impl AsRef<Service> for Server {
-    fn as_ref(&self) -> &Service {
-        &self.service
-    }
 }
 
 /// The two ends of a client's connection.
@@ -101,7 +101,7 @@ impl Server {
             return Ok(Answer::DescribeEndpoints(endpoint).encode(&self.service.place));
         }
         let _memory = self.answers.reserve(&request).await?;
-        self.service.answer(request, context.invocation).await
+        self.answer_call(request, context.invocation).await
     }
 }
 

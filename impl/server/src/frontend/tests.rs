@@ -11,9 +11,9 @@ use super::*;
 use crate::auth::credentials;
 use crate::config::{Config, Replica};
 use crate::limits::*;
-use crate::random::Random;
-use crate::service::router::Router;
+use crate::router::Router;
 use crate::store::{Start, Store};
+use crate::system::Random;
 use bytes::BytesMut;
 use ringleader_api::header;
 use ringleader_wire::recording;
@@ -21,7 +21,6 @@ use serde::Serialize;
 use std::net::SocketAddr;
 use std::time::Instant;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
 use tokio::task::LocalSet;
 
 /// Runs a test against a node.
@@ -97,12 +96,12 @@ async fn start_node(
         ..Config::new(0, directory.join("node"), addresses, replicas)
     };
     let store = Store::open(&config, Start::First, None).unwrap();
-    let (service, running) =
+    let (backend, running) =
         crate::node::start(&config, config.tuning(), None, store, peers, None).unwrap();
     tokio::task::spawn_local(running);
     let settings = Settings { tls, verifier, ..Settings::of(&config, CONNECTIONS_MAX).unwrap() };
-    let router = service.router.clone();
-    (address, tokio::task::spawn_local(run(api, settings, service, stop)), router)
+    let router = backend.service.router.clone();
+    (address, spawn(run(api, settings, backend, stop)), router)
 }
 
 /// Of a node with one user.
@@ -192,7 +191,7 @@ fn every_answer_carries_its_checksum_and_a_request_id() {
 }
 
 #[test]
-fn what_a_replica_was_told_can_be_gone_through_again() {
+fn a_flight_recording_can_be_replayed() {
     with_node(|address| async move {
         call(address, "CreateTable", TABLE).await;
         let ask = |group: u8| {
@@ -202,14 +201,14 @@ fn what_a_replica_was_told_can_be_gone_through_again() {
         };
         let (_, file) = exchange_bytes(address, ask(0).as_bytes()).await;
         let recording = recording::decode(&file).unwrap();
-        let mut told = Vec::new();
+        let mut text = Vec::new();
         let arguments = crate::cli::flight::Arguments { file: None, last: None, state: true };
-        crate::cli::flight::tell(&recording, &arguments, &mut told).unwrap().unwrap();
-        let told = String::from_utf8(told).unwrap();
+        crate::cli::flight::replay(&recording, &arguments, &mut text).unwrap().unwrap();
+        let text = String::from_utf8(text).unwrap();
         for part in
             ["timer: Election\n", "I/O 1: Ballot {", "Group {", " led to the same state again\n"]
         {
-            assert!(told.contains(part), "{part:?} is not in {told}");
+            assert!(text.contains(part), "{part:?} is not in {text}");
         }
         let absent = exchange(address, ask(1).as_bytes()).await;
         assert!(absent.starts_with("HTTP/1.1 404 "), "{absent}");
@@ -217,7 +216,7 @@ fn what_a_replica_was_told_can_be_gone_through_again() {
 }
 
 #[test]
-fn health_and_status_are_told() {
+fn health_and_status_are_reported() {
     with_node(|address| async move {
         let health = get(address, "/").await;
         assert!(health.ends_with("\r\n\r\nhealthy: test "), "{health}");

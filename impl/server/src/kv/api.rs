@@ -1,9 +1,11 @@
 //! Executes the calls of the `/kv` API.
 
+use super::Kv;
 use super::answer::{self, Problem, Reply};
 use super::local::Local;
 use super::parse::{self, Options, Resource, VALUE_BYTES_MAX};
-use super::{FORWARD, Kv, now};
+use crate::clock::own_us;
+use crate::peer_service::PeerService;
 use ringleader_core::dynamo::{Action, Blob, Context, Guarantee, Key, Object, Request, Table};
 use ringleader_dynamo::{codec, token};
 use ringleader_node::CallError;
@@ -44,7 +46,11 @@ impl Kv {
             nodes.splice(..0, layout.owners(ringleader_dynamo::key(table.id, &key).slot, table.n));
         }
         for node in nodes.into_iter().filter(|node| self.node.is_reachable(*node)) {
-            match self.node.call(node, FORWARD, codec::encode(call).into()).await {
+            match self
+                .node
+                .call(node, PeerService::KvForward.into(), codec::encode(call).into())
+                .await
+            {
                 Err(CallError::NotSent) => {}
                 answer => {
                     let reply = answer.ok().and_then(|bytes| codec::decode(&bytes));
@@ -113,7 +119,7 @@ fn context(
             "the context is damaged, or belongs to another key or table; nothing was written";
         Problem::new(400, "damaged-context", message)
     })?;
-    Ok((!is_read || now() < issued.saturating_add(lifetime)).then_some(context))
+    Ok((!is_read || own_us() < issued.saturating_add(lifetime)).then_some(context))
 }
 
 async fn execute(local: &Local, table: &Table, key: &[u8], call: &Call) -> Result<Reply, Problem> {
@@ -128,7 +134,7 @@ async fn execute(local: &Local, table: &Table, key: &[u8], call: &Call) -> Resul
     let limits = local.driver.borrow().peer().config().clone();
     let context = context(call, &key, is_read, limits.tombstone_grace)?;
     let reply = |object: &Object, context: &Context, guarantee: Guarantee, replicas: Value| {
-        let context = token::encode(&key, context, now());
+        let context = token::encode(&key, context, own_us());
         let mut body =
             json!({"context": context, "guarantee": guarantee.name(), "replicas": replicas});
         let values = answer::values(table, object);

@@ -1,9 +1,11 @@
 //! The layout in the control plane: finding, creating and deleting tables.
 
+use super::Kv;
 use super::answer::Problem;
 use super::local::Local;
-use super::{Kv, PROGRESS};
 use crate::control::PutError;
+use crate::peer_service::PeerService;
+use crate::system::task::{blocking, concurrently};
 use bytes::Bytes;
 use ringleader_core::control::NodeState;
 use ringleader_core::dynamo::{Layout, Member, Progress, Ring, Table};
@@ -12,7 +14,6 @@ use ringleader_dynamo::codec;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::{Instant, sleep, timeout};
 
 /// The name of the layout among the control plane's values.
@@ -21,7 +22,7 @@ const LAYOUT: &str = "kv/layout";
 const TABLES_MAX: usize = 256;
 
 /// How long the creation or deletion of a table waits for the control plane.
-const PATIENCE: Duration = Duration::from_secs(10);
+const UPDATE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// How long a node waits for another's answer, or for the control plane's when it looks for a table.
 const LOOKUP: Duration = Duration::from_secs(2);
@@ -91,15 +92,18 @@ impl Kv {
     /// Offers an encoded layout, which may be empty, to the nodes that answer in time, and returns their
     /// progress.
     pub(super) async fn poll(&self, nodes: &[NodeId], layout: Bytes) -> BTreeMap<NodeId, Progress> {
-        let mut calls = JoinSet::new();
+        let mut calls = Vec::new();
         for &to in nodes {
             let (node, layout) = (self.node.clone(), layout.clone());
-            calls.spawn_local(async move {
-                let answer = timeout(LOOKUP, node.call(to, PROGRESS, layout)).await.ok()?.ok()?;
+            calls.push(async move {
+                let answer = timeout(LOOKUP, node.call(to, PeerService::KvProgress.into(), layout))
+                    .await
+                    .ok()?
+                    .ok()?;
                 Some((to, codec::decode(&answer)?))
             });
         }
-        calls.join_all().await.into_iter().flatten().collect()
+        concurrently(calls).await.into_iter().flatten().collect()
     }
 
     /// Brings this node's layout up to date. Returns false if the control plane does not answer.
@@ -129,7 +133,7 @@ impl Kv {
         local: &Local,
         mut change: impl FnMut(&Layout) -> Result<Option<Layout>, Problem>,
     ) -> Result<(), Problem> {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + UPDATE_TIMEOUT;
         while Instant::now() < deadline {
             if self.refresh(local).await {
                 let (version, stored) = self.stored_layout();
@@ -172,7 +176,7 @@ impl Kv {
             }
             Arc::new(Layout::new(ring))
         };
-        spawn_blocking(allocate).await.unwrap_or_default()
+        blocking(allocate).await
     }
 
     /// Creates a table. It is no error if the same table exists.

@@ -1,8 +1,12 @@
 //! Connects the driver of Dynamo mode to the node's transport, journal, store and clock.
 
-use super::{Node, PACKETS, PROGRESS, now};
+use super::Node;
+use crate::clock::own_us;
 use crate::config::Config;
-use crate::random::Random;
+use crate::peer_service::PeerService;
+use crate::store::{KV_STREAM, KV_VIEW};
+use crate::system::Random;
+use crate::system::task::spawn;
 use bytes::Bytes;
 use ringleader_core::dynamo::{
     self, Answer, Area, Failure, Key, Layout, Object, Progress, Request,
@@ -18,12 +22,7 @@ use std::future::pending;
 use std::rc::Rc;
 use std::sync::Arc;
 use tokio::sync::{Notify, oneshot};
-use tokio::task::spawn_local;
 use tokio::time::{MissedTickBehavior, interval, sleep};
-
-/// The view of the store, and the stream of the log.
-pub(crate) const VIEW: u64 = 100;
-pub(crate) const STREAM: u64 = 100;
 
 /// The requests that a node coordinates at once, including those that only await late replies.
 const REQUESTS_MAX: usize = 8_192;
@@ -58,12 +57,12 @@ fn settings(node: &Node, store: &Store, config: &Config) -> dynamo::Config {
 impl Local {
     pub(super) fn start(node: &Node, config: &Config) -> Result<Rc<Self>, Error> {
         let store = node.store().expect("a node that serves has a store").clone();
-        let journal = node.journal(STREAM);
+        let journal = node.journal(KV_STREAM);
         let records = journal.recovered();
         let bytes = records.iter().map(|record| &record.payload[..]);
         let driver = Driver::open(
             settings(node, &store, config),
-            store.view(VIEW),
+            store.view(KV_VIEW),
             bytes,
             Random::seeded().next(),
         )?;
@@ -87,11 +86,11 @@ impl Local {
         });
 
         let receiver = Rc::clone(&local);
-        node.listen(PACKETS, move |from, packet| {
-            receiver.with(|driver| driver.receive(now(), from, &packet));
+        node.listen(PeerService::KvPackets.into(), move |from, packet| {
+            receiver.with(|driver| driver.receive(own_us(), from, &packet));
         });
         let reporter = Rc::clone(&local);
-        node.serve(PROGRESS, move |_, layout| {
+        node.serve(PeerService::KvProgress.into(), move |_, layout| {
             let local = Rc::clone(&reporter);
             Box::pin(async move {
                 if let Some(layout) = codec::decode(&layout) {
@@ -100,7 +99,7 @@ impl Local {
                 local.progress().await.map_or_else(Bytes::new, |it| codec::encode(&it).into())
             })
         });
-        spawn_local(Rc::clone(&local).run(log));
+        spawn(Rc::clone(&local).run(log));
         Ok(local)
     }
 
@@ -115,7 +114,7 @@ impl Local {
 
     pub(super) fn adopt(&self, layout: Arc<Layout>) {
         if layout.epoch > self.layout().epoch {
-            self.with(|driver| driver.adopt(now(), layout));
+            self.with(|driver| driver.adopt(own_us(), layout));
         }
     }
 
@@ -135,7 +134,7 @@ impl Local {
         let (sender, answer) = oneshot::channel();
         let number = self.requests.replace(self.requests.get() + 1);
         self.waiting.borrow_mut().insert(number, sender);
-        self.with(|driver| driver.request(now(), number, request));
+        self.with(|driver| driver.request(own_us(), number, request));
         answer.await.ok()
     }
 
@@ -177,10 +176,10 @@ impl Local {
             tokio::select! {
                 // The store's progress comes first, because it is not remembered for the next round.
                 biased;
-                () = self.node.store_progress(), if is_waiting => self.driver.borrow_mut().resume(now()),
+                () = self.node.store_progress(), if is_waiting => self.driver.borrow_mut().resume(own_us()),
                 () = &mut stopped => break,
                 durable = log.next_durable() => match durable {
-                    Some(index) => self.driver.borrow_mut().set_durable(now(), index),
+                    Some(index) => self.driver.borrow_mut().set_durable(own_us(), index),
                     None => break,
                 },
                 _ = ticks.tick(), if is_active => {
@@ -188,7 +187,7 @@ impl Local {
                     log.release(&mut driver, &self.store);
                     let is_full = self.node.disk_report().is_some_and(|disk| disk.is_full);
                     driver.set_hint_bytes_max(if is_full { 0 } else { hint_bytes_max });
-                    driver.tick(now());
+                    driver.tick(own_us());
                     self.node.wake_store();
                 }
                 () = self.wake.notified() => {}
@@ -215,7 +214,7 @@ impl Local {
             }
         }
         for (to, packet) in driver.take_packets() {
-            self.node.send(to, PACKETS, packet.into());
+            self.node.send(to, PeerService::KvPackets.into(), packet.into());
         }
         true
     }
@@ -269,7 +268,7 @@ impl Log {
     fn release(&mut self, driver: &mut Driver, store: &Store) {
         let flushed = driver.flushed();
         if let Some(index) = self.bypassed.take_if(|index| *index <= flushed) {
-            driver.set_durable(now(), index);
+            driver.set_durable(own_us(), index);
         }
         while let Some((_, lsn)) = self.logged.pop_front_if(|logged| logged.0 <= flushed) {
             self.journal.release(Lsn(lsn.0 + 1));

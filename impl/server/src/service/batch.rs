@@ -1,9 +1,12 @@
 //! Batches, split by group and into parts of a moderate length. Groups are asked at the same time, and
 //! the parts of one group in turn. A part that is redirected is divided again.
 
-use super::router::{Consistency, Key, Retries, Router, Target, concurrently};
-use super::{AllWritten, Service, all_written, not_understood, size};
+use super::{AllWritten, Service, all_written};
 use crate::limits::BATCH_PART_BYTES_MAX;
+use crate::router::encoding::not_understood;
+use crate::router::size;
+use crate::router::{Consistency, Key, Retries, Router, Target};
+use crate::system::task::concurrently;
 use crate::workers;
 use ringleader_api::{Answer, ApiError, ErrorKind};
 use ringleader_core::host::GroupId;

@@ -1,8 +1,8 @@
 //! A leader's work on change records: delivering them to global indexes, and trimming old ones.
 
-use super::encoding::{self, Encoder};
-use super::router::Router;
 use super::streams::read_log;
+use crate::router::Router;
+use crate::router::encoding::{self, Encoder};
 use crate::workers;
 use ringleader_api::ApiError;
 use ringleader_core::host::GroupId;
@@ -28,7 +28,7 @@ pub(super) fn is_due(router: &Router, group: GroupId, now_unix_ms: u64) -> bool 
     router.node().reader(group).read_eventual(look) == Some(true)
 }
 
-/// Works until the group has to wait for something. The agenda then names it again.
+/// Works until the group has to wait for something. The work schedule then names it again.
 pub(super) async fn work(router: Router, group: GroupId) {
     for _ in 0..STEPS_MAX {
         if router.node().leader(group) != Some(router.node().id()) {

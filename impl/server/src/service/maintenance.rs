@@ -1,16 +1,18 @@
 //! The leaders' background work: propagating the outbox to global indexes, advancing tasks, removing expired
 //! items, and finishing schema changes whose requester has died.
 //!
-//! The state machine says what is next, and this has it committed. Whoever proposes, and however often, the
+//! The state machine says what is next, and this has it committed. However often they are proposed, the
 //! commands have no effect beyond what is due. One timer serves all groups of the node: a group is looked
 //! at only when the [`Agenda`] names it, so idle groups stay asleep.
 
-use super::router::Router;
-use super::unix_ms;
-use super::{changes, encoding};
+use super::changes;
+use crate::clock::unix_ms;
 use crate::limits::MAINTENANCE_INTERVAL;
+use crate::router::Router;
+use crate::router::encoding;
+use crate::system::task::spawn;
 use ringleader_core::host::GroupId;
-use ringleader_node::{Node, Outcome};
+use ringleader_node::{LocalBoxFuture, Node, Outcome};
 use ringleader_state::{Agenda, NodeState};
 use ringleader_table::{partition, v2, v3};
 use std::cell::RefCell;
@@ -18,7 +20,7 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
 use tokio::sync::Semaphore;
-use tokio::task::{spawn_local, yield_now};
+use tokio::task::yield_now;
 use tokio::time::{sleep, timeout};
 
 /// Groups whose background work runs at the same time.
@@ -37,10 +39,10 @@ const RECONCILE_DELAY: Duration = Duration::from_millis(500);
 const RECONCILE_PAUSE: Duration = Duration::from_secs(3);
 
 /// Proposes what is due in the groups that this node leads, for ever.
-pub(crate) async fn run(router: Router, agenda: Agenda) {
+pub(crate) async fn run(router: Router, schedule: Agenda) {
     let node = router.node().clone();
     // A follower drops its notes, so a new leader must look for itself.
-    let notes = agenda.clone();
+    let notes = schedule.clone();
     node.on_change(move |group| notes.note(group, 0));
     let (busy, reconciling, feeding) = (Busy::default(), Busy::default(), Busy::default());
     let recovering = Busy::default();
@@ -52,7 +54,7 @@ pub(crate) async fn run(router: Router, agenda: Agenda) {
         // What the last tick put off is due also if the clock has been set back since.
         let until_ms = if now_ms < previous_ms { previous_ms + 1 } else { now_ms };
         previous_ms = now_ms;
-        let due = std::iter::from_fn(|| agenda.take_due(until_ms)).take(TICK_GROUPS_MAX);
+        let due = std::iter::from_fn(|| schedule.take_due(until_ms)).take(TICK_GROUPS_MAX);
         let due: Vec<_> = due.collect();
         for group in due {
             if !leads(&node, group) {
@@ -60,29 +62,32 @@ pub(crate) async fn run(router: Router, agenda: Agenda) {
             }
             let is_open = |state: &NodeState| state.tables().has_unfinished_transactions();
             if node.reader(group).read_eventual(is_open) == Some(true) {
-                recovering.spawn(group, super::transactions::recovery::run(router.clone(), group));
+                recovering.spawn(
+                    group,
+                    Box::pin(super::transactions::recovery::run(router.clone(), group)),
+                );
             }
             let look = |state: &NodeState| state.tables().next_maintenance(now_ms);
             match node.reader(group).read_eventual(look) {
                 Some(Ok(None)) => continue,
                 Some(Ok(Some(due_ms))) if due_ms > now_ms => {
-                    agenda.note(group, due_ms);
+                    schedule.note(group, due_ms);
                     continue;
                 }
                 // Due, or the answer has to come from the disk first.
-                Some(Ok(Some(_)) | Err(_)) | None => agenda.note(group, now_ms + 1),
+                Some(Ok(Some(_)) | Err(_)) | None => schedule.note(group, now_ms + 1),
             }
-            busy.spawn(group, work(router.clone(), group));
+            busy.spawn(group, Box::pin(work(router.clone(), group)));
             if changes::is_due(&router, group, now_ms) {
-                feeding.spawn(group, changes::work(router.clone(), group));
+                feeding.spawn(group, Box::pin(changes::work(router.clone(), group)));
             }
             if has_unconfirmed_schema(&node, group) {
-                reconciling.spawn(group, reconcile(router.clone(), group));
+                reconciling.spawn(group, Box::pin(reconcile(router.clone(), group)));
             }
         }
         yield_now().await;
         // Either end of the wait is a reason to look.
-        let _ = timeout(MAINTENANCE_INTERVAL, agenda.urgent()).await;
+        let _ = timeout(MAINTENANCE_INTERVAL, schedule.urgent()).await;
     }
 }
 
@@ -100,10 +105,10 @@ impl Default for Busy {
 
 impl Busy {
     /// Queues a task, unless the group has one.
-    fn spawn(&self, group: GroupId, task: impl Future<Output = ()> + 'static) {
+    fn spawn(&self, group: GroupId, task: LocalBoxFuture<()>) {
         if self.groups.borrow_mut().insert(group) {
             let (groups, turns) = (Rc::clone(&self.groups), Rc::clone(&self.turns));
-            spawn_local(async move {
+            spawn(async move {
                 let _turn = turns.acquire().await;
                 task.await;
                 groups.borrow_mut().remove(&group);

@@ -2,8 +2,8 @@
 //! partitions, in the order of their tokens, until it reaches the limits that an unsplit table has.
 
 use super::Service;
-use super::encoding::not_understood;
-use super::router::{Consistency, Key, Retries, Target};
+use crate::router::encoding::not_understood;
+use crate::router::{Consistency, Key, Retries, Target};
 use ringleader_api::ApiError;
 use ringleader_core::keyspace::range::Token;
 use ringleader_item::{Consumed, Page, Query, Scan};

@@ -3,9 +3,11 @@
 //! A table's home group lists its streams. A shard's records are at the owner of its first token. Every read
 //! is strong, so an iterator never goes back, whichever node it is sent to.
 
-use super::encoding::not_understood;
-use super::router::{Consistency, Key, Retries, Router, Target, concurrently};
-use super::{Service, unix_ms};
+use super::Service;
+use crate::clock::unix_ms;
+use crate::router::encoding::not_understood;
+use crate::router::{Consistency, Key, Retries, Router, Target};
+use crate::system::task::concurrently;
 use crate::{clock, workers};
 use ringleader_api::streams::{
     ShardIterator, ShardPage, Start, StreamName, StreamRequest, StreamStatus, encode_iterator,
@@ -77,7 +79,7 @@ async fn walk(
 }
 
 impl Service {
-    pub(super) async fn answer_streams(&self, request: StreamRequest) -> Result<Vec<u8>, ApiError> {
+    pub(crate) async fn answer_streams(&self, request: StreamRequest) -> Result<Vec<u8>, ApiError> {
         match request {
             StreamRequest::List { table, after, limit } => {
                 self.list_streams(table, after, limit).await

@@ -1,9 +1,9 @@
 //! Operations on tables as a whole.
 
-use super::encoding::{self, not_understood};
-use super::router::Consistency;
-use super::{Service, fingerprint, unix_ms};
-use crate::admission::Admission;
+use super::{Service, fingerprint};
+use crate::clock::unix_ms;
+use crate::router::Consistency;
+use crate::router::encoding::{self, not_understood};
 use ringleader_api::answer::{encode_changed_table, encode_table};
 use ringleader_api::{Answer, ApiError, ErrorKind};
 use ringleader_core::host::GroupId;
@@ -34,14 +34,11 @@ fn table_id(random: u128) -> TableId {
 
 impl Service {
     /// `invocation` is what an SDK sends with every attempt of one call.
-    pub(super) async fn create_table(
+    pub(crate) async fn create_table(
         &self,
         (definition, mut options): (TableDefinition, TableOptions),
         invocation: Option<&str>,
     ) -> Result<Vec<u8>, ApiError> {
-        if let Some(admission) = &self.admission {
-            admission.check_creation(&definition)?;
-        }
         self.router.await_clock().await?;
         if let Some(invocation) = invocation.filter(|it| !it.is_empty()) {
             let call = encoding::bytes(&(invocation, &definition, &options))?;
@@ -78,26 +75,24 @@ impl Service {
         }
     }
 
-    pub(super) async fn update_table(&self, change: TableChange) -> Result<Vec<u8>, ApiError> {
-        let name = change.update.table.clone();
+    /// Refuses throughput without a billing mode for an on-demand table. It precedes [`Service::update_table`].
+    pub(crate) async fn check_billing_mode(&self, change: &TableChange) -> Result<(), ApiError> {
         if change.update.keeps_mode {
-            let table = self.table(&name, Consistency::Strong).await.map_err(ApiError::of_table)?;
+            let table = self.table(&change.update.table, Consistency::Strong).await;
+            let table = table.map_err(ApiError::of_table)?;
             if table.description().definition.billing == BillingMode::PayPerRequest {
                 return Err(Refusal::Change(TableChangeError::ThroughputOnDemand).into());
             }
         }
-        let switched = match &self.admission {
-            Some(admission) => admission.check_change(self, &change).await?,
-            None => None,
-        };
+        Ok(())
+    }
+
+    pub(crate) async fn update_table(&self, change: &TableChange) -> Result<Vec<u8>, ApiError> {
         let operation = v2::Operation::UpdateTable(Box::new(change.clone()));
-        let mut table = match self.change(&name, operation).await {
+        let mut table = match self.change(&change.update.table, operation).await {
             Ok(table) => table,
-            Err(error) => return Err(self.naming_every_index(&change, error).await),
+            Err(error) => return Err(self.naming_every_index(change, error).await),
         };
-        if self.admission.is_some() {
-            Admission::note_change(self, &change, switched).await;
-        }
         // Only this answer shows the removal of a limit.
         let shown = &mut table.options;
         shown.capacity.on_demand = change.capacity.on_demand.or(shown.capacity.on_demand);
@@ -141,7 +136,7 @@ impl Service {
         ApiError::new(ErrorKind::Validation, message)
     }
 
-    pub(super) async fn delete_table(&self, name: &TableName) -> Result<Vec<u8>, ApiError> {
+    pub(crate) async fn delete_table(&self, name: &TableName) -> Result<Vec<u8>, ApiError> {
         let table = self.change(name, Command::DeleteTable(name.clone()).into()).await?;
         Ok(encode_changed_table(&table, &self.place, unix_ms()))
     }
@@ -170,11 +165,8 @@ impl Service {
     ) -> Result<v2::Answer, ApiError> {
         let (home, is_new) =
             (self.router.home(name), matches!(operation, v2::Operation::CreateTable(_)));
-        let written = self.router.write_in(home, operation.into()).await;
-        if let Some(admission) = &self.admission {
-            admission.announce_change(name);
-        }
-        let Some(v3::Answer::Base(answer)) = written? else {
+        let Some(v3::Answer::Base(answer)) = self.router.write_in(home, operation.into()).await?
+        else {
             return Err(ApiError::outcome_unknown());
         };
         if !is_new && self.router.encoder().has_version_3() {
@@ -183,7 +175,7 @@ impl Service {
         Ok(answer)
     }
 
-    pub(super) async fn describe_table(&self, name: &TableName) -> Result<Vec<u8>, ApiError> {
+    pub(crate) async fn describe_table(&self, name: &TableName) -> Result<Vec<u8>, ApiError> {
         let mut table = self.table(name, Consistency::Strong).await.map_err(ApiError::of_table)?;
         self.count_partitions(&mut table.report).await;
         Ok(encode_table(&table, &self.place, unix_ms()))
@@ -222,7 +214,7 @@ impl Service {
     }
 
     /// A table as its home group has it. The counts leave out what is detached.
-    pub(super) async fn table(
+    pub(crate) async fn table(
         &self,
         name: &TableName,
         consistency: Consistency,
@@ -236,7 +228,7 @@ impl Service {
 
     /// The same, or the schema of a partition if the home group does not answer soon. The partitions of a table
     /// can serve its items without that group.
-    pub(super) async fn table_from_any_group(
+    pub(crate) async fn table_from_any_group(
         &self,
         name: &TableName,
         consistency: Consistency,
@@ -254,7 +246,7 @@ impl Service {
         self.table(name, consistency).await
     }
 
-    pub(super) async fn list_tables(&self, list: ListTables) -> Result<Answer, ApiError> {
+    pub(crate) async fn list_tables(&self, list: ListTables) -> Result<Answer, ApiError> {
         let limit = usize::from(list.limit);
         let (mut names, mut more) = (Vec::new(), false);
         let read = Read::Tables(list).into();

@@ -6,9 +6,12 @@ mod repeated;
 mod write;
 
 use super::batch::add_up;
-use super::encoding::{self, not_understood};
-use super::router::{Consistency, Key, Retries, Target, concurrently};
-use super::{Service, all_written, fingerprint, size, unix_ms};
+use super::{Service, all_written, fingerprint};
+use crate::clock::unix_ms;
+use crate::router::encoding::{self, not_understood};
+use crate::router::size;
+use crate::router::{Consistency, Key, Retries, Target};
+use crate::system::task::concurrently;
 use crate::workers;
 use ringleader_api::{Answer, ApiError, ErrorKind};
 use ringleader_core::host::GroupId;

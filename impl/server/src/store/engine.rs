@@ -5,7 +5,7 @@ use super::{Directory, REPAIR_ADVICE, Space, damage, tree_name};
 use crate::config::{Config, Engine};
 use crate::exit::Failure;
 use crate::limits::{MEMORY_BYTES_MIN, MEMORY_PER_CHECKPOINT_BYTE};
-use crate::random::Random;
+use crate::system::Random;
 use ringleader_replica::FoundLog;
 use ringleader_storage::disk::Disk;
 use ringleader_storage::store::{BTREE_FILE, LSM_DIRECTORY, Store, StoreError, StoreOptions};
@@ -78,7 +78,7 @@ fn options(config: &Config, space: &Space) -> StoreOptions {
     let mut options =
         StoreOptions::new(config.memory_bytes.unwrap_or(derived), Random::seeded().next());
     options.compaction_percent = config.compaction_percent;
-    options.open_files = crate::process::store_files().try_into().unwrap_or(usize::MAX);
+    options.open_files = crate::system::process::store_files().try_into().unwrap_or(usize::MAX);
     (options.file_bytes, options.spare_bytes) = (space.file_bytes, space.spare_bytes);
     options.scrub_bytes = config.scrub_rate;
     options

@@ -5,9 +5,9 @@
 //! one, all of the other, or not at all; and then the next repair begins anew.
 
 use super::{Directory, Engine, IDENTITY, LOG, Marker, Space, Start, Store, damage, tree_name};
+use super::{KV_STREAM, KV_VIEW};
 use crate::config::Config;
 use crate::exit::Failure;
-use crate::kv;
 use ringleader_dynamo::Salvaged;
 use ringleader_storage::disk::Disk;
 use ringleader_wire::cluster::Identity;
@@ -64,16 +64,16 @@ impl<'c> Renewal<'c> {
         let (config, directory) = (self.config, Directory(&self.config.data_dir));
         let (space, engine) =
             (Space::of(config, None), Engine::ALL.into_iter().find(|it| it.exists_in(directory.0)));
-        let open = || Some(engine?.open(config, (&self.lock, &space)).ok()?.view(kv::VIEW));
+        let open = || Some(engine?.open(config, (&self.lock, &space)).ok()?.view(KV_VIEW));
         let log =
             directory.log().is_dir().then(|| directory.open_log(config.id, None).ok()).flatten();
         let mut is_log_complete = log.is_some();
         let records = log.iter().flat_map(|(_, recovered)| recovered.records());
         let records =
             records.map_while(|record| record.inspect_err(|_| is_log_complete = false).ok());
-        let journal = records.filter(|it| it.stream == kv::STREAM).map(|it| it.payload);
+        let journal = records.filter(|it| it.stream == KV_STREAM).map(|it| it.payload);
         let salvaged =
-            ringleader_dynamo::salvage(open, journal, &mut self.store.shared.view(kv::VIEW));
+            ringleader_dynamo::salvage(open, journal, &mut self.store.shared.view(KV_VIEW));
         let mut salvaged = salvaged.map_err(|it| directory.failed("copy Dynamo mode:", it))?;
         salvaged.is_complete &= is_log_complete;
         Ok(salvaged)

@@ -1,8 +1,8 @@
 //! Valid requests of extreme size, and many connections at once, against three nodes. After each batch
 //! every node is alive and the term is unchanged.
 
+use crate::cluster::Node;
 use crate::mutation::Envelope;
-use crate::node::{Home, Node};
 use crate::wire::Connection;
 use crate::{Service, setting, signer};
 use flate2::Compression;
@@ -151,19 +151,19 @@ async fn run(service: &Service, nodes: &mut [Node]) {
         // The next batch begins when this one is applied.
         let delete = json!({"TableName": TABLE, "Key": key(100)});
         service.ask(&mut connection, "DeleteItem", &delete).await;
-        nodes.iter_mut().for_each(Node::check);
+        nodes.iter_mut().for_each(Node::assert_healthy);
         assert_eq!(service.term().await, term, "{name} deposed the leader");
     }
-    let peak = nodes.iter().map(Node::peak_mib).max().unwrap_or_default();
+    let peak = nodes.iter().map(crate::peak_mib).max().unwrap_or_default();
     assert!(peak <= crate::MEMORY_MAX_MIB, "{peak} MiB");
 }
 
 #[test]
 fn extreme_requests_neither_stop_a_node_nor_depose_the_leader() {
     let election_ms = setting("RINGLEADER_FUZZ_ELECTION_MS", ELECTION_TIMEOUT_MS);
-    let mut home = Home::new(3, true, &format!("election_timeout_ms = {election_ms}\n"));
-    let mut nodes = home.start();
-    let service = Service { nodes: nodes.iter().map(|node| node.address).collect(), signed: true };
+    let (cluster, service) =
+        crate::configure(3, true, &format!("election_timeout_ms = {election_ms}"));
+    let mut nodes = crate::start(&cluster, &service);
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     LocalSet::new().block_on(&runtime, run(&service, &mut nodes));
     nodes.into_iter().for_each(Node::stop);

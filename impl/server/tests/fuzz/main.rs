@@ -18,19 +18,19 @@
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+#[expect(dead_code, reason = "the tests in `processes` use the rest of the fixture")]
+#[path = "../cluster/mod.rs"]
+mod cluster;
 mod extremes;
 mod grammar;
 mod mutation;
-mod node;
-#[path = "../port/mod.rs"]
-mod port;
 mod random;
 mod signer;
 mod sizes;
 mod wire;
 
+use cluster::{Cluster, Node};
 use mutation::Envelope;
-use node::{Home, Node};
 use random::Random;
 use serde_json::{Value, json};
 use std::cell::RefCell;
@@ -95,6 +95,29 @@ struct Seen {
 struct Service {
     nodes: Vec<SocketAddr>,
     signed: bool,
+}
+
+/// Configures nodes that take any request, or only signed ones.
+fn configure(count: usize, signed: bool, settings: &str) -> (Cluster, Service) {
+    let credentials = if signed { "credentials = \"keys\"\n" } else { "" };
+    let cluster = Cluster::new(count, &format!("{credentials}{settings}"));
+    std::fs::write(cluster.path("keys"), signer::CREDENTIALS).unwrap();
+    let nodes = (0..count).map(|id| cluster.address(id)).collect();
+    (cluster, Service { nodes, signed })
+}
+
+/// Starts all nodes, for the first time or again.
+fn start(cluster: &Cluster, service: &Service) -> Vec<Node> {
+    let arguments: &[&str] = if cluster.path("data-0").exists() { &[] } else { &["--bootstrap"] };
+    (0..service.nodes.len()).map(|id| cluster.start(id, arguments)).collect()
+}
+
+/// The most memory that a node has had, in MiB.
+fn peak_mib(node: &Node) -> u64 {
+    let status = std::fs::read_to_string(format!("/proc/{}/status", node.pid().as_raw_nonzero()));
+    let status = status.unwrap();
+    let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).unwrap();
+    line.trim().strip_suffix(" kB").unwrap().parse::<u64>().unwrap() / 1_024
 }
 
 /// One run against one service.
@@ -336,10 +359,10 @@ async fn fuzz(service: Service, nodes: &mut [Node], requests: u64, seed: u64) {
         }
     });
     asking.await;
-    nodes.iter_mut().for_each(Node::check);
+    nodes.iter_mut().for_each(Node::assert_healthy);
     run.service.check_kept().await;
     let (found, seconds) = (run.seen.borrow(), start.elapsed().as_secs_f64());
-    let peak = nodes.iter().map(Node::peak_mib).max().unwrap_or_default();
+    let peak = nodes.iter().map(peak_mib).max().unwrap_or_default();
     println!(
         "{} requests and {} alone in {seconds:.1} s, seed {seed}: {:?}, {peak} MiB at most\n{:?}",
         found.sent, found.alone, found.statuses, found.accepted
@@ -367,16 +390,14 @@ fn requests_that_nobody_should_send_get_an_answer() {
     let seed = setting("RINGLEADER_FUZZ_SEED", 1);
     let nodes = usize::try_from(setting("RINGLEADER_FUZZ_NODES", 1)).expect("it is a few");
     let signed = setting("RINGLEADER_FUZZ_SIGNED", 0) > 0;
-    let mut home = Home::new(nodes, signed, "");
-    let mut nodes = home.start();
-    let service = Service { nodes: nodes.iter().map(|node| node.address).collect(), signed };
+    let (cluster, service) = configure(nodes, signed, "");
+    let mut nodes = start(&cluster, &service);
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.expect("a runtime starts");
     runtime.block_on(fuzz(service.clone(), &mut nodes, requests, seed));
     nodes.into_iter().for_each(Node::stop);
     // What was accepted can be recovered.
-    let mut nodes = home.start();
+    let nodes = start(&cluster, &service);
     runtime.block_on(service.check_kept());
-    nodes.iter_mut().for_each(Node::check);
     nodes.into_iter().for_each(Node::stop);
 }

@@ -4,7 +4,7 @@
 //! cold cache. The items are older than some of their indexes, whose limits they therefore exceed.
 //! `RINGLEADER_FUZZ_ROUNDS` and `RINGLEADER_FUZZ_SEED` choose a longer or another run.
 
-use crate::node::{Home, Node};
+use crate::cluster::Node;
 use crate::random::Random;
 use crate::wire::{Connection, DEADLINE};
 use crate::{Service, setting};
@@ -250,17 +250,15 @@ fn schema(partition: &str) -> Value {
 
 fn run(settings: &str) {
     let settings = format!("memory_bytes = 1048576\ncheckpoint_bytes = 65536\n{settings}\n");
-    let mut home = Home::new(1, false, &settings);
+    let (cluster, service) = crate::configure(1, false, &settings);
     let mut random = Random::new(setting("RINGLEADER_FUZZ_SEED", 1));
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     for round in 0..usize::try_from(setting("RINGLEADER_FUZZ_ROUNDS", 4)).unwrap() {
-        let mut nodes = home.start();
-        let service = Service { nodes: vec![nodes[0].address], signed: false };
+        let (nodes, service) = (crate::start(&cluster, &service), service.clone());
         runtime.block_on(async {
             let connection = Connection::open(service.nodes[0]).await;
             Client { service, connection }.round(round, &mut random).await;
         });
-        nodes.iter_mut().for_each(Node::check);
         nodes.into_iter().for_each(Node::stop);
     }
 }

@@ -9,7 +9,7 @@ use std::time::Duration;
 #[test]
 fn native_writes_and_reads_are_throttled_and_a_throttled_write_has_no_effect() {
     let settings = "admission = \"uniform\"\nadmission_settings.failover_ms = 60000";
-    let cluster = Cluster::configure(tempfile::tempdir().unwrap(), 1, settings);
+    let cluster = Cluster::new(1, settings);
     let _node = cluster.start(0, &["--bootstrap"]);
     let table = json!({
         "TableName": "tight",
@@ -27,7 +27,7 @@ fn native_writes_and_reads_are_throttled_and_a_throttled_write_has_no_effect() {
     let is_throttled = |outcome| matches!(outcome, Outcome::Refused(it) if it.code == "ProvisionedThroughputExceededException");
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     runtime.block_on(async {
-        let address = cluster.endpoint(0).trim_start_matches("http://").parse().unwrap();
+        let address = cluster.address(0);
         let client = Native::connect(address, Duration::from_secs(20)).await.unwrap();
         assert_eq!(client.put(put("first")).await, Outcome::Ok(None));
         assert!(is_throttled(client.put(put("second")).await));
@@ -39,7 +39,7 @@ fn native_writes_and_reads_are_throttled_and_a_throttled_write_has_no_effect() {
 
 #[test]
 fn a_table_switches_to_on_demand_mode_four_times_a_day() {
-    let cluster = Cluster::configure(tempfile::tempdir().unwrap(), 1, "admission = \"global\"");
+    let cluster = Cluster::new(1, "admission = \"global\"");
     let _node = cluster.start(0, &["--bootstrap"]);
     cluster.create_table("flexible");
     eventually(|| cluster.route(0, "GET /ringleader/partitions"));

@@ -14,7 +14,7 @@ fn set_clock(cluster: &Cluster, id: usize, number: u64, offset_ms: i64) {
 
 #[test]
 fn a_wrong_clock_dates_no_record_and_expires_no_item() {
-    let cluster = Cluster::configure(tempfile::tempdir().unwrap(), 3, "election_timeout_ms = 1000");
+    let cluster = Cluster::new(3, "election_timeout_ms = 1000");
     let start = |id, offset_ms| {
         set_clock(&cluster, id, 1, offset_ms);
         cluster.start(id, &["--bootstrap", "--inject-faults", &format!("clock-{id}.toml")])
@@ -62,7 +62,7 @@ fn a_wrong_clock_dates_no_record_and_expires_no_item() {
 
 #[test]
 fn two_nodes_that_disagree_about_the_time_take_no_write_until_a_third_settles_it() {
-    let cluster = Cluster::configure(tempfile::tempdir().unwrap(), 3, "election_timeout_ms = 1000");
+    let cluster = Cluster::new(3, "election_timeout_ms = 1000");
     set_clock(&cluster, 0, 1, -YEAR_MS);
     let _behind = cluster.start(0, &["--bootstrap", "--inject-faults", "clock-0.toml"]);
     let _right = cluster.start(1, &["--bootstrap"]);

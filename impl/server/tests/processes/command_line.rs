@@ -1,7 +1,6 @@
 //! What the binary says to who misuses it: one line, and the exit code that says whose fault it is.
 
-use crate::port;
-
+use crate::cluster::port;
 use std::net::TcpListener;
 use std::path::Path;
 use std::process::Command;

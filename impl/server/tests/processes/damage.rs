@@ -81,7 +81,7 @@ fn assert_balances(cluster: &Cluster, id: usize, is_strong: bool) {
 
 #[test]
 fn a_damaged_leader_stops_instead_of_answering_and_can_be_repaired() {
-    let cluster = Cluster::configure(tempfile::tempdir().unwrap(), 3, SETTINGS);
+    let cluster = Cluster::new(3, SETTINGS);
     let mut nodes = filled::<3>(&cluster, "lsm");
     let damaged = leader(&cluster);
     damage(&cluster, damaged);
@@ -105,7 +105,7 @@ fn a_damaged_leader_stops_instead_of_answering_and_can_be_repaired() {
 
 #[test]
 fn a_repair_does_not_copy_the_leaders_damage() {
-    let cluster = Cluster::configure(tempfile::tempdir().unwrap(), 3, SETTINGS);
+    let cluster = Cluster::new(3, SETTINGS);
     let mut nodes = filled::<3>(&cluster, "btree").map(Some);
     let damaged = leader(&cluster);
     let follower = (damaged + 1) % 3;
@@ -124,7 +124,7 @@ fn a_repair_does_not_copy_the_leaders_damage() {
 #[test]
 fn a_local_read_of_a_damaged_item_stops_the_node_too() {
     for engine in ["lsm", "btree"] {
-        let cluster = Cluster::configure(tempfile::tempdir().unwrap(), 1, "memory_bytes = 1048576");
+        let cluster = Cluster::new(1, "memory_bytes = 1048576");
         let [mut node] = filled(&cluster, engine);
         damage(&cluster, 0);
         for answer in ACCOUNTS.map_while(|it| cluster.ask(0, "GetItem", &get(it, false)).ok()) {
@@ -138,7 +138,7 @@ fn a_local_read_of_a_damaged_item_stops_the_node_too() {
 /// The entry of such an item would have a key that is longer than the LSM tree's library allows.
 #[test]
 fn deleting_an_item_that_is_too_long_for_a_later_index_is_no_damage() {
-    let cluster = Cluster::configure(tempfile::tempdir().unwrap(), 1, "");
+    let cluster = Cluster::new(1, "");
     let node = cluster.start(0, &["--bootstrap"]);
     cluster.create_table("notes");
     let item = json!({"id": {"S": "1"}, "title": {"S": "x".repeat(70_000)}});
@@ -167,7 +167,7 @@ fn deleting_an_item_that_is_too_long_for_a_later_index_is_no_damage() {
 
 #[test]
 fn the_scrub_stops_a_node_that_then_stays_down_until_its_file_is_intact() {
-    let cluster = Cluster::configure(tempfile::tempdir().unwrap(), 1, "");
+    let cluster = Cluster::new(1, "");
     let [mut node] = filled(&cluster, "lsm");
     let files = store_files(&cluster.path("data-0"));
     let path = files.iter().max_by_key(|it| it.metadata().unwrap().len()).unwrap();

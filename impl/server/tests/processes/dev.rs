@@ -1,8 +1,7 @@
 //! `ringleader dev` as a process: it starts, keeps its data, says what died, and takes its nodes
 //! with it when it ends, however it ends.
 
-use crate::port;
-
+use crate::cluster::port;
 use rustix::process::{Pid, Signal, kill_process};
 use std::io::{BufRead, BufReader, Lines, Read, Write};
 use std::net::{Ipv4Addr, TcpStream};

@@ -1,10 +1,10 @@
-//! Nodes know their cluster: a wrong address or a missing secret lets nobody in.
+//! Nodes know their cluster: a wrong address or a missing secret lets no stranger in.
 
-use crate::cluster::{Cluster, Node, eventually};
+use crate::cluster::{Cluster, Node, eventually, until};
 use serde_json::{Value, json};
 
 fn fresh(settings: &str) -> Cluster {
-    Cluster::configure(tempfile::tempdir().unwrap(), 3, settings)
+    Cluster::new(3, settings)
 }
 
 fn bootstrap(cluster: &Cluster) -> [Node; 3] {
@@ -42,15 +42,20 @@ fn a_wrong_address_does_not_join_two_clusters() {
     }
     // Both start at once, so the first connections are made before either has an id.
     let _theirs = [0, 1].map(|id| theirs.start(id, &["--bootstrap"]));
-    let _ours = [2, 1, 0].map(|id| ours.start(id, &["--bootstrap"]));
+    let verbose = "export RINGLEADER_LOG=warn,ringleader_node::peer::inbound=debug";
+    let _ours = [2, 1, 0].map(|id| ours.start_after(verbose, id, &["--bootstrap"]));
     put(&theirs, "theirs");
     put(&ours, "ours");
     assert_eq!(items_at(&ours, 2), json!([{"id": {"S": "ours"}}]));
     assert_eq!([1, 2].map(|node| id_at(&ours, node)), [(); 2].map(|()| id_at(&ours, 0)));
     assert_ne!(id_at(&ours, 0), id_at(&theirs, 0));
-    // They try again five times a second.
-    std::thread::sleep(std::time::Duration::from_secs(1));
-    let warnings = |log: String| log.matches("belong to different clusters").count();
+    let refusals = |log: String, level: &str| {
+        let is_refusal = |line: &&str| line.contains("belong to different clusters");
+        log.lines().filter(is_refusal).filter(|line| line.contains(level)).count()
+    };
+    // The strangers try again and again, and only the first refusal of each is a warning.
+    until(|| refusals(ours.log(2), "DEBUG") >= 10);
+    let warnings = |log| refusals(log, "WARN");
     let both = || (warnings(ours.log(2)), warnings(theirs.log(0)));
     eventually(|| if both() == (2, 1) { Ok(()) } else { Err(ours.log(2) + &theirs.log(0)) });
 }

@@ -76,7 +76,7 @@ fn plain() -> Options {
 
 #[test]
 fn the_api_keeps_siblings_and_refuses_bad_input_without_loss() {
-    let cluster = Cluster::configure(tempfile::tempdir().unwrap(), 1, "credentials = \"keys\"");
+    let cluster = Cluster::new(1, "credentials = \"keys\"");
     std::fs::write(cluster.path("keys"), KEYS).unwrap();
     let _node = cluster.start(0, &["--bootstrap"]);
     let signed = |secret| {
@@ -144,11 +144,7 @@ fn the_api_keeps_siblings_and_refuses_bad_input_without_loss() {
 
 #[test]
 fn one_node_serves_alone_and_then_repairs_the_others() {
-    let cluster = Cluster::configure(
-        tempfile::tempdir().unwrap(),
-        3,
-        &format!("{SETTINGS}kv_timeout_ms = 2000"),
-    );
+    let cluster = Cluster::new(3, &format!("{SETTINGS}kv_timeout_ms = 2000"));
     let nodes = [0, 1, 2].map(|id| cluster.start(id, &["--bootstrap"]));
     let connect = || [0, 1, 2].map(|id| Kv::at(&cluster.endpoint(id)));
     let mut kv = connect();
@@ -192,7 +188,7 @@ fn one_node_serves_alone_and_then_repairs_the_others() {
 
 #[test]
 fn a_restarted_node_does_not_serve_a_table_that_was_replaced_while_it_was_down() {
-    let cluster = Cluster::configure(tempfile::tempdir().unwrap(), 3, SETTINGS);
+    let cluster = Cluster::new(3, SETTINGS);
     let [_first, _second, third] = [0, 1, 2].map(|id| cluster.start(id, &["--bootstrap"]));
     let (mut kv, settings) = (Kv::at(&cluster.endpoint(0)), Settings::new("siblings", 3, 1, 1));
     eventually(|| kv.create("carts", &settings));
@@ -211,7 +207,7 @@ fn a_restarted_node_does_not_serve_a_table_that_was_replaced_while_it_was_down()
 
 #[test]
 fn a_repair_keeps_the_keys_that_have_no_other_copy() {
-    let cluster = Cluster::configure(tempfile::tempdir().unwrap(), 3, SETTINGS);
+    let cluster = Cluster::new(3, SETTINGS);
     let mut nodes = [0, 1, 2].map(|id| Some(cluster.start(id, &["--bootstrap"])));
     let mut kv = Kv::at(&cluster.endpoint(0));
     eventually(|| kv.create("single", &Settings::new("siblings", 1, 1, 1)));

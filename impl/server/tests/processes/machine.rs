@@ -8,7 +8,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
 fn single(settings: &str) -> Cluster {
-    Cluster::configure(tempfile::tempdir().unwrap(), 1, settings)
+    Cluster::new(1, settings)
 }
 
 #[test]

@@ -3,6 +3,7 @@
 
 mod admission;
 mod clocks;
+#[path = "../cluster/mod.rs"]
 mod cluster;
 mod command_line;
 mod counting;
@@ -13,8 +14,6 @@ mod identity;
 mod kv;
 mod machine;
 mod members;
-#[path = "../port/mod.rs"]
-mod port;
 mod rebuild;
 mod released;
 mod replacement;

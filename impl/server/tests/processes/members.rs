@@ -29,7 +29,7 @@ fn of_groups(status: &Value, field: &str) -> Vec<Value> {
 #[test]
 fn with_credentials_a_change_must_be_signed() {
     let settings = "credentials = \"keys\"\nregion = \"eu-west-3\"\nmembers = [0, 1]";
-    let cluster = Cluster::configure(tempfile::tempdir().unwrap(), 3, settings);
+    let cluster = Cluster::new(3, settings);
     std::fs::write(cluster.path("keys"), KEYS).unwrap();
     std::fs::write(cluster.path("wrong"), KEYS.replace("right", "wrong")).unwrap();
     let _nodes = [0, 1, 2].map(|id| cluster.start(id, &["--bootstrap"]));
@@ -46,8 +46,7 @@ fn with_credentials_a_change_must_be_signed() {
 
 #[test]
 fn a_change_that_reached_only_some_groups_is_resumed() {
-    let cluster =
-        Cluster::configure(tempfile::tempdir().unwrap(), 3, "groups = 3\nmembers = [0, 1]");
+    let cluster = Cluster::new(3, "groups = 3\nmembers = [0, 1]");
     let _nodes = [0, 1, 2].map(|id| cluster.start(id, &["--bootstrap"]));
     let add = |id| cluster.route(id, "POST /ringleader/members?add=2&group=0");
     eventually(|| add(0).or_else(|_| add(1)));
@@ -63,7 +62,7 @@ fn a_change_that_reached_only_some_groups_is_resumed() {
 
 #[test]
 fn removing_a_learner_cancels_its_add() {
-    let cluster = Cluster::configure(tempfile::tempdir().unwrap(), 4, "members = [0, 1]");
+    let cluster = Cluster::new(4, "members = [0, 1]");
     let _nodes = [0, 1, 2].map(|id| cluster.start(id, &["--bootstrap"]));
     cluster.create_table("songs");
     // Node 3 never starts, so its add never ends by itself.

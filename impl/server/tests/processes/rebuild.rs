@@ -28,7 +28,7 @@ fn counters(cluster: &Cluster) -> Vec<(String, String)> {
 /// replayed twice as well as one that is skipped.
 #[test]
 fn a_lost_store_is_rebuilt_from_the_log() {
-    let cluster = Cluster::configure(tempfile::tempdir().unwrap(), 1, "engine = \"lsm\"");
+    let cluster = Cluster::new(1, "engine = \"lsm\"");
     let node = cluster.start(0, &["--bootstrap"]);
     cluster.create_table("counters");
     // The start of the control plane flushes the store, which must not trim the log.

@@ -144,7 +144,7 @@ fn write_more(cluster: &Cluster, reads: &mut [Read]) {
 
 fn opens_with_everything(fixture: &str, engine: &str) {
     let (directory, Recorded { settings, unix_s, transactions, mut reads, .. }) = unpack(fixture);
-    let cluster = Cluster::configure(directory, 4, &settings);
+    let cluster = Cluster::in_directory(directory, 4, &settings);
     let nodes = start_at(&cluster, unix_s + 120, &["--engine", engine]);
     compare(&cluster, &reads);
     assert!(cluster.path(format!("data-0/store.{engine}")).exists());
@@ -203,11 +203,13 @@ fn version_3_with_four_groups_opens_with_everything() {
 #[test]
 fn version_1_gets_its_cluster_id_once_every_member_runs_this_release() {
     let (directory, recorded) = unpack::<Recorded>("v1-groups-4");
-    let cluster = Cluster::configure(directory, 4, &recorded.settings);
+    let cluster = Cluster::in_directory(directory, 4, &recorded.settings);
     let _majority = [0, 1].map(|id| cluster.start(id, &[]));
     cluster.create_table("more");
-    // The absent member may be an old node, which would skip new commands.
-    std::thread::sleep(std::time::Duration::from_millis(500));
+    // The absent member may be an old node, which would skip new commands. Level 3 would create the control plane,
+    // for which this request searches for seconds.
+    let refusal = cluster.route(0, "GET /ringleader/partitions").unwrap_err();
+    assert!(refusal.contains("the control plane does not answer"), "{refusal}");
     for status in [0, 1].map(|id| cluster.status(id)) {
         assert_eq!((&status["cluster"], &status["feature_level"]), (&Value::Null, &json!(1)));
     }

@@ -39,7 +39,7 @@ impl Drop for Stop<'_> {
 #[test]
 fn no_request_fails_or_counts_twice_while_a_table_splits_and_nodes_restart_and_die() {
     let settings = "split_bytes = 12000\nelection_timeout_ms = 1000\ngroups = 2";
-    let mut cluster = Cluster::configure(tempfile::tempdir().unwrap(), 3, settings);
+    let mut cluster = Cluster::new(3, settings);
     let mut nodes: Vec<_> = (0..3).map(|id| cluster.start(id, &["--bootstrap"])).collect();
     cluster.create_table("counters");
     let (router, process) = cluster.start_router(&cluster.peer_address(0));
@@ -87,7 +87,7 @@ fn no_request_fails_or_counts_twice_while_a_table_splits_and_nodes_restart_and_d
 #[test]
 fn a_router_says_why_it_does_not_start() {
     let settings = "credentials = \"keys\"";
-    let cluster = Cluster::configure(tempfile::tempdir().unwrap(), 1, settings);
+    let cluster = Cluster::new(1, settings);
     let keys = "[a]\naws_access_key_id=A\naws_secret_access_key=s\n";
     std::fs::write(cluster.path("keys"), keys).unwrap();
     std::fs::write(cluster.path("router.toml"), "data_dir = \"data\"").unwrap();

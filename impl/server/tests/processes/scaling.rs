@@ -15,7 +15,7 @@ fn item(number: usize) -> Value {
 
 /// Three nodes in three zones, with a table of at least four partitions.
 fn split_cluster() -> (Cluster, Vec<Node>) {
-    let cluster = Cluster::configure(tempfile::tempdir().unwrap(), 3, SETTINGS);
+    let cluster = Cluster::new(3, SETTINGS);
     let start = |(id, zone)| cluster.start(id, &["--bootstrap", "--zone", zone]);
     let nodes = ["a", "b", "c"].into_iter().enumerate().map(start).collect();
     cluster.create_table("songs");
@@ -74,7 +74,7 @@ fn assert_items(cluster: &Cluster, at: usize) {
 
 #[test]
 fn sustained_load_splits_a_table_unless_it_is_on_one_key() {
-    let cluster = Cluster::configure(tempfile::tempdir().unwrap(), 1, "split_load = 5");
+    let cluster = Cluster::new(1, "split_load = 5");
     let _node = cluster.start(0, &["--bootstrap"]);
     cluster.create_table("songs");
     cluster.create_table("hot");
@@ -183,7 +183,7 @@ fn a_repaired_node_gets_its_partitions_back_and_requests_need_no_control_plane()
 
 #[test]
 fn a_wrong_join_is_refused_with_its_cause() {
-    let mut cluster = Cluster::configure(tempfile::tempdir().unwrap(), 1, "");
+    let mut cluster = Cluster::new(1, "");
     cluster.start(0, &["--bootstrap"]).stop();
     let place = cluster.configure_joining("");
     let (seed, own) = (cluster.endpoint(0), cluster.endpoint(place));

@@ -39,7 +39,7 @@ fn await_tables(cluster: &Cluster, tables: u64) {
 
 #[test]
 fn deleted_indexes_items_and_tables_leave_the_disk_without_further_writes() {
-    let cluster = Cluster::configure(tempfile::tempdir().unwrap(), 1, SETTINGS);
+    let cluster = Cluster::new(1, SETTINGS);
     let _node = cluster.start(0, &["--bootstrap"]);
     for table in ["first", "second"] {
         fill(&cluster, table);
@@ -73,7 +73,7 @@ fn set_capacity(cluster: &Cluster, id: usize, bytes: u64) {
 
 #[test]
 fn the_log_that_is_kept_for_a_stopped_node_does_not_fill_a_small_disk() {
-    let cluster = Cluster::configure(tempfile::tempdir().unwrap(), 3, SETTINGS);
+    let cluster = Cluster::new(3, SETTINGS);
     let [_first, _second, third] = [0, 1, 2].map(|id| {
         set_capacity(&cluster, id, 150_000_000);
         cluster.start(id, &["--bootstrap", "--inject-faults", &format!("faults-{id}")])
@@ -88,7 +88,7 @@ fn the_log_that_is_kept_for_a_stopped_node_does_not_fill_a_small_disk() {
 #[test]
 fn a_node_whose_disk_is_full_takes_no_hints() {
     let settings = format!("{SETTINGS}\ndisk_reserve_bytes = 500000000\nkv_timeout_ms = 300");
-    let cluster = Cluster::configure(tempfile::tempdir().unwrap(), 3, &settings);
+    let cluster = Cluster::new(3, &settings);
     let [_first, _second, third] = [(0, 1 << 30), (1, 1 << 28), (2, 1 << 30)].map(|(id, bytes)| {
         set_capacity(&cluster, id, bytes);
         cluster.start(id, &["--bootstrap", "--inject-faults", &format!("faults-{id}")])
@@ -121,7 +121,7 @@ fn await_refusal(mut request: impl FnMut() -> Result<Value, String>) {
 fn a_full_disk_refuses_writes_and_serves_reads_and_deletes_until_it_has_room() {
     const RESERVE: u64 = 30_000_000;
     let settings = format!("{SETTINGS}\ndisk_reserve_bytes = {RESERVE}");
-    let cluster = Cluster::configure(tempfile::tempdir().unwrap(), 3, &settings);
+    let cluster = Cluster::new(3, &settings);
     let start = |arguments: &[&str]| -> [Node; 3] {
         std::array::from_fn(|id| {
             cluster.start(id, &[&["--inject-faults", &format!("faults-{id}")], arguments].concat())

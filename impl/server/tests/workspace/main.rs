@@ -8,6 +8,7 @@ mod checkout;
 mod commands;
 mod documents;
 mod imports;
+mod layers;
 mod mutants;
 mod packages;
 mod source;

@@ -1,11 +1,12 @@
 //! `GET /ringleader/capacity`: consumed and throttled capacity of all tables, and their hottest keys.
 
+use crate::admission::Admission;
 use crate::admission::report::Report;
-use crate::service::Service;
+use std::rc::Rc;
 
 /// Keys are data, so only a client that may use the administrative routes sees them.
-pub(super) async fn document(service: &Service, shows_keys: bool) -> String {
-    let report = match &service.admission {
+pub(super) async fn document(admission: Option<&Rc<Admission>>, shows_keys: bool) -> String {
+    let report = match admission {
         Some(admission) => admission.report(None, shows_keys).await,
         None => Report::off(),
     };

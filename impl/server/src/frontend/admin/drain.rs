@@ -2,7 +2,7 @@
 
 use super::partitions::no_control_plane;
 use crate::control::messages::{Request, Response};
-use crate::control::{PATIENCE, Registry};
+use crate::control::{ASK_TIMEOUT, Registry};
 use hyper::StatusCode;
 use ringleader_core::host::NodeId;
 use serde_json::json;
@@ -22,7 +22,7 @@ pub(super) async fn answer(
         let reason = "a query of node=ID, and maybe &cancel".to_owned();
         return refused(StatusCode::BAD_REQUEST, "not understood", reason);
     };
-    match registry.ask(&Request::Drain { node, cancel }, PATIENCE).await {
+    match registry.ask(&Request::Drain { node, cancel }, ASK_TIMEOUT).await {
         Some(Response::Done) => {
             let outcome = if cancel { "done" } else { "begun" };
             (StatusCode::OK, json!({ "version": 1, "outcome": outcome }).to_string())

@@ -5,7 +5,7 @@
 //! group. From then on the control plane makes it, and any node takes the request.
 
 use crate::control::messages::{Request, Response};
-use crate::control::{PATIENCE, Registry};
+use crate::control::{ASK_TIMEOUT, Registry};
 use crate::service::Service;
 use hyper::StatusCode;
 use ringleader_core::control::{self, GroupRecord, Task};
@@ -20,7 +20,7 @@ use tokio::time::{sleep, timeout};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// After this the client is told that the change has begun: a learner may take hours to catch up.
+/// After this the response says that the change has begun: a learner may take hours to catch up.
 const WAIT: Duration = Duration::from_secs(20);
 
 /// How a change stands.
@@ -97,7 +97,7 @@ async fn change(service: &Service, asked: Asked) -> (StatusCode, Document) {
         let follows = |control: &GroupRecord| {
             control.task == Task::Idle && nodes(control).contains(&asked.node) == asked.is_add
         };
-        let _ = timeout(PATIENCE, until(registry, GroupId::CONTROL, follows)).await;
+        let _ = timeout(ASK_TIMEOUT, until(registry, GroupId::CONTROL, follows)).await;
     }
     answer
 }
@@ -131,7 +131,10 @@ async fn change_here(service: &Service, asked: Asked) -> (StatusCode, Document) 
 async fn change_by_control_plane(registry: &Registry, asked: Asked) -> (StatusCode, Document) {
     let Asked { group, node, is_add } = asked;
     loop {
-        match registry.ask(&Request::SetMember { group, node, is_member: is_add }, PATIENCE).await {
+        match registry
+            .ask(&Request::SetMember { group, node, is_member: is_add }, ASK_TIMEOUT)
+            .await
+        {
             Some(Response::Refused(control::Refusal::NoChange)) => {
                 return (StatusCode::OK, Document::new("done", None));
             }

@@ -10,7 +10,7 @@ use serde_json::json;
 use std::time::Duration;
 
 /// How long a request waits for the control plane: longer than an election.
-const PATIENCE: Duration = Duration::from_secs(4);
+const ASK_TIMEOUT: Duration = Duration::from_secs(4);
 
 #[derive(Serialize)]
 struct Document {
@@ -98,7 +98,7 @@ fn json_text(document: &impl Serialize) -> String {
 async fn document(registry: &Registry, in_detail: bool) -> Option<Document> {
     let (mut partitions, mut next) = (Vec::new(), Some(GroupId(0)));
     while let Some(from) = next {
-        let answer = registry.ask(&Request::Partitions { from }, PATIENCE).await?;
+        let answer = registry.ask(&Request::Partitions { from }, ASK_TIMEOUT).await?;
         let Response::Partitions { partitions: page, next: rest } = answer else { return None };
         partitions.extend(page.into_iter().map(|it| partition(it, in_detail)));
         next = rest;
@@ -109,7 +109,7 @@ async fn document(registry: &Registry, in_detail: bool) -> Option<Document> {
 }
 
 async fn cluster(registry: &Registry) -> Option<Cluster> {
-    let Response::Nodes(nodes) = registry.ask(&Request::Nodes, PATIENCE).await? else {
+    let Response::Nodes(nodes) = registry.ask(&Request::Nodes, ASK_TIMEOUT).await? else {
         return None;
     };
     let control = registry.group(GroupId::CONTROL).map(|it| it.roster.members).unwrap_or_default();

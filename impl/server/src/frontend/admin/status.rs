@@ -1,6 +1,6 @@
 //! `GET /ringleader/status`: the state of this node's replica of each home group.
 
-use crate::faults::Toll;
+use crate::faults::FaultReport;
 use crate::service::Service;
 use ringleader_core::host::GroupId;
 use ringleader_core::ids::ReplicaId;
@@ -32,7 +32,7 @@ struct StatusDocument {
     #[serde(flatten)]
     node: Option<NodeDocument>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    faults: Option<Toll>,
+    faults: Option<FaultReport>,
     /// The same of the node's other groups, from the second on.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     groups: Vec<Self>,
@@ -54,8 +54,8 @@ struct NodeDocument {
 pub(super) fn of(service: &Service, signatures: bool) -> String {
     let mut documents = super::homes(service).map(|home| document_of(service, home));
     let first = documents.next().expect("a node takes part in a group");
-    let faults = service.faults.as_ref().map(|it| it.toll());
-    let identity = service.cluster.identity();
+    let faults = service.faults.as_ref().map(|it| it.report());
+    let identity = service.node.cluster().identity();
     let node = Some(NodeDocument {
         cluster: identity.cluster.map(|it| it.to_string()),
         feature_level: identity.level,
@@ -81,8 +81,8 @@ fn document_of(service: &Service, home: GroupId) -> StatusDocument {
         ..StatusDocument::default()
     };
     let Some(report) = service.node.report(home) else { return absent };
-    let (status, roster) = (report.status, report.roster.unwrap_or_default());
-    let node = |slot: ReplicaId| roster.in_slot(slot).map(|it| it.node.0);
+    let (status, peers) = (report.status, report.roster.unwrap_or_default());
+    let node = |slot: ReplicaId| peers.in_slot(slot).map(|it| it.node.0);
     StatusDocument {
         term: status.term.0,
         role: match status.role {

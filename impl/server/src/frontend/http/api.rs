@@ -7,11 +7,11 @@ use super::body::{self, Share};
 use super::coding::{self, COMPRESSED_LENGTH_MIN, Coding};
 use super::other_service;
 use crate::auth::signature::Claim;
+use crate::clock::unix_ms;
 use crate::frontend::connections::{Activity, Unsent};
 use crate::frontend::response::{CHECKSUM, HttpResponse, plain};
 use crate::frontend::state::{Context, Ends, NO_OPERATION, Server, Target};
 use crate::limits::{BODY_TIMEOUT, BODY_UNIT_LENGTH};
-use crate::service::unix_ms;
 use crate::workers;
 use bytes::Bytes;
 use hyper::body::Incoming;
@@ -40,7 +40,7 @@ pub(super) fn content_type(headers: &HeaderMap) -> Option<&'static str> {
     let sent = text(headers, &CONTENT_TYPE).unwrap_or_default();
     let sent = sent.split(';').next().unwrap_or_default().trim();
     let is = |name: &str| sent.eq_ignore_ascii_case(name);
-    // What curl, urllib and fetch send unless they are told otherwise.
+    // What curl, urllib and fetch send by default.
     let is_default = || ["", "application/x-www-form-urlencoded", "text/plain"].into_iter().any(is);
     if is(header::CONTENT_TYPE) || is_default() && headers.contains_key(&TARGET) {
         return Some(header::CONTENT_TYPE);
@@ -66,7 +66,7 @@ impl Server {
         let operation = parsed.as_ref().map_or(NO_OPERATION, |it| it.operation());
         let answered = match parsed {
             Ok(request) => {
-                if let Some(body) = self.service.answer_at_once(&request) {
+                if let Some(body) = self.answer_at_once(&request) {
                     // First the other requests that have arrived are read. Their answers then go out back
                     // to back, and wake a client that waits for them once instead of each time.
                     yield_now().await;

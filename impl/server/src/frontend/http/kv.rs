@@ -51,7 +51,7 @@ impl Server {
         let reply = match self.receive_kv(&parts, &mut body, &mut share).await {
             Ok(call) => {
                 activity.set_busy(true);
-                let reply = self.service.kv.answer(call).await;
+                let reply = self.kv.answer(call).await;
                 activity.set_busy(false);
                 reply
             }

@@ -67,7 +67,7 @@ fn long_bodies_that_never_come_take_no_memory() {
             );
             let mut stream = TcpStream::connect(address).await.unwrap();
             stream.write_all(head.as_bytes()).await.unwrap();
-            // It is told to continue once its body is being read.
+            // It gets `100 Continue` once its body is being read.
             stream.read_u8().await.unwrap();
             silent.push(stream);
         }
@@ -161,7 +161,7 @@ fn the_signature_is_checked_before_the_body_is_inflated_or_parsed() {
         let mut request = hyper::Request::post("/").header("host", "test").body(()).unwrap();
         let secret = credentials::Secret { secret_key: "wrong".to_owned(), session_token: None };
         let (mut parts, ()) = std::mem::take(&mut request).into_parts();
-        let now = crate::service::unix_ms() / 1_000;
+        let now = crate::clock::unix_ms() / 1_000;
         crate::auth::signature::sign(&mut parts, ("A", &secret), "local", now).unwrap();
         let [date, forged] = ["x-amz-date", "authorization"].map(|it| parts.headers[it].to_str());
         let forged = forged.unwrap().replace("x-amz-date", "x-amz-date;x-amz-target");

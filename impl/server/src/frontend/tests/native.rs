@@ -199,7 +199,7 @@ fn a_connection_may_be_encrypted_and_somebodys() {
             assert!(error.to_string().contains("invalid peer certificate"), "{error}");
         }
 
-        // Whoever is refused for good does not ask again and again.
+        // A client that is refused for good does not ask again and again.
         let stranger = access(None).signing_in("A", "t", None);
         let cluster = Cluster::new([address], TIMEOUT).with_access(stranger);
         assert_eq!(refused(cluster.get(get("a")).await), "not signed in");

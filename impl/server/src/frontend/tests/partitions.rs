@@ -7,8 +7,8 @@ mod stale_cache;
 mod streams;
 
 use super::*;
-use crate::service::router::concurrently;
-use crate::service::router::directory::{Directory, Routes};
+use crate::router::directory::{Directory, Routes};
+use crate::system::task::concurrently;
 use ringleader_api::{Call, Wording, parse_call};
 use ringleader_client::{Native, Outcome};
 use ringleader_core::control::Route;
@@ -367,7 +367,7 @@ fn a_cold_router_asks_the_control_plane_once_and_never_waits_for_it() {
 fn items_expire_in_every_partition() {
     local(async {
         let shop = Shop::start().await;
-        let past = crate::service::unix_ms() / 1_000 - 60;
+        let past = crate::clock::unix_ms() / 1_000 - 60;
         shop.fill(|at| {
             let mut item = item(at);
             item["until"] = json!({"N": (past + at % 2 * 86_400).to_string()});
@@ -388,7 +388,7 @@ fn the_leader_finishes_a_deletion_and_a_stale_router_finds_the_new_table() {
         let shop = Shop::start().await;
         shop.split_in_four().await;
         shop.fill(item).await;
-        // Whoever asked for this has died before telling any partition.
+        // The requester has died before it reached any partition.
         shop.other.write_in(GroupId(0), Command::DeleteTable(orders()).into()).await.unwrap();
         until(async || shop.describe().await.to_string().contains("ResourceNotFound")).await;
         shop.create("buyer").await;

@@ -1,6 +1,6 @@
 //! A leader's watch over the unfinished transactions of its group.
 
-use crate::service::router::Router;
+use crate::router::Router;
 use ringleader_core::host::GroupId;
 use ringleader_core::transaction::TransactionId;
 use ringleader_state::routed::{Watch, recover};

@@ -4,8 +4,9 @@
 //! of a commit must find it in every query and scan, and those do not wait for locks. A strong read of an item does.
 
 use super::{Schemas, by_table};
+use crate::router::{Consistency, Key, Router, Target};
 use crate::service::Service;
-use crate::service::router::{Consistency, Key, Router, Target, concurrently};
+use crate::system::task::concurrently;
 use ringleader_api::{Answer, ApiError};
 use ringleader_item::capacity::Price;
 use ringleader_item::{

@@ -1,7 +1,7 @@
 //! The steps of a coordinator that dies.
 
 use super::*;
-use crate::service::unix_ms;
+use crate::clock::unix_ms;
 use ringleader_core::transaction::{Decision, TransactionId};
 use ringleader_item::{ReturnCapacity, ReturnMetrics, TransactPart, TransactWrite};
 use ringleader_state::NodeState;

@@ -2,7 +2,7 @@
 
 use super::coordinator::{entry, order, simple};
 use super::*;
-use crate::service::unix_ms;
+use crate::clock::unix_ms;
 use ringleader_core::transaction::{Decision, TransactionId};
 use ringleader_state::NodeState;
 use ringleader_table::two_phase::{self, Location};

@@ -1,7 +1,7 @@
 //! Positions in a stream.
 
 use super::*;
-use crate::service::unix_ms;
+use crate::clock::unix_ms;
 
 #[test]
 fn an_iterator_begins_at_a_time_and_names_its_stream() {

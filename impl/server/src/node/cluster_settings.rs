@@ -1,17 +1,15 @@
 //! The settings that a stand-alone router takes from the cluster, so that it cannot disagree with the nodes,
 //! and those that a node which joins takes as its defaults.
 
-use crate::admission::settings::{AdmissionMode, Settings};
 use crate::config::Config;
+use crate::config::admission::{AdmissionMode, Settings};
 use crate::exit::Failure;
+use crate::peer_service::PeerService;
 use bytes::Bytes;
 use ringleader_core::host::NodeId;
 use ringleader_node::Node;
 use ringleader_state::NodeState;
 use serde::{Deserialize, Serialize};
-
-/// The node service that answers with these settings, as JSON.
-const SERVICE: u8 = 30;
 
 /// How the names of the settings begin that a node inherits when it joins.
 const INHERITED: [&str; 10] = [
@@ -51,11 +49,16 @@ pub(crate) fn serve(node: &Node<NodeState>, config: &Config) {
         requires_signatures: config.credentials.is_some(),
     };
     let answer = Bytes::from(serde_json::to_vec(&settings).expect("numbers and names are JSON"));
-    node.serve(SERVICE, move |_, _| Box::pin(std::future::ready(answer.clone())));
+    node.serve(PeerService::ClusterSettings.into(), move |_, _| {
+        Box::pin(std::future::ready(answer.clone()))
+    });
 }
 
 pub(crate) async fn ask(node: &Node<NodeState>, peer: NodeId) -> Option<SharedSettings> {
-    serde_json::from_slice(&node.call(peer, SERVICE, Bytes::new()).await.ok()?).ok()
+    serde_json::from_slice(
+        &node.call(peer, PeerService::ClusterSettings.into(), Bytes::new()).await.ok()?,
+    )
+    .ok()
 }
 
 impl SharedSettings {

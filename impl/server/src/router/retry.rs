@@ -1,9 +1,9 @@
 //! When the router tries again, and for how long.
 
 use super::Router;
+use super::encoding;
 use super::link::Link;
 use crate::clock;
-use crate::service::encoding;
 use ringleader_api::{ApiError, ErrorKind};
 use ringleader_node::RefusedBecause;
 use ringleader_replica::Refusal;

@@ -1,8 +1,9 @@
 //! Creates the control group, by a fork of group 0, once the cluster has feature level 3.
 
-use super::messages::{ORDERS, STORE_ID, decode, encode};
+use super::messages::{decode, encode};
 use super::{Node, Registry};
-use crate::service::unix_ms;
+use crate::clock::unix_ms;
+use crate::peer_service::PeerService;
 use bytes::Bytes;
 use ringleader_core::control::{Orders, Step, child_roster};
 use ringleader_core::host::{Birth, GroupId, Member};
@@ -17,14 +18,16 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The pause after a proposal, in which the store flushes the new group.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
-/// How long the birth waits for members that do not answer. Those get their replica later.
+/// How long the creation waits for members that do not answer. Those get their replica later.
 const ABSENCE_MAX: Duration = Duration::from_secs(3);
 
 /// Runs until this node has heard from the control plane.
 pub(super) async fn run(registry: Registry) {
     let node = registry.node();
     let store = encode(&node.store().map(ringleader_storage::store::Store::id));
-    node.serve(STORE_ID, move |_, _| Box::pin(std::future::ready(store.clone())));
+    node.serve(PeerService::StoreId.into(), move |_, _| {
+        Box::pin(std::future::ready(store.clone()))
+    });
     let mut first_attempt = None;
     while registry.revision() == 0 {
         sleep(POLL_INTERVAL).await;
@@ -43,14 +46,16 @@ pub(super) async fn run(registry: Registry) {
     }
 }
 
-/// Proposes the birth. It has no effect if the group was created before.
+/// Proposes the creation. It has no effect if the group was created before.
 async fn propose(node: &Node, is_overdue: bool) -> Option<()> {
     let home = node.report(GroupId(0)).filter(|it| it.status.role == Role::Leader)?;
     let expected = node.with_host(|host| Some(host.replica(GroupId(0))?.group().members()))??;
     let mut members = Vec::new();
     for slot in expected.voters.iter() {
         let holder = home.roster.clone().unwrap_or_default().in_slot(slot)?.node;
-        let answer = timeout(RETRY_DELAY, node.call(holder, STORE_ID, Bytes::new())).await;
+        let answer =
+            timeout(RETRY_DELAY, node.call(holder, PeerService::StoreId.into(), Bytes::new()))
+                .await;
         let store = answer.ok().and_then(Result::ok).and_then(|it| decode(&it)).flatten();
         members.push(Member::new(slot, holder, store.or(is_overdue.then_some(0))?, 0));
     }
@@ -72,6 +77,6 @@ fn create_log_replicas(node: &Node) {
     let step = Step::Assign { group, roster: roster.clone(), create: true, parent: None };
     let orders = encode(&Orders::new(0, vec![step]));
     for member in roster.members.iter().filter(|it| it.is_log_replica()) {
-        node.send(member.node, ORDERS, orders.clone());
+        node.send(member.node, PeerService::ControlOrders.into(), orders.clone());
     }
 }

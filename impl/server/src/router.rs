@@ -5,10 +5,12 @@
 //!
 //! | module | holds |
 //! |---|---|
+//! | `home` | the home group of a table |
 //! | `map` | the cached owners of each partitioned table |
 //! | `directory` | filling that cache from the control plane |
 //! | `target` | which token a request is for |
 //! | `link` | the way to one group, and its client sessions |
+//! | `encoding`, `size` | commands and reads as bytes, and their lengths |
 //! | `retry` | how long and how often to try again |
 //! | `write`, `read`, `eventual` | sending, and learning from the answer |
 //! | `schema` | a table's schema, when the cached one must not decide |
@@ -16,13 +18,16 @@
 //! | `routed` | the interface for transactions and index feeds |
 
 pub(crate) mod directory;
+pub(crate) mod encoding;
 mod eventual;
+mod home;
 mod link;
 mod map;
 mod read;
 mod retry;
 mod routed;
 mod schema;
+pub(crate) mod size;
 mod target;
 mod walk;
 mod write;
@@ -30,11 +35,10 @@ mod write;
 pub(crate) use read::Consistency;
 pub(crate) use retry::Retries;
 pub(crate) use target::{Key, Target};
-pub(crate) use walk::concurrently;
 pub(crate) use write::{Sent, Settled};
 
-use super::encoding::Encoder;
-use super::groups::place;
+use encoding::Encoder;
+use home::place;
 use link::Link;
 use map::TableMap;
 use ringleader_core::host::{GroupId, NodeId};

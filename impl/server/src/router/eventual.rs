@@ -1,6 +1,6 @@
 //! An eventual read that this node's replica refuses: it may lag, and not know a table, or a change of
-//! one, that the client was told of. So the leader is asked, but only *whether* there is such a thing.
-//! What the leader shows is newer than what the next read would find here, and whoever asks one node
+//! one, that the client has seen. So the leader is asked, but only *whether* there is such a thing.
+//! What the leader shows is newer than what the next read would find here, and a client of one node
 //! never sees it go back.
 
 use super::read::Unread;

@@ -4,7 +4,7 @@ use ringleader_core::admission::Mode;
 use serde::{Deserialize, Serialize};
 
 /// The most partitions that a table begins with.
-pub(super) const PARTITIONS_MAX: u32 = 1_024;
+pub(crate) const PARTITIONS_MAX: u32 = 1_024;
 
 const UNITS_MAX: u64 = 1_000_000_000;
 const DAY_SECONDS: u64 = 86_400;
@@ -29,7 +29,7 @@ pub(crate) enum AdmissionMode {
 }
 
 impl AdmissionMode {
-    pub(super) fn generation(self) -> Option<Mode> {
+    pub(crate) fn generation(self) -> Option<Mode> {
         match self {
             Self::Off => None,
             Self::Uniform => Some(Mode::Uniform),
@@ -46,24 +46,24 @@ impl AdmissionMode {
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct Settings {
     /// If false, usage is only measured.
-    pub(super) throttle: bool,
+    pub(crate) throttle: bool,
     /// Whether switches to on-demand mode and decreases of throughput are rationed.
-    pub(super) limit_changes: bool,
-    pub(super) burst_seconds: u64,
+    pub(crate) limit_changes: bool,
+    pub(crate) burst_seconds: u64,
     /// The fewest partitions of a provisioned table.
-    pub(super) initial_partitions: u32,
-    pub(super) partition_read_units: u64,
-    pub(super) partition_write_units: u64,
+    pub(crate) initial_partitions: u32,
+    pub(crate) partition_read_units: u64,
+    pub(crate) partition_write_units: u64,
     /// The most read or write units of a table or index.
-    pub(super) table_units: u64,
+    pub(crate) table_units: u64,
     /// The read and write units that one node can serve together.
-    pub(super) node_units: u64,
+    pub(crate) node_units: u64,
     /// How often adaptive capacity and split for heat look at the demand.
-    pub(super) adaptive_period_seconds: u64,
-    pub(super) on_demand_period_seconds: u64,
-    pub(super) scaling_period_seconds: u64,
+    pub(crate) adaptive_period_seconds: u64,
+    pub(crate) on_demand_period_seconds: u64,
+    pub(crate) scaling_period_seconds: u64,
     /// How long an admission server may be silent before the next takes over.
-    pub(super) failover_ms: u64,
+    pub(crate) failover_ms: u64,
 }
 
 impl Default for Settings {

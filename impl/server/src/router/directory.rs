@@ -5,6 +5,7 @@
 
 use super::link::Link;
 use super::{Router, increment};
+use crate::system::task::spawn;
 use ringleader_core::control::Route;
 use ringleader_core::host::{GroupId, NodeId};
 use ringleader_item::{IndexName, TableId, TableName};
@@ -12,7 +13,6 @@ use ringleader_node::LocalBoxFuture;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
-use tokio::task::spawn_local;
 use tokio::time::sleep;
 
 /// A router begins a look-up of a table no sooner than this after its last one has ended.
@@ -70,7 +70,7 @@ impl Router {
         }
         increment(&self.0.counters.look_ups);
         let (router, table, answer) = (self.clone(), table.clone(), directory.routes(id));
-        spawn_local(async move {
+        spawn(async move {
             router.learn_routes(&table, id, &answer.await);
             sleep(PAUSE).await;
             router.0.looking_up.borrow_mut().remove(&id);

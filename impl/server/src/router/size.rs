@@ -12,7 +12,7 @@ fn of_items<'i>(items: impl IntoIterator<Item = &'i PackedItem>) -> usize {
     items.into_iter().map(PackedItem::size).sum()
 }
 
-pub(super) fn of_operation(operation: &v3::Operation) -> usize {
+pub(crate) fn of_operation(operation: &v3::Operation) -> usize {
     if let v3::Operation::TwoPhase(ringleader_table::two_phase::Operation::Prepare {
         write, ..
     }) = operation
@@ -44,14 +44,14 @@ fn of_command(command: &Command) -> usize {
 }
 
 /// Bytes that a write of a batch adds to a command.
-pub(super) fn of_batched(write: &BatchedWrite) -> usize {
+pub(crate) fn of_batched(write: &BatchedWrite) -> usize {
     match write {
         BatchedWrite::Put(item) => item.as_bytes().len(),
         BatchedWrite::Delete(key) => key.size(),
     }
 }
 
-pub(super) fn of_transaction(write: &TransactWrite) -> usize {
+pub(crate) fn of_transaction(write: &TransactWrite) -> usize {
     let of_part = |part: &TransactPart| match part {
         TransactPart::Check(check) => check.condition.size(),
         TransactPart::Put(put) => put.item.size() + of_condition(put.condition.as_ref()),
@@ -66,7 +66,7 @@ pub(super) fn of_transaction(write: &TransactWrite) -> usize {
 }
 
 #[expect(clippy::wildcard_enum_match_arm, reason = "the other answers hold no items")]
-pub(super) fn of_answer(answer: &Answer) -> usize {
+pub(crate) fn of_answer(answer: &Answer) -> usize {
     match answer {
         Answer::PutItem(it) | Answer::UpdateItem(it) | Answer::DeleteItem(it) => {
             of_items(&it.attributes)

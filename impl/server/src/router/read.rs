@@ -1,9 +1,9 @@
 //! Sending reads: directly to the local replica where it can answer, and otherwise through the node.
 
+use super::encoding;
 use super::link::Link;
 use super::retry::{Retries, is_transient};
 use super::{Router, Target, eventual};
-use crate::service::encoding;
 use crate::workers;
 use ringleader_api::ApiError;
 use ringleader_core::host::GroupId;

@@ -5,11 +5,11 @@
 //! bytes to the same group until that group answers. Only a definite redirect lets it choose another
 //! group, so a command takes effect once, across leader changes and splits.
 
-use super::link::{Lease, Link};
+use super::encoding::{self, Encoder};
+use super::link::{Link, SessionGuard};
 use super::retry::{Retries, is_transient};
+use super::size;
 use super::{Router, Target, increment};
-use crate::service::encoding::{self, Encoder};
-use crate::service::size;
 use crate::workers;
 use ringleader_api::{ApiError, ErrorKind};
 use ringleader_core::host::GroupId;
@@ -23,14 +23,14 @@ use std::rc::Rc;
 
 /// A command on its way to a group.
 pub(crate) struct Sent {
-    lease: Lease,
+    guard: SessionGuard,
     pub(crate) entry: Command,
     has_session: bool,
 }
 
 impl Sent {
     pub(crate) fn handle(&self) -> Rc<Handle> {
-        self.lease.link.handle()
+        self.guard.link.handle()
     }
 }
 
@@ -47,8 +47,8 @@ impl Router {
     pub(crate) async fn write_item(&self, command: table::Command) -> Result<Answer, ApiError> {
         self.await_clock().await?;
         let operation = command.into();
-        let leased = self.lease_for_item(self.group_of(&item_of(&operation)));
-        let sent = encode(leased, operation).await?;
+        let borrowed = self.borrow_for_item(self.group_of(&item_of(&operation)));
+        let sent = encode(borrowed, operation).await?;
         let outcome = sent.handle().write(sent.entry.clone()).await;
         match self.settle(outcome) {
             Settled::Done(answer) => answer,
@@ -59,8 +59,8 @@ impl Router {
     /// Encodes a put or a delete that was just decoded, for a caller that sends it itself.
     pub(crate) fn begin_item(&self, command: table::Command) -> Result<Sent, ApiError> {
         let operation = command.into();
-        let (lease, encoder) = self.lease_for_item(self.group_of(&item_of(&operation)));
-        Ok(Sent { lease, has_session: encoder.has_session(), entry: encoder.command(operation)? })
+        let (guard, encoder) = self.borrow_for_item(self.group_of(&item_of(&operation)));
+        Ok(Sent { guard, has_session: encoder.has_session(), entry: encoder.command(operation)? })
     }
 
     /// The answer, if an outcome is short and final.
@@ -124,27 +124,27 @@ impl Router {
         self.conclude(&mut sent, outcome).await
     }
 
-    fn lease(&self, link: Rc<Link>) -> (Lease, Encoder) {
-        let (lease, encoder) = (link.lease(), self.encoder());
+    fn borrow_in(&self, link: Rc<Link>) -> (SessionGuard, Encoder) {
+        let (guard, encoder) = (link.borrow_session(), self.encoder());
         let now_us = encoder.now_unix_ms().saturating_mul(1_000);
         let sequence = now_us.max(self.0.sequence.get().saturating_add(1));
         self.0.sequence.set(sequence);
-        let session = Session::new(lease.session, sequence);
-        (lease, encoder.with_session(session))
+        let session = Session::new(guard.session, sequence);
+        (guard, encoder.with_session(session))
     }
 
     async fn prepare(&self, group: GroupId, operation: Operation) -> Result<Sent, ApiError> {
-        encode(self.lease(self.link(group)), operation).await
+        encode(self.borrow_in(self.link(group)), operation).await
     }
 
     /// A write of one item gets no session if this node leads its group. The router would die with that
-    /// leader, so nobody could resend the write, and every replica saves storing its answer.
-    fn lease_for_item(&self, group: GroupId) -> (Lease, Encoder) {
+    /// leader, so no router could resend the write, and every replica saves storing its answer.
+    fn borrow_for_item(&self, group: GroupId) -> (SessionGuard, Encoder) {
         let (link, node) = (self.link(group), self.node());
         if node.leader(group) == Some(node.id()) {
-            return (link.lease(), self.encoder());
+            return (link.borrow_session(), self.encoder());
         }
-        self.lease(link)
+        self.borrow_in(link)
     }
 
     /// Resends a command to its group until the group answers. Returns as [`Router::write_in`].
@@ -153,17 +153,17 @@ impl Router {
         sent: &mut Sent,
         mut outcome: Outcome,
     ) -> Result<Option<Answer>, ApiError> {
-        let link = Rc::clone(&sent.lease.link);
+        let link = Rc::clone(&sent.guard.link);
         let (mut retries, mut delivery) = (Retries::default(), Delivery::default());
         loop {
             let (failure, cause) = match outcome {
                 Outcome::Done(bytes) => {
                     let answer =
                         workers::run(bytes.len(), move || encoding::answer(&bytes)).await?;
-                    let Answer::SessionExpired { floor } = answer else {
+                    let Answer::SessionExpired { floor: session_floor } = answer else {
                         return self.learn_from(link.group, answer);
                     };
-                    self.0.sequence.set(self.0.sequence.get().max(floor));
+                    self.0.sequence.set(self.0.sequence.get().max(session_floor));
                     (Failure::Expired, None)
                 }
                 Outcome::Unknown if sent.has_session => {
@@ -180,6 +180,10 @@ impl Router {
                 }
             };
             let next = delivery.after(failure);
+            assert!(
+                next != Next::Reroute || !delivery.is_unknown(),
+                "a command that may have taken effect is never replaced by another"
+            );
             if next == Next::Reroute && failure == Failure::Gone {
                 return Ok(None);
             }
@@ -195,6 +199,10 @@ impl Router {
             if next == Next::Reroute {
                 *sent = self.prepare(link.group, operation_of(sent).await?).await?;
             }
+            assert!(
+                sent.has_session || !delivery.is_unknown(),
+                "only a session makes a resend safe"
+            );
             outcome = link.handle().write(sent.entry.clone()).await;
         }
     }
@@ -216,12 +224,12 @@ impl Router {
 }
 
 async fn encode(
-    (lease, encoder): (Lease, Encoder),
+    (guard, encoder): (SessionGuard, Encoder),
     operation: Operation,
 ) -> Result<Sent, ApiError> {
     let bytes = size::of_operation(&operation);
     let entry = workers::run(bytes, move || encoder.checked_command(operation)).await?;
-    Ok(Sent { lease, entry, has_session: encoder.has_session() })
+    Ok(Sent { guard, entry, has_session: encoder.has_session() })
 }
 
 fn item_of(operation: &Operation) -> Target<'_> {

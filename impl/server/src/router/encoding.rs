@@ -1,7 +1,7 @@
 //! Commands and reads as bytes, in the version that the cluster's feature level allows, and their
 //! results back from bytes.
 
-use super::unix_ms;
+use crate::clock::unix_ms;
 use ringleader_api::{ApiError, ErrorKind};
 use ringleader_item::allowance::{self, EXPRESSION_STRUCTURE_MAX};
 use ringleader_item::{Capacity, TableOptions};
@@ -24,7 +24,7 @@ pub(crate) struct Encoder {
 }
 
 impl Encoder {
-    pub(super) fn new(cluster: &Cluster, index_lag: Duration) -> Self {
+    pub(crate) fn new(cluster: &Cluster, index_lag: Duration) -> Self {
         Self {
             level: cluster.identity().level,
             now_unix_ms: unix_ms(),
@@ -33,33 +33,33 @@ impl Encoder {
         }
     }
 
-    pub(super) fn has_version_2(self) -> bool {
+    pub(crate) fn has_version_2(self) -> bool {
         self.level >= FeatureLevel::SECOND
     }
 
-    pub(super) fn has_version_3(self) -> bool {
+    pub(crate) fn has_version_3(self) -> bool {
         self.level >= FeatureLevel::THIRD
     }
 
-    pub(super) fn now_unix_ms(self) -> u64 {
+    pub(crate) fn now_unix_ms(self) -> u64 {
         self.now_unix_ms
     }
 
     /// The encoder of a command of this session, if the cluster knows sessions.
-    pub(super) fn with_session(self, session: v3::Session) -> Self {
+    pub(crate) fn with_session(self, session: v3::Session) -> Self {
         Self { session: self.has_version_3().then_some(session), ..self }
     }
 
-    pub(super) fn index_lag_ms(self) -> u32 {
+    pub(crate) fn index_lag_ms(self) -> u32 {
         self.index_lag_ms
     }
 
-    pub(super) fn has_session(self) -> bool {
+    pub(crate) fn has_session(self) -> bool {
         self.session.is_some()
     }
 
     /// The same, for commands that carry another time.
-    pub(super) fn at(self, now_unix_ms: u64) -> Self {
+    pub(crate) fn at(self, now_unix_ms: u64) -> Self {
         Self { now_unix_ms, ..self }
     }
 
@@ -86,14 +86,14 @@ impl Encoder {
 
     /// The same, once it is certain that replicas can decode it, and quickly: they stop at an entry that
     /// they cannot decode, and send no heartbeat meanwhile.
-    pub(super) fn checked_command(self, operation: v3::Operation) -> Result<Command, ApiError> {
+    pub(crate) fn checked_command(self, operation: v3::Operation) -> Result<Command, ApiError> {
         let entry = self.command(operation)?;
         // A tenth more, for the keys and paths around the largest expressions.
         allowance::within(EXPRESSION_STRUCTURE_MAX / 10 * 11, || self::operation(&entry))??;
         Ok(entry)
     }
 
-    pub(super) fn read(self, read: &v3::Read) -> Result<Command, ApiError> {
+    pub(crate) fn read(self, read: &v3::Read) -> Result<Command, ApiError> {
         if self.has_version_3() {
             return bytes(&(VERSION_3_TAG, read)).map(Command::from);
         }
@@ -112,7 +112,7 @@ impl Encoder {
 }
 
 /// The operation in a log entry of any version.
-pub(super) fn operation(entry: &Command) -> Result<v3::Operation, ApiError> {
+pub(crate) fn operation(entry: &Command) -> Result<v3::Operation, ApiError> {
     let decoded = match entry.as_bytes() {
         [VERSION_3_TAG, rest @ ..] => {
             codec::decode::<v3::Command>(rest, COMMAND_LENGTH_MAX).map(|it| it.operation)
@@ -160,7 +160,7 @@ fn needs_level_3() -> ApiError {
     )
 }
 
-pub(super) fn bytes<T: Serialize>(value: &T) -> Result<Vec<u8>, ApiError> {
+pub(crate) fn bytes<T: Serialize>(value: &T) -> Result<Vec<u8>, ApiError> {
     codec::encode(value, COMMAND_LENGTH_MAX).map_err(|error| {
         let message = format!(
             "Request size has exceeded the maximum allowed size, counting a placeholder wherever it \
@@ -171,7 +171,7 @@ pub(super) fn bytes<T: Serialize>(value: &T) -> Result<Vec<u8>, ApiError> {
 }
 
 /// What applying a command returned, which may be a rejection or a redirect.
-pub(super) fn answer(bytes: &Command) -> Result<v3::Answer, ApiError> {
+pub(crate) fn answer(bytes: &Command) -> Result<v3::Answer, ApiError> {
     match codec::decode(bytes.as_bytes(), ANSWER_LENGTH_MAX) {
         Ok(CommandAnswer::Applied(answer)) => Ok(v3::Answer::Base(answer.into())),
         Ok(CommandAnswer::AppliedV2(answer)) => Ok(v3::Answer::Base(answer)),
@@ -183,7 +183,7 @@ pub(super) fn answer(bytes: &Command) -> Result<v3::Answer, ApiError> {
 }
 
 /// What a read found, which may be a rejection or a redirect.
-pub(super) fn found(bytes: &Command) -> Result<v3::Found, ApiError> {
+pub(crate) fn found(bytes: &Command) -> Result<v3::Found, ApiError> {
     match codec::decode(bytes.as_bytes(), ANSWER_LENGTH_MAX) {
         Ok(ReadAnswer::Found(found)) => Ok(v3::Found::Base((*found).into())),
         Ok(ReadAnswer::FoundV2(found)) => Ok(v3::Found::Base(*found)),
@@ -195,7 +195,7 @@ pub(super) fn found(bytes: &Command) -> Result<v3::Found, ApiError> {
     }
 }
 
-pub(super) fn refused(because: RefusedBecause) -> ApiError {
+pub(crate) fn refused(because: RefusedBecause) -> ApiError {
     ApiError::new(ErrorKind::ServiceUnavailable, because.to_string())
 }
 

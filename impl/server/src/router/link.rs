@@ -3,7 +3,7 @@
 //! A session has one command outstanding. A link reuses the session that was freed last, so a group stores
 //! as many sessions of this router as it has had concurrent writes from it.
 
-use crate::random::Random;
+use crate::system::Random;
 use ringleader_core::host::{GroupId, NodeId};
 use ringleader_item::TableName;
 use ringleader_node::{Handle, Node, Reader};
@@ -24,7 +24,7 @@ pub(super) struct Link {
 }
 
 /// The use of a session, until it is dropped.
-pub(super) struct Lease {
+pub(super) struct SessionGuard {
     pub(super) link: Rc<Link>,
     pub(super) session: u128,
 }
@@ -62,7 +62,7 @@ impl Link {
         self.handle.replace(Rc::new(node.group(self.group, hints).handle));
     }
 
-    pub(super) fn lease(self: Rc<Self>) -> Lease {
+    pub(super) fn borrow_session(self: Rc<Self>) -> SessionGuard {
         let free = self.free_sessions.borrow_mut().pop();
         let session = free.unwrap_or_else(|| {
             let first = || u128::from_le_bytes(Random::secret());
@@ -70,11 +70,11 @@ impl Link {
             self.last_session.set(Some(new));
             new
         });
-        Lease { link: self, session }
+        SessionGuard { link: self, session }
     }
 }
 
-impl Drop for Lease {
+impl Drop for SessionGuard {
     /// The command may still be on its way. The session's next command has a higher number, so the group
     /// applies this one before it or never.
     fn drop(&mut self) {

@@ -4,8 +4,9 @@
 //! that it supports the level. The other nodes learn the result by applying that entry, or from a peer.
 
 use crate::limits::{IDENTITY_POLL_INTERVAL, IDENTITY_RETRY_DELAY};
-use crate::random::Random;
 use crate::store;
+use crate::system::Random;
+use crate::system::task::blocking;
 use ringleader_node::{Cluster, Hosted, Node};
 use ringleader_replica::Role;
 use ringleader_state::NodeState;
@@ -53,18 +54,16 @@ pub(crate) async fn store_changes(cluster: Cluster, mut stored: Identity, data_d
     let mut changes = cluster.changes();
     while let Ok(identity) = changes.wait_for(|it| *it != stored).await.map(|it| *it) {
         let data_dir = data_dir.clone();
-        match tokio::task::spawn_blocking(move || store::record(&data_dir, identity)).await {
-            Ok(Ok(())) => {
+        match blocking(move || store::record(&data_dir, identity)).await {
+            Ok(()) => {
                 let id = identity.cluster.map(|it| it.to_string());
                 tracing::info!(id, feature_level = %identity.level, "cluster identity");
                 stored = identity;
             }
-            Ok(Err(error)) => {
+            Err(error) => {
                 tracing::warn!(%error, "cannot store the cluster's identity");
                 sleep(IDENTITY_RETRY_DELAY).await;
             }
-            // The runtime is shutting down.
-            Err(_) => return,
         }
     }
 }

@@ -3,10 +3,11 @@
 //! Each partition names its children in the same answer in which it reports or changes itself. So a walk
 //! covers every token exactly once, whatever splits meanwhile.
 
+use super::encoding::not_understood;
 use super::link::Link;
 use super::read::{Consistency, Unread};
 use super::{Retries, Router};
-use crate::service::encoding::not_understood;
+use crate::system::task::concurrently;
 use ringleader_api::{ApiError, ErrorKind};
 use ringleader_core::host::GroupId;
 use ringleader_core::keyspace::range::Token;
@@ -14,7 +15,6 @@ use ringleader_item::{IndexName, Refusal, Rejection, TableName};
 use ringleader_table::partition::{self, Child, PartitionInfo, Redirect, Schema, SchemaChange};
 use ringleader_table::{changes, v2, v3};
 use std::time::Duration;
-use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 /// Partitions that a walk asks at once.
@@ -28,22 +28,6 @@ const DESCRIBE_MAX: Duration = Duration::from_secs(2);
 
 /// How long the router waits for a home group that it only asks to check its map.
 const REVALIDATION_MAX: Duration = Duration::from_millis(500);
-
-/// Runs futures at the same time, and returns their results in order.
-pub(crate) async fn concurrently<T: 'static>(
-    mut futures: Vec<impl Future<Output = T> + 'static>,
-) -> Vec<T> {
-    if futures.len() == 1 {
-        return vec![futures.remove(0).await];
-    }
-    let mut tasks = JoinSet::new();
-    for (number, future) in futures.into_iter().enumerate() {
-        tasks.spawn_local(async move { (number, future.await) });
-    }
-    let mut results = tasks.join_all().await;
-    results.sort_unstable_by_key(|(number, _)| *number);
-    results.into_iter().map(|(_, result)| result).collect()
-}
 
 impl Router {
     /// What one group holds of a table or a global index. `None` if it does not have the table.
@@ -179,7 +163,7 @@ impl Router {
     }
 
     /// Sends the unconfirmed schema changes of a home group to the partitions, and confirms them: those of
-    /// one table, or all. Anybody may do this, at any time.
+    /// one table, or all. Any router may do this, at any time.
     pub(crate) async fn propagate_schemas(
         &self,
         home: GroupId,

@@ -1,7 +1,7 @@
 //! The router as transactions and index feeds see it.
 
+use super::encoding::not_understood;
 use super::{Consistency, Key, Retries, Router, Target};
-use crate::service::encoding::not_understood;
 use ringleader_api::{ApiError, ErrorKind};
 use ringleader_core::host::GroupId;
 use ringleader_core::keyspace::range::{KeyRange, Token};

@@ -1,4 +1,4 @@
-//! A free port for a process that is told its port.
+//! A free port for a process whose configuration names it.
 
 use std::net::{Ipv4Addr, TcpListener};
 use std::sync::atomic::{AtomicU32, Ordering};

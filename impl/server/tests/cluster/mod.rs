@@ -1,11 +1,12 @@
-//! Server processes on a temporary directory, and a minimal client for them.
+//! The fixture of all tests that run servers: processes on a temporary directory, and a minimal client for them.
 
-use crate::port;
+pub(crate) mod port;
+
+use rustix::process::Pid;
 use serde_json::Value;
-use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::io::{self, BufRead, BufReader, Write};
-use std::net::{Ipv4Addr, TcpStream};
+use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
@@ -14,6 +15,7 @@ use std::time::{Duration, Instant};
 const TIMEOUT: Duration = Duration::from_mins(1);
 
 /// Retries until `attempt` succeeds. Panics with the last error after [`TIMEOUT`].
+#[track_caller]
 pub(crate) fn eventually<T>(mut attempt: impl FnMut() -> Result<T, String>) -> T {
     let deadline = Instant::now() + TIMEOUT;
     loop {
@@ -25,26 +27,52 @@ pub(crate) fn eventually<T>(mut attempt: impl FnMut() -> Result<T, String>) -> T
     }
 }
 
+/// Waits until a condition holds.
+#[track_caller]
+pub(crate) fn until(mut holds: impl FnMut() -> bool) {
+    eventually(|| holds().then_some(()).ok_or_else(|| "the condition never held".to_owned()));
+}
+
 /// A running server. Dropping it kills the process, so it makes no final checkpoint.
-pub(crate) struct Node(Child);
+pub(crate) struct Node {
+    process: Child,
+    /// The file that holds its standard error.
+    log: PathBuf,
+}
 
 impl Node {
-    /// Asks the server to stop, and waits until it has.
+    pub(crate) fn pid(&self) -> Pid {
+        Pid::from_child(&self.process)
+    }
+
+    /// Asserts that the process runs and that none of its tasks has panicked.
+    pub(crate) fn assert_healthy(&mut self) {
+        let (ended, log) = (self.process.try_wait().unwrap(), self.log());
+        assert!(ended.is_none() && !log.contains("panicked"), "exit status {ended:?}: {log}");
+    }
+
+    /// Asks a healthy server to stop, and waits until it has.
     pub(crate) fn stop(mut self) {
-        drop(self.0.stdin.take());
-        assert_eq!(self.exit_code(), Some(0));
+        self.assert_healthy();
+        drop(self.process.stdin.take());
+        assert_eq!(self.exit_code(), Some(0), "{}", self.log());
     }
 
     /// Waits for the process to end.
     pub(crate) fn exit_code(&mut self) -> Option<i32> {
-        eventually(|| self.0.try_wait().unwrap().ok_or("the node still runs".to_owned())).code()
+        eventually(|| self.process.try_wait().unwrap().ok_or("the node still runs".into())).code()
+    }
+
+    fn log(&self) -> String {
+        std::fs::read_to_string(&self.log).unwrap()
     }
 }
 
 impl Drop for Node {
     fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
+        let _ = self.process.kill();
+        let code = self.process.wait().unwrap().code();
+        assert!(code != Some(101) || std::thread::panicking(), "a node panicked: {}", self.log());
     }
 }
 
@@ -57,13 +85,14 @@ pub(crate) struct Cluster {
 
 impl Cluster {
     /// Configures `count` replicas that know each other. `settings` are further lines of TOML.
-    pub(crate) fn configure(directory: tempfile::TempDir, count: usize, settings: &str) -> Self {
-        let mut ports = BTreeSet::new();
-        while ports.len() < 2 * count {
-            ports.insert(port::free());
-        }
-        let mut api_ports: Vec<u16> = ports.into_iter().collect();
-        let peer_ports = api_ports.split_off(count);
+    pub(crate) fn new(count: usize, settings: &str) -> Self {
+        Self::in_directory(tempfile::tempdir().unwrap(), count, settings)
+    }
+
+    /// The same in a directory that may hold data already.
+    pub(crate) fn in_directory(directory: tempfile::TempDir, count: usize, settings: &str) -> Self {
+        let ports = || (0..count).map(|_| port::free()).collect::<Vec<_>>();
+        let (api_ports, peer_ports) = (ports(), ports());
         let mut replicas = String::new();
         for (id, port) in peer_ports.iter().enumerate() {
             writeln!(replicas, "[[replicas]]\nid = {id}\naddress = \"127.0.0.1:{port}\"").unwrap();
@@ -95,8 +124,13 @@ impl Cluster {
         self.directory.path().join(name)
     }
 
+    /// Where a node serves clients.
+    pub(crate) fn address(&self, id: usize) -> SocketAddr {
+        (Ipv4Addr::LOCALHOST, self.api_ports[id]).into()
+    }
+
     pub(crate) fn endpoint(&self, id: usize) -> String {
-        format!("127.0.0.1:{}", self.api_ports[id])
+        self.address(id).to_string()
     }
 
     pub(crate) fn peer_address(&self, id: usize) -> String {
@@ -149,20 +183,9 @@ impl Cluster {
 
     /// The same, after a command of the shell such as `ulimit`.
     pub(crate) fn start_after(&self, setup: &str, id: usize, arguments: &[&str]) -> Node {
-        let mut node = Node(
-            self.command_after(setup)
-                .args(["serve", "--stop-with-stdin", "--config", &format!("{id}.toml")])
-                .args(arguments)
-                .stdin(Stdio::piped())
-                .stdout(Stdio::piped())
-                .stderr(std::fs::File::create(self.path(format!("{id}.log"))).unwrap())
-                .spawn()
-                .unwrap(),
-        );
-        let mut line = String::new();
-        BufReader::new(node.0.stdout.take().unwrap()).read_line(&mut line).unwrap();
-        assert!(line.contains("ready"), "node {id} did not start: {}", self.log(id));
-        node
+        let mut command = self.command_after(setup);
+        command.args(["serve", "--config", &format!("{id}.toml")]).args(arguments);
+        self.launch(id, command)
     }
 
     /// Starts a stand-alone router that joins a peer address. Returns the id under which to ask it.
@@ -170,16 +193,18 @@ impl Cluster {
         let id = self.api_ports.len();
         self.api_ports.push(port::free());
         let mut command = self.command();
-        command.args(["router", "--stop-with-stdin", "--join", join]);
-        command
-            .args(["--api-address", &self.endpoint(id)])
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped());
-        command.stderr(std::fs::File::create(self.path(format!("{id}.log"))).unwrap());
-        let (mut router, mut line) = (Node(command.spawn().unwrap()), String::new());
-        BufReader::new(router.0.stdout.take().unwrap()).read_line(&mut line).unwrap();
-        assert!(line.contains("ready"), "the router did not start: {}", self.log(id));
-        (id, router)
+        command.args(["router", "--join", join, "--api-address", &self.endpoint(id)]);
+        (id, self.launch(id, command))
+    }
+
+    fn launch(&self, id: usize, mut command: Command) -> Node {
+        let log = self.path(format!("{id}.log"));
+        command.arg("--stop-with-stdin").stdin(Stdio::piped()).stdout(Stdio::piped());
+        let process = command.stderr(std::fs::File::create(&log).unwrap()).spawn().unwrap();
+        let (mut node, mut line) = (Node { process, log }, String::new());
+        BufReader::new(node.process.stdout.take().unwrap()).read_line(&mut line).unwrap();
+        assert!(line.contains("ready"), "node {id} did not start: {}", node.log());
+        node
     }
 
     /// What the node's last process wrote to standard error.
@@ -188,7 +213,7 @@ impl Cluster {
     }
 
     fn exchange(&self, id: usize, line: &str, operation: &str, body: &str) -> io::Result<String> {
-        let mut stream = TcpStream::connect((Ipv4Addr::LOCALHOST, self.api_ports[id]))?;
+        let mut stream = TcpStream::connect(self.address(id))?;
         stream.set_read_timeout(Some(TIMEOUT))?;
         let is_of_streams =
             matches!(operation, "DescribeStream" | "GetShardIterator" | "GetRecords");
@@ -217,9 +242,14 @@ impl Cluster {
         body_of(self.exchange(id, line, "", body))
     }
 
+    /// The whole response to a request without a body, whatever its status.
+    pub(crate) fn text(&self, id: usize, line: &str) -> String {
+        self.exchange(id, line, "", "").unwrap()
+    }
+
     /// The sum of a metric's series.
     pub(crate) fn metric(&self, id: usize, name: &str) -> u64 {
-        let text = self.exchange(id, "GET /metrics", "", "").unwrap();
+        let text = self.text(id, "GET /metrics");
         let series = text.lines().filter(|line| line.split(['{', ' ']).next() == Some(name));
         series.map(|line| line.rsplit(' ').next().unwrap().parse::<u64>().unwrap()).sum()
     }
@@ -247,13 +277,17 @@ impl Cluster {
 
     /// Creates a table whose key is the string `id`.
     pub(crate) fn create_table(&self, name: &str) {
+        self.create_table_at(0, name);
+    }
+
+    pub(crate) fn create_table_at(&self, id: usize, name: &str) {
         let table = serde_json::json!({
             "TableName": name,
             "BillingMode": "PAY_PER_REQUEST",
             "AttributeDefinitions": [{"AttributeName": "id", "AttributeType": "S"}],
             "KeySchema": [{"AttributeName": "id", "KeyType": "HASH"}],
         });
-        eventually(|| match self.ask(0, "CreateTable", &table) {
+        eventually(|| match self.ask(id, "CreateTable", &table) {
             Err(error) if !error.contains("ResourceInUseException") => Err(error),
             _ => Ok(()),
         });

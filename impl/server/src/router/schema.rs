@@ -3,8 +3,8 @@
 //! A cached schema may be that of an earlier table of its name, and may lack an index or have one too many. It may
 //! route a request, but only a schema that was read for the request may refuse it or let a part of it through.
 
+use super::encoding::not_understood;
 use super::{Consistency, Key, Router, Target};
-use crate::service::encoding::not_understood;
 use ringleader_api::ApiError;
 use ringleader_core::host::GroupId;
 use ringleader_core::keyspace::range::Token;

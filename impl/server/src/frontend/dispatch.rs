@@ -1,0 +1,137 @@
+//! Which layer answers a call: admission control if it is on, and otherwise the service itself.
+
+use super::state::Server;
+use crate::router::{Consistency, size};
+use crate::service::Stored;
+use crate::workers;
+use ringleader_api::{Answer, ApiError, Call, ErrorKind, Place, Request, partiql};
+use ringleader_item::{Get, ReturnCapacity, TableDetails, TableName};
+
+impl Server {
+    /// The answer to a read of a whole item that the local replica can give alone, printed from its stored bytes.
+    /// Such a read does not need [`Server::answer_call`], whose future is large.
+    pub(super) fn answer_at_once(&self, call: &Call) -> Option<Vec<u8>> {
+        let Call::Request(Request::GetItem(get)) = call else { return None };
+        ringleader_api::answer::encode_stored(self.stored(get)?.0.as_deref())
+    }
+
+    /// The stored form of an item. `None` if the read asks for more or less than the item, or has to wait.
+    pub(super) fn stored(&self, get: &Get) -> Option<Stored> {
+        if get.projection.is_some() || get.capacity != ReturnCapacity::None {
+            return None;
+        }
+        match &self.admission {
+            Some(admission) => admission.read_at_once(get, || self.service.stored(get)),
+            None => self.service.stored(get),
+        }
+    }
+
+    /// Answers a call. `invocation` is the id that an SDK sends with every attempt of one call.
+    pub(super) async fn answer_call(
+        &self,
+        call: Call,
+        invocation: Option<&str>,
+    ) -> Result<Vec<u8>, ApiError> {
+        let Call::Request(request) = call else {
+            // On the heap, so that the future of a request on items stays small.
+            return Box::pin(self.answer_uncommon(call, invocation)).await;
+        };
+        if matches!(request, Request::DescribeTable(_) | Request::DeleteTable(_)) {
+            return Box::pin(self.answer_uncommon(Call::Request(request), invocation)).await;
+        }
+        let answer = self.execute(request).await?;
+        // Only the descriptions of tables name the region.
+        let place = Place { region: String::new(), account: String::new() };
+        Ok(workers::run(size::of_answer(&answer), move || answer.encode(&place)).await)
+    }
+
+    /// Executes a request whose answer is no description of a table.
+    pub(super) async fn execute(&self, request: Request) -> Result<Answer, ApiError> {
+        match &self.admission {
+            Some(admission) => Box::pin(admission.execute(request)).await,
+            None => self.service.execute(request).await,
+        }
+    }
+
+    async fn answer_uncommon(
+        &self,
+        call: Call,
+        invocation: Option<&str>,
+    ) -> Result<Vec<u8>, ApiError> {
+        let (service, admission) = (&*self.service, self.admission.as_ref());
+        match call {
+            Call::CreateTable(table) => match admission {
+                Some(admission) => admission.create_table(*table, invocation).await,
+                None => service.create_table(*table, invocation).await,
+            },
+            Call::UpdateTable(change) => {
+                service.check_billing_mode(&change).await?;
+                match admission {
+                    Some(admission) => admission.update_table(&change).await,
+                    None => service.update_table(&change).await,
+                }
+            }
+            Call::Request(Request::DeleteTable(name)) => match admission {
+                Some(admission) => admission.delete_table(&name).await,
+                None => service.delete_table(&name).await,
+            },
+            Call::Request(Request::DescribeTable(name)) => service.describe_table(&name).await,
+            Call::LegacyUpdate(update) => {
+                let answer = self.answer_call(Request::UpdateItem(update).into(), invocation).await;
+                answer.map_err(ApiError::of_legacy_update)
+            }
+            Call::Statements(statements) => statements.execute(self).await,
+            Call::Streams(request) => service.answer_streams(*request).await,
+            Call::Feature(request) => {
+                if let Some((admission, request)) = admission.zip(request.insights()) {
+                    return admission.insights(&request).await;
+                }
+                let table = match request.table() {
+                    Some(name) => service.table(name, Consistency::Strong).await.map(Some),
+                    None => Ok(None),
+                };
+                let table = table.map(|table| table.map(|table| table.report.description));
+                request.answer(table.as_ref().map(Option::as_ref).map_err(Clone::clone))
+            }
+            Call::InAccount { account, call } if account == service.place.account => {
+                self.answer_call(*call, invocation).await
+            }
+            Call::InAccount { account, .. } => {
+                let ours = &service.place.account;
+                let message = format!(
+                    "Access is denied: the resource is in account {account}, not in {ours}"
+                );
+                Err(ApiError::new(ErrorKind::AccessDenied, message))
+            }
+            Call::Invalid { operation, table, error } => {
+                let found = service.table(&table, Consistency::Strong).await;
+                found
+                    .map_err(|it| if operation == "Query" { it } else { it.of_table() })
+                    .and(Err(error))
+            }
+            Call::Request(_) | _ => Err(ApiError::not_supported(call.operation())),
+        }
+    }
+}
+
+impl partiql::Backend for Server {
+    async fn table(&self, name: &TableName, consistent: bool) -> Result<TableDetails, ApiError> {
+        // A follower may not know yet of an index that the client has seen.
+        let consistency = if consistent { Consistency::Strong } else { Consistency::Fresh };
+        self.service.table_from_any_group(name, consistency).await
+    }
+
+    async fn execute(&self, request: Request) -> Result<Answer, ApiError> {
+        // One request may run dozens of reads, which must not keep the thread together.
+        tokio::task::yield_now().await;
+        Server::execute(self, request).await
+    }
+
+    async fn compute<T: Send + 'static>(
+        &self,
+        bytes: usize,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> T {
+        workers::run(bytes, work).await
+    }
+}

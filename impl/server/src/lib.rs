@@ -1,0 +1,56 @@
+//! The Ringleader server: a node, a stand-alone router, and the commands that operate a cluster.
+//!
+//! The modules form layers. A module imports only from the rows below its own, and a test enforces that.
+//!
+//! | layer | job |
+//! |---|---|
+//! | `cli` | parses arguments, opens ports and handles signals |
+//! | `node` | assembles a node or a router from the layers below |
+//! | `frontend` | speaks HTTP and the native protocol, and dispatches each call |
+//! | `admission`, `kv` | throttle requests; serve Dynamo mode |
+//! | `service` | turns a request into commands and reads, and runs the leaders' background work |
+//! | `router` | finds the group that owns a key, sends to it, and retries |
+//! | `control`, `store` | run the control plane; open the data directory |
+//! | `clock`, `config`, `metrics` | provide the checked time of day, the settings and the counters |
+//! | `auth`, `faults`, `workers` | verify signatures, inject faults, and bound the work on other threads |
+//! | `system` | reaches the operating system: clocks, randomness, sockets, tasks and process limits |
+//! | `exit`, `limits`, `peer_service` | name exit codes, bounds and the services between nodes |
+
+#![forbid(unsafe_code)]
+
+mod admission;
+mod auth;
+mod cli;
+mod clock;
+mod config;
+mod control;
+mod exit;
+mod faults;
+mod frontend;
+mod kv;
+mod limits;
+mod metrics;
+mod node;
+mod peer_service;
+mod router;
+mod service;
+mod store;
+mod system;
+mod workers;
+
+use std::process::ExitCode;
+
+/// Runs the subcommand that the process's arguments name.
+///
+/// The exit code is 0 for success or a requested stop, 2 for bad arguments or configuration, 3 if the cluster did
+/// not answer, and 4 if the storage failed.
+#[must_use]
+pub fn run() -> ExitCode {
+    match cli::run() {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(failure) => {
+            eprintln!("ringleader: {failure}");
+            failure.code()
+        }
+    }
+}

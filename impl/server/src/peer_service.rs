@@ -1,0 +1,39 @@
+//! The services that nodes and routers offer each other on the peer port.
+
+/// The numbers are part of the wire format: they never change, and are never reused.
+#[derive(Clone, Copy, Debug)]
+#[repr(u8)]
+pub(crate) enum PeerService {
+    /// Answers a request to the leader of the control group.
+    ControlLeader = 1,
+    /// One-way: the steps that the control plane orders a node to take.
+    ControlOrders = 2,
+    /// Returns the id of the node's store.
+    StoreId = 3,
+    /// One-way: packets between the drivers of Dynamo mode.
+    KvPackets = 10,
+    /// Gives a node a layout of Dynamo mode, and returns its progress.
+    KvProgress = 11,
+    /// Answers a `/kv` call that a router forwards.
+    KvForward = 12,
+    /// One-way: heartbeats between admission servers.
+    AdmissionHeartbeat = 20,
+    /// Grants a capacity lease.
+    CapacityLease = 21,
+    /// Passes a grant through the budget of the node that leads a partition.
+    NodeBudget = 22,
+    /// One-way: a table was created, changed or deleted.
+    TableChanged = 23,
+    /// Returns the node's usage statistics.
+    Usage = 24,
+    /// Returns the settings that routers and joining nodes take from the cluster, as JSON.
+    ClusterSettings = 30,
+    /// Returns a reading of the node's clock, as JSON.
+    Clock = 31,
+}
+
+impl From<PeerService> for u8 {
+    fn from(service: PeerService) -> Self {
+        service as Self
+    }
+}

@@ -1,0 +1,86 @@
+//! Tasks on the node's thread, and blocking work on other threads.
+//!
+//! The compiler copies tokio's task machinery for each type that is spawned. These functions box their argument, so
+//! that one copy serves all callers.
+
+use ringleader_node::LocalBoxFuture;
+use std::any::Any;
+use std::cell::RefCell;
+use std::rc::Rc;
+use tokio::task::{JoinError, JoinHandle, JoinSet};
+
+type AnyResult = Box<dyn Any + Send>;
+
+/// Runs a task on this thread.
+pub(crate) fn spawn(task: impl Future<Output = ()> + 'static) -> JoinHandle<()> {
+    tokio::task::spawn_local::<LocalBoxFuture<()>>(Box::pin(task))
+}
+
+/// Runs a task until it ends or the node stops.
+pub(crate) fn spawn_until_stopped(
+    node: &ringleader_node::Node<ringleader_state::NodeState>,
+    task: LocalBoxFuture<()>,
+) {
+    let node = node.clone();
+    spawn(async move {
+        tokio::select! {
+            () = task => {}
+            () = node.stopped() => {}
+        }
+    });
+}
+
+/// Runs futures at the same time, and returns their results in order. Dropping the call cancels them.
+pub(crate) async fn concurrently<T: 'static>(
+    mut futures: Vec<impl Future<Output = T> + 'static>,
+) -> Vec<T> {
+    if futures.len() == 1 {
+        return vec![futures.remove(0).await];
+    }
+    let results: Rc<RefCell<Vec<_>>> =
+        Rc::new(RefCell::new(futures.iter().map(|_| None).collect()));
+    let mut tasks = JoinSet::new();
+    for (number, future) in futures.into_iter().enumerate() {
+        let results = Rc::clone(&results);
+        tasks.spawn_local::<LocalBoxFuture<()>>(Box::pin(async move {
+            let result = future.await;
+            results.borrow_mut()[number] = Some(result);
+        }));
+    }
+    tasks.join_all().await;
+    results.take().into_iter().map(|it| it.expect("every task has ended")).collect()
+}
+
+/// Does work on another thread. A panic of the work resumes here.
+pub(crate) async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
+    let result = run_boxed(Box::new(move || Box::new(work()))).await;
+    *result.downcast().expect("the work returns this type")
+}
+
+async fn run_boxed(work: Box<dyn FnOnce() -> AnyResult + Send>) -> AnyResult {
+    match tokio::task::spawn_blocking(work).await.map_err(JoinError::try_into_panic) {
+        Ok(result) => result,
+        Err(Ok(panic)) => std::panic::resume_unwind(panic),
+        // The runtime is shutting down.
+        Err(Err(_)) => std::future::pending().await,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::time::Duration;
+    use tokio::task::LocalSet;
+    use tokio::time::{Instant, sleep};
+
+    #[tokio::test(start_paused = true)]
+    async fn futures_run_at_the_same_time_and_their_results_keep_their_order() {
+        let wait = |seconds| async move {
+            sleep(Duration::from_secs(seconds)).await;
+            seconds
+        };
+        let (begun, waits) = (Instant::now(), Vec::from([3, 1, 2].map(wait)));
+        assert_eq!(LocalSet::new().run_until(concurrently(waits)).await, [3, 1, 2]);
+        assert_eq!(begun.elapsed().as_secs(), 3);
+    }
+}

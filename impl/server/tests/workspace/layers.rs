@@ -1,0 +1,147 @@
+//! The top-level modules of a crate form layers. A module imports only from the layers below its own, so there is
+//! no cycle. Tests may import anything.
+
+use crate::checkout::{File, files};
+use crate::{assert_none, assert_one};
+
+/// A source folder and its top-level modules, from the highest layer to the lowest.
+struct Layers {
+    folder: &'static str,
+    rows: &'static [&'static [&'static str]],
+}
+
+const SERVER: Layers = Layers {
+    folder: "impl/server/src/",
+    rows: &[
+        &["cli"],
+        &["node"],
+        &["frontend"],
+        &["admission", "kv"],
+        &["service"],
+        &["router"],
+        &["control", "store"],
+        &["clock", "config", "metrics"],
+        &["auth", "faults", "workers"],
+        &["system"],
+        &["exit", "limits", "peer_service"],
+    ],
+};
+
+/// What a node takes from the machine, and a simulator has to replace.
+const ENVIRONMENT: [&str; 6] =
+    ["SystemTime", "clock_gettime", "SystemRandom", "RandomState", "spawn_blocking", "tokio::net"];
+
+/// A file below the crate's root: the path of its module, and its code without comments and unit tests.
+struct Module<'a> {
+    file: &'a str,
+    path: Vec<&'a str>,
+    code: String,
+}
+
+impl Layers {
+    fn modules<'a>(&self, files: &'a [File]) -> impl Iterator<Item = Module<'a>> {
+        files.iter().filter_map(|file| {
+            let path = file.path.strip_prefix(self.folder)?.strip_suffix(".rs")?;
+            let path: Vec<_> = path.trim_end_matches("/mod").split('/').collect();
+            let code = file.text.split("#[cfg(test)]\nmod tests {").next()?.lines();
+            let code = code.filter(|line| !line.trim_start().starts_with("//"));
+            let code = code.collect::<Vec<_>>().join("\n");
+            let is_exempt = matches!(path[..], ["lib" | "main"]) || path.contains(&"tests");
+            (!is_exempt).then_some(Module { file: &file.path, path, code })
+        })
+    }
+
+    fn complaints(&self, files: &[File]) -> Vec<String> {
+        let row = |name: &str| self.rows.iter().position(|row| row.contains(&name));
+        let mut found = Vec::new();
+        for module in self.modules(files) {
+            let (file, top) = (module.file, module.path[0]);
+            let Some(own) = row(top) else {
+                found.push(format!("{file}: `{top}` is in no layer"));
+                continue;
+            };
+            for import in module.imports().filter(|import| *import != top) {
+                if row(import).is_none_or(|other| other <= own) {
+                    found.push(format!("{file}: `{import}` is not in a layer below `{top}`"));
+                }
+            }
+        }
+        found
+    }
+}
+
+impl Module<'_> {
+    /// The names that the code takes from the crate's root, by `crate::` or by a chain of `super::`.
+    fn imports(&self) -> impl Iterator<Item = &str> {
+        let roots = ["crate::".to_owned(), "super::".repeat(self.path.len())];
+        let paths = roots.map(|root| self.code.split(&root).skip(1).collect::<Vec<_>>());
+        paths.into_iter().flatten().flat_map(first_segments)
+    }
+}
+
+/// The first segment of the path at the start of a text, or that of each path in a pair of braces.
+fn first_segments(text: &str) -> Vec<&str> {
+    let is_end = |it: char| !(it.is_alphanumeric() || it == '_' || it == '*');
+    let segment = |at: usize| text[at..].trim_start().split(is_end).next().unwrap_or_default();
+    if !text.starts_with('{') {
+        return vec![segment(0)];
+    }
+    let (mut segments, mut depth) = (Vec::new(), 0);
+    for (at, character) in text.char_indices() {
+        depth += i32::from(character == '{') - i32::from(character == '}');
+        match (depth, character) {
+            (0, _) => break,
+            (1, '{' | ',') => segments.push(segment(at + 1)),
+            _ => {}
+        }
+    }
+    segments.retain(|it| !it.is_empty());
+    segments
+}
+
+fn complaints_about_environment(files: &[File]) -> Vec<String> {
+    let mut found = Vec::new();
+    for Module { file, code, .. } in SERVER.modules(files).filter(|it| it.path[0] != "system") {
+        let names = ENVIRONMENT.iter().filter(|name| code.contains(*name));
+        found.extend(names.map(|name| format!("{file}: only `system` may use `{name}`")));
+    }
+    found
+}
+
+fn assert_layered(layers: &Layers) {
+    let files = files();
+    assert!(layers.modules(&files).any(|it| it.imports().any(|name| name != it.path[0])));
+    assert_none(&layers.complaints(&files));
+}
+
+#[test]
+fn the_modules_of_the_server_import_only_from_lower_layers() {
+    assert_layered(&SERVER);
+}
+
+#[test]
+fn only_the_system_module_of_the_server_reaches_the_machine() {
+    assert_none(&complaints_about_environment(&files()));
+    let file = File::new("impl/server/src/kv.rs", "let now = SystemTime::now();");
+    assert_one(&complaints_about_environment(&[file]), "may use `SystemTime`");
+}
+
+#[test]
+fn upward_and_sideways_imports_are_noticed() {
+    let check = |path: &str, text: &str| {
+        SERVER.complaints(&[File::new(&format!("{}{path}", SERVER.folder), text)])
+    };
+    assert_none(&check("kv/api.rs", "use crate::{kv::{cli}, store,\n};\nuse super::node;"));
+    assert_none(&check("kv.rs", "/// [`crate::cli`]\n#[cfg(test)]\nmod tests { use crate::cli; }"));
+    assert_none(&check("kv/tests/api.rs", "use crate::cli;"));
+    for (path, text, about) in [
+        ("kv/api.rs", "use crate::frontend::Backend;", "`frontend` is not in a layer below `kv`"),
+        ("kv/api.rs", "let x = crate::admission::run();", "`admission` is not"),
+        ("kv/api.rs", "use crate::{store::{a, b},\n node::start};", "`node` is not"),
+        ("kv/api.rs", "use super::super::cli;", "`cli` is not"),
+        ("kv/mod.rs", "use super::*;", "`*` is not"),
+        ("cache.rs", "", "`cache` is in no layer"),
+    ] {
+        assert_one(&check(path, text), about);
+    }
+}
