@@ -33,7 +33,7 @@ const TREE: &str = "tree";
 const SNAPSHOT_PART_BYTES: usize = 200;
 
 /// The bit of redb's file that says which of two commits is the latest. No checksum covers it: flipped, the
-/// tree is whole and a checkpoint older. Only the log tells, and the node refuses to start as for other damage.
+/// tree is whole and a checkpoint older. Only the log shows that, and the node refuses to start as for other damage.
 const LATEST_COMMIT_BIT: u64 = 9 * 8;
 
 /// As in production (`docs/internals/model-options.md`).

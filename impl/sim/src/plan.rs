@@ -140,7 +140,7 @@ pub enum Fault {
     },
     /// A node loses power, and starts again after a while.
     PowerLoss {
-        /// Which.
+        /// The node.
         node: Target,
         /// How long it is down.
         span: u64,
@@ -207,12 +207,12 @@ pub enum Fault {
     },
     /// A node checkpoints, which stalls it for a while. This is not a fault.
     Checkpoint {
-        /// Which.
+        /// The node.
         node: Target,
     },
     /// A node loses power in the middle of a checkpoint.
     CrashInCheckpoint {
-        /// Which.
+        /// The node.
         node: Target,
         /// After so many operations of its disk.
         operation: u64,
@@ -220,14 +220,14 @@ pub enum Fault {
     /// A node loses power during its next operation on the tree: a checkpoint, or staging a
     /// snapshot.
     CrashInTree {
-        /// Which.
+        /// The node.
         node: Target,
         /// After so many operations of its disk.
         operation: u64,
     },
     /// A node loses its disks, and a spare replaces it.
     DiskLoss {
-        /// Which.
+        /// The node.
         node: Target,
     },
     /// A new node replaces a healthy member. This is not a fault.
@@ -265,7 +265,7 @@ pub enum OperationKind {
     Get,
     /// A read of whatever the node that is asked has applied.
     GetEventual,
-    /// A write of a value that nobody has written.
+    /// A write of a new value.
     Put,
     /// A write if the item is absent.
     PutIfAbsent,

@@ -298,7 +298,7 @@ impl World {
         }
     }
 
-    /// The storage of a node failed: its process ends, as in production. Somebody starts it again.
+    /// The storage of a node failed: its process ends, as in production. A supervisor restarts it.
     pub(crate) fn storage_failed(&mut self, at: usize, error: &str) -> Result<(), Violation> {
         if self.nodes[at].tree_stops {
             self.counts[FaultKind::CrashInTree] += 1;
@@ -335,7 +335,7 @@ impl World {
         }
     }
 
-    /// `LEASE-1`: while an earlier leader may read alone, nobody begins to lead a later term.
+    /// `LEASE-1`: while an earlier leader may read alone, no replica begins to lead a later term.
     fn on_new_leader(&mut self, at: usize) -> Result<(), Violation> {
         let term_of = |at: usize| self.nodes[at].group().map(ringleader_core::group::Group::term);
         let Some(term) = term_of(at) else { return Ok(()) };

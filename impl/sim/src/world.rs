@@ -59,7 +59,7 @@ pub(crate) enum Phase {
         first: usize,
         deadline: u64,
     },
-    /// Nobody asks for anything any more.
+    /// Clients send no more requests.
     Settling {
         until: u64,
         /// What all nodes together had applied when it began.
@@ -305,7 +305,7 @@ impl World {
         let Some(event) = asking.request(attempt) else { return Ok(()) };
         let node = &mut self.nodes[at];
         let Some(process) = &mut node.process else {
-            // Nobody listens: it has had no effect.
+            // The node is down, so the request has no effect.
             self.answer(client, attempt, Outcome::NotLeader { leader: None });
             return Ok(());
         };
@@ -433,7 +433,7 @@ impl World {
         self.history.records[first..].iter().all(|it| it.ended == Ended::Done)
     }
 
-    /// Whoever leads is asked for the table; it may be there already.
+    /// Asks the leader to create the table, which may exist already.
     fn make_table(&mut self) -> Result<(), Violation> {
         if self.now > HEALED_MAX && self.phase == Phase::Faults {
             // Faults that come before the table can keep it from being made: then without them.
@@ -537,7 +537,7 @@ impl World {
         }
     }
 
-    /// A reply of a node's replica, on its way to whoever asked.
+    /// A reply of a node's replica, on its way to its client.
     pub(crate) fn reply(&mut self, id: RequestId, outcome: Outcome) {
         let (client, attempt) = named_by(id);
         self.answer(client, attempt, outcome);

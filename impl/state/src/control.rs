@@ -6,8 +6,9 @@
 //! [`load`]s the state, runs a [`Planner`](ringleader_core::control::Planner), and writes the [`entry`] of
 //! each plan before it sends the plan's orders.
 
+use crate::codec::{VERSION_3_TAG, encode, no_op};
 use crate::entry::{CommandAnswer, decoded, state_error};
-use crate::{NO_OP, NodeState, TableState, encode_v3};
+use crate::{NodeState, TableState};
 use ringleader_core::control::{
     Agent, Counters, Cut, Extent, Holding, Record, ReplicaReport, State, Step, Update,
 };
@@ -20,8 +21,9 @@ use ringleader_item::{IndexName, TableId};
 use ringleader_replica::host::Host;
 use ringleader_replica::{Role, StateError};
 use ringleader_storage::engine::Engine;
+use ringleader_table::Tables;
 use ringleader_table::partition::{self, Advice, PartitionInfo, Source};
-use ringleader_table::{Tables, v3};
+use ringleader_table::wire::v3;
 use ringleader_wire::Command;
 use ringleader_wire::codec::{self, EncodeError};
 use ringleader_wire::limits::{ANSWER_LENGTH_MAX, COMMAND_LENGTH_MAX};
@@ -53,7 +55,7 @@ pub fn birth_entry(birth: Birth, now_unix_ms: u64) -> Result<Command, EncodeErro
 }
 
 fn partition_entry(operation: partition::Operation, unix_ms: u64) -> Result<Command, EncodeError> {
-    encode_v3(&v3::Command::new(v3::Operation::Partition(operation), unix_ms))
+    encode(&(VERSION_3_TAG, v3::Command::new(operation, unix_ms)))
 }
 
 fn record(bytes: &[u8]) -> Result<Record, StateError> {
@@ -153,7 +155,7 @@ pub fn advise(
 pub enum Call {
     /// [`Host::assign`].
     Assign {
-        /// The roster.
+        /// The group's peer list.
         roster: Roster,
         /// Whether to create the replica.
         create: bool,
@@ -198,9 +200,7 @@ pub fn call_for(
         Step::Assign { roster, create, .. } => Call::Assign { roster, create },
         Step::Change { change, .. } => Call::Change(change),
         Step::Transfer { to, .. } => Call::Transfer(to),
-        Step::Confirm { .. } => {
-            Call::Confirm(codec::encode(&NO_OP, COMMAND_LENGTH_MAX).ok()?.into())
-        }
+        Step::Confirm { .. } => Call::Confirm(no_op()),
         Step::Fork { extent, cut, birth, .. } => {
             let (source, epoch) = (source_of(&extent)?, extent.descriptor.epoch);
             let operation = if let Cut::After(after) = cut {

@@ -1,9 +1,11 @@
-//! Log entries and answers as bytes.
+//! What a replica returns for a log entry or a query, and the errors that stop it.
 
 use ringleader_core::ids::LogIndex;
 use ringleader_replica::StateError;
 use ringleader_storage::engine::Engine;
-use ringleader_table::{Answer, Found, TableError, Tables, v2, v3};
+use ringleader_table::request::{Answer, Found, Version};
+use ringleader_table::wire::{v1, v2, v3};
+use ringleader_table::{TableError, Tables};
 use ringleader_wire::cluster::FeatureLevel;
 use ringleader_wire::limits::{ANSWER_LENGTH_MAX, COMMAND_LENGTH_MAX};
 use ringleader_wire::{Command, codec};
@@ -15,7 +17,7 @@ use serde::{Deserialize, Serialize};
 #[non_exhaustive]
 pub enum ReadAnswer {
     /// What was found, or why it cannot be read.
-    Found(Box<Found>),
+    Found(Box<v1::Found>),
     /// The replica cannot decode the query: it comes from a newer release.
     NotUnderstood,
     /// The answer is longer than a node may send.
@@ -31,7 +33,7 @@ pub enum ReadAnswer {
 #[non_exhaustive]
 pub enum CommandAnswer {
     /// What applying the command returned.
-    Applied(Answer),
+    Applied(v1::Answer),
     /// The leader skipped the command because it could not decode it. Only the first release does that.
     NotUnderstood,
     /// The command was applied, but its answer is longer than a node may send.
@@ -45,6 +47,30 @@ pub enum CommandAnswer {
         /// False if it was planned on another revision.
         took_effect: bool,
     },
+}
+
+const SAME_VERSION: &str = "a result can be expressed in the version of its request";
+
+impl ReadAnswer {
+    /// What a query of this version has found.
+    pub(crate) fn new(version: Version, found: Found) -> Self {
+        match version {
+            Version::V1 => Self::Found(Box::new(found.try_into().expect(SAME_VERSION))),
+            Version::V2 => Self::FoundV2(Box::new(found.try_into().expect(SAME_VERSION))),
+            Version::V3 | _ => Self::FoundV3(Box::new(found.into())),
+        }
+    }
+}
+
+impl CommandAnswer {
+    /// The answer to a command of this version.
+    pub(crate) fn new(version: Version, answer: Answer) -> Self {
+        match version {
+            Version::V1 => Self::Applied(answer.try_into().expect(SAME_VERSION)),
+            Version::V2 => Self::AppliedV2(answer.try_into().expect(SAME_VERSION)),
+            Version::V3 | _ => Self::AppliedV3(answer.into()),
+        }
+    }
 }
 
 /// A committed entry that this release cannot apply.

@@ -1,37 +1,43 @@
 //! The state machine adapter: it decodes log entries and queries, hands them to the tables, and encodes
-//! the answers. The server and the simulator both run it. They also share [`control`], and the work that
-//! spans groups in [`routed`].
+//! the answers. The server and the simulator both run it. They also share the [`codec`] of requests,
+//! [`control`], and the work that spans groups in [`routed`].
 //!
 //! The first byte of an entry says what the entry holds:
 //!
 //! | first byte | content | feature level |
 //! |---|---|---|
-//! | below `80` | a [`ringleader_table::Command`] | 1 |
+//! | below `80` | a [`ringleader_table::wire::v1::Command`] | 1 |
 //! | `81` | a [`ringleader_wire::cluster::Identity`]: fixes the cluster id and raises the feature level | 2 |
-//! | `82` | a [`ringleader_table::v2::Command`] | 2 |
-//! | `83` | a [`ringleader_table::v3::Command`] | 3 |
+//! | `82` | a [`ringleader_table::wire::v2::Command`] | 2 |
+//! | `83` | a [`ringleader_table::wire::v3::Command`] | 3 |
 //! | `84` | a [`ringleader_core::control::Update`] of the control plane | 3 |
 //!
-//! A query is a [`ringleader_table::Read`], a [`ringleader_table::v2::Read`] after the byte `82`, or a
-//! [`ringleader_table::v3::Read`] after the byte `83`.
+//! A query is a read of version 1, or one of version 2 or 3 after that version's byte.
 //!
 //! * `STATE-1` a replica never skips a committed entry: it stops at one that it cannot decode.
 //! * `STATE-2` the size of an answer never stops a replica.
 
 #![forbid(unsafe_code)]
 
-mod agenda;
 pub mod cluster;
+pub mod codec;
+mod compat;
 pub mod control;
 mod entry;
 mod replicated;
 pub mod routed;
-mod tables;
+mod schedule;
 
-pub use agenda::Agenda;
 pub use entry::{CommandAnswer, ReadAnswer};
 pub use replicated::{NodeState, TableState};
-pub use tables::{NO_OP, VERSION_2_TAG, VERSION_3_TAG, encode_v3, encode_v3_read};
+pub use schedule::WorkSchedule;
+
+#[doc(hidden)]
+pub use codec::{NO_OP, VERSION_2_TAG, VERSION_3_TAG};
+#[doc(hidden)]
+pub use compat::{encode_v3, encode_v3_read};
+#[doc(hidden)]
+pub use schedule::WorkSchedule as Agenda;
 
 #[cfg(test)]
 mod tests;

@@ -1,7 +1,7 @@
 //! The tables behind the [`ReplicatedState`] trait.
 
-use crate::entry::{CommandAnswer, ReadAnswer, encoded, state_error};
-use crate::{Agenda, cluster, control, tables};
+use crate::entry::{CommandAnswer, ReadAnswer, encoded, state_error, unsupported};
+use crate::{WorkSchedule, cluster, codec, control};
 use ringleader_core::group::Membership;
 use ringleader_core::host::GroupId;
 use ringleader_core::ids::LogIndex;
@@ -9,18 +9,20 @@ use ringleader_core::machine::StateMachine;
 use ringleader_replica::{Fork, ReplicatedState, SentState, Staging, StateError};
 use ringleader_storage::engine::{Engine, TreeEngine};
 use ringleader_storage::store::View;
-use ringleader_table::{Answer, Tables};
+use ringleader_table::Tables;
+use ringleader_table::wire::v1;
+use ringleader_wire::Command;
 use ringleader_wire::cluster::Identity;
-use ringleader_wire::limits::COMMAND_LENGTH_MAX;
-use ringleader_wire::{Command, codec};
 
 /// The state of one replica: its tables, and what the log has recorded about the cluster.
+///
+/// A node uses [`NodeState`]. The default engine is that of earlier releases, for programs written against them.
 pub struct TableState<E = TreeEngine> {
     tables: Tables<E>,
     snapshot_part_bytes: usize,
     /// The id under which the node's store knows an engine. Other engines cannot fork.
     view_id: Option<fn(&E) -> u64>,
-    agenda: Option<(GroupId, Agenda)>,
+    schedule: Option<(GroupId, WorkSchedule)>,
 }
 
 /// The state of every replica of a node: tables in a view of the node's store.
@@ -40,22 +42,22 @@ impl NodeState {
 impl<E: Engine> TableState<E> {
     /// The state of these tables. It sends snapshots in parts of about `snapshot_part_bytes`.
     pub fn new(tables: Tables<E>, snapshot_part_bytes: usize) -> Self {
-        Self { tables, snapshot_part_bytes, view_id: None, agenda: None }
+        Self { tables, snapshot_part_bytes, view_id: None, schedule: None }
     }
 
-    /// The same state, which notes in `agenda` when `group` has background work.
+    /// The same state, which notes in `schedule` when `group` has background work.
     #[must_use]
-    pub fn with_agenda(mut self, group: GroupId, agenda: Agenda) -> Self {
-        self.agenda = Some((group, agenda));
+    pub fn with_schedule(mut self, group: GroupId, schedule: WorkSchedule) -> Self {
+        self.schedule = Some((group, schedule));
         self.note_due_work();
         self
     }
 
     fn note_due_work(&mut self) {
-        if let Some((group, agenda)) = &self.agenda
+        if let Some((group, schedule)) = &self.schedule
             && let Some(unix_ms) = self.tables.take_due()
         {
-            agenda.note(*group, unix_ms);
+            schedule.note(*group, unix_ms);
         }
     }
 
@@ -75,14 +77,16 @@ impl<E: Engine> TableState<E> {
     fn answer(&mut self, index: LogIndex, entry: &Command) -> Result<CommandAnswer, StateError> {
         if let [cluster::TAG, content @ ..] = entry.as_bytes() {
             cluster::apply(&mut self.tables, index, content)?;
-            return Ok(CommandAnswer::Applied(Answer::Done));
+            return Ok(CommandAnswer::Applied(v1::Answer::Done));
         }
         if let [control::TAG, content @ ..] = entry.as_bytes() {
             return control::apply(&mut self.tables, index, content);
         }
-        let answer = tables::apply(&mut self.tables, index, entry.as_bytes())?;
+        let command =
+            codec::decode_command(entry.as_bytes()).map_err(|it| unsupported(index, &it))?;
+        let answer = self.tables.execute(index, &command).map_err(state_error::<E>)?;
         self.note_due_work();
-        Ok(answer)
+        Ok(CommandAnswer::new(command.version(), answer))
     }
 }
 
@@ -103,15 +107,17 @@ impl<E: Engine> ReplicatedState for TableState<E> {
     }
 
     fn prefetch(&self, command: &Command) {
-        tables::prefetch(&self.tables, command.as_bytes());
+        if let Ok(command) = codec::decode_command(command.as_bytes()) {
+            self.tables.prefetch_operation(&command.operation);
+        }
     }
 
     fn adds_data(command: &Command) -> bool {
-        tables::operation(command.as_bytes()).is_some_and(|it| it.adds_data())
+        codec::decode_command(command.as_bytes()).is_ok_and(|it| it.operation.adds_data())
     }
 
     fn may_use_reserve(command: &Command) -> bool {
-        tables::operation(command.as_bytes()).is_some_and(|it| it.may_use_reserve())
+        codec::decode_command(command.as_bytes()).is_ok_and(|it| it.operation.may_use_reserve())
     }
 
     fn set_members(&mut self, members: Membership) {
@@ -124,11 +130,18 @@ impl<E: Engine> ReplicatedState for TableState<E> {
     }
 
     fn no_op() -> Option<Command> {
-        codec::encode(&tables::NO_OP, COMMAND_LENGTH_MAX).ok().map(Command::from)
+        Some(codec::no_op())
     }
 
     fn read(&self, query: &Command) -> Result<Command, StateError> {
-        Ok(encoded(&tables::read(&self.tables, query.as_bytes())?, &ReadAnswer::TooLong))
+        let answer = match codec::decode_read(query.as_bytes()) {
+            Ok(read) => {
+                let found = self.tables.lookup_versioned(&read).map_err(state_error::<E>)?;
+                ReadAnswer::new(read.version(), found)
+            }
+            Err(_) => ReadAnswer::NotUnderstood,
+        };
+        Ok(encoded(&answer, &ReadAnswer::TooLong))
     }
 
     fn applied(&self) -> LogIndex {

@@ -1,5 +1,7 @@
 //! The adapter over an engine in memory.
 
+mod versions;
+
 use crate::cluster::raise;
 use crate::entry::encoded;
 use crate::{ReadAnswer, TableState};

@@ -11,6 +11,7 @@
 //!
 //! `docs/format.md` in this crate describes every file byte by byte.
 
+mod compat;
 pub mod disk;
 pub mod engine;
 pub mod store;

@@ -7,11 +7,13 @@
 
 use ringleader_api::{Answer as ApiAnswer, Place, Request, parse};
 use ringleader_core::ids::LogIndex;
-use ringleader_item::{PackedItem, Put, TableDescription, TableId};
+use ringleader_item::{PackedItem, Put, TableDescription, TableId, TableOptions};
 use ringleader_storage::disk::{DirectoryDisk, Disk};
-use ringleader_storage::engine::{MemoryEngine, TreeEngine, TreeOptions};
+use ringleader_storage::engine::MemoryEngine;
 use ringleader_storage::store::{Store, StoreOptions};
-use ringleader_table::{Answer, Command, Found, Read, Tables, v3};
+use ringleader_table::Tables;
+use ringleader_table::request::{Answer, Command, Found, Operation, Read, Session};
+use ringleader_table::wire::v3;
 use rustix::time::{ClockId, clock_gettime};
 use std::hint::black_box;
 use std::sync::Arc;
@@ -58,35 +60,18 @@ fn table() -> TableDescription {
     TableDescription { definition, id: TableId(1), created_unix_ms: 0, expiry_attribute: None }
 }
 
-fn replica() -> Tables<MemoryEngine> {
-    let mut tables = Tables::open(MemoryEngine::new()).expect("memory does not fail");
-    tables.apply(LogIndex(1), &Command::CreateTable(table())).expect("memory does not fail");
-    tables
+fn create() -> Command {
+    Command::new(Operation::CreateTable(Box::new((table(), TableOptions::default()))), 0)
 }
 
-/// What a follower does for a put of two attributes with 100 bytes: from the log's bytes to the tree's delta.
-fn follow() {
-    let directory = tempfile::tempdir().expect("a directory");
-    let disk: Arc<dyn Disk> = Arc::new(DirectoryDisk::open(directory.path()).expect("a directory"));
-    let tree = TreeEngine::open_on(&disk, "tree", TreeOptions::default()).expect("a new tree");
-    let mut tables = Tables::open(tree).expect("a new tree");
-    tables.apply(LogIndex(1), &Command::CreateTable(table())).expect("a table");
-    let wire = bincode::config::legacy();
-    let text = "x".repeat(100);
-    let record = |id: u64| {
-        let put = put(&format!(
-            r#"{{"TableName":"orders","Item":{{"id":{{"S":"user-{id}"}},"text":{{"S":"{text}"}}}}}}"#
-        ));
-        bincode::serde::encode_to_vec(Command::Put(put), wire).expect("encodes")
-    };
-    let records: Vec<Vec<u8>> = (0..KEYS).map(record).collect();
-    let record = |at: u64| &records[usize::try_from(at * 7_919 % KEYS).expect("small")];
-    println!("put of 100 bytes, on a follower");
-    measure("  bytes to command + apply to the tree", |at| {
-        let (command, _) =
-            bincode::serde::decode_from_slice::<Command, _>(record(at), wire).expect("a command");
-        tables.apply(LogIndex(at + 2), &command).expect("the disk works");
-    });
+fn write(put: Put) -> Command {
+    Command::new(Operation::Put(put), 0)
+}
+
+fn replica() -> Tables<MemoryEngine> {
+    let mut tables = Tables::open(MemoryEngine::new()).expect("memory does not fail");
+    tables.execute(LogIndex(1), &create()).expect("memory does not fail");
+    tables
 }
 
 /// What a client session adds to a put on each replica, with 256 concurrent writers.
@@ -102,23 +87,22 @@ fn sessions() {
             let put = put(&format!(
                 r#"{{"TableName":"orders","Item":{{"id":{{"S":"user-{id}"}},"text":{{"S":"{text}"}}}}}}"#
             ));
-            v3::Command::new(Command::Put(put), 0)
+            write(put)
         };
         let mut commands: Vec<_> = (0..KEYS).map(command).collect();
         store.blocking(|| {
             let mut tables = Tables::open(store.view(0)).expect("a new view");
-            tables.apply(LogIndex(1), &Command::CreateTable(table())).expect("a table");
+            tables.execute(LogIndex(1), &create()).expect("a table");
             measure(what, |at| {
                 let command = &mut commands[usize::try_from(at * 7_919 % KEYS).expect("small")];
-                command.session = has_session.then(|| v3::Session::new((at % 256).into(), at + 1));
-                tables.apply_v3(LogIndex(at + 2), command).expect("the disk works");
+                command.session = has_session.then(|| Session::new((at % 256).into(), at + 1));
+                tables.execute(LogIndex(at + 2), command).expect("the disk works");
             });
         });
     }
 }
 
 fn main() {
-    follow();
     sessions();
     let place = Place::default();
     let wire = bincode::config::legacy();
@@ -127,36 +111,38 @@ fn main() {
         println!("{kind}, {} bytes of JSON", put_body(0, rest).len());
         let bodies: Vec<String> = (0..KEYS).map(|id| put_body(id, rest)).collect();
         let body = |at: u64| &bodies[usize::try_from(at % KEYS).expect("small")];
-        let commands: Vec<Command> = bodies.iter().map(|body| Command::Put(put(body))).collect();
+        let commands: Vec<Command> = bodies.iter().map(|body| write(put(body))).collect();
         let command = |at: u64| &commands[usize::try_from(at % KEYS).expect("small")];
-        let encoded = |at: u64| bincode::serde::encode_to_vec(command(at), wire).expect("encodes");
+        let entries: Vec<v3::Command> = commands.iter().cloned().map(Into::into).collect();
+        let entry = |at: u64| &entries[usize::try_from(at % KEYS).expect("small")];
+        let encoded = |at: u64| bincode::serde::encode_to_vec(entry(at), wire).expect("encodes");
         let records: Vec<Vec<u8>> = (0..KEYS).map(encoded).collect();
         let record = |at: u64| &records[usize::try_from(at % KEYS).expect("small")];
 
         let mut tables = replica();
         for id in 0..KEYS {
-            let put = Command::Put(put(&put_body(id, "")));
-            tables.apply(LogIndex(id + 2), &put).expect("memory does not fail");
+            let put = write(put(&put_body(id, "")));
+            tables.execute(LogIndex(id + 2), &put).expect("memory does not fail");
         }
         let first = KEYS + 2;
         measure("  parse", |at| drop(black_box(put(body(at)))));
         measure("  command to bytes", |at| drop(black_box(encoded(at))));
         measure("  bytes to command", |at| {
-            let read = bincode::serde::decode_from_slice::<Command, _>(record(at), wire);
+            let read = bincode::serde::decode_from_slice::<v3::Command, _>(record(at), wire);
             drop(black_box(read));
         });
         measure("  apply in memory", |at| {
-            let answer = tables.apply(LogIndex(first + at), command(at));
+            let answer = tables.execute(LogIndex(first + at), command(at));
             assert!(matches!(answer, Ok(Answer::Written(_))));
         });
         let mut tables = replica();
         for id in 0..KEYS {
-            let put = Command::Put(put(&put_body(id, "")));
-            tables.apply(LogIndex(id + 2), &put).expect("memory does not fail");
+            let put = write(put(&put_body(id, "")));
+            tables.execute(LogIndex(id + 2), &put).expect("memory does not fail");
         }
         measure("  parse + apply + encode", |at| {
-            let command = Command::Put(put(body(at)));
-            let answer = tables.apply(LogIndex(first + at), &command).expect("memory");
+            let command = write(put(body(at)));
+            let answer = tables.execute(LogIndex(first + at), &command).expect("memory");
             let Answer::Written(written) = answer else { panic!("refused") };
             black_box(ApiAnswer::PutItem(written.attributes.into()).encode(&place));
         });
@@ -164,8 +150,8 @@ fn main() {
 
     let mut tables = replica();
     for id in 0..KEYS {
-        let put = Command::Put(put(&put_body(id, "")));
-        tables.apply(LogIndex(id + 2), &put).expect("memory does not fail");
+        let put = write(put(&put_body(id, "")));
+        tables.execute(LogIndex(id + 2), &put).expect("memory does not fail");
     }
     println!("get");
     let bodies: Vec<String> = (0..KEYS)
@@ -182,7 +168,7 @@ fn main() {
     };
     measure("  parse", |at| drop(black_box(get(at))));
     let stored = |at: u64| -> Option<PackedItem> {
-        let found = tables.read(&Read::Item(get(at))).expect("memory does not fail");
+        let found = tables.lookup(&Read::Item(get(at))).expect("memory does not fail");
         let Found::Item { item, .. } = found else { panic!("refused") };
         item
     };

@@ -1,5 +1,5 @@
 //! The state machine that every replica runs over the same log: one committed command in, changes
-//! to an engine and an answer out.
+//! to an engine and an answer out. Start at [`Tables::execute`] and [`Tables::lookup`].
 //!
 //! Everything a command does depends on the command and on what the engine holds, on nothing else:
 //! no clock, no randomness, no configuration (a table's id and creation time come in the command).
@@ -11,78 +11,48 @@
 //! * `TABLE-3` a refused command has no effect;
 //! * `TABLE-4` a call that ends with a pending read has no effect, and can be repeated.
 //!
-//! Modules in reading order:
+//! The modules are layers: each uses only those before it in this list. From `changes` to `tables`, each adds the
+//! methods of its subject to [`Tables`].
 //!
 //! | module | holds |
 //! |---|---|
-//! | [`command`], [`v2`], [`v3`] | commands, reads and their results, in three versions |
-//! | [`catalogue`] | tables as records in the engine |
-//! | `layout`, `record` | where everything else is in the engine, and in which form |
-//! | [`tables`] | the state machine |
-//! | `load`, `prefetch` | reading the engine at the start, and ahead of a command |
-//! | `limits` | bounds on the work and the answer of a command |
-//! | `draft` | what one log entry changes |
-//! | `hooks` | what every access to an item passes |
-//! | `write` | writing an item and its derived records |
-//! | `index_entry` | what an index holds of an item |
-//! | `global_index` | maintenance of global indexes, and their outbox |
-//! | `batch`, `transaction`, `token` | batches, transactions and their request tokens |
-//! | [`changes`] | change records: streams, and the global indexes of partitioned tables |
-//! | [`two_phase`] | transactions that span groups |
-//! | `expiry` | time to live |
-//! | `counts` | how much tables and indexes hold |
-//! | `task` | backfills and deletions that take many commands |
-//! | `maintenance` | which background work is next |
-//! | `floors` | where the live keys of a queue begin |
-//! | `admin`, `update_table` | creating, changing and deleting tables |
-//! | `read` | items, queries, scans |
-//! | `session` | client sessions, for commands that are sent twice |
-//! | [`partition`] | commands and records of tables that span groups |
-//! | `ownership`, `fork` | which tokens a group owns; detaching and splitting |
-//! | `schema`, `recount` | schema changes and counts across partitions |
-//! | `advice` | whether and where to split |
+//! | [`request`] | commands, reads and their results |
+//! | [`wire`] | their three formats, and the conversions |
+//! | `state` | what a group holds in the engine and in memory, and the write batch of one log entry |
+//! | [`changes`] | change records and streams |
+//! | `index` | maintenance of local and global indexes |
+//! | `item` | writing and reading items, batches, queries and scans |
+//! | `transaction` | transactions within a group, and [across groups](two_phase) |
+//! | `background` | expiry, tasks that take many commands, and which of them is next |
+//! | `catalog` | creating, changing and deleting tables |
+//! | [`partition`] | detaching and splitting, schema changes across partitions, split advice |
+//! | [`tables`] | the entry points: opening, executing, reading, snapshots |
+//! | `compat` | superseded interfaces |
 
 #![forbid(unsafe_code)]
 
-mod admin;
-mod advice;
-mod batch;
-pub mod catalogue;
+mod background;
+mod catalog;
 pub mod changes;
-pub mod command;
-mod counts;
-mod draft;
-mod expiry;
-mod floors;
-mod fork;
-mod global_index;
-mod growth;
-mod hooks;
-mod index_entry;
-mod layout;
-mod limits;
-mod load;
-mod maintenance;
-mod ownership;
+mod compat;
+mod index;
+mod item;
 pub mod partition;
-mod prefetch;
-mod read;
-mod record;
-mod recount;
-mod schema;
-mod session;
-mod stop;
+pub mod request;
+mod state;
 pub mod tables;
-mod task;
-mod token;
 mod transaction;
-pub mod two_phase;
-mod update_table;
-pub mod v2;
-pub mod v3;
-mod write;
+pub mod wire;
 
-pub use batch::{check_batch, check_batch_with};
-pub use command::{Answer, Command, Found, Read, Written};
-pub use read::StoredItem;
+pub use item::batch::check_batch_with;
+pub use item::read::StoredItem;
+pub use request::Written;
 pub use tables::{TableError, Tables};
+pub use transaction::two_phase;
+
+#[doc(hidden)]
+pub use compat::{catalogue, check_batch};
+#[doc(hidden)]
+pub use wire::v1::{self as command, Answer, Command, Found, Read};
+#[doc(hidden)]
+pub use wire::{v2, v3};

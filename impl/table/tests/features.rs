@@ -121,7 +121,7 @@ fn sort_keys_are_ordered_by_value_and_tested_by_ranges() {
     assert_eq!(of(Some(between), true), ["-1", "0", "2", "10"]);
 }
 
-/// A page ends with the item that brings it beyond 1 MB, whatever is told of the items.
+/// A page ends with the item that brings it beyond 1 MB, whatever it returns of the items.
 #[test]
 fn a_page_is_a_megabyte_before_filter_and_projection() {
     let mut tables = replica();

@@ -220,7 +220,7 @@ fn reindex(exists: bool) -> Command {
     })
 }
 
-/// `COUNT-1`: what is told of the table and its indexes is what the engine holds of them, also
+/// `COUNT-1`: what is reported of the table and its indexes is what the engine holds of them, also
 /// while they follow, are filled or emptied.
 fn check_counts(
     tables: &Tables<ringleader_storage::engine::MemoryEngine>,
@@ -342,7 +342,7 @@ proptest! {
         prop_assert!(left.keys().all(|key| key[0] == 0 || key[0] == 9), "{:?}", left);
     }
 
-    /// Pages of any length, in both directions, tell each item once and in the order of its key; all
+    /// Pages of any length, in both directions, return each item once and in the order of its key; all
     /// segments together as well.
     #[test]
     fn pages_and_segments_tell_everything_once(

@@ -10,9 +10,9 @@ use crate::oracle::Violation;
 use ringleader_core::changes::Shard;
 use ringleader_core::keyspace::range::Token;
 use ringleader_item::{ChangeRecord, ReturnCapacity, Scan, Select};
-use ringleader_state::routed::Router as _;
+use ringleader_state::routed::Routing as _;
 use ringleader_table::changes::{Found, Read};
-use ringleader_table::{partition, v3};
+use ringleader_table::{partition, request};
 use std::collections::BTreeMap;
 
 /// The value of each key.
@@ -72,14 +72,14 @@ fn check_stream(
 }
 
 async fn read_log(router: &Router, token: Token, read: Read) -> Result<Found, Error> {
-    let found = router.read_at((None, token), &v3::Read::Changes(read)).await?;
-    if let v3::Found::Changes(found) = found { Ok(found) } else { Err(wrong(found)) }
+    let found = router.read_at((None, token), &request::Read::Changes(read)).await?;
+    if let request::Found::Changes(found) = found { Ok(found) } else { Err(wrong(found)) }
 }
 
 async fn shards(router: &Router) -> Result<Vec<Shard>, Error> {
     let found =
-        router.read(HOME, &v3::Read::Changes(Read::Streams { from: None, limit: 1 })).await?;
-    let Some(v3::Found::Changes(Found::Streams(streams))) = &found else {
+        router.read(HOME, &request::Read::Changes(Read::Streams { from: None, limit: 1 })).await?;
+    let Some(request::Found::Changes(Found::Streams(streams))) = &found else {
         return Err(wrong(found));
     };
     let label = streams.first().ok_or_else(|| wrong(&found))?.stream.label;
@@ -136,7 +136,7 @@ async fn index(router: &Router) -> Result<Vec<(u64, i64)>, Error> {
     while let Some((from, progress)) = rest {
         let read = partition::Read::Scan { scan: scan.clone(), from, progress }.into();
         let found = router.read_at((Some(&name), from), &read).await?;
-        let v3::Found::Partition(partition::Found::Page { page, next, .. }) = found else {
+        let request::Found::Partition(partition::Found::Page { page, next, .. }) = found else {
             return Err(wrong(found));
         };
         entries.extend(page.items.iter().flatten().map(table::content));

@@ -12,9 +12,9 @@ use ringleader_core::transaction::TransactionId;
 use ringleader_item::{
     PackedItem, Refusal, Rejection, ReturnCapacity, ReturnMetrics, TransactGet, TransactWrite,
 };
-use ringleader_state::routed::{Ended, Router as _, Transaction, read_in_two_rounds};
+use ringleader_state::routed::{Ended, Routing as _, Transaction, read_in_two_rounds};
 use ringleader_table::partition::Schema;
-use ringleader_table::{Command, Found, Read, v2, v3};
+use ringleader_table::request::{Found, Operation, Read};
 use std::rc::Rc;
 
 pub(super) struct Client {
@@ -40,7 +40,7 @@ impl Client {
     /// Performs operations until none are left.
     pub(super) async fn run(self) -> Result<(), Violation> {
         let table = Box::new((self.schema.description.clone(), self.schema.options.clone()));
-        let created = self.router.write(HOME, v2::Operation::CreateTable(table).into()).await;
+        let created = self.router.write(HOME, Operation::CreateTable(table)).await;
         if created != Err(Refusal::TableExists(table::name()).into()) {
             created?;
         }
@@ -94,7 +94,7 @@ impl Client {
 
     async fn put(&self, key: u64) -> Result<(), Error> {
         let (invoked, value) = (self.invoke(), self.new_value());
-        let put = Command::Put(table::put(key, value)).into();
+        let put = Operation::Put(table::put(key, value));
         match self.router.write_at((&table::name(), None, table::token(key)), &put).await {
             Ok(_) => self.record(invoked, vec![(key, Access::Write(value))]),
             Err(Error::Rejected(Rejection::Locked)) => self.world.count("writes of locked items"),
@@ -104,9 +104,9 @@ impl Client {
     }
 
     pub(super) async fn get(&self, key: u64) -> Result<Option<i64>, Error> {
-        let (invoked, read) = (self.invoke(), Read::Item(table::get(key)).into());
+        let (invoked, read) = (self.invoke(), Read::Item(table::get(key)));
         let found = self.router.read_at((None, table::token(key)), &read).await?;
-        let v3::Found::Base(v2::Found::Base(Found::Item { item, .. })) = found else {
+        let Found::Item { item, .. } = found else {
             return Err(wrong(found));
         };
         let value = value_of(item.as_ref());
@@ -126,8 +126,8 @@ impl Client {
                     read => break read?.0,
                 }
             };
-            match self.router.read(group, &Read::Moment(gets.clone()).into()).await? {
-                Some(v3::Found::Base(v2::Found::Base(Found::Moment { items, .. }))) => break items,
+            match self.router.read(group, &Read::Moment(gets.clone())).await? {
+                Some(Found::Moment { items, .. }) => break items,
                 Some(found) => return Err(wrong(found)),
                 None => {}
             }
@@ -167,8 +167,8 @@ impl Client {
         let fingerprint = request.into();
         while let Some(group) = self.only_group(accesses.iter().map(|(key, _)| *key)) {
             let now_unix_ms = self.world.now() / MS;
-            let command = Command::Transact { write: write.clone(), fingerprint, now_unix_ms };
-            match self.router.write(group, command.into()).await {
+            let operation = Operation::Transact { write: write.clone(), fingerprint, now_unix_ms };
+            match self.router.write(group, operation).await {
                 Ok(None) => continue,
                 Ok(Some(_)) => self.record(invoked, accesses),
                 Err(error) if is_cancelled(&error) => {}

@@ -16,8 +16,11 @@ use ringleader_core::load::SplitPolicy;
 use ringleader_core::quorum::ReplicaSet;
 use ringleader_replica::{Event, Outcome, ReplicatedState};
 use ringleader_state::NodeState;
+use ringleader_state::codec::encode_command;
 use ringleader_state::control::{self, Call};
+use ringleader_table::request;
 use ringleader_wire::Command;
+use ringleader_wire::cluster::FeatureLevel;
 use std::collections::BTreeMap;
 
 const TICK: u64 = 250 * MS;
@@ -40,8 +43,8 @@ enum Then {
 }
 
 /// The planner of one term.
-enum Office {
-    Vacant,
+enum PlannerState {
+    Idle,
     /// It waits for an entry of its own, so that the state is current.
     CatchingUp(Term),
     Loading(Term),
@@ -51,7 +54,7 @@ enum Office {
 
 pub(super) struct Control {
     agent: Agent,
-    office: Office,
+    planning: PlannerState,
     writes: BTreeMap<RequestId, Then>,
 }
 
@@ -59,7 +62,7 @@ impl Control {
     pub(super) fn new(id: NodeId, position: usize, store: u64, incarnation: u64) -> Self {
         let info = NodeInfo::new(store, &format!("zone-{}", position % ZONES));
         let agent = Agent::new(id, info, incarnation);
-        Self { agent, office: Office::Vacant, writes: BTreeMap::new() }
+        Self { agent, planning: PlannerState::Idle, writes: BTreeMap::new() }
     }
 }
 
@@ -67,7 +70,9 @@ impl World {
     pub(super) fn on_tick(&mut self, at: usize) -> Result<(), Violation> {
         self.input((TICK / 2, TICK), at, Input::Tick);
         self.lead(at)?;
-        let Some(leader) = self.leader_of(GroupId::CONTROL) else { return self.propose_birth(at) };
+        let Some(leader) = self.leader_of(GroupId::CONTROL) else {
+            return self.propose_control_group(at);
+        };
         let policy = SplitPolicy::new(self.setup.split_bytes, u64::MAX, 0);
         let Some(process) = &mut self.nodes[at].process else { return Ok(()) };
         let (host, agent) = (&process.host, &mut process.control.agent);
@@ -86,13 +91,13 @@ impl World {
     }
 
     /// The leader of the first home group forks the control group.
-    fn propose_birth(&mut self, at: usize) -> Result<(), Violation> {
+    fn propose_control_group(&mut self, at: usize) -> Result<(), Violation> {
         let founders = self.nodes[..FOUNDERS.into()].iter().map(|node| {
             Some(Member::new(node.id.configured()?, node.id, node.process.as_ref()?.store.id(), 0))
         });
         let Some(members) = founders.collect::<Option<Vec<_>>>() else { return Ok(()) };
-        let roster = child_roster(&members, ReplicaSet::default());
-        let birth = Birth::new(GroupId::CONTROL, roster, self.setup.group.first_members());
+        let peers = child_roster(&members, ReplicaSet::default());
+        let birth = Birth::new(GroupId::CONTROL, peers, self.setup.group.first_members());
         let exists = self.leaders.keys().any(|&(group, _)| group == GroupId::CONTROL);
         if exists || self.leader_of(HOME) != Some(at) {
             return Ok(());
@@ -103,14 +108,17 @@ impl World {
 
     /// Leaders propose their background work, such as the recount after a split.
     fn maintain(&mut self, at: usize) -> Result<(), Violation> {
-        use ringleader_table::{v2, v3};
         let Some(process) = &self.nodes[at].process else { return Ok(()) };
         let due = process.host.groups().filter_map(|group| {
             let replica = process.host.replica(group).filter(|it| it.group().is_leader())?;
-            let read = v2::Read::Maintenance { now_unix_ms: 0 };
-            let found = replica.readable_eventually()?.tables().read_v2(&read).ok()?;
-            let v2::Found::Maintenance(Some(operation)) = found else { return None };
-            Some((group, ringleader_state::encode_v3(&v3::Command::new(operation, 0)).ok()?))
+            let read = request::Read::Maintenance { now_unix_ms: 0 };
+            let found = replica.readable_eventually()?.tables().lookup(&read).ok()?;
+            let request::Found::Maintenance(Some(operation)) = found else { return None };
+            Some((
+                group,
+                encode_command(request::Command::new(operation, 0), FeatureLevel::SUPPORTED)
+                    .ok()?,
+            ))
         });
         let due: Vec<_> = due.collect();
         due.into_iter().try_for_each(|(group, entry)| self.write(at, group, entry, Then::Nothing))
@@ -126,32 +134,35 @@ impl World {
         policy.slots = 6;
         let Some(process) = &mut self.nodes[at].process else { return Ok(()) };
         let replica = process.host.replica(GroupId::CONTROL).filter(|it| it.group().is_leader());
-        let office = &mut process.control.office;
+        let planning = &mut process.control.planning;
         let Some(replica) = replica else {
-            *office = Office::Vacant;
+            *planning = PlannerState::Idle;
             return Ok(());
         };
         let term = replica.group().term();
-        let (entry, then) = match office {
-            Office::CatchingUp(of) if *of == term => return Ok(()),
-            Office::Loading(of) if *of == term => {
+        let (entry, then) = match planning {
+            PlannerState::CatchingUp(of) if *of == term => return Ok(()),
+            PlannerState::Loading(of) if *of == term => {
                 if let Ok(state) = control::load(replica.state()) {
                     let mut planner = Planner::new(state, policy, now);
-                    let roster = process.host.roster(GroupId::CONTROL).cloned().unwrap_or_default();
-                    planner.discover(GroupId::CONTROL, GroupRecord::new(roster, None));
-                    *office = Office::Planning(term, Box::new(planner), false);
+                    let peers = process.host.roster(GroupId::CONTROL).cloned().unwrap_or_default();
+                    planner.discover(GroupId::CONTROL, GroupRecord::new(peers, None));
+                    *planning = PlannerState::Planning(term, Box::new(planner), false);
                 }
                 return Ok(());
             }
-            Office::Planning(of, planner, is_committing) if *of == term => {
+            PlannerState::Planning(of, planner, is_committing) if *of == term => {
                 let Some(plan) = (!*is_committing).then(|| planner.plan(now)).flatten() else {
                     return Ok(());
                 };
                 *is_committing = true;
                 (control::entry(&plan.update).map_err(storage_failed)?, Then::SendOrders(plan))
             }
-            Office::Vacant | Office::CatchingUp(_) | Office::Loading(_) | Office::Planning(..) => {
-                *office = Office::CatchingUp(term);
+            PlannerState::Idle
+            | PlannerState::CatchingUp(_)
+            | PlannerState::Loading(_)
+            | PlannerState::Planning(..) => {
+                *planning = PlannerState::CatchingUp(term);
                 (NodeState::no_op().unwrap_or_default(), Then::Lead(term))
             }
         };
@@ -185,22 +196,22 @@ impl World {
         outcome: &Outcome,
     ) -> bool {
         let Some(process) = &mut self.nodes[at].process else { return false };
-        let Control { agent, office, writes } = &mut process.control;
+        let Control { agent, planning, writes } = &mut process.control;
         match (writes.remove(&id), outcome) {
             (None, _) => return false,
             (Some(Then::Confirm(revision)), Outcome::Done(_)) => agent.confirm(group, revision),
-            (Some(Then::Lead(term)), Outcome::Done(_)) => *office = Office::Loading(term),
+            (Some(Then::Lead(term)), Outcome::Done(_)) => *planning = PlannerState::Loading(term),
             (Some(Then::SendOrders(plan)), Outcome::Done(answer))
                 if control::took_effect(answer) =>
             {
-                if let Office::Planning(_, _, is_committing) = office {
+                if let PlannerState::Planning(_, _, is_committing) = planning {
                     *is_committing = false;
                 }
                 for (node, orders) in plan.orders {
                     self.send(at, node, &Mail::Control(ControlMail::Orders(orders)));
                 }
             }
-            (Some(Then::Lead(_) | Then::SendOrders(_)), _) => *office = Office::Vacant,
+            (Some(Then::Lead(_) | Then::SendOrders(_)), _) => *planning = PlannerState::Idle,
             (Some(Then::Confirm(_) | Then::Nothing), _) => {}
         }
         true
@@ -216,7 +227,7 @@ impl World {
         match mail {
             ControlMail::StartAfresh => process.control.agent.start_afresh(),
             ControlMail::Report(report) => {
-                let Office::Planning(_, planner, _) = &mut process.control.office else {
+                let PlannerState::Planning(_, planner, _) = &mut process.control.planning else {
                     return Ok(());
                 };
                 let node = report.node;

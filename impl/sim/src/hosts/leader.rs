@@ -8,10 +8,10 @@ use ringleader_core::host::GroupId;
 use ringleader_core::keyspace::range::Token;
 use ringleader_core::transaction::{Decision, TransactionId};
 use ringleader_item::{TableId, TableName};
-use ringleader_state::routed::{self, Router as _, Watch};
+use ringleader_state::routed::{self, Routing as _, Watch};
 use ringleader_table::changes::{Batch, Delivery, Found, Operation, Read, Work};
+use ringleader_table::request;
 use ringleader_table::two_phase::Unfinished;
-use ringleader_table::v3;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -31,7 +31,7 @@ struct Leader {
 
 impl routed::Leader<Router> for Leader {
     async fn propose(&self, operation: Operation) -> Result<(), Error> {
-        self.router.write(self.group, v3::Operation::Changes(operation)).await.map(drop)
+        self.router.write(self.group, request::Operation::Changes(operation)).await.map(drop)
     }
 
     async fn read_log(
@@ -40,8 +40,8 @@ impl routed::Leader<Router> for Leader {
         token: Token,
         read: Read,
     ) -> Result<Found, Error> {
-        let found = self.router.read_at((None, token), &v3::Read::Changes(read)).await?;
-        if let v3::Found::Changes(found) = found { Ok(found) } else { Err(wrong(found)) }
+        let found = self.router.read_at((None, token), &request::Read::Changes(read)).await?;
+        if let request::Found::Changes(found) = found { Ok(found) } else { Err(wrong(found)) }
     }
 
     async fn deliveries(&self, batch: Batch) -> Vec<Delivery> {
@@ -90,8 +90,8 @@ impl World {
             let mut watch = watches.remove(&group).unwrap_or_default();
             let stalled = watch.stalled(state.tables().unfinished_transactions(), now);
             memory.watches.insert(group, watch);
-            let read = v3::Read::Changes(Read::Work { until_unix_ms: u64::MAX });
-            due.push((group, stalled, state.tables().read_v3(&read).ok()));
+            let read = request::Read::Changes(Read::Work { until_unix_ms: u64::MAX });
+            due.push((group, stalled, state.tables().lookup(&read).ok()));
         }
         for (group, stalled, found) in due {
             let (owner, world) =
@@ -100,7 +100,7 @@ impl World {
             if !stalled.is_empty() && !self.tasks.has_task_of(owner(Job::Recover)) {
                 self.spawn(owner(Job::Recover), leader().recover(stalled))?;
             }
-            if let Some(v3::Found::Changes(Found::Work(Some(work)))) = found
+            if let Some(request::Found::Changes(Found::Work(Some(work)))) = found
                 && !self.tasks.has_task_of(owner(Job::Feed))
             {
                 self.spawn(owner(Job::Feed), leader().feed(*work))?;

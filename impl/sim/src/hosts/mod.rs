@@ -3,7 +3,7 @@
 //!
 //! The real parts are the host with its replicas, the store, the log, the tables, the control plane's planner
 //! and agents, and the server's code for transactions, their recovery and index feeds. Every fetch, flush and
-//! log write is an event with a delay of its own. Clients route by what refusals tell them, and retry writes in
+//! log write is an event with a delay of its own. Clients learn owners from redirects, and retry writes in
 //! sessions.
 //!
 //! | Module | Contents |

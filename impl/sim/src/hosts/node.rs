@@ -127,7 +127,7 @@ impl Node {
         let Some(mut process) = self.process.take() else { return };
         self.log_disk.crash_after(self.random.below(4));
         self.store_disk.crash_after(self.random.below(20));
-        // Nobody learns the results.
+        // The results are discarded.
         let records = process.in_flight.iter().map(|(stream, record)| (*stream, record));
         let _ = write_groups(&mut process.wal, records);
         let (log, tasks) = (process.wal.reader(), std::mem::take(&mut process.tasks));

@@ -11,12 +11,12 @@ use ringleader_core::keyspace::Owners;
 use ringleader_core::keyspace::range::{KeyRange, Token};
 use ringleader_item::{Get, IndexName, Refusal, Rejection, TableName};
 use ringleader_replica::{Event as Request, Outcome};
+use ringleader_state::codec;
 use ringleader_state::routed::{self, Failure};
-use ringleader_state::{CommandAnswer, ReadAnswer, encode_v3, encode_v3_read};
 use ringleader_table::partition::Placement;
-use ringleader_table::{two_phase, v2, v3};
-use ringleader_wire::limits::ANSWER_LENGTH_MAX;
-use ringleader_wire::{Command, codec};
+use ringleader_table::request::{self, Answer, Found, Operation, Read, Session};
+use ringleader_wire::Command;
+use ringleader_wire::cluster::FeatureLevel;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::pin::pin;
@@ -138,11 +138,10 @@ impl Router {
         Err(Error::Unknown)
     }
 
-    async fn find(&self, group: GroupId, read: &v3::Read) -> Result<v3::Found, Error> {
-        let query = encode_v3_read(read).map_err(wrong)?;
+    async fn find(&self, group: GroupId, read: &Read) -> Result<Found, Error> {
+        let query = codec::encode_read(read, FeatureLevel::SUPPORTED).map_err(wrong)?;
         let answer = self.ask(group, u64::MAX, |id| Request::Read { id, query: query.clone() });
-        let answer = codec::decode(answer.await?.as_bytes(), ANSWER_LENGTH_MAX).map_err(wrong)?;
-        if let ReadAnswer::FoundV3(found) = answer { Ok(*found) } else { Err(wrong(answer)) }
+        codec::decode_found(answer.await?.as_bytes()).map_err(wrong)
     }
 
     fn learn(&self, from: GroupId, placement: &Placement) {
@@ -164,7 +163,7 @@ impl Router {
         (index, token): (Option<&IndexName>, Token),
         send: impl AsyncFn(GroupId) -> Result<Option<T>, Error>,
     ) -> Result<T, Error> {
-        let owner = || routed::Router::owner(self, &table::name(), index, token);
+        let owner = || routed::Routing::owner(self, &table::name(), index, token);
         loop {
             let group = owner();
             if let Some(answer) = send(group).await? {
@@ -180,13 +179,13 @@ impl Router {
     pub(super) async fn read_at(
         &self,
         target: (Option<&IndexName>, Token),
-        read: &v3::Read,
-    ) -> Result<v3::Found, Error> {
-        self.at_owner(target, async |group| routed::Router::read(self, group, read).await).await
+        read: &Read,
+    ) -> Result<Found, Error> {
+        self.at_owner(target, async |group| routed::Routing::read(self, group, read).await).await
     }
 }
 
-impl routed::Router for Router {
+impl routed::Routing for Router {
     type Error = Error;
     type Retries = ();
 
@@ -216,33 +215,28 @@ impl routed::Router for Router {
         cache.owners.get(&Some(index.clone())).map_or_else(|| vec![KeyRange::EVERYTHING], ranges)
     }
 
-    async fn write(
-        &self,
-        group: GroupId,
-        operation: v3::Operation,
-    ) -> Result<Option<v3::Answer>, Error> {
+    async fn write(&self, group: GroupId, operation: Operation) -> Result<Option<Answer>, Error> {
         let mut deadline = u64::MAX;
-        if !matches!(operation, v3::Operation::Base(_)) {
+        if matches!(operation, Operation::Changes(_) | Operation::TwoPhase(_)) {
             self.inject_fault().await;
             deadline = self.world.now() + RETRY_MAX;
         }
         let sequence = self.world.next_number();
         let session = self.world.with(|it| it.sessions.pop()).unwrap_or(sequence.into());
-        let mut command = v3::Command::new(operation, self.world.now() / MS);
-        command.session = Some(v3::Session::new(session, sequence));
-        let command = encode_v3(&command).map_err(wrong)?;
+        let mut command = request::Command::new(operation, self.world.now() / MS);
+        command.session = Some(Session::new(session, sequence));
+        let command = codec::encode_command(command, FeatureLevel::SUPPORTED).map_err(wrong)?;
         // It goes to the same group every time, which knows whether it has applied it.
         let write = |id| Request::Write { id, command: command.clone() };
         let answer = self.ask(group, deadline, write).await;
         self.world.with(|it| it.sessions.push(session));
-        let answer = codec::decode(answer?.as_bytes(), ANSWER_LENGTH_MAX).map_err(wrong)?;
-        let CommandAnswer::AppliedV3(answer) = answer else { return Err(wrong(answer)) };
-        if let v3::Answer::Base(v2::Answer::Moved(redirect)) = &answer {
+        let answer = codec::decode_answer(answer?.as_bytes()).map_err(wrong)?;
+        if let Answer::Moved(redirect) = &answer {
             self.learn(group, &redirect.placement);
             Ok(None)
-        } else if let v3::Answer::Base(v2::Answer::Rejected(rejection)) = answer {
+        } else if let Answer::Rejected(rejection) = answer {
             Err(Error::Rejected(rejection))
-        } else if matches!(answer, v3::Answer::SessionExpired { .. }) {
+        } else if matches!(answer, Answer::SessionExpired { .. }) {
             Err(wrong(answer))
         } else {
             Ok(Some(answer))
@@ -252,25 +246,25 @@ impl routed::Router for Router {
     async fn write_at(
         &self,
         (_, index, token): (&TableName, Option<&IndexName>, Token),
-        operation: &v3::Operation,
-    ) -> Result<v3::Answer, Error> {
+        operation: &Operation,
+    ) -> Result<Answer, Error> {
         self.at_owner((index, token), async |group| self.write(group, operation.clone()).await)
             .await
     }
 
-    async fn read(&self, group: GroupId, read: &v3::Read) -> Result<Option<v3::Found>, Error> {
+    async fn read(&self, group: GroupId, read: &Read) -> Result<Option<Found>, Error> {
         let mut found = self.find(group, read).await?;
-        let (mut again, mut delay) = (two_phase::read_again(read, &found), MS);
+        let (mut again, mut delay) = (read.again(&found), MS);
         while let Some(read) = again {
             self.world.count("waits for a lock");
             self.world.sleep(delay, delay).await;
             found = self.find(group, &read).await?;
-            (again, delay) = (two_phase::read_again(&read, &found), (2 * delay).min(100 * MS));
+            (again, delay) = (read.again(&found), (2 * delay).min(100 * MS));
         }
-        if let v3::Found::Base(v2::Found::Moved(redirect)) = &found {
+        if let Found::Moved(redirect) = &found {
             self.learn(group, &redirect.placement);
             Ok(None)
-        } else if let v3::Found::Base(v2::Found::Rejected(rejection)) = found {
+        } else if let Found::Rejected(rejection) = found {
             Err(Error::Rejected(rejection))
         } else {
             Ok(Some(found))

@@ -287,7 +287,7 @@ impl<S: Scenario> World<S> {
         Ok(())
     }
 
-    /// Who sent an input, if anybody, and what it says.
+    /// The sender of an input, if it has one, and its content.
     fn words(input: &Input<S::Machine>) -> (Option<u8>, String) {
         match input {
             Input::Timer(timer) => (None, format!("timer {timer:?}")),

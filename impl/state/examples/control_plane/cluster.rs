@@ -36,7 +36,7 @@ pub(crate) struct Group {
     last_child: Option<GroupId>,
     /// Writes per second. Each takes one percent of its leader's node.
     writes: u32,
-    /// The slot and the roster version of each replica.
+    /// The slot and the version of the peer list of each replica.
     pub(crate) replicas: BTreeMap<NodeId, (ReplicaId, u64)>,
 }
 
@@ -221,8 +221,8 @@ impl Cluster {
     pub(crate) fn run_until(&mut self, condition: impl Fn(&Self) -> bool) -> u64 {
         let started = self.now;
         while !condition(self) {
-            let patience = (1_000 + self.groups.len() as u64) * SECOND;
-            assert!(self.now - started < patience, "the cluster is stuck: {:?}", self.busy_group());
+            let timeout = (1_000 + self.groups.len() as u64) * SECOND;
+            assert!(self.now - started < timeout, "the cluster is stuck: {:?}", self.busy_group());
             (0..SECOND / ROUND).for_each(|_| self.round());
         }
         (self.now - started) / SECOND

@@ -1,13 +1,13 @@
 //! Drives a [`Coordinator`]: sends each of its steps to the groups that own the parts.
 
 use super::join::join_all;
-use super::{Failure, Router};
+use super::{Failure, Routing};
 use ringleader_core::host::GroupId;
 use ringleader_core::transaction::{Coordinator, Decision, Parts, Step, TransactionId};
 use ringleader_item::{TableId, TableName};
 use ringleader_table::partition::token_of;
+use ringleader_table::request;
 use ringleader_table::two_phase::{Answer, Location, Operation, RequestToken};
-use ringleader_table::{v2, v3};
 use std::collections::BTreeMap;
 
 /// One attempt of a write transaction, as its coordinator or its recovery sees it.
@@ -22,8 +22,8 @@ pub struct Transaction {
     pub(super) holder: Option<GroupId>,
 }
 
-fn own_answer<R: Router>(answer: v3::Answer) -> Result<Answer, R::Error> {
-    let v3::Answer::TwoPhase(answer) = answer else {
+fn own_answer<R: Routing>(answer: request::Answer) -> Result<Answer, R::Error> {
+    let request::Answer::TwoPhase(answer) = answer else {
         return Err(R::error(Failure::NotUnderstood));
     };
     Ok(answer)
@@ -40,35 +40,35 @@ enum Destination<'t> {
 }
 
 impl<'t> Destination<'t> {
-    fn of(router: &impl Router, Location { table, id, key, .. }: &'t Location) -> Self {
+    fn of(router: &impl Routing, Location { table, id, key, .. }: &'t Location) -> Self {
         if router.cached_table(table).is_some_and(|cached| cached != *id) {
             return Self::Home(table, *id);
         }
         Self::Owner(router.owner(table, None, token_of(key)))
     }
 
-    /// Returns as [`Router::write`]. A table that is gone answers [`Answer::OtherTable`]: its locks went with it.
-    async fn write<R: Router>(
+    /// Returns as [`Routing::write`]. A table that is gone answers [`Answer::OtherTable`]: its locks went with it.
+    async fn write<R: Routing>(
         self,
         router: &R,
         operation: Operation,
-    ) -> Result<Option<v3::Answer>, R::Error> {
+    ) -> Result<Option<request::Answer>, R::Error> {
         let group = match self {
             Self::Owner(group) => group,
             Self::Home(name, id) if table_id(router, name).await? == Some(id) => {
                 router.check_map(name).await;
                 router.home(name)
             }
-            Self::Home(..) => return Ok(Some(v3::Answer::TwoPhase(Answer::OtherTable))),
+            Self::Home(..) => return Ok(Some(request::Answer::TwoPhase(Answer::OtherTable))),
         };
-        router.write(group, v3::Operation::TwoPhase(operation)).await
+        router.write(group, request::Operation::TwoPhase(operation)).await
     }
 }
 
 /// The table that has a name now.
-async fn table_id<R: Router>(router: &R, name: &TableName) -> Result<Option<TableId>, R::Error> {
-    match router.read(router.home(name), &v2::Read::Table(name.clone()).into()).await {
-        Ok(Some(v3::Found::Base(v2::Found::Table(table)))) => Ok(Some(table.description().id)),
+async fn table_id<R: Routing>(router: &R, name: &TableName) -> Result<Option<TableId>, R::Error> {
+    match router.read(router.home(name), &request::Read::Table(name.clone())).await {
+        Ok(Some(request::Found::Table(table))) => Ok(Some(table.description().id)),
         Ok(_) => Err(R::error(Failure::NotUnderstood)),
         Err(error) if R::is_table_missing(&error) => Ok(None),
         Err(error) => Err(error),
@@ -82,7 +82,7 @@ impl Transaction {
 
     /// Sends each group the operation for its parts, all at once, and follows redirects. Returns the answer for
     /// each part.
-    pub(super) async fn send<R: Router>(
+    pub(super) async fn send<R: Routing>(
         &self,
         router: &R,
         mut waiting: Parts,
@@ -118,7 +118,7 @@ impl Transaction {
     }
 
     /// Takes the steps that follow the prepares, up to the deletion of the commit record.
-    pub(super) async fn decide_and_finish<R: Router>(
+    pub(super) async fn decide_and_finish<R: Routing>(
         &mut self,
         router: &R,
     ) -> Result<(), R::Error> {
@@ -126,6 +126,10 @@ impl Transaction {
         if let Step::Decide(proposal) = self.coordinator.step() {
             let (decision, finished);
             (decision, finished, unix_ms) = self.decide(router, proposal).await?;
+            debug_assert!(
+                finished.iter().all(|part| part < self.items.len()),
+                "TXN-1: an unknown part is finished"
+            );
             self.coordinator.decided(decision, finished);
         }
         if let Step::Finish(parts, decision) = self.coordinator.step() {
@@ -140,12 +144,17 @@ impl Transaction {
                 self.coordinator.finished(parts);
             }
         }
+        let step = self.coordinator.step();
+        assert!(
+            !matches!(step, Step::Decide(_) | Step::Finish(..)),
+            "TXN-1: a part is left at {step:?}"
+        );
         Ok(())
     }
 
     /// The outcome, the parts that are finished, and the time of a commit. While the primary's table is being
     /// deleted the error is that it is missing, and a partition that cannot be routed to may hold a commit record.
-    async fn decide<R: Router>(
+    async fn decide<R: Routing>(
         &self,
         router: &R,
         proposal: Decision,
@@ -156,7 +165,8 @@ impl Transaction {
         if answer == Answer::OtherTable {
             // A later table of that name may have answered. Only the home group knows about the primary's.
             let table = &self.items[0].table;
-            let of_home = router.write(router.home(table), v3::Operation::TwoPhase(decide)).await?;
+            let of_home =
+                router.write(router.home(table), request::Operation::TwoPhase(decide)).await?;
             let stale = || R::error(Failure::StaleMap(format!("the table {table}")));
             answer = own_answer::<R>(of_home.ok_or_else(stale)?)?;
         }
@@ -170,19 +180,21 @@ impl Transaction {
     }
 
     /// Deletes the commit record, if that is the next step. After a failure, recovery deletes it.
-    pub async fn forget(&self, router: &impl Router) {
+    pub async fn forget(&self, router: &impl Routing) {
         if self.coordinator.step() == Step::Forget {
+            let decision = self.coordinator.decision();
+            debug_assert_eq!(decision, Some(Decision::Commit), "TXN-1: only a commit has a record");
             let forget = Operation::Forget { transaction: self.id, primary: self.items[0].clone() };
             let _ = self.ask_primary(router, forget).await;
         }
     }
 
-    async fn ask_primary<R: Router>(
+    async fn ask_primary<R: Routing>(
         &self,
         router: &R,
         operation: Operation,
     ) -> Result<Answer, R::Error> {
-        let operation = v3::Operation::TwoPhase(operation);
+        let operation = request::Operation::TwoPhase(operation);
         if let Some(holder) = self.holder
             && let Some(answer) = router.write(holder, operation.clone()).await?
         {

@@ -4,18 +4,18 @@
 //! command may be repeated, so a step can end anywhere and a deposed leader does no harm.
 
 use super::join::join_all;
-use super::{Failure, Router};
+use super::{Failure, Routing};
 use ringleader_core::changes::Handover;
 use ringleader_core::keyspace::range::Token;
 use ringleader_item::{TableId, TableName};
 use ringleader_table::changes::{Answer, Batch, Delivery, Found, Operation, Read, Work};
-use ringleader_table::v3;
+use ringleader_table::request;
 
 /// Index partitions that one group writes to at the same time.
 const FAN_OUT_MAX: usize = 32;
 
 /// What the leader of a table partition needs beside a router of type `R`.
-pub trait Leader<R: Router> {
+pub trait Leader<R: Routing> {
     /// Has an operation committed in the partition.
     fn propose(&self, operation: Operation) -> impl Future<Output = Result<(), R::Error>>;
 
@@ -35,7 +35,7 @@ pub trait Leader<R: Router> {
 ///
 /// # Errors
 /// When a group fails. The step may be repeated.
-pub async fn feed_indexes<R: Router>(
+pub async fn feed_indexes<R: Routing>(
     router: &R,
     leader: &impl Leader<R>,
     mut work: Work,
@@ -56,7 +56,8 @@ pub async fn feed_indexes<R: Router>(
     // The home group learns which indexes this partition has backfilled.
     for index in work.filled {
         let filled = Operation::Filled { index: index.clone(), range: work.range };
-        let answer = router.write(router.home(&work.name), v3::Operation::Changes(filled)).await?;
+        let answer =
+            router.write(router.home(&work.name), request::Operation::Changes(filled)).await?;
         answer.ok_or_else(|| R::error(Failure::NotUnderstood))?;
         leader.propose(Operation::Reported(index)).await?;
     }
@@ -64,7 +65,7 @@ pub async fn feed_indexes<R: Router>(
 }
 
 /// Lets the right half of a split begin to deliver, if its parent has delivered all that came before.
-async fn take_over<R: Router>(
+async fn take_over<R: Routing>(
     leader: &impl Leader<R>,
     work: &Work,
     handover: Handover,
@@ -79,7 +80,7 @@ async fn take_over<R: Router>(
 }
 
 /// Has deliveries applied in every index partition that they concern.
-async fn deliver<R: Router>(
+async fn deliver<R: Routing>(
     router: &R,
     table: &TableName,
     deliveries: Vec<Delivery>,
@@ -98,15 +99,15 @@ async fn deliver<R: Router>(
 }
 
 /// Delivers to what was one index partition when the map was cached.
-async fn deliver_part<R: Router>(
+async fn deliver_part<R: Routing>(
     router: &R,
     table: &TableName,
     mut part: Delivery,
 ) -> Result<(), R::Error> {
     while !part.updates.is_empty() {
         let target = (table, Some(&part.index.name), part.covered.first());
-        let operation = v3::Operation::Changes(Operation::Deliver(part.clone()));
-        let v3::Answer::Changes(Answer::Delivered(owned)) =
+        let operation = request::Operation::Changes(Operation::Deliver(part.clone()));
+        let request::Answer::Changes(Answer::Delivered(owned)) =
             router.write_at(target, &operation).await?
         else {
             // The index is deleted and this partition will hear of it, or the map is that of an earlier index.

@@ -1,6 +1,6 @@
 //! Work that takes requests to several groups: transactions, their recovery, and feeding global indexes.
 //!
-//! These are futures without a runtime, a clock or randomness. They reach groups through a [`Router`], so the
+//! These are futures without a runtime, a clock or randomness. They reach groups through [`Routing`], so the
 //! server runs them on tokio and the simulator in virtual time. Any of them may be dropped at any point.
 //!
 //! | module | holds |
@@ -25,10 +25,13 @@ pub use read::read_in_two_rounds;
 pub use recovery::{Watch, recover};
 pub use write::Ended;
 
+#[doc(hidden)]
+pub use crate::compat::Router;
+
 use ringleader_core::host::GroupId;
 use ringleader_core::keyspace::range::{KeyRange, Token};
 use ringleader_item::{Get, IndexName, Refusal, TableId, TableName};
-use ringleader_table::v3;
+use ringleader_table::request::{Answer, Found, Operation, Read};
 
 /// Why work has failed, if no group has refused it.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -45,8 +48,8 @@ pub enum Failure {
     StaleMap(String),
 }
 
-/// A cached map of partitions, and the way to their groups.
-pub trait Router {
+/// A router: a cached map of partitions, and the way to their groups.
+pub trait Routing {
     /// Why a request has failed.
     type Error: From<Refusal>;
     /// The redirects that one request has followed.
@@ -81,22 +84,22 @@ pub trait Router {
     fn write(
         &self,
         group: GroupId,
-        operation: v3::Operation,
-    ) -> impl Future<Output = Result<Option<v3::Answer>, Self::Error>>;
+        operation: Operation,
+    ) -> impl Future<Output = Result<Option<Answer>, Self::Error>>;
 
     /// The same in the group that owns a token of a table or of its global index. It follows redirects.
     fn write_at(
         &self,
         target: (&TableName, Option<&IndexName>, Token),
-        operation: &v3::Operation,
-    ) -> impl Future<Output = Result<v3::Answer, Self::Error>>;
+        operation: &Operation,
+    ) -> impl Future<Output = Result<Answer, Self::Error>>;
 
-    /// A strong read, which waits for locks. Returns as [`Router::write`].
+    /// A strong read, which waits for locks. Returns as [`Routing::write`].
     fn read(
         &self,
         group: GroupId,
-        read: &v3::Read,
-    ) -> impl Future<Output = Result<Option<v3::Found>, Self::Error>>;
+        read: &Read,
+    ) -> impl Future<Output = Result<Option<Found>, Self::Error>>;
 
     /// Waits before the attempt that follows a redirect. An error ends the request.
     fn back_off(

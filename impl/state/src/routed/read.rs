@@ -2,14 +2,14 @@
 //! [`Validation`]. Without concurrent writes that is one more round.
 
 use super::join::join_all;
-use super::{Failure, Router};
+use super::{Failure, Routing};
 use ringleader_core::host::GroupId;
 use ringleader_core::transaction::{TransactionId, Validation};
 use ringleader_item::limits::TRANSACTION_SIZE_MAX;
 use ringleader_item::{CancellationReason, Consumed, PackedItem, Refusal, TransactGet};
 use ringleader_table::partition::token_of;
-use ringleader_table::two_phase::{Found, ItemState, Location, Read};
-use ringleader_table::v3;
+use ringleader_table::request::{self, Read};
+use ringleader_table::two_phase::{Found, ItemState, Location};
 use std::collections::BTreeMap;
 
 /// Attempts that writes may spoil before the transaction is cancelled. With the router's pauses they outlast the
@@ -37,7 +37,7 @@ type Items = (Vec<Option<PackedItem>>, Vec<Consumed>);
 ///
 /// # Errors
 /// When writes spoil every attempt, the items are too large, or a group fails.
-pub async fn read_in_two_rounds<R: Router>(
+pub async fn read_in_two_rounds<R: Routing>(
     router: &R,
     gets: &TransactGet,
 ) -> Result<(Vec<Option<PackedItem>>, Vec<Consumed>), R::Error> {
@@ -66,7 +66,7 @@ pub async fn read_in_two_rounds<R: Router>(
     }
 }
 
-fn shares(router: &impl Router, all: &TransactGet) -> Vec<Share> {
+fn shares(router: &impl Routing, all: &TransactGet) -> Vec<Share> {
     let mut shares: BTreeMap<GroupId, Vec<usize>> = BTreeMap::new();
     for (at, get) in all.gets.iter().enumerate() {
         shares.entry(router.owner_of_get(get)).or_default().push(at);
@@ -75,7 +75,7 @@ fn shares(router: &impl Router, all: &TransactGet) -> Vec<Share> {
 }
 
 /// Reads the stored items. `None` if the map was stale.
-async fn observe<R: Router>(
+async fn observe<R: Routing>(
     router: &R,
     gets: &TransactGet,
     shares: &mut [Share],
@@ -98,7 +98,7 @@ async fn observe<R: Router>(
 }
 
 /// The positions of the items that spoil the attempt. `None` if the map was stale.
-async fn validate<R: Router>(
+async fn validate<R: Routing>(
     router: &R,
     gets: &TransactGet,
     mut shares: Vec<Share>,
@@ -135,7 +135,7 @@ async fn validate<R: Router>(
 
 /// The state of each item. Unless `by_item`, or at a leader of an earlier release, one changed or locked item makes
 /// all of its group count as written.
-async fn check<R: Router>(
+async fn check<R: Routing>(
     router: &R,
     gets: &TransactGet,
     shares: &[Share],
@@ -168,7 +168,7 @@ async fn check<R: Router>(
 }
 
 /// False only if the owner of every primary says that it has no commit record.
-async fn may_any_be_committed<R: Router>(
+async fn may_any_be_committed<R: Routing>(
     router: &R,
     writers: BTreeMap<TransactionId, Location>,
 ) -> bool {
@@ -181,13 +181,13 @@ async fn may_any_be_committed<R: Router>(
 }
 
 /// Asks all groups at once. `None` if the map was stale.
-async fn round<R: Router>(
+async fn round<R: Routing>(
     router: &R,
     reads: impl Iterator<Item = (GroupId, Read)>,
 ) -> Result<Option<Vec<Found>>, R::Error> {
     let reads = reads.map(|(group, read)| async move {
-        match router.read(group, &v3::Read::TwoPhase(read)).await? {
-            Some(v3::Found::TwoPhase(found)) => Ok(Some(found)),
+        match router.read(group, &read).await? {
+            Some(request::Found::TwoPhase(found)) => Ok(Some(found)),
             Some(_) => Err(R::error(Failure::NotUnderstood)),
             None => Ok(None),
         }

@@ -2,7 +2,7 @@
 //! commit records that it holds. Taking over from a coordinator that is only slow is safe too.
 
 use super::join::join_all;
-use super::{Router, Transaction};
+use super::{Routing, Transaction};
 use ringleader_core::host::GroupId;
 use ringleader_core::transaction::{Coordinator, Decision, TransactionId};
 use ringleader_table::two_phase::Unfinished;
@@ -33,7 +33,7 @@ impl Watch {
 }
 
 /// Finishes transactions that were found in `group`. Returns the outcome of each, or why it has to wait.
-pub async fn recover<R: Router>(
+pub async fn recover<R: Routing>(
     router: &R,
     group: GroupId,
     stalled: BTreeMap<TransactionId, Unfinished>,
@@ -46,7 +46,7 @@ pub async fn recover<R: Router>(
     outcomes
 }
 
-async fn take_over<R: Router>(
+async fn take_over<R: Routing>(
     router: &R,
     group: GroupId,
     id: TransactionId,

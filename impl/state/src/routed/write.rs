@@ -1,6 +1,6 @@
-//! One attempt of a write transaction over several groups: the prepares, and what its client is told.
+//! One attempt of a write transaction over several groups: the prepares, and the result for its client.
 
-use super::{Failure, Router, Transaction};
+use super::{Failure, Routing, Transaction};
 use ringleader_core::transaction::{Coordinator, Decision, Parts, Step, TransactionId};
 use ringleader_item::{
     CancellationReason, Consumed, ItemCollection, Refusal, TableName, TransactWrite,
@@ -23,7 +23,7 @@ pub enum Ended {
 }
 
 /// The answers to the prepares of one attempt.
-struct Votes<R: Router> {
+struct Votes<R: Routing> {
     consumed: Vec<Consumed>,
     collections: BTreeMap<TableName, Vec<ItemCollection>>,
     /// By part. Empty unless a part is cancelled.
@@ -34,7 +34,7 @@ struct Votes<R: Router> {
     error: Option<R::Error>,
 }
 
-impl<R: Router> Votes<R> {
+impl<R: Routing> Votes<R> {
     fn new() -> Self {
         let (consumed, collections, reasons) = Default::default();
         Self { consumed, collections, reasons, is_repeated: false, again: None, error: None }
@@ -103,7 +103,7 @@ impl Transaction {
     ///
     /// # Errors
     /// When it is cancelled or refused, or its outcome is unknown.
-    pub async fn run<R: Router>(
+    pub async fn run<R: Routing>(
         &mut self,
         router: &R,
         write: &TransactWrite,

@@ -32,22 +32,26 @@
 //! ```
 
 mod caught;
+pub(crate) mod checksum;
+pub(crate) mod delta;
 mod memory;
 pub(crate) mod on_disk;
+mod order;
 pub(crate) mod snapshot;
-mod tree;
 
 use std::ops::Bound;
 
 pub use caught::caught;
 pub use memory::{MemoryEngine, MemoryError, MemorySnapshot};
 pub use snapshot::{Part, PartError};
-pub use tree::{Flushing, TreeEngine, TreeError, TreeOptions, TreeSnapshot};
-pub(crate) use tree::{checksum, delta};
+
+#[doc(hidden)]
+pub use crate::compat::tree::{Flushing, TreeEngine, TreeError, TreeOptions, TreeSnapshot};
 
 /// The former name of [`Flushing`]. Unlike a type alias, a re-export lets programs import the variants.
 #[deprecated(note = "renamed to `Flushing`")]
-pub use tree::Flushing as Folding;
+#[doc(hidden)]
+pub use crate::compat::tree::Flushing as Folding;
 
 /// One change to a key.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -245,7 +249,7 @@ pub enum StageError<E> {
 }
 
 /// Whether no key can lie in a range; the ordered maps below panic on some of these.
-fn is_empty(range: (Bound<&[u8]>, Bound<&[u8]>)) -> bool {
+pub(crate) fn is_empty(range: (Bound<&[u8]>, Bound<&[u8]>)) -> bool {
     match range {
         (Bound::Included(start), Bound::Included(end)) => start > end,
         (

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 /// A paced thread syncs after this many bytes. A flush writes hundreds of megabytes; with one sync at the
 /// end, the log's next write would queue behind all of them. A smaller value shortens the log's wait and
-/// lengthens the flush (`benches/checkpoint.rs`).
+/// lengthens the flush.
 const UNSYNCED_MAX: u64 = 64 << 10;
 
 thread_local! {
@@ -96,7 +96,7 @@ mod tests {
         let half = vec![1; usize::try_from(UNSYNCED_MAX).unwrap()];
         file.write(0, &half).unwrap();
         let _paced = Paced::begin();
-        // The next write that waits for the disk: redb may not tell anybody of this.
+        // The next write that waits for the disk: redb may not report this.
         disk.fail_at(Fault::Operation(disk.operations() + 1));
         assert!(file.write(UNSYNCED_MAX, &half).is_err());
         assert!(file.sync_data().is_err(), "the disk would say that all is well");

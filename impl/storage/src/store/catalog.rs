@@ -43,7 +43,7 @@ pub(super) struct Staged {
     pub(super) finished: Option<(u64, u64)>,
 }
 
-/// An installation whose caller has not yet been told that it is done.
+/// An installation whose completion has not been reported to its caller yet.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Installing {
     /// The store version that makes it durable.

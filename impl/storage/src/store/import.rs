@@ -7,8 +7,9 @@ use std::sync::Arc;
 
 use super::error::{Result, StoreError};
 use super::view::View;
+use crate::compat::tree::{Flushing, TreeEngine, TreeError, TreeOptions};
 use crate::disk::Disk;
-use crate::engine::{Engine, Flushing, Snapshot, StageError, TreeEngine, TreeError, TreeOptions};
+use crate::engine::{Engine, Snapshot, StageError};
 
 const PART_BYTES: usize = 1 << 20;
 

@@ -78,7 +78,7 @@ use self::working_set::WORKING_SET_BYTES;
 use crate::disk::{Disk, Volume};
 
 /// The format version that this release writes. Versions 1 and 2 are those of
-/// [`TreeEngine`](crate::engine::TreeEngine).
+/// earlier releases, which [`View::import_tree`] reads.
 pub const FORMAT_VERSION: u64 = 3;
 
 /// The name of the file of a store on a [`Disk`].

@@ -333,7 +333,7 @@ impl Store {
         Err(StoreError::Pending)
     }
 
-    /// Keeps a blocking bulk load within the memory budget, since nobody runs jobs for it.
+    /// Keeps a blocking bulk load within the memory budget, since no jobs run for it.
     pub(super) fn make_room(&self) -> Result<()> {
         if !(self.is_blocking() && self.is_full()) {
             return Ok(());

@@ -11,7 +11,7 @@ pub(super) struct Blocks {
     start: usize,
     /// How many bytes there are.
     length: usize,
-    /// How many there ever were that somebody wrote into: those behind are zero.
+    /// How many blocks were ever written. Those behind them are zero.
     used: usize,
 }
 
@@ -43,7 +43,7 @@ impl Blocks {
         let padding = self.length.next_multiple_of(ALIGNMENT) - self.length;
         let used = self.used;
         self.extend_zeroed(padding);
-        // Nobody writes into these.
+        // These are never written.
         self.used = used;
     }
 

@@ -335,7 +335,7 @@ impl Drop for Wal {
     /// Waits for the background thread, so that the directory does not change after the log is closed.
     fn drop(&mut self) {
         if let Some(thread) = self.ahead.take() {
-            // Whatever it failed at, nobody needs its segment now; the next open looks for itself.
+            // Its segment is not needed now, whatever failed. The next open checks it.
             drop(thread.join());
         }
     }

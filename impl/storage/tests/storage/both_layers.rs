@@ -93,9 +93,9 @@ fn ensure(holds: bool, otherwise: &str) -> Fallible {
     if holds { Ok(()) } else { Err(otherwise.into()) }
 }
 
-/// What a process was told before it ended, as indexes of entries.
+/// What was acknowledged to a process before it ended, as indexes of entries.
 #[derive(Clone, Copy, Debug, Default)]
-struct Told {
+struct Promises {
     appended: u64,
     acknowledged: u64,
     checkpointed: u64,
@@ -117,15 +117,16 @@ impl Store {
         Ok(Self { wal, tree, positions: positions.collect::<Result<_, _>>()? })
     }
 
-    fn step(&mut self, step: Step, told: &mut Told) -> Fallible {
+    fn step(&mut self, step: Step, promises: &mut Promises) -> Fallible {
         match step {
             Commit(count) => {
                 for _ in 0..count {
-                    told.appended += 1;
-                    self.positions.insert(told.appended, self.wal.append(1, &entry(told.appended)));
+                    promises.appended += 1;
+                    self.positions
+                        .insert(promises.appended, self.wal.append(1, &entry(promises.appended)));
                 }
                 self.wal.commit()?;
-                told.acknowledged = told.appended;
+                promises.acknowledged = promises.appended;
             }
             Apply => {
                 for (&index, &lsn) in self.positions.range(self.tree.applied() + 1..) {
@@ -141,20 +142,20 @@ impl Store {
                 }
             }
         }
-        told.checkpointed = self.tree.checkpointed()?;
+        promises.checkpointed = self.tree.checkpointed()?;
         Ok(())
     }
 
-    /// Opens both layers, replays the log and checks all that was told. What it finds is told, too.
-    fn recover(disk: &SimulatedDisk, told: &mut Told) -> Fallible<Self> {
+    /// Opens both layers, replays the log and checks all that was acknowledged. What it finds counts as acknowledged.
+    fn recover(disk: &SimulatedDisk, promises: &mut Promises) -> Fallible<Self> {
         let mut store = Self::open(disk)?;
         let last = store.positions.keys().next_back().copied().unwrap_or(0);
-        ensure(last >= told.acknowledged, "an acknowledged entry is lost")?;
-        ensure([told.acknowledged, told.appended].contains(&last), "a group is not whole")?;
-        ensure(store.tree.applied() >= told.checkpointed, "a checkpoint is lost")?;
+        ensure(last >= promises.acknowledged, "an acknowledged entry is lost")?;
+        ensure([promises.acknowledged, promises.appended].contains(&last), "a group is not whole")?;
+        ensure(store.tree.applied() >= promises.checkpointed, "a checkpoint is lost")?;
         store.compare(store.tree.applied())?;
-        (told.appended, told.acknowledged) = (last, last);
-        store.step(Apply, told)?;
+        (promises.appended, promises.acknowledged) = (last, last);
+        store.step(Apply, promises)?;
         store.compare(last)?;
         Ok(store)
     }
@@ -176,9 +177,9 @@ impl Store {
 }
 
 /// Runs the script until something fails, and closes both layers.
-fn run(disk: &SimulatedDisk, told: &mut Told) -> Fallible {
+fn run(disk: &SimulatedDisk, promises: &mut Promises) -> Fallible {
     let mut store = Store::open(disk)?;
-    script().into_iter().try_for_each(|step| store.step(step, told))
+    script().into_iter().try_for_each(|step| store.step(step, promises))
 }
 
 /// What power losses leave: all images, or that with no unsynced write and three random ones. The
@@ -215,13 +216,13 @@ fn power_losses(disk: &SimulatedDisk, seed: u64) -> Vec<SimulatedDisk> {
 }
 
 /// Recovers, relies on what was found by trimming and writing, loses power, and recovers again.
-fn check(disk: &SimulatedDisk, mut told: Told) -> Fallible {
-    let mut store = Store::recover(disk, &mut told)?;
-    store.step(Trim, &mut told)?;
-    store.step(Commit(1), &mut told)?;
+fn check(disk: &SimulatedDisk, mut promises: Promises) -> Fallible {
+    let mut store = Store::recover(disk, &mut promises)?;
+    store.step(Trim, &mut promises)?;
+    store.step(Commit(1), &mut promises)?;
     store.kill(disk);
     disk.lose_power(&mut |_| 0);
-    Store::recover(disk, &mut told).map_err(|it| format!("second recovery: {it}"))?.kill(disk);
+    Store::recover(disk, &mut promises).map_err(|it| format!("second recovery: {it}"))?.kill(disk);
     Ok(())
 }
 
@@ -229,14 +230,14 @@ fn check(disk: &SimulatedDisk, mut told: Told) -> Fallible {
 fn matrix(strike: impl Fn(&SimulatedDisk, u64)) -> usize {
     let mut checked = 0;
     for point in 0..POINTS {
-        let (disk, mut told) = (SimulatedDisk::new(), Told::default());
+        let (disk, mut promises) = (SimulatedDisk::new(), Promises::default());
         strike(&disk, point);
-        let ended = run(&disk, &mut told);
+        let ended = run(&disk, &mut promises);
         disk.restart();
         let losses = power_losses(&disk, point);
         for (image, disk) in [disk].into_iter().chain(losses).enumerate() {
-            if let Err(error) = check(&disk, told) {
-                panic!("point {point}, image {image}: {error}; {told:?}, ended with {ended:?}");
+            if let Err(error) = check(&disk, promises) {
+                panic!("point {point}, image {image}: {error}; {promises:?}, ended with {ended:?}");
             }
             checked += 1;
         }
@@ -247,13 +248,13 @@ fn matrix(strike: impl Fn(&SimulatedDisk, u64)) -> usize {
 
 #[test]
 fn the_script_flushes_trims_and_reuses_segments() {
-    let (disk, mut told) = (SimulatedDisk::new(), Told::default());
+    let (disk, mut promises) = (SimulatedDisk::new(), Promises::default());
     let mut store = Store::open(&disk).unwrap();
     let (mut flushes, mut reused) = (0, 0);
     for step in script() {
-        let (names, before) = (disk.list().unwrap(), told.checkpointed);
-        store.step(step, &mut told).unwrap();
-        flushes += usize::from(matches!(step, Apply) && told.checkpointed > before);
+        let (names, before) = (disk.list().unwrap(), promises.checkpointed);
+        store.step(step, &mut promises).unwrap();
+        flushes += usize::from(matches!(step, Apply) && promises.checkpointed > before);
         // A commit takes a name away only by renaming a trimmed segment.
         let is_gone = names.iter().any(|name| disk.open(name).is_err());
         reused += usize::from(matches!(step, Commit(_)) && is_gone);

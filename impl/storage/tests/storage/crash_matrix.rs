@@ -19,7 +19,7 @@ const PAYLOAD_LENGTH: usize = 600;
 
 type Payload = Vec<u8>;
 
-/// What a run was told before it ended.
+/// What was acknowledged to a run before it ended.
 #[derive(Debug, Default)]
 struct Run {
     /// Whether the log's creation was acknowledged.

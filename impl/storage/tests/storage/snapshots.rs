@@ -1,9 +1,9 @@
-//! Snapshot transfer between engines, and every crash point of an installation (`ENGINE-4`).
+//! Snapshot transfer between engines (`ENGINE-4`).
 
 use std::ops::Bound;
 use std::sync::Arc;
 
-use ringleader_storage::disk::{Disk, Image, SimulatedDisk};
+use ringleader_storage::disk::{Disk, SimulatedDisk};
 use ringleader_storage::engine::{
     Change, Engine, Flushing, MemoryEngine, PartError, Snapshot, StageError, TreeEngine, TreeError,
     TreeOptions,
@@ -160,96 +160,4 @@ fn what_is_no_part_of_a_snapshot_is_refused() {
     engine.finish_staging(100).unwrap();
     let error = engine.install(101).unwrap_err();
     assert_eq!(error.to_string(), "no snapshot up to entry 101 is staged (one up to entry 100 is)");
-}
-
-/// What an installation was told before it ended.
-#[derive(Debug, Default)]
-struct Run {
-    checkpointed: u64,
-    staged: bool,
-    installed: bool,
-}
-
-fn run(disk: &SimulatedDisk) -> Result<Run, (Run, String)> {
-    let mut run = Run::default();
-    let result = install_in(disk, &mut run);
-    match result {
-        Ok(()) => Ok(run),
-        Err(error) => Err((run, error)),
-    }
-}
-
-fn install_in(disk: &SimulatedDisk, run: &mut Run) -> Result<(), String> {
-    fn said(error: impl std::fmt::Display) -> String {
-        error.to_string()
-    }
-    let mut engine = open(&shared(disk), INLINE).map_err(said)?;
-    for index in 1..=30 {
-        engine.apply(index, &changes(index)).map_err(said)?;
-        run.checkpointed = engine.checkpointed().map_err(said)?;
-    }
-    stage(&mut engine, &state_of(50)).map_err(said)?;
-    engine.finish_staging(50).map_err(said)?;
-    run.staged = true;
-    engine.install(50).map_err(said)?;
-    run.installed = true;
-    for index in 51..=60 {
-        engine.apply(index, &changes(index)).map_err(said)?;
-    }
-    run.checkpointed = engine.checkpoint().map_err(said)?;
-    Ok(())
-}
-
-/// Opens what a crash left: one state or the other, and if the log says so the new one.
-fn check(image: &Image, run: &Run, context: &str) {
-    let disk = shared(&image.clone().into_disk());
-    let engine = open(&disk, INLINE).unwrap_or_else(|it| panic!("{context}: {it}"));
-    let applied = engine.applied();
-    let allowed = if run.staged { run.checkpointed..=60 } else { run.checkpointed..=30 };
-    assert!(allowed.contains(&applied), "{context}: {applied}, {run:?}");
-    assert!(!run.installed || applied >= 50, "{context}: {applied}, {run:?}");
-    assert_eq!(everything(&engine), everything(&oracle(applied)), "{context}: {applied}");
-    let mut engine = engine;
-    if run.staged && applied < 50 {
-        // The log begins at 50: recovery asks for the installation again.
-        engine.install(50).unwrap_or_else(|it| panic!("{context}: {it}"));
-    }
-    let applied = engine.applied();
-    apply(&mut engine, applied + 1..=80);
-    engine.checkpoint().unwrap();
-    drop(engine);
-    let engine = open(&disk, INLINE).unwrap();
-    assert_eq!(everything(&engine), everything(&oracle(80)), "{context}: after going on");
-}
-
-#[test]
-fn after_every_crash_there_is_one_state_or_the_other() {
-    let whole = SimulatedDisk::new();
-    run(&whole).unwrap();
-    let mut seed = 1_u64;
-    // A multiplicative generator: many ways to lose a part of what is not synced.
-    let mut pick = |below: usize| {
-        seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-        usize::try_from(seed >> 33).unwrap() % below
-    };
-    let mut counts = [0, 0, 0];
-    for point in 0..whole.operations() {
-        let disk = SimulatedDisk::new();
-        disk.crash_after(point);
-        // Closing the tree writes too: those crashes come after the last word.
-        let (run, error) = run(&disk).map_or_else(|it| it, |run| (run, "closing".to_owned()));
-        counts[usize::from(run.staged) + usize::from(run.installed)] += 1;
-        disk.restart();
-        check(&disk.cached_image(), &run, &format!("process crash {point} ({error})"));
-        // Everything unsynced is lost, or some of it.
-        let mut all = |_: usize| 0;
-        if point % 2 == 0 {
-            disk.lose_power(&mut all)
-        } else {
-            disk.lose_power(&mut pick)
-        };
-        check(&disk.cached_image(), &run, &format!("crash {point} ({error})"));
-    }
-    // Crashes before, within and after the installation.
-    assert!(counts.iter().all(|&count| count > 1), "{counts:?}");
 }

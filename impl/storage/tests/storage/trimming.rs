@@ -26,7 +26,7 @@ fn shared(disk: &SimulatedDisk) -> Arc<dyn Disk> {
     Arc::new(disk.clone())
 }
 
-/// What a run was told before it ended.
+/// What was acknowledged to a run before it ended.
 #[derive(Debug, Default)]
 struct Run {
     created: bool,

@@ -1,42 +1,18 @@
 //! What a detach or a split does to change records, shards, feeds and watermarks.
 
-use super::state::{Head, Readers, StreamShard, records_prefix, watermarks_prefix};
-use crate::catalogue::Table;
-use crate::draft::Draft;
-use crate::fork::Fork;
-use crate::partition::{ForkRefusal, Source};
-use crate::{TableError, Tables, layout};
+use crate::request::partition::Source;
+use crate::state::changes::{Head, Readers, StreamShard, records_prefix, watermarks_prefix};
+use crate::state::write_batch::Fork;
+use crate::state::{Table, TableError, Tables, WriteBatch, layout};
 use ringleader_core::keyspace::range::Token;
 use ringleader_storage::engine::Engine;
 
 impl<E: Engine> Tables<E> {
-    /// Refuses a detach while the home group still maintains global indexes from the table's items.
-    pub(crate) fn check_indexes_before_fork(
-        &self,
-        table: &Table,
-        source: &Source,
-    ) -> Result<(), ForkRefusal> {
-        let (name, indexes) = (&table.definition.name, &table.definition.global_indexes);
-        if indexes.is_empty() || self.is_partitioned(table.id) {
-            return Ok(());
-        }
-        let reason = if let Some(index) = &source.index {
-            format!("the index {index} stays in the home group as long as its table {name} does")
-        } else if let Some(index) = indexes.iter().find(|it| self.is_filling(table.id, &it.name)) {
-            format!("the index {} of table {name} is being backfilled", index.name)
-        } else if self.outbox_length > 0 {
-            format!("global index updates are pending in the home group of table {name}")
-        } else {
-            return Ok(());
-        };
-        Err(ForkRefusal::Unsupported(reason))
-    }
-
     /// Hands the log of a table, or the watermarks of an index, to its first partition. An open shard stays
     /// open. From now on the table's global indexes are fed from its log.
     pub(crate) fn detach_changes(
         &self,
-        draft: &mut Draft,
+        batch: &mut WriteBatch,
         fork: &mut Fork,
         table: &Table,
         source: &Source,
@@ -45,25 +21,25 @@ impl<E: Engine> Tables<E> {
             fork.moved.push(layout::prefix_range(&watermarks_prefix(table.id, index)));
             return;
         }
-        let mut readers = self.changes.readers_in(draft, table.id);
-        self.update_feeds(draft, &mut readers, table);
+        let mut readers = self.changes.readers_in(batch, table.id);
+        self.update_feeds(batch, &mut readers, table);
         if !readers.feeds.is_empty() || self.changes.heads.contains_key(&table.id) {
             fork.moved.push(layout::prefix_range(&records_prefix(table.id)));
             fork.initial.log_changes.heads.insert(table.id, Some(self.changes.head(table.id)));
             fork.initial.set_readers(table.id, readers);
-            draft.log_changes.heads.insert(table.id, None);
-            draft.set_readers(table.id, Readers::default());
+            batch.log_changes.heads.insert(table.id, None);
+            batch.set_readers(table.id, Readers::default());
         }
     }
 
     /// Completes a split after the token `after`, if the log entry makes one.
     pub(crate) fn split_changes(
         &self,
-        draft: &mut Draft,
+        batch: &mut WriteBatch,
         source: &Source,
         after: Token,
     ) -> Result<(), TableError<E::Error>> {
-        let Some(mut fork) = draft.fork.take() else { return Ok(()) };
+        let Some(mut fork) = batch.fork.take() else { return Ok(()) };
         if let Some(index) = &source.index {
             for (key, watermark) in
                 self.records(&layout::under(&watermarks_prefix(source.table, index)))?
@@ -71,13 +47,19 @@ impl<E: Engine> Tables<E> {
                 fork.initial.put(key, watermark);
             }
         } else if self.changes.heads.contains_key(&source.table) {
-            self.split_log(draft, &mut fork.initial, source, after);
+            self.split_log(batch, &mut fork.initial, source, after);
         }
-        draft.fork = Some(fork);
+        batch.fork = Some(fork);
         Ok(())
     }
 
-    fn split_log(&self, left: &mut Draft, right: &mut Draft, source: &Source, after: Token) {
+    fn split_log(
+        &self,
+        left: &mut WriteBatch,
+        right: &mut WriteBatch,
+        source: &Source,
+        after: Token,
+    ) {
         let halves = self.owned(source).and_then(|owned| owned.range.split_after(after));
         let (kept, given) = halves.expect("the split was accepted");
         let (table, now_unix_ms) = (source.table, left.context.now_unix_ms);

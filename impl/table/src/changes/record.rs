@@ -1,12 +1,9 @@
 //! Appending change records, reading them, and removing them once their retention is over.
 
-use super::state::{Head, damaged, decode, record_key};
-use crate::Tables;
-use crate::catalogue::Table;
-use crate::draft::Draft;
-use crate::limits::{BACKGROUND_BYTES_MAX, TASK_KEYS_MAX};
-use crate::record::encode;
-use crate::stop::Stop;
+use crate::state::changes::{Head, damaged, decode, record_key};
+use crate::state::limits::{BACKGROUND_BYTES_MAX, TASK_KEYS_MAX};
+use crate::state::record::encode;
+use crate::state::{Stop, Table, Tables, WriteBatch};
 use ringleader_item::stream::RETENTION_MS;
 use ringleader_item::{Cause, ChangeRecord, PackedItem, Rejection, TableId};
 use ringleader_storage::engine::Engine;
@@ -17,7 +14,7 @@ use std::ops::{Bound, Range};
 const EARLY_TRIM_AGE_MS: u64 = 10_000;
 
 /// The weight of undelivered records at which a partition throttles writes that would add one.
-pub(super) const BACKLOG_BYTES_MAX: u64 = 32 << 20;
+pub(crate) const BACKLOG_BYTES_MAX: u64 = 32 << 20;
 
 /// What a record weighs beside its stored bytes, so that the bound also limits their number.
 const RECORD_OVERHEAD_BYTES: u64 = 256;
@@ -29,22 +26,22 @@ const HEADER_LENGTH: usize = 10;
 
 /// What a stored record begins with. The cause, the old image and the new image follow.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-pub(super) struct Header {
-    pub(super) unix_ms: u64,
-    pub(super) is_for_stream: bool,
-    pub(super) is_for_indexes: bool,
+pub(crate) struct Header {
+    pub(crate) unix_ms: u64,
+    pub(crate) is_for_stream: bool,
+    pub(crate) is_for_indexes: bool,
 }
 
 /// A record as the engine holds it.
-pub(super) struct Stored<'s> {
-    pub(super) key: &'s [u8],
-    pub(super) sequence: u64,
-    pub(super) header: Header,
-    pub(super) bytes: &'s [u8],
+pub(crate) struct Stored<'s> {
+    pub(crate) key: &'s [u8],
+    pub(crate) sequence: u64,
+    pub(crate) header: Header,
+    pub(crate) bytes: &'s [u8],
 }
 
 impl Stored<'_> {
-    pub(super) fn decode<E>(&self) -> Result<ChangeRecord, Stop<E>> {
+    pub(crate) fn decode<E>(&self) -> Result<ChangeRecord, Stop<E>> {
         let (header, cause, old, new): (Header, _, _, _) = decode(self.key, self.bytes)?;
         let mut record = ChangeRecord::new(self.sequence, header.unix_ms, cause);
         (record.old, record.new) = (old, new);
@@ -52,7 +49,7 @@ impl Stored<'_> {
     }
 }
 
-pub(super) fn weight(stored: &[u8]) -> u64 {
+pub(crate) fn weight(stored: &[u8]) -> u64 {
     stored.len() as u64 + RECORD_OVERHEAD_BYTES
 }
 
@@ -64,12 +61,6 @@ pub(crate) struct Change<'c> {
     pub(crate) new: Option<&'c PackedItem>,
     /// Whether it changes an entry of a global index in another group.
     pub(crate) is_for_indexes: bool,
-}
-
-impl Table {
-    pub(crate) fn has_stream(&self) -> bool {
-        self.options.stream.is_some_and(|stream| stream.is_enabled())
-    }
 }
 
 type VisitRecord<'v, E> = &'v mut dyn FnMut(Stored<'_>) -> Result<bool, Stop<E>>;
@@ -90,15 +81,15 @@ impl<E: Engine> Tables<E> {
         bytes.unwrap_or(0) * 100 / BACKLOG_BYTES_MAX
     }
 
-    /// Appends the record of a write, unless it changes nothing or nobody reads it.
-    pub(crate) fn record_change(&self, draft: &mut Draft, table: &Table, change: Change<'_>) {
+    /// Appends the record of a write, unless it changes nothing or has no reader.
+    pub(crate) fn record_change(&self, batch: &mut WriteBatch, table: &Table, change: Change<'_>) {
         let Change { cause, old, new, is_for_indexes } = change;
         let is_for_stream = table.has_stream() && !matches!(cause, Cause::Backfill(_));
         if !(is_for_stream || is_for_indexes) || old == new {
             return;
         }
-        let now_unix_ms = draft.context.now_unix_ms;
-        let head = self.changes.head_mut(draft, table.id);
+        let now_unix_ms = batch.context.now_unix_ms;
+        let head = self.changes.head_mut(batch, table.id);
         let stamp = head.log.append(now_unix_ms, is_for_indexes);
         let header = Header { unix_ms: stamp.unix_ms, is_for_stream, is_for_indexes };
         let bytes = encode(&(header, cause, old, new));
@@ -108,16 +99,16 @@ impl<E: Engine> Tables<E> {
         }
         if is_for_indexes {
             head.backlog_bytes += weight(&bytes);
-            draft.falls_due(0);
+            batch.falls_due(0);
         }
         if is_oldest {
-            draft.falls_due(stamp.unix_ms.saturating_add(RETENTION_MS));
+            batch.falls_due(stamp.unix_ms.saturating_add(RETENTION_MS));
         }
-        draft.put(record_key(table.id, stamp.sequence), bytes);
+        batch.put(record_key(table.id, stamp.sequence), bytes);
     }
 
     /// Visits the records with these sequence numbers, while `visit` returns true.
-    pub(super) fn visit_records(
+    pub(crate) fn visit_records(
         &self,
         table: TableId,
         sequences: Range<u64>,
@@ -175,17 +166,17 @@ impl<E: Engine> Tables<E> {
         (deleted < horizon).then(|| horizon.saturating_add(RETENTION_MS))
     }
 
-    pub(super) fn trim(&self, draft: &mut Draft) -> Result<(), Stop<E::Error>> {
-        let horizon = draft.context.now_unix_ms.saturating_sub(RETENTION_MS);
+    pub(crate) fn trim(&self, batch: &mut WriteBatch) -> Result<(), Stop<E::Error>> {
+        let horizon = batch.context.now_unix_ms.saturating_sub(RETENTION_MS);
         let is_over = |since: Option<u64>| since.is_some_and(|since| since < horizon);
         for (key, details) in &self.changes.streams {
             if is_over(details.stream.disabled_unix_ms) {
-                draft.log_changes.streams.insert(key.clone(), None);
+                batch.log_changes.streams.insert(key.clone(), None);
             }
         }
         for (table, _) in self.deleted_with_streams() {
             if self.streams_of(table).all(|details| is_over(details.stream.disabled_unix_ms)) {
-                draft.set_partitioning(table, None);
+                batch.set_partitioning(table, None);
             }
         }
         // One command reads the records of one table: the one that has waited longest.
@@ -194,20 +185,20 @@ impl<E: Engine> Tables<E> {
         for (&table, head) in &self.changes.heads {
             let mut head = *head;
             if chosen == Some(table) {
-                self.trim_records(draft, table, &mut head, horizon)?;
-                draft.log_changes.heads.insert(table, Some(head));
+                self.trim_records(batch, table, &mut head, horizon)?;
+                batch.log_changes.heads.insert(table, Some(head));
             }
-            let mut readers = self.changes.readers_in(draft, table);
+            let mut readers = self.changes.readers_in(batch, table);
             let count = readers.shards.len();
             readers.shards.retain(|shard| !is_over(shard.closed_unix_ms));
             if readers.shards.is_empty()
                 && head.oldest_unix_ms.is_none()
                 && self.by_id(table).is_none()
             {
-                draft.log_changes.heads.insert(table, None);
+                batch.log_changes.heads.insert(table, None);
             }
             if readers.shards.len() < count {
-                draft.set_readers(table, readers);
+                batch.set_readers(table, readers);
             }
         }
         Ok(())
@@ -216,7 +207,7 @@ impl<E: Engine> Tables<E> {
     /// Removes the oldest records, as far as they are from before `horizon` and no index needs them.
     fn trim_records(
         &self,
-        draft: &mut Draft,
+        batch: &mut WriteBatch,
         table: TableId,
         head: &mut Head,
         horizon: u64,
@@ -234,7 +225,7 @@ impl<E: Engine> Tables<E> {
             {
                 head.oldest_unix_ms = Some(unix_ms);
             } else {
-                draft.delete(record.key.to_vec());
+                batch.delete(record.key.to_vec());
                 head.trimmed = record.sequence + 1;
                 (count, bytes) = (count + 1, bytes + record.bytes.len());
             }

@@ -3,41 +3,25 @@
 //! A request changes the definition in the table's home group, and partitions receive it later. Both compare
 //! the new definition with what they have, so a partition may skip versions.
 
-use super::state::{Backfill, Feed, Readers, StreamShard, progress_prefix};
-use crate::catalogue::Table;
-use crate::draft::Draft;
-use crate::stop::Stop;
-use crate::{TableError, Tables};
+use crate::state::changes::{Backfill, Feed, Readers, StreamShard, progress_prefix};
+use crate::state::{Stop, Table, TableError, Tables, WriteBatch};
 use ringleader_core::changes::Shard;
 use ringleader_core::keyspace::range::KeyRange;
 use ringleader_item::{IndexName, Stream, StreamChange, StreamDetails, TableId, TableName};
 use ringleader_storage::engine::Engine;
 
-impl Table {
-    /// The serial number of a global index; none if there is no such index.
-    pub(super) fn index_serial(&self, name: &IndexName) -> Option<u64> {
-        let exists = self.definition.global_indexes.iter().any(|index| index.name == *name);
-        exists.then(|| self.options.added_indexes.get(name).map_or(0, |added| added.serial))
-    }
-
-    /// Whether a global index of a partitioned table does not show all items yet.
-    pub(crate) fn is_backfilling(&self, name: &IndexName) -> bool {
-        self.options.added_indexes.get(name).is_some_and(|added| added.active_since.is_none())
-    }
-}
-
 impl<E: Engine> Tables<E> {
     /// Applies the `StreamSpecification` of a request to a table's definition.
     pub(crate) fn change_stream(
         &self,
-        draft: &Draft,
+        batch: &WriteBatch,
         table: &mut Table,
         change: StreamChange,
     ) -> Result<(), Stop<E::Error>> {
-        let (name, now_unix_ms) = (&table.description.definition.name, draft.context.now_unix_ms);
+        let (name, now_unix_ms) = (&table.description.definition.name, batch.context.now_unix_ms);
         match (change, table.options.stream.as_mut().filter(|stream| stream.is_enabled())) {
             (StreamChange::Enable(view), None) => {
-                table.options.stream = Some(self.labelled(draft, name, Stream::new(view)));
+                table.options.stream = Some(self.labelled(batch, name, Stream::new(view)));
             }
             (StreamChange::Disable, Some(stream)) => stream.disabled_unix_ms = Some(now_unix_ms),
             (_, Some(_)) => {
@@ -55,11 +39,16 @@ impl<E: Engine> Tables<E> {
     }
 
     /// A new stream, with a label that is later than those of all streams of tables with this name.
-    pub(crate) fn labelled(&self, draft: &Draft, table: &TableName, mut stream: Stream) -> Stream {
+    pub(crate) fn labelled(
+        &self,
+        batch: &WriteBatch,
+        table: &TableName,
+        mut stream: Stream,
+    ) -> Stream {
         let mut earlier =
             self.changes.streams.range((table.clone(), 0)..=(table.clone(), u64::MAX));
         let first_free = earlier.next_back().map_or(0, |((_, label), _)| label + 1);
-        stream.label = draft.context.now_unix_ms.max(first_free);
+        stream.label = batch.context.now_unix_ms.max(first_free);
         stream
     }
 
@@ -71,38 +60,41 @@ impl<E: Engine> Tables<E> {
     }
 
     /// Draws the consequences of the definitions that a log entry has changed.
-    pub(crate) fn follow_definitions(&self, draft: &mut Draft) -> Result<(), TableError<E::Error>> {
-        if draft.catalogue.is_empty() {
+    pub(crate) fn follow_definitions(
+        &self,
+        batch: &mut WriteBatch,
+    ) -> Result<(), TableError<E::Error>> {
+        if batch.catalog.is_empty() {
             return Ok(());
         }
-        for (name, new) in draft.catalogue.clone() {
+        for (name, new) in batch.catalog.clone() {
             let (old, new) = (self.find(&name).ok(), new.as_ref());
             let Some(table) = new.or(old) else { continue };
             if self.is_home_of(table.id) {
-                self.list_stream(draft, table, new.is_none());
+                self.list_stream(batch, table, new.is_none());
             }
             if let Some(old) = old {
-                self.forget_deleted_indexes(draft, old, new)?;
+                self.forget_deleted_indexes(batch, old, new)?;
             }
             let Some(range) = self.owned_range(table.id, None) else { continue };
-            let mut readers = self.changes.readers_in(draft, table.id);
+            let mut readers = self.changes.readers_in(batch, table.id);
             let before = readers.clone();
-            self.update_shards(draft, &mut readers, table, new.is_none(), range);
+            self.update_shards(batch, &mut readers, table, new.is_none(), range);
             if !self.is_home_of(table.id) {
-                self.update_feeds(draft, &mut readers, table);
+                self.update_feeds(batch, &mut readers, table);
             }
             if readers != before {
-                draft.set_readers(table.id, readers);
+                batch.set_readers(table.id, readers);
             }
         }
         Ok(())
     }
 
     /// Brings the home group's list of streams up to date.
-    fn list_stream(&self, draft: &mut Draft, table: &Table, is_deleted: bool) {
+    fn list_stream(&self, batch: &mut WriteBatch, table: &Table, is_deleted: bool) {
         let Some(mut stream) = table.options.stream else { return };
-        let now_unix_ms = draft.context.now_unix_ms;
-        let streams = &mut draft.log_changes.streams;
+        let now_unix_ms = batch.context.now_unix_ms;
+        let streams = &mut batch.log_changes.streams;
         let key = (table.definition.name.clone(), stream.label);
         let listed = self.changes.streams.get(&key).map(|details| details.stream);
         // A disabled stream that is not listed is past its retention.
@@ -116,7 +108,7 @@ impl<E: Engine> Tables<E> {
 
     fn forget_deleted_indexes(
         &self,
-        draft: &mut Draft,
+        batch: &mut WriteBatch,
         old: &Table,
         new: Option<&Table>,
     ) -> Result<(), TableError<E::Error>> {
@@ -126,7 +118,7 @@ impl<E: Engine> Tables<E> {
         }
         for name in old.definition.global_indexes.iter().map(|index| &index.name) {
             if new.and_then(|new| new.index_serial(name)) != old.index_serial(name) {
-                self.delete_under(draft, &progress_prefix(old.id, name))?;
+                self.delete_under(batch, &progress_prefix(old.id, name))?;
             }
         }
         Ok(())
@@ -135,7 +127,7 @@ impl<E: Engine> Tables<E> {
     /// Leaves a shard open exactly if the table has a stream, and for that stream.
     fn update_shards(
         &self,
-        draft: &mut Draft,
+        batch: &mut WriteBatch,
         readers: &mut Readers,
         table: &Table,
         is_deleted: bool,
@@ -146,8 +138,8 @@ impl<E: Engine> Tables<E> {
         if open.as_ref().map(|it| it.stream.stream.label) == wanted.map(|stream| stream.label) {
             return;
         }
-        let now_unix_ms = draft.context.now_unix_ms;
-        let log = &mut self.changes.head_mut(draft, table.id).log;
+        let now_unix_ms = batch.context.now_unix_ms;
+        let log = &mut self.changes.head_mut(batch, table.id).log;
         if let Some(open) = open {
             open.shard.close(log);
             open.closed_unix_ms = Some(now_unix_ms.max(log.unix_ms()));
@@ -160,7 +152,12 @@ impl<E: Engine> Tables<E> {
     }
 
     /// Gives each global index a feed. That of a new index begins with a backfill.
-    pub(super) fn update_feeds(&self, draft: &mut Draft, readers: &mut Readers, table: &Table) {
+    pub(crate) fn update_feeds(
+        &self,
+        batch: &mut WriteBatch,
+        readers: &mut Readers,
+        table: &Table,
+    ) {
         readers.feeds.retain(|name, feed| table.index_serial(name) == Some(feed.serial));
         for name in table.definition.global_indexes.iter().map(|index| &index.name) {
             let Some(serial) = table.index_serial(name) else { continue };
@@ -169,7 +166,7 @@ impl<E: Engine> Tables<E> {
             } else {
                 Backfill::Done
             };
-            let since = self.changes.head_mut(draft, table.id).log.next();
+            let since = self.changes.head_mut(batch, table.id).log.next();
             readers.feeds.entry(name.clone()).or_insert(Feed { serial, since, backfill });
         }
     }

@@ -1,9 +1,8 @@
 //! Reading streams: their list, their shards and their records.
 
-use super::state::StreamKey;
-use super::{Found, Records, Shards};
-use crate::Tables;
-use crate::stop::Stop;
+use crate::request::changes::{Found, Records, Shards};
+use crate::state::changes::StreamKey;
+use crate::state::{Stop, Tables};
 use ringleader_core::changes::ShardId;
 use ringleader_core::keyspace::range::KeyRange;
 use ringleader_item::{ChangeRecord, PackedItem, StreamDetails, TableId};
@@ -32,7 +31,7 @@ fn project(record: &mut ChangeRecord, details: &StreamDetails) {
 }
 
 impl<E: Engine> Tables<E> {
-    pub(super) fn streams(&self, from: Option<&StreamKey>, limit: u32) -> Vec<StreamDetails> {
+    pub(crate) fn streams(&self, from: Option<&StreamKey>, limit: u32) -> Vec<StreamDetails> {
         let start = from.map_or(Bound::Unbounded, Bound::Included);
         let streams = self.changes.streams.range((start, Bound::Unbounded));
         streams.take(limit as usize).map(|(_, details)| details.clone()).collect()
@@ -43,7 +42,7 @@ impl<E: Engine> Tables<E> {
         self.changes.streams.values().filter(move |details| details.table_id == table)
     }
 
-    pub(super) fn shards(&self, table: TableId, label: u64) -> Shards {
+    pub(crate) fn shards(&self, table: TableId, label: u64) -> Shards {
         let all = self.changes.readers.get(&table).into_iter().flat_map(|it| &it.shards);
         let head = self.changes.head(table);
         Shards {
@@ -54,7 +53,7 @@ impl<E: Engine> Tables<E> {
         }
     }
 
-    pub(super) fn stream_records(
+    pub(crate) fn stream_records(
         &self,
         table: TableId,
         shard: ShardId,

@@ -295,7 +295,7 @@ fn while_a_disk_is_full_a_backfill_waits_and_deletes_are_not_throttled() {
         let deliveries = groups.sent.iter().map(|it| Operation::Deliver(it.clone()));
         assert!(
             deliveries
-                .map(v3::Operation::Changes)
+                .map(ringleader_table::request::Operation::Changes)
                 .all(|it| !it.adds_data() && it.may_use_reserve())
         );
         disk.set_short_of_space(false);

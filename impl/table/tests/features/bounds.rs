@@ -386,7 +386,8 @@ fn a_transaction_that_reads_more_than_the_cache_holds_is_applied() {
 
 #[test]
 fn only_commands_that_store_items_add_data() {
-    let adds_data = |command: Command| ringleader_table::v3::Operation::from(command).adds_data();
+    let adds_data =
+        |command: Command| ringleader_table::request::Operation::from(command).adds_data();
     let item = order("ann", 1, []);
     assert!(adds_data(put(&item)) && adds_data(transaction(vec![put_part(&item)], None, 0, 0)));
     assert!(!adds_data(delete("ann", 1)) && !adds_data(checks(1, &exists("text"))));

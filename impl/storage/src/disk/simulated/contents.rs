@@ -179,7 +179,7 @@ impl Contents {
             if self.doubtful.is_empty() && part == held {
                 continue; // Most of a block is padding, and most of a page as it was.
             }
-            // Whoever writes it again has the next sync write it.
+            // If it is written again, the next sync writes it.
             self.doubtful.remove(&sector);
             if !self.unsynced.insert(sector) {
                 let before = self.cached.sector(sector);

@@ -83,7 +83,7 @@ pub(in crate::store) struct BTree {
 
 impl BTree {
     /// Opens the file, or creates it with the rows `initial`. A new file gets its name only when it is
-    /// complete, because an incomplete one could not be told from a damaged one.
+    /// complete, because an incomplete one would look like a damaged one.
     pub(in crate::store) fn open(
         disk: &Arc<dyn Disk>,
         cache_bytes: usize,

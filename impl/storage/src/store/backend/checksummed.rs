@@ -38,7 +38,7 @@ struct Checksums {
 pub(super) struct Checksummed<B> {
     file: B,
     checksums: Mutex<Checksums>,
-    /// The first damage found. redb tells later callers only that there was an earlier error.
+    /// The first damage found. redb reports to later callers only that there was an earlier error.
     damage: Arc<OnceLock<String>>,
 }
 

@@ -1,0 +1,147 @@
+//! The requests of the tables as bytes, in the version that a feature level allows, and their results from
+//! bytes of any version.
+
+use crate::entry::{CommandAnswer, ReadAnswer};
+use ringleader_table::request::{Answer, Command, Found, Read, Version};
+use ringleader_table::wire::{NeedsVersion, VersionedRead, v1, v2, v3};
+use ringleader_wire::Command as Bytes;
+use ringleader_wire::cluster::FeatureLevel;
+use ringleader_wire::codec::{self, DecodeError};
+use ringleader_wire::limits::{ANSWER_LENGTH_MAX, COMMAND_LENGTH_MAX};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+/// The first byte of a version 2 command or query.
+pub const VERSION_2_TAG: u8 = 0x82;
+
+/// The first byte of a version 3 command or query.
+pub const VERSION_3_TAG: u8 = 0x83;
+
+/// A command without an effect, at every feature level.
+pub const NO_OP: v1::Command = v1::Command::Follow { limit: 0 };
+
+/// Why a request cannot be sent.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum EncodeError {
+    /// The cluster has not reached this level.
+    #[error("the request needs feature level {0}")]
+    NeedsLevel(FeatureLevel),
+    /// It does not fit in a log entry.
+    #[error(transparent)]
+    TooLong(#[from] codec::EncodeError),
+}
+
+impl From<NeedsVersion> for EncodeError {
+    fn from(needs: NeedsVersion) -> Self {
+        let is_second = needs.version == Version::V2;
+        Self::NeedsLevel(if is_second { FeatureLevel::SECOND } else { FeatureLevel::THIRD })
+    }
+}
+
+/// Why the bytes that a replica has returned hold no result.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum NoResult {
+    /// The replica cannot decode the request, which had no effect.
+    #[error("the replica cannot decode the request")]
+    NotUnderstood,
+    /// The request was evaluated, but its result is longer than a node may send.
+    #[error("the result is too long")]
+    TooLong,
+    /// The bytes are not a result of the tables that this release knows.
+    #[error("the result cannot be decoded")]
+    Malformed,
+}
+
+pub(crate) fn encode<T: Serialize>(value: &T) -> Result<Bytes, codec::EncodeError> {
+    codec::encode(value, COMMAND_LENGTH_MAX).map(Bytes::from)
+}
+
+/// The log entry of [`NO_OP`].
+pub(crate) fn no_op() -> Bytes {
+    encode(&NO_OP).expect("it is a few bytes long")
+}
+
+/// The log entry of a command for a cluster at `level`. Below level 3 it has no session.
+///
+/// # Errors
+/// When the level is too low for the operation, or the entry is too long.
+pub fn encode_command(command: Command, level: FeatureLevel) -> Result<Bytes, EncodeError> {
+    Ok(if level >= FeatureLevel::THIRD {
+        encode(&(VERSION_3_TAG, v3::Command::from(command)))?
+    } else if level == FeatureLevel::SECOND {
+        encode(&(VERSION_2_TAG, v2::Command::try_from(command)?))?
+    } else {
+        encode(&v1::Command::try_from(command)?)?
+    })
+}
+
+/// The query of a read for a cluster at `level`.
+///
+/// # Errors
+/// As [`encode_command`].
+pub fn encode_read(read: &Read, level: FeatureLevel) -> Result<Bytes, EncodeError> {
+    Ok(if level >= FeatureLevel::THIRD {
+        encode(&(VERSION_3_TAG, v3::Read::from(read.clone())))?
+    } else if level == FeatureLevel::SECOND {
+        encode(&(VERSION_2_TAG, v2::Read::try_from(read.clone())?))?
+    } else {
+        encode(&v1::Read::try_from(read.clone())?)?
+    })
+}
+
+fn decode<Wire: DeserializeOwned + Into<T>, T>(bytes: &[u8]) -> Result<T, DecodeError> {
+    codec::decode(bytes, COMMAND_LENGTH_MAX).map(Wire::into)
+}
+
+/// The command in a log entry of any version.
+///
+/// # Errors
+/// When the entry is not a command of the tables that this release knows.
+pub fn decode_command(entry: &[u8]) -> Result<Command, DecodeError> {
+    match entry {
+        [VERSION_3_TAG, content @ ..] => decode::<v3::Command, _>(content),
+        [VERSION_2_TAG, content @ ..] => decode::<v2::Command, _>(content),
+        _ => decode::<v1::Command, _>(entry),
+    }
+}
+
+/// The read in a query of any version.
+pub(crate) fn decode_read(query: &[u8]) -> Result<VersionedRead, DecodeError> {
+    match query {
+        [VERSION_3_TAG, content @ ..] => decode::<v3::Read, _>(content),
+        [VERSION_2_TAG, content @ ..] => decode::<v2::Read, _>(content),
+        _ => decode::<v1::Read, _>(query),
+    }
+}
+
+/// The answer to a command, which may be a rejection or a redirect.
+///
+/// # Errors
+/// When the bytes hold none.
+pub fn decode_answer(bytes: &[u8]) -> Result<Answer, NoResult> {
+    match codec::decode(bytes, ANSWER_LENGTH_MAX) {
+        Ok(CommandAnswer::Applied(answer)) => Ok(answer.into()),
+        Ok(CommandAnswer::AppliedV2(answer)) => Ok(answer.into()),
+        Ok(CommandAnswer::AppliedV3(answer)) => Ok(answer.into()),
+        Ok(CommandAnswer::NotUnderstood) => Err(NoResult::NotUnderstood),
+        Ok(CommandAnswer::TooLong) => Err(NoResult::TooLong),
+        Ok(CommandAnswer::Control { .. }) | Err(_) => Err(NoResult::Malformed),
+    }
+}
+
+/// The result of a read, which may be a rejection or a redirect.
+///
+/// # Errors
+/// When the bytes hold none.
+pub fn decode_found(bytes: &[u8]) -> Result<Found, NoResult> {
+    match codec::decode(bytes, ANSWER_LENGTH_MAX) {
+        Ok(ReadAnswer::Found(found)) => Ok((*found).into()),
+        Ok(ReadAnswer::FoundV2(found)) => Ok((*found).into()),
+        Ok(ReadAnswer::FoundV3(found)) => Ok((*found).into()),
+        Ok(ReadAnswer::NotUnderstood) => Err(NoResult::NotUnderstood),
+        Ok(ReadAnswer::TooLong) => Err(NoResult::TooLong),
+        Err(_) => Err(NoResult::Malformed),
+    }
+}

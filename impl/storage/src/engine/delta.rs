@@ -1,0 +1,208 @@
+//! The delta: changes in memory that the disk does not hold yet.
+//!
+//! Keys and values live in one arena, each value right after its key until it outgrows its space. So a
+//! change needs no allocation of its own, and a delta of millions of keys is freed in one step.
+
+use std::hash::{BuildHasher, RandomState};
+use std::ops::Bound;
+
+use hashbrown::HashTable;
+
+use super::order::Order;
+
+/// What a key in a delta costs beside its bytes: its header, and its places in both indexes.
+const ENTRY_OVERHEAD: usize = 128;
+
+/// The length of the [`Header`] that precedes each key in the arena.
+const HEADER_LENGTH: usize = 4 * size_of::<usize>();
+
+/// The value length of a deleted key.
+const DELETED: usize = usize::MAX;
+
+#[derive(Clone, Copy)]
+struct Header {
+    key_length: usize,
+    value_at: usize,
+    /// At most `room`, or [`DELETED`].
+    value_length: usize,
+    /// Bytes from `value_at` on that belong to this key.
+    room: usize,
+}
+
+/// Headers, keys and values. An entry is named by where its header begins.
+#[derive(Debug, Default)]
+struct Arena(Vec<u8>);
+
+impl Arena {
+    fn header(&self, at: usize) -> Header {
+        let (words, _) = self.0[at..at + HEADER_LENGTH].as_chunks();
+        let word = |nth: usize| usize::from_ne_bytes(words[nth]);
+        Header { key_length: word(0), value_at: word(1), value_length: word(2), room: word(3) }
+    }
+
+    fn set_header(&mut self, at: usize, header: Header) {
+        let words = [header.key_length, header.value_at, header.value_length, header.room];
+        let bytes = words.map(usize::to_ne_bytes);
+        self.0[at..at + HEADER_LENGTH].copy_from_slice(bytes.as_flattened());
+    }
+
+    fn key(&self, at: usize) -> &[u8] {
+        &self.0[at + HEADER_LENGTH..][..self.header(at).key_length]
+    }
+
+    fn value(&self, at: usize) -> Option<&[u8]> {
+        let Header { value_at, value_length, .. } = self.header(at);
+        (value_length != DELETED).then(|| &self.0[value_at..][..value_length])
+    }
+
+    /// Adds a key without a value.
+    fn add(&mut self, key: &[u8]) -> usize {
+        let (at, key_length) = (self.0.len(), key.len());
+        self.0.resize(at + HEADER_LENGTH, 0);
+        self.0.extend_from_slice(key);
+        self.set_header(at, Header { key_length, value_at: 0, value_length: DELETED, room: 0 });
+        at
+    }
+
+    fn set_value(&mut self, at: usize, value: Option<&[u8]>) {
+        let mut header = self.header(at);
+        header.value_length = value.map_or(DELETED, <[u8]>::len);
+        let value = value.unwrap_or_default();
+        if value.len() > header.room {
+            // Half as much again, so that a value which grows by little does not move each time.
+            header.room = value.len().max(header.room + header.room / 2);
+            header.value_at = self.0.len();
+            self.0.resize(header.value_at + header.room, 0);
+        }
+        self.0[header.value_at..][..value.len()].copy_from_slice(value);
+        self.set_header(at, header);
+    }
+}
+
+/// Keys with their newest value; `None` is a deleted key.
+///
+/// Most writes read what they replace, and replace what was written lately: both find it without
+/// comparing it with other keys, which begin alike.
+#[derive(Debug, Default)]
+pub(crate) struct Delta {
+    arena: Arena,
+    /// Each entry with the hash of its key: growing does not fetch the keys.
+    table: HashTable<(u64, usize)>,
+    /// Randomly keyed, because clients choose the keys.
+    hasher: RandomState,
+    /// The same entries, in key order.
+    order: Order,
+}
+
+/// A key and its newest value in a delta.
+pub(crate) type Entry<'d> = (&'d [u8], Option<&'d [u8]>);
+
+impl Delta {
+    /// One with room for as much as this one has: growing takes a while when it is large.
+    pub(crate) fn next(&self) -> Self {
+        let arena = Arena(Vec::with_capacity(self.arena.0.len()));
+        Self { arena, table: HashTable::with_capacity(self.table.len()), ..Self::default() }
+    }
+
+    /// The memory in use: keys, values, the room that values have left, and overhead.
+    pub(crate) fn bytes(&self) -> usize {
+        self.arena.0.len() + self.table.len() * (ENTRY_OVERHEAD - HEADER_LENGTH)
+    }
+
+    /// What a key was set to, if it was.
+    pub(crate) fn get(&self, key: &[u8]) -> Option<Entry<'_>> {
+        self.get_hashed(self.hasher.hash_one(key), key)
+    }
+
+    /// Like `get`, for a caller that searches several deltas with one hash. All calls on one delta must
+    /// use the same hash function.
+    pub(crate) fn get_hashed(&self, hash: u64, key: &[u8]) -> Option<Entry<'_>> {
+        self.find(hash, key).map(|at| self.entry(at))
+    }
+
+    /// The number of keys.
+    pub(crate) fn len(&self) -> usize {
+        self.table.len()
+    }
+
+    pub(crate) fn set(&mut self, key: &[u8], value: Option<&[u8]>) {
+        self.set_hashed(self.hasher.hash_one(key), key, value);
+    }
+
+    /// Like `set`, with the caller's hash function.
+    pub(crate) fn set_hashed(&mut self, hash: u64, key: &[u8], value: Option<&[u8]>) {
+        let at = self.find(hash, key).unwrap_or_else(|| {
+            let at = self.arena.add(key);
+            self.table.insert_unique(hash, (hash, at), |it| it.0);
+            self.order.insert(at, |at| self.arena.key(at));
+            at
+        });
+        self.arena.set_value(at, value);
+    }
+
+    /// All keys in ascending order.
+    pub(crate) fn entries(&self) -> impl Iterator<Item = Entry<'_>> {
+        self.range((Bound::Unbounded, Bound::Unbounded))
+    }
+
+    pub(crate) fn range(
+        &self,
+        range: (Bound<&[u8]>, Bound<&[u8]>),
+    ) -> impl DoubleEndedIterator<Item = Entry<'_>> {
+        self.order.range(range, |at| self.arena.key(at)).map(|at| self.entry(at))
+    }
+
+    fn find(&self, hash: u64, key: &[u8]) -> Option<usize> {
+        self.table.find(hash, |it| it.0 == hash && self.arena.key(it.1) == key).map(|it| it.1)
+    }
+
+    fn entry(&self, at: usize) -> Entry<'_> {
+        (self.arena.key(at), self.arena.value(at))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proptest::prelude::*;
+    use proptest::{collection::vec, option};
+    use std::collections::BTreeMap;
+
+    proptest! {
+        #[test]
+        fn values_grow_shrink_and_go_as_in_a_map(
+            changes in vec((vec(0_u8..2, 0..3), option::of(vec(any::<u8>(), 0..40))), 0..100),
+        ) {
+            let (mut delta, mut expected) = (Delta::default(), BTreeMap::new());
+            for (key, value) in &changes {
+                assert_eq!(delta.get(key).map(|it| it.1), expected.insert(&key[..], value.as_deref()));
+                delta.set(key, value.as_deref());
+                assert!(delta.entries().eq(expected.clone()));
+            }
+        }
+    }
+
+    #[test]
+    fn what_a_delta_counts_is_what_it_holds() {
+        // Keys without an order, and ascending ones, which leave their index half empty.
+        for step in [0x9E37_79B9_7F4A_7C15_u64, 1] {
+            let mut delta = Delta::default();
+            let fill = || {
+                for number in 0..20_000 {
+                    delta.set(&step.wrapping_mul(number).to_be_bytes(), Some(&[0; 10]));
+                }
+                // Untouched pages are not in memory.
+                delta.arena.0.shrink_to_fit();
+            };
+            let held = usize::try_from(allocation_counter::measure(fill).bytes_current).unwrap();
+            assert!((held..held * 5 / 4).contains(&delta.bytes()), "{held}, {}", delta.bytes());
+        }
+    }
+
+    #[test]
+    fn a_value_that_grows_leaves_little_behind_and_that_counts() {
+        let mut delta = Delta::default();
+        (0..=1_000).for_each(|length| delta.set(b"key", Some(&vec![0; length])));
+        assert!((3_000..4_700).contains(&delta.bytes()), "{}", delta.bytes());
+    }
+}

@@ -1,0 +1,121 @@
+//! Items that expire: a record per item that has a time to live, in the order of these times, kept by
+//! every write. The clock is the leader's: it proposes the removal of what is due, and the removal
+//! has an effect only if the item still expires at the time that the leader saw.
+
+use crate::item::write::expiry_seconds;
+use crate::request::Operation;
+use crate::request::partition::{Source, token_of};
+use crate::state::floors::Queue;
+use crate::state::limits::BACKGROUND_BYTES_MAX;
+use crate::state::tasks::Work;
+use crate::state::{Stop, Tables, WriteBatch, layout};
+use ringleader_item::{Key, TableId};
+use ringleader_storage::engine::Engine;
+use std::ops::Bound;
+
+/// Items that one command removes.
+const BATCH_MAX: usize = 100;
+
+/// A time to live that lies further back is taken for a mistake, as on AWS: five years.
+const TOO_OLD_SECONDS: u64 = 5 * 365 * 86_400;
+
+impl<E: Engine> Tables<E> {
+    /// The next removal of expired items that a leader should propose. The tables after the one that
+    /// had the `last` removal come first.
+    pub(crate) fn due(
+        &self,
+        now_unix_s: u64,
+        last: Option<TableId>,
+    ) -> Result<Option<Operation>, Stop<E::Error>> {
+        let mut tables: Vec<_> =
+            self.descriptions().filter(|table| table.expiry_attribute.is_some()).collect();
+        tables.sort_unstable_by_key(|table| (Some(table.id) <= last, table.id));
+        for table in tables {
+            let mut items = Vec::new();
+            self.visit(&self.expired_by(table.id, now_unix_s), &mut |key, _| {
+                items.extend(self.removable(table.id, key));
+                Ok(items.len() < BATCH_MAX)
+            })?;
+            if !items.is_empty() {
+                return Ok(Some(Operation::Expire { table: table.id, items }));
+            }
+        }
+        Ok(None)
+    }
+
+    /// When the next item expires, in seconds since 1970.
+    pub(crate) fn next_expiry(&self, now_unix_s: u64) -> Result<Option<u64>, Stop<E::Error>> {
+        let mut times = Vec::new();
+        for table in self.descriptions().filter(|table| table.expiry_attribute.is_some()) {
+            let (low, _) = self.expired_by(table.id, now_unix_s);
+            self.visit(&(low, layout::after(&layout::expiries(table.id))), &mut |key, _| {
+                let next = self.removable(table.id, key).map(|(seconds, _)| seconds);
+                times.extend(next);
+                Ok(next.is_none())
+            })?;
+        }
+        Ok(times.into_iter().min())
+    }
+
+    /// The time and the item of an expiry record, unless a transaction has locked the item. The leader watches
+    /// locks, so it looks again once they are released.
+    fn removable(&self, table: TableId, record: &[u8]) -> Option<(u64, Vec<u8>)> {
+        let is_unlocked =
+            |key: &[u8]| self.check_writable(&[&layout::items(table)[..], key].concat()).is_ok();
+        layout::expiry_of(record).filter(|(_, key)| is_unlocked(key))
+    }
+
+    /// The range of the records of the items that have expired at a time.
+    fn expired_by(&self, table: TableId, unix_s: u64) -> layout::Range {
+        let low = layout::expiry(table, unix_s.saturating_sub(TOO_OLD_SECONDS), &[]);
+        let high = layout::expiry(table, unix_s.saturating_add(1), &[]);
+        self.floors.range(&Queue::Expiries(table), low, Bound::Excluded(high))
+    }
+
+    pub(crate) fn expire(
+        &self,
+        batch: &mut WriteBatch,
+        table: TableId,
+        items: &[(u64, Vec<u8>)],
+    ) -> Result<(), Stop<E::Error>> {
+        batch.background = Some(Work::Expire(table));
+        let Some(table) = self.by_id(table) else { return Ok(()) };
+        let Some(attribute) = &table.expiry_attribute else { return Ok(()) };
+        let source = Source::table(table.id);
+        if self.owned(&source).is_none() {
+            return Ok(());
+        }
+        if let Some((first_due, _)) = items.first() {
+            self.visit(&self.expired_by(table.id, *first_due), &mut |key, _| {
+                batch.floors.push((Queue::Expiries(table.id), key.to_vec()));
+                Ok(false)
+            })?;
+        }
+        let mut bytes = 0;
+        for (due, key) in items {
+            // The leader proposes the rest again.
+            if !batch.is_v1() && bytes >= BACKGROUND_BYTES_MAX {
+                break;
+            }
+            let engine_key = [&layout::items(table.id)[..], key].concat();
+            if self.check_writable(&engine_key).is_err() {
+                continue;
+            }
+            let is_own = self.owns(&source, token_of(key));
+            let stored = if is_own { self.stored(&engine_key)? } else { None };
+            // A partition may have records of items that it gave away, or of an earlier attribute.
+            if self.is_partitioned(table.id) {
+                batch.delete(layout::expiry(table.id, *due, key));
+            }
+            let Some(item) = stored else { continue };
+            bytes += item.as_bytes().len();
+            if expiry_seconds(item.get(attribute).as_ref()) != Some(*due) {
+                continue;
+            }
+            let schema = &table.definition.key_schema;
+            let key: Key = schema.key_of_item(&item).map_err(ringleader_item::Refusal::Key)?;
+            self.remove(batch, table, &key, &item)?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,83 @@
+//! Hints to the engine about the items that a command or a read will look at, so that it can fetch them
+//! together and while the command replicates.
+
+use crate::request::{Operation, Read};
+use crate::state::{Tables, layout};
+use ringleader_item::{BatchedWrite, Item, PackedItem, TableName, TransactPart};
+use ringleader_storage::engine::Engine;
+
+impl<E: Engine> Tables<E> {
+    /// Asks the engine to fetch the items that an operation will read.
+    pub fn prefetch_operation(&self, operation: &Operation) {
+        match operation {
+            Operation::Put(put) => self.prefetch_item(&put.table, &put.item),
+            Operation::Delete(delete) => self.prefetch_key(&delete.table, &delete.key),
+            Operation::Update(update) => self.prefetch_key(&update.table, &update.key),
+            Operation::WriteBatch(batch) => {
+                for (table, writes) in &batch.tables {
+                    for write in writes {
+                        match write {
+                            BatchedWrite::Put(item) => self.prefetch_item(table, item),
+                            BatchedWrite::Delete(key) => self.prefetch_key(table, key),
+                        }
+                    }
+                }
+            }
+            Operation::Transact { write, .. } => {
+                for part in &write.parts {
+                    if let TransactPart::Put(put) = part {
+                        self.prefetch_item(&put.table, &put.item);
+                    } else if let Some(key) = part.key() {
+                        self.prefetch_key(part.table(), key);
+                    }
+                }
+                if let Some(token) = &write.token {
+                    self.engine().prefetch(&layout::token(token));
+                }
+            }
+            Operation::Expire { table, items } => {
+                for (_, key) in items {
+                    self.engine().prefetch(&[&layout::items(*table)[..], key].concat());
+                }
+            }
+            Operation::CreateTable(_)
+            | Operation::UpdateTable(_)
+            | Operation::DeleteTable(_)
+            | Operation::Tag(_)
+            | Operation::Untag(_)
+            | Operation::UpdateTimeToLive(_)
+            | Operation::Propagate { .. }
+            | Operation::Advance { .. }
+            | Operation::Partition(_)
+            | Operation::Changes(_)
+            | Operation::TwoPhase(_) => {}
+        }
+    }
+
+    /// The same for a read of several items.
+    pub(crate) fn prefetch_read(&self, read: &Read) {
+        if let Read::Items { batch, .. } = read {
+            for (table, wanted) in &batch.tables {
+                wanted.keys.iter().for_each(|key| self.prefetch_key(table, key));
+            }
+        } else if let Read::Moment(all) | Read::Observe(all) = read {
+            all.gets.iter().for_each(|get| self.prefetch_key(&get.table, &get.key));
+        }
+    }
+
+    fn prefetch_item(&self, table: &TableName, item: &PackedItem) {
+        if let Ok(table) = self.find(table)
+            && let Ok(key) = table.definition.key_schema.key_of_item(item)
+        {
+            self.engine().prefetch(&layout::item(table.id, &key));
+        }
+    }
+
+    fn prefetch_key(&self, table: &TableName, key: &Item) {
+        if let Ok(table) = self.find(table)
+            && let Ok(key) = table.definition.key_schema.key_of_attributes(key)
+        {
+            self.engine().prefetch(&layout::item(table.id, &key));
+        }
+    }
+}

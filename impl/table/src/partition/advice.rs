@@ -1,0 +1,61 @@
+//! Whether a table or partition should split, and where. The rules are in [`ringleader_core::load`].
+//!
+//! Advice affects only what is proposed, never what a command does, so the samples stay in memory and
+//! differ between replicas.
+
+use crate::request::partition::{Advice, NoSplit, Source, token_of};
+use crate::state::{TableError, Tables, layout};
+use ringleader_core::keyspace::range::Token;
+use ringleader_core::load::{SplitPoint, SplitPolicy, split_by_size};
+use ringleader_storage::engine::Engine;
+
+impl<E: Engine> Tables<E> {
+    /// Whether a source should leave its home group or split. The leader asks about once a second; load is
+    /// sampled from the first call on. `is_throttled` counts as high load at any request rate.
+    ///
+    /// # Errors
+    /// When the engine fails, or a read is pending.
+    pub fn split_advice(
+        &self,
+        source: &Source,
+        now_ms: u64,
+        policy: &SplitPolicy,
+        is_throttled: bool,
+    ) -> Result<Advice, TableError<E::Error>> {
+        self.check_loaded()?;
+        let Some((table, owned)) = self.by_id(source.table).zip(self.owned(source)) else {
+            return Ok(Advice::Stay);
+        };
+        let by_load = self.samplers.assess(source, now_ms, policy, is_throttled);
+        let info = self.info(&table.definition.name, source);
+        let bytes = info.bytes + info.local_indexes.values().map(|(_, bytes)| bytes).sum::<u64>();
+        let is_large = bytes > policy.bytes && !info.is_estimate;
+        let point = match by_load {
+            Some(Ok(after)) => Ok(after),
+            _ if is_large => self.middle(source)?,
+            Some(refused) => refused,
+            None => return Ok(Advice::Stay),
+        };
+        Ok(match (self.forkable(source), point) {
+            (Err(refusal), _) => Advice::Refused(NoSplit::Fork(refusal)),
+            (Ok(_), Err(reason)) => Advice::Refused(NoSplit::Keys(reason)),
+            (Ok(_), Ok(_)) if info.is_home => Advice::Detach,
+            (Ok(_), Ok(after)) => Advice::Split { epoch: owned.epoch, after },
+        })
+    }
+
+    /// The token halfway between the first and the last one in use.
+    fn middle(&self, source: &Source) -> Result<SplitPoint, TableError<E::Error>> {
+        let prefix = layout::entries(source);
+        let range = layout::under(&prefix);
+        let (mut first, mut last) = (Token(0), Token(0));
+        let take = |token: &mut Token, key: &[u8]| {
+            *token = token_of(&key[prefix.len()..]);
+            false
+        };
+        let (engine, range) = (self.engine(), layout::borrowed(&range));
+        engine.scan(range, &mut |key, _| take(&mut first, key)).map_err(TableError::Engine)?;
+        engine.scan_back(range, &mut |key, _| take(&mut last, key)).map_err(TableError::Engine)?;
+        Ok(split_by_size(first, last))
+    }
+}

@@ -1,0 +1,234 @@
+//! Commands and their answers.
+
+use super::partition::{self, Redirect};
+use super::{changes, two_phase};
+use ringleader_item::{
+    BatchWrite, BatchedWrite, Consumed, Delete, ItemCollection, PackedItem, Put, Rejection,
+    TableChange, TableDescription, TableDetails, TableId, TableName, TableOptions, TagTable,
+    TransactPart, TransactWrite, UntagTable, Update, UpdateTimeToLive,
+};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+/// A wire format, and the rules by which a request in that format is evaluated. Each version needs the feature
+/// level with its number.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
+pub enum Version {
+    /// See [`wire::v1`](crate::wire::v1).
+    V1,
+    /// See [`wire::v2`](crate::wire::v2).
+    V2,
+    /// See [`wire::v3`](crate::wire::v3).
+    V3,
+}
+
+/// The content of one log entry.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Command {
+    /// The time of the proposal, in milliseconds since 1970.
+    pub now_unix_ms: u64,
+    /// How long global indexes must not show what it writes.
+    pub index_lag_ms: u32,
+    /// With a session, the command takes effect once however often it is committed in one group.
+    pub session: Option<Session>,
+    /// What to do.
+    pub operation: Operation,
+    pub(crate) version: Version,
+    /// Whether the answer leaves out the table's options, because the entry held version 1's `UpdateTable`.
+    pub(crate) omits_options: bool,
+}
+
+impl Command {
+    /// A command of the latest version without a session, which global indexes show at once.
+    #[must_use]
+    pub fn new(operation: impl Into<Operation>, now_unix_ms: u64) -> Self {
+        Self {
+            now_unix_ms,
+            index_lag_ms: 0,
+            session: None,
+            operation: operation.into(),
+            version: Version::V3,
+            omits_options: false,
+        }
+    }
+
+    /// The version whose rules apply: that of the log entry from which the command was decoded.
+    #[must_use]
+    pub fn version(&self) -> Version {
+        self.version
+    }
+}
+
+/// Names one command of a client that has at most one command outstanding.
+///
+/// A group remembers the last answer of each session. After an unknown outcome the client must resend to
+/// the **same group**, also if the key has moved meanwhile: the group either repeats its answer, or
+/// answers [`Answer::Moved`] and then never applies the command.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Session {
+    /// Chosen at random by the client.
+    pub id: u128,
+    /// Rises with every command. Clients begin at their time in microseconds, because a full group forgets
+    /// the session with the lowest number.
+    pub sequence: u64,
+}
+
+impl Session {
+    /// The command `sequence` of the session `id`.
+    #[must_use]
+    pub fn new(id: u128, sequence: u64) -> Self {
+        Self { id, sequence }
+    }
+}
+
+/// What a command does.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Operation {
+    /// Store an item.
+    Put(Put),
+    /// Remove an item.
+    Delete(Delete),
+    /// Change an item.
+    Update(Update),
+    /// Store and remove items, each on its own.
+    WriteBatch(BatchWrite),
+    /// Write items of one group, all or nothing.
+    Transact {
+        /// What to write.
+        write: TransactWrite,
+        /// A digest of the request, compared with that of an earlier request with the same request token.
+        fingerprint: u128,
+        /// The time of the proposal, in milliseconds since 1970.
+        now_unix_ms: u64,
+    },
+    /// Create a table. If it exists with the same creation token, answer as if it were new.
+    CreateTable(Box<(TableDescription, TableOptions)>),
+    /// Change a table.
+    UpdateTable(Box<TableChange>),
+    /// Remove a table with all that is in it.
+    DeleteTable(TableName),
+    /// Tag a table.
+    Tag(TagTable),
+    /// Remove tags of a table.
+    Untag(UntagTable),
+    /// Switch the expiry of items on or off.
+    UpdateTimeToLive(UpdateTimeToLive),
+    /// Propagate the oldest entries of the outbox to global indexes.
+    Propagate {
+        /// How many entries, at most.
+        limit: u32,
+    },
+    /// Do a part of one background task, unless it has finished.
+    Advance {
+        /// The task's key in the engine, or `None` for the first task.
+        task: Option<Vec<u8>>,
+        /// How many keys to look at, at most.
+        limit: u32,
+    },
+    /// Remove items that have expired, unless they have changed meanwhile.
+    Expire {
+        /// Their table.
+        table: TableId,
+        /// Each item's expiry, in seconds since 1970, and its key inside the table.
+        items: Vec<(u64, Vec<u8>)>,
+    },
+    /// A split, or a schema change on its way to partitions.
+    Partition(partition::Operation),
+    /// Work on change records and on the global indexes of a partitioned table.
+    Changes(changes::Operation),
+    /// A step of a transaction that spans groups.
+    TwoPhase(two_phase::Operation),
+}
+
+impl Operation {
+    /// Whether this stores items or index entries, so that a node whose disk is full refuses it. Deletions,
+    /// changes of tables, and the steps that finish a prepared transaction do not count.
+    #[must_use]
+    #[expect(clippy::wildcard_enum_match_arm, reason = "most operations add nothing")]
+    pub fn adds_data(&self) -> bool {
+        match self {
+            Self::Put(_) => true,
+            Self::Update(update) => !update.update.only_removes(),
+            Self::WriteBatch(batch) => {
+                batch.tables.values().flatten().any(|write| matches!(write, BatchedWrite::Put(_)))
+            }
+            Self::Transact { write, .. }
+            | Self::TwoPhase(two_phase::Operation::Prepare { write, .. }) => {
+                write.parts.iter().any(|part| match part {
+                    TransactPart::Put(_) => true,
+                    TransactPart::Update(update) => !update.update.only_removes(),
+                    TransactPart::Check(_) | TransactPart::Delete(_) => false,
+                })
+            }
+            Self::Changes(changes::Operation::Deliver(delivery)) => {
+                delivery.updates.iter().any(|update| update.entry.is_some())
+            }
+            _ => false,
+        }
+    }
+
+    /// Whether deletions wait behind this, so that it may add data to a full disk's reserve. A table keeps a
+    /// deleted item until its indexes have received all earlier changes.
+    #[must_use]
+    pub fn may_use_reserve(&self) -> bool {
+        matches!(self, Self::Changes(changes::Operation::Deliver(_)))
+    }
+}
+
+impl From<partition::Operation> for Operation {
+    fn from(operation: partition::Operation) -> Self {
+        Self::Partition(operation)
+    }
+}
+
+/// What applying a command yields, the same on every replica.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Answer {
+    /// The item is stored, changed or removed.
+    Written(Written),
+    /// All items of a batch or a transaction are written.
+    AllWritten {
+        /// What it cost in each table, if asked for.
+        consumed: Vec<Consumed>,
+        /// The item collections, if asked for.
+        collections: BTreeMap<TableName, Vec<ItemCollection>>,
+    },
+    /// The table that was created, changed or deleted.
+    Table(Box<TableDetails>),
+    /// The command is applied, and has no result.
+    Done,
+    /// The entry was applied before this replica restarted, and its answer is no longer known. Its client lost
+    /// the connection with the restart.
+    Repeated,
+    /// The command had no effect.
+    Rejected(Rejection),
+    /// The command had no effect: another group owns one of its keys.
+    Moved(Box<Redirect>),
+    /// This copy of the command had no effect, and the group no longer knows whether an earlier copy had.
+    SessionExpired {
+        /// The group accepts sequence numbers above this one.
+        floor: u64,
+    },
+    /// The answer to an [`Operation::Partition`].
+    Partition(partition::Answer),
+    /// The answer to an [`Operation::Changes`].
+    Changes(changes::Answer),
+    /// The answer to an [`Operation::TwoPhase`].
+    TwoPhase(two_phase::Answer),
+}
+
+/// The result of writing one item.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Written {
+    /// The item or its parts, before or after, if asked for and there is something.
+    pub attributes: Option<PackedItem>,
+    /// What it cost, if asked for.
+    pub consumed: Option<Consumed>,
+    /// The item collection, if asked for and the table has a local secondary index.
+    pub collection: Option<ItemCollection>,
+}

@@ -1,0 +1,14 @@
+//! What the tables are asked, and what they answer: a [`Command`] yields an [`Answer`], and a [`Read`] a
+//! [`Found`].
+//!
+//! These types are the same at every feature level. They have no bytes of their own: [`wire`](crate::wire)
+//! converts them to and from the versions that logs and messages hold.
+
+pub(crate) mod changes;
+mod command;
+pub(crate) mod partition;
+mod read;
+pub(crate) mod two_phase;
+
+pub use command::{Answer, Command, Operation, Session, Version, Written};
+pub use read::{Found, Read};

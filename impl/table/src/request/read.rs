@@ -1,0 +1,149 @@
+//! Reads and their results.
+
+use super::partition::{self, Redirect};
+use super::two_phase::{self, Location};
+use super::{Operation, changes};
+use ringleader_core::transaction::TransactionId;
+use ringleader_item::{
+    BatchGet, Consumed, Get, KeysAndAttributes, ListTables, PackedItem, Page, Query, Rejection,
+    Scan, TableDetails, TableName, TransactGet,
+};
+use std::collections::BTreeMap;
+
+/// What can be read.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Read {
+    /// One item.
+    Item(Get),
+    /// Several items.
+    Items {
+        /// Their keys.
+        batch: BatchGet,
+        /// Bytes of items to return, at most. At least one item is returned.
+        size_max: usize,
+    },
+    /// A read transaction within one group.
+    Moment(TransactGet),
+    /// Items with one partition key.
+    Query(Query),
+    /// All items.
+    Scan(Scan),
+    /// A table with its options.
+    Table(TableName),
+    /// The names of tables.
+    Tables(ListTables),
+    /// The index of the last applied log entry.
+    Applied,
+    /// The background work that a leader should propose next.
+    Maintenance {
+        /// The time, in milliseconds since 1970.
+        now_unix_ms: u64,
+    },
+    /// A read of one partition.
+    Partition(partition::Read),
+    /// A read of streams or change records.
+    Changes(changes::Read),
+    /// The first round of a read transaction that spans groups: read the stored items, also locked ones, and
+    /// watch them for writes.
+    Observe(TransactGet),
+    /// Check that none of the items was written after this log index or has a prepared write.
+    Confirm(TransactGet, u64),
+    /// [`Read::Confirm`] with an answer for each item.
+    Check(TransactGet, u64),
+    /// To the owner of a transaction's primary: look for its commit record.
+    Outcome(TransactionId, Location),
+    /// Name the transactions whose locks refuse a strong [`Read::Item`] or [`Read::Items`].
+    Holders(Box<Read>),
+    /// Do that read, unless one of these transactions still holds its lock. It is answered like the plain read.
+    After(Box<Read>, Vec<TransactionId>),
+}
+
+impl Read {
+    /// What to ask the same group next, if this read has `found` that it has to wait for a lock.
+    ///
+    /// A strong read learns which transactions hold its items, and then waits only for those, so it cannot be
+    /// starved. Any other lock was taken after the read began, and the item has not changed since. So the read
+    /// returns the stored item, and takes effect just before that lock was taken. That moment differs between
+    /// items, so a read transaction has a rule of its own:
+    /// [`Validation`](ringleader_core::transaction::Validation).
+    #[must_use]
+    pub fn again(&self, found: &Found) -> Option<Box<Self>> {
+        let next = match (self, found) {
+            (Self::Holders(read), Found::TwoPhase(two_phase::Found::Holders(holders))) => {
+                Self::After(read.clone(), holders.clone())
+            }
+            (Self::Item(_) | Self::Items { .. }, Found::Rejected(Rejection::Locked)) => {
+                Self::Holders(Box::new(self.clone()))
+            }
+            (_, Found::Rejected(Rejection::Locked)) => self.clone(),
+            _ => return None,
+        };
+        Some(Box::new(next))
+    }
+}
+
+impl From<partition::Read> for Read {
+    fn from(read: partition::Read) -> Self {
+        Self::Partition(read)
+    }
+}
+
+/// What a read yields.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Found {
+    /// One item.
+    Item {
+        /// The wanted parts of the item, if there is one.
+        item: Option<PackedItem>,
+        /// What it cost, if asked for.
+        consumed: Option<Consumed>,
+    },
+    /// Several items.
+    Items {
+        /// The items found, for each table that was asked for.
+        found: BTreeMap<TableName, Vec<PackedItem>>,
+        /// What was not read.
+        unprocessed: BTreeMap<TableName, KeysAndAttributes>,
+        /// What it cost in each table, if asked for.
+        consumed: Vec<Consumed>,
+    },
+    /// Several items at one moment.
+    Moment {
+        /// For each read its item, if there is one.
+        items: Vec<Option<PackedItem>>,
+        /// What it cost in each table, if asked for.
+        consumed: Vec<Consumed>,
+    },
+    /// A page of a query or a scan.
+    Page {
+        /// The page.
+        page: Page,
+        /// What it cost, if asked for.
+        consumed: Option<Consumed>,
+    },
+    /// The table.
+    Table(Box<TableDetails>),
+    /// Tables.
+    Tables {
+        /// Their names in order.
+        names: Vec<TableName>,
+        /// The last of these names, unless there is none after it.
+        last: Option<TableName>,
+    },
+    /// The index of the last applied log entry.
+    Applied(u64),
+    /// What to propose, if anything.
+    Maintenance(Option<Operation>),
+    /// It cannot be read.
+    Rejected(Rejection),
+    /// Another group owns one of its keys.
+    Moved(Box<Redirect>),
+    /// The result of a [`Read::Partition`].
+    Partition(partition::Found),
+    /// The result of a [`Read::Changes`].
+    Changes(changes::Found),
+    /// The result of a round of a read transaction, or of [`Read::Holders`].
+    TwoPhase(two_phase::Found),
+}

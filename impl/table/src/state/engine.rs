@@ -1,0 +1,132 @@
+//! Reading the engine: single records, and ranges.
+
+use super::layout::{self, Range};
+use super::limits::BACKGROUND_BYTES_MAX;
+use super::{Stop, TableError, Tables};
+use ringleader_item::PackedItem;
+use ringleader_storage::engine::Engine;
+use std::ops::Bound;
+
+/// Keys and values.
+pub type Records = Vec<(Vec<u8>, Vec<u8>)>;
+
+/// What to do with each key and value; true goes on.
+pub(crate) type Visit<'v, E> = &'v mut dyn FnMut(&[u8], &[u8]) -> Result<bool, Stop<E>>;
+
+/// A visitor that keeps what stopped it.
+fn stopping<'v, E>(
+    visit: Visit<'v, E>,
+    stop: &'v mut Option<Stop<E>>,
+) -> impl FnMut(&[u8], &[u8]) -> bool + 'v {
+    move |key, value| match visit(key, value) {
+        Ok(goes_on) => goes_on,
+        Err(error) => {
+            *stop = Some(error);
+            false
+        }
+    }
+}
+
+/// Items that a task met, and where it goes on; nowhere if it met the last one.
+pub(crate) struct Met {
+    pub(crate) items: Vec<(Vec<u8>, PackedItem)>,
+    pub(crate) next: Option<Vec<u8>>,
+}
+
+impl<E: Engine> Tables<E> {
+    pub(crate) fn stored(&self, key: &[u8]) -> Result<Option<PackedItem>, TableError<E::Error>> {
+        let Some(bytes) = self.engine.get(key).map_err(TableError::Engine)? else {
+            return Ok(None);
+        };
+        let damaged = |_| TableError::Damaged { what: "item", key: key.to_vec() };
+        PackedItem::from_bytes(bytes).map(Some).map_err(damaged)
+    }
+
+    /// The size of a stored item.
+    pub(crate) fn stored_size(&self, key: &[u8]) -> Result<Option<usize>, TableError<E::Error>> {
+        let size = self.engine.look(key, |bytes| bytes.map(PackedItem::size_of).transpose());
+        let damaged = |_| TableError::Damaged { what: "item", key: key.to_vec() };
+        size.map_err(TableError::Engine)?.map_err(damaged)
+    }
+
+    /// A number in the engine; 0 if there is none.
+    pub(crate) fn number(&self, key: &[u8]) -> Result<u64, TableError<E::Error>> {
+        let Some(bytes) = self.engine.get(key).map_err(TableError::Engine)? else {
+            return Ok(0);
+        };
+        let bytes = bytes.as_slice().try_into();
+        let damaged = |_| TableError::Damaged { what: "number", key: key.to_vec() };
+        bytes.map(u64::from_be_bytes).map_err(damaged)
+    }
+
+    /// Everything in a range.
+    pub(crate) fn records(&self, range: &Range) -> Result<Records, TableError<E::Error>> {
+        let mut records = Vec::new();
+        let mut keep = |key: &[u8], record: &[u8]| {
+            records.push((key.to_vec(), record.to_vec()));
+            true
+        };
+        self.engine.scan(layout::borrowed(range), &mut keep).map_err(TableError::Engine)?;
+        Ok(records)
+    }
+
+    /// Visits a range of the engine upwards until `visit` says no or fails.
+    pub(crate) fn visit(
+        &self,
+        range: &Range,
+        visit: Visit<'_, E::Error>,
+    ) -> Result<(), Stop<E::Error>> {
+        let mut stop = None;
+        let mut each = stopping(visit, &mut stop);
+        let scanned = self.engine().scan(layout::borrowed(range), &mut each);
+        drop(each);
+        scanned.map_err(TableError::Engine)?;
+        stop.map_or(Ok(()), Err)
+    }
+
+    pub(crate) fn visit_back(
+        &self,
+        range: &Range,
+        visit: Visit<'_, E::Error>,
+    ) -> Result<(), Stop<E::Error>> {
+        let mut stop = None;
+        let mut each = stopping(visit, &mut stop);
+        let scanned = self.engine().scan_back(layout::borrowed(range), &mut each);
+        drop(each);
+        scanned.map_err(TableError::Engine)?;
+        stop.map_or(Ok(()), Err)
+    }
+
+    /// The items under a prefix, after a cursor.
+    pub(crate) fn meet(
+        &self,
+        prefix: &[u8],
+        cursor: &[u8],
+        limit: usize,
+    ) -> Result<Met, Stop<E::Error>> {
+        let (mut items, mut bytes, mut damaged) = (Vec::new(), 0, None);
+        self.visit(&after_cursor(prefix, cursor), &mut |key, value| {
+            bytes += value.len();
+            match PackedItem::from_bytes(value.to_vec()) {
+                Ok(item) => items.push((key.to_vec(), item)),
+                Err(_) => damaged = Some(key.to_vec()),
+            }
+            Ok(damaged.is_none() && items.len() < limit && bytes < BACKGROUND_BYTES_MAX)
+        })?;
+        if let Some(key) = damaged {
+            return Err(TableError::Damaged { what: "item", key }.into());
+        }
+        let stopped = items.len() >= limit || bytes >= BACKGROUND_BYTES_MAX;
+        let next = items.last().map(|(key, _)| key.clone()).filter(|_| stopped);
+        Ok(Met { items, next })
+    }
+}
+
+pub(crate) fn after_cursor(prefix: &[u8], cursor: &[u8]) -> layout::Range {
+    let low = if cursor.is_empty() {
+        Bound::Included(prefix.to_vec())
+    } else {
+        Bound::Excluded(cursor.to_vec())
+    };
+    (low, layout::after(prefix))
+}

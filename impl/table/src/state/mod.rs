@@ -1,0 +1,227 @@
+//! What a group holds, in the engine and in memory. The layers above read it, and change it only through a
+//! [`WriteBatch`].
+//!
+//! | module | holds |
+//! |---|---|
+//! | `layout`, `record`, `engine` | where things are in the engine, in which form, and how they are read |
+//! | `write_batch` | what one log entry changes |
+//! | `table`, `counts` | the catalog's record of a table, and how much it holds |
+//! | `ownership` | which key hashes (tokens) the group owns |
+//! | `locks`, `watches` | locks and commit records, and the items that read transactions watch |
+//! | `changes` | the heads and the readers of change records |
+//! | `sessions` | client sessions, for commands that are sent twice |
+//! | `tasks`, `floors` | background tasks, and where the live keys of a queue begin |
+//! | `samplers` | the load on each table and index |
+//! | `limits`, `error` | bounds on the work of a request, and why one ends early |
+
+pub(crate) mod changes;
+pub(crate) mod counts;
+pub(crate) mod engine;
+mod error;
+pub(crate) mod floors;
+pub(crate) mod layout;
+pub(crate) mod limits;
+pub(crate) mod locks;
+pub(crate) mod ownership;
+pub(crate) mod record;
+pub(crate) mod samplers;
+pub(crate) mod sessions;
+pub(crate) mod table;
+pub(crate) mod tasks;
+pub(crate) mod watches;
+pub(crate) mod write_batch;
+
+pub(crate) use error::Stop;
+pub use error::TableError;
+pub(crate) use table::Table;
+pub(crate) use write_batch::WriteBatch;
+
+use self::changes::Changes;
+use self::counts::{Count, Counted};
+use self::floors::Floors;
+use self::locks::Open;
+use self::ownership::Partitioning;
+use self::samplers::Samplers;
+use self::sessions::Sessions;
+use self::tasks::{Task, Turns};
+use ringleader_core::group::Membership;
+use ringleader_core::host::{Birth, GroupId};
+use ringleader_core::ids::LogIndex;
+use ringleader_item::{Refusal, TableDescription, TableId, TableName};
+use ringleader_storage::engine::Engine;
+use std::collections::BTreeMap;
+use std::mem::take;
+
+/// The tables in an engine.
+pub struct Tables<E> {
+    pub(crate) engine: E,
+    /// The catalog records of the engine, decoded.
+    catalog: BTreeMap<TableName, Table>,
+    /// The same tables by their ids.
+    names: BTreeMap<TableId, TableName>,
+    /// Background tasks that are not done, and their cursors: as in the engine.
+    pub(crate) tasks: BTreeMap<Task, Vec<u8>>,
+    /// How many entries the outbox of the global indexes has.
+    pub(crate) outbox_length: u64,
+    pub(crate) floors: Floors,
+    pub(crate) turns: Turns,
+    pub(crate) changes: Changes,
+    /// How much each table and each index holds: as in the engine.
+    counts: BTreeMap<Counted, Count>,
+    /// The records of tables of which anything was detached: as in the engine.
+    pub(crate) partitionings: BTreeMap<TableId, Partitioning>,
+    pub(crate) sessions: Sessions,
+    /// The locks and commit records of transactions: as in the engine.
+    pub(crate) open: Open,
+    pub(crate) samplers: Samplers,
+    /// The group's members at the entry that is applied next.
+    pub(crate) members: Option<Membership>,
+    /// False once the engine has declined a fork.
+    pub(crate) can_fork: bool,
+    /// The group that the last entry created.
+    pub(crate) forked: Option<(Birth, E)>,
+    pub(crate) last_child: Option<GroupId>,
+    /// See [`Tables::take_due`].
+    pub(crate) due_unix_ms: Option<u64>,
+    /// Present while memory does not reflect the engine yet.
+    pub(crate) loading: Option<Loading>,
+}
+
+/// The long scans of a load, by prefix: the last key that each has counted, and the count.
+#[derive(Debug, Default)]
+pub(crate) struct Loading(pub(crate) BTreeMap<Vec<u8>, (Option<Vec<u8>>, Count)>);
+
+impl<E: Engine> Tables<E> {
+    /// The tables in an engine, of which memory holds nothing yet.
+    pub(crate) fn unloaded(engine: E) -> Self {
+        Self {
+            engine,
+            catalog: BTreeMap::new(),
+            names: BTreeMap::new(),
+            tasks: BTreeMap::new(),
+            outbox_length: 0,
+            floors: Floors::default(),
+            turns: Turns::default(),
+            changes: Changes::default(),
+            counts: BTreeMap::new(),
+            partitionings: BTreeMap::new(),
+            sessions: Sessions::default(),
+            open: Open::default(),
+            samplers: Samplers::default(),
+            members: None,
+            can_fork: true,
+            forked: None,
+            last_child: None,
+            due_unix_ms: None,
+            loading: Some(Loading::default()),
+        }
+    }
+
+    /// Forgets everything that memory holds of the engine.
+    pub(crate) fn clear(&mut self) {
+        self.catalog.clear();
+        self.names.clear();
+        self.tasks.clear();
+        self.floors = Floors::default();
+        self.counts.clear();
+        self.partitionings.clear();
+        self.sessions = Sessions::default();
+        self.samplers = Samplers::default();
+        self.due_unix_ms = Some(0);
+    }
+
+    /// Keeps in memory what the engine now holds.
+    pub(crate) fn update_memory(&mut self, batch: &mut WriteBatch) {
+        self.floors.update(take(&mut batch.floors), &batch.changes);
+        self.open.update(batch.context.log_index, &batch.changes);
+        if let Some(work) = batch.background.take() {
+            self.turns.record(work);
+        }
+        if let Some(change) = batch.session.take() {
+            self.sessions.update(change);
+        }
+        while let Some((name, table)) = batch.catalog.pop_first() {
+            if let Some(table) = table {
+                self.insert_table(table);
+            } else if let Some(old) = self.catalog.remove(&name) {
+                self.names.remove(&old.id);
+                self.samplers.forget(old.id);
+            }
+        }
+        self.changes.update(&mut batch.log_changes);
+        let begins_work =
+            !batch.partitionings.is_empty() || !batch.tasks.is_empty() || batch.enqueued > 0;
+        let due = if begins_work { Some(0) } else { batch.due_unix_ms };
+        self.due_unix_ms = self.due_unix_ms.into_iter().chain(due).min();
+        for (table, partitioning) in take(&mut batch.partitionings) {
+            self.samplers.restart(table);
+            match partitioning {
+                Some(partitioning) => drop(self.partitionings.insert(table, partitioning)),
+                None => drop(self.partitionings.remove(&table)),
+            }
+        }
+        while let Some((task, cursor)) = batch.tasks.pop_first() {
+            if let Some(cursor) = cursor {
+                self.tasks.insert(task, cursor);
+            } else {
+                self.floors.forget(task.table);
+                self.tasks.remove(&task);
+            }
+        }
+        let outbox_length = self.outbox_length + u64::from(batch.enqueued);
+        debug_assert!(batch.propagated <= outbox_length, "more propagated than was enqueued");
+        self.outbox_length = outbox_length.saturating_sub(batch.propagated);
+        for (counted, count) in take(&mut batch.counts) {
+            self.set_count(counted, count);
+        }
+    }
+
+    pub(crate) fn insert_table(&mut self, table: Table) {
+        let name = table.definition.name.clone();
+        if self.names.insert(table.id, name.clone()).is_none() {
+            self.floors.forget(table.id);
+        }
+        self.catalog.insert(name, table);
+    }
+
+    /// The index of the last applied entry.
+    #[must_use]
+    pub fn applied(&self) -> LogIndex {
+        LogIndex(self.engine.applied())
+    }
+
+    /// The engine below.
+    #[must_use]
+    pub fn engine(&self) -> &E {
+        &self.engine
+    }
+
+    pub(crate) fn find(&self, table: &TableName) -> Result<&Table, Refusal> {
+        self.catalog.get(table).ok_or_else(|| Refusal::TableNotFound(table.clone()))
+    }
+
+    pub(crate) fn by_id(&self, id: TableId) -> Option<&Table> {
+        self.catalog.get(self.names.get(&id)?)
+    }
+
+    /// All tables in the order of their names.
+    pub(crate) fn descriptions(&self) -> impl Iterator<Item = &TableDescription> {
+        self.catalog.values().map(|table| &table.description)
+    }
+
+    /// How much a table or an index holds.
+    pub(crate) fn count(&self, counted: &Counted) -> Count {
+        self.counts.get(counted).copied().unwrap_or_default()
+    }
+
+    pub(crate) fn is_counted(&self, counted: &Counted) -> bool {
+        self.counts.contains_key(counted)
+    }
+
+    pub(crate) fn set_count(&mut self, counted: Counted, count: Option<Count>) {
+        match count {
+            Some(count) => drop(self.counts.insert(counted, count)),
+            None => drop(self.counts.remove(&counted)),
+        }
+    }
+}

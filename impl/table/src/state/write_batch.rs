@@ -1,0 +1,189 @@
+//! What one log entry changes, collected until all of it is known: all or nothing.
+
+use super::changes::ChangesBatch;
+use super::counts::{Change as CountChange, Count, Counted};
+use super::floors::Queue;
+use super::ownership::Partitioning;
+use super::sessions::Stored;
+use super::tasks::{Task, Work};
+use super::{Table, layout};
+use crate::request::Session;
+use ringleader_core::host::Birth;
+use ringleader_item::{PackedItem, Semantics, TableId, TableName};
+use ringleader_storage::engine::Change;
+use std::collections::BTreeMap;
+
+/// What a command is evaluated under.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Context {
+    pub(crate) log_index: u64,
+    pub(crate) semantics: Semantics,
+    /// The time of the proposal. Version 1 has none.
+    pub(crate) now_unix_ms: u64,
+    pub(crate) index_lag_ms: u32,
+}
+
+/// The changes of one log entry.
+#[derive(Debug, Default)]
+pub(crate) struct WriteBatch {
+    pub(crate) context: Context,
+    pub(crate) changes: Vec<Change>,
+    /// Tables that change, and `None` for those that go.
+    pub(crate) catalog: BTreeMap<TableName, Option<Table>>,
+    /// Tasks that begin or go on, and `None` for those that end.
+    pub(crate) tasks: BTreeMap<Task, Option<Vec<u8>>>,
+    /// Sizes of item collections that this entry has changed, by engine key.
+    collections: BTreeMap<Vec<u8>, u64>,
+    /// Entries of global indexes that this entry has changed, by engine key: the bytes that each
+    /// counts now, or none if it is gone.
+    entries: BTreeMap<Vec<u8>, Option<usize>>,
+    /// How counts change.
+    count_changes: Vec<(Counted, CountChange)>,
+    /// Counts after this entry, and `None` for those of what is gone. Known when it is finished.
+    pub(crate) counts: Vec<(Counted, Option<Count>)>,
+    /// Entries added to the outbox.
+    pub(crate) enqueued: u32,
+    /// Entries removed from the outbox.
+    pub(crate) propagated: u64,
+    /// Bytes of global index entries that were written.
+    pub(crate) index_bytes: usize,
+    /// The work that the parts of a transaction have taken so far.
+    pub(crate) work: usize,
+    /// Keys below which queues are empty once this entry is applied.
+    pub(crate) floors: Vec<(Queue, Vec<u8>)>,
+    /// The background work that this entry is.
+    pub(crate) background: Option<Work>,
+    /// Records of partitioned tables that change, and `None` for those that go. The last one counts.
+    pub(crate) partitionings: Vec<(TableId, Option<Partitioning>)>,
+    /// What changes about change records, beside the records themselves.
+    pub(crate) log_changes: ChangesBatch,
+    /// The group that this entry creates.
+    pub(crate) fork: Option<Box<Fork>>,
+    pub(crate) session: Option<(Session, Stored)>,
+    /// The earliest time, in milliseconds since 1970, for which this entry leaves background work.
+    pub(crate) due_unix_ms: Option<u64>,
+}
+
+impl WriteBatch {
+    pub(crate) fn new(context: Context) -> Self {
+        Self { context, ..Self::default() }
+    }
+
+    /// Whether the command is evaluated by the rules of the first release.
+    pub(crate) fn is_v1(&self) -> bool {
+        self.context.semantics == Semantics::V1
+    }
+
+    pub(crate) fn put(&mut self, key: Vec<u8>, value: Vec<u8>) {
+        self.changes.push(Change::Put { key, value });
+    }
+
+    pub(crate) fn delete(&mut self, key: Vec<u8>) {
+        self.changes.push(Change::Delete { key });
+    }
+
+    /// Adds an entry to the outbox.
+    pub(crate) fn enqueue(&mut self, entry: PackedItem) {
+        let key = layout::outbox_entry(self.context.log_index, self.enqueued);
+        self.enqueued += 1;
+        self.put(key, entry.into_bytes());
+    }
+
+    /// The size of a collection as this entry has left it so far.
+    pub(crate) fn collection(&self, key: &[u8]) -> Option<u64> {
+        self.collections.get(key).copied()
+    }
+
+    pub(crate) fn set_collection(&mut self, key: Vec<u8>, bytes: u64) {
+        self.collections.insert(key, bytes);
+    }
+
+    /// The bytes that an entry of a global index counts as this log entry has left it so far.
+    pub(crate) fn entry(&self, key: &[u8]) -> Option<&Option<usize>> {
+        self.entries.get(key)
+    }
+
+    pub(crate) fn set_entry(&mut self, key: Vec<u8>, size: Option<usize>) {
+        self.entries.insert(key, size);
+    }
+
+    /// Remembers how a count changes.
+    pub(crate) fn count(&mut self, counted: Counted, change: CountChange) {
+        match self.count_changes.iter_mut().find(|(known, _)| *known == counted) {
+            Some((_, sum)) => *sum = sum.then(change),
+            // An item replaces one of its size: the count need not be written.
+            None if change == CountChange::Add { items: 0, bytes: 0 } => {}
+            None => self.count_changes.push((counted, change)),
+        }
+    }
+
+    /// A count as this entry has left it so far.
+    pub(crate) fn count_after(&self, counted: &Counted, before: Count) -> Count {
+        let change = self.count_changes.iter().find(|(known, _)| known == counted);
+        change.map_or(before, |(_, change)| before.changed(*change).unwrap_or_default())
+    }
+
+    /// Notes that background work falls due at a time.
+    pub(crate) fn falls_due(&mut self, unix_ms: u64) {
+        self.due_unix_ms = Some(self.due_unix_ms.map_or(unix_ms, |due| due.min(unix_ms)));
+    }
+
+    /// Adds the record that says when an item expires.
+    pub(crate) fn put_expiry(&mut self, table: TableId, unix_s: u64, key: &[u8]) {
+        self.put(layout::expiry(table, unix_s, key), Vec::new());
+        self.falls_due(unix_s.saturating_mul(1_000));
+    }
+
+    pub(crate) fn set_task(&mut self, task: Task, cursor: Option<Vec<u8>>) {
+        match &cursor {
+            Some(cursor) => self.put(task.engine_key(), cursor.clone()),
+            None => self.delete(task.engine_key()),
+        }
+        self.tasks.insert(task, cursor);
+    }
+
+    /// Everything, with what several writes of this entry changed together. `count` returns counts
+    /// before this entry.
+    pub(crate) fn finish(&mut self, count: impl Fn(&Counted) -> Count) {
+        self.store_log_changes();
+        while let Some((key, bytes)) = self.collections.pop_first() {
+            if bytes == 0 {
+                self.delete(key);
+            } else {
+                self.put(key, bytes.to_be_bytes().to_vec());
+            }
+        }
+        for (counted, change) in std::mem::take(&mut self.count_changes) {
+            let key = layout::count(&counted);
+            let count = count(&counted).changed(change);
+            match count {
+                Some(count) => self.put(key, count.encode()),
+                None => self.delete(key),
+            }
+            self.counts.push((counted, count));
+        }
+    }
+}
+
+/// The new group of a log entry.
+#[derive(Debug)]
+pub(crate) struct Fork {
+    pub(crate) birth: Birth,
+    /// Half-open ranges of engine keys that it takes over.
+    pub(crate) moved: Vec<(Vec<u8>, Vec<u8>)>,
+    /// The records that it begins with.
+    pub(crate) initial: WriteBatch,
+}
+
+impl Fork {
+    pub(crate) fn new(birth: &Birth, parent: &mut WriteBatch) -> Self {
+        parent.put(layout::last_child(), birth.group.0.to_be_bytes().to_vec());
+        Self { birth: birth.clone(), moved: Vec::new(), initial: WriteBatch::new(parent.context) }
+    }
+}
+
+pub(crate) fn set_table(batch: &mut WriteBatch, table: Table) {
+    let name = table.definition.name.clone();
+    batch.put(layout::table_key(&name), table.encode());
+    batch.catalog.insert(name, Some(table));
+}

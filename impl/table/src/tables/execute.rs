@@ -1,0 +1,130 @@
+//! Applying a command: its session, the choice of the code that evaluates it, and storing what it changes.
+
+use crate::item::write::ItemWrite;
+use crate::request::{Answer, Command, Operation, Version};
+use crate::state::counts::Count;
+use crate::state::tasks::Task;
+use crate::state::write_batch::Context;
+use crate::state::{Stop, TableError, Tables, WriteBatch};
+use ringleader_core::ids::LogIndex;
+use ringleader_item::{Semantics, TableOptions};
+use ringleader_storage::engine::Engine;
+
+impl<E: Engine> Tables<E> {
+    /// Applies the command at `index` of the log, by the rules of its version.
+    ///
+    /// # Errors
+    /// When a read is pending: the call had no effect and must be repeated. When the engine fails or
+    /// returns damaged bytes: the replica must stop. Going on with the next entry would leave this one out.
+    pub fn execute(
+        &mut self,
+        index: LogIndex,
+        command: &Command,
+    ) -> Result<Answer, TableError<E::Error>> {
+        self.check_loaded()?;
+        if index.0 <= self.engine.applied() {
+            return Ok(Answer::Repeated);
+        }
+        let Command { now_unix_ms, index_lag_ms, version, .. } = *command;
+        let semantics = if version == Version::V1 { Semantics::V1 } else { Semantics::V2 };
+        let mut batch =
+            WriteBatch::new(Context { log_index: index.0, semantics, now_unix_ms, index_lag_ms });
+        let answer = self
+            .evaluate_once(&mut batch, command)
+            .and_then(|answer| self.follow_definitions(&mut batch).map(|()| answer));
+        self.samplers.settle(answer.is_ok());
+        if answer.as_ref().is_err_and(Self::is_pending) {
+            self.engine.note_pending_entry();
+        }
+        let answer = answer?;
+        batch.finish(|counted| self.count(counted));
+        if let Some(mut fork) = batch.fork.take() {
+            fork.initial.finish(|_| Count::default());
+            let child =
+                self.engine.fork(index.0, &batch.changes, &fork.moved, &fork.initial.changes);
+            let Some(child) = child.map_err(TableError::Engine)? else {
+                self.can_fork = false;
+                return self.execute(index, command);
+            };
+            self.last_child = Some(fork.birth.group);
+            self.open.hand_over(&fork.moved);
+            self.forked = Some((fork.birth, child));
+            self.update_memory(&mut batch);
+            debug_assert!(self.owns_locked_items(), "PARTITION-1: a fork has left a lock behind");
+        } else {
+            self.engine.apply(index.0, &batch.changes).map_err(TableError::Engine)?;
+            self.update_memory(&mut batch);
+        }
+        Ok(answer)
+    }
+
+    /// Evaluates a command, unless its session has seen it. A rejection or a redirect discards its changes.
+    fn evaluate_once(
+        &self,
+        batch: &mut WriteBatch,
+        command: &Command,
+    ) -> Result<Answer, TableError<E::Error>> {
+        if let Some(session) = command.session
+            && let Some(answer) = self.repeated_answer(session)?
+        {
+            return Ok(answer);
+        }
+        let answer = self.evaluate(batch, command).or_else(|stop| {
+            *batch = WriteBatch::new(batch.context);
+            stop.answer()
+        })?;
+        Ok(match command.session {
+            Some(session) => self.sessions.remember(batch, session, answer),
+            None => answer,
+        })
+    }
+
+    /// Adds what a command changes to its write batch, and returns its answer.
+    fn evaluate(
+        &self,
+        batch: &mut WriteBatch,
+        command: &Command,
+    ) -> Result<Answer, Stop<E::Error>> {
+        let done = |()| Answer::Done;
+        let of_table = |table| Answer::Table(Box::new(table));
+        match &command.operation {
+            Operation::Put(put) => self.write(batch, &ItemWrite::of_put(put)).map(Answer::Written),
+            Operation::Delete(delete) => {
+                self.write(batch, &ItemWrite::of_delete(delete)).map(Answer::Written)
+            }
+            Operation::Update(update) => {
+                self.write(batch, &ItemWrite::of_update(update)).map(Answer::Written)
+            }
+            Operation::WriteBatch(request) => self.write_all(batch, request),
+            Operation::Transact { write, fingerprint, now_unix_ms } => match command.version {
+                Version::V1 | Version::V2 => {
+                    self.transact(batch, write, *fingerprint, *now_unix_ms)
+                }
+                Version::V3 => self.transact_v3(batch, write, *fingerprint, *now_unix_ms),
+            },
+            Operation::CreateTable(it) => self.create_table(batch, &it.0, &it.1).map(of_table),
+            Operation::UpdateTable(change) => {
+                let mut table = self.update_table(batch, change)?;
+                if command.omits_options {
+                    table.options = TableOptions::default();
+                }
+                Ok(of_table(table))
+            }
+            Operation::DeleteTable(name) => self.delete_table(batch, name).map(of_table),
+            Operation::Tag(tag) => self.tag(batch, tag),
+            Operation::Untag(untag) => self.untag(batch, untag),
+            Operation::UpdateTimeToLive(update) => self.update_time_to_live(batch, update),
+            Operation::Propagate { limit } => self.propagate(batch, *limit).map(done),
+            Operation::Advance { task: Some(task), limit } => {
+                self.advance(batch, Task::decode(task).as_ref(), *limit).map(done)
+            }
+            Operation::Advance { task: None, limit } => {
+                self.advance(batch, self.tasks.keys().next(), *limit).map(done)
+            }
+            Operation::Expire { table, items } => self.expire(batch, *table, items).map(done),
+            Operation::Partition(it) => self.evaluate_partition(batch, it).map(Answer::Partition),
+            Operation::Changes(it) => self.evaluate_changes(batch, it).map(Answer::Changes),
+            Operation::TwoPhase(it) => self.evaluate_two_phase(batch, it).map(Answer::TwoPhase),
+        }
+    }
+}

@@ -1,0 +1,75 @@
+//! Answering a read: the choice of the code that evaluates it. Each read sees one applied state.
+
+use crate::item::read::Holders;
+use crate::request::two_phase::{self, ItemState};
+use crate::request::{Found, Read, Version};
+use crate::state::{Stop, TableError, Tables};
+use crate::wire::VersionedRead;
+use ringleader_storage::engine::Engine;
+
+impl<E: Engine> Tables<E> {
+    /// Reads from what is applied.
+    ///
+    /// # Errors
+    /// When the engine fails or holds damaged bytes, or a read is pending.
+    pub fn lookup(&self, read: &Read) -> Result<Found, TableError<E::Error>> {
+        self.lookup_as(Version::V3, read)
+    }
+
+    /// The same for a read that was decoded, by the rules of its version.
+    ///
+    /// # Errors
+    /// As [`Tables::lookup`].
+    pub fn lookup_versioned(&self, read: &VersionedRead) -> Result<Found, TableError<E::Error>> {
+        let mut found = self.lookup_as(read.version, &read.read)?;
+        read.restrict(&mut found);
+        Ok(found)
+    }
+
+    fn lookup_as(&self, version: Version, read: &Read) -> Result<Found, TableError<E::Error>> {
+        self.check_loaded()?;
+        let valid = if version == Version::V1 { Ok(()) } else { self.validate(read) };
+        let found = valid.and_then(|()| self.evaluate_read(read, None)).or_else(Stop::found);
+        // A pending read is repeated, so its accesses do not count yet.
+        self.samplers.settle(found.is_ok());
+        found
+    }
+
+    /// With `holders`, only the locks of those transactions refuse a read of single items.
+    fn evaluate_read(&self, read: &Read, holders: Holders<'_>) -> Result<Found, Stop<E::Error>> {
+        let found = match read {
+            Read::Item(get) => self.item(get, holders),
+            Read::Items { batch, size_max } => self.items(batch, *size_max, holders),
+            Read::Moment(gets) => {
+                self.moment(gets, None).map(|(items, consumed)| Found::Moment { items, consumed })
+            }
+            Read::Query(query) => self.query(query),
+            Read::Scan(scan) => self.scan(scan),
+            Read::Table(name) => Ok(Found::Table(Box::new(self.details(self.find(name)?)))),
+            Read::Tables(list) => Ok(self.list(list)),
+            Read::Applied => Ok(Found::Applied(self.applied().0)),
+            Read::Maintenance { now_unix_ms } => {
+                self.maintenance(*now_unix_ms).map(Found::Maintenance)
+            }
+            Read::Partition(read) => self.read_partition(read).map(Found::Partition),
+            Read::Changes(read) => self.read_changes(read).map(Found::Changes),
+            Read::Observe(gets) => self.observe(gets).map(Found::TwoPhase),
+            Read::Confirm(gets, read_at) => self.states_of(gets, *read_at).map(|states| {
+                let is_unchanged = states.iter().all(|it| *it == ItemState::Unchanged);
+                Found::TwoPhase(two_phase::Found::Confirmed(is_unchanged))
+            }),
+            Read::Check(gets, read_at) => {
+                self.states_of(gets, *read_at).map(two_phase::Found::Checked).map(Found::TwoPhase)
+            }
+            Read::Outcome(transaction, primary) => {
+                self.outcome(*transaction, primary).map(Found::TwoPhase)
+            }
+            Read::Holders(read) => self.holders(read).map(Found::TwoPhase),
+            Read::After(read, holders) => self.evaluate_read(read, Some(holders)),
+        };
+        if matches!(found, Err(Stop::Failed(_))) {
+            self.prefetch_read(read);
+        }
+        found
+    }
+}

@@ -1,0 +1,103 @@
+//! The entry points of the state machine: opening it, executing commands, answering reads, checkpoints and snapshots.
+
+mod changes;
+mod execute;
+mod load;
+mod lookup;
+mod records;
+
+pub use crate::state::engine::Records;
+pub use crate::state::{TableError, Tables};
+
+use crate::state::Loading;
+use ringleader_core::group::Membership;
+use ringleader_core::host::Birth;
+use ringleader_core::ids::LogIndex;
+use ringleader_storage::engine::{Engine, StageError};
+
+impl<E: Engine> Tables<E> {
+    /// Opens what the engine holds.
+    ///
+    /// # Errors
+    /// When the engine fails or a record of the catalog or of a task is damaged.
+    pub fn open(engine: E) -> Result<Self, TableError<E::Error>> {
+        let mut tables = Self::unloaded(engine);
+        tables.load_all()?;
+        Ok(tables)
+    }
+
+    /// Sets the members that the group has at the entries that are applied next.
+    pub fn set_members(&mut self, members: Membership) {
+        self.members = Some(members);
+    }
+
+    /// The initial configuration of the group that the last entry created, and the engine that holds its state.
+    pub fn take_fork(&mut self) -> Option<(Birth, E)> {
+        self.forked.take()
+    }
+
+    /// Makes everything applied so far durable, and returns its index.
+    ///
+    /// # Errors
+    /// When the engine fails.
+    pub fn checkpoint(&mut self) -> Result<LogIndex, TableError<E::Error>> {
+        self.engine.checkpoint().map(LogIndex).map_err(TableError::Engine)
+    }
+
+    /// Begins to make everything applied so far durable, beside what goes on.
+    ///
+    /// # Errors
+    /// When the engine fails.
+    pub fn begin_checkpoint(&mut self) -> Result<(), TableError<E::Error>> {
+        self.engine.begin_checkpoint().map_err(TableError::Engine)
+    }
+
+    /// The index whose state a crash now would leave, or a later one.
+    ///
+    /// # Errors
+    /// When the engine has failed.
+    pub fn checkpointed(&mut self) -> Result<LogIndex, TableError<E::Error>> {
+        self.engine.checkpointed().map(LogIndex).map_err(TableError::Engine)
+    }
+
+    /// The state of the last checkpoint, to be sent to another replica.
+    ///
+    /// # Errors
+    /// When the engine has failed.
+    pub fn snapshot(&self) -> Result<E::Snapshot, TableError<E::Error>> {
+        self.engine.snapshot().map_err(TableError::Engine)
+    }
+
+    /// Sets a part of another replica's state aside. False if the bytes are no such part.
+    ///
+    /// # Errors
+    /// When the engine fails.
+    pub fn stage(&mut self, part: u32, bytes: &[u8]) -> Result<bool, TableError<E::Error>> {
+        match self.engine.stage(part, bytes) {
+            Ok(()) => Ok(true),
+            Err(StageError::Part(_)) => Ok(false),
+            Err(StageError::Engine(error)) => Err(TableError::Engine(error)),
+        }
+    }
+
+    /// What is set aside is the whole state up to an entry: makes it durable.
+    ///
+    /// # Errors
+    /// When the engine fails.
+    pub fn finish_staging(&mut self, upto: LogIndex) -> Result<(), TableError<E::Error>> {
+        self.engine.finish_staging(upto.0).map_err(TableError::Engine)
+    }
+
+    /// Lets what is set aside be the state.
+    ///
+    /// # Errors
+    /// When it is not there, the engine fails, or its records are damaged. If it is pending, it must be
+    /// repeated, and commands and reads may be pending until it has succeeded.
+    pub fn install(&mut self, upto: LogIndex) -> Result<(), TableError<E::Error>> {
+        if self.loading.is_none() || self.applied() != upto {
+            self.engine.install(upto.0).map_err(TableError::Engine)?;
+            self.loading = Some(Loading::default());
+        }
+        self.load_all()
+    }
+}

@@ -1,0 +1,83 @@
+//! Client request tokens, which make a repeated transaction have no second effect.
+
+use crate::state::floors::Queue;
+use crate::state::{Stop, TableError, Tables, WriteBatch, layout};
+use ringleader_item::{AttributeValue, Item, PackedItem};
+use ringleader_storage::engine::Engine;
+
+/// How long a token names its request: ten minutes.
+pub(crate) const TOKEN_LIFETIME_MS: u64 = 600_000;
+
+/// Tokens that one transaction forgets, at most: more than one, so that they do not pile up.
+const FORGOTTEN_TOKENS_MAX: usize = 8;
+
+impl<E: Engine> Tables<E> {
+    /// The fingerprint of the transaction that had a token, unless the token has had its time.
+    pub(crate) fn fingerprint_of(
+        &self,
+        token: &str,
+        now_unix_ms: u64,
+    ) -> Result<Option<u128>, Stop<E::Error>> {
+        let known = self.known_token(token)?;
+        let live = known.filter(|(_, at)| at.saturating_add(TOKEN_LIFETIME_MS) > now_unix_ms);
+        Ok(live.map(|(fingerprint, _)| fingerprint))
+    }
+
+    /// The fingerprint of the transaction that had a token, and when it came.
+    fn known_token(&self, token: &str) -> Result<Option<(u128, u64)>, Stop<E::Error>> {
+        let key = layout::token(token);
+        let Some(record) = self.stored(&key)? else { return Ok(None) };
+        let known = || {
+            let AttributeValue::B(print) = record.get("print")? else { return None };
+            let AttributeValue::B(at) = record.get("at")? else { return None };
+            let print = u128::from_be_bytes(print.as_slice().try_into().ok()?);
+            Some((print, u64::from_be_bytes(at.as_slice().try_into().ok()?)))
+        };
+        let damaged = || TableError::Damaged { what: "token", key: key.clone() };
+        Ok(Some(known().ok_or_else(damaged)?))
+    }
+
+    /// Remembers a token and forgets some that have had their time.
+    pub(crate) fn remember(
+        &self,
+        batch: &mut WriteBatch,
+        token: &str,
+        fingerprint: u128,
+        now_unix_ms: u64,
+    ) -> Result<(), Stop<E::Error>> {
+        let (mut old, mut copies) = (Vec::new(), Vec::new());
+        self.visit(
+            &self.floors.under(&Queue::TokenTimes, &layout::token_times()),
+            &mut |key, copy| {
+                let time = layout::token_time_of(key);
+                let is_old = time.is_some_and(|(at, _)| at + TOKEN_LIFETIME_MS <= now_unix_ms);
+                if is_old {
+                    old.push(key.to_vec());
+                    copies.extend((!copy.is_empty()).then(|| copy.to_vec()));
+                }
+                Ok(is_old && old.len() < FORGOTTEN_TOKENS_MAX)
+            },
+        )?;
+        batch.floors.extend(old.last().map(|key| (Queue::TokenTimes, key.clone())));
+        for copy in copies {
+            batch.delete(copy);
+        }
+        for key in old {
+            if let Some((_, token)) = layout::token_time_of(&key) {
+                batch.delete(layout::token(&String::from_utf8_lossy(token)));
+            }
+            batch.delete(key);
+        }
+        // This token may be among those; then it begins anew.
+        if let Some((_, at)) = self.known_token(token)? {
+            batch.delete(layout::token_time(at, token.as_bytes()));
+        }
+        batch.put(layout::token_time(now_unix_ms, token.as_bytes()), Vec::new());
+        let record = Item::from([
+            ("print", AttributeValue::B(fingerprint.to_be_bytes().to_vec())),
+            ("at", AttributeValue::B(now_unix_ms.to_be_bytes().to_vec())),
+        ]);
+        batch.put(layout::token(token), PackedItem::pack(&record).into_bytes());
+        Ok(())
+    }
+}

@@ -1,0 +1,160 @@
+//! Converts commands from and to each version.
+
+use super::{NEEDS_V2, NEEDS_V3, NeedsVersion, v1, v2, v3};
+use crate::request::{Command, Operation, Version};
+use ringleader_item::{Capacity, TableOptions};
+
+impl From<v1::Command> for Operation {
+    fn from(command: v1::Command) -> Self {
+        match command {
+            v1::Command::Put(put) => Self::Put(put),
+            v1::Command::Delete(delete) => Self::Delete(delete),
+            v1::Command::Update(update) => Self::Update(update),
+            v1::Command::WriteBatch(batch) => Self::WriteBatch(batch),
+            v1::Command::Transact { write, fingerprint, now_unix_ms } => {
+                Self::Transact { write, fingerprint, now_unix_ms }
+            }
+            v1::Command::CreateTable(table) => {
+                Self::CreateTable(Box::new((table, TableOptions::default())))
+            }
+            v1::Command::UpdateTable(update) => Self::UpdateTable(Box::new(update.into())),
+            v1::Command::DeleteTable(name) => Self::DeleteTable(name),
+            v1::Command::Tag(tag) => Self::Tag(tag),
+            v1::Command::Untag(untag) => Self::Untag(untag),
+            v1::Command::UpdateTimeToLive(update) => Self::UpdateTimeToLive(update),
+            v1::Command::Follow { limit } => Self::Propagate { limit },
+            v1::Command::Task { limit } => Self::Advance { task: None, limit },
+            v1::Command::Expire { table, items } => Self::Expire { table, items },
+        }
+    }
+}
+
+impl From<v2::Operation> for Operation {
+    fn from(operation: v2::Operation) -> Self {
+        match operation {
+            v2::Operation::Base(command) => command.into(),
+            v2::Operation::CreateTable(table) => Self::CreateTable(table),
+            v2::Operation::UpdateTable(change) => Self::UpdateTable(change),
+            v2::Operation::Advance { task, limit } => Self::Advance { task: Some(task), limit },
+        }
+    }
+}
+
+impl From<v3::Operation> for Operation {
+    fn from(operation: v3::Operation) -> Self {
+        match operation {
+            v3::Operation::Base(it) => it.into(),
+            v3::Operation::Partition(it) => Self::Partition(it),
+            v3::Operation::Changes(it) => Self::Changes(it),
+            v3::Operation::TwoPhase(it) => Self::TwoPhase(it),
+        }
+    }
+}
+
+impl From<v1::Command> for Command {
+    /// Version 1 has no time.
+    fn from(command: v1::Command) -> Self {
+        Self { version: Version::V1, ..v3::Command::new(command, 0).into() }
+    }
+}
+
+impl From<v2::Command> for Command {
+    fn from(v2::Command { now_unix_ms, index_lag_ms, operation }: v2::Command) -> Self {
+        Self {
+            version: Version::V2,
+            index_lag_ms,
+            ..v3::Command::new(operation, now_unix_ms).into()
+        }
+    }
+}
+
+impl From<v3::Command> for Command {
+    fn from(v3::Command { now_unix_ms, index_lag_ms, session, operation }: v3::Command) -> Self {
+        let omits_options = matches!(
+            operation,
+            v3::Operation::Base(v2::Operation::Base(v1::Command::UpdateTable(_)))
+        );
+        let operation = operation.into();
+        Self { now_unix_ms, index_lag_ms, session, operation, version: Version::V3, omits_options }
+    }
+}
+
+impl From<Operation> for v3::Operation {
+    fn from(operation: Operation) -> Self {
+        match operation {
+            Operation::Put(put) => v1::Command::Put(put).into(),
+            Operation::Delete(delete) => v1::Command::Delete(delete).into(),
+            Operation::Update(update) => v1::Command::Update(update).into(),
+            Operation::WriteBatch(batch) => v1::Command::WriteBatch(batch).into(),
+            Operation::Transact { write, fingerprint, now_unix_ms } => {
+                v1::Command::Transact { write, fingerprint, now_unix_ms }.into()
+            }
+            Operation::CreateTable(table) => v2::Operation::CreateTable(table).into(),
+            Operation::UpdateTable(change) => v2::Operation::UpdateTable(change).into(),
+            Operation::DeleteTable(name) => v1::Command::DeleteTable(name).into(),
+            Operation::Tag(tag) => v1::Command::Tag(tag).into(),
+            Operation::Untag(untag) => v1::Command::Untag(untag).into(),
+            Operation::UpdateTimeToLive(update) => v1::Command::UpdateTimeToLive(update).into(),
+            Operation::Propagate { limit } => v1::Command::Follow { limit }.into(),
+            Operation::Advance { task: None, limit } => v1::Command::Task { limit }.into(),
+            Operation::Advance { task: Some(task), limit } => {
+                v2::Operation::Advance { task, limit }.into()
+            }
+            Operation::Expire { table, items } => v1::Command::Expire { table, items }.into(),
+            Operation::Partition(it) => Self::Partition(it),
+            Operation::Changes(it) => Self::Changes(it),
+            Operation::TwoPhase(it) => Self::TwoPhase(it),
+        }
+    }
+}
+
+impl TryFrom<Operation> for v2::Operation {
+    type Error = NeedsVersion;
+
+    fn try_from(operation: Operation) -> Result<Self, NeedsVersion> {
+        if matches!(&operation, Operation::CreateTable(table) if table.1.needs_level_3())
+            || matches!(&operation, Operation::UpdateTable(change) if change.stream.is_some())
+        {
+            return Err(NEEDS_V3);
+        }
+        if let v3::Operation::Base(it) = operation.into() { Ok(it) } else { Err(NEEDS_V3) }
+    }
+}
+
+impl From<Command> for v3::Command {
+    fn from(Command { now_unix_ms, index_lag_ms, session, operation, .. }: Command) -> Self {
+        Self { now_unix_ms, index_lag_ms, session, operation: operation.into() }
+    }
+}
+
+impl TryFrom<Command> for v2::Command {
+    type Error = NeedsVersion;
+
+    /// Leaves out the session.
+    fn try_from(command: Command) -> Result<Self, NeedsVersion> {
+        let Command { now_unix_ms, index_lag_ms, operation, .. } = command;
+        Ok(Self { now_unix_ms, index_lag_ms, operation: operation.try_into()? })
+    }
+}
+
+impl TryFrom<Command> for v1::Command {
+    type Error = NeedsVersion;
+
+    /// Leaves out the session, the time, the index lag and a table's creation token.
+    fn try_from(command: Command) -> Result<Self, NeedsVersion> {
+        let is_plain =
+            |it: &TableOptions| it.capacity == Capacity::default() && it.indexes.is_empty();
+        match command.operation.try_into()? {
+            v2::Operation::Base(command) => Ok(command),
+            v2::Operation::CreateTable(table) if is_plain(&table.1) => {
+                Ok(Self::CreateTable(table.0))
+            }
+            v2::Operation::UpdateTable(change) if !change.has_options() => {
+                Ok(Self::UpdateTable(change.update))
+            }
+            v2::Operation::CreateTable(_)
+            | v2::Operation::UpdateTable(_)
+            | v2::Operation::Advance { .. } => Err(NEEDS_V2),
+        }
+    }
+}

@@ -1,0 +1,156 @@
+//! Converts reads from and to each version.
+
+use super::{NEEDS_V2, NEEDS_V3, NeedsVersion, two_phase, v1, v2, v3};
+use crate::request::{Found, Operation, Read, Version};
+
+/// A read, and what its wire format means for its result. See
+/// [`Tables::lookup_versioned`](crate::Tables::lookup_versioned).
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct VersionedRead {
+    pub(crate) read: Read,
+    pub(crate) version: Version,
+    /// Whether it was a read of version 1, perhaps inside a later one.
+    has_v1_form: bool,
+}
+
+impl VersionedRead {
+    /// The version in which its result is expected.
+    #[must_use]
+    pub fn version(&self) -> Version {
+        self.version
+    }
+
+    /// Leaves out what a read of version 1 cannot ask for: the options of a table, and the choice of a task.
+    pub(crate) fn restrict(&self, found: &mut Found) {
+        if !self.has_v1_form {
+            return;
+        }
+        if let Found::Table(table) = found {
+            table.options = ringleader_item::TableOptions::default();
+        } else if let Found::Maintenance(Some(Operation::Advance { task, .. })) = found {
+            *task = None;
+        }
+    }
+}
+
+impl From<v1::Read> for VersionedRead {
+    fn from(read: v1::Read) -> Self {
+        Self { version: Version::V1, ..v3::Read::from(read).into() }
+    }
+}
+
+impl From<v2::Read> for VersionedRead {
+    fn from(read: v2::Read) -> Self {
+        Self { version: Version::V2, ..v3::Read::from(read).into() }
+    }
+}
+
+impl From<v3::Read> for VersionedRead {
+    fn from(read: v3::Read) -> Self {
+        let has_v1_form = matches!(
+            read,
+            v3::Read::Base(v2::Read::Base(_)) | v3::Read::TwoPhase(two_phase::Read::After(..))
+        );
+        Self { read: read.into(), version: Version::V3, has_v1_form }
+    }
+}
+
+impl From<v1::Read> for Read {
+    fn from(read: v1::Read) -> Self {
+        match read {
+            v1::Read::Item(get) => Self::Item(get),
+            v1::Read::Items { batch, size_max } => Self::Items { batch, size_max },
+            v1::Read::Moment(gets) => Self::Moment(gets),
+            v1::Read::Query(query) => Self::Query(query),
+            v1::Read::Scan(scan) => Self::Scan(scan),
+            v1::Read::Table(name) => Self::Table(name),
+            v1::Read::Tables(list) => Self::Tables(list),
+            v1::Read::Upkeep { now_unix_s } => {
+                Self::Maintenance { now_unix_ms: now_unix_s.saturating_mul(1_000) }
+            }
+        }
+    }
+}
+
+impl From<v2::Read> for Read {
+    fn from(read: v2::Read) -> Self {
+        match read {
+            v2::Read::Base(read) => read.into(),
+            v2::Read::Table(name) => Self::Table(name),
+            v2::Read::Applied => Self::Applied,
+            v2::Read::Maintenance { now_unix_ms } => Self::Maintenance { now_unix_ms },
+        }
+    }
+}
+
+impl From<v3::Read> for Read {
+    fn from(read: v3::Read) -> Self {
+        use two_phase::Read::{After, Check, Confirm, Holders, Observe, Outcome};
+        match read {
+            v3::Read::Base(it) => it.into(),
+            v3::Read::Partition(it) => Self::Partition(it),
+            v3::Read::Changes(it) => Self::Changes(it),
+            v3::Read::TwoPhase(Observe(gets)) => Self::Observe(gets),
+            v3::Read::TwoPhase(Confirm(gets, read_at)) => Self::Confirm(gets, read_at),
+            v3::Read::TwoPhase(Check(gets, read_at)) => Self::Check(gets, read_at),
+            v3::Read::TwoPhase(Outcome(id, primary)) => Self::Outcome(id, primary),
+            v3::Read::TwoPhase(Holders(read)) => Self::Holders(Box::new((*read).into())),
+            v3::Read::TwoPhase(After(read, all)) => Self::After(Box::new((*read).into()), all),
+        }
+    }
+}
+
+impl From<Read> for v3::Read {
+    fn from(read: Read) -> Self {
+        use two_phase::Read::{After, Check, Confirm, Holders, Observe, Outcome};
+        match read {
+            Read::Item(get) => v1::Read::Item(get).into(),
+            Read::Items { batch, size_max } => v1::Read::Items { batch, size_max }.into(),
+            Read::Moment(gets) => v1::Read::Moment(gets).into(),
+            Read::Query(query) => v1::Read::Query(query).into(),
+            Read::Scan(scan) => v1::Read::Scan(scan).into(),
+            Read::Table(name) => v2::Read::Table(name).into(),
+            Read::Tables(list) => v1::Read::Tables(list).into(),
+            Read::Applied => v2::Read::Applied.into(),
+            Read::Maintenance { now_unix_ms } => v2::Read::Maintenance { now_unix_ms }.into(),
+            Read::Partition(it) => Self::Partition(it),
+            Read::Changes(it) => Self::Changes(it),
+            Read::Observe(gets) => Self::TwoPhase(Observe(gets)),
+            Read::Confirm(gets, read_at) => Self::TwoPhase(Confirm(gets, read_at)),
+            Read::Check(gets, read_at) => Self::TwoPhase(Check(gets, read_at)),
+            Read::Outcome(id, primary) => Self::TwoPhase(Outcome(id, primary)),
+            Read::Holders(read) => waiting(*read, Holders),
+            Read::After(read, all) => waiting(*read, |read| After(read, all)),
+        }
+    }
+}
+
+/// Wraps a read that waits for locks. Only reads of version 1 can meet a lock, so any other is sent as it is.
+fn waiting(read: Read, wrap: impl FnOnce(Box<v1::Read>) -> two_phase::Read) -> v3::Read {
+    let read = read.into();
+    let v3::Read::Base(v2::Read::Base(inner)) = read else { return read };
+    v3::Read::TwoPhase(wrap(Box::new(inner)))
+}
+
+impl TryFrom<Read> for v2::Read {
+    type Error = NeedsVersion;
+
+    fn try_from(read: Read) -> Result<Self, NeedsVersion> {
+        if let v3::Read::Base(it) = read.into() { Ok(it) } else { Err(NEEDS_V3) }
+    }
+}
+
+impl TryFrom<Read> for v1::Read {
+    type Error = NeedsVersion;
+
+    fn try_from(read: Read) -> Result<Self, NeedsVersion> {
+        match read.try_into()? {
+            v2::Read::Base(read) => Ok(read),
+            v2::Read::Table(name) => Ok(Self::Table(name)),
+            v2::Read::Maintenance { now_unix_ms } => {
+                Ok(Self::Upkeep { now_unix_s: now_unix_ms / 1_000 })
+            }
+            v2::Read::Applied => Err(NEEDS_V2),
+        }
+    }
+}

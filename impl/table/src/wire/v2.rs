@@ -1,0 +1,117 @@
+//! Version 2 of the commands and reads.
+//!
+//! A version 2 command is evaluated by [`Semantics::V2`](ringleader_item::Semantics), which differs from
+//! version 1 in these points:
+//!
+//! * global indexes are updated in the log entry of the write, unless the command asks for a lag;
+//! * `size` counts UTF-16 code units, and an update that creates its item sees the key attributes;
+//! * an index leaves out items whose key is too long, and an update checks only the index keys it writes;
+//! * a transaction with an empty key is refused, and one with a mistyped key names only that part;
+//! * a transaction pays double for its table only, not for indexes;
+//! * the work of one command is bounded;
+//! * tables have [`TableOptions`].
+//!
+//! Only a group whose members all understand version 2 may be sent these. New variants are added at the
+//! end: the order is the wire form.
+
+use super::v1;
+use crate::request::partition::Redirect;
+use ringleader_item::{
+    Rejection, TableChange, TableDescription, TableDetails, TableName, TableOptions,
+};
+use serde::{Deserialize, Serialize};
+
+/// A committed command.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Command {
+    /// The time of the proposal, in milliseconds since 1970.
+    pub now_unix_ms: u64,
+    /// How long global indexes must not show what it writes.
+    pub index_lag_ms: u32,
+    /// What to do.
+    pub operation: Operation,
+}
+
+impl Command {
+    /// A command that global indexes show at once.
+    #[must_use]
+    pub fn new(operation: impl Into<Operation>, now_unix_ms: u64) -> Self {
+        Self { now_unix_ms, index_lag_ms: 0, operation: operation.into() }
+    }
+}
+
+/// What a command does.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+#[expect(clippy::large_enum_variant, reason = "nearly all commands are of the large variant")]
+pub enum Operation {
+    /// An operation that version 1 has as well.
+    Base(v1::Command),
+    /// Create a table. If it exists with the same creation token, answer as if it were new.
+    CreateTable(Box<(TableDescription, TableOptions)>),
+    /// Change a table.
+    UpdateTable(Box<TableChange>),
+    /// Do a part of one background task, unless it has finished.
+    Advance {
+        /// The task's key in the engine.
+        task: Vec<u8>,
+        /// How many keys to look at, at most.
+        limit: u32,
+    },
+}
+
+impl From<v1::Command> for Operation {
+    fn from(command: v1::Command) -> Self {
+        Self::Base(command)
+    }
+}
+
+/// What applying a command yields, on every replica the same.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum Answer {
+    /// An answer that version 1 has as well; never a refusal.
+    Base(v1::Answer),
+    /// The table that was created, changed or deleted.
+    Table(Box<TableDetails>),
+    /// The command had no effect.
+    Rejected(Rejection),
+    /// The command had no effect: another group owns one of its keys. Only at feature level 3.
+    Moved(Box<Redirect>),
+}
+
+/// What can be read.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum Read {
+    /// A read that version 1 has as well, validated more strictly.
+    Base(v1::Read),
+    /// A table with its options.
+    Table(TableName),
+    /// The index of the last applied log entry.
+    Applied,
+    /// The background work that a leader should propose next.
+    Maintenance {
+        /// The time, in milliseconds since 1970.
+        now_unix_ms: u64,
+    },
+}
+
+/// What a read yields.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum Found {
+    /// A result that version 1 has as well; never a refusal.
+    Base(v1::Found),
+    /// The table.
+    Table(Box<TableDetails>),
+    /// The index of the last applied log entry.
+    Applied(u64),
+    /// What to propose, if anything.
+    Maintenance(Option<Operation>),
+    /// It cannot be read.
+    Rejected(Rejection),
+    /// Another group owns one of its keys. Only at feature level 3.
+    Moved(Box<Redirect>),
+}

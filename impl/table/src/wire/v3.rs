@@ -1,0 +1,130 @@
+//! Version 3 of the commands and reads: those of [`v2`], with a client session, and the operations that
+//! tables need in order to span replication groups.
+//!
+//! Items are evaluated as in version 2. Only a cluster at feature level 3 may be sent these. New variants
+//! are added at the end: the order is the wire form.
+
+pub use crate::request::Session;
+
+use super::{v1, v2};
+use crate::request::{changes, partition, two_phase};
+use serde::{Deserialize, Serialize};
+
+/// A committed command.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Command {
+    /// The time of the proposal, in milliseconds since 1970.
+    pub now_unix_ms: u64,
+    /// How long global indexes must not show what it writes.
+    pub index_lag_ms: u32,
+    /// With a session, the command takes effect once however often it is committed in one group.
+    pub session: Option<Session>,
+    /// What to do.
+    pub operation: Operation,
+}
+
+impl Command {
+    /// A command without a session, which global indexes show at once.
+    #[must_use]
+    pub fn new(operation: impl Into<Operation>, now_unix_ms: u64) -> Self {
+        Self { now_unix_ms, index_lag_ms: 0, session: None, operation: operation.into() }
+    }
+}
+
+/// What a command does.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum Operation {
+    /// An operation that version 2 has as well.
+    Base(v2::Operation),
+    /// A split, or a schema change on its way to partitions.
+    Partition(partition::Operation),
+    /// Work on change records and on the global indexes of a partitioned table.
+    Changes(changes::Operation),
+    /// A step of a transaction that spans groups.
+    TwoPhase(two_phase::Operation),
+}
+
+/// What applying a command yields, on every replica the same.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum Answer {
+    /// An answer that version 2 has as well. Any operation may be rejected or redirected with one.
+    Base(v2::Answer),
+    /// This copy of the command had no effect, and the group no longer knows whether an earlier copy had.
+    SessionExpired {
+        /// The group accepts sequence numbers above this one.
+        floor: u64,
+    },
+    /// The answer to an [`Operation::Partition`].
+    Partition(partition::Answer),
+    /// The answer to an [`Operation::Changes`].
+    Changes(changes::Answer),
+    /// The answer to an [`Operation::TwoPhase`].
+    TwoPhase(two_phase::Answer),
+}
+
+/// What can be read.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum Read {
+    /// A read that version 2 has as well.
+    Base(v2::Read),
+    /// A read of one partition.
+    Partition(partition::Read),
+    /// A read of streams or change records.
+    Changes(changes::Read),
+    /// A round of a read transaction that spans groups.
+    TwoPhase(super::two_phase::Read),
+}
+
+/// What a read yields.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum Found {
+    /// A result that version 2 has as well. Any read may be rejected or redirected with one.
+    Base(v2::Found),
+    /// The result of a [`Read::Partition`].
+    Partition(partition::Found),
+    /// The result of a [`Read::Changes`].
+    Changes(changes::Found),
+    /// The result of a [`Read::TwoPhase`].
+    TwoPhase(two_phase::Found),
+}
+
+impl From<v2::Operation> for Operation {
+    fn from(operation: v2::Operation) -> Self {
+        Self::Base(operation)
+    }
+}
+
+impl From<v1::Command> for Operation {
+    fn from(command: v1::Command) -> Self {
+        Self::Base(command.into())
+    }
+}
+
+impl From<partition::Operation> for Operation {
+    fn from(operation: partition::Operation) -> Self {
+        Self::Partition(operation)
+    }
+}
+
+impl From<v2::Read> for Read {
+    fn from(read: v2::Read) -> Self {
+        Self::Base(read)
+    }
+}
+
+impl From<v1::Read> for Read {
+    fn from(read: v1::Read) -> Self {
+        Self::Base(v2::Read::Base(read))
+    }
+}
+
+impl From<partition::Read> for Read {
+    fn from(read: partition::Read) -> Self {
+        Self::Partition(read)
+    }
+}
