@@ -1,4 +1,4 @@
-//! A driver of the replication group that imports nothing but the core: it feeds the machine and
+//! A driver of the replication group that imports no crate of this workspace but the core: it feeds the machine and
 //! carries out its effects, without doing any I/O itself. The runtime passes events to
 //! [`Host::handle`] and carries out what [`Host::take`] returns.
 
@@ -12,6 +12,18 @@ use std::collections::{BTreeMap, VecDeque};
 /// What the log carries: a line of the journal.
 pub(crate) type Line = String;
 
+/// The lines in one part of a snapshot.
+const PART_LINES: usize = 8;
+
+/// The journal's own storage. A save replaces all of it atomically.
+#[derive(Clone, Debug, Default, serde::Serialize, serde::Deserialize)]
+pub(crate) struct Stored {
+    /// The journal up to an entry.
+    pub(crate) checkpoint: (LogIndex, Vec<Line>),
+    /// The leader's snapshot, which may replace the checkpoint.
+    pub(crate) staged: Option<(LogIndex, Vec<Line>)>,
+}
+
 /// What happens to a replica.
 #[derive(Debug)]
 pub(crate) enum Event {
@@ -19,10 +31,14 @@ pub(crate) enum Event {
     Woken,
     /// A peer has said something.
     Received { from: ReplicaId, message: Message<Line> },
-    /// Somebody writes a line, or reads the journal.
+    /// A client writes a line, reads the journal or changes the membership.
     Asked { id: RequestId, request: Request<Line> },
     /// So many more writes are durable.
     Synced(usize),
+    /// It is time for a checkpoint.
+    Checkpoint,
+    /// The oldest save is durable.
+    Saved,
 }
 
 /// What a replica wants done.
@@ -30,6 +46,8 @@ pub(crate) enum Event {
 pub(crate) enum Action {
     /// Make this durable, after everything before it.
     Write(Write<Line>),
+    /// Make this the content of the storage, after all saves before it.
+    Save(Stored),
     /// Hand this to the network.
     Send { to: ReplicaId, message: Message<Line> },
     /// The line stands in the journal, or the journal may be read: this is it.
@@ -44,10 +62,16 @@ pub(crate) enum Action {
 pub(crate) struct Host {
     group: Group<Line>,
     effects: Effects<Group<Line>>,
-    /// The whole log: the machine keeps only what is not applied yet.
-    log: Vec<Entry<Line>>,
+    /// The untrimmed entries: the machine keeps only those that are not applied yet.
+    log: BTreeMap<LogIndex, Entry<Line>>,
     applied: LogIndex,
-    journal: Vec<Line>,
+    pub(crate) journal: Vec<Line>,
+    /// What the storage holds durably.
+    stored: Stored,
+    /// The saves in flight, and what the machine hears after each.
+    saving: VecDeque<(Stored, Option<Told>)>,
+    /// The parts of a snapshot that have arrived.
+    staging: Vec<Line>,
     /// The last write that is durable.
     durable: IoNumber,
     /// What waits for a write to be durable.
@@ -63,24 +87,28 @@ pub(crate) struct Host {
 }
 
 impl Host {
-    /// Starts a replica on the writes that its disk holds, in the order in which they were asked for.
-    pub(crate) fn start(config: &Config, disk: &[Write<Line>], now: Tick) -> Self {
+    /// Starts a replica on the writes that its disk holds, in order, and on its last save.
+    pub(crate) fn start(config: &Config, disk: &[Write<Line>], stored: Stored, now: Tick) -> Self {
         let mut durable = Durable::default();
-        let mut log = Vec::new();
+        let mut log = BTreeMap::new();
         for write in disk {
             Group::fold(&mut durable, write);
             put(&mut log, write);
         }
-        // The journal lives in memory, so it begins empty and the log is applied again.
-        let disk = Recovered { durable, checkpointed: LogIndex::ZERO, wiped: false };
+        // The entries after the checkpoint are applied again.
+        let (applied, journal) = stored.checkpoint.clone();
+        let disk = Recovered { durable, checkpointed: applied, wiped: false };
         let mut effects = Effects::new();
         let group = Group::recover(config, disk, now, &mut effects);
         let mut host = Self {
             group,
             effects,
             log,
-            applied: LogIndex::ZERO,
-            journal: Vec::new(),
+            applied,
+            journal,
+            stored,
+            saving: VecDeque::new(),
+            staging: Vec::new(),
             durable: IoNumber::NONE,
             held: BTreeMap::new(),
             writes: BTreeMap::new(),
@@ -115,6 +143,25 @@ impl Host {
                 let ready = std::mem::replace(&mut self.held, later);
                 self.actions.extend(ready.into_values().flatten());
                 self.feed(now, Input::Persisted(self.durable));
+            }
+            // A checkpoint of the old journal must not overwrite a snapshot that is being installed.
+            Event::Checkpoint if self.group.is_installing() => {}
+            Event::Checkpoint if self.applied == self.latest().checkpoint.0 => {}
+            Event::Checkpoint => {
+                let checkpoint = (self.applied, self.journal.clone());
+                let staged = self.latest().staged.clone();
+                self.save(Stored { checkpoint, staged }, Told::Checkpointed(self.applied));
+            }
+            Event::Saved => {
+                let (stored, told) = self.saving.pop_front().expect("a save is in flight");
+                self.stored = stored;
+                if let Some(Told::Installed(index)) = told {
+                    (self.applied, self.journal) = self.stored.checkpoint.clone();
+                    self.apply(index);
+                }
+                if let Some(told) = told {
+                    self.feed(now, Input::Told(told));
+                }
             }
         }
     }
@@ -155,7 +202,7 @@ impl Host {
                         self.timers.insert(timer, Tick(at));
                     }
                     Effect::Disarm { timer } => drop(self.timers.remove(&timer)),
-                    Effect::Ask(ask) => told.extend(self.answer(&ask)),
+                    Effect::Ask(ask) => told.extend(self.answer(ask)),
                     Effect::Halt { invariant } => self.actions.push(Action::Halted(invariant)),
                 }
             }
@@ -180,8 +227,8 @@ impl Host {
         self.random.wrapping_mul(0x2545_F491_4F6C_DD1D) >> 16
     }
 
-    fn answer(&mut self, ask: &Ask<Line>) -> Option<Told> {
-        match *ask {
+    fn answer(&mut self, ask: Ask<Line>) -> Option<Told> {
+        match ask {
             Ask::Apply { upto } => {
                 self.apply(upto);
                 return Some(Told::Applied(upto));
@@ -192,32 +239,75 @@ impl Host {
             // There are no log replicas here.
             Ask::SendPulled { .. } => {}
             Ask::SendRange { to, term, prev, last, commit } => {
-                let entries = self.log.get(place(prev.index)..place(last.index));
-                let entries = entries.map(<[_]>::to_vec).unwrap_or_default();
-                // Otherwise it has been replaced meanwhile, and the leader asks again.
-                if entries.last().is_some_and(|entry| entry.term == last.term) {
+                let range =
+                    self.log.range(prev.index.next()..).take_while(|it| *it.0 <= last.index);
+                let entries: Vec<_> = range.map(|(_, entry)| entry.clone()).collect();
+                let is_whole = entries.len() as u64 == last.index.0 - prev.index.0;
+                // Otherwise they were replaced or trimmed meanwhile, and the leader asks again.
+                if is_whole && entries.last().is_some_and(|entry| entry.term == last.term) {
                     let message = Message::Append { term, prev, entries, commit };
                     self.actions.push(Action::Send { to, message });
                 }
             }
-            // This log is never trimmed, so nobody sends or needs a snapshot.
-            Ask::SendSnapshot { to, .. } => return Some(Told::Gone(to)),
-            Ask::Stage { mark, .. } | Ask::Install { mark } => return Some(Told::Failed(mark)),
+            Ask::SendSnapshot { to, term, mark, part } => {
+                let (index, journal) = &self.stored.checkpoint;
+                if *index != mark.end.index {
+                    return Some(Told::Gone(to));
+                }
+                let mut rest = journal.iter().skip(part as usize * PART_LINES).cloned();
+                let content = rest.by_ref().take(PART_LINES).collect();
+                let message =
+                    Message::SnapshotPart { term, mark, part, last: rest.len() == 0, content };
+                self.actions.push(Action::Send { to, message });
+            }
+            Ask::Stage { mark, part, content, last } => {
+                if part == 0 {
+                    self.staging.clear();
+                    // This snapshot will overwrite one that is still being saved.
+                    for (_, told) in &mut self.saving {
+                        told.take_if(|it| matches!(it, Told::Staged(_)));
+                    }
+                }
+                self.staging.extend(content);
+                if last {
+                    let staged = Some((mark.end.index, std::mem::take(&mut self.staging)));
+                    self.save(Stored { staged, ..self.latest().clone() }, Told::Staged(mark));
+                }
+            }
+            Ask::Install { mark } => match self.stored.staged.clone() {
+                Some(checkpoint) if checkpoint.0 == mark.end.index => {
+                    self.save(Stored { checkpoint, staged: None }, Told::Installed(mark.end.index));
+                }
+                _ => self.actions.push(Action::Halted("the snapshot to install is not staged")),
+            },
         }
         None
     }
 
+    /// What the storage will hold once every save is durable.
+    fn latest(&self) -> &Stored {
+        self.saving.back().map_or(&self.stored, |(stored, _)| stored)
+    }
+
+    /// Saves a new content of the storage. The machine hears `told` once that is durable.
+    fn save(&mut self, stored: Stored, told: Told) {
+        self.actions.push(Action::Save(stored.clone()));
+        self.saving.push_back((stored, Some(told)));
+    }
+
     fn apply(&mut self, upto: LogIndex) {
         while self.applied < upto {
-            let entry = &self.log[place(self.applied)];
-            if let Payload::Command(line) = &entry.payload {
+            self.applied = self.applied.next();
+            if let Payload::Command(line) = &self.log[&self.applied].payload {
                 self.journal.push(line.clone());
             }
-            self.applied = self.applied.next();
-            let write = self.writes.remove(&self.applied);
-            let reads = self.reads.remove(&self.applied).unwrap_or_default();
-            write.into_iter().chain(reads).for_each(|id| self.done(id));
+            self.writes.remove(&self.applied).into_iter().for_each(|id| self.done(id));
         }
+        let later = self.reads.split_off(&self.applied.next());
+        std::mem::replace(&mut self.reads, later)
+            .into_values()
+            .flatten()
+            .for_each(|id| self.done(id));
     }
 
     fn done(&mut self, id: RequestId) {
@@ -226,14 +316,14 @@ impl Host {
 }
 
 /// Adds a write to a log in memory.
-fn put(log: &mut Vec<Entry<Line>>, write: &Write<Line>) {
-    if let Write::Append { after, entries } = write {
-        log.truncate(place(*after));
-        log.extend(entries.iter().cloned());
+fn put(log: &mut BTreeMap<LogIndex, Entry<Line>>, write: &Write<Line>) {
+    match write {
+        Write::Append { after, entries } => {
+            log.split_off(&after.next());
+            log.extend((after.0 + 1..).map(LogIndex).zip(entries.iter().cloned()));
+        }
+        Write::Trim { upto } => *log = log.split_off(&upto.next()),
+        Write::Install { .. } => log.clear(),
+        Write::Ballot { .. } => {}
     }
-}
-
-/// Where the entry after this index stands in a log that begins with entry 1.
-fn place(index: LogIndex) -> usize {
-    usize::try_from(index.0).expect("a log that fits into memory")
 }

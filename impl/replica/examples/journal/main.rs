@@ -7,11 +7,12 @@
 //!
 //! It starts three replicas, writes that many lines, and kills the leader halfway, which then
 //! restarts from its file. Then every line that was acknowledged must be in the journal.
+//! The log file only grows: a real runtime would drop the entries that a `Write::Trim` names.
 //! `tests/replica/conformance.rs` tests the same host under thousands of fault schedules.
 
 mod host;
 
-use host::{Action, Event, Host, Line};
+use host::{Action, Event, Host, Line, Stored};
 use ringleader_core::group::{
     AnnounceCommit, Answer, AtElection, Config, Request, Timing, Trim, Write,
 };
@@ -26,6 +27,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 const NODES: u8 = 3;
+const CHECKPOINT_INTERVAL: Duration = Duration::from_millis(100);
 
 type Failure = Box<dyn Error + Send + Sync>;
 
@@ -60,7 +62,7 @@ fn config(id: ReplicaId) -> Config {
             lease: None, // every read asks a majority: no clock has to be right
             promise: None,
         },
-        trim: Trim::Never,
+        trim: Trim::BelowEveryCheckpoint,
     }
 }
 
@@ -72,6 +74,15 @@ fn read_log(path: &Path) -> Result<Vec<Write<Line>>, Failure> {
         OpenOptions::new().write(true).open(path)?.set_len(whole.len() as u64)?;
     }
     Ok(whole.lines().map(serde_json::from_str).collect::<Result<_, _>>()?)
+}
+
+/// Replaces the file at `path` atomically and durably.
+fn save(path: &Path, stored: &Stored) -> Result<(), Failure> {
+    let new = path.with_extension("new");
+    fs::write(&new, serde_json::to_vec(stored)?)?;
+    File::open(&new)?.sync_all()?;
+    fs::rename(&new, path)?;
+    Ok(File::open(path.parent().ok_or("no directory")?)?.sync_all()?)
 }
 
 /// The runtime: runs a replica until it is told to die.
@@ -86,8 +97,20 @@ fn run(
     let now = || Tick(u64::try_from(started.elapsed().as_micros()).unwrap_or(u64::MAX));
     let disk = read_log(path)?;
     let mut file: File = OpenOptions::new().create(true).append(true).open(path)?;
-    let mut host = Host::start(&config(id), &disk, now());
+    let state = path.with_extension("state");
+    let stored = if state.exists() {
+        serde_json::from_slice(&fs::read(&state)?)?
+    } else {
+        Stored::default()
+    };
+    let mut host = Host::start(&config(id), &disk, stored, now());
+    let mut checkpointed = Instant::now();
     loop {
+        if checkpointed.elapsed() > CHECKPOINT_INTERVAL {
+            checkpointed = Instant::now();
+            host.handle(now(), Event::Checkpoint);
+        }
+        let mut saved = 0;
         let mut written = 0;
         for action in host.take() {
             match action {
@@ -95,6 +118,10 @@ fn run(
                     serde_json::to_writer(&file, &write)?;
                     file.write_all(b"\n")?;
                     written += 1;
+                }
+                Action::Save(stored) => {
+                    save(&state, &stored)?;
+                    saved += 1;
                 }
                 // A peer that is dead does not listen; messages may be lost.
                 Action::Send { to, message } => drop(
@@ -110,6 +137,9 @@ fn run(
             // Messages have left before; what rests on these writes is only now handed out.
             file.sync_data()?;
             host.handle(now(), Event::Synced(written));
+        }
+        (0..saved).for_each(|_| host.handle(now(), Event::Saved));
+        if written + saved > 0 {
             continue;
         }
         let wait = host.wakes().map_or(u64::MAX, |due| due.0.saturating_sub(now().0));
@@ -161,7 +191,7 @@ impl Cluster {
         })
     }
 
-    /// Asks until somebody answers; returns the journal as it then is.
+    /// Asks until a replica answers; returns the journal as it then is.
     fn ask(&mut self, request: &Request<Line>) -> Result<Vec<Line>, Failure> {
         let deadline = Instant::now() + Duration::from_secs(20);
         while Instant::now() < deadline {
@@ -169,10 +199,10 @@ impl Cluster {
             let id = RequestId(self.requests);
             let event = Event::Asked { id, request: request.clone() };
             self.peers[self.leader].send(Letter::Event(event))?;
-            let patience = Instant::now() + Duration::from_millis(500);
+            let timeout = Instant::now() + Duration::from_millis(500);
             let mut next = (self.leader + 1) % usize::from(NODES);
             while let Ok(ended) =
-                self.answers.recv_timeout(patience.saturating_duration_since(Instant::now()))
+                self.answers.recv_timeout(timeout.saturating_duration_since(Instant::now()))
             {
                 match ended.outcome {
                     _ if ended.id != id => {} // late: of an attempt before
@@ -187,7 +217,7 @@ impl Cluster {
             self.leader = next;
             thread::sleep(Duration::from_millis(5));
         }
-        Err("nobody answers for 20 s".into())
+        Err("no replica answers for 20 s".into())
     }
 
     /// Ends the leader and starts it again on its file.

@@ -14,7 +14,10 @@
 //! | `SERVED` | drops a timer, an effect or a host request, so that a healthy group stalls |
 //! | `HALT` | gives the machine an impossible input, so that it halts |
 //!
-//! Logs are never trimmed here, so no snapshot is requested.
+//! [`run`] never trims a log or changes the membership. If your driver supports these, also implement
+//! [`SnapshotDriver`] and call [`run_with_snapshots`]. Replicas then checkpoint at random times, and two
+//! new replicas replace two of the first three, which takes snapshots. In the end every voter must have
+//! applied every command.
 //!
 //! `examples/journal` is such a driver, built on threads, channels and files.
 
@@ -51,6 +54,82 @@ pub trait Driver: Sized {
     fn wakes(&self) -> Option<Tick>;
 }
 
+/// A driver that also stores checkpoints and snapshots, and passes on membership changes.
+///
+/// The state machine's storage is a second disk. Its writes, *saves*, become durable in order, but
+/// independently of the log's. A crash keeps any prefix of those in flight.
+pub trait SnapshotDriver: Driver {
+    /// One atomic write to the state machine's storage, such as a checkpoint or a staged snapshot.
+    type Save;
+
+    /// Replaces [`Driver::start`]. It also gets the saves that survived, in order.
+    fn start_with_saves(
+        config: &Config,
+        disk: &[Write<Self::Command>],
+        saves: &[Self::Save],
+        now: Tick,
+    ) -> Self;
+
+    /// Begins a checkpoint of what is applied, unless there is a reason not to.
+    fn checkpoint(&mut self, now: Tick);
+
+    /// Hands over the saves that are to be made durable, in order.
+    fn take_saves(&mut self) -> Vec<Self::Save>;
+
+    /// The oldest save in flight is durable.
+    fn saved(&mut self, now: Tick);
+
+    /// The numbers of all commands in the state machine, in order.
+    fn applied(&self) -> Vec<u64>;
+}
+
+/// A driver that is never asked for a checkpoint.
+struct WithoutSnapshots<D>(D);
+
+impl<D: Driver> Driver for WithoutSnapshots<D> {
+    type Command = D::Command;
+
+    fn command(number: u64) -> D::Command {
+        D::command(number)
+    }
+
+    fn start(config: &Config, disk: &[Write<D::Command>], now: Tick) -> Self {
+        Self(D::start(config, disk, now))
+    }
+
+    fn handle(&mut self, now: Tick, event: Event<D::Command>) {
+        self.0.handle(now, event);
+    }
+
+    fn take(&mut self) -> Vec<Action<D::Command>> {
+        self.0.take()
+    }
+
+    fn wakes(&self) -> Option<Tick> {
+        self.0.wakes()
+    }
+}
+
+impl<D: Driver> SnapshotDriver for WithoutSnapshots<D> {
+    type Save = ();
+
+    fn start_with_saves(config: &Config, disk: &[Write<D::Command>], _: &[()], now: Tick) -> Self {
+        Self::start(config, disk, now)
+    }
+
+    fn checkpoint(&mut self, _: Tick) {}
+
+    fn take_saves(&mut self) -> Vec<()> {
+        Vec::new()
+    }
+
+    fn saved(&mut self, _: Tick) {}
+
+    fn applied(&self) -> Vec<u64> {
+        Vec::new()
+    }
+}
+
 /// What happens to a replica.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Event<C> {
@@ -67,7 +146,8 @@ pub enum Event<C> {
     Asked {
         /// Names the request in its one answer.
         id: RequestId,
-        /// What is asked: [`Request::Write`] or [`Request::Read`].
+        /// What is asked: [`Request::Write`] or [`Request::Read`], and of a [`SnapshotDriver`] also
+        /// [`Request::Change`].
         request: Request<C>,
     },
     /// This many more of its writes are durable.
@@ -86,7 +166,7 @@ pub enum Action<C> {
         /// What to say.
         message: Message<C>,
     },
-    /// A write is applied, or a read is ready.
+    /// A write or a membership change is applied, or a read is ready.
     Done {
         /// Which request.
         id: RequestId,
@@ -119,6 +199,20 @@ pub struct Report {
     pub messages: u64,
 }
 
+/// Counters that show what the runs of [`run_with_snapshots`] covered.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct SnapshotReport {
+    /// The counters that every run has.
+    pub basic: Report,
+    /// Times that a log was trimmed.
+    pub trims: u64,
+    /// Snapshots that replaced a log.
+    pub installs: u64,
+    /// Membership changes that were committed.
+    pub changes: u64,
+}
+
 /// A violation of the driver contract.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{promise}: {detail} (seed {seed}, after {} us)", at.0)]
@@ -138,10 +232,27 @@ pub struct Violation {
 /// # Errors
 /// The first violation.
 pub fn run<D: Driver>(seeds: Range<u64>) -> Result<Report, Violation> {
-    let mut report = Report::default();
+    run_all::<WithoutSnapshots<D>>(seeds, false).map(|report| report.basic)
+}
+
+/// Runs these seeds with checkpoints, log trimming, snapshots and membership changes.
+///
+/// # Errors
+/// The first violation.
+pub fn run_with_snapshots<D: SnapshotDriver>(
+    seeds: Range<u64>,
+) -> Result<SnapshotReport, Violation> {
+    run_all::<D>(seeds, true)
+}
+
+fn run_all<D: SnapshotDriver>(
+    seeds: Range<u64>,
+    has_snapshots: bool,
+) -> Result<SnapshotReport, Violation> {
+    let mut report = SnapshotReport::default();
     for seed in seeds {
-        trial::run::<D>(seed, &mut report)?;
-        report.runs += 1;
+        trial::run::<D>(seed, has_snapshots, &mut report)?;
+        report.basic.runs += 1;
     }
     Ok(report)
 }

@@ -1,10 +1,10 @@
-//! One conformance run: three replicas, a few clients, injected faults and the checks.
+//! One conformance run: a few replicas, a few clients, injected faults and the checks.
 
-use super::{Action, Driver, Event, Random, Report, Violation};
+use super::{Action, Driver, Event, Random, SnapshotDriver, SnapshotReport, Violation};
 use ringleader_core::group::invariant::promise_is_durable;
 use ringleader_core::group::{
-    AnnounceCommit, Answer, AtElection, Config, Drift, Durable, Group, Lease, Message, Request,
-    Timing, Trim, Write,
+    AnnounceCommit, Answer, AtElection, Change, ChangeRefusal, Config, Drift, Durable, Group,
+    Lease, Message, Request, Timing, Trim, Write,
 };
 use ringleader_core::ids::{ReplicaId, RequestId, Tick};
 use ringleader_core::machine::Machine;
@@ -12,9 +12,11 @@ use ringleader_core::quorum::ReplicaSet;
 use std::collections::{BTreeMap, BTreeSet};
 
 const MS: u64 = 1_000;
-const NODES: usize = 3;
+const FOUNDERS: usize = 3;
+/// In a run with snapshots, so many replicas are added, and as many founders are removed.
+const REPLACED: usize = 2;
 const CLIENTS: usize = 4;
-/// Operations of each client.
+/// Operations of each client, and three times as many in a run with snapshots.
 const OPERATIONS: u32 = 12;
 /// Crashes and network partitions per run.
 const FAULTS: usize = 8;
@@ -31,6 +33,9 @@ const EVENTS_MAX: u64 = 1_000_000;
 enum Happening<C> {
     Arrives { from: ReplicaId, to: usize, message: Message<C> },
     Synced { node: usize, life: u32, upto: usize },
+    Saved { node: usize, life: u32 },
+    Checkpoints { node: usize },
+    ChangesMembers,
     Wakes { node: usize, life: u32 },
     Crashes { node: usize },
     Starts { node: usize },
@@ -39,7 +44,7 @@ enum Happening<C> {
     GivesUp { client: usize, id: RequestId },
 }
 
-struct Node<D: Driver> {
+struct Node<D: SnapshotDriver> {
     config: Config,
     driver: Option<D>,
     /// Counts its starts.
@@ -51,6 +56,11 @@ struct Node<D: Driver> {
     durable: Durable<D::Command>,
     /// When the last write in flight becomes durable.
     disk_free: u64,
+    /// All its saves; the first `saved` are durable.
+    saves: Vec<D::Save>,
+    saved: usize,
+    /// When the last save in flight becomes durable.
+    storage_free: u64,
     wakes: Option<u64>,
     is_cut: bool,
 }
@@ -74,7 +84,7 @@ struct Client {
     leader: usize,
 }
 
-struct Trial<'a, D: Driver> {
+struct Trial<'a, D: SnapshotDriver> {
     seed: u64,
     now: u64,
     random: Random,
@@ -90,14 +100,19 @@ struct Trial<'a, D: Driver> {
     applied: BTreeSet<u64>,
     /// How many of them some client has seen.
     seen: usize,
-    report: &'a mut Report,
+    /// The membership changes to make, of which the first `changed` are committed.
+    changes: Vec<Change>,
+    changed: usize,
+    /// The node and the number of each open membership change.
+    open_changes: BTreeMap<RequestId, (usize, usize)>,
+    report: &'a mut SnapshotReport,
 }
 
 /// As the server's, with shorter times.
-fn config(id: ReplicaId) -> Config {
+fn config(id: ReplicaId, has_snapshots: bool) -> Config {
     Config {
         id,
-        voters: (0..NODES).map(replica).collect(),
+        voters: (0..FOUNDERS).map(replica).collect(),
         log_replicas: ReplicaSet::default(),
         election_timeout: Tick(150 * MS),
         heartbeat_interval: Tick(30 * MS),
@@ -111,7 +126,7 @@ fn config(id: ReplicaId) -> Config {
             lease: Some(Lease { span: Tick(100 * MS), drift: Drift { parts: 1, of: 10 } }),
             promise: None,
         },
-        trim: Trim::Never,
+        trim: if has_snapshots { Trim::BelowEveryCheckpoint } else { Trim::Never },
     }
 }
 
@@ -119,45 +134,62 @@ fn replica(node: usize) -> ReplicaId {
     ReplicaId(u8::try_from(node).expect("few nodes"))
 }
 
-pub(super) fn run<D: Driver>(seed: u64, report: &mut Report) -> Result<(), Violation> {
-    let mut trial = Trial::<D>::new(seed, report);
+pub(super) fn run<D: SnapshotDriver>(
+    seed: u64,
+    has_snapshots: bool,
+    report: &mut SnapshotReport,
+) -> Result<(), Violation> {
+    let mut trial = Trial::<D>::new(seed, has_snapshots, report);
     trial.plan();
+    if has_snapshots {
+        trial.plan_snapshots();
+    }
     let end = FAULTS_END + SERVED_WITHIN;
     let mut events = 0;
     while let Some(((now, _), happening)) = trial.queue.pop_first() {
         trial.now = now;
         events += 1;
         if now > end || events > EVENTS_MAX {
-            return Err(trial.broken("SERVED", "a healed group leaves requests open"));
+            return Err(
+                trial.broken("SERVED", "a healed group leaves requests open, or a voter behind")
+            );
         }
         trial.happens(happening)?;
         let idle = trial.clients.iter().all(|client| client.left == 0 && client.at.is_none());
-        if idle && now > FAULTS_END {
+        if idle && now > FAULTS_END && (!has_snapshots || trial.has_settled()?) {
             return Ok(());
         }
     }
     Err(trial.broken("SERVED", "no event is pending"))
 }
 
-impl<'a, D: Driver> Trial<'a, D> {
-    fn new(seed: u64, report: &'a mut Report) -> Self {
+impl<'a, D: SnapshotDriver> Trial<'a, D> {
+    fn new(seed: u64, has_snapshots: bool, report: &'a mut SnapshotReport) -> Self {
         let node = |node| Node {
-            config: config(replica(node)),
+            config: config(replica(node), has_snapshots),
             driver: None,
             life: 0,
             writes: Vec::new(),
             synced: 0,
             durable: Durable::default(),
             disk_free: 0,
+            saves: Vec::new(),
+            saved: 0,
+            storage_free: 0,
             wakes: None,
             is_cut: false,
         };
-        let client = || Client { left: OPERATIONS, ..Client::default() };
+        let (nodes, left) = if has_snapshots {
+            (FOUNDERS + REPLACED, 3 * OPERATIONS)
+        } else {
+            (FOUNDERS, OPERATIONS)
+        };
+        let client = || Client { left, ..Client::default() };
         Self {
             seed,
             now: 0,
             random: Random::new(seed),
-            nodes: (0..NODES).map(node).collect(),
+            nodes: (0..nodes).map(node).collect(),
             clients: std::iter::repeat_with(client).take(CLIENTS).collect(),
             queue: BTreeMap::new(),
             arranged: 0,
@@ -166,6 +198,9 @@ impl<'a, D: Driver> Trial<'a, D> {
             order: Vec::new(),
             applied: BTreeSet::new(),
             seen: 0,
+            changes: Vec::new(),
+            changed: 0,
+            open_changes: BTreeMap::new(),
             report,
         }
     }
@@ -182,7 +217,7 @@ impl<'a, D: Driver> Trial<'a, D> {
 
     /// Starts the nodes and schedules crashes and network partitions at random times.
     fn plan(&mut self) {
-        for node in 0..NODES {
+        for node in 0..self.nodes.len() {
             self.arrange(0, Happening::Starts { node });
         }
         for client in 0..CLIENTS {
@@ -190,7 +225,8 @@ impl<'a, D: Driver> Trial<'a, D> {
             self.arrange(at, Happening::Asks { client });
         }
         for _ in 0..FAULTS {
-            let (at, node) = (self.random.below(FAULTS_END - 600 * MS), self.random.index(NODES));
+            let (at, node) =
+                (self.random.below(FAULTS_END - 600 * MS), self.random.index(self.nodes.len()));
             if self.random.below(2) == 0 {
                 self.arrange(at, Happening::Crashes { node });
             } else {
@@ -201,15 +237,88 @@ impl<'a, D: Driver> Trial<'a, D> {
         }
     }
 
+    /// Schedules the checkpoints and the membership changes.
+    fn plan_snapshots(&mut self) {
+        for node in 0..self.nodes.len() {
+            self.arrange(0, Happening::Checkpoints { node });
+        }
+        let first = self.random.index(FOUNDERS);
+        for step in 0..REPLACED {
+            let (new, old) = (replica(FOUNDERS + step), replica((first + step) % FOUNDERS));
+            self.changes.extend([Change::Add(new), Change::Remove(old)]);
+        }
+        let at = 300 * MS + self.random.below(1000 * MS);
+        self.arrange(at, Happening::ChangesMembers);
+    }
+
+    /// Whether the membership is final, and every voter has applied every command.
+    fn has_settled(&mut self) -> Result<bool, Violation> {
+        let mut lengths = Vec::new();
+        for node in 0..self.nodes.len() {
+            if !self.changes.contains(&Change::Remove(replica(node))) {
+                lengths.push(self.check_state(node)?);
+            }
+        }
+        Ok(self.changed == self.changes.len() && lengths.iter().all(|&it| it == self.order.len()))
+    }
+
+    /// Checks what a node's state machine holds, and returns how many commands that is.
+    fn check_state(&mut self, node: usize) -> Result<usize, Violation> {
+        let applied = self.nodes[node].driver.as_ref().map(D::applied).unwrap_or_default();
+        self.check_order(node, &applied).map(|()| applied.len())
+    }
+
+    /// Asks some node for the next membership change, until all are committed.
+    fn change_members(&mut self) -> Result<(), Violation> {
+        let Some(&change) = self.changes.get(self.changed) else { return Ok(()) };
+        self.arrange(self.now + 25 * MS, Happening::ChangesMembers);
+        self.requests += 1;
+        let (id, node) = (RequestId(self.requests), self.random.index(self.nodes.len()));
+        if self.nodes[node].driver.is_some() {
+            self.open_changes.insert(id, (node, self.changed));
+        }
+        self.handle(node, Event::Asked { id, request: Request::Change(change) })
+    }
+
+    /// Ends a membership change, and returns whether the request is one.
+    fn end_change(&mut self, node: usize, id: RequestId, is_committed: bool) -> bool {
+        let Some((_, number)) = self.open_changes.remove(&id).filter(|it| it.0 == node) else {
+            return false;
+        };
+        if is_committed && number == self.changed {
+            self.changed += 1;
+            self.report.changes += 1;
+        }
+        true
+    }
+
     fn happens(&mut self, happening: Happening<D::Command>) -> Result<(), Violation> {
         match happening {
             Happening::Arrives { from, to, message } => {
                 if self.nodes[to].driver.is_some() && !self.nodes[to].is_cut {
-                    self.report.messages += 1;
+                    self.report.basic.messages += 1;
                     self.handle(to, Event::Received { from, message })?;
                 }
             }
             Happening::Synced { node, life, upto } => self.synced(node, life, upto)?,
+            Happening::Saved { node, life } => {
+                let it = &mut self.nodes[node];
+                if let Some(driver) = it.driver.as_mut().filter(|_| it.life == life) {
+                    it.saved += 1;
+                    driver.saved(Tick(self.now));
+                    self.carry_out(node)?;
+                    self.check_state(node)?;
+                }
+            }
+            Happening::Checkpoints { node } => {
+                let at = self.now + 20 * MS + self.random.below(300 * MS);
+                self.arrange(at, Happening::Checkpoints { node });
+                if let Some(driver) = &mut self.nodes[node].driver {
+                    driver.checkpoint(Tick(self.now));
+                    self.carry_out(node)?;
+                }
+            }
+            Happening::ChangesMembers => self.change_members()?,
             Happening::Wakes { node, life } => {
                 if self.nodes[node].life == life && self.nodes[node].wakes == Some(self.now) {
                     self.nodes[node].wakes = None;
@@ -221,8 +330,9 @@ impl<'a, D: Driver> Trial<'a, D> {
                 let now = Tick(self.now);
                 let it = &mut self.nodes[node];
                 if it.driver.is_none() {
-                    it.driver = Some(D::start(&it.config, &it.writes, now));
+                    it.driver = Some(D::start_with_saves(&it.config, &it.writes, &it.saves, now));
                     self.carry_out(node)?;
+                    self.check_state(node)?;
                 }
             }
             Happening::Cut { node, is_cut } => self.nodes[node].is_cut = is_cut,
@@ -271,15 +381,28 @@ impl<'a, D: Driver> Trial<'a, D> {
         }
         it.writes.truncate(kept);
         it.synced = kept;
+        if it.saved < it.saves.len() {
+            it.saved += self.random.index(it.saves.len() - it.saved + 1);
+            it.saves.truncate(it.saved);
+        }
+        self.open_changes.retain(|_, asked| asked.0 != node);
         self.open.retain(|_, asked| asked.node != node);
-        self.report.crashes += 1;
+        self.report.basic.crashes += 1;
         let at = self.now + 20 * MS + self.random.below(400 * MS);
         self.arrange(at, Happening::Starts { node });
     }
 
     fn carry_out(&mut self, node: usize) -> Result<(), Violation> {
         let Some(driver) = &mut self.nodes[node].driver else { return Ok(()) };
-        for action in driver.take() {
+        let (actions, saves) = (driver.take(), driver.take_saves());
+        for save in saves {
+            let (latency, it) = (MS + self.random.below(150 * MS), &mut self.nodes[node]);
+            it.saves.push(save);
+            it.storage_free = it.storage_free.max(self.now + latency);
+            let (at, life) = (it.storage_free, it.life);
+            self.arrange(at, Happening::Saved { node, life });
+        }
+        for action in actions {
             match action {
                 Action::Write(write) => self.write(node, write),
                 Action::Send { to, message } => self.send(node, to, &message)?,
@@ -302,6 +425,8 @@ impl<'a, D: Driver> Trial<'a, D> {
     }
 
     fn write(&mut self, node: usize, write: Write<D::Command>) {
+        self.report.trims += u64::from(matches!(write, Write::Trim { .. }));
+        self.report.installs += u64::from(matches!(write, Write::Install { .. }));
         // One sync in fifty takes long.
         let most = if self.random.below(50) == 0 { 60 * MS } else { MS };
         let latency = 100 + self.random.below(most);
@@ -353,7 +478,7 @@ impl<'a, D: Driver> Trial<'a, D> {
         let begun = (id, writes.then_some(self.requests), seen);
         let node = self.clients[client].leader;
         if self.nodes[node].driver.is_none() {
-            self.clients[client].leader = self.random.index(NODES);
+            self.clients[client].leader = self.random.index(self.nodes.len());
             self.arrange(self.now + 10 * MS, Happening::Asks { client });
             return Ok(());
         }
@@ -372,10 +497,10 @@ impl<'a, D: Driver> Trial<'a, D> {
         let writes = it.at.take().is_some_and(|(_, number, _)| number.is_some());
         it.left -= 1;
         if is_done {
-            self.report.done += 1;
+            self.report.basic.done += 1;
         } else {
-            self.report.unknown += u64::from(writes);
-            it.leader = self.random.index(NODES);
+            self.report.basic.unknown += u64::from(writes);
+            it.leader = self.random.index(self.nodes.len());
         }
         let at = self.now + self.random.below(60 * MS);
         self.arrange(at, Happening::Asks { client });
@@ -389,8 +514,7 @@ impl<'a, D: Driver> Trial<'a, D> {
         })
     }
 
-    fn done(&mut self, node: usize, id: RequestId, applied: &[u64]) -> Result<(), Violation> {
-        let Asked { client, number, known, .. } = self.answered(node, id)?;
+    fn check_order(&mut self, node: usize, applied: &[u64]) -> Result<(), Violation> {
         let common = applied.len().min(self.order.len());
         if applied[..common] != self.order[..common] {
             let detail = format!("node {node} applied {applied:?}, others {:?}", self.order);
@@ -403,6 +527,15 @@ impl<'a, D: Driver> Trial<'a, D> {
                 return Err(self.broken("ORDER", &detail));
             }
         }
+        Ok(())
+    }
+
+    fn done(&mut self, node: usize, id: RequestId, applied: &[u64]) -> Result<(), Violation> {
+        if self.end_change(node, id, true) {
+            return self.check_order(node, applied);
+        }
+        let Asked { client, number, known, .. } = self.answered(node, id)?;
+        self.check_order(node, applied)?;
         if applied.len() < known {
             let detail = format!("{} of {known} commands are there, at node {node}", applied.len());
             return Err(self.broken("RECENT", &detail));
@@ -419,11 +552,14 @@ impl<'a, D: Driver> Trial<'a, D> {
     }
 
     fn ended(&mut self, node: usize, id: RequestId, answer: Answer) -> Result<(), Violation> {
+        if self.end_change(node, id, answer == Answer::ChangeRefused(ChangeRefusal::NoChange)) {
+            return Ok(());
+        }
         let Asked { client, .. } = self.answered(node, id)?;
         let is_current = self.clients[client].at.is_some_and(|(current, ..)| current == id);
         match answer {
             Answer::NotLeader { leader } if is_current => {
-                let other = self.random.index(NODES);
+                let other = self.random.index(self.nodes.len());
                 self.clients[client].leader = leader.map_or(other, |it| usize::from(it.0));
                 let at = self.now + 5 * MS + self.random.below(30 * MS);
                 self.arrange(at, Happening::Asks { client });
@@ -431,7 +567,7 @@ impl<'a, D: Driver> Trial<'a, D> {
             Answer::Unknown if is_current => self.end(client, false),
             Answer::NotLeader { .. } | Answer::Unknown => {}
             Answer::GivesWay | Answer::Refused | Answer::ChangeRefused(_) => {
-                let detail = format!("node {node} answers {answer:?}, which nobody asked for");
+                let detail = format!("node {node} answers {answer:?}, which fits no read or write");
                 return Err(self.broken("ANSWER", &detail));
             }
         }
