@@ -1,5 +1,6 @@
 //! Nodes that know their cluster, beside nodes of feature level 1, which know no handshake.
 
+use crate::events::{self, logged, refused};
 use crate::list::{List, append};
 use crate::{Clock, Group, Node, on_one_thread};
 use ringleader_core::ids::ReplicaId;
@@ -59,16 +60,18 @@ fn an_old_node_takes_part_until_the_level_is_raised() {
                 write(follower).await;
             }
         }
+        events::record();
         let _other = start(&mut group, 1, Some(&second)).await;
-        sleep(3 * TIMEOUT).await;
+        logged(&["connected to peer", "peer=0 "]).await;
         assert!(!is_supported(&first, &[1]), "an old node is connected, member or not");
 
         assert!(first.learn(raised()));
         until(|| second.identity() == raised() && is_supported(&first, &[1])).await;
         assert!(!is_supported(&first, &[1, 2]));
-        sleep(3 * TIMEOUT).await;
+        until(|| is_supported(&second, &[0])).await;
         write(&new).await;
-        sleep(3 * TIMEOUT).await;
+        events::record();
+        refused(2, "feature levels").await;
         assert!(old.handle.status().commit < new.handle.status().commit, "it hears nothing");
     });
 }
@@ -81,7 +84,8 @@ fn a_new_store_does_not_raise_the_level_of_an_old_cluster() {
         let member = start(&mut group, 0, Some(&upgraded)).await;
         let _late_founder = start(&mut group, 1, Some(&fresh)).await;
         until(|| is_supported(&upgraded, &[1])).await;
-        sleep(5 * TIMEOUT).await;
+        refused(0, "feature levels").await;
+        refused(1, "feature levels").await;
         assert_eq!(upgraded.identity().level, FeatureLevel::FIRST);
         assert_eq!(member.handle.status().leader, None);
         assert!(upgraded.learn(raised()));
@@ -98,7 +102,8 @@ fn a_new_store_does_not_raise_the_level_of_a_cluster_that_has_its_id() {
         let _member = start(&mut group, 0, Some(&running)).await;
         let _late_founder = start(&mut group, 1, Some(&fresh)).await;
         until(|| is_supported(&running, &[1])).await;
-        sleep(3 * TIMEOUT).await;
+        refused(0, "feature levels").await;
+        refused(1, "feature levels").await;
         assert_eq!(running.identity(), raised());
     });
 }
@@ -111,7 +116,9 @@ fn a_node_with_a_secret_refuses_one_that_knows_no_handshake() {
         let guarded = start(&mut group, 0, Some(&cluster)).await;
         let old = [start(&mut group, 1, None).await, start(&mut group, 2, None).await];
         write(&old[0]).await;
-        sleep(3 * TIMEOUT).await;
+        events::record();
+        refused(1, "peer secret").await;
+        refused(2, "peer secret").await;
         assert_eq!(guarded.handle.status().last.0, 0);
     });
 }
@@ -169,7 +176,7 @@ fn a_copy_with_the_same_cluster_id_is_refused() {
         let _copies =
             [start(&mut copy, 1, Some(&stray)).await, start(&mut copy, 0, Some(&neighbour)).await];
         until(|| is_supported(&stray, &[0]) && is_supported(&listed, &[1])).await;
-        sleep(3 * TIMEOUT).await;
+        refused(1, "different clusters").await;
         assert!(!is_supported(&stray, &[2]));
     });
 }

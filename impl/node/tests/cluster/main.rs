@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod counter;
+mod events;
 mod handshake;
 mod hosts;
 mod list;
@@ -39,16 +40,19 @@ use tokio::task::{JoinHandle, LocalSet};
 const REPLICAS: u8 = 3;
 
 /// Long enough for an election on a busy machine; a test that needs longer has failed.
-const PATIENCE: Duration = Duration::from_secs(90);
+const TEST_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// Runs a test on one thread, as a server runs its node.
 fn on_one_thread(clock: Clock, test: impl Future<Output = ()>) {
+    events::record();
     let mut builder = tokio::runtime::Builder::new_current_thread();
     let runtime = builder.enable_all().start_paused(clock == Clock::Skips).build().unwrap();
     let tasks = LocalSet::new();
     tasks.block_on(&runtime, async {
         match clock {
-            Clock::Real => tokio::time::timeout(PATIENCE, test).await.expect("the test is stuck"),
+            Clock::Real => {
+                tokio::time::timeout(TEST_TIMEOUT, test).await.expect("the test is stuck")
+            }
             Clock::Skips => test.await,
         }
     });
