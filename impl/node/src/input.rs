@@ -28,7 +28,7 @@ pub(crate) enum Input {
     Level(FeatureLevel),
     /// The log could not be trimmed.
     Untrimmed(WriteError),
-    /// A group gets a roster.
+    /// A group gets a peer list.
     Assign {
         group: GroupId,
         roster: Roster,
@@ -87,10 +87,10 @@ pub(crate) struct Ended {
     pub(crate) some: Notify,
 }
 
-/// Who is told how a request ended.
+/// Where the outcome of a request goes.
 #[derive(Debug)]
 pub(crate) enum Reply {
-    /// Somebody who waits for this one alone.
+    /// A caller that waits for this one alone.
     One(oneshot::Sender<Outcome>),
     /// One who waits for any of many.
     Piped(PipedReply),
@@ -106,7 +106,7 @@ pub(crate) struct PipedReply {
 }
 
 impl Reply {
-    /// Tells the outcome. Whoever asked may be gone.
+    /// Reports the outcome. The caller may be gone.
     pub(crate) fn send(self, outcome: Outcome) {
         match self {
             Self::One(reply) => drop(reply.send(outcome)),

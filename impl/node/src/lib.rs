@@ -1,6 +1,8 @@
 //! A node: the threads, sockets and timers around one [`ringleader_replica::host::Host`], which holds the
 //! node's replicas of any number of replication groups.
 //!
+//! **To replicate a state machine of your own, start with [`embed`].**
+//!
 //! ```text
 //!  Node, Handle, Pipe ──┐                       ┌─▶ log thread ──▶ write-ahead log
 //!                       ├─▶ inputs ─▶ driver ───┼─▶ fetch, flush and compaction threads ──▶ store
@@ -35,12 +37,16 @@
 //! | [`repair`] | a copy of a group's state for a damaged node |
 //! | [`machine`] | any other machine on the same links, log thread and clock |
 //! | `start` | starting a node or a client |
+//! | [`embed`] | a node on its own thread, for an application's state machine |
+//! | `compat` | superseded ways to start a node |
 
 #![forbid(unsafe_code)]
 
 mod client;
 mod clock;
+mod compat;
 mod driver;
+pub mod embed;
 mod error;
 mod input;
 pub mod limits;
@@ -58,11 +64,13 @@ mod wal;
 
 pub use client::{Handle, Hosted, Pipe, Reader};
 pub use clock::Skew;
+#[doc(hidden)]
+pub use compat::{Started, start, start_in_cluster};
 pub use error::NodeError;
 pub use node::{Node, ReplicaReport};
 pub use outcome::{CallError, ChangeOutcome, Outcome, RefusedBecause};
 pub use peer::{Cluster, PeerTls};
 pub use services::LocalBoxFuture;
 pub use space::DiskReport;
-pub use start::{NodeOptions, Options, Running, Started, start, start_in_cluster};
+pub use start::{NodeOptions, Options, Running};
 pub use wal::{Journal, JournalError};

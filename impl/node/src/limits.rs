@@ -73,7 +73,7 @@ pub const READ_BUFFER_BYTES: usize = 64 << 10;
 /// only after a second.
 pub const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// A connection to a peer breaks when nobody has acknowledged what was sent for so long. Left to itself
+/// A connection to a peer breaks when sent data stays unacknowledged for so long. Left to itself
 /// the kernel tries more and more seldom: after a minute without a network, once in a minute.
 pub const UNACKNOWLEDGED_MAX: Duration = Duration::from_secs(1);
 
@@ -159,7 +159,7 @@ pub const JOURNAL_STREAMS: Range<u64> = ringleader_replica::host::JOURNALS;
 /// Threads that read from the store and the log for the host: so many reads may wait for the disk at once.
 pub(crate) const READ_THREADS: usize = 4;
 
-/// Whoever waits for the store tries again after this, even if no job has completed.
+/// A task that waits for the store tries again after this, even if no job has completed.
 pub const STORE_PROGRESS_MAX: Duration = Duration::from_millis(100);
 
 /// The interval of [`ringleader_storage::store::Store::tick`].

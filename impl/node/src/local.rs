@@ -26,7 +26,7 @@ pub(crate) struct Local<S: ReplicatedState> {
     homes_end: GroupId,
     /// The home groups whose replicas were stopped before the node.
     stopped: RefCell<BTreeSet<GroupId>>,
-    /// For each replica that a peer has told of its removal, the index of that configuration.
+    /// For each replica whose removal a peer has reported, the index of that configuration.
     removed: RefCell<BTreeMap<GroupId, LogIndex>>,
     observers: RefCell<Vec<Observer>>,
     /// The store may have jobs that the driver has not seen.

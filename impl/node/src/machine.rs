@@ -37,7 +37,7 @@ pub struct Endpoint {
     pub id: ReplicaId,
     /// Where its peers reach it.
     pub listener: TcpListener,
-    /// Where it reaches them. Nobody else is heard or spoken to; its own entry is ignored.
+    /// Where it reaches them. It talks to no other node; its own entry is ignored.
     pub peers: BTreeMap<ReplicaId, String>,
     /// Encrypts what they say. All have it, or none.
     pub tls: Option<PeerTls>,

@@ -71,7 +71,7 @@ impl<S: ReplicatedState + 'static> Node<S> {
     /// What this node knows about its cluster.
     ///
     /// # Panics
-    /// Never: only [`crate::start`] makes a node without it, and does not hand that node out.
+    /// Never: only the superseded `start` makes a node without it, and does not hand that node out.
     #[must_use]
     pub fn cluster(&self) -> &Cluster {
         self.0.network.cluster().expect("a public node knows its cluster")
@@ -83,7 +83,7 @@ impl<S: ReplicatedState + 'static> Node<S> {
         self.0.store.as_ref()
     }
 
-    /// Looks at the host: its replicas, rosters and states. A client has none, nor has a stopped node.
+    /// Looks at the host: its replicas, peer lists and states. A client has none, nor has a stopped node.
     pub fn with_host<T>(&self, look: impl FnOnce(&Host<S>) -> T) -> Option<T> {
         self.0.local.with_host(look)
     }
@@ -165,11 +165,11 @@ impl<S: ReplicatedState + 'static> Node<S> {
         self.route(group, hints).ask(Asked::ReadEventual, query).await
     }
 
-    /// Gives this node a group's roster, and returns once that is durable. With `create`, a node that the
-    /// roster lists and that has no replica makes an empty one. A node that stops first never answers.
+    /// Gives this node a group's peer list, and returns once that is durable. With `create`, a node that the
+    /// peer list lists and that has no replica makes an empty one. A node that stops first never answers.
     ///
     /// # Errors
-    /// When the host refuses the roster.
+    /// When the host refuses the peer list.
     pub async fn assign(
         &self,
         group: GroupId,
@@ -257,15 +257,16 @@ impl<S: ReplicatedState + 'static> Node<S> {
     /// Waits until some peer is reachable, and returns it. A client then knows the cluster's identity.
     ///
     /// # Errors
-    /// After `patience`, with the reason why the last attempt to connect failed.
-    pub async fn connected(&self, patience: Duration) -> Result<NodeId, String> {
-        let deadline = Instant::now() + patience;
+    /// After `timeout`, with the reason why the last attempt to connect failed.
+    pub async fn connected(&self, timeout: Duration) -> Result<NodeId, String> {
+        let deadline = Instant::now() + timeout;
         loop {
             if let Some(peer) = self.peers().into_iter().find(|&it| self.is_reachable(it)) {
                 return Ok(peer);
             }
             if Instant::now() >= deadline {
-                return Err(self.0.network.last_failure());
+                let failure = self.0.network.last_failure();
+                return Err(failure.unwrap_or_else(|| "no node has answered".to_owned()));
             }
             sleep(RECONNECT_DELAY_MIN).await;
         }

@@ -182,20 +182,20 @@ pub(crate) async fn serve<S: ReplicatedState + 'static>(
         copies.spawn_local(async move {
             let refusal = match hosted {
                 None => Repair::Differs(layout),
-                Some(hosted) => match donate(&hosted, &mut asker).await {
+                Some(hosted) => match send_snapshot(&hosted, &mut asker).await {
                     Ok(()) => return tracing::info!(peer, group, "sent a copy for a repair"),
                     Err(RepairError::NotLeader) => Repair::NotLeader,
                     // After a failed checkpoint the driver fails at its next look, and ends the node.
                     Err(error) => return tracing::error!(peer, group, %error, "a copy failed"),
                 },
             };
-            // Whoever asked may be gone.
+            // The node that asked may be gone.
             let _ = say(&mut asker.stream, &Frame::Repair(refusal)).await;
         });
     }
 }
 
-async fn donate<S: ReplicatedState + 'static>(
+async fn send_snapshot<S: ReplicatedState + 'static>(
     hosted: &Hosted<S>,
     to: &mut Asker,
 ) -> Result<(), RepairError> {
@@ -228,8 +228,8 @@ async fn prepare<S: ReplicatedState + 'static>(
     to: &mut Asker,
 ) -> Result<(SnapshotMark, S::Snapshot), RepairError> {
     let (local, group) = (&hosted.reader.local, hosted.reader.group);
-    let donation = local.with_replica(group, |replica| replica.donation(to.from));
-    let mut donation = donation.flatten().ok_or(RepairError::NotLeader)?;
+    let transfer = local.with_replica(group, |replica| replica.donation(to.from));
+    let mut transfer = transfer.flatten().ok_or(RepairError::NotLeader)?;
     let mut no_op = S::no_op();
     loop {
         say(&mut to.stream, &Frame::Repair(Repair::Preparing)).await?;
@@ -238,7 +238,7 @@ async fn prepare<S: ReplicatedState + 'static>(
         {
             no_op = None;
         }
-        let offer = local.change_host(|host| host.donate(group, &mut donation));
+        let offer = local.change_host(|host| host.donate(group, &mut transfer));
         local.wake_driver();
         match offer.ok_or(RepairError::NotLeader)?? {
             Offer::NotYet => sleep(REPAIR_POLL_INTERVAL).await,

@@ -78,14 +78,14 @@ impl Services {
             return Err(CallError::NotSent);
         }
         self.last_number.update(|last| last + 1);
-        let ticket = Ticket::new(self.network.incarnation(), self.last_number.get());
+        let request_id = Ticket::new(self.network.incarnation(), self.last_number.get());
         let (reply, answer) = oneshot::channel();
         made.update(|count| count + 1);
-        let waiting = Waiting { services: self, service, key: (to, ticket.number) };
+        let waiting = Waiting { services: self, service, key: (to, request_id.number) };
         self.waiting.borrow_mut().insert(waiting.key, reply);
         if to == self.network.id() {
-            self.on_call(to, ticket, service, request);
-        } else if !self.push(to, &PeerFrame::Call(ticket, service, Payload(request))) {
+            self.on_call(to, request_id, service, request);
+        } else if !self.push(to, &PeerFrame::Call(request_id, service, Payload(request))) {
             return Err(CallError::NotSent);
         }
         match timeout(CALL_TIMEOUT, answer).await {
@@ -118,14 +118,14 @@ impl Services {
     pub(crate) fn on_call(
         self: &Rc<Self>,
         from: NodeId,
-        ticket: Ticket,
+        request_id: Ticket,
         service: u8,
         request: Bytes,
     ) {
         let running = &self.running[usize::from(service)];
         let server = self.servers.borrow().get(&service).cloned();
         let Some(server) = server.filter(|_| running.get() < CALLS_MAX) else {
-            return self.answer(from, ticket, None);
+            return self.answer(from, request_id, None);
         };
         running.update(|count| count + 1);
         let services = Rc::clone(self);
@@ -133,7 +133,7 @@ impl Services {
             let answer = server(from, request).await;
             services.running[usize::from(service)].update(|count| count - 1);
             if answer.len() <= CALL_BYTES_MAX {
-                services.answer(from, ticket, Some(Payload(answer)));
+                services.answer(from, request_id, Some(Payload(answer)));
             } else {
                 let length = answer.len();
                 tracing::error!(service, length, CALL_BYTES_MAX, "an answer is too long to send");
@@ -141,9 +141,9 @@ impl Services {
         });
     }
 
-    pub(crate) fn on_return(&self, from: NodeId, ticket: Ticket, answer: Option<Payload>) {
-        if ticket.incarnation == self.network.incarnation()
-            && let Some(reply) = self.waiting.borrow_mut().remove(&(from, ticket.number))
+    pub(crate) fn on_return(&self, from: NodeId, request_id: Ticket, answer: Option<Payload>) {
+        if request_id.incarnation == self.network.incarnation()
+            && let Some(reply) = self.waiting.borrow_mut().remove(&(from, request_id.number))
         {
             // The caller may be gone.
             let _ = reply.send(answer);
@@ -161,11 +161,11 @@ impl Services {
     }
 
     /// An answer that is dropped leaves the call unknown.
-    fn answer(&self, to: NodeId, ticket: Ticket, answer: Option<Payload>) {
+    fn answer(&self, to: NodeId, request_id: Ticket, answer: Option<Payload>) {
         if to == self.network.id() {
-            self.on_return(to, ticket, answer);
+            self.on_return(to, request_id, answer);
         } else if let Some(link) = self.network.link(to) {
-            link.push_answer(&PeerFrame::Return(ticket, answer));
+            link.push_answer(&PeerFrame::Return(request_id, answer));
         }
     }
 

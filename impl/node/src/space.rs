@@ -53,8 +53,11 @@ impl Notice {
     pub(crate) fn encode(&self) -> Bytes {
         match self {
             Self::Room(room) => vec![*room as u8].into(),
-            Self::Refused(ticket, node) => {
-                [ticket.incarnation.0, ticket.number, node.0].map(u64::to_be_bytes).concat().into()
+            Self::Refused(request_id, node) => {
+                [request_id.incarnation.0, request_id.number, node.0]
+                    .map(u64::to_be_bytes)
+                    .concat()
+                    .into()
             }
         }
     }

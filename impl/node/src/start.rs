@@ -1,6 +1,5 @@
 //! Starts a node or a client: recovers the host, and spawns the driver and the tasks around it.
 
-use crate::client::Hosted;
 use crate::clock::{Clock, Skew};
 use crate::driver::{Clocks, Disk, Driver};
 use crate::error::NodeError;
@@ -30,13 +29,13 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-/// What a node is told when it starts.
+/// The settings of a node.
 #[derive(Clone, Debug)]
 pub struct Options {
     /// The replica and its group.
     pub group: Config,
-    /// Where this node reaches the nodes of its peers, present and future: whoever is not among them is
-    /// not heard.
+    /// Where this node reaches the nodes of its peers, present and future: it accepts no other
+    /// configured node.
     pub peers: BTreeMap<ReplicaId, String>,
     /// Encrypts what nodes say to each other. All nodes of a group have it, or none.
     pub tls: Option<PeerTls>,
@@ -51,7 +50,7 @@ pub struct Options {
     pub evidence: Option<PathBuf>,
 }
 
-/// What [`Node::start`] is told.
+/// The arguments of [`Node::start`].
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct NodeOptions {
@@ -85,59 +84,6 @@ impl NodeOptions {
 
 /// A running node: ends when it was stopped or its storage failed.
 pub type Running = std::pin::Pin<Box<dyn Future<Output = Result<(), NodeError>>>>;
-
-/// A node that was started.
-pub struct Started<S: ReplicatedState> {
-    /// Its replicas, one of each group.
-    pub replicas: Vec<Hosted<S>>,
-    /// To be polled for as long as it is to run.
-    pub running: Running,
-}
-
-/// Starts a node from what its disk holds: a replica for each state, in as many groups of the same nodes.
-/// They share the log, the links and the thread; whoever leads one group need not lead another. Its
-/// tasks live on the current `LocalSet`.
-///
-/// # Errors
-/// When the disk does not hold the state of a replica, or no thread can be started.
-///
-/// # Panics
-/// Outside of a `LocalSet` of a tokio runtime with I/O and time.
-pub fn start<S: ReplicatedState + 'static>(
-    options: Options,
-    wal: Wal,
-    recovered: &Recovered,
-    states: Vec<S>,
-    listener: TcpListener,
-) -> Result<Started<S>, NodeError> {
-    start_node((options, None, None), (wal, recovered), States::Fixed(states), listener)
-        .map(started)
-}
-
-/// Starts a node as [`start`] does, but one that knows its cluster: it refuses nodes of other clusters,
-/// and nodes without the cluster's secret.
-///
-/// # Errors
-/// As for [`start`].
-///
-/// # Panics
-/// As for [`start`].
-pub fn start_in_cluster<S: ReplicatedState + 'static>(
-    options: Options,
-    cluster: Cluster,
-    wal: Wal,
-    recovered: &Recovered,
-    states: Vec<S>,
-    listener: TcpListener,
-) -> Result<Started<S>, NodeError> {
-    let options = NodeOptions::new(options, cluster);
-    Node::start(options, wal, recovered, States::Fixed(states), listener).map(started)
-}
-
-fn started<S: ReplicatedState + 'static>((node, running): (Node<S>, Running)) -> Started<S> {
-    let replicas = node.groups().into_iter().map(|group| node.group(group, &[])).collect();
-    Started { replicas, running }
-}
 
 impl<S: ReplicatedState + 'static> Node<S> {
     /// Starts a node from what its disk holds. Its tasks live on the current `LocalSet`, until the second
@@ -180,7 +126,7 @@ impl<S: ReplicatedState + 'static> Node<S> {
     }
 }
 
-fn start_node<S: ReplicatedState + 'static>(
+pub(crate) fn start_node<S: ReplicatedState + 'static>(
     (options, cluster, joined): (Options, Option<Cluster>, Option<(NodeId, String)>),
     (wal, recovered): (Wal, &Recovered),
     states: States<S>,

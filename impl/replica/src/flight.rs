@@ -44,7 +44,7 @@ pub struct Flight {
 }
 
 struct Half {
-    told: Stretch,
+    stretch: Stretch,
     /// The bytes of the commands in it.
     bytes: usize,
     /// A digest of all effects. It is computed only with [`Replay::Checked`], since that reads
@@ -66,7 +66,7 @@ impl Half {
     /// A half with room for as many inputs as the one before it held.
     fn new(start: Replicated, room: usize) -> Self {
         let inputs = Vec::with_capacity(room);
-        Self { told: Stretch { start, inputs }, bytes: 0, effects: 0 }
+        Self { stretch: Stretch { start, inputs }, bytes: 0, effects: 0 }
     }
 }
 
@@ -77,12 +77,12 @@ impl Flight {
 
     /// Records an input before the machine gets it.
     pub(crate) fn before(&mut self, machine: &Replicated, now: Tick, input: &Input<Replicated>) {
-        if self.newer.told.inputs.len() >= INPUTS_MAX || self.newer.bytes >= BYTES_MAX {
-            let next = Half::new(machine.clone(), self.newer.told.inputs.len());
+        if self.newer.stretch.inputs.len() >= INPUTS_MAX || self.newer.bytes >= BYTES_MAX {
+            let next = Half::new(machine.clone(), self.newer.stretch.inputs.len());
             self.older = Some(std::mem::replace(&mut self.newer, next));
         }
         self.newer.bytes += bytes_of(input);
-        self.newer.told.inputs.push((now, input.clone()));
+        self.newer.stretch.inputs.push((now, input.clone()));
     }
 
     /// Records the effects of that input.
@@ -98,15 +98,15 @@ impl Flight {
     /// When the effects, or the state at the end of a half, differ.
     pub fn replay(&self, end: &Replicated) -> Result<usize, Deviation> {
         let mut inputs = 0;
-        let ends = self.older.as_ref().map(|older| (older, &self.newer.told.start));
+        let ends = self.older.as_ref().map(|older| (older, &self.newer.stretch.start));
         for (half, end) in ends.into_iter().chain([(&self.newer, end)]) {
             let mut seen = 0;
-            let machine = replay_stretch(&half.told, &mut |_, _, effects| {
+            let machine = replay_stretch(&half.stretch, &mut |_, _, effects| {
                 if self.replay == Replay::Checked {
                     seen = digest(seen, effects);
                 }
             });
-            inputs += half.told.inputs.len();
+            inputs += half.stretch.inputs.len();
             if seen != half.effects {
                 return Err(Deviation { inputs, what: "effects" });
             }
@@ -122,7 +122,10 @@ impl Flight {
     #[must_use]
     pub fn recording(&self, end: Option<&Replicated>) -> Recording {
         let halves = self.older.iter().chain([&self.newer]);
-        Recording { stretches: halves.map(|half| half.told.clone()).collect(), end: end.cloned() }
+        Recording {
+            stretches: halves.map(|half| half.stretch.clone()).collect(),
+            end: end.cloned(),
+        }
     }
 }
 
@@ -150,10 +153,10 @@ pub fn retell(recording: &Recording, listener: &mut Listener<'_>) -> Result<usiz
 }
 
 /// Returns the machine after the last input.
-fn replay_stretch(told: &Stretch, listener: &mut Listener<'_>) -> Replicated {
-    let mut machine = told.start.clone();
+fn replay_stretch(stretch: &Stretch, listener: &mut Listener<'_>) -> Replicated {
+    let mut machine = stretch.start.clone();
     let mut effects = Effects::new();
-    for (now, input) in &told.inputs {
+    for (now, input) in &stretch.inputs {
         machine.step(*now, input.clone(), &mut effects);
         listener(*now, input, effects.as_slice());
         effects.drain().for_each(drop);
@@ -240,8 +243,8 @@ mod tests {
             };
             effects.as_slice().iter().filter_map(io).next_back()
         };
-        let ballot = tell(Input::Timer(Timer::Election)).unwrap();
-        let mut io: IoNumber = tell(Input::Persisted(ballot)).unwrap();
+        let hard_state = tell(Input::Timer(Timer::Election)).unwrap();
+        let mut io: IoNumber = tell(Input::Persisted(hard_state)).unwrap();
         for number in 0..writes {
             tell(Input::Persisted(io));
             let request = Request::Write(Command::new(number.to_le_bytes().to_vec()));
@@ -273,7 +276,7 @@ mod tests {
         let (_, other) = flown(4_999);
         let other = flight.recording(Some(&other));
         assert_eq!(retell(&other, &mut |_, _, _| ()).unwrap_err().what, "states");
-        // Of one that stopped nobody knows more than what stopped it.
+        // The recording of a halted machine has no final state.
         assert_eq!(retell(&flight.recording(None), &mut |_, _, _| ()), told);
     }
 
@@ -299,9 +302,9 @@ mod tests {
         let (mut flight, group) = flown(10);
         let (_, other) = flown(11);
         assert_eq!(flight.replay(&other).unwrap_err().what, "states");
-        let (now, _) = flight.newer.told.inputs[7];
+        let (now, _) = flight.newer.stretch.inputs[7];
         let request = Request::Write(Command::new(b"another".to_vec()));
-        flight.newer.told.inputs[7] = (now, Input::Request { id: RequestId(2), request });
+        flight.newer.stretch.inputs[7] = (now, Input::Request { id: RequestId(2), request });
         assert!(flight.replay(&group).is_err());
     }
 }

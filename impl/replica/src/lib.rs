@@ -26,6 +26,7 @@
 //! | [`recovery`], [`repair`] | starting from a disk; restoring a damaged replica |
 //! | [`flight`] | the flight recorder |
 //! | [`timers`], [`group_commit`] | helpers that all drivers share |
+//! | [`embed`] | a state machine of four methods, with snapshots and client sessions |
 //! | [`conformance`] | a test suite for your own driver |
 //! | [`interpreter`] | the interpreter for any other machine |
 
@@ -36,6 +37,7 @@ mod apply;
 mod barrier;
 mod base;
 pub mod conformance;
+pub mod embed;
 pub mod flight;
 pub mod group_commit;
 pub mod host;

@@ -112,8 +112,8 @@ pub(crate) const LOG_READS_MAX: usize = 32;
 /// An unused reader of old entries is dropped after this.
 pub(crate) const LOG_READER_IDLE: Tick = Tick(1_000_000);
 
-/// A replica sends its roster at most this often.
-pub(crate) const ROSTER_INTERVAL: Tick = Tick(20_000);
+/// A replica sends its peer list at most this often.
+pub(crate) const PEER_LIST_INTERVAL: Tick = Tick(20_000);
 
 /// The parent's leader campaigns for a new group this often, until its peers have started their replicas.
 pub(crate) const FIRST_CAMPAIGN_INTERVAL: Tick = Tick(10_000);

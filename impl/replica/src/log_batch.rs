@@ -100,7 +100,7 @@ mod tests {
         Write::Append { after: LogIndex(after), entries: vec![entry; count] }
     }
 
-    fn ballot() -> Write<Command> {
+    fn hard_state() -> Write<Command> {
         Write::Ballot { term: Term(2), vote: None }
     }
 
@@ -125,8 +125,8 @@ mod tests {
     }
 
     #[test]
-    fn a_ballot_keeps_its_place() {
-        let writes = [append(3, 1), ballot(), append(4, 1)];
-        assert_eq!(records(writes), [(1, append(3, 1)), (2, ballot()), (3, append(4, 1))]);
+    fn a_hard_state_keeps_its_place() {
+        let writes = [append(3, 1), hard_state(), append(4, 1)];
+        assert_eq!(records(writes), [(1, append(3, 1)), (2, hard_state()), (3, append(4, 1))]);
     }
 }

@@ -328,7 +328,7 @@ mod tests {
 
     #[test]
     fn a_log_that_was_trimmed_in_the_books_only_does_not_build_a_state_again() {
-        let ballot = record::encode(&Write::Ballot { term: Term(1), vote: None });
+        let hard_state = record::encode(&Write::Ballot { term: Term(1), vote: None });
         let trim = record::encode(&Write::Trim { upto: LogIndex(3) });
         let is_whole = |payloads: &[&Vec<u8>], trimmed: bool| {
             let record =
@@ -336,9 +336,9 @@ mod tests {
             let records: Vec<_> = payloads.iter().map(record).map(Ok).collect();
             FoundLog { records, stream: 0, trimmed }.is_whole().ok()
         };
-        assert_eq!(is_whole(&[&ballot], false), Some(true));
-        assert_eq!(is_whole(&[&ballot], true), Some(false));
-        assert_eq!(is_whole(&[&ballot, &trim, &ballot], false), Some(false));
+        assert_eq!(is_whole(&[&hard_state], false), Some(true));
+        assert_eq!(is_whole(&[&hard_state], true), Some(false));
+        assert_eq!(is_whole(&[&hard_state, &trim, &hard_state], false), Some(false));
         assert_eq!(is_whole(&[&vec![9]], false), None, "no record of ours");
     }
 }

@@ -49,18 +49,18 @@ impl<S: ReplicatedState> Replica<S> {
     ///
     /// # Errors
     /// When the state machine's storage fails. The replica must not be used any more.
-    pub fn donate(&mut self, donation: &mut Donation) -> Result<Offer<S::Snapshot>, StateError> {
-        let fence = donation.fence;
+    pub fn donate(&mut self, transfer: &mut Donation) -> Result<Offer<S::Snapshot>, StateError> {
+        let fence = transfer.fence;
         if self.is_halted() || self.group.fence().map(Fence::term) != Some(fence.term()) {
             return Ok(Offer::Withdrawn);
         }
         let is_fresh = self.group.repair_mark(fence, self.state.applied()).is_some();
-        if is_fresh && !std::mem::replace(&mut donation.checkpoint_is_begun, true) {
+        if is_fresh && !std::mem::replace(&mut transfer.checkpoint_is_begun, true) {
             self.snapshots.begin();
             self.state.begin_checkpoint()?;
         }
         Ok(match self.group.repair_mark(fence, self.state.checkpointed()?) {
-            Some(_) if donation.is_for_a_log_replica && !self.group.may_repair_a_log(fence) => {
+            Some(_) if transfer.is_for_a_log_replica && !self.group.may_repair_a_log(fence) => {
                 Offer::Withdrawn
             }
             Some(mark) => Offer::Ready(mark, self.state.snapshot()?),

@@ -310,7 +310,7 @@ impl<S: ReplicatedState> Replica<S> {
         Ok(())
     }
 
-    /// Sends a part of the snapshot `mark`. If that checkpoint is gone, the machine is told of the
+    /// Sends a part of the snapshot `mark`. If that checkpoint is gone, the machine learns of the
     /// current one and starts over.
     pub(crate) fn send_snapshot(
         &mut self,

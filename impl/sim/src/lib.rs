@@ -29,6 +29,7 @@
 //! | [`mod@run`], [`report`], `trace` | running and shrinking, counters, diagrams |
 //! | [`hosts`] | a cluster with many groups per node, splits and healing |
 //! | [`machine`] | the same environment for any other machine |
+//! | [`embed`] | an application's own state machine under faults |
 //! | [`admission`] | a hot partition under each generation of admission control |
 //!
 //! Architecture invariant: nothing here reads a clock, starts a thread or draws a number that does not
@@ -69,6 +70,8 @@ mod trace;
 
 pub mod hosts;
 pub mod machine;
+
+pub mod embed;
 
 pub mod admission;
 pub mod dynamo;

@@ -80,23 +80,23 @@ impl Handle {
     }
 
     /// Answers a query from what this node's replica has applied: some prefix of the writes that were
-    /// answered before, and maybe an old one, whoever leads and whether anybody does. If the local replica
+    /// answered before, and maybe an old one, with or without a leader. If the local replica
     /// keeps no state or is no member, another node answers.
     pub async fn read_eventual(&self, query: Command) -> Outcome {
         self.route.ask(Asked::ReadEventual, query).await
     }
 
-    /// Changes who takes part in the group. A new member first catches up, which may take long; whoever
-    /// waits no longer drops this, and the change goes on.
+    /// Changes who takes part in the group. A new member first catches up, which may take long.
+    /// Dropping the future does not cancel the change.
     pub async fn change(&self, change: Change) -> ChangeOutcome {
         self.route.change(change).await
     }
 
     /// Has another replica lead, if this one does: clients of a node that is to stop need not wait
-    /// for an election. Returns when this node does not lead any more, when nobody can take over,
+    /// for an election. Returns when this node does not lead any more, when no peer can take over,
     /// or after [`crate::limits::HAND_OVER_MAX`].
     pub async fn hand_over(&self) {
-        // However it ends: whoever asks stops the node all the same.
+        // However it ends, the caller goes on to stop the node.
         let _ = timeout(HAND_OVER_MAX, async { self.route.begin_hand_over().await.await }).await;
     }
 
@@ -164,7 +164,7 @@ impl Route {
 
 /// The status of a replica that does not exist.
 fn no_replica() -> Status {
-    let (none, nobody) = (LogIndex(0), ReplicaSet::default());
+    let (none, empty) = (LogIndex(0), ReplicaSet::default());
     Status {
         term: Term(0),
         role: Role::Follower,
@@ -173,8 +173,8 @@ fn no_replica() -> Status {
         applied: none,
         last: none,
         start: none,
-        voters: nobody,
-        log_replicas: nobody,
+        voters: empty,
+        log_replicas: empty,
         is_of_another_kind: false,
     }
 }

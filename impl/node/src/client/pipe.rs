@@ -47,14 +47,14 @@ impl Pipe {
         let request = route.request(Asked::Write, command);
         let sent = route.inputs.send(Input::Request { request, reply }).await;
         if let Err(mpsc::error::SendError(Input::Request { reply, .. })) = sent {
-            // Nobody had taken it.
+            // The driver has not seen it.
             reply.send(Outcome::Refused(RefusedBecause::Stopping));
         }
     }
 
     /// Waits until some writes have ended.
     pub async fn some_ended(&self) {
-        // A permit is left behind when nobody waits, so none is missed.
+        // A permit is left behind when no task waits, so none is missed.
         while self.ended.outcomes.borrow().is_empty() {
             self.ended.some.notified().await;
         }
@@ -103,7 +103,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_node_that_stops_leaves_nobody_without_an_answer() {
+    async fn a_node_that_stops_answers_every_write() {
         let (pipe, inputs) = pipe();
         pipe.write(0, 1, Command::default()).await;
         pipe.write(0, 2, Command::default()).await;
@@ -111,6 +111,6 @@ mod tests {
         assert_eq!(ended(&pipe), [(1, Outcome::Unknown), (2, Outcome::Unknown)]);
         pipe.write(0, 3, Command::default()).await;
         let stopping = Outcome::Refused(RefusedBecause::Stopping);
-        assert_eq!(ended(&pipe), [(3, stopping)], "nobody had taken it");
+        assert_eq!(ended(&pipe), [(3, stopping)], "the driver never saw it");
     }
 }

@@ -39,7 +39,7 @@ impl<S: ReplicatedState> Reader<S> {
         self.local.with_replica(self.group, |it| it.group().learner())?
     }
 
-    /// What the replica's machine was told last. Nothing if the node has stopped.
+    /// The latest inputs of the replica's machine. Nothing if the node has stopped.
     #[must_use]
     pub fn flight(&self) -> Option<Recording> {
         self.local.with_replica(self.group, Replica::recording)

@@ -260,7 +260,7 @@ impl<S: ReplicatedState> Driver<S> {
         } else if self.routing.leaders.get(&group) == Some(&from) {
             self.routing.leaders.remove(&group);
         }
-        // After its first round a search slows down, unless it is told where the leader is.
+        // After its first round a search slows down, unless an answer names the leader.
         if hops >= HOPS_MAX && (leader.is_none() || hops % 2 == 0) {
             self.requests.postpone(number, obstacle);
             return;

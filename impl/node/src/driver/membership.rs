@@ -1,5 +1,5 @@
-//! Requests that change a group instead of its data: rosters, membership changes and leadership transfers.
-//! They act on the local replica only; whoever asks a follower is told who leads.
+//! Requests that change a group instead of its data: peer lists, membership changes and leadership transfers.
+//! They act on the local replica only; a follower answers with the leader.
 
 use super::Driver;
 use super::requests::Number;
@@ -14,7 +14,7 @@ use ringleader_wire::peer::PeerFrame;
 use std::collections::BTreeMap;
 use tokio::sync::oneshot;
 
-/// The open requests of these kinds. Whoever has asked may be gone, so no reply is checked.
+/// The open requests of these kinds. The caller may be gone, so no reply is checked.
 #[derive(Debug, Default)]
 pub(super) struct Changes {
     assignments: BTreeMap<Number, oneshot::Sender<Result<(), AssignRefusal>>>,
@@ -110,7 +110,7 @@ impl<S: ReplicatedState> Driver<S> {
         if group <= GroupId::CONTROL {
             tracing::info!(group = group.0, to = node.0, "handing over");
         }
-        // Nobody waits for the transfer to begin, only for its end.
+        // The caller waits for the end of the transfer, not for its beginning.
         self.begin_transfer(group, to, oneshot::channel().0)
     }
 

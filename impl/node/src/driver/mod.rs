@@ -360,7 +360,7 @@ impl<S: ReplicatedState> Driver<S> {
                     self.on_packet(from, packet)?;
                 }
             }
-            // A request or an answer of a process that has ended concerns nobody.
+            // A request or an answer of a process that has ended is dropped.
             Arrived::Legacy(group, Frame::Forward(forward))
                 if forward.incarnation == incarnation =>
             {
@@ -369,19 +369,19 @@ impl<S: ReplicatedState> Driver<S> {
             Arrived::Legacy(_, Frame::Answered(answered)) => {
                 self.on_legacy_response(from, answered);
             }
-            Arrived::Peer(PeerFrame::Request(ticket, group, access, command))
-                if ticket.incarnation == incarnation =>
+            Arrived::Peer(PeerFrame::Request(request_id, group, access, command))
+                if request_id.incarnation == incarnation =>
             {
-                self.serve_current(from, (ticket, group), access, command)?;
+                self.serve_current(from, (request_id, group), access, command)?;
             }
-            Arrived::Peer(PeerFrame::Response(ticket, response)) => {
-                self.on_response(from, ticket, response);
+            Arrived::Peer(PeerFrame::Response(request_id, response)) => {
+                self.on_response(from, request_id, response);
             }
-            Arrived::Peer(PeerFrame::Call(ticket, service, request)) => {
-                self.services.on_call(from, ticket, service, request.0);
+            Arrived::Peer(PeerFrame::Call(request_id, service, request)) => {
+                self.services.on_call(from, request_id, service, request.0);
             }
-            Arrived::Peer(PeerFrame::Return(ticket, answer)) => {
-                self.services.on_return(from, ticket, answer);
+            Arrived::Peer(PeerFrame::Return(request_id, answer)) => {
+                self.services.on_return(from, request_id, answer);
             }
             Arrived::Peer(PeerFrame::Message(SPACE_SERVICE, notice)) => {
                 self.on_space_notice(from, &notice.0);
@@ -476,7 +476,7 @@ impl<S: ReplicatedState> Driver<S> {
     }
 }
 
-/// However the driver ends, the node's files close and nobody waits for it any more.
+/// However the driver ends, the node's files close and every wait for it ends.
 impl<S: ReplicatedState> Drop for Driver<S> {
     fn drop(&mut self) {
         if let Some(disk) = self.disk.take() {

@@ -40,7 +40,7 @@ pub(super) enum Obstacle {
 
 impl Obstacle {
     /// At which age a request gives up.
-    fn patience(self) -> Duration {
+    fn timeout(self) -> Duration {
         match self {
             Self::NoReplica => NO_REPLICA_MAX,
             Self::NoLeader => LEADERLESS_MAX,
@@ -69,7 +69,7 @@ impl ClientRequest {
         }
     }
 
-    /// What its client is told if nothing more is heard of it.
+    /// Its outcome if nothing more is heard of it.
     fn without_answer(&self) -> Outcome {
         match self.stage {
             Stage::Unsent => Outcome::Refused(match self.obstacle {
@@ -87,7 +87,7 @@ impl ClientRequest {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct PeerRequest {
     pub(super) from: NodeId,
-    pub(super) ticket: Ticket,
+    pub(super) request_id: Ticket,
     pub(super) group: GroupId,
     /// It came in a frame that every release knows, and so must its answer.
     pub(super) is_legacy: bool,
@@ -101,7 +101,7 @@ pub(super) struct Requests {
     /// How many of them each group has, if any.
     counts: BTreeMap<GroupId, usize>,
     peers: BTreeMap<Number, PeerRequest>,
-    /// Requests to be sent as soon as there is somebody to send them to. Some may have ended.
+    /// Requests to be sent as soon as a leader is known. Some may have ended.
     unsent: Vec<Number>,
     /// Client requests by age, oldest first. Some may have ended.
     by_age: VecDeque<(Instant, Number)>,
@@ -177,7 +177,7 @@ impl Requests {
         let mut due = Vec::new();
         for number in std::mem::take(&mut self.unsent) {
             match self.clients.get(&number) {
-                Some(client) if client.since + client.obstacle.patience() <= now => {
+                Some(client) if client.since + client.obstacle.timeout() <= now => {
                     self.end_without_answer(number);
                 }
                 Some(client) if is_due(client.request.group) => due.push(number),

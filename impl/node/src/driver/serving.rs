@@ -22,7 +22,7 @@ impl<S: ReplicatedState> Driver<S> {
         Forward { incarnation, id, request }: Forward,
     ) -> Result<(), NodeError> {
         let peer =
-            PeerRequest { from, ticket: Ticket::new(incarnation, id), group, is_legacy: true };
+            PeerRequest { from, request_id: Ticket::new(incarnation, id), group, is_legacy: true };
         match request {
             ForwardRequest::Write(command) => self.serve(peer, Access::Write, command),
             ForwardRequest::Read(query) => self.serve(peer, Access::Read, query),
@@ -32,11 +32,11 @@ impl<S: ReplicatedState> Driver<S> {
     pub(super) fn serve_current(
         &mut self,
         from: NodeId,
-        (ticket, group): (Ticket, GroupId),
+        (request_id, group): (Ticket, GroupId),
         access: Access,
         command: Command,
     ) -> Result<(), NodeError> {
-        self.serve(PeerRequest { from, ticket, group, is_legacy: false }, access, command)
+        self.serve(PeerRequest { from, request_id, group, is_legacy: false }, access, command)
     }
 
     fn serve(
@@ -63,7 +63,7 @@ impl<S: ReplicatedState> Driver<S> {
                 self.services.send(
                     peer.from,
                     SPACE_SERVICE,
-                    Notice::Refused(peer.ticket, node).encode(),
+                    Notice::Refused(peer.request_id, node).encode(),
                 );
                 Response::Refused
             }
@@ -115,7 +115,7 @@ impl<S: ReplicatedState> Driver<S> {
     fn respond(&self, peer: PeerRequest, response: Response) {
         let Some(link) = self.network.link(peer.from) else { return };
         if !peer.is_legacy {
-            return link.push_answer(&PeerFrame::Response(peer.ticket, response));
+            return link.push_answer(&PeerFrame::Response(peer.request_id, response));
         }
         let outcome = match response {
             Response::Done(answer) => ForwardOutcome::Done(answer),
@@ -126,11 +126,11 @@ impl<S: ReplicatedState> Driver<S> {
             Response::Behind | Response::Refused => ForwardOutcome::Refused,
             Response::Unknown | _ => ForwardOutcome::Unknown,
         };
-        let Ticket { incarnation, number: id, .. } = peer.ticket;
+        let Ticket { incarnation, number: id, .. } = peer.request_id;
         link.push_legacy(peer.group, &Frame::Answered(Answered { incarnation, id, outcome }));
     }
 
-    /// Whoever has written through a peer often reads there next, without asking us. So that peer hears
+    /// A client that has written through a peer often reads there next, without asking us. So that peer hears
     /// with the answer that the write is committed. Returns whether any group has answered a peer.
     pub(super) fn announce_commits(&mut self) -> Result<bool, NodeError> {
         for &group in &self.answered {

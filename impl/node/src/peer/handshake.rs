@@ -121,7 +121,7 @@ impl Peers {
             let greeting = self.greet(cluster, (Some(to), &address), purpose);
             let may_be_old = matches!(purpose, Purpose::Link | Purpose::Repair);
             match timeout(HANDSHAKE_TIMEOUT, greeting).await? {
-                // A repair is not probed, so a peer without an id might be anybody's.
+                // A repair is not probed, so a peer without an id might belong to any cluster.
                 Ok((_, report)) if purpose == Purpose::Repair && is_less_known(report, cluster) => {
                     return Err(HandshakeError::Rejected(to, Rejection::Foreign));
                 }

@@ -159,7 +159,7 @@ impl Inbound {
         if let Closed::Repair(group, layout) = closed
             && let (Some(askers), Some(from)) = (&self.askers, from.configured())
         {
-            // Whoever is turned away asks again.
+            // A node that is turned away asks again.
             let _ = askers.try_send(Asker { from, group, layout, stream });
         }
         closed

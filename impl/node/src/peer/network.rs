@@ -153,8 +153,8 @@ impl Network {
     }
 
     /// Why the last attempt to connect failed.
-    pub(crate) fn last_failure(&self) -> String {
-        self.last_failure.borrow().clone().unwrap_or_else(|| "no node has answered".to_owned())
+    pub(crate) fn last_failure(&self) -> Option<String> {
+        self.last_failure.borrow().clone()
     }
 
     /// Asks peers for the cluster's identity until it is settled.

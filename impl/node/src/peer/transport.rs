@@ -10,7 +10,7 @@ use tokio::net::TcpStream;
 use tokio_rustls::rustls::pki_types::ServerName;
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
-/// How nodes are sure of each other, while nobody else hears them: TLS with a certificate on either side.
+/// Authentication and encryption between nodes: TLS with a certificate on either side.
 #[derive(Clone)]
 pub struct PeerTls {
     /// To peers, whose certificates must name the host at which they are reached.

@@ -97,7 +97,7 @@ impl Journal {
     }
 }
 
-/// All journals of a node, and the position below which nobody needs the log.
+/// All journals of a node, and the position below which no stream needs the log.
 #[derive(Debug)]
 pub(crate) struct Journals {
     queue: LogQueue,
@@ -160,7 +160,7 @@ impl Journals {
         let stream = streams.entry(stream).or_default();
         for &lsn in positions {
             stream.hold(lsn);
-            // Whoever appended it may be gone.
+            // The task that appended it may be gone.
             let _ = stream.waiting.pop_front().expect("one for each record").send(lsn);
         }
     }

@@ -6,7 +6,7 @@ use ringleader_storage::wal::{Lsn, WalTrimmer, WriteError};
 use std::io::ErrorKind::{QuotaExceeded, StorageFull};
 use tokio::sync::{mpsc, watch};
 
-/// Trims the log up to what nobody needs any more, whenever that has moved.
+/// Trims the log up to what no stream needs any more, whenever that has moved.
 pub(crate) async fn trim_log(
     mut wanted: watch::Receiver<Lsn>,
     trimmer: WalTrimmer,

@@ -23,7 +23,7 @@ impl Subscriber for Recorder {
     fn event(&self, event: &Event<'_>) {
         let mut line = String::new();
         event.record(&mut |field: &Field, value: &dyn Debug| {
-            write!(line, "{field}={value:?} ").unwrap()
+            write!(line, "{field}={value:?} ").unwrap();
         });
         LINES.with_borrow_mut(|lines| lines.push(line));
     }

@@ -51,7 +51,7 @@ fn on_one_thread(clock: Clock, test: impl Future<Output = ()>) {
     tasks.block_on(&runtime, async {
         match clock {
             Clock::Real => {
-                tokio::time::timeout(TEST_TIMEOUT, test).await.expect("the test is stuck")
+                tokio::time::timeout(TEST_TIMEOUT, test).await.expect("the test is stuck");
             }
             Clock::Skips => test.await,
         }

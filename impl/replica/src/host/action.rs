@@ -54,7 +54,7 @@ pub enum HostAction {
     /// Run this on another thread, and pass the result to [`super::Host::complete`].
     Run(Task),
     /// This node's replica of a group has started or was removed, or has another term, role, leader,
-    /// configuration or roster.
+    /// configuration or peer list.
     Changed {
         /// The group.
         group: GroupId,

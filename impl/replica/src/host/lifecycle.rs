@@ -1,4 +1,4 @@
-//! Creates, forks and removes replicas, and changes their rosters, as the core's [`Registry`] decides.
+//! Creates, forks and removes replicas, and changes their peer lists, as the core's [`Registry`] decides.
 //!
 //! Each decision is written to the store at once, in the same flush as the data that it concerns. It takes
 //! effect when that flush is durable. So a replica never votes before its state and its record are safe.
@@ -19,13 +19,13 @@ use ringleader_wire::codec;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 const PREFIX: u8 = b'g';
-/// A roster has at most 64 members.
+/// A peer list has at most 64 members.
 const RECORD_LENGTH_MAX: usize = 1 << 16;
 
 /// What happens when a version of the store is durable.
 #[derive(Debug)]
 enum Due {
-    /// The replica with this view starts, or gets this roster if it runs.
+    /// The replica with this view starts, or gets this peer list if it runs.
     Record(GroupId, u64, ringleader_core::host::Record),
     /// The records of a removed replica's stream may be trimmed.
     Release(u64),
@@ -90,8 +90,8 @@ pub(super) fn load(
 }
 
 impl<S: ReplicatedState> Host<S> {
-    /// Gives this node a group's roster. With `create`, the node also makes an empty replica if it lacks the
-    /// one that the roster lists. A replica that a newer roster does not list is removed. A
+    /// Gives this node a group's peer list. With `create`, the node also makes an empty replica if it lacks the
+    /// one that the peer list lists. A replica that a newer peer list does not list is removed. A
     /// [`HostAction::Assigned`] follows.
     ///
     /// # Errors
@@ -104,7 +104,7 @@ impl<S: ReplicatedState> Host<S> {
         roster: Roster,
         create: bool,
     ) -> Result<(), StateError> {
-        let result = self.take_roster(now, group, &{ roster }, create)?;
+        let result = self.take_peer_list(now, group, &{ roster }, create)?;
         // An earlier call may have made the same change, and it may not be durable yet.
         match (result, self.lifecycle.due.back()) {
             (Ok(()), Some(&(version, _))) => {
@@ -115,7 +115,7 @@ impl<S: ReplicatedState> Host<S> {
         Ok(())
     }
 
-    pub(super) fn take_roster(
+    pub(super) fn take_peer_list(
         &mut self,
         now: Now,
         group: GroupId,
@@ -127,7 +127,7 @@ impl<S: ReplicatedState> Host<S> {
             Ok(assigned) if assigned.changes => assigned,
             unchanged => return Ok(unchanged.map(drop)),
         };
-        let running = self.residents.get(&group).map(|resident| resident.stream);
+        let running = self.replicas.get(&group).map(|hosted| hosted.stream);
         let held = running.or(self.lifecycle.unstarted.get(&group).copied());
         let removed = held.filter(|_| assigned.removes);
         if let Some(view) = removed {
@@ -136,7 +136,7 @@ impl<S: ReplicatedState> Host<S> {
         }
         let view = if assigned.creates {
             let view = store.new_view().id();
-            self.lifecycle.unstarted.insert(group, view);
+            self.expect_replica(group, view);
             view
         } else {
             held.unwrap_or_default()
@@ -146,18 +146,27 @@ impl<S: ReplicatedState> Host<S> {
         Ok(Ok(()))
     }
 
+    /// Notes a replica that starts once its record is durable.
+    fn expect_replica(&mut self, group: GroupId, view: u64) {
+        let before = self.lifecycle.unstarted.insert(group, view);
+        assert!(
+            before.is_none() && !self.replicas.contains_key(&group),
+            "REGISTRY-1: this node gets a second replica of group {group}"
+        );
+    }
+
     /// Drops a replica, and ends its open requests.
     fn stop(&mut self, now: Now, group: GroupId) -> Result<(), StateError> {
         self.lifecycle.unstarted.remove(&group);
         self.lifecycle.favoured.remove(&group);
-        let Some(resident) = self.residents.get_mut(&group) else { return Ok(()) };
-        resident.replica.halt("it was removed from its group");
+        let Some(hosted) = self.replicas.get_mut(&group) else { return Ok(()) };
+        hosted.replica.halt("it was removed from its group");
         self.collect_from(now, group)?;
         self.actions
             .retain(|it| !matches!(it, HostAction::Halted { group: of, .. } if *of == group));
-        if let Some(resident) = self.residents.remove(&group) {
-            self.streams.remove(&resident.stream);
-            resident.queued_at.inspect(|&at| _ = self.timers.remove(&(at, group)));
+        if let Some(hosted) = self.replicas.remove(&group) {
+            self.streams.remove(&hosted.stream);
+            hosted.queued_at.inspect(|&at| _ = self.timers.remove(&(at, group)));
         }
         self.ready.retain(|&ready| ready != group);
         self.actions.push(HostAction::Changed { group });
@@ -166,13 +175,13 @@ impl<S: ReplicatedState> Host<S> {
 
     /// A replica has applied a fork. `leads` says whether it leads the parent.
     pub(super) fn on_fork(&mut self, fork: &Fork, leads: bool) -> Result<(), StateError> {
-        let Some(store) = &self.store else { return Ok(()) };
+        let Some(store) = &self.store.clone() else { return Ok(()) };
         if !self.lifecycle.registry.fork(&fork.birth) {
             store.remove_view(fork.view);
             return Ok(());
         }
         let group = fork.birth.group;
-        self.lifecycle.unstarted.insert(group, fork.view);
+        self.expect_replica(group, fork.view);
         self.lifecycle.favoured.extend(leads.then_some(group));
         self.lifecycle.store(store, group, fork.view)
     }
@@ -198,8 +207,13 @@ impl<S: ReplicatedState> Host<S> {
                 }
                 Due::Record(group, view, record) => {
                     // The replica may have been removed since.
-                    if let Some(resident) = self.touch(group).filter(|it| it.stream == view) {
-                        resident.record = record;
+                    if let Some(hosted) = self.touch(group).filter(|it| it.stream == view) {
+                        let (old, new) = (&hosted.record, &record);
+                        assert!(
+                            old.seat == new.seat && old.roster.version <= new.roster.version,
+                            "HOST-3: group {group} goes from {old:?} to {new:?}"
+                        );
+                        hosted.record = record;
                     }
                 }
             }

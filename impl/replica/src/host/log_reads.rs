@@ -81,9 +81,9 @@ impl<S: ReplicatedState> Host<S> {
         let LogReadDone { key: key @ (stream, to), reader, messages } = done;
         let messages = messages.map_err(StateError::new)?;
         if let Some(&group) = self.streams.get(&stream)
-            && let Some(resident) = self.residents.get_mut(&group)
+            && let Some(hosted) = self.replicas.get_mut(&group)
         {
-            self.actions.extend(messages.into_iter().filter_map(|it| resident.send(group, to, it)));
+            self.actions.extend(messages.into_iter().filter_map(|it| hosted.send(group, to, it)));
         }
         let reads = &mut self.log_reads;
         if let Some(range) = reads.busy.get_mut(&key).and_then(VecDeque::pop_front) {

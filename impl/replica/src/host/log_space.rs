@@ -19,7 +19,7 @@ pub(super) struct LogSpace {
     oldest: BTreeSet<(Lsn, u64)>,
     /// The last record that is durable.
     end: Lsn,
-    /// What the driver was last told to trim.
+    /// Where the last [`HostAction::TrimLog`] has let the log begin.
     trimmed: Lsn,
     /// How far the log may grow beyond the first record that a stream needs.
     lag_max: u64,
@@ -52,6 +52,7 @@ impl LogSpace {
 
     /// A stream needs its records from `position` on.
     pub(super) fn hold(&mut self, stream: u64, position: Lsn) {
+        assert!(position >= self.trimmed, "HOST-2: stream {stream} needs a trimmed record");
         self.forget(stream);
         self.needed.insert(stream, position);
         self.oldest.insert((position, stream));
@@ -141,10 +142,10 @@ impl<S: ReplicatedState> Host<S> {
     fn relocate(&mut self, now: Now, streams: BTreeMap<u64, Released>) -> Result<(), StateError> {
         for (stream, released) in streams {
             if let Some(&group) = self.streams.get(&stream)
-                && let Some(resident) = self.residents.get_mut(&group)
+                && let Some(hosted) = self.replicas.get_mut(&group)
                 && released.is_complete()
             {
-                resident.relocation = Some(released);
+                hosted.relocation = Some(released);
                 self.collect_from(now, group)?;
             }
         }

@@ -1,6 +1,14 @@
 //! The host: all replicas of one node, over one log, one store and one timer queue. Like [`Replica`], it does
 //! no I/O. The server and the simulator both run it.
 //!
+//! The path of one write, on its leader:
+//! 1. [`Host::request`] passes it to the group's replica, which appends it together with its neighbours.
+//! 2. [`Host::take_actions`] yields a log record, and an append for each follower.
+//! 3. [`Host::durable`] reports the record, and [`Host::receive`] the followers' acknowledgements. With a
+//!    majority the entry is committed, and the group joins the queue of turns.
+//! 4. [`Host::work`] applies the entry. If the store must read its disk first, the group waits for a [`Task`].
+//! 5. [`Host::take_actions`] yields the reply.
+//!
 //! A driver repeats four steps:
 //! 1. It passes in what has happened: [`Host::receive`], [`Host::request`], [`Host::assign`],
 //!    [`Host::durable`], [`Host::complete`].
@@ -10,23 +18,29 @@
 //!
 //! Only a group that has had an input costs time in a turn.
 //!
+//! Invariants, beside those of the core's registry:
+//! * `HOST-1` each stream of the log belongs to one replica.
+//! * `HOST-2` the log is never trimmed beyond a record that a replica needs.
+//! * `HOST-3` a running replica keeps its peer id, and the version of its peer list never falls.
+//! * `HOST-4` a replica has at most one place in the timer queue.
+//!
 //! | Module | Contents |
 //! |---|---|
 //! | `action` | what a driver does for the host |
-//! | `resident` | one replica with its timers and its roster |
+//! | `hosted` | one replica with its timers and its peer list |
 //! | `start` | recovery, in one pass over the log |
-//! | `lifecycle` | rosters; creating, forking and removing replicas |
+//! | `lifecycle` | peer lists; creating, forking and removing replicas |
 //! | `peers` | addresses and admission of packets |
 //! | `sleep` | beats between nodes; withholding the timers of idle groups |
 //! | `log_space` | trimming the shared log, and relocation |
 //! | `log_reads` | reading old entries for peers that lag |
 
 mod action;
+mod hosted;
 mod lifecycle;
 mod log_reads;
 mod log_space;
 mod peers;
-mod resident;
 mod sleep;
 mod start;
 
@@ -41,10 +55,10 @@ use crate::repair::{Donation, Offer};
 use crate::replica::Replica;
 use crate::state::{ReplicatedState, StateError};
 use action::Finished;
+use hosted::HostedReplica;
 use lifecycle::Lifecycle;
 use log_reads::LogReads;
 use log_space::LogSpace;
-use resident::Resident;
 use ringleader_core::group::Timer;
 use ringleader_core::host::sleep::Sleep;
 use ringleader_core::host::{GroupId, NodeId, Roster};
@@ -72,7 +86,7 @@ pub struct Host<S: ReplicatedState> {
     peers: BTreeSet<NodeId>,
     /// `None` with [`States::Fixed`].
     store: Option<Store>,
-    residents: BTreeMap<GroupId, Box<Resident<S>>>,
+    replicas: BTreeMap<GroupId, Box<HostedReplica<S>>>,
     /// The group of each stream of the log.
     streams: BTreeMap<u64, GroupId>,
     lifecycle: Lifecycle<S>,
@@ -127,7 +141,7 @@ impl<S: ReplicatedState> Host<S> {
         if let Some(&position) = written.positions.last() {
             self.log_space.log_reaches(position);
         }
-        // The records of a replica that was removed meanwhile concern nobody.
+        // The records of a replica that was removed meanwhile are ignored.
         let Some(&group) = self.streams.get(&stream) else { return Ok(()) };
         self.feed(now, group, written.into_event()).map(drop)
     }
@@ -144,8 +158,8 @@ impl<S: ReplicatedState> Host<S> {
                     woken.append(&mut self.unflushed);
                 }
                 for group in woken {
-                    if let Some(resident) = self.touch(group) {
-                        resident.replica.resume();
+                    if let Some(hosted) = self.touch(group) {
+                        hosted.replica.resume();
                     }
                 }
                 self.carry_out_durable_changes(now)
@@ -206,7 +220,7 @@ impl<S: ReplicatedState> Host<S> {
     pub fn checkpoint(&mut self) -> Result<(), StateError> {
         let store = self.store.clone();
         let mut all = || {
-            let replicas = self.residents.values_mut().map(|resident| &mut resident.replica);
+            let replicas = self.replicas.values_mut().map(|hosted| &mut hosted.replica);
             replicas.filter(|it| !it.snapshots.is_swapping()).try_for_each(Replica::checkpoint)
         };
         match store {
@@ -218,9 +232,9 @@ impl<S: ReplicatedState> Host<S> {
     /// Has a leader tell its followers the commit index now, unless entries in flight will soon do so. A
     /// client that has written through a follower often reads there next.
     pub fn announce_commit(&mut self, now: Now, group: GroupId) -> Result<(), StateError> {
-        let Some(resident) = self.residents.get(&group) else { return Ok(()) };
-        let raft = resident.replica.group();
-        if raft.is_leader() && resident.announced < raft.commit() && !raft.owes_answers() {
+        let Some(hosted) = self.replicas.get(&group) else { return Ok(()) };
+        let raft = hosted.replica.group();
+        if raft.is_leader() && hosted.announced < raft.commit() && !raft.owes_answers() {
             self.feed(now, group, Event::Timer(Timer::Heartbeat))?;
         }
         Ok(())
@@ -230,44 +244,44 @@ impl<S: ReplicatedState> Host<S> {
     pub fn donate(
         &mut self,
         group: GroupId,
-        donation: &mut Donation,
+        transfer: &mut Donation,
     ) -> Result<Offer<S::Snapshot>, StateError> {
-        self.touch(group).map_or(Ok(Offer::Withdrawn), |it| it.replica.donate(donation))
+        self.touch(group).map_or(Ok(Offer::Withdrawn), |it| it.replica.donate(transfer))
     }
 
     /// This node's replica of a group.
     #[must_use]
     pub fn replica(&self, group: GroupId) -> Option<&Replica<S>> {
-        self.residents.get(&group).map(|resident| &resident.replica)
+        self.replicas.get(&group).map(|hosted| &hosted.replica)
     }
 
     /// The groups of which this node holds a replica.
     pub fn groups(&self) -> impl Iterator<Item = GroupId> {
-        self.residents.keys().copied()
+        self.replicas.keys().copied()
     }
 
     /// The groups whose replicas have stopped because an invariant is broken.
     pub fn halted(&self) -> impl Iterator<Item = GroupId> {
-        self.residents.iter().filter(|(_, it)| it.replica.is_halted()).map(|(&group, _)| group)
+        self.replicas.iter().filter(|(_, it)| it.replica.is_halted()).map(|(&group, _)| group)
     }
 
-    /// The durable roster of this node's replica. A home group begins without one.
+    /// The durable peer list of this node's replica. A home group begins without one.
     #[must_use]
     pub fn roster(&self, group: GroupId) -> Option<&Roster> {
-        Some(&self.residents.get(&group)?.record.roster).filter(|roster| roster.version > 0)
+        Some(&self.replicas.get(&group)?.record.roster).filter(|roster| roster.version > 0)
     }
 
     /// The node that holds a slot of a group.
     #[must_use]
     pub fn node_of(&self, group: GroupId, slot: ReplicaId) -> Option<NodeId> {
-        Some(self.residents.get(&group)?.record.roster.in_slot(slot)?.node)
+        Some(self.replicas.get(&group)?.record.roster.in_slot(slot)?.node)
     }
 
     /// The node that leads a group, if this node's replica knows it.
     #[must_use]
     pub fn leader(&self, group: GroupId) -> Option<NodeId> {
-        let resident = self.residents.get(&group)?;
-        Some(resident.record.roster.in_slot(resident.replica.leader()?)?.node)
+        let hosted = self.replicas.get(&group)?;
+        Some(hosted.record.roster.in_slot(hosted.replica.leader()?)?.node)
     }
 
     /// Whether this node leads a group and throttles its writes because the store or the state machine
@@ -288,20 +302,20 @@ impl<S: ReplicatedState> Host<S> {
     }
 
     /// The replica of a group, which then gets a turn and has its actions collected.
-    fn touch(&mut self, group: GroupId) -> Option<&mut Resident<S>> {
-        let resident = self.residents.get_mut(&group)?;
-        if !std::mem::replace(&mut resident.is_ready, true) {
+    fn touch(&mut self, group: GroupId) -> Option<&mut HostedReplica<S>> {
+        let hosted = self.replicas.get_mut(&group)?;
+        if !std::mem::replace(&mut hosted.is_ready, true) {
             self.ready.push_back(group);
         }
-        if !std::mem::replace(&mut resident.is_touched, true) {
+        if !std::mem::replace(&mut hosted.is_touched, true) {
             self.touched.push(group);
         }
-        Some(resident)
+        Some(hosted)
     }
 
     fn feed(&mut self, now: Now, group: GroupId, event: Event) -> Result<bool, StateError> {
-        let Some(resident) = self.touch(group) else { return Ok(false) };
-        resident.replica.accept(now.clock, event).map(|()| true)
+        let Some(hosted) = self.touch(group) else { return Ok(false) };
+        hosted.replica.accept(now.clock, event).map(|()| true)
     }
 
     fn fire_timers(&mut self, now: Now) -> Result<(), StateError> {
@@ -309,9 +323,9 @@ impl<S: ReplicatedState> Host<S> {
             && at <= now.timers
         {
             self.timers.pop_first();
-            let Some(resident) = self.residents.get_mut(&group) else { continue };
-            resident.queued_at = None;
-            if let Some(timer) = resident.timers.take_due(now.timers)
+            let Some(hosted) = self.replicas.get_mut(&group) else { continue };
+            assert_eq!(hosted.queued_at.take(), Some(at), "HOST-4: group {group} is queued twice");
+            if let Some(timer) = hosted.timers.take_due(now.timers)
                 && self.admits_timer(now, group, timer)?
             {
                 self.feed(now, group, Event::Timer(timer))?;
@@ -328,17 +342,17 @@ impl<S: ReplicatedState> Host<S> {
         is_full: bool,
         more: &mut impl FnMut() -> bool,
     ) -> Result<(), StateError> {
-        let Some(resident) = self.residents.get_mut(&group) else { return Ok(()) };
-        if !std::mem::replace(&mut resident.is_touched, true) {
+        let Some(hosted) = self.replicas.get_mut(&group) else { return Ok(()) };
+        if !std::mem::replace(&mut hosted.is_touched, true) {
             self.touched.push(group);
         }
-        let replica = &mut resident.replica;
+        let replica = &mut hosted.replica;
         // A leader applies what it has accepted, so no client is left without an answer. That is bounded,
         // because it accepts nothing more.
         replica.applying.is_paused =
             is_full && !replica.group().is_leader() && group != GroupId::CONTROL;
-        resident.is_ready = replica.apply_while(now.clock, more)?;
-        if resident.is_ready {
+        hosted.is_ready = replica.apply_while(now.clock, more)?;
+        if hosted.is_ready {
             self.ready.push_back(group);
         }
         if replica.is_pending() {
@@ -366,21 +380,21 @@ impl<S: ReplicatedState> Host<S> {
 
     /// Turns the actions of one replica into those of the host.
     fn collect_from(&mut self, now: Now, group: GroupId) -> Result<(), StateError> {
-        let Some(resident) = self.residents.get_mut(&group) else { return Ok(()) };
-        resident.is_touched = false;
-        resident.replica.take_actions(now.clock, &mut self.scratch)?;
-        if let Some(released) = resident.relocation.take() {
-            resident.replica.relocate(released, &mut self.scratch);
+        let Some(hosted) = self.replicas.get_mut(&group) else { return Ok(()) };
+        hosted.is_touched = false;
+        hosted.replica.take_actions(now.clock, &mut self.scratch)?;
+        if let Some(released) = hosted.relocation.take() {
+            hosted.replica.relocate(released, &mut self.scratch);
         }
-        let stream = resident.stream;
+        let stream = hosted.stream;
         for action in self.scratch.drain(..) {
             let action = match action {
-                Action::Send { to, message } => resident.send(group, to, message),
+                Action::Send { to, message } => hosted.send(group, to, message),
                 Action::SendStored(range) => self.log_reads.ask(stream, range),
                 Action::Log(record) => Some(HostAction::Log { stream, record }),
                 Action::Reply { id, outcome } => Some(HostAction::Reply { group, id, outcome }),
                 Action::Halted { invariant } => {
-                    resident.timers.disarm_all();
+                    hosted.timers.disarm_all();
                     self.sleeping.rules.on_resigned(group);
                     Some(HostAction::Halted { group, invariant })
                 }
@@ -389,29 +403,29 @@ impl<S: ReplicatedState> Host<S> {
                     None
                 }
                 Action::Arm { timer, delay, jitter } => {
-                    resident.arm(timer, delay, jitter, now.timers);
+                    hosted.arm(timer, delay, jitter, now.timers);
                     None
                 }
                 Action::Disarm { timer } => {
-                    resident.timers.disarm(timer);
+                    hosted.timers.disarm(timer);
                     None
                 }
             };
             self.actions.extend(action);
         }
         // A timer that is armed for later keeps its place in the queue, so most inputs cost no update.
-        if let Some(at) = resident.timers.next()
-            && resident.queued_at.is_none_or(|queued| at < queued)
+        if let Some(at) = hosted.timers.next()
+            && hosted.queued_at.is_none_or(|queued| at < queued)
         {
-            if let Some(queued) = resident.queued_at.replace(at) {
+            if let Some(queued) = hosted.queued_at.replace(at) {
                 self.timers.remove(&(queued, group));
             }
             self.timers.insert((at, group));
         }
-        if resident.has_resigned() {
+        if hosted.has_resigned() {
             self.sleeping.rules.on_resigned(group);
         }
-        if resident.take_change() {
+        if hosted.take_change() {
             self.actions.push(HostAction::Changed { group });
         }
         Ok(())

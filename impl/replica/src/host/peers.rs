@@ -3,7 +3,7 @@
 use super::action::HostAction;
 use super::{Host, Now};
 use crate::action::Event;
-use crate::limits::{ROSTER_INTERVAL, UNAPPLIED_BYTES_MAX, UNAPPLIED_BYTES_WHILE_FULL};
+use crate::limits::{PEER_LIST_INTERVAL, UNAPPLIED_BYTES_MAX, UNAPPLIED_BYTES_WHILE_FULL};
 use crate::state::{ReplicatedState, StateError};
 use ringleader_core::group::Message;
 use ringleader_core::host::{GroupId, NodeId};
@@ -23,10 +23,10 @@ impl<S: ReplicatedState> Host<S> {
             Packet::Raft(envelope, message) => self.on_message(now, from, envelope, message),
             Packet::Roster(group, roster) => {
                 if self.roster(group).is_some_and(|ours| ours.version > roster.version) {
-                    self.send_roster(now, from, group);
+                    self.send_peer_list(now, from, group);
                 }
-                // A refused roster changes nothing.
-                self.take_roster(now, group, &roster, false).map(drop)
+                // A refused peer list changes nothing.
+                self.take_peer_list(now, group, &roster, false).map(drop)
             }
             Packet::Beat(beat) => {
                 self.on_beat(from, &beat);
@@ -45,15 +45,15 @@ impl<S: ReplicatedState> Host<S> {
         mut message: Message<Command>,
     ) -> Result<(), StateError> {
         let Envelope { group, from, to, roster, .. } = envelope;
-        let Some(resident) = self.residents.get(&group) else { return Ok(()) };
-        let admission = resident.record.admit(node, from, to, roster);
+        let Some(hosted) = self.replicas.get(&group) else { return Ok(()) };
+        let admission = hosted.record.admit(node, from, to, roster);
         let is_full = self.is_full() && group != GroupId::CONTROL;
-        let replica = &resident.replica;
+        let replica = &hosted.replica;
         let limit = if is_full { UNAPPLIED_BYTES_WHILE_FULL } else { UNAPPLIED_BYTES_MAX };
         // Without committed entries to apply, waiting would free nothing.
         let lags = replica.applying.unapplied_bytes > limit && replica.applied < replica.apply_upto;
         if admission.sends_roster {
-            self.send_roster(now, node, group);
+            self.send_peer_list(now, node, group);
         }
         if !admission.delivers || (is_full && matches!(message, Message::SnapshotPart { .. })) {
             return Ok(());
@@ -71,13 +71,13 @@ impl<S: ReplicatedState> Host<S> {
         self.feed(now, group, Event::Receive { from: from.slot, message }).map(drop)
     }
 
-    fn send_roster(&mut self, now: Now, to: NodeId, group: GroupId) {
-        if let Some(resident) = self.residents.get_mut(&group)
-            && resident.roster_due <= now.timers
+    fn send_peer_list(&mut self, now: Now, to: NodeId, group: GroupId) {
+        if let Some(hosted) = self.replicas.get_mut(&group)
+            && hosted.peer_list_due <= now.timers
             && self.level >= FeatureLevel::THIRD
         {
-            resident.roster_due = Tick(now.timers.0 + ROSTER_INTERVAL.0);
-            let packet = Packet::Roster(group, resident.record.roster.clone());
+            hosted.peer_list_due = Tick(now.timers.0 + PEER_LIST_INTERVAL.0);
+            let packet = Packet::Roster(group, hosted.record.roster.clone());
             self.actions.push(HostAction::Send { to, packet });
         }
     }

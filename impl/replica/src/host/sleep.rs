@@ -93,8 +93,8 @@ impl<S: ReplicatedState> Host<S> {
         {
             return Ok(true);
         }
-        if let Some(resident) = self.residents.get_mut(&group) {
-            resident.arm(timer, self.config.group.heartbeat_interval, Tick(0), now.timers);
+        if let Some(hosted) = self.replicas.get_mut(&group) {
+            hosted.arm(timer, self.config.group.heartbeat_interval, Tick(0), now.timers);
         }
         Ok(false)
     }
@@ -109,9 +109,9 @@ impl<S: ReplicatedState> Host<S> {
         if !self.may_sleep() {
             return Ok(None);
         }
-        let running = self.residents.get(&group).filter(|it| !it.replica.is_halted());
-        let Some(resident) = running else { return Ok(None) };
-        let local = Local::new(group, resident.replica.group(), &resident.record.roster);
+        let running = self.replicas.get(&group).filter(|it| !it.replica.is_halted());
+        let Some(hosted) = running else { return Ok(None) };
+        let local = Local::new(group, hosted.replica.group(), &hosted.record.roster);
         let mut outputs = Vec::new();
         let answer = ask(&mut self.sleeping.rules, &local, &mut outputs);
         self.obey(now, outputs)?;
@@ -138,13 +138,13 @@ impl<S: ReplicatedState> Host<S> {
     fn pause(&mut self, now: Now, group: GroupId) -> Result<(), StateError> {
         // Shrinking drops what was not collected.
         self.collect_from(now, group)?;
-        let Some(resident) = self.residents.get_mut(&group) else { return Ok(()) };
-        resident.is_asleep = true;
-        resident.timers.disarm_all();
-        if let Some(at) = resident.queued_at.take() {
+        let Some(hosted) = self.replicas.get_mut(&group) else { return Ok(()) };
+        hosted.is_asleep = true;
+        hosted.timers.disarm_all();
+        if let Some(at) = hosted.queued_at.take() {
             self.timers.remove(&(at, group));
         }
-        resident.replica.shrink();
+        hosted.replica.shrink();
         Ok(())
     }
 
@@ -153,16 +153,16 @@ impl<S: ReplicatedState> Host<S> {
         let config = &self.config.group;
         let (heartbeat, jitter) = (config.heartbeat_interval, config.election_timeout);
         let quorum_timeout = config.timing.quorum_timeout;
-        let Some(resident) = self.touch(group) else { return };
-        resident.is_asleep = false;
-        let raft = resident.replica.group();
+        let Some(hosted) = self.touch(group) else { return };
+        hosted.is_asleep = false;
+        let raft = hosted.replica.group();
         if raft.is_leader() {
             if let Some(delay) = quorum_timeout.filter(|_| raft.voters().size() > 1) {
-                resident.arm(Timer::Quorum, delay, Tick(0), now.timers);
+                hosted.arm(Timer::Quorum, delay, Tick(0), now.timers);
             }
-            resident.arm(Timer::Heartbeat, heartbeat, Tick(0), now.timers);
+            hosted.arm(Timer::Heartbeat, heartbeat, Tick(0), now.timers);
         } else {
-            resident.arm(Timer::Election, election_delay, jitter, now.timers);
+            hosted.arm(Timer::Election, election_delay, jitter, now.timers);
         }
     }
 }

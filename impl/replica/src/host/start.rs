@@ -1,9 +1,9 @@
 //! Starts a host: opens every replica's state, and folds all their logs in one pass.
 
+use super::hosted::HostedReplica;
 use super::lifecycle::{self, Lifecycle};
 use super::log_reads::LogReads;
 use super::log_space::LogSpace;
-use super::resident::Resident;
 use super::sleep::Sleeping;
 use super::{Host, Now};
 use crate::recovery::{Fold, OnDisk, RecoverError};
@@ -118,7 +118,7 @@ impl<S: ReplicatedState> Host<S> {
             level: FeatureLevel::FIRST,
             peers: BTreeSet::new(),
             store,
-            residents: BTreeMap::new(),
+            replicas: BTreeMap::new(),
             streams: BTreeMap::new(),
             lifecycle,
             timers: BTreeSet::new(),
@@ -187,9 +187,9 @@ impl<S: ReplicatedState> Host<S> {
         let disk = (OnDisk::of(record.first_log()), self.log_space.end());
         // It has confirmed no lease, so it need not wait one out from now.
         self.start(Tick(0), ids, record, state, disk)?;
-        if let Some(resident) = self.residents.get_mut(&ids.0) {
-            resident.relocation = Some(resident.replica.released());
-            resident.first_campaigns = self.lifecycle.first_campaigns(ids.0);
+        if let Some(hosted) = self.replicas.get_mut(&ids.0) {
+            hosted.relocation = Some(hosted.replica.released());
+            hosted.first_campaigns = self.lifecycle.first_campaigns(ids.0);
         }
         self.collect_from(now, ids.0)
     }
@@ -203,11 +203,16 @@ impl<S: ReplicatedState> Host<S> {
         (disk, needed): (OnDisk, Lsn),
     ) -> Result<(), StateError> {
         let config = record.config(&self.config.group);
+        assert!(
+            !matches!(record.origin, Origin::Empty(_)) || !config.voters.contains(config.id),
+            "REGISTRY-3: the empty replica of group {group} could campaign"
+        );
         let replica = Replica::start(&config, self.config.tuning, state, disk, since)?;
-        let resident = Resident::new(replica, record, stream, self.config.seed);
-        let before = self.residents.insert(group, Box::new(resident));
+        let hosted = HostedReplica::new(replica, record, stream, self.config.seed);
+        let before = self.replicas.insert(group, Box::new(hosted));
         assert!(before.is_none(), "REGISTRY-1: the replica of group {group} starts twice");
-        self.streams.insert(stream, group);
+        let owner = self.streams.insert(stream, group);
+        assert_eq!(owner, None, "HOST-1: group {group} takes over stream {stream}");
         self.log_space.hold(stream, needed);
         self.touch(group);
         Ok(())

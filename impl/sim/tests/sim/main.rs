@@ -3,6 +3,7 @@
 
 mod admission;
 mod command;
+mod embed;
 mod hosts;
 mod machine;
 mod runs;

@@ -1,4 +1,4 @@
-//! One replica of a host, with its timers, its roster and its places in the host's queues.
+//! One replica of a host, with its timers, its peer list and its places in the host's queues.
 
 use super::action::HostAction;
 use crate::action::Role;
@@ -14,10 +14,10 @@ use ringleader_core::quorum::ReplicaSet;
 use ringleader_wire::Command;
 use ringleader_wire::packet::{Envelope, Packet};
 
-/// What [`HostAction::Changed`] is about. The last field is the roster's version.
+/// What [`HostAction::Changed`] is about. The last field is the peer list's version.
 type Summary = (Term, Role, Option<ReplicaId>, ReplicaSet, u64);
 
-pub(super) struct Resident<S: ReplicatedState> {
+pub(super) struct HostedReplica<S: ReplicatedState> {
     pub(super) replica: Replica<S>,
     /// Its durable record in the registry.
     pub(super) record: Record,
@@ -34,8 +34,8 @@ pub(super) struct Resident<S: ReplicatedState> {
     pub(super) is_asleep: bool,
     /// The commit index in the last append that it sent.
     pub(super) announced: LogIndex,
-    /// When it may send its roster again.
-    pub(super) roster_due: Tick,
+    /// When it may send its peer list again.
+    pub(super) peer_list_due: Tick,
     /// How often it may still campaign early for the first leadership of its group.
     pub(super) first_campaigns: u8,
     /// A relocation that follows its next actions.
@@ -43,7 +43,7 @@ pub(super) struct Resident<S: ReplicatedState> {
     reported: Option<Summary>,
 }
 
-impl<S: ReplicatedState> Resident<S> {
+impl<S: ReplicatedState> HostedReplica<S> {
     pub(super) fn new(replica: Replica<S>, record: Record, stream: u64, seed: u64) -> Self {
         Self {
             replica,
@@ -55,7 +55,7 @@ impl<S: ReplicatedState> Resident<S> {
             is_touched: false,
             is_asleep: false,
             announced: LogIndex::ZERO,
-            roster_due: Tick(0),
+            peer_list_due: Tick(0),
             first_campaigns: 0,
             relocation: None,
             reported: None,

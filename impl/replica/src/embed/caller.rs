@@ -1,0 +1,78 @@
+//! The client's side of a session: it numbers commands, and knows when a retry is safe.
+
+use super::encoding::{CommandId, Request, SessionId};
+use ringleader_wire::Command;
+use std::collections::BTreeSet;
+
+/// One client of the session table. It may have many calls open at once.
+#[derive(Debug)]
+pub struct Caller {
+    session: SessionId,
+    last_number: u64,
+    open: BTreeSet<u64>,
+}
+
+/// One command on its way. Give it back to [`Caller::end`], so that the table can drop its answer.
+#[derive(Debug)]
+pub struct Call {
+    session: SessionId,
+    number: u64,
+    is_in_doubt: bool,
+}
+
+impl Call {
+    /// Notes that an attempt has ended with an unknown outcome.
+    pub fn doubt(&mut self) {
+        self.is_in_doubt = true;
+    }
+
+    /// Whether some attempt may have been applied, or may still be.
+    #[must_use]
+    pub fn is_in_doubt(&self) -> bool {
+        self.is_in_doubt
+    }
+}
+
+impl Caller {
+    /// A caller with an id that no other has had, such as a random one.
+    #[must_use]
+    pub fn new(id: u64) -> Self {
+        Self { session: SessionId { caller: id, since: 0 }, last_number: 0, open: BTreeSet::new() }
+    }
+
+    /// Numbers a new command.
+    pub fn begin(&mut self) -> Call {
+        self.last_number += 1;
+        self.open.insert(self.last_number);
+        Call { session: self.session, number: self.last_number, is_in_doubt: false }
+    }
+
+    /// The write for an attempt of a call. It may be sent any number of times.
+    #[must_use]
+    pub fn request(&self, call: &Call, command: &[u8]) -> Command {
+        let first_open = self.open.first().copied().unwrap_or(call.number);
+        let id = CommandId { session: call.session, number: call.number, first_open };
+        Request::Apply(id, command).encode()
+    }
+
+    /// Handles [`Response::Expired`](super::Response::Expired), and returns whether the call may go on. One
+    /// that is in doubt may not: it would get a new id, and could be applied twice.
+    #[must_use]
+    pub fn renew(&mut self, call: &mut Call, index: u64) -> bool {
+        if call.session == self.session {
+            self.session.since = index;
+        }
+        if call.is_in_doubt {
+            return false;
+        }
+        self.open.remove(&call.number);
+        *call = self.begin();
+        true
+    }
+
+    /// Ends a call, whatever its outcome.
+    #[expect(clippy::needless_pass_by_value, reason = "a call that has ended is not sent again")]
+    pub fn end(&mut self, call: Call) {
+        self.open.remove(&call.number);
+    }
+}

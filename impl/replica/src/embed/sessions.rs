@@ -1,0 +1,122 @@
+//! The replicated table of client sessions (Ongaro's dissertation, 2014, section 6.3).
+//!
+//! A session keeps the answer to each command until its caller no longer waits for it. The table is
+//! bounded: it evicts the least recently used session, or that session's oldest answers.
+//!
+//! Unlike in the source, no entry opens a session. A session's id holds a log index that precedes all its
+//! commands, and the table remembers the last index at which any evicted session was used. An unknown
+//! session that began at or after that index cannot have been evicted, so it is new.
+//!
+//! Invariant:
+//! * `ONCE-1` a command id is applied at most once, whatever was evicted.
+
+use super::encoding::{CommandId, Reader, Response, SessionId, Writer};
+use ringleader_wire::Command;
+use std::collections::BTreeMap;
+
+/// What an answer costs beside its bytes.
+const ANSWER_OVERHEAD: usize = 64;
+
+#[derive(Debug, Default)]
+pub(super) struct Sessions {
+    by_id: BTreeMap<SessionId, Session>,
+    /// The last index at which a session that is now evicted was used.
+    evicted_upto: u64,
+    /// The cost of all answers.
+    bytes: usize,
+}
+
+#[derive(Debug, Default)]
+struct Session {
+    /// The index of its last command.
+    used: u64,
+    /// Commands below this number are not applied any more, and have no answer here.
+    first_kept: u64,
+    answers: BTreeMap<u64, Command>,
+}
+
+fn cost(answer: &Command) -> usize {
+    ANSWER_OVERHEAD + answer.len()
+}
+
+impl Session {
+    /// Drops the answers below `number`, and returns their cost.
+    fn forget_below(&mut self, number: u64) -> usize {
+        self.first_kept = self.first_kept.max(number);
+        let mut freed = 0;
+        while let Some(first) = self.answers.first_entry().filter(|it| *it.key() < number) {
+            freed += cost(&first.remove());
+        }
+        freed
+    }
+}
+
+impl Sessions {
+    /// The response to the command at `index`. It calls `apply` only for a command that is certainly new.
+    pub(super) fn once<E>(
+        &mut self,
+        index: u64,
+        id: CommandId,
+        apply: impl FnOnce() -> Result<Command, E>,
+    ) -> Result<Command, E> {
+        if id.session.since < self.evicted_upto && !self.by_id.contains_key(&id.session) {
+            return Ok(Response::Expired(index).encode());
+        }
+        let session = self.by_id.entry(id.session).or_default();
+        session.used = index;
+        self.bytes -= session.forget_below(id.first_open);
+        if id.number < session.first_kept {
+            return Ok(Response::Expired(index).encode());
+        }
+        if let Some(answer) = session.answers.get(&id.number) {
+            return Ok(answer.clone());
+        }
+        let answer = apply()?;
+        self.bytes += cost(&answer);
+        session.answers.insert(id.number, answer.clone());
+        Ok(answer)
+    }
+
+    /// Evicts sessions and answers until the table is within these bounds.
+    pub(super) fn evict(&mut self, sessions_max: usize, bytes_max: usize) {
+        while self.by_id.len() > sessions_max
+            && let Some((&id, _)) = self.by_id.iter().min_by_key(|(_, it)| it.used)
+            && let Some(session) = self.by_id.remove(&id)
+        {
+            self.bytes -= session.answers.values().map(cost).sum::<usize>();
+            self.evicted_upto = self.evicted_upto.max(session.used);
+        }
+        while self.bytes > bytes_max {
+            let holders = self.by_id.values_mut().filter(|it| !it.answers.is_empty());
+            let oldest = holders.min_by_key(|it| it.used).expect("the bytes are those of answers");
+            if let Some((number, answer)) = oldest.answers.pop_first() {
+                oldest.first_kept = number.saturating_add(1);
+                self.bytes -= cost(&answer);
+            }
+        }
+    }
+
+    pub(super) fn encode(&self, out: &mut Writer) {
+        out.u64(self.evicted_upto).u64(self.by_id.len() as u64);
+        for (id, Session { used, first_kept, answers }) in &self.by_id {
+            out.u64(id.caller).u64(id.since).u64(*used).u64(*first_kept).u64(answers.len() as u64);
+            for (number, answer) in answers {
+                out.u64(*number).bytes(answer.as_bytes());
+            }
+        }
+    }
+
+    pub(super) fn decode(bytes: &mut Reader<'_>) -> Option<Self> {
+        let mut table = Self { evicted_upto: bytes.u64()?, ..Self::default() };
+        for _ in 0..bytes.u64()? {
+            let id = SessionId { caller: bytes.u64()?, since: bytes.u64()? };
+            let (used, first_kept, mut answers) = (bytes.u64()?, bytes.u64()?, BTreeMap::new());
+            for _ in 0..bytes.u64()? {
+                answers.insert(bytes.u64()?, Command::new(bytes.bytes()?));
+            }
+            table.bytes += answers.values().map(cost).sum::<usize>();
+            table.by_id.insert(id, Session { used, first_kept, answers });
+        }
+        Some(table)
+    }
+}

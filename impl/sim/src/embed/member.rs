@@ -1,0 +1,113 @@
+//! One member: its disk, and a process with the real host, store and log, which can be killed.
+
+use super::oracle::Observed;
+use crate::oracle::Violation;
+use crate::plan::MS;
+use crate::random::Random;
+use ringleader_core::host::NodeId;
+use ringleader_core::ids::{ReplicaId, Tick};
+use ringleader_core::quorum::ReplicaSet;
+use ringleader_replica::embed::{Embedded, GROUP, Limits, StateMachine, group_config};
+use ringleader_replica::group_commit::write_groups;
+use ringleader_replica::host::{Host, HostConfig, Now, Task};
+use ringleader_replica::{LogRecord, Replica, Tuning};
+use ringleader_storage::disk::{Disk, SimulatedDisk};
+use ringleader_storage::store::{Store, StoreOptions};
+use ringleader_storage::wal::{Options, Wal};
+use ringleader_wire::cluster::FeatureLevel;
+use std::collections::BTreeMap;
+use std::fmt::Display;
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
+use std::sync::Arc;
+
+pub(super) const FOUNDERS: u8 = 3;
+/// The founders, and the members that wait to be added.
+pub(super) const MEMBERS: u8 = 6;
+
+pub(super) struct Process<M: StateMachine> {
+    pub(super) host: Host<Embedded<Observed<M>>>,
+    pub(super) wal: Wal,
+    /// Records that wait for the write in flight.
+    pub(super) queued: Vec<(u64, LogRecord)>,
+    pub(super) in_flight: Vec<(u64, LogRecord)>,
+    pub(super) tasks: BTreeMap<u64, Task>,
+    pub(super) wakes_at: Option<u64>,
+    /// Where its clocks begin.
+    pub(super) started: u64,
+}
+
+impl<M: StateMachine> Process<M> {
+    pub(super) fn clocks(&self, now: u64) -> Now {
+        Now { clock: Tick(now - self.started), timers: Tick(now - self.started) }
+    }
+}
+
+pub(super) struct Member<M: StateMachine> {
+    disk: SimulatedDisk,
+    pub(super) process: Option<Box<Process<M>>>,
+    /// Counts its processes.
+    pub(super) incarnation: u64,
+    /// Which side of a network partition it is on.
+    pub(super) side: bool,
+}
+
+/// No fault here makes the storage fail, so an error comes from the state machine.
+pub(super) fn failure(error: impl Display) -> Violation {
+    Violation::new("FAILURE", error.to_string())
+}
+
+impl<M: StateMachine + 'static> Member<M> {
+    pub(super) fn new() -> Self {
+        Self { disk: SimulatedDisk::new(), process: None, incarnation: 0, side: false }
+    }
+
+    pub(super) fn replica(&self) -> Option<&Replica<Embedded<Observed<M>>>> {
+        self.process.as_ref()?.host.replica(GROUP)
+    }
+
+    pub(super) fn start(
+        &mut self,
+        (id, now): (u8, u64),
+        machine: Observed<M>,
+        (tuning, limits): (Tuning, Limits),
+        random: &mut Random,
+    ) -> Result<(), Violation> {
+        let disk: Arc<dyn Disk> = Arc::new(self.disk.clone());
+        let options = Options { segment_length: 128 << 10, ..Options::new(id.into()) };
+        let (wal, log) = Wal::open_or_create(&disk, options).map_err(failure)?;
+        let store =
+            Store::open_on(&disk, StoreOptions::new(64 << 20, id.into())).map_err(failure)?;
+        let mut group = group_config(ReplicaId(id), ReplicaSet::first(FOUNDERS), Tick(300 * MS));
+        group.append_entries_max = random.pick(&[2, group.append_entries_max]);
+        let config = HostConfig::new(NodeId(id.into()), group, tuning, random.draw());
+        let states = Embedded::states(machine, store, limits);
+        let (mut host, _) = Host::recover(config, states, &log, Now::default()).map_err(failure)?;
+        host.set_level(FeatureLevel::THIRD);
+        host.set_peers((0..MEMBERS.into()).map(NodeId));
+        let (queued, in_flight, tasks, wakes_at) = Default::default();
+        let process = Process { host, wal, queued, in_flight, tasks, wakes_at, started: now };
+        (self.process, self.incarnation) = (Some(Box::new(process)), self.incarnation + 1);
+        Ok(())
+    }
+
+    /// Kills the process in the middle of its disk work, and loses any part of what is not synced.
+    pub(super) fn crash(&mut self, random: &mut Random) {
+        let Some(mut process) = self.process.take() else { return };
+        self.disk.crash_after(random.below(12));
+        let records = process.in_flight.iter().map(|(stream, record)| (*stream, record));
+        // The process does not live to see the results.
+        let _ = write_groups(&mut process.wal, records);
+        let (log, tasks) = (process.wal.reader(), std::mem::take(&mut process.tasks));
+        let done: Vec<_> = tasks.into_values().map(|task| task.run(&log)).collect();
+        self.disk.crash_after(0);
+        // A store that is dropped during a panic does not try to close its file.
+        let died = catch_unwind(AssertUnwindSafe(move || {
+            let _dropped = (process, done);
+            resume_unwind(Box::new(()));
+        }));
+        assert!(died.is_err(), "the closure unwinds");
+        self.disk.restart();
+        let loses_all = random.chance(300_000);
+        self.disk.lose_power(&mut |options| if loses_all { 0 } else { random.index(options) });
+    }
+}

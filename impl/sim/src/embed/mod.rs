@@ -1,0 +1,106 @@
+//! Runs an application's [`StateMachine`] under faults, and checks it.
+//!
+//! Each seed runs a cluster with the real host, log, store and sessions of `ringleader_node::embed`, in
+//! virtual time. Messages and answers are lost, duplicated and delayed, the network is partitioned, members
+//! crash and lose unsynced writes, and members are added and removed. Snapshots are taken every few
+//! commands. Sockets, threads and request forwarding are not covered.
+//!
+//! A reference copy of the machine applies each command once, and is never restored. Every member's answers
+//! are compared with it, and so are its answers to a sample of queries after each command and each restore.
+//! Snapshots themselves are not compared, so their encoding need not be canonical.
+//!
+//! | Check | It fails if |
+//! |---|---|
+//! | `AGREEMENT` | members apply different commands, or get different results: `apply` or `query` is not deterministic |
+//! | `SNAPSHOT` | a restored member differs from the reference: `snapshot` or `restore` loses something |
+//! | `ONCE` | a command is applied twice, or after it was refused, or is answered and not applied |
+//! | `LINEARIZABLE` | a query misses a command whose effect a client had seen before |
+//! | `FAILURE` | a method panics, `restore` fails, or a command or an answer is too long |
+//! | `LIVENESS` | the cluster does not catch up once the faults have ended |
+//!
+//! | Module | Contents |
+//! |---|---|
+//! | `oracle` | the reference copy, and the wrapper through which each member reports to it |
+//! | `member` | one member's disk and process |
+//! | `world` | the event loop and the faults |
+//! | `client` | commands and queries, with their retries |
+
+mod client;
+mod member;
+mod oracle;
+mod world;
+
+use crate::oracle::Violation;
+pub use crate::random::Random;
+use ringleader_replica::embed::StateMachine;
+use std::fmt;
+use std::ops::Range;
+
+/// Counters that show what the runs covered.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Coverage {
+    /// Commands that were answered.
+    pub commands: u64,
+    /// Queries that were answered.
+    pub queries: u64,
+    /// Commands that were sent again although they had been applied.
+    pub duplicates: u64,
+    /// Attempts that found their session or their answer evicted.
+    pub expiries: u64,
+    /// Crashes of a member.
+    pub crashes: u64,
+    /// Network partitions.
+    pub partitions: u64,
+    /// Snapshots that were restored after a crash.
+    pub restores: u64,
+    /// Snapshots that were received from a leader and restored.
+    pub transfers: u64,
+    /// Members that were added or removed.
+    pub membership_changes: u64,
+}
+
+/// A check that has failed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Failure {
+    /// Its name: see [the module](self).
+    pub check: String,
+    /// What was seen.
+    pub detail: String,
+    /// The seed. If the machine is deterministic, `seed..seed + 1` repeats the run.
+    pub seed: u64,
+}
+
+impl fmt::Display for Failure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}: {} (seed {})", self.check, self.detail, self.seed)
+    }
+}
+
+impl std::error::Error for Failure {}
+
+/// Runs one cluster for each seed. `machine` makes the state before the first command. `command` and `query`
+/// draw what clients send. The checks see only what answers reveal, so draw from few keys, and let the
+/// queries cover the whole state.
+///
+/// # Errors
+/// The first check that fails.
+pub fn simulate<M: StateMachine + 'static, C: Into<Vec<u8>>, Q: Into<Vec<u8>>>(
+    seeds: Range<u64>,
+    machine: impl Fn() -> M,
+    command: impl Fn(&mut Random) -> C,
+    query: impl Fn(&mut Random) -> Q,
+) -> Result<Coverage, Failure> {
+    const COMMANDS: usize = 120;
+    const QUERIES: usize = 16;
+    let mut coverage = Coverage::default();
+    for seed in seeds {
+        let mut random = Random::fork(seed, 0);
+        let commands = (0..COMMANDS).map(|_| command(&mut random).into()).collect();
+        let queries = (0..QUERIES).map(|_| query(&mut random).into()).collect();
+        world::run(seed, &machine, (commands, queries), &mut coverage)
+            .map_err(|Violation { check, detail }| Failure { check, detail, seed })?;
+    }
+    Ok(coverage)
+}

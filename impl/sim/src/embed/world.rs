@@ -1,0 +1,331 @@
+//! The event loop, which drives each member's host as a node does, and the faults.
+
+use super::Coverage;
+use super::client::{CLIENTS, Clients};
+use super::member::{FOUNDERS, MEMBERS, Member, failure};
+use super::oracle::{Observed, Oracle};
+use crate::oracle::Violation;
+use crate::plan::MS;
+use crate::queue::Queue;
+use crate::random::Random;
+use ringleader_core::group::Change;
+use ringleader_core::host::NodeId;
+use ringleader_core::ids::{ReplicaId, RequestId};
+use ringleader_core::quorum::ReplicaSet;
+use ringleader_replica::embed::{GROUP, Limits, StateMachine};
+use ringleader_replica::group_commit::write_groups;
+use ringleader_replica::host::HostAction;
+use ringleader_replica::{Event as Request, Outcome, Role, Status, Tuning};
+use ringleader_wire::packet::Packet;
+use std::cell::RefCell;
+use std::collections::BTreeSet;
+use std::rc::Rc;
+
+/// The faults end by this time, even if the clients have not finished.
+const FAULTS_END: u64 = 20_000 * MS;
+/// No run takes this long unless it is stuck.
+const DURATION_MAX: u64 = 120_000 * MS;
+
+/// What happens to one process.
+pub(super) enum Input {
+    Packet(NodeId, Packet),
+    Request(Request),
+    Wake,
+    /// The log write in flight ends.
+    Written,
+    Task(u64),
+}
+
+pub(super) enum Event {
+    /// For this member, if its process is still that incarnation.
+    Member(u8, u64, Input),
+    Start(u8),
+    /// A client sends its next attempt.
+    Attempt(usize),
+    /// An attempt ends for its client. A timeout is an unknown outcome.
+    Answer(RequestId, Outcome),
+    Fault,
+    HealNetwork,
+}
+
+pub(super) struct World<'a, M: StateMachine> {
+    pub(super) now: u64,
+    pub(super) random: Random,
+    pub(super) oracle: Rc<RefCell<Oracle<M>>>,
+    pub(super) clients: Clients,
+    pub(super) coverage: &'a mut Coverage,
+    queue: Queue<Event>,
+    members: Vec<Member<M>>,
+    machine: &'a dyn Fn() -> M,
+    settings: (Tuning, Limits),
+    /// The share of messages that are lost, duplicated or delayed, per million.
+    loss: u32,
+    /// The ids whose removal was requested.
+    retired: ReplicaSet,
+    /// The membership changes that have not ended.
+    changes: BTreeSet<RequestId>,
+    last_number: u64,
+}
+
+pub(super) fn run<M: StateMachine + 'static>(
+    seed: u64,
+    machine: &dyn Fn() -> M,
+    inputs: (Vec<Vec<u8>>, Vec<Vec<u8>>),
+    coverage: &mut Coverage,
+) -> Result<(), Violation> {
+    let mut random = Random::fork(seed, 1);
+    // Tiny limits, so that a short run reaches them.
+    let bytes = random.pick(&[300, 1500]);
+    let tuning = Tuning {
+        checkpoint_bytes: bytes,
+        base_interval_bytes: 2 * bytes,
+        held_back_bytes: bytes,
+        ..Tuning::default()
+    };
+    let mut limits = Limits::default();
+    limits.sessions = random.pick(&[2, limits.sessions]);
+    limits.answer_bytes = random.pick(&[200, limits.answer_bytes]);
+    limits.chunk_bytes = (machine_bytes(&inputs.0) / 8).max(200);
+    let mut world = World {
+        now: 0,
+        oracle: Rc::new(RefCell::new(Oracle::new([machine(), machine()], inputs))),
+        clients: Clients::new(),
+        coverage,
+        queue: Queue::default(),
+        members: (0..MEMBERS).map(|_| Member::new()).collect(),
+        machine,
+        settings: (tuning, limits),
+        loss: random.pick(&[2000, 30_000]),
+        retired: ReplicaSet::default(),
+        changes: BTreeSet::new(),
+        last_number: 0,
+        random,
+    };
+    world.run()
+}
+
+/// A guess at the size of the final state, so that a snapshot has several parts but not thousands.
+fn machine_bytes(commands: &[Vec<u8>]) -> usize {
+    commands.iter().map(Vec::len).sum::<usize>().min(1 << 20)
+}
+
+impl<M: StateMachine + 'static> World<'_, M> {
+    fn run(&mut self) -> Result<(), Violation> {
+        (0..FOUNDERS).for_each(|id| self.after((0, 0), Event::Start(id)));
+        (0..CLIENTS).for_each(|client| self.after((0, 500 * MS), Event::Attempt(client)));
+        self.after((500 * MS, 1000 * MS), Event::Fault);
+        while let Some((at, event)) = self.queue.next().filter(|&(at, _)| at < DURATION_MAX) {
+            self.now = at;
+            if matches!(event, Event::Fault) && self.clients.are_done() && self.has_settled() {
+                return self.clients.check_refusals(&self.oracle.borrow());
+            }
+            let handled = self.handle(event);
+            self.oracle.borrow_mut().violation.take().map_or(handled, Err)?;
+        }
+        Err(Violation::new("LIVENESS", "the cluster did not catch up after its faults".to_owned()))
+    }
+
+    fn handle(&mut self, event: Event) -> Result<(), Violation> {
+        match event {
+            Event::Member(id, incarnation, input) => return self.turn(id, incarnation, input),
+            Event::Start(id) => return self.start(id),
+            Event::Answer(id, outcome) => return self.on_answer(id, outcome),
+            Event::Attempt(client) => self.attempt(client),
+            Event::Fault => self.inject(),
+            Event::HealNetwork => self.members.iter_mut().for_each(|it| it.side = false),
+        }
+        Ok(())
+    }
+
+    /// Schedules an event after a random delay within these bounds.
+    pub(super) fn after(&mut self, (least, most): (u64, u64), event: Event) {
+        self.queue.arrange(self.now + self.random.between(least, most), event);
+    }
+
+    /// Schedules an input for the present process of a member.
+    pub(super) fn input(&mut self, delay: (u64, u64), id: u8, input: Input) {
+        self.after(delay, Event::Member(id, self.members[usize::from(id)].incarnation, input));
+    }
+
+    pub(super) fn next_number(&mut self) -> u64 {
+        self.last_number += 1;
+        self.last_number
+    }
+
+    fn is_calm(&self) -> bool {
+        self.now > FAULTS_END || self.clients.are_done()
+    }
+
+    /// Whether a fault hits a message. `weight` makes that more likely.
+    pub(super) fn is_unlucky(&mut self, weight: u32) -> bool {
+        !self.is_calm() && self.random.chance(weight * self.loss)
+    }
+
+    /// The members whose processes run.
+    pub(super) fn running(&self) -> Vec<u8> {
+        (0..MEMBERS).filter(|&id| self.members[usize::from(id)].process.is_some()).collect()
+    }
+
+    /// The member that leads the highest term.
+    fn leader(&self) -> Option<(u8, Status)> {
+        let all =
+            (0..).zip(&self.members).filter_map(|(id, it)| Some((id, it.replica()?.status())));
+        all.filter(|(_, it)| it.role == Role::Leader).max_by_key(|(_, it)| it.term)
+    }
+
+    /// Whether every voter has applied everything.
+    fn has_settled(&self) -> bool {
+        let position = self.oracle.borrow().position();
+        let is_current = |id: ReplicaId| {
+            let replica = self.members[usize::from(id.0)].replica();
+            replica.is_some_and(|it| it.state().machine().position == position)
+        };
+        self.leader()
+            .is_some_and(|(_, it)| it.applied == it.last && it.voters.iter().all(is_current))
+    }
+
+    fn start(&mut self, id: u8) -> Result<(), Violation> {
+        let member = &mut self.members[usize::from(id)];
+        if member.process.is_none() {
+            let machine = Observed::new((self.machine)(), &self.oracle);
+            member.start((id, self.now), machine, self.settings, &mut self.random)?;
+            self.coverage.restores += std::mem::take(&mut self.oracle.borrow_mut().restores);
+            self.input((0, 0), id, Input::Wake);
+        }
+        Ok(())
+    }
+
+    fn inject(&mut self) {
+        self.after((100 * MS, 900 * MS), Event::Fault);
+        let (running, leader) = (self.running(), self.leader());
+        if self.is_calm() || running.is_empty() {
+            return;
+        }
+        let any = self.random.pick(&running);
+        let victim = leader.filter(|_| self.random.chance(400_000)).map_or(any, |(id, _)| id);
+        match self.random.below(10) {
+            0 => running.into_iter().for_each(|id| self.crash(id)),
+            1..=3 => self.crash(victim),
+            4..=5 => {
+                self.members[usize::from(victim)].side = true;
+                self.coverage.partitions += 1;
+                self.after((200 * MS, 2000 * MS), Event::HealNetwork);
+            }
+            _ => leader.into_iter().for_each(|(id, status)| self.change_members(id, status.voters)),
+        }
+    }
+
+    fn crash(&mut self, id: u8) {
+        self.members[usize::from(id)].crash(&mut self.random);
+        self.coverage.crashes += 1;
+        self.after((10 * MS, 1500 * MS), Event::Start(id));
+    }
+
+    /// Adds an unused member to a cluster of three, and removes one from a larger cluster.
+    fn change_members(&mut self, leader: u8, voters: ReplicaSet) {
+        let is_unused = |id: &ReplicaId| !voters.contains(*id) && !self.retired.contains(*id);
+        let change = if voters.size() > FOUNDERS.into() {
+            let id = self.random.pick(&voters.iter().collect::<Vec<_>>());
+            self.retired = self.retired.with(id);
+            Change::Remove(id)
+        } else if let Some(id) = (0..MEMBERS).map(ReplicaId).find(is_unused) {
+            self.after((0, 0), Event::Start(id.0));
+            Change::Add(id)
+        } else {
+            return;
+        };
+        let id = RequestId(self.next_number());
+        self.changes.insert(id);
+        self.input((0, 0), leader, Input::Request(Request::Change { id, change }));
+    }
+
+    /// One turn of a member's driver.
+    fn turn(&mut self, id: u8, incarnation: u64, input: Input) -> Result<(), Violation> {
+        let member = &mut self.members[usize::from(id)];
+        let is_current = member.incarnation == incarnation;
+        let Some(process) = member.process.as_mut().filter(|_| is_current) else { return Ok(()) };
+        let (now, mut actions) = (process.clocks(self.now), Vec::new());
+        let host = &mut process.host;
+        match input {
+            Input::Packet(from, packet) => host.receive(now, from, packet).map_err(failure)?,
+            Input::Request(request) => drop(host.request(now, GROUP, request).map_err(failure)?),
+            Input::Wake => drop(process.wakes_at.take_if(|at| *at <= self.now)),
+            Input::Written => {
+                let records = std::mem::take(&mut process.in_flight);
+                let records = records.iter().map(|(stream, record)| (*stream, record));
+                for (stream, written) in write_groups(&mut process.wal, records).map_err(failure)? {
+                    host.durable(now, stream, written).map_err(failure)?;
+                }
+            }
+            Input::Task(number) => {
+                let task = process.tasks.remove(&number).expect("a task runs once");
+                host.complete(now, task.run(&process.wal.reader())).map_err(failure)?;
+            }
+        }
+        // A time slice may end anywhere.
+        host.work(now, || !self.random.chance(100_000)).map_err(failure)?;
+        host.take_actions(now, &mut actions).map_err(failure)?;
+        self.coverage.transfers += std::mem::take(&mut self.oracle.borrow_mut().restores);
+        actions.into_iter().try_for_each(|action| self.carry_out(id, action))?;
+        self.schedule(id);
+        Ok(())
+    }
+
+    fn carry_out(&mut self, id: u8, action: HostAction) -> Result<(), Violation> {
+        let number = self.next_number();
+        let Some(process) = &mut self.members[usize::from(id)].process else { return Ok(()) };
+        match action {
+            HostAction::Send { to, packet } => self.send(id, to, &packet),
+            HostAction::Log { stream, record } => process.queued.push((stream, record)),
+            HostAction::TrimLog { below } => {
+                process.wal.trimmer().trim(below).map_err(failure)?;
+            }
+            HostAction::Run(task) => {
+                process.tasks.insert(number, task);
+                self.input((0, 40 * MS), id, Input::Task(number));
+            }
+            HostAction::Reply { id, outcome, .. } if self.changes.remove(&id) => {
+                self.coverage.membership_changes += u64::from(matches!(outcome, Outcome::Done(_)));
+            }
+            HostAction::Reply { id, outcome, .. } => {
+                if !self.is_unlucky(3) {
+                    self.after((200, 2 * MS), Event::Answer(id, outcome));
+                }
+            }
+            HostAction::Halted { invariant, .. } => return Err(failure(invariant)),
+            HostAction::Assigned { .. } | HostAction::Changed { .. } | _ => {}
+        }
+        Ok(())
+    }
+
+    fn send(&mut self, from: u8, to: NodeId, packet: &Packet) {
+        let to = to.configured().expect("members have small ids").0;
+        let side = |id: u8| self.members[usize::from(id)].side;
+        if side(from) != side(to) || self.is_unlucky(1) {
+            return;
+        }
+        for _ in 0..=u8::from(self.is_unlucky(1)) {
+            let most = if self.is_unlucky(1) { 400 * MS } else { 300 };
+            self.input((200, most), to, Input::Packet(NodeId(from.into()), packet.clone()));
+        }
+    }
+
+    /// Starts the next log write, and sets the member's alarm.
+    fn schedule(&mut self, id: u8) {
+        let now = self.now;
+        let Some(process) = &mut self.members[usize::from(id)].process else { return };
+        let writes = process.in_flight.is_empty() && !process.queued.is_empty();
+        if writes {
+            process.in_flight = std::mem::take(&mut process.queued);
+        }
+        let deadline =
+            process.host.next_deadline().map(|at| (process.started + at.0).max(now + 10));
+        if let Some(at) = deadline.filter(|&it| process.wakes_at.is_none_or(|wakes| it < wakes)) {
+            process.wakes_at = Some(at);
+            self.input((at - now, at - now), id, Input::Wake);
+        }
+        if writes {
+            self.input((100, 3 * MS), id, Input::Written);
+        }
+    }
+}
