@@ -125,8 +125,8 @@ impl<E: Engine> ReplicatedState for TableState<E> {
     }
 
     fn take_fork(&mut self) -> Option<Fork> {
-        let (birth, child) = self.tables.take_fork()?;
-        Some(Fork::new(birth, self.view_id?(&child)))
+        let (config, child) = self.tables.take_fork()?;
+        Some(Fork::new(config, self.view_id?(&child)))
     }
 
     fn no_op() -> Option<Command> {

@@ -23,20 +23,20 @@ impl<E: Engine> Tables<E> {
         operation: &Operation,
     ) -> Result<Answer, Stop<E::Error>> {
         let forked = match operation {
-            Operation::Detach { source, birth } => self.detach(batch, source, birth),
-            Operation::Split { source, epoch, after, birth } => {
-                let forked = self.split(batch, source, (*epoch, *after), birth);
+            Operation::Detach { source, birth: config } => self.detach(batch, source, config),
+            Operation::Split { source, epoch, after, birth: config } => {
+                let forked = self.split(batch, source, (*epoch, *after), config);
                 self.split_changes(batch, source, *after)?;
                 forked
             }
-            Operation::CreateGroup { birth } => {
-                let key = layout::created_group(birth.group);
+            Operation::CreateGroup { birth: config } => {
+                let key = layout::created_group(config.group);
                 if self.engine().get(&key).map_err(TableError::Engine)?.is_some() {
                     return Ok(Answer::Refused(ForkRefusal::GroupExists));
                 }
-                self.check_birth(birth).map(|()| {
+                self.check_initial_config(config).map(|()| {
                     batch.put(key, Vec::new());
-                    batch.fork = Some(Box::new(Fork::new(birth, batch)));
+                    batch.fork = Some(Box::new(Fork::new(config, batch)));
                     Answer::Done
                 })
             }
@@ -55,8 +55,8 @@ impl<E: Engine> Tables<E> {
         self.last_child
     }
 
-    fn check_birth(&self, birth: &Birth) -> Result<(), ForkRefusal> {
-        if !self.members.is_some_and(|members| birth.is_allowed_under(members)) {
+    fn check_initial_config(&self, config: &Birth) -> Result<(), ForkRefusal> {
+        if !self.members.is_some_and(|members| config.is_allowed_under(members)) {
             return Err(ForkRefusal::MembersChanged);
         }
         if !self.can_fork {
@@ -81,16 +81,16 @@ impl<E: Engine> Tables<E> {
         &self,
         batch: &mut WriteBatch,
         source: &Source,
-        birth: &Birth,
+        config: &Birth,
     ) -> Result<Answer, ForkRefusal> {
         let table = self.forkable(source)?;
         let partitioning = self.partitionings.get(&table.id);
         if partitioning.is_some_and(|it| !it.is_home || it.placements.contains_key(&source.index)) {
             return Err(ForkRefusal::Stale(Box::new(self.placement(source))));
         }
-        self.check_birth(birth)?;
+        self.check_initial_config(config)?;
         let (mut fork, placement) =
-            self.hand_over(batch, table, source, birth, (None, Descriptor::WHOLE));
+            self.hand_over(batch, table, source, config, (None, Descriptor::WHOLE));
         for counted in table.counted_in(source) {
             fork.initial.count(counted.clone(), CountChange::Set(self.count(&counted)));
             batch.count(counted, CountChange::Begin);
@@ -115,16 +115,16 @@ impl<E: Engine> Tables<E> {
         batch: &mut WriteBatch,
         source: &Source,
         (epoch, after): (Epoch, Token),
-        birth: &Birth,
+        config: &Birth,
     ) -> Result<Answer, ForkRefusal> {
         let table = self.forkable(source)?;
         let stale = || ForkRefusal::Stale(Box::new(self.placement(source)));
         let is_partition = self.partitionings.get(&table.id).is_some_and(|it| !it.is_home);
         let owned = self.owned(source).filter(|_| is_partition).ok_or_else(stale)?;
         let (left, right) = owned.split(epoch, after).map_err(|_| stale())?;
-        self.check_birth(birth)?;
+        self.check_initial_config(config)?;
         let (mut fork, placement) =
-            self.hand_over(batch, table, source, birth, (Some(left), right));
+            self.hand_over(batch, table, source, config, (Some(left), right));
         for counted in table.counted_in(source) {
             let (stays, goes) = divide(self.count(&counted), left.range, owned.range);
             batch.count(counted.clone(), CountChange::Set(stays));
@@ -149,7 +149,7 @@ impl<E: Engine> Tables<E> {
         batch: &mut WriteBatch,
         table: &Table,
         source: &Source,
-        birth: &Birth,
+        config: &Birth,
         (kept, given): (Option<Descriptor>, Descriptor),
     ) -> (Fork, Placement) {
         let name = &table.definition.name;
@@ -171,7 +171,7 @@ impl<E: Engine> Tables<E> {
             None => owned == Some(given.range),
         };
         assert!(is_divided, "PARTITION-2: a fork loses tokens or gives them two owners");
-        let mut fork = Fork::new(birth, batch);
+        let mut fork = Fork::new(config, batch);
         let prefixes = layout::by_token(table, source);
         fork.moved.extend(prefixes.iter().map(|prefix| layout::token_range(prefix, given.range)));
         fork.initial.put(layout::table_key(name), table.encode());
@@ -182,9 +182,9 @@ impl<E: Engine> Tables<E> {
         fork.initial.set_partitioning(table.id, Some(child));
 
         let mut placement = self.placement(source);
-        let nodes = birth.roster.members.iter().map(|member| member.node).collect();
+        let nodes = config.roster.members.iter().map(|member| member.node).collect();
         placement.owned = kept;
-        placement.children.push(Child { group: birth.group, descriptor: given, nodes });
+        placement.children.push(Child { group: config.group, descriptor: given, nodes });
         parent.placements.insert(source.index.clone(), placement.clone());
         batch.set_partitioning(table.id, Some(parent));
         (fork, placement)

@@ -121,7 +121,7 @@ pub enum Operation {
     Detach {
         /// The table or index.
         source: Source,
-        /// The new group.
+        /// The initial configuration of the new group.
         birth: Birth,
     },
     /// To a partition: hand the tokens above `after` to a new group.
@@ -132,12 +132,12 @@ pub enum Operation {
         epoch: Epoch,
         /// The last token that stays.
         after: Token,
-        /// The new group.
+        /// The initial configuration of the new group.
         birth: Birth,
     },
     /// Create a group that holds nothing, once. The control group begins like this.
     CreateGroup {
-        /// The new group.
+        /// The initial configuration of the new group.
         birth: Birth,
     },
     /// To a partition: take a schema, unless it has a newer one. Answered with its children.

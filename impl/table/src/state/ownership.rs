@@ -1,4 +1,4 @@
-//! Which tokens a group owns, and the check that every command and read makes (`PARTITION-1`).
+//! Which key hashes (tokens) a group owns, and the check that every command and read makes (`PARTITION-1`).
 
 use super::{Stop, Table, Tables, WriteBatch, layout, record};
 use crate::request::partition::{Child, Placement, Redirect, Source};
@@ -32,9 +32,7 @@ impl Partitioning {
     pub(crate) fn children(&self) -> Vec<Child> {
         self.placements.values().flat_map(|placement| placement.children.clone()).collect()
     }
-}
 
-impl Partitioning {
     /// Whether this is a home group's record, and some partition may lack its schema.
     pub(crate) fn is_unconfirmed(&self) -> bool {
         self.is_home && self.confirmed < self.version
@@ -107,7 +105,7 @@ impl<E: Engine> Tables<E> {
         deleted.map(|(table, it)| (*table, &it.name))
     }
 
-    /// Tells a router whose map is stale that this partition's table or index is deleted.
+    /// Refuses a request from a router whose map is stale, if this partition's table or index is deleted.
     pub(crate) fn check_not_deleted(&self, table: TableId) -> Result<(), Refusal> {
         let deleted = self.partitionings.get(&table).filter(|it| it.is_deleted);
         deleted.map_or(Ok(()), |it| Err(Refusal::TableNotFound(it.name.clone())))

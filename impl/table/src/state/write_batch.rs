@@ -168,7 +168,7 @@ impl WriteBatch {
 /// The new group of a log entry.
 #[derive(Debug)]
 pub(crate) struct Fork {
-    pub(crate) birth: Birth,
+    pub(crate) config: Birth,
     /// Half-open ranges of engine keys that it takes over.
     pub(crate) moved: Vec<(Vec<u8>, Vec<u8>)>,
     /// The records that it begins with.
@@ -176,9 +176,9 @@ pub(crate) struct Fork {
 }
 
 impl Fork {
-    pub(crate) fn new(birth: &Birth, parent: &mut WriteBatch) -> Self {
-        parent.put(layout::last_child(), birth.group.0.to_be_bytes().to_vec());
-        Self { birth: birth.clone(), moved: Vec::new(), initial: WriteBatch::new(parent.context) }
+    pub(crate) fn new(config: &Birth, parent: &mut WriteBatch) -> Self {
+        parent.put(layout::last_child(), config.group.0.to_be_bytes().to_vec());
+        Self { config: config.clone(), moved: Vec::new(), initial: WriteBatch::new(parent.context) }
     }
 }
 

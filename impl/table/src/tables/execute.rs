@@ -46,9 +46,9 @@ impl<E: Engine> Tables<E> {
                 self.can_fork = false;
                 return self.execute(index, command);
             };
-            self.last_child = Some(fork.birth.group);
+            self.last_child = Some(fork.config.group);
             self.open.hand_over(&fork.moved);
-            self.forked = Some((fork.birth, child));
+            self.forked = Some((fork.config, child));
             self.update_memory(&mut batch);
             debug_assert!(self.owns_locked_items(), "PARTITION-1: a fork has left a lock behind");
         } else {

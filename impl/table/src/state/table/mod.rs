@@ -47,9 +47,7 @@ impl Table {
         let options = stored.map_or(Some(TableOptions::default()), |it| options::decode(&it))?;
         Some(Self { description: decode(record)?, options })
     }
-}
 
-impl Table {
     pub(crate) fn schema(&self) -> Schema {
         Schema { description: self.description.clone(), options: self.options.clone() }
     }
@@ -72,9 +70,7 @@ impl Table {
             self.definition.local_indexes.iter().map(|it| Counted::index(self.id, &it.name));
         std::iter::once(Counted::table(self.id)).chain(local).collect()
     }
-}
 
-impl Table {
     /// The serial number of a global index; none if there is no such index.
     pub(crate) fn index_serial(&self, name: &IndexName) -> Option<u64> {
         let exists = self.definition.global_indexes.iter().any(|index| index.name == *name);
@@ -85,9 +81,7 @@ impl Table {
     pub(crate) fn is_backfilling(&self, name: &IndexName) -> bool {
         self.options.added_indexes.get(name).is_some_and(|added| added.active_since.is_none())
     }
-}
 
-impl Table {
     pub(crate) fn has_stream(&self) -> bool {
         self.options.stream.is_some_and(|stream| stream.is_enabled())
     }
