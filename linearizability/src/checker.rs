@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::num::NonZeroUsize;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use crate::history::Operation;
@@ -12,6 +13,7 @@ use crate::model::{Access, Model};
 use crate::progress::Progress;
 use crate::register::{clusters, quick};
 use crate::search::{Limits, Outcome, Rules, Shortage, search, tiny};
+use crate::sort;
 use crate::zone::{Finding, Zones};
 
 /// How much work a check may do.
@@ -199,17 +201,15 @@ pub fn check_and_count<M: Model>(
     if let Some(key) = zones.illegal() {
         return (Verdict::Illegal(illegal_by_zones(history, model, key.clone())), zone_cost);
     }
-    let placed = zones.linearize();
-    let mut placed: Vec<(u64, usize)> =
-        placed.into_iter().map(|(point, at)| (point, at as usize)).collect();
-    let open = partitions(history, model, budget.rules.narrow, |key| {
+    let mut placed = widen(zones.linearize());
+    let open = partitions(history, model, budget.rules.narrow, &|key| {
         zones.finding(key) == Finding::Unsuitable
     });
     drop((zones, share));
     let (verdict, cost) =
         search_partitions(history, open, model, &since(budget, start), &mut placed);
     let cost = Cost { peak_bytes: cost.peak_bytes.max(peak_bytes), ..cost };
-    (verdict.unwrap_or_else(|| in_order(placed)), cost)
+    (verdict.unwrap_or_else(|| Verdict::Legal(in_order(placed))), cost)
 }
 
 /// A verdict without its evidence.
@@ -304,20 +304,24 @@ fn search_and_count<M: Model>(
         return (Verdict::Undecided(undecided), Cost::default());
     }
     let start = Instant::now();
-    let open = partitions(history, model, budget.rules.narrow, |_| true);
+    let open = partitions(history, model, budget.rules.narrow, &|_| true);
     let mut placed: Vec<(u64, usize)> = Vec::with_capacity(history.len());
     let (verdict, cost) =
         search_partitions(history, open, model, &since(budget, start), &mut placed);
-    (verdict.unwrap_or_else(|| in_order(placed)), cost)
+    (verdict.unwrap_or_else(|| Verdict::Legal(in_order(placed))), cost)
 }
 
-/// The verdict on a history whose operations all have their moment.
+/// The linearization of a history whose operations all have their moment.
 ///
 /// Each lies in its operation's interval, so sorting by it (stably: within a key the order is
 /// already right) respects real time across keys.
-fn in_order<M: Model>(mut placed: Vec<(u64, usize)>) -> Verdict<M> {
-    placed.sort_by_key(|(point, _)| *point);
-    Verdict::Legal(Legal { order: placed.into_iter().map(|(_, position)| position).collect() })
+fn in_order(mut placed: Vec<(u64, usize)>) -> Legal {
+    sort::by_first(&mut placed);
+    Legal { order: placed.into_iter().map(|(_, position)| position).collect() }
+}
+
+fn widen(placed: Vec<(u64, u32)>) -> Vec<(u64, usize)> {
+    placed.into_iter().map(|(point, at)| (point, at as usize)).collect()
 }
 
 /// The evidence against a key that zones found illegal: the first return that nothing survives.
@@ -362,7 +366,6 @@ fn search_partitions<M: Model>(
 ) -> (Option<Verdict<M>>, Cost) {
     let deadline = budget.time.and_then(|time| Instant::now().checked_add(time));
     let meter = Meter::new(budget.memory);
-    open.sort_by_key(|partition| partition.operations.len());
     let mut cost = Cost::default();
     // A single key delays no other, so it needs no step limit.
     let first_round = if open.len() > 1 { FIRST_ROUND_STEPS } else { u64::MAX };
@@ -441,8 +444,8 @@ impl Round<'_> {
     fn search_all<M: Model>(&self, open: &[Partition<M>], model: &M) -> Vec<Found<M>> {
         let stop = AtomicBool::new(false);
         let next = AtomicUsize::new(0);
-        let work = || {
-            let mut done = Vec::new();
+        let all: Mutex<Vec<Found<M>>> = Mutex::new(open.iter().map(|_| None).collect());
+        on_threads(self.threads.min(open.len()), &|| {
             while !stop.load(Ordering::Relaxed) {
                 let at = next.fetch_add(1, Ordering::Relaxed);
                 let Some(partition) = open.get(at) else { break };
@@ -465,41 +468,34 @@ impl Round<'_> {
                 if matches!(found.0, Outcome::Illegal { .. }) {
                     stop.store(true, Ordering::Relaxed);
                 }
-                done.push((at, found));
+                all.lock().unwrap_or_else(PoisonError::into_inner)[at] = Some(found);
             }
-            done
-        };
-        let mut found: Vec<Found<M>> = open.iter().map(|_| None).collect();
-        let helpers = self.threads.min(open.len()).saturating_sub(1);
-        let done = if helpers == 0 {
-            work()
-        } else {
-            std::thread::scope(|scope| {
-                let spawn = |_| {
-                    let progress = Progress::current();
-                    scope.spawn(move || progress.observe(work))
-                };
-                let spawned: Vec<_> = (0..helpers).map(spawn).collect();
-                let mut done = work();
-                for helper in spawned {
-                    done.extend(helper.join().expect("a search does not panic"));
-                }
-                done
-            })
-        };
-        for (at, one) in done {
-            found[at] = Some(one);
-        }
-        found
+        });
+        all.into_inner().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-/// Splits a history by key, narrows the parts of the keys that are wanted and leaves out the others.
+/// Runs `work` on this thread and on `threads - 1` others, until all have returned.
+fn on_threads(threads: usize, work: &(dyn Fn() + Sync)) {
+    if threads <= 1 {
+        return work();
+    }
+    std::thread::scope(|scope| {
+        for _ in 1..threads {
+            let progress = Progress::current();
+            scope.spawn(move || progress.observe(work));
+        }
+        work();
+    });
+}
+
+/// Splits a history by key, narrows the parts of the keys that are wanted and leaves out the others. The
+/// shortest part comes first, and parts of equal length are in the order of their keys.
 fn partitions<M: Model>(
     history: &[Operation<M::Action>],
     model: &M,
     narrow: bool,
-    mut is_wanted: impl FnMut(&M::Key) -> bool,
+    is_wanted: &dyn Fn(&M::Key) -> bool,
 ) -> Vec<Partition<M>> {
     // The keys as they are met, and how many operations each has.
     let mut numbers: BTreeMap<M::Key, usize> = BTreeMap::new();
@@ -532,14 +528,20 @@ fn partitions<M: Model>(
             partition.operations.push(Operation { index, ..operation.clone() });
         }
     }
-    let mut open: Vec<Partition<M>> = open.into_iter().flatten().collect();
-    if narrow {
-        for partition in &mut open {
+    let mut order = Vec::with_capacity(open.len());
+    for number in numbers.into_values() {
+        let Some(partition) = &mut open[number] else { continue };
+        if narrow {
             model.narrow(&mut partition.operations);
         }
+        order.push((partition.operations.len() as u64, number));
     }
-    open.sort_unstable_by(|one, other| one.key.cmp(&other.key));
-    open
+    sort::by_first(&mut order);
+    let mut sorted = Vec::with_capacity(order.len());
+    for (_, number) in order {
+        sorted.extend(open[number].take());
+    }
+    sorted
 }
 
 /// The positions of the operations on a key.
@@ -574,7 +576,6 @@ pub fn check_by_zones<M: Model>(history: &[Operation<M::Action>], model: &M) -> 
     if let Some(key) = zones.illegal() {
         return Some(Verdict::Illegal(illegal_by_zones(history, model, key.clone())));
     }
-    let placed = zones.linearize();
-    let placed = placed.into_iter().map(|(point, at)| (point, at as usize)).collect();
-    zones.all_fit().then(|| in_order(placed))
+    let placed = widen(zones.linearize());
+    zones.all_fit().then(|| Verdict::Legal(in_order(placed)))
 }

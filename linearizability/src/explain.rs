@@ -3,7 +3,10 @@
 
 use std::fmt::Write as _;
 
-use crate::checker::states_before_failure;
+use crate::checker::Budget;
+use crate::erased::{
+    self, Checked, ErasedFormatter, ErasedModel, ErasedOperation, Formatted, Typed,
+};
 use crate::format::{Fault, Vocabulary};
 use crate::history::Operation;
 use crate::judge::Finding;
@@ -12,7 +15,6 @@ use crate::models::cell::{Cell, CellAction, CellCall, CellValue, Condition, PutI
 use crate::models::key_value::{KeyValue, KeyValueAction, KeyValueCall};
 use crate::shrink::Counterexample;
 use crate::token::Names;
-use crate::{Budget, Verdict, check};
 
 mod because;
 mod lanes;
@@ -204,55 +206,54 @@ pub fn explain<M: Model>(
     formatter: &impl ModelFormatter<M>,
     budget: &Budget,
 ) -> Option<Explanation> {
-    explain_in(None, part, faults, (model, formatter), budget).map(|(explanation, _)| explanation)
+    let typed = Typed::new(part, model);
+    let (part, formatter) =
+        (erased::all(&typed, part.len()), Formatted { typed: &typed, formatter });
+    Some(explain_in(None, &part, faults, (&typed, &formatter), budget)?.0)
 }
 
-/// The history that a part is taken from, and the positions of its key's operations and of the part.
-pub(crate) type Origin<'a, A> = (&'a [Operation<A>], &'a [usize], &'a [usize]);
-
-/// As [`explain`], speaking of the whole history if it is given. Also returns the position in `part`
-/// of the operation that fails.
-pub(crate) fn explain_in<M: Model>(
-    origin: Option<Origin<'_, M::Action>>,
-    part: &[Operation<M::Action>],
+/// As [`explain`]. Given `partition`, the positions of all operations on the key, it speaks of the whole
+/// history. Also returns the position in `part` of the operation that fails.
+pub(crate) fn explain_in(
+    partition: Option<&[usize]>,
+    part: &[ErasedOperation],
     faults: &[Fault],
-    (model, formatter): (&M, &impl ModelFormatter<M>),
+    (model, formatter): (&dyn ErasedModel, &dyn ErasedFormatter),
     budget: &Budget,
 ) -> Option<(Explanation, usize)> {
-    let Verdict::Illegal(illegal) = check(part, model, budget) else { return None };
+    let Checked::Illegal(illegal) = model.check(part, budget) else { return None };
     // Searched once more without narrowing, which can give an unknown operation a return.
-    let position = states_before_failure(part, model, STEPS_FOR_FAILURE)
-        .map_or(illegal.position, |(position, _)| position);
-    let whole = origin.map(|(history, partition, positions)| Whole {
-        operations: partition.iter().map(|at| &history[*at]).collect(),
-        failing: &history[positions[position]],
+    let position = model.first_failure(part, STEPS_FOR_FAILURE).unwrap_or(illegal);
+    let whole = partition.map(|partition| Whole {
+        operations: erased::part(model, partition, u64::MAX),
+        failing: model.operation(part[position].action),
     });
     let prose = Prose { part, failing: &part[position], whole, model, formatter };
-    let (key, failing) = (formatter.key(&illegal.key), prose.name(prose.failing));
+    let (key, failing) = (formatter.key(part[illegal].action), prose.name(prose.failing));
     let summary = match part.len() {
         1 => format!("key {key}: no order allows {failing}"),
         count => format!("key {key}: no order of {count} operations allows {failing}"),
     };
     let label = |operation| abbreviate(&formatter.action(operation), LABEL_WIDTH);
     let picture = draw(part, &part.iter().map(label).collect::<Vec<_>>(), position, faults);
-    Some((Explanation { summary, prose: prose.tell(budget), picture }, position))
+    Some((Explanation { summary, prose: prose.sentences(budget), picture }, position))
 }
 
 /// Lists the operations of a counterexample, one per line.
 #[must_use]
 pub fn list<M: Model>(part: &[Operation<M::Action>], formatter: &impl ModelFormatter<M>) -> String {
-    listing(part, |operation| formatter.action(operation))
-}
-
-fn listing<A>(part: &[Operation<A>], words: impl Fn(&Operation<A>) -> String) -> String {
     let mut text = String::new();
-    for operation @ Operation { index, process, invoked, returned, .. } in part {
-        let returned = returned.map_or("?".to_owned(), |returned| returned.to_string());
-        let words = words(operation);
-        let _ =
-            writeln!(text, "line {index:<6} process {process:<4} {invoked} .. {returned}  {words}");
+    for operation in part {
+        add_line(&mut text, &operation.with_action(formatter.action(operation)));
     }
     text
+}
+
+fn add_line(text: &mut String, operation: &Operation<String>) {
+    let Operation { index, process, invoked, returned, action } = operation;
+    let returned = returned.map_or("?".to_owned(), |returned| returned.to_string());
+    let _ =
+        writeln!(text, "line {index:<6} process {process:<4} {invoked} .. {returned}  {action}");
 }
 
 /// An illegal finding from its key, the positions and descriptions of its operations, which of those
@@ -265,11 +266,15 @@ pub(crate) fn excerpt(
     faults: &[Fault],
 ) -> Finding {
     let labels: Vec<String> = part.iter().map(|it| abbreviate(&it.action, LABEL_WIDTH)).collect();
+    let mut listing = String::new();
+    for operation in part {
+        add_line(&mut listing, operation);
+    }
     Finding::Illegal {
         key,
         first_line: part[failing].index,
         counterexample: Counterexample { positions, cut: u64::MAX },
-        listing: listing(part, |it| it.action.clone()),
+        listing,
         explanation: Explanation { summary, prose, picture: draw(part, &labels, failing, faults) },
     }
 }

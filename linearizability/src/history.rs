@@ -27,6 +27,12 @@ impl<A> Operation<A> {
         Self { process, action, invoked, returned, index: 0 }
     }
 
+    /// The same operation with another action.
+    pub(crate) const fn with_action<B>(&self, action: B) -> Operation<B> {
+        let Self { process, invoked, returned, index, .. } = *self;
+        Operation { process, action, invoked, returned, index }
+    }
+
     /// Whether it surely happened.
     #[must_use]
     pub const fn is_known(&self) -> bool {

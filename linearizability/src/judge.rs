@@ -4,6 +4,7 @@
 use std::time::{Duration, Instant};
 
 use crate::checker::{Budget, Cost, Verdict, check_and_count};
+use crate::erased::{self, Formatted, Typed};
 use crate::explain::{Explanation, ModelFormatter, explain_in, list};
 use crate::format::Document;
 use crate::history::Operation;
@@ -108,11 +109,13 @@ where
             let left = || budget.time.map(|time| time.saturating_sub(start.elapsed()));
             let time = left().map_or(SHRINK_TIME, |left| (left / 2).min(SHRINK_TIME));
             let counterexample = shrink(history, &illegal.partition, model, time);
-            let part = counterexample.operations(history);
+            let typed = Typed::new(history, model);
+            let part = erased::part(&typed, &counterexample.positions, counterexample.cut);
             let limits = Budget { time: left(), ..Budget::unlimited() };
-            let origin = (&history[..], &illegal.partition[..], &counterexample.positions[..]);
+            let (partition, words) =
+                (Some(&illegal.partition[..]), Formatted { typed: &typed, formatter });
             let explained =
-                explain_in(Some(origin), &part, &document.faults, (model, formatter), &limits);
+                explain_in(partition, &part, &document.faults, (&typed, &words), &limits);
             assert!(
                 explained.is_some() || budget.time.is_some(),
                 "shrinking keeps the history illegal"
@@ -124,7 +127,7 @@ where
             };
             let key = formatter.key(&illegal.key);
             let (explanation, listing) = match explained {
-                Some((explanation, _)) => (explanation, list(&part, formatter)),
+                Some((explanation, _)) => (explanation, list(&typed.restore_all(&part), formatter)),
                 None => (Explanation::short(&key, first_line), String::new()),
             };
             Finding::Illegal { key, first_line, counterexample, listing, explanation }

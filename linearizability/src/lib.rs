@@ -45,6 +45,10 @@ mod meter;
 
 mod numbering;
 
+mod sort;
+
+mod erased;
+
 mod register;
 
 mod zone;

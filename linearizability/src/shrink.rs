@@ -17,9 +17,11 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
-use crate::checker::{Budget, Verdict, check};
+use crate::checker::Budget;
+use crate::erased::{Checked, ErasedModel, ErasedOperation, Typed, all, part};
 use crate::history::Operation;
 use crate::model::{Model, Nature};
+use crate::sort;
 
 /// Model steps to confirm that a part is still illegal; a part that needs more is not taken.
 const STEPS_PER_ATTEMPT: u64 = 1 << 20;
@@ -37,7 +39,12 @@ impl Counterexample {
     /// The operations, with what returned after the cut as unknown.
     #[must_use]
     pub fn operations<A: Clone>(&self, history: &[Operation<A>]) -> Vec<Operation<A>> {
-        part(history, &self.positions, self.cut)
+        let copy = |position: &usize| {
+            let mut operation = history[*position].clone();
+            operation.returned = operation.returned.filter(|returned| *returned <= self.cut);
+            operation
+        };
+        self.positions.iter().map(copy).collect()
     }
 }
 
@@ -51,23 +58,40 @@ pub fn shrink<M: Model>(
     model: &M,
     time: Duration,
 ) -> Counterexample {
+    shrink_erased(&Typed::new(history, model), partition, time)
+}
+
+fn shrink_erased(model: &dyn ErasedModel, partition: &[usize], time: Duration) -> Counterexample {
     let limits = Limits { deadline: Instant::now().checked_add(time) };
     let in_time = || limits.left() > Duration::ZERO;
-    let (mut kept, cut) = cut_after_the_failure(history, partition, model, &limits);
-    if let Some(near) = near_the_end(&part(history, &kept, cut), model, &limits) {
+    let (mut kept, cut) = cut_after_the_failure(partition, model, &limits);
+    if let Some(near) = near_the_end(&part(model, &kept, cut), model, &limits) {
         kept = near.into_iter().map(|at| kept[at]).collect();
     }
+    let positions = remove_chunks(kept, &in_time, &|kept, gone| {
+        let rest = rest(&part(model, kept, cut), gone, model, &in_time)?;
+        let rest: Vec<usize> = rest.into_iter().map(|at| kept[at]).collect();
+        (!rest.is_empty() && limits.is_illegal(&part(model, &rest, cut), model)).then_some(rest)
+    });
+    Counterexample { positions, cut }
+}
+
+/// Returns what remains of some positions without a range of them, if that is still illegal.
+type Removal<'a> = &'a dyn Fn(&[usize], Range<usize>) -> Option<Vec<usize>>;
+
+/// Tries to remove ever smaller chunks of `kept`, until no single position can go or the time is up.
+pub(crate) fn remove_chunks(
+    mut kept: Vec<usize>,
+    in_time: &dyn Fn() -> bool,
+    remove: Removal<'_>,
+) -> Vec<usize> {
     let mut chunk = kept.len().div_ceil(2);
     while chunk >= 1 && in_time() {
         let mut shrunk = false;
         let mut end = kept.len();
         while end > 0 && in_time() {
             let start = end.saturating_sub(chunk);
-            let Some(rest) = rest(&part(history, &kept, cut), start..end, model, &in_time) else {
-                break;
-            };
-            let rest: Vec<usize> = rest.into_iter().map(|at| kept[at]).collect();
-            if !rest.is_empty() && limits.is_illegal(&part(history, &rest, cut), model) {
+            if let Some(rest) = remove(&kept, start..end) {
                 kept = rest;
                 shrunk = true;
             }
@@ -79,25 +103,24 @@ pub fn shrink<M: Model>(
             break;
         }
     }
-    Counterexample { positions: kept, cut }
+    kept
 }
 
 /// Cuts at the return that nothing survives.
-fn cut_after_the_failure<M: Model>(
-    history: &[Operation<M::Action>],
+fn cut_after_the_failure(
     partition: &[usize],
-    model: &M,
+    model: &dyn ErasedModel,
     limits: &Limits,
 ) -> (Vec<usize>, u64) {
     let mut kept = partition.to_vec();
-    kept.sort_by_key(|position| history[*position].invoked);
-    let whole = part(history, &kept, u64::MAX);
-    if let Verdict::Illegal(illegal) = check(&whole, model, &Budget::time(limits.left()))
-        && let Some(cut) = whole[illegal.position].returned
+    sort::positions_by(&mut kept, &|at| model.operation(at).invoked);
+    let whole = part(model, &kept, u64::MAX);
+    if let Checked::Illegal(position) = model.check(&whole, &Budget::time(limits.left()))
+        && let Some(cut) = whole[position].returned
     {
         let before: Vec<usize> =
-            kept.iter().copied().filter(|position| history[*position].invoked <= cut).collect();
-        if limits.is_illegal(&part(history, &before, cut), model) {
+            whole.iter().filter(|it| it.invoked <= cut).map(|it| it.action).collect();
+        if limits.is_illegal(&part(model, &before, cut), model) {
             return (before, cut);
         }
     }
@@ -119,17 +142,17 @@ const WITNESSES_MAX: usize = 8;
 /// their legality to, so that what is taken out is not missed. Nothing if that does not suffice soon.
 ///
 /// In a long history this saves most of the work: what contradicts itself is mostly near in time.
-fn near_the_end<M: Model>(
-    part: &[Operation<M::Action>],
-    model: &M,
+fn near_the_end(
+    part: &[ErasedOperation],
+    model: &dyn ErasedModel,
     limits: &Limits,
 ) -> Option<Vec<usize>> {
     let failing = (0..part.len()).max_by_key(|at| part[*at].returned)?;
     let owes = |at: usize, writer: usize| {
         let (dependent, writer) = (&part[at], &part[writer]);
         !dependent.precedes(writer)
-            && model.nature(&writer.action) != Nature::Pure
-            && model.depends(&dependent.action, &writer.action)
+            && model.nature(writer.action) != Nature::Pure
+            && model.depends(dependent.action, writer.action)
     };
     let mut near = BTreeSet::new();
     add_with_sources(failing, part.len(), &owes, &mut near);
@@ -178,16 +201,6 @@ fn add_with_sources(
     near.append(&mut added);
 }
 
-/// Copies of the operations, as they looked at the moment of the cut.
-fn part<A: Clone>(history: &[Operation<A>], positions: &[usize], cut: u64) -> Vec<Operation<A>> {
-    let copy = |position: &usize| {
-        let mut operation = history[*position].clone();
-        operation.returned = operation.returned.filter(|returned| *returned <= cut);
-        operation
-    };
-    positions.iter().map(copy).collect()
-}
-
 /// The positions in `part` that stay when those in `gone` are taken out, and what may owe its
 /// legality to them; if `part` is legal, so is what stays.
 #[must_use]
@@ -196,21 +209,22 @@ pub fn without<M: Model>(
     gone: Range<usize>,
     model: &M,
 ) -> Vec<usize> {
-    rest(part, gone, model, &|| true).unwrap_or_default()
+    let model = Typed::new(part, model);
+    rest(&all(&model, part.len()), gone, &model, &|| true).unwrap_or_default()
 }
 
 /// The same; nothing if there is no time left.
-fn rest<M: Model>(
-    part: &[Operation<M::Action>],
+fn rest(
+    part: &[ErasedOperation],
     gone: Range<usize>,
-    model: &M,
-    in_time: &impl Fn() -> bool,
+    model: &dyn ErasedModel,
+    in_time: &dyn Fn() -> bool,
 ) -> Option<Vec<usize>> {
     let mut rest: Vec<usize> = (0..part.len()).filter(|at| !gone.contains(at)).collect();
     let mut open: Vec<usize> = gone.collect();
     while let Some(position) = open.pop() {
         let writer = &part[position];
-        if model.nature(&writer.action) == Nature::Pure {
+        if model.nature(writer.action) == Nature::Pure {
             continue;
         }
         if !in_time() {
@@ -218,7 +232,7 @@ fn rest<M: Model>(
         }
         rest.retain(|at| {
             let other = &part[*at];
-            let follows = !other.precedes(writer) && model.depends(&other.action, &writer.action);
+            let follows = !other.precedes(writer) && model.depends(other.action, writer.action);
             if follows {
                 open.push(*at);
             }
@@ -239,9 +253,9 @@ impl Limits {
         self.deadline.map_or(Duration::MAX, |at| at.saturating_duration_since(Instant::now()))
     }
 
-    fn is_illegal<M: Model>(&self, part: &[Operation<M::Action>], model: &M) -> bool {
+    fn is_illegal(&self, part: &[ErasedOperation], model: &dyn ErasedModel) -> bool {
         let budget = Budget { time: Some(self.left()), ..Budget::steps(STEPS_PER_ATTEMPT) };
-        matches!(check(part, model, &budget), Verdict::Illegal(_))
+        matches!(model.check(part, &budget), Checked::Illegal(_))
     }
 }
 
@@ -292,8 +306,9 @@ mod tests {
         // Its write is far away, what overwrote it is near.
         history.insert(30_001, get(27, 100 * 15_000 + 5));
         let all: Vec<usize> = (0..history.len()).collect();
-        let near =
-            near_the_end(&history[..=30_001], &Cell, &NO_LIMITS).expect("few operations suffice");
+        let model = Typed::new(&history, &Cell);
+        let near = near_the_end(&part(&model, &all[..=30_001], u64::MAX), &model, &NO_LIMITS)
+            .expect("few operations suffice");
         assert!(near.len() <= 12 && near.contains(&54), "{near:?}");
         let kept = shrink(&history, &all, &Cell, Duration::from_secs(60)).positions;
         assert_eq!(kept.len(), 3, "{kept:?}");
@@ -316,8 +331,9 @@ mod tests {
             let planted = plant(generate(&shape), Violation::StaleRead, seed).expect("a read");
             let history = planted.operations;
             let all: Vec<usize> = (0..history.len()).collect();
-            let (kept, cut) = cut_after_the_failure(&history, &all, &Cell, &NO_LIMITS);
-            let near = near_the_end(&part(&history, &kept, cut), &Cell, &NO_LIMITS);
+            let model = Typed::new(&history, &Cell);
+            let (kept, cut) = cut_after_the_failure(&all, &model, &NO_LIMITS);
+            let near = near_the_end(&part(&model, &kept, cut), &model, &NO_LIMITS);
             assert!(near.is_some_and(|near| near.len() <= NEAR_MAX), "seed {seed}");
             let kept = shrink(&history, &all, &Cell, Duration::from_secs(60)).positions;
             assert!(kept.len() <= 8, "seed {seed}: {kept:?}");

@@ -1,8 +1,7 @@
 //! What comes first in every order that explains a few operations, although real time does not say
 //! so: found by trying all orders.
 
-use crate::history::Operation;
-use crate::model::Model;
+use crate::erased::{ErasedModel, ErasedOperation, INITIAL};
 
 /// Places looked at; with more the question stays open.
 const PLACES_MAX: u32 = 1_000;
@@ -11,9 +10,9 @@ const PLACES_MAX: u32 = 1_000;
 const OPERATIONS_MAX: usize = 32;
 
 /// The search through the orders of `part` without one operation.
-struct Orders<'a, M: Model> {
-    part: Vec<&'a Operation<M::Action>>,
-    model: &'a M,
+struct Orders<'a> {
+    part: Vec<&'a ErasedOperation>,
+    model: &'a dyn ErasedModel,
     first: usize,
     second: usize,
     places: u32,
@@ -21,12 +20,12 @@ struct Orders<'a, M: Model> {
 
 /// Whether `first` takes effect before `second` in every legal order of `part` without `reader`;
 /// false if there are too many orders to tell.
-pub(super) fn always_before<M: Model>(
-    part: &[Operation<M::Action>],
-    first: &Operation<M::Action>,
-    second: &Operation<M::Action>,
-    reader: &Operation<M::Action>,
-    model: &M,
+pub(super) fn always_before(
+    part: &[ErasedOperation],
+    first: &ErasedOperation,
+    second: &ErasedOperation,
+    reader: &ErasedOperation,
+    model: &dyn ErasedModel,
 ) -> bool {
     if part.len() > OPERATIONS_MAX {
         return false;
@@ -36,13 +35,13 @@ pub(super) fn always_before<M: Model>(
     let (Some(first), Some(second)) = (place(first), place(second)) else { return false };
     let mut orders = Orders { part, model, first, second, places: 0 };
     let mut taken = vec![false; orders.part.len()];
-    let otherwise = orders.some_order_without_first(&mut taken, &model.initial());
+    let otherwise = orders.some_order_without_first(&mut taken, INITIAL);
     !otherwise && orders.places <= PLACES_MAX
 }
 
-impl<M: Model> Orders<'_, M> {
+impl Orders<'_> {
     /// Whether a legal order goes on from here in which `second` comes and `first` has not.
-    fn some_order_without_first(&mut self, taken: &mut [bool], state: &M::State) -> bool {
+    fn some_order_without_first(&mut self, taken: &mut [bool], state: u32) -> bool {
         self.places += 1;
         if self.places > PLACES_MAX {
             return true;
@@ -57,9 +56,9 @@ impl<M: Model> Orders<'_, M> {
             if taken[at] || too_early || (at == self.first && !taken[self.second]) {
                 continue;
             }
-            if let Some(after) = self.model.step(state, &self.part[at].action) {
+            if let Some(after) = self.model.step(state, self.part[at].action) {
                 taken[at] = true;
-                let found = self.some_order_without_first(taken, &after);
+                let found = self.some_order_without_first(taken, after);
                 taken[at] = false;
                 if found {
                     return true;

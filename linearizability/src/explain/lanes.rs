@@ -24,6 +24,19 @@ pub(crate) fn draw<A>(
     failing: usize,
     faults: &[Fault],
 ) -> String {
+    let mut intervals = Vec::with_capacity(operations.len());
+    for operation in operations {
+        intervals.push(operation.with_action(()));
+    }
+    draw_intervals(&intervals, labels, failing, faults)
+}
+
+fn draw_intervals(
+    operations: &[Operation<()>],
+    labels: &[String],
+    failing: usize,
+    faults: &[Fault],
+) -> String {
     let columns = columns(operations, labels);
     let width = columns.values().copied().max().unwrap_or(0) + 1;
     let mut picture = String::new();
@@ -52,7 +65,7 @@ pub(crate) fn draw<A>(
 
 /// The column of each moment: at equal times invocations stand left of returns, since closed
 /// intervals overlap there. Every bar gets room for its label.
-fn columns<A>(operations: &[Operation<A>], labels: &[String]) -> BTreeMap<(u64, bool), usize> {
+fn columns(operations: &[Operation<()>], labels: &[String]) -> BTreeMap<(u64, bool), usize> {
     let mut moments: Vec<(u64, bool)> = Vec::new();
     for operation in operations {
         moments.push((operation.invoked, false));
@@ -82,7 +95,7 @@ fn columns<A>(operations: &[Operation<A>], labels: &[String]) -> BTreeMap<(u64, 
 }
 
 /// The operations of each lane, in time; a process with two operations at once gets two lanes.
-fn lanes<A>(operations: &[Operation<A>]) -> Vec<(u64, Vec<usize>)> {
+fn lanes(operations: &[Operation<()>]) -> Vec<(u64, Vec<usize>)> {
     let mut order: Vec<usize> = (0..operations.len()).collect();
     order.sort_by_key(|at| (operations[*at].process, operations[*at].invoked));
     let mut lanes: Vec<(u64, Vec<usize>)> = Vec::new();
@@ -100,8 +113,8 @@ fn lanes<A>(operations: &[Operation<A>]) -> Vec<(u64, Vec<usize>)> {
     lanes
 }
 
-fn draw_faults<A>(
-    operations: &[Operation<A>],
+fn draw_faults(
+    operations: &[Operation<()>],
     columns: &BTreeMap<(u64, bool), usize>,
     width: usize,
     faults: &[Fault],

@@ -3,10 +3,9 @@
 use std::time::Duration;
 
 use super::states::{self, Possible};
-use super::{ModelFormatter, abbreviate, because, enumerate};
-use crate::checker::{Budget, Verdict, check};
-use crate::history::Operation;
-use crate::model::Model;
+use super::{abbreviate, because, enumerate};
+use crate::checker::Budget;
+use crate::erased::{Checked, ErasedFormatter, ErasedModel, ErasedOperation, INITIAL};
 
 /// What finding the possible states may cost: steps for each search, time for all, and operations.
 const STEPS_FOR_STATES: u64 = 1 << 20;
@@ -17,31 +16,31 @@ const OPERATIONS_FOR_STATES: usize = 50_000;
 const STATE_WIDTH: usize = 200;
 
 /// All operations of the failing key, and the failing one among them.
-pub(crate) struct Whole<'a, A> {
-    pub(crate) operations: Vec<&'a Operation<A>>,
-    pub(crate) failing: &'a Operation<A>,
+pub(super) struct Whole {
+    pub(super) operations: Vec<ErasedOperation>,
+    pub(super) failing: ErasedOperation,
 }
 
-pub(super) struct Prose<'a, M: Model, S> {
-    pub(super) part: &'a [Operation<M::Action>],
-    pub(super) failing: &'a Operation<M::Action>,
-    pub(super) whole: Option<Whole<'a, M::Action>>,
-    pub(super) model: &'a M,
-    pub(super) formatter: &'a S,
+pub(super) struct Prose<'a> {
+    pub(super) part: &'a [ErasedOperation],
+    pub(super) failing: &'a ErasedOperation,
+    pub(super) whole: Option<Whole>,
+    pub(super) model: &'a dyn ErasedModel,
+    pub(super) formatter: &'a dyn ErasedFormatter,
 }
 
-impl<'a, M: Model, S: ModelFormatter<M>> Prose<'a, M, S> {
-    pub(super) fn name(&self, it: &Operation<M::Action>) -> String {
+impl<'a> Prose<'a> {
+    pub(super) fn name(&self, it: &ErasedOperation) -> String {
         format!("{} by process {} (line {})", self.formatter.action(it), it.process, it.index)
     }
 
-    fn others(&self) -> impl Iterator<Item = &'a Operation<M::Action>> + Clone + use<'a, M, S> {
+    fn others(&self) -> impl Iterator<Item = &'a ErasedOperation> + Clone + use<'a> {
         let failing = self.failing;
         self.part.iter().filter(move |it| !std::ptr::eq(*it, failing))
     }
 
     /// All sentences, one on each line.
-    pub(super) fn tell(&self, budget: &Budget) -> String {
+    pub(super) fn sentences(&self, budget: &Budget) -> String {
         let (name, invoked) = (self.name(self.failing), self.failing.invoked);
         let returned = self.failing.returned.unwrap_or(invoked);
         let mut sentences = vec![format!("{name} ran from {invoked} to {returned}.")];
@@ -60,23 +59,24 @@ impl<'a, M: Model, S: ModelFormatter<M>> Prose<'a, M, S> {
         let budget = Budget { time: Some(time), ..Budget::steps(STEPS_FOR_STATES) };
         let in_whole = (self.whole.as_ref())
             .filter(|whole| whole.operations.len() <= OPERATIONS_FOR_STATES)
-            .and_then(|whole| states::during(&whole.operations, whole.failing, self.model, &budget))
+            .and_then(|whole| {
+                states::during(&whole.operations, &whole.failing, self.model, &budget)
+            })
             .map(|possible| ("By the whole history up to its return", possible));
         let in_part = || {
-            let part: Vec<_> = self.part.iter().collect();
-            let possible = states::during(&part, self.failing, self.model, &budget)?;
+            let possible = states::during(self.part, self.failing, self.model, &budget)?;
             Some(("By this excerpt alone", possible))
         };
         let Some((scope, Possible { states, is_complete })) = in_whole.or_else(in_part) else {
             return;
         };
-        let words = |states: &mut dyn Iterator<Item = &M::State>| {
+        let words = |states: &mut dyn Iterator<Item = &u32>| {
             let mut words: Vec<_> =
-                states.map(|it| abbreviate(&self.formatter.state(it), STATE_WIDTH)).collect();
+                states.map(|it| abbreviate(&self.formatter.state(*it), STATE_WIDTH)).collect();
             words.sort_by(|one, other| (one.len(), one).cmp(&(other.len(), other)));
             words
         };
-        let key = self.formatter.key(&self.model.key(&self.failing.action));
+        let key = self.formatter.key(self.failing.action);
         let all = words(&mut states.iter());
         let held = if is_complete {
             format!("only {}", enumerate(all, "or"))
@@ -84,8 +84,7 @@ impl<'a, M: Model, S: ModelFormatter<M>> Prose<'a, M, S> {
             format!("{} and others", all.join(", "))
         };
         sentences.push(format!("{scope}, key {key} can have held {held} during that time."));
-        let is_accepted =
-            |state: &&M::State| self.model.step(state, &self.failing.action).is_some();
+        let is_accepted = |state: &&u32| self.model.step(**state, self.failing.action).is_some();
         let accepted = words(&mut states.iter().filter(is_accepted));
         if !accepted.is_empty() {
             let accepted = enumerate(accepted, "or");
@@ -96,13 +95,12 @@ impl<'a, M: Model, S: ModelFormatter<M>> Prose<'a, M, S> {
     }
 
     /// Where what the failing operation saw can come from, and what overwrote it. Returns the latter.
-    fn sources(&self, sentences: &mut Vec<String>) -> Vec<&'a Operation<M::Action>> {
+    fn sources(&self, sentences: &mut Vec<String>) -> Vec<&'a ErasedOperation> {
         let Self { failing, formatter, model, .. } = *self;
-        let is_source =
-            |it: &Operation<M::Action>| formatter.is_source(&failing.action, &it.action);
+        let is_source = |it: &ErasedOperation| formatter.is_source(failing.action, it.action);
         let sources: Vec<_> =
             self.others().filter(|it| is_source(it) && !failing.precedes(it)).collect();
-        let Some(value) = formatter.needed(&failing.action) else {
+        let Some(value) = formatter.needed(failing.action) else {
             if !sources.is_empty() {
                 let names = enumerate(sources.iter().map(|it| self.name(it)), "or");
                 sentences.push(format!("What it saw can come from {names}."));
@@ -110,9 +108,9 @@ impl<'a, M: Model, S: ModelFormatter<M>> Prose<'a, M, S> {
             return Vec::new();
         };
         let overwrites = self.others().filter(|it| {
-            formatter.written(&it.action).is_some() && !is_source(it) && it.precedes(failing)
+            formatter.written(it.action).is_some() && !is_source(it) && it.precedes(failing)
         });
-        let is_initial = model.step(&model.initial(), &failing.action).is_some();
+        let is_initial = model.step(INITIAL, failing.action).is_some();
         let mut origins: Vec<String> = sources.iter().map(|it| self.name(it)).collect();
         origins.extend(is_initial.then(|| "the initial state".to_owned()));
         if origins.is_empty() {
@@ -125,16 +123,16 @@ impl<'a, M: Model, S: ModelFormatter<M>> Prose<'a, M, S> {
         // Each origin goes with the first operation that is known to come after it.
         let rest: Vec<_> = self.others().cloned().collect();
         let has_order =
-            matches!(check(&rest, model, &Budget::steps(STEPS_FOR_STATES)), Verdict::Legal(_));
+            matches!(model.check(&rest, &Budget::steps(STEPS_FOR_STATES)), Checked::Legal(_));
         let (mut left, mut initial_left, mut mentioned) = (sources, is_initial, Vec::new());
         for other in overwrites.clone() {
-            let lines = |sources: Vec<&Operation<M::Action>>| {
+            let lines = |sources: Vec<&ErasedOperation>| {
                 let plural = if sources.len() > 1 { "s" } else { "" };
                 let lines = enumerate(sources.iter().map(|it| it.index.to_string()), "and");
                 (!sources.is_empty()).then(|| format!("the write{plural} of line{plural} {lines}"))
             };
             let in_time = lines(left.extract_if(.., |it| it.precedes(other)).collect());
-            let is_before = |it: &mut &Operation<M::Action>| {
+            let is_before = |it: &mut &ErasedOperation| {
                 // Trying orders is the last resort.
                 has_order
                     && !other.precedes(it)
@@ -177,9 +175,8 @@ impl<'a, M: Model, S: ModelFormatter<M>> Prose<'a, M, S> {
         let Some(Whole { operations, failing }) = &self.whole else {
             return format!("Nothing in this excerpt had begun to write {value} by then.");
         };
-        let others = || operations.iter().filter(|it| !std::ptr::eq(**it, *failing));
-        if let Some(later) =
-            others().find(|it| self.formatter.is_source(&failing.action, &it.action))
+        let others = || operations.iter().filter(|it| it.action != failing.action);
+        if let Some(later) = others().find(|it| self.formatter.is_source(failing.action, it.action))
         {
             return format!(
                 "{value} is first written by {}, which was invoked only at {}.",
@@ -188,14 +185,14 @@ impl<'a, M: Model, S: ModelFormatter<M>> Prose<'a, M, S> {
             );
         }
         let bare = |text: &str| text.trim_matches(['"', ':', '#']).to_owned();
-        let mut written = others().filter_map(|it| self.formatter.written(&it.action));
+        let mut written = others().filter_map(|it| self.formatter.written(it.action));
         let alike = written.find(|it| bare(it) == bare(value));
         let alike = alike.map(|it| format!(" ({it} was)")).unwrap_or_default();
         format!("{value} was never written{alike}; operations that failed do not count.")
     }
 
     /// How the other operations stand to the failing one in time.
-    fn order(&self, mentioned: &[&Operation<M::Action>], sentences: &mut Vec<String>) {
+    fn order(&self, mentioned: &[&ErasedOperation], sentences: &mut Vec<String>) {
         let failing = self.failing;
         for other in self
             .others()

@@ -8,6 +8,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
 use crate::checker::{Budget, Verdict, check_by_search, since};
+use crate::erased::{ErasedModel, ErasedOperation, INITIAL};
 use crate::history::Operation;
 use crate::model::{Access, Model, Nature};
 
@@ -15,64 +16,66 @@ use crate::model::{Access, Model, Nature};
 const LISTED_MAX: usize = 6;
 
 /// States, and whether there are no others.
-pub(super) struct Possible<S> {
-    pub(super) states: Vec<S>,
+pub(super) struct Possible {
+    pub(super) states: Vec<u32>,
     pub(super) is_complete: bool,
 }
 
 /// A model in which the action `None` is the probe.
-struct Probed<'a, M: Model> {
-    model: &'a M,
-    found: Mutex<Vec<M::State>>,
+struct Probed<'a> {
+    model: &'a dyn ErasedModel,
+    found: Mutex<Vec<u32>>,
 }
 
-impl<M: Model> Probed<'_, M> {
-    fn found(&self) -> MutexGuard<'_, Vec<M::State>> {
+impl Probed<'_> {
+    fn found(&self) -> MutexGuard<'_, Vec<u32>> {
         self.found.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl<M: Model> Model for Probed<'_, M> {
-    type Action = Option<M::Action>;
-    type State = M::State;
+impl Model for Probed<'_> {
+    type Action = Option<usize>;
+    type State = u32;
     type Key = ();
 
     fn key(&self, _: &Self::Action) {}
 
-    fn initial(&self) -> M::State {
-        self.model.initial()
+    fn initial(&self) -> u32 {
+        INITIAL
     }
 
-    fn step(&self, state: &M::State, action: &Self::Action) -> Option<M::State> {
+    fn step(&self, state: &u32, action: &Self::Action) -> Option<u32> {
         match action {
-            Some(action) => self.model.step(state, action),
-            None => (!self.found().contains(state)).then(|| state.clone()),
+            Some(action) => self.model.step(*state, *action),
+            None => (!self.found().contains(state)).then_some(*state),
         }
     }
 
     fn nature(&self, action: &Self::Action) -> Nature {
-        action.as_ref().map_or(Nature::Pure, |action| self.model.nature(action))
+        action.map_or(Nature::Pure, |action| self.model.nature(action))
     }
 
     fn access(&self, action: &Self::Action) -> Access {
-        action.as_ref().map_or(Access::Other, |action| self.model.access(action))
+        action.map_or(Access::Other, |action| self.model.access(action))
     }
 }
 
 /// What the key of `operations` can have held while `failing`, one of them, ran. `None` if the budget
 /// is too small, or if the others have no order by themselves.
-pub(super) fn during<M: Model>(
-    operations: &[&Operation<M::Action>],
-    failing: &Operation<M::Action>,
-    model: &M,
+pub(super) fn during(
+    operations: &[ErasedOperation],
+    failing: &ErasedOperation,
+    model: &dyn ErasedModel,
     budget: &Budget,
-) -> Option<Possible<M::State>> {
+) -> Option<Possible> {
     let (start, end) = (Instant::now(), failing.returned?);
     let probe = Operation::new(failing.process, None, failing.invoked, Some(end));
-    let cut = operations.iter().filter(|it| it.invoked <= end).map(|it| {
-        let returned = it.returned.filter(|at| *at <= end && !std::ptr::eq(*it, failing));
-        Operation::new(it.process, Some(it.action.clone()), it.invoked, returned)
-    });
+    let mut cut: Vec<_> = operations.iter().filter(|it| it.invoked <= end).cloned().collect();
+    for it in &mut cut {
+        it.returned = it.returned.filter(|at| *at <= end && it.action != failing.action);
+    }
+    model.unify(&mut cut);
+    let cut = cut.iter().map(|it| it.with_action(Some(it.action)));
     let probed = Probed { model, found: Mutex::new(Vec::new()) };
     let matters = |it: &Operation<_>| it.is_known() || probed.nature(&it.action) != Nature::Pure;
     let history: Vec<_> = cut.filter(matters).chain([probe]).collect();
@@ -85,8 +88,8 @@ pub(super) fn during<M: Model>(
         if probed.found().len() == LISTED_MAX {
             break false;
         }
-        let mut before = order.iter().map_while(|at| history[*at].action.as_ref());
-        let state = before.try_fold(model.initial(), |state, action| model.step(&state, action))?;
+        let mut before = order.iter().map_while(|at| history[*at].action);
+        let state = before.try_fold(INITIAL, |state, action| model.step(state, action))?;
         probed.found().push(state);
     };
     let states = std::mem::take(&mut *probed.found());

@@ -17,18 +17,22 @@
 //! come in the order of their invocation; one of unknown outcome may take effect at any time after
 //! those before it, also after later ones of its process, or never.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashSet};
+use std::ops::Range;
 use std::rc::Rc;
 use std::time::Instant;
 
 use crate::checker::{self, Budget, Cost, since};
+use crate::erased::{self, ErasedModel, Typed};
 use crate::explain::{Explanation, ModelFormatter, draw, list};
 use crate::format::Document;
 use crate::history::Operation;
 use crate::judge::{Finding, Judgement};
 use crate::model::{Model, Nature};
 use crate::replay::{Perform, opening, replay_by_process_on};
-use crate::shrink::Counterexample;
+use crate::shrink::{Counterexample, remove_chunks};
+use crate::sort;
 
 /// What became known.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -105,7 +109,7 @@ where
 impl<'a, M: Model> Search<'a, M> {
     fn new(history: &'a [Operation<M::Action>], model: &'a M) -> Self {
         let mut order: Vec<usize> = (0..history.len()).collect();
-        order.sort_by_key(|at| history[*at].invoked);
+        sort::positions_by(&mut order, &|at| history[at].invoked);
         let mut numbers: BTreeMap<u64, usize> = BTreeMap::new();
         let mut search = Self { history, model, processes: Vec::new(), unknown: Vec::new() };
         for at in order {
@@ -228,12 +232,13 @@ impl<'a, M: Model> Search<'a, M> {
 
     /// Adds what can come next; what was invoked first is looked at first.
     fn expand(&self, place: &Place<M>, open: &mut Vec<Place<M>>) {
-        let mut next: Vec<(bool, u64, Place<M>)> = Vec::new();
+        let (mut next, mut order) = (Vec::new(), Vec::new());
         for (process, operations) in self.processes.iter().enumerate() {
             let Some(at) = operations.get(place.done[process] as usize).copied() else { continue };
             if let Some(states) = self.step(&place.states, at) {
                 let after = Self::after(place, process, at, states);
-                next.push((true, self.history[at].invoked, after));
+                order.push((true, Reverse(self.history[at].invoked), next.len()));
+                next.push(Some(after));
             }
         }
         for (number, (at, process, before)) in self.unknown.iter().copied().enumerate() {
@@ -248,11 +253,14 @@ impl<'a, M: Model> Search<'a, M> {
             happened[word] |= bit;
             let path = Some(Rc::new(Step { operation: at, before: place.path.clone() }));
             let after = Place { done: place.done.clone(), happened: happened.into(), states, path };
-            next.push((false, self.history[at].invoked, after));
+            order.push((false, Reverse(self.history[at].invoked), next.len()));
+            next.push(Some(after));
         }
         // The last one is popped first: known ones before unknown ones, early ones before late.
-        next.sort_by_key(|(known, invoked, _)| (*known, std::cmp::Reverse(*invoked)));
-        open.extend(next.into_iter().map(|(_, _, place)| place));
+        order.sort_unstable();
+        for (.., number) in order {
+            open.extend(next[number].take());
+        }
     }
 }
 
@@ -289,49 +297,25 @@ fn shrink<M: Model>(
     deadline: Option<Instant>,
 ) -> Vec<usize> {
     let in_time = || deadline.is_none_or(|deadline| Instant::now() < deadline);
-    let mut kept: Vec<usize> = (0..history.len()).collect();
-    let mut chunk = kept.len().div_ceil(2);
-    while chunk >= 1 && in_time() {
-        let mut shrunk = false;
-        let mut end = kept.len();
-        while end > 0 && in_time() {
-            let start = end.saturating_sub(chunk);
-            let rest = without(history, &kept, start..end, model);
-            let part: Vec<_> = rest.iter().map(|at| history[*at].clone()).collect();
-            let budget = Budget::steps(STEPS_PER_ATTEMPT);
-            let verdict = Search::new(&part, model).run(&budget);
-            if !rest.is_empty() && matches!(verdict, Verdict::Illegal(_)) {
-                kept = rest;
-                shrunk = true;
-            }
-            end = start.min(kept.len());
-        }
-        if chunk > 1 {
-            chunk = (chunk / 2).min(kept.len()).max(1);
-        } else if !shrunk {
-            break;
-        }
-    }
-    kept
+    let typed = Typed::new(history, model);
+    remove_chunks((0..history.len()).collect(), &in_time, &|kept, gone| {
+        let rest = without(kept, gone, &typed);
+        let part = typed.restore_all(&erased::part(&typed, &rest, u64::MAX));
+        let verdict = Search::new(&part, model).run(&Budget::steps(STEPS_PER_ATTEMPT));
+        (!rest.is_empty() && matches!(verdict, Verdict::Illegal(_))).then_some(rest)
+    })
 }
 
-fn without<M: Model>(
-    history: &[Operation<M::Action>],
-    kept: &[usize],
-    gone: std::ops::Range<usize>,
-    model: &M,
-) -> Vec<usize> {
+fn without(kept: &[usize], gone: Range<usize>, model: &dyn ErasedModel) -> Vec<usize> {
     let mut open: Vec<usize> = kept[gone.clone()].to_vec();
     let mut rest: Vec<usize> = kept.to_vec();
     rest.drain(gone);
     while let Some(writer) = open.pop() {
-        let writer = &history[writer].action;
         if model.nature(writer) == Nature::Pure {
             continue;
         }
         rest.retain(|at| {
-            let other = &history[*at].action;
-            let follows = model.key(other) == model.key(writer) && model.depends(other, writer);
+            let follows = model.has_same_key(*at, writer) && model.depends(*at, writer);
             if follows {
                 open.push(*at);
             }

@@ -1,13 +1,13 @@
 //! The linearizations that a page draws: the whole one of a legal history; of an illegal one how far
 //! one can get in the whole history, and how far in the counterexample.
 
-use std::collections::BTreeMap;
-
-use crate::checker::{Budget, Verdict, check};
+use crate::checker::Budget;
+use crate::erased::{self, Checked, ErasedModel, ErasedOperation, INITIAL, Typed};
 use crate::explain::ModelFormatter;
 use crate::history::Operation;
 use crate::judge::{Finding, Judgement};
 use crate::model::{Model, Nature};
+use crate::numbering::Numbering;
 
 /// Operations in the order in which they can have taken effect.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -42,7 +42,7 @@ impl Order {
             Finding::Undecided { .. } => None,
             Finding::Legal(order) => Some(named("linearization".to_owned(), order)),
             Finding::Illegal { first_line, .. } => {
-                let order = before(*first_line, history, model)?;
+                let order = before(*first_line, history.len(), &Typed::new(history, model))?;
                 Some(named(format!("the history up to line {first_line}"), &order))
             }
         }
@@ -57,10 +57,9 @@ impl Order {
     ) -> Vec<Self> {
         let mut orders = Vec::from_iter(Self::longest(judgement, history, model, formatter));
         if let Finding::Illegal { counterexample, .. } = &judgement.finding {
-            let part = counterexample.operations(history);
-            for (number, order) in (1..).zip(partial(&part, model)) {
-                let order: Vec<usize> =
-                    order.into_iter().map(|at| counterexample.positions[at]).collect();
+            let typed = Typed::new(history, model);
+            let part = erased::part(&typed, &counterexample.positions, counterexample.cut);
+            for (number, order) in (1..).zip(partial(&part, &typed)) {
                 let name = format!("the counterexample alone, attempt {number}");
                 orders.push(Self { name, steps: states(&order, history, model, formatter) });
             }
@@ -76,52 +75,44 @@ fn states<M: Model>(
     model: &M,
     formatter: &impl ModelFormatter<M>,
 ) -> Vec<(usize, String)> {
-    let mut states: BTreeMap<M::Key, M::State> = BTreeMap::new();
+    let (mut keys, mut states) = (Numbering::with_room(0), Vec::new());
     let mut steps = Vec::with_capacity(order.len());
     for at in order.iter().copied() {
         let action = &history[at].action;
-        let key = model.key(action);
-        let state = states.remove(&key).unwrap_or_else(|| model.initial());
-        let Some(after) = model.step(&state, action) else { break };
+        let key = keys.number(model.key(action)) as usize;
+        if key == states.len() {
+            states.push(model.initial());
+        }
+        let Some(after) = model.step(&states[key], action) else { break };
         steps.push((at, formatter.state(&after)));
-        states.insert(key, after);
+        states[key] = after;
     }
     steps
 }
 
 /// An order of the failing operation's key up to just before its return.
-fn before<M: Model>(
-    first_line: usize,
-    history: &[Operation<M::Action>],
-    model: &M,
-) -> Option<Vec<usize>> {
-    let failing = history.iter().find(|it| it.index == first_line && it.is_known())?;
-    let (key, end) = (model.key(&failing.action), failing.returned?);
-    let positions: Vec<usize> = (0..history.len())
-        .filter(|at| model.key(&history[*at].action) == key && history[*at].invoked <= end)
+fn before(first_line: usize, count: usize, model: &dyn ErasedModel) -> Option<Vec<usize>> {
+    let history = || (0..count).map(|at| model.operation(at));
+    let failing = history().find(|it| it.index == first_line && it.is_known())?;
+    let end = failing.returned?;
+    let part: Vec<_> = history()
+        .filter(|it| it.invoked <= end && model.has_same_key(it.action, failing.action))
+        .map(|it| Operation { returned: it.returned.filter(|returned| *returned < end), ..it })
         .collect();
-    let cut = |at: &usize| {
-        let mut operation = history[*at].clone();
-        operation.returned = operation.returned.filter(|returned| *returned < end);
-        operation
-    };
-    let part: Vec<_> = positions.iter().map(cut).collect();
-    match check(&part, model, &Budget::steps(STEPS_MAX)) {
-        Verdict::Legal(legal) => Some(legal.order.into_iter().map(|at| positions[at]).collect()),
-        Verdict::Illegal(_) | Verdict::Undecided(_) => None,
-    }
+    let Checked::Legal(order) = model.check(&part, &Budget::steps(STEPS_MAX)) else { return None };
+    Some(order.into_iter().map(|at| part[at].action).collect())
 }
 
-/// Orders of a few operations that cannot be continued, the longest first.
-fn partial<M: Model>(part: &[Operation<M::Action>], model: &M) -> Vec<Vec<usize>> {
-    struct Walk<'a, M: Model> {
-        part: &'a [Operation<M::Action>],
-        model: &'a M,
+/// Orders of a few operations that cannot be continued, the longest first. Positions are those in the history.
+fn partial(part: &[ErasedOperation], model: &dyn ErasedModel) -> Vec<Vec<usize>> {
+    struct Walk<'a> {
+        part: &'a [ErasedOperation],
+        model: &'a dyn ErasedModel,
         found: Vec<Vec<usize>>,
         places: usize,
     }
-    impl<M: Model> Walk<'_, M> {
-        fn go(&mut self, order: &mut Vec<usize>, state: &M::State) {
+    impl Walk<'_> {
+        fn go(&mut self, order: &mut Vec<usize>, state: u32) {
             self.places += 1;
             if self.places > PLACES_MAX {
                 return;
@@ -130,31 +121,30 @@ fn partial<M: Model>(part: &[Operation<M::Action>], model: &M) -> Vec<Vec<usize>
             for at in 0..self.part.len() {
                 let operation = &self.part[at];
                 let useless =
-                    !operation.is_known() && self.model.nature(&operation.action) == Nature::Pure;
+                    !operation.is_known() && self.model.nature(operation.action) == Nature::Pure;
                 let too_early = (0..self.part.len())
                     .any(|other| !order.contains(&other) && self.part[other].precedes(operation));
                 if order.contains(&at) || useless || too_early {
                     continue;
                 }
-                if let Some(after) = self.model.step(state, &operation.action) {
+                if let Some(after) = self.model.step(state, operation.action) {
                     stuck = false;
                     order.push(at);
-                    self.go(order, &after);
+                    self.go(order, after);
                     order.pop();
                 }
             }
             if stuck {
-                self.found.push(order.clone());
+                self.found.push(order.iter().map(|at| self.part[*at].action).collect());
             }
         }
     }
-    let one_key =
-        part.windows(2).all(|pair| model.key(&pair[0].action) == model.key(&pair[1].action));
+    let one_key = part.windows(2).all(|pair| model.has_same_key(pair[0].action, pair[1].action));
     if part.len() > 64 || !one_key {
         return Vec::new();
     }
     let mut walk = Walk { part, model, found: Vec::new(), places: 0 };
-    walk.go(&mut Vec::new(), &model.initial());
+    walk.go(&mut Vec::new(), INITIAL);
     let mut found = walk.found;
     found.sort_by_key(|order| std::cmp::Reverse(order.len()));
     found.truncate(ORDERS_MAX);

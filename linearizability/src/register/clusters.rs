@@ -33,10 +33,14 @@ pub(crate) fn linearize<M: Model>(
     memory: Share<'_>,
 ) -> Option<(Vec<Placed>, u64)> {
     let deletes = |it: &Operation<M::Action>| model.access(&it.action) == Access::Write(None);
-    if !operations.iter().any(deletes) || concurrency(operations) < CONCURRENCY_MIN {
+    if !operations.iter().any(deletes) {
         return None;
     }
-    let (merged, members) = merge(operations, model)?;
+    let operation = |at: usize| operations[at].with_action(model.access(&operations[at].action));
+    if concurrency(operations.len(), &operation) < CONCURRENCY_MIN {
+        return None;
+    }
+    let (merged, members) = merge(operations.len(), &operation)?;
     let steps = limits.steps.min(STEPS_PER_OPERATION * operations.len() as u64);
     let limits = Limits { steps, ..*limits };
     let (Outcome::Legal(order), steps) = search(&merged, &Cell, Rules::ALL, &limits, memory) else {
@@ -59,9 +63,12 @@ pub(crate) fn linearize<M: Model>(
     is_whole.then_some((placed, steps))
 }
 
+/// Returns the operation at a position, as an access to a register.
+type Accesses<'a> = &'a dyn Fn(usize) -> Operation<Access>;
+
 /// The most operations of known outcome that are pending at once.
-fn concurrency<A>(operations: &[Operation<A>]) -> usize {
-    let intervals = operations.iter().filter_map(|it| Some((it.invoked, it.returned?)));
+fn concurrency(count: usize, operation: Accesses<'_>) -> usize {
+    let intervals = (0..count).map(operation).filter_map(|it| Some((it.invoked, it.returned?)));
     let (mut invoked, mut returned): (Vec<u64>, Vec<u64>) = intervals.unzip();
     invoked.sort_unstable();
     returned.sort_unstable();
@@ -77,11 +84,11 @@ type Merged = (Vec<Operation<CellAction>>, Vec<Vec<usize>>);
 type Users = (Vec<usize>, Option<(usize, Token)>);
 
 /// `None` if an operation fits no cluster.
-fn merge<M: Model>(operations: &[Operation<M::Action>], model: &M) -> Option<Merged> {
+fn merge(count: usize, operation: Accesses<'_>) -> Option<Merged> {
     let mut users: FxHashMap<Token, Users> = FxHashMap::default();
     let mut heads = Vec::new();
-    for (at, operation) in operations.iter().enumerate() {
-        match model.access(&operation.action) {
+    for (at, operation) in (0..count).map(operation).enumerate() {
+        match operation.action {
             Access::Read(Some(_)) | Access::Swap { from: Some(_), .. } if !operation.is_known() => {
             }
             Access::Read(Some(value)) => users.entry(value).or_default().0.push(at),
@@ -111,12 +118,12 @@ fn merge<M: Model>(operations: &[Operation<M::Action>], model: &M) -> Option<Mer
         let writes = value.is_some();
         let mut cluster = vec![head];
         while let Some((mut reads, swap)) = value.and_then(|value| users.remove(&value)) {
-            reads.sort_by_key(|at| operations[*at].invoked);
+            reads.sort_by_key(|at| operation(*at).invoked);
             cluster.extend(reads.into_iter().chain(swap.map(|(at, _)| at)));
             value = swap.map(|(_, to)| to);
         }
-        let invoked = cluster.iter().map(|at| operations[*at].invoked).max()?;
-        let returned = cluster.iter().filter_map(|at| operations[*at].returned).min();
+        let invoked = cluster.iter().map(|at| operation(*at).invoked).max()?;
+        let returned = cluster.iter().filter_map(|at| operation(*at).returned).min();
         let lasts_from = returned.filter(|returned| *returned < invoked);
         let own = Token::from(i64::try_from(head).ok()?);
         let value = if lasts_from.is_some() { own } else { Token::Unobserved };

@@ -4,6 +4,7 @@
 
 use crate::history::Operation;
 use crate::model::{Model, Nature};
+use crate::sort;
 
 /// Longer histories are not tried.
 pub(crate) const OPERATIONS_MAX: usize = 12;
@@ -50,7 +51,7 @@ pub(crate) fn legal_order<M: Model>(
         keys += 1;
     }
     if keys > 1 {
-        order.sort_by_key(|(point, _)| *point);
+        sort::by_first(&mut order);
     }
     Some(order.into_iter().map(|(_, at)| at).collect())
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::model::Model;
+use crate::sort;
 
 use super::{Decided, Finding, KeyState, NONE};
 
@@ -18,7 +19,7 @@ impl<M: Model> Decided<'_, M> {
     pub(crate) fn linearize(&mut self) -> Placed {
         let history = self.zones.history;
         let mut reads = std::mem::take(&mut self.zones.reads);
-        reads.sort_unstable_by_key(|(cluster, at)| (*cluster, history[*at as usize].invoked, *at));
+        sort_reads(&mut reads, &|at| history[at as usize].invoked);
         let mut emission = Emission {
             decided: self,
             reads: &reads,
@@ -68,7 +69,7 @@ impl<M: Model> Decided<'_, M> {
     /// every condition on the way.
     fn fit(&self, rest: &[(u64, u32)], mut left_out: Vec<u32>) -> Option<Placed> {
         let (history, model) = (self.zones.history, self.zones.model);
-        left_out.sort_unstable_by_key(|at| history[*at as usize].invoked);
+        sort_by_invocation(&mut left_out, &|at| history[at as usize].invoked);
         let mut left_out = left_out.into_iter().peekable();
         let mut waiting: Vec<u32> = Vec::new();
         let mut whole = Vec::with_capacity(rest.len());
@@ -106,9 +107,21 @@ impl<M: Model> Decided<'_, M> {
             return None;
         }
         // Within a gap they were put in no order.
-        whole.sort_by_key(|(point, _)| *point);
+        sort::by_first(&mut whole);
         Some(whole)
     }
+}
+
+/// Sorts by cluster, and by invocation within a cluster.
+fn sort_reads(reads: &mut [(u32, u32)], invoked: &dyn Fn(u32) -> u64) {
+    reads.sort_unstable();
+    for cluster in reads.chunk_by_mut(|one, other| one.0 == other.0) {
+        cluster.sort_unstable_by_key(|(_, at)| (invoked(*at), *at));
+    }
+}
+
+fn sort_by_invocation(positions: &mut [u32], invoked: &dyn Fn(u32) -> u64) {
+    positions.sort_unstable_by_key(|at| invoked(*at));
 }
 
 /// Operations put in order so far.

@@ -1,0 +1,11 @@
+//! Sorts for generic code. A sort by a closure is compiled again for each instance of the function around it.
+
+/// Sorts by the first element, and keeps the order of equal ones.
+pub(crate) fn by_first<T>(pairs: &mut [(u64, T)]) {
+    pairs.sort_by_key(|(first, _)| *first);
+}
+
+/// Sorts positions by a key, and keeps the order of equal ones.
+pub(crate) fn positions_by(positions: &mut [usize], key: &dyn Fn(usize) -> u64) {
+    positions.sort_by_key(|at| key(*at));
+}
