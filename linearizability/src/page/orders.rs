@@ -118,13 +118,14 @@ fn partial(part: &[ErasedOperation], model: &dyn ErasedModel) -> Vec<Vec<usize>>
                 return;
             }
             let mut stuck = true;
-            for at in 0..self.part.len() {
-                let operation = &self.part[at];
+            let taken = order.iter().fold(0_u64, |set, at| set | 1 << at);
+            let part = self.part;
+            let left = || part.iter().enumerate().filter(move |(at, _)| taken >> at & 1 == 0);
+            let deadline = left().filter_map(|(_, it)| it.returned).min();
+            for (at, operation) in left() {
                 let useless =
                     !operation.is_known() && self.model.nature(operation.action) == Nature::Pure;
-                let too_early = (0..self.part.len())
-                    .any(|other| !order.contains(&other) && self.part[other].precedes(operation));
-                if order.contains(&at) || useless || too_early {
+                if useless || deadline.is_some_and(|deadline| deadline < operation.invoked) {
                     continue;
                 }
                 if let Some(after) = self.model.step(state, operation.action) {

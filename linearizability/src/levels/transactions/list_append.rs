@@ -107,7 +107,7 @@ struct Inference<'a> {
     keys: Vec<Token>,
     numbers: HashMap<Token, u32>,
     appends: HashMap<(u32, Token), Append>,
-    /// For each key the longest list read, and by whom.
+    /// For each key the longest list read, and its reader.
     longest: Vec<(&'a [Token], u32)>,
     anomalies: Vec<Anomaly>,
 }
@@ -154,13 +154,13 @@ struct Own<'a> {
 }
 
 /// The accesses of each transaction while they are collected.
-struct Drafts {
+struct Collected {
     accesses: Vec<Vec<Access>>,
     included: Vec<bool>,
     markers: Vec<Vec<Access>>,
 }
 
-impl Drafts {
+impl Collected {
     fn finish(self, input: &[Observed<ListOperation>]) -> Transactions {
         let count = self.accesses.iter().chain(&self.markers).map(Vec::len).sum();
         let mut transactions = Transactions::with_capacity(input.len(), count);
@@ -263,23 +263,24 @@ impl Inference<'_> {
     }
 
     /// Reads and ranked appends as accesses; a transaction that contradicts itself is reported.
-    fn accesses(&mut self) -> Drafts {
+    fn accesses(&mut self) -> Collected {
         let input = self.input;
         let mut seen_by_someone = vec![false; input.len()];
         for append in self.appends.values().filter(|append| append.version != 0) {
             seen_by_someone[append.transaction as usize] = true;
         }
-        let mut drafts = Drafts { accesses: Vec::new(), included: Vec::new(), markers: Vec::new() };
+        let mut collected =
+            Collected { accesses: Vec::new(), included: Vec::new(), markers: Vec::new() };
         for (at, observed) in input.iter().enumerate() {
             let included = match observed.ending {
                 Ending::Committed(_) => true,
                 Ending::Aborted => false,
                 Ending::Unknown => seen_by_someone[at],
             };
-            drafts.included.push(included);
-            drafts.accesses.push(if included { self.of_one(number(at)) } else { Vec::new() });
+            collected.included.push(included);
+            collected.accesses.push(if included { self.of_one(number(at)) } else { Vec::new() });
         }
-        drafts
+        collected
     }
 
     fn of_one(&mut self, at: u32) -> Vec<Access> {
@@ -328,11 +329,15 @@ impl Inference<'_> {
     }
 
     /// Which transactions read or wrote the end of the longest list, of the keys of `unread`.
-    fn at_the_ends(&self, unread: &[(u32, u32)], drafts: &Drafts) -> HashSet<(u32, u32, Action)> {
+    fn at_the_ends(
+        &self,
+        unread: &[(u32, u32)],
+        collected: &Collected,
+    ) -> HashSet<(u32, u32, Action)> {
         let is_unread = |key: u32| unread.binary_search_by_key(&key, |(key, _)| *key).is_ok();
         let end_of = |key: u32| self.longest[key as usize].0.len() as u64;
         let mut ends = HashSet::new();
-        for (at, accesses) in drafts.accesses.iter().enumerate() {
+        for (at, accesses) in collected.accesses.iter().enumerate() {
             for it in accesses.iter().filter(|it| it.version == end_of(it.key)) {
                 if is_unread(it.key) {
                     ends.insert((number(at), it.key, it.action));
@@ -343,18 +348,18 @@ impl Inference<'_> {
     }
 
     /// Places committed but unread appends after the longest list.
-    fn place_unread(&mut self, drafts: &mut Drafts) {
+    fn place_unread(&mut self, collected: &mut Collected) {
         let mut unread: Vec<(u32, u32)> = self
             .appends
             .iter()
             .filter(|(_, append)| {
-                append.version == 0 && drafts.included[append.transaction as usize]
+                append.version == 0 && collected.included[append.transaction as usize]
             })
             .map(|((key, _), append)| (*key, append.transaction))
             .collect();
         unread.sort_unstable();
         unread.dedup();
-        let ends = self.at_the_ends(&unread, drafts);
+        let ends = self.at_the_ends(&unread, collected);
         let mut next_key = number(self.keys.len());
         for writers in unread.chunk_by(|one, other| one.0 == other.0) {
             let key = writers[0].0;
@@ -378,15 +383,15 @@ impl Inference<'_> {
             if let Some(next) = own_end.or(readers.first().copied()).or(alone) {
                 last += 1;
                 let write = Access { version: last, key, action: Action::Write };
-                drafts.accesses[writers.remove(next) as usize].push(write);
+                collected.accesses[writers.remove(next) as usize].push(write);
             }
             if !writers.is_empty() {
                 let marker = Access { version: 1, key: next_key, action: Action::Write };
                 let end = Access { version: last + 1, key, action: Action::Write };
-                drafts.markers.push(vec![end, marker]);
+                collected.markers.push(vec![end, marker]);
                 for writer in writers {
                     let after = Access { action: Action::Read, ..marker };
-                    drafts.accesses[writer as usize].push(after);
+                    collected.accesses[writer as usize].push(after);
                 }
                 next_key += 1;
             }
