@@ -37,7 +37,7 @@ impl Default for Place {
     }
 }
 
-/// What is told of a write.
+/// What is returned of a write.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Written {
     /// The item or its parts, before or after, if asked for and there is something.

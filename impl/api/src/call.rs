@@ -192,7 +192,7 @@ fn reader(operation: &str) -> Option<Read> {
     })
 }
 
-/// [`parse_call`] within the memory budget of whoever calls.
+/// [`parse_call`] within the memory budget of the caller.
 pub(crate) fn translate(target: &str, body: &[u8], wording: Wording) -> Result<Call, ApiError> {
     let operation = target.strip_prefix(TARGET_PREFIX).unwrap_or_default();
     let Some(read) = reader(operation) else { return translate_other(target, operation, body) };

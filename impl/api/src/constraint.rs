@@ -1,10 +1,10 @@
 //! Constraints on single parameters: presence, length, range, pattern, enumeration. All violations
-//! of a request are told in one answer: `2 validation errors detected: Value 'x' at 'returnValues'
+//! of a request are reported in one answer: `2 validation errors detected: Value 'x' at 'returnValues'
 //! failed to satisfy constraint: ..; ..`.
 //!
 //! What is constrained how stands in [`crate::shape`] as data; this module walks a request along it.
-//! A value of a wrong JSON type is passed over: whoever reads the request refuses it before its
-//! violations are told.
+//! A value of a wrong JSON type is passed over: the parser of the request refuses it before its
+//! violations are reported.
 
 use crate::ApiError;
 use crate::json::Json;
@@ -130,7 +130,7 @@ impl Violations {
                 if matches!(value, Shape::Any) {
                     return;
                 }
-                // The bounds of a text or a list in a map are told of the map.
+                // The bounds of a text or a list in a map are reported for the map.
                 let bounded = is_scalar(value) || matches!(value, Shape::List { .. });
                 if bounded && entries.iter().any(|(_, json)| !broken_rules(value, json).is_empty())
                 {

@@ -80,11 +80,11 @@ pub enum ErrorKind {
     MissingAuthenticationToken,
     /// The signature lacks a part.
     IncompleteSignature,
-    /// Nobody has this access key.
+    /// The access key is unknown.
     UnrecognizedClient,
     /// The signature is wrong, or too old, or of a time to come.
     InvalidSignature,
-    /// Whoever signed may not do this.
+    /// The signer may not do this.
     AccessDenied,
     /// The body is above 16 MB.
     RequestTooLarge,

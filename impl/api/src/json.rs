@@ -139,7 +139,7 @@ impl<'de> Visitor<'de> for Tree<'_> {
     }
 }
 
-/// Appends within the allowance to a vector that begins with room for `first`.
+/// Appends within the memory budget to a vector that begins with room for `first`.
 fn push<T, E: Error>(all: &mut Vec<T>, one: T, first: usize) -> Result<(), E> {
     if all.len() == all.capacity() {
         let more = all.len().max(first);

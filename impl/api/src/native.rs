@@ -87,7 +87,7 @@ pub enum NativeRequest {
     Leads,
     /// What to make a [`proof`] with.
     Challenge,
-    /// Whoever asks on this connection has this key.
+    /// The requests on this connection use this key.
     SignIn {
         /// Its public part.
         access_key: String,
@@ -126,7 +126,7 @@ impl From<&ApiError> for NativeAnswer {
     }
 }
 
-/// An item as the tree holds it, which nobody has looked at.
+/// An item as the tree holds it, not yet decoded.
 #[derive(Clone, Copy, Debug)]
 pub struct StoredItem<'a>(pub &'a [u8]);
 

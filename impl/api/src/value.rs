@@ -357,7 +357,7 @@ fn printed<T>(out: &mut Vec<u8>, print: impl FnOnce(&mut String) -> T) -> T {
     returned
 }
 
-/// Prints what it is told as JSON.
+/// Prints its input as JSON.
 struct Printer<'o, O> {
     out: &'o mut O,
     /// Whether all texts were UTF-8.

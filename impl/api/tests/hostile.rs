@@ -1,4 +1,4 @@
-//! Bytes that nobody should send: an answer to each, never a panic, and what is accepted can be
+//! Bytes that no client should send: an answer to each, never a panic, and what is accepted can be
 //! passed on and carried out. `PROPTEST_CASES=1000000 cargo test -p ringleader-api --test hostile`
 //! asks as often as one likes.
 #![allow(clippy::unwrap_used, reason = "a test may, and clippy sees only the functions marked so")]

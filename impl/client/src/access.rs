@@ -35,7 +35,7 @@ pub struct Access {
     identity: Option<Identity>,
 }
 
-/// Whom we trust, and what the nodes are called.
+/// The trusted certificates, and the names of the nodes.
 #[derive(Clone)]
 pub(crate) struct Tls {
     connector: TlsConnector,

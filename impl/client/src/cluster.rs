@@ -65,7 +65,7 @@ pub struct Cluster {
 #[derive(Debug, Default)]
 struct Current {
     node: Option<Native>,
-    /// When it said that it leads, or that nobody better is known.
+    /// When it said that it leads, or that it knows no other leader.
     since: Option<Instant>,
     /// Where to look first for another one.
     next: usize,

@@ -26,7 +26,7 @@ const TARGET: HeaderName = HeaderName::from_static("x-amz-target");
 /// The longest answer that is read: a page of a query is 1 MB, its JSON a few times that.
 const ANSWER_LENGTH_MAX: usize = 16 << 20;
 
-/// When a request was signed, for those that want to be told and do not look.
+/// When a request was signed, for servers that require the header but do not check it.
 const SIGNED_AT: &str = "x-amz-date";
 const SOME_TIME: &str = "20260101T000000Z";
 

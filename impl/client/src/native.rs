@@ -93,7 +93,7 @@ impl Shared {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Ends all that is open: nobody knows what became of it.
+    /// Ends all open requests with an unknown outcome.
     fn break_off(&self, reason: &Reason) {
         let mut state = self.state();
         state.broken.get_or_insert_with(|| reason.clone());
@@ -114,7 +114,7 @@ impl Native {
     /// [`Native::connect`] as the node wants it.
     ///
     /// # Errors
-    /// When the node cannot be reached within `timeout`, or is not whom we trust; of kind
+    /// When the node cannot be reached within `timeout`, or is not trusted; of kind
     /// `PermissionDenied` when it does not accept our key.
     pub async fn connect_with(
         node: SocketAddr,
@@ -293,7 +293,7 @@ fn misfit<T>() -> Outcome<T> {
     Outcome::Unknown(Reason::new("unreadable", "the answer to something else"))
 }
 
-/// What a node says to somebody who signs in, unless it does not want them.
+/// A node's reply to a client that signs in, unless it refuses the client.
 fn accepted(outcome: Outcome<NativeAnswer>) -> io::Result<NativeAnswer> {
     match outcome {
         Outcome::Ok(answer) => Ok(answer),
@@ -350,7 +350,7 @@ fn take_answers(
     while let Some(Exchange { id, content }) = exchange::take_answer(bytes)? {
         let answer = codec::decode(&content, ANSWER_LENGTH_MAX)?;
         let reply = shared.state().open.remove(&id);
-        // Whoever asked may have given up.
+        // The caller may have given up.
         let _ = reply.map(|reply| reply.send(answer));
     }
     Ok(())

@@ -47,7 +47,7 @@ pub struct Status {
     pub term: u64,
     /// `leader`, `candidate` or `follower`.
     pub role: String,
-    /// Whom it takes for the leader of its term.
+    /// The node that it takes for the leader of its term.
     pub leader: Option<u64>,
     /// The highest log index it knows committed.
     pub commit: u64,
@@ -60,7 +60,7 @@ pub struct Status {
     pub faults: Option<InjectedFaults>,
 }
 
-/// What a node that was told to have faults says of them.
+/// A node's report of the faults that it was configured to inject.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(default)]
 pub struct InjectedFaults {

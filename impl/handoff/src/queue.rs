@@ -81,7 +81,7 @@ impl<T> BatchQueue<T> {
         let first = state.items.len() == 1;
         drop(state);
         if first {
-            // With items in it already, whoever waits was signalled for the first of them.
+            // With items in it already, the consumer was signalled for the first of them.
             self.shared.ready.notify_one();
         }
         Ok(())

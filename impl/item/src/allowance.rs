@@ -21,11 +21,11 @@ struct Account {
     spent: usize,
 }
 
-/// A request needs more than its allowance.
+/// A request needs more than its memory budget.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("its maps, lists, sets and expressions need more than {limit} bytes of memory")]
 pub struct Exceeded {
-    /// The allowance, in bytes.
+    /// The memory budget, in bytes.
     pub limit: usize,
 }
 
@@ -54,7 +54,7 @@ pub fn within<T>(limit: usize, read: impl FnOnce() -> T) -> Result<T, Exceeded> 
     take(0).map(|()| found)
 }
 
-/// Takes from the allowance, if there is one, the bytes that are about to be built.
+/// Takes from the memory budget, if there is one, the bytes that are about to be built.
 ///
 /// # Errors
 /// When fewer are left, and from then on.
@@ -66,7 +66,7 @@ pub fn take(bytes: usize) -> Result<(), Exceeded> {
     if spent <= limit { Ok(()) } else { Err(Exceeded { limit }) }
 }
 
-/// [`take`] while deserializing; the size is worked out only if there is an allowance.
+/// [`take`] while deserializing; the size is worked out only if there is an memory budget.
 pub(crate) fn spend<E: Error>(size: impl FnOnce() -> usize) -> Result<(), E> {
     if ACCOUNT.get().is_none() { Ok(()) } else { take(size()).map_err(E::custom) }
 }
@@ -103,7 +103,7 @@ pub fn of_copy(value: &AttributeValue) -> usize {
 /// item can hold, a list of 80,000 maps, fits once.
 pub const EXPRESSION_STRUCTURE_MAX: usize = 90_000 * (NODE_SIZE + ELEMENT_SIZE);
 
-/// What deserializing a value takes from the allowance.
+/// What deserializing a value takes from the memory budget.
 #[must_use]
 pub fn of_structure(value: &AttributeValue) -> usize {
     use AttributeValue::{B, Bool, Bs, L, M, N, Ns, Null, S, Ss};

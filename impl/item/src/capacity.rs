@@ -164,7 +164,7 @@ pub struct Consumed {
 /// Whether units are for reading or writing; only transactions tell it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum ConsumedKind {
-    /// Not told.
+    /// Not reported.
     Plain,
     /// Read in a transaction.
     TransactionRead,

@@ -67,7 +67,7 @@ pub enum Predicate {
     BeginsWith {
         /// What may begin.
         operand: Operand,
-        /// With what.
+        /// The prefix.
         prefix: Operand,
     },
     /// `contains(container, content)`: a part of a text or of bytes, an element of a set or a list
@@ -90,7 +90,7 @@ pub enum Predicate {
     In {
         /// What is compared.
         operand: Operand,
-        /// With what.
+        /// The values to compare with.
         #[serde(deserialize_with = "crate::allowance::sequence")]
         candidates: Vec<Operand>,
     },

@@ -150,7 +150,7 @@ impl PackedItem {
         self.unpack_only(&|_| true)
     }
 
-    /// The item without the attributes that nobody wants.
+    /// The item without the attributes that are not wanted.
     #[must_use]
     pub fn unpack_only(&self, wanted: &dyn Fn(&str) -> bool) -> Item {
         let mut attributes = BTreeMap::new();
@@ -210,7 +210,7 @@ impl PackedItem {
         told.expect("the bytes were checked when this was built");
     }
 
-    /// Tells a sink what stored bytes hold, in one pass: for whoever only passes them on. Whether texts
+    /// Tells a sink what stored bytes hold, in one pass: for a caller that only passes them on. Whether texts
     /// are UTF-8 the sink finds out, which looks at them anyway; the order of names and elements is not
     /// looked at.
     ///
@@ -232,7 +232,7 @@ impl PackedItem {
 /// A value that holds no other values.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Scalar<'a> {
-    /// Text, which nobody has looked at: see [`PackedItem::tell_stored`].
+    /// Text that was not validated: see [`PackedItem::tell_stored`].
     S(&'a [u8]),
     /// A number.
     N(Number),
@@ -251,11 +251,11 @@ pub enum Container {
     M,
     /// A list: values.
     L,
-    /// A set of texts, told as members.
+    /// A set of texts, passed on member by member.
     Ss,
-    /// A set of numbers, told as members.
+    /// A set of numbers, passed on member by member.
     Ns,
-    /// A set of byte strings, told as members.
+    /// A set of byte strings, passed on member by member.
     Bs,
 }
 

@@ -26,9 +26,9 @@ pub struct Query {
     pub index: Option<IndexName>,
     /// Which keys.
     pub condition: KeyCondition,
-    /// Which of the items found are told.
+    /// Which of the items found are returned.
     pub filter: Option<Condition>,
-    /// What is told of each.
+    /// What is returned of each.
     pub select: Select,
     /// How many items to look at, at least 1; as many as a page holds without one.
     pub limit: Option<u32>,
@@ -49,9 +49,9 @@ pub struct Scan {
     pub table: TableName,
     /// The index to read; none for the table itself.
     pub index: Option<IndexName>,
-    /// Which of the items found are told.
+    /// Which of the items found are returned.
     pub filter: Option<Condition>,
-    /// What is told of each.
+    /// What is returned of each.
     pub select: Select,
     /// How many items to look at, at least 1; as many as a page holds without one.
     pub limit: Option<u32>,
@@ -65,7 +65,7 @@ pub struct Scan {
     pub capacity: ReturnCapacity,
 }
 
-/// What is told of the items found.
+/// What is returned of the items found.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Select {
     /// The whole item, whatever an index holds of it.
@@ -476,7 +476,7 @@ fn form(
 /// A page of a query or a scan.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Page {
-    /// What is told of the items; nothing if only their number was asked for.
+    /// What is returned of the items; nothing if only their number was asked for.
     pub items: Option<Vec<PackedItem>>,
     /// How many items passed the filter.
     pub count: u64,

@@ -1,4 +1,4 @@
-//! Tables as users define them and as the catalogue holds them: names, keys, indexes, billing,
+//! Tables as users define them and as the catalog holds them: names, keys, indexes, billing,
 //! tags, expiry.
 
 use crate::key::KeyError;
@@ -125,7 +125,7 @@ impl fmt::Display for IndexName {
     }
 }
 
-/// A table's identity, chosen at random by whoever proposes its creation: a table created again
+/// A table's identity, chosen at random by the node that proposes its creation: a table created again
 /// under the same name is another table.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct TableId(pub u128);
@@ -315,7 +315,7 @@ pub enum SourceKind {
     Global,
 }
 
-/// A table as the catalogue holds it.
+/// A table as the catalog holds it.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct TableDescription {
     /// What the user defined.
@@ -353,10 +353,10 @@ pub struct Extent {
     pub bytes: u64,
 }
 
-/// What is told of a table: its record, and how much it holds.
+/// What is returned of a table: its record, and how much it holds.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct TableReport {
-    /// The record of the catalogue.
+    /// The record of the catalog.
     pub description: TableDescription,
     /// What the table holds.
     pub extent: Extent,

@@ -464,7 +464,7 @@ fn depth(value: &AttributeValue) -> usize {
 
 type Computed<'a> = Result<Cow<'a, AttributeValue>, UpdateError>;
 
-/// Runs a value's program. An absent operand is an error only where somebody needs it.
+/// Runs a value's program. An absent operand is an error only where its value is needed.
 fn evaluate(
     steps: &[ValueStep],
     item: &Item,

@@ -182,7 +182,7 @@ pub enum Handshake {
     Challenge(Nonce),
     /// The dialer proves that it has the secret, if it has one.
     Proof(Option<Proof>),
-    /// The acceptor decides. A dialer without the secret is told nothing else.
+    /// The acceptor decides. A dialer without the secret learns nothing else.
     Verdict(Option<Rejection>, Option<Report>, Option<Proof>),
     /// The greeting of a client, and of a connection to or from a node that has joined. It names the
     /// dialer and the acceptor; a client that knows only an address names no acceptor. From feature level 3.

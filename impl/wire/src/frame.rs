@@ -50,7 +50,7 @@ pub struct Incarnation(pub u64);
 )]
 pub struct GroupNumber(pub u32);
 
-/// The first frame of a connection: who speaks, and whom it believes to speak to.
+/// The first frame of a connection: the sender, and the node that it means to reach.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Hello {
     /// Who opened the connection.
@@ -108,7 +108,7 @@ pub enum ForwardOutcome {
     Unknown,
 }
 
-/// What all nodes of a cluster were told alike at their first start.
+/// What all nodes of a cluster were configured with alike at their first start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Layout {
     /// How many groups they run.
@@ -154,7 +154,7 @@ pub enum Frame {
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum FrameError {
-    /// The bytes are somebody else's.
+    /// The bytes are not in this format.
     #[error("a frame starts with {found:02x?} instead of {MAGIC:02x?}")]
     Magic {
         /// What is there instead.
@@ -310,7 +310,7 @@ pub(crate) fn take_payload(
     let Some(header) = Header::read(bytes, kinds)? else { return Ok(None) };
     let length = HEADER_LENGTH + header.length;
     if bytes.len() < length {
-        // Whoever only says that much is coming shall not have room for it.
+        // A length that is only announced must not cause an allocation.
         bytes.reserve((length - bytes.len()).min(ROOM_AHEAD_MAX));
         return Ok(None);
     }

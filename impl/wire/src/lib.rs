@@ -17,7 +17,7 @@
 //! | [`cluster`] | a cluster's identity, and the handshake between two nodes |
 //! | [`peer`] | the frames of feature level 3: requests for any group, and calls |
 //! | [`machine`] | messages and writes of any other machine |
-//! | [`recording`] | what a replica's machine was told last, as a file |
+//! | [`recording`] | the last inputs of a replica's machine, as a file |
 //! | [`exchange`] | what travels between a client and a node on the native protocol |
 
 #![forbid(unsafe_code)]

@@ -3,7 +3,7 @@
 use crate::Command;
 use ringleader_core::group::Message;
 use ringleader_core::host::sleep::{Beat, Notice};
-use ringleader_core::host::{GroupId, Roster, Seat};
+use ringleader_core::host::{GroupId, PeerId, PeerList};
 use ringleader_core::ids::ReplicaId;
 use serde::{Deserialize, Serialize};
 
@@ -14,8 +14,8 @@ use serde::{Deserialize, Serialize};
 pub enum Packet {
     /// A Raft message.
     Raft(Envelope, Message<Command>),
-    /// The sender's roster of a group, for a receiver whose roster differs.
-    Roster(GroupId, Roster),
+    /// The sender's peer list of a group, for a receiver whose peer list differs.
+    Roster(GroupId, PeerList),
     /// The sending node's heartbeat, which stands for those of its sleeping groups.
     Beat(Beat),
     /// A replica falls asleep or has woken.
@@ -29,23 +29,23 @@ pub struct Envelope {
     /// The group.
     pub group: GroupId,
     /// The sending replica.
-    pub from: Seat,
+    pub from: PeerId,
     /// The receiving replica.
-    pub to: Seat,
-    /// The version of the sender's roster.
+    pub to: PeerId,
+    /// The version of the sender's peer list.
     pub roster: u64,
 }
 
 impl Envelope {
     /// The envelope with these fields.
     #[must_use]
-    pub const fn new(group: GroupId, from: Seat, to: Seat, roster: u64) -> Self {
+    pub const fn new(group: GroupId, from: PeerId, to: PeerId, roster: u64) -> Self {
         Self { group, from, to, roster }
     }
 }
 
 impl Packet {
-    /// A message of a home group without a roster, as a [`crate::frame::Frame::Message`] carries it.
+    /// A message of a home group without a peer list, as a [`crate::frame::Frame::Message`] carries it.
     #[must_use]
     pub const fn legacy(
         group: GroupId,
@@ -53,7 +53,7 @@ impl Packet {
         to: ReplicaId,
         message: Message<Command>,
     ) -> Self {
-        Self::Raft(Envelope::new(group, Seat::new(from, 0), Seat::new(to, 0), 0), message)
+        Self::Raft(Envelope::new(group, PeerId::new(from, 0), PeerId::new(to, 0), 0), message)
     }
 
     /// The group and the message, if a [`crate::frame::Frame::Message`] can carry this packet. Nodes below

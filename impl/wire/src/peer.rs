@@ -13,7 +13,7 @@ use ringleader_core::host::{GroupId, NodeId};
 use ringleader_core::ids::LogIndex;
 use serde::{Deserialize, Serialize};
 
-/// Names a request or a call among those of all processes of one node.
+/// A request id: it names a request or a call among those of all processes of one node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Ticket {
@@ -24,7 +24,7 @@ pub struct Ticket {
 }
 
 impl Ticket {
-    /// The ticket with these fields.
+    /// The request id with these fields.
     #[must_use]
     pub const fn new(incarnation: Incarnation, number: u64) -> Self {
         Self { incarnation, number }
@@ -160,13 +160,13 @@ mod tests {
     use super::*;
     use crate::frame::GroupNumber;
     use crate::limits::COMMAND_LENGTH_MAX;
-    use ringleader_core::host::Roster;
+    use ringleader_core::host::PeerList;
 
     #[test]
     fn old_and_new_frames_share_a_stream_however_it_is_cut() {
-        let ticket = Ticket::new(Incarnation(7), 9);
-        let call = PeerFrame::Call(ticket, 3, Payload(Bytes::from_static(b"call")));
-        let packet = Packet::Roster(GroupId(200), Roster::new(1, Vec::new()));
+        let id = Ticket::new(Incarnation(7), 9);
+        let call = PeerFrame::Call(id, 3, Payload(Bytes::from_static(b"call")));
+        let packet = Packet::Roster(GroupId(200), PeerList::new(1, Vec::new()));
         let legacy = Frame::Group(GroupNumber(2));
         let mut stream = Vec::new();
         call.encode_into(&mut stream);
@@ -184,8 +184,8 @@ mod tests {
 
     #[test]
     fn the_longest_command_fits() {
-        let (ticket, longest) = (Ticket::new(Incarnation(7), 9), vec![0; COMMAND_LENGTH_MAX]);
-        let request = PeerFrame::Request(ticket, GroupId(200), Access::Write, longest.into());
+        let (id, longest) = (Ticket::new(Incarnation(7), 9), vec![0; COMMAND_LENGTH_MAX]);
+        let request = PeerFrame::Request(id, GroupId(200), Access::Write, longest.into());
         let mut stream = Vec::new();
         request.encode_into(&mut stream);
         assert!(take(&mut BytesMut::from(&stream[..])).unwrap() == Some(AnyFrame::Peer(request)));

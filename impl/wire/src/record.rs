@@ -30,7 +30,7 @@ pub enum Logged {
 /// Encodes a write for the log.
 ///
 /// # Panics
-/// When it is longer than [`RECORD_LENGTH_MAX`]: whoever builds appends keeps their entries below
+/// When it is longer than [`RECORD_LENGTH_MAX`]: the caller must keep the entries of an append below
 /// [`crate::limits::ENTRIES_LENGTH_MAX`].
 #[must_use]
 pub fn encode(write: &Write<Command>) -> Vec<u8> {

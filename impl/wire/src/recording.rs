@@ -1,5 +1,4 @@
-//! What a replica's machine was told last, as a file: any process of the same version can have a machine
-//! be told it again.
+//! The last inputs of a replica's machine, as a file: any process of the same version can replay them.
 //!
 //! ```text
 //! offset  0           8 ..                ..           ..
@@ -39,7 +38,7 @@ pub struct Stretch {
     pub inputs: Vec<(Tick, Input<Replicated>)>,
 }
 
-/// What a machine was told last.
+/// The last inputs of a machine.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Recording {
     /// Each begins where the one before it ends. The last one may have no input yet.
@@ -53,7 +52,7 @@ pub struct Recording {
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum RecordingError {
-    /// The bytes are somebody else's.
+    /// The bytes are not in this format.
     #[error("this is not what a flight recorder wrote")]
     Magic,
     /// Another version wrote them.

@@ -26,6 +26,6 @@ fn main() {
     let holding = models::quick().into_iter().filter(|it| it.expected().is_none());
     let specs = ringleader_specs::all();
     let worlds = holding.filter(|it| specs.iter().all(|spec| spec.name != it.name()));
-    assert_eq!(compared, worlds.count(), "a catalogue is left out");
+    assert_eq!(compared, worlds.count(), "a catalog is left out");
     println!("{compared} models: all three agree");
 }

@@ -18,6 +18,8 @@
 #![forbid(unsafe_code)]
 
 pub mod check;
+#[doc(hidden)]
+pub mod compat;
 pub mod engine;
 pub mod mutation;
 pub mod protocols;
@@ -31,13 +33,13 @@ pub mod models;
 
 // The module paths of version 0.1.0, which programs may rely on.
 pub use check::{liveness as trap, safety as search, walk};
+#[doc(hidden)]
+pub use compat::keyspace::{self, catalog as keyspace_catalog};
+#[doc(hidden)]
+pub use compat::split::{self as store, catalog as store_catalog};
 pub use engine::packed;
 pub use mutation as mutant;
 pub use protocols::group::{self, catalog, catalog::ladder};
-#[allow(deprecated, reason = "the paths of deprecated modules")]
-pub use protocols::keyspace::{self, catalog as keyspace_catalog};
 pub use protocols::quorum::{self, catalog as quorum_catalog, table as quorum_table};
-#[allow(deprecated, reason = "the paths of deprecated modules")]
-pub use protocols::split::{self as store, catalog as store_catalog};
 pub use report::{counterexample as narrate, explorer};
 pub use world::{clock, either as several, guarantees as quorum_history, history, node, protocol};

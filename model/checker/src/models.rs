@@ -210,7 +210,7 @@ pub fn standard() -> Vec<Box<dyn Listed>> {
     others.chain(listed(ladder::standard())).chain(hand_written(Tier::Standard)).collect()
 }
 
-/// The models of the `deep` tier: hours. Those that nobody has exhausted come last: they may use up the memory.
+/// The models of the `deep` tier: hours. Those never explored to the end come last: they may use up the memory.
 #[must_use]
 pub fn deep() -> Vec<Box<dyn Listed>> {
     let mut models: Vec<_> = listed(group::catalog::deep()).chain(listed(ladder::deep())).collect();
@@ -225,7 +225,7 @@ pub fn deep() -> Vec<Box<dyn Listed>> {
 pub fn smaller(than: &str, property: &str) -> Vec<&'static str> {
     let mut models = all();
     let states = models.iter().find(|it| it.name() == than).map_or(0, |it| it.pinned());
-    // What must fail and what nobody has exhausted has no count.
+    // A model that must fail, or was never explored to the end, has no count.
     models.retain(|it| (1..states).contains(&it.pinned()) && it.properties().contains(&property));
     models.sort_by_key(|it| it.pinned());
     models.iter().map(|it| it.name()).collect()

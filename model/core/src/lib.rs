@@ -1,39 +1,46 @@
 //! The protocols as pure state machines: no I/O, clock, randomness or threads. The crate is `no_std`
 //! and has no required dependency, so the compiler enforces that.
 //!
-//! Everything else in the workspace is a *driver* of these machines. The model checker explores every
-//! order of their inputs, and the server feeds them real ones. Both call [`machine::Machine::step`].
+//! Everything else in the workspace is a *driver* of this code. The model checker explores every order of
+//! its inputs, and the server feeds it real ones. Raft and the quorum register implement
+//! [`machine::Machine`]. The other modules hold rules and smaller state machines with methods of their own.
 //!
-//! Reading order: [`ids`] has the newtypes, [`quorum`] the majority arithmetic, and [`machine`] the
-//! contract between a machine and its driver. [`group`] is Raft, [`keyspace`] is partitioning and
-//! routing, and [`leaderless`] is a Dynamo-style quorum register.
+//! Read the modules in this order:
+//!
+//! | Module | Contents |
+//! |---|---|
+//! | [`ids`] | Newtypes for replicas, terms, log indexes and time |
+//! | [`quorum`] | Sets of replicas, and majorities |
+//! | [`machine`] | The contract between a machine and its driver |
+//! | [`group`] | Raft |
+//! | [`host`] | Many groups on one node: peer lists, the registry of replicas, sleeping groups |
+//! | [`keyspace`] | Which partition owns a key, and how a partition splits |
+//! | [`load`] | When and where a partition should split |
+//! | [`resend`] | Retries that take effect once |
+//! | [`transaction`] | Two-phase commit across groups |
+//! | [`changes`] | Change records, for streams and global indexes |
+//! | [`control`] | The control plane: placement, healing and splits |
+//! | [`admission`] | Admission control: capacity and throttling |
+//! | [`leaderless`] | A quorum register of one key. It introduces Dynamo mode; the server does not run it |
+//! | [`dynamo`] | Dynamo mode: leaderless replication of many keys |
 #![no_std]
 #![forbid(unsafe_code)]
 extern crate alloc;
 
-pub mod ids;
-pub mod quorum;
-
-pub mod machine;
-
-pub mod group;
-
-pub mod host;
-
-pub mod keyspace;
-
+pub mod admission;
 pub mod changes;
-
+pub mod control;
+pub mod dynamo;
+pub mod group;
+pub mod host;
+pub mod ids;
+pub mod keyspace;
 pub mod leaderless;
-
+pub mod load;
+pub mod machine;
+pub mod quorum;
+pub mod resend;
 pub mod transaction;
 
-pub mod control;
-
-pub mod load;
-
-pub mod resend;
-
-pub mod admission;
-
-pub mod dynamo;
+#[doc(hidden)]
+pub mod compat;

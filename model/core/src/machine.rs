@@ -1,4 +1,4 @@
-//! The contract between a protocol and whoever drives it.
+//! The contract between a protocol and its driver.
 //!
 //! A [`Machine`] holds the state of one participant of one protocol. Its driver feeds it
 //! [`Input`]s, one at a time, and carries out the [`Effect`]s in the order given. There are three

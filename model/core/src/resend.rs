@@ -105,7 +105,7 @@ pub enum Next {
     Resend,
     /// Send it under a new number, to the group that the map names now.
     Reroute,
-    /// Give up. [`Delivery::is_unknown`] says what the client is told.
+    /// Give up. [`Delivery::is_unknown`] says what is returned to the client.
     Fail,
 }
 

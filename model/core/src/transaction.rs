@@ -10,11 +10,29 @@
 //! recovery                       Decide (proposes abort) -> Finish what it knows -> Forget, if it knows all
 //! ```
 //!
-//! The coordinator stores nothing. Whoever finds an old lock or record runs [`Coordinator::recover`]. Nobody
-//! waits for a lock while holding one, so there are no deadlocks.
+//! The coordinator stores nothing. A node that finds an old lock or record runs [`Coordinator::recover`]. No
+//! transaction waits for a lock while holding one, so there are no deadlocks.
 //!
 //! The driver guarantees that a group evaluates each prepare, and the coordinator's decision, at most once.
 //! Any step may be lost or delayed.
+//!
+//! A commit of two parts, of which the second is in another group:
+//!
+//! ```
+//! use ringleader_core::transaction::{Coordinator, Decision::Commit, Parts, Step};
+//!
+//! let (primary, second) = (Parts::from_iter([0]), Parts::from_iter([1]));
+//! let mut coordinator = Coordinator::begin(2);
+//! coordinator.prepared(primary, true);
+//! assert_eq!(coordinator.step(), Step::Prepare(second));
+//! coordinator.prepared(second, true);
+//! assert_eq!(coordinator.step(), Step::Decide(Commit));
+//! // One log entry of the primary's group decides, and finishes the primary.
+//! coordinator.decided(Commit, primary);
+//! assert_eq!(coordinator.step(), Step::Finish(second, Commit));
+//! coordinator.finished(second);
+//! assert_eq!(coordinator.step(), Step::Forget);
+//! ```
 //!
 //! Invariants:
 //! * `TXN-1` atomicity: all parts of a transaction are finished with the same decision.
@@ -131,7 +149,9 @@ impl Floor {
             return (proposal, self);
         }
         // The primary's prepare may still be on its way.
-        (Decision::Abort, self.max(Self(transaction.number)))
+        let floor = self.max(Self(transaction.number));
+        debug_assert!(!floor.admits(transaction), "TXN-1: an aborted transaction can be prepared");
+        (Decision::Abort, floor)
     }
 }
 
@@ -185,7 +205,7 @@ pub enum Step {
     Done,
 }
 
-/// The volatile state of whoever drives one transaction.
+/// The volatile state of the coordinator of one transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Coordinator {
     /// The parts that it knows.
@@ -237,7 +257,7 @@ impl Coordinator {
         self.decision
     }
 
-    /// A group has answered a prepare of these parts. `holds` is false if it refused, or if nobody knows.
+    /// A group has answered a prepare of these parts. `holds` is false if it refused, or if the outcome is unknown.
     pub fn prepared(&mut self, parts: Parts, holds: bool) {
         let Step::Prepare(waiting) = self.step else { return };
         self.has_failed |= !holds;
@@ -245,11 +265,12 @@ impl Coordinator {
         if waiting != Parts::default() {
             self.step = Step::Prepare(waiting);
         } else if self.has_failed {
-            // Nobody else proposes a commit, so this needs no log entry.
+            // Only this coordinator proposes a commit, so this needs no log entry.
             self.finish(self.parts, Decision::Abort);
         } else {
             self.step = Step::Decide(Decision::Commit);
         }
+        self.assert_valid();
     }
 
     /// The primary's group has decided, and has finished these parts.
@@ -276,6 +297,22 @@ impl Coordinator {
         } else {
             Step::Done
         };
+        self.assert_valid();
+    }
+
+    fn assert_valid(&self) {
+        let commits =
+            self.step == Step::Decide(Decision::Commit) || self.decision == Some(Decision::Commit);
+        debug_assert!(!(commits && self.has_failed), "TXN-2: a commit after a failed prepare");
+        let is_valid = match self.step {
+            Step::Prepare(_) | Step::Decide(_) => self.decision.is_none(),
+            Step::Finish(_, decision) => self.decision == Some(decision),
+            Step::Forget => commits && self.knows_all,
+            Step::Done => self.decision.is_some(),
+        };
+        debug_assert!(is_valid, "TXN-1: the step contradicts the decision in {self:?}");
+        let leaves_record = self.step == Step::Done && commits && self.knows_all;
+        debug_assert!(!leaves_record, "TXN-3: the commit record is never deleted");
     }
 }
 

@@ -41,7 +41,7 @@ enum Answer {
     Moved,
 }
 
-/// What a client is told.
+/// What is returned to a client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum Told {
     Done(usize),
@@ -55,7 +55,7 @@ struct State {
     owner: usize,
     /// What each router is sending.
     routers: [Option<(Sent, Delivery)>; 2],
-    /// Copies that nobody waits for, and that may reach their group at any time.
+    /// Copies that no router waits for, and that may reach their group at any time.
     delayed: BTreeSet<Sent>,
     failures: u8,
     executions: [u8; 3],

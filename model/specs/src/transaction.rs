@@ -52,7 +52,7 @@ struct Transaction {
     /// The parts whose prepare has timed out and is still on its way.
     late: BTreeSet<usize>,
     has_commit_record: bool,
-    /// Every decision that a part was finished with, or that a client was told.
+    /// Every decision that a part was finished with, or that was returned to a client.
     outcomes: BTreeSet<Decision>,
 }
 

@@ -156,7 +156,7 @@ impl<'t, 'p, 'r> Parser<'t, 'p, 'r> {
                 self.comparison(left)?
             }
         };
-        // An expression with an error of meaning has no steps that anybody will run, but its
+        // An expression with an error of meaning has no steps that will be run, but its
         // shape must stay whole until the end of the text.
         let predicate = predicate.unwrap_or(Predicate::Exists(Path::attribute("")));
         self.steps.push(Step::Test(predicate));

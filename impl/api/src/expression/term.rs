@@ -1,4 +1,4 @@
-//! Terms: the operands of conditions and updates, before anybody has asked whether they make sense.
+//! Terms: the operands of conditions and updates, before they are validated.
 //!
 //! ```text
 //! term = bare | ( bare )

@@ -69,9 +69,9 @@ async fn compile(
 
 /// The tables of a request, each looked up once.
 #[derive(Default)]
-struct Catalogue(BTreeMap<TableName, Result<Arc<TableDetails>, ApiError>>);
+struct Catalog(BTreeMap<TableName, Result<Arc<TableDetails>, ApiError>>);
 
-impl Catalogue {
+impl Catalog {
     async fn table(
         &mut self,
         backend: &impl Backend,
@@ -243,8 +243,8 @@ async fn batch(
     capacity: ReturnCapacity,
 ) -> Result<String, ApiError> {
     let consistent = statements.iter().flatten().any(needs_latest);
-    let (mut catalogue, mut current, mut keys) =
-        (Catalogue::default(), Catalogue::default(), BTreeSet::new());
+    let (mut catalog, mut current, mut keys) =
+        (Catalog::default(), Catalog::default(), BTreeSet::new());
     let (mut names, mut compiled) = (Vec::new(), Vec::new());
     for bound in statements {
         let name = bound.as_ref().ok().map(|bound| bound.statement.table.clone());
@@ -252,7 +252,7 @@ async fn batch(
             let bound = bound?;
             let (name, operation) = (&bound.statement.table, "BatchExecuteStatement");
             if !consistent {
-                let table = catalogue.table(backend, name, false).await?;
+                let table = catalog.table(backend, name, false).await?;
                 // Only the current schema may refuse a statement.
                 if let Ok(single) =
                     compile(backend, bound.clone(), table, capacity, operation).await
@@ -321,11 +321,11 @@ async fn transaction(
     token: Option<String>,
     capacity: ReturnCapacity,
 ) -> Result<String, ApiError> {
-    let mut catalogue = Catalogue::default();
+    let mut catalog = Catalog::default();
     let (mut gets, mut all_rows, mut parts) = (Vec::new(), Vec::new(), Vec::new());
     let mut reasons = Vec::new();
     for (at, bound) in statements.into_iter().enumerate() {
-        let table = catalogue.table(backend, &bound.statement.table, true).await?;
+        let table = catalog.table(backend, &bound.statement.table, true).await?;
         let compiling =
             compile(backend, bound, Arc::clone(&table), ReturnCapacity::None, "ExecuteTransaction");
         let mut bad_key = None;

@@ -135,7 +135,7 @@ impl<'a> WriteParameters<'a> {
         self.placeholders.check_needed(any, &expressions)
     }
 
-    /// The condition. Whoever asks checks the use of placeholders afterwards.
+    /// The condition. The caller checks the use of placeholders afterwards.
     pub(super) fn condition(&mut self) -> Result<Option<Condition>, ApiError> {
         self.placeholders.check_contents()?;
         if let Some(expected) = self.expected.take() {

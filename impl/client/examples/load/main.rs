@@ -48,7 +48,7 @@ const FILL_BATCH_BYTES: usize = 128 << 10;
 const BACKOFF: Duration = Duration::from_millis(20);
 
 /// Filling ends with an error when one put has failed for this long.
-const FILL_PATIENCE: Duration = Duration::from_mins(1);
+const FILL_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// Wait for one answer.
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -332,7 +332,7 @@ async fn fill(connections: &[Connection], arguments: &Arguments) -> Result<Failu
             for first in ((client * batch) as u64..keys).step_by(count * batch) {
                 let (begun, end) = (Instant::now(), keys.min(first + batch as u64));
                 while let Err(error) = connection.put_all(first..end, &value).await {
-                    ensure!(begun.elapsed() < FILL_PATIENCE, error);
+                    ensure!(begun.elapsed() < FILL_TIMEOUT, error);
                     failures.borrow_mut().add(&error);
                     sleep(BACKOFF).await;
                 }

@@ -92,7 +92,7 @@ impl Machine for Lock {
                 self.asked = (self.asked.0 + 1, after(self.rules.lease));
                 effects.send(ReplicaId(0), Said::Ask(self.asked.0), IoNumber::NONE);
             }
-            // The server lends it, if nobody else can still have it.
+            // The server lends it, if no other client can still hold it.
             Input::Receive { from, message: Said::Ask(attempt) } => {
                 if self.lent.is_none_or(|(to, until)| to == from || until <= now) {
                     self.lent = Some((from, after(self.rules.wait)));

@@ -13,7 +13,7 @@ pub struct LockService {
     pub rules: Rules,
 }
 
-/// What this world cannot show: nobody crashes, writes, or waits for a timer.
+/// What this world cannot show: no node crashes, writes, or waits for a timer.
 pub const UNREACHABLE: [&str; 5] =
     ["hear", "persist", "crash", "timer", "a crash lost a write on its way"];
 

@@ -16,7 +16,7 @@ use std::time::{Duration, Instant};
 /// How a search is run.
 #[derive(Clone, Debug)]
 pub struct Options {
-    /// Who searches.
+    /// The search engine.
     pub engine: Engine,
     /// How many threads explore.
     pub threads: usize,
@@ -32,7 +32,7 @@ pub struct Options {
     pub checkpoint: Option<Checkpoint>,
 }
 
-/// Who searches.
+/// The search engine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Engine {
     /// [`crate::engine`]: the first counterexample is a shortest one.
@@ -266,7 +266,7 @@ fn told<P: Protocol>(
     Some((property, narrate(world, name, property, &actions)))
 }
 
-/// Counts are kept in 64 bits; nobody visits more states than there are addresses.
+/// Counts are kept in 64 bits; no search visits more states than there are addresses.
 fn whole(count: u64) -> usize {
     usize::try_from(count).unwrap_or(usize::MAX)
 }

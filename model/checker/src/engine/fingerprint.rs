@@ -59,7 +59,7 @@ pub fn of_bytes(bytes: &[u8], width: Width) -> Fingerprint {
             u64::from_le_bytes(word)
         };
         let hash = bytes.chunks(8).fold(start, |hash, chunk| chain(hash, word(chunk), lane));
-        // Once more: the last word was mixed once, by a factor that everybody knows.
+        // Once more: the last word was mixed once, by a fixed factor.
         chain(hash, 0, lane)
     };
     match width {

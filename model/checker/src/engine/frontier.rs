@@ -86,7 +86,7 @@ impl Level {
         self.chunks.lock().expect("no thread panics while it holds chunks").len()
     }
 
-    /// The chunks, for as long as nobody takes or puts any.
+    /// The chunks, while no thread takes or adds one.
     pub(super) fn chunks(&mut self) -> &[Chunk] {
         self.chunks.get_mut().expect("no thread panics while it holds chunks")
     }

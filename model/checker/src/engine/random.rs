@@ -8,7 +8,7 @@ impl Random {
         Self(seed)
     }
 
-    /// The `nth` of those that begin with a seed, whoever asks for it.
+    /// The `nth` generator of a seed. It is the same on every thread.
     pub(crate) fn nth(seed: u64, nth: u64) -> Self {
         Self(Self(seed ^ nth.rotate_left(32)).next())
     }

@@ -284,7 +284,7 @@ impl<'e, E: Explore, const W: usize> Search<'e, E, W> {
         }
     }
 
-    /// Expands chunks until none is left, or until somebody says stop. The calling thread works,
+    /// Expands chunks until none is left, or until the search is stopped. The calling thread works,
     /// too, and looks at the clock.
     fn expand_level(
         &self,

@@ -31,7 +31,7 @@ pub(super) struct Table<const W: usize, const K: usize> {
 }
 
 struct Stripe<const W: usize, const K: usize> {
-    /// A first word of zero means that nobody is here.
+    /// A first word of zero marks an empty slot.
     slots: Vec<[u64; W]>,
     taken: usize,
 }
@@ -126,7 +126,7 @@ impl<const W: usize, const K: usize> Table<W, K> {
 }
 
 impl<const W: usize, const K: usize> Stripe<W, K> {
-    /// Where a key belongs if nobody is in its way: in proportion to its value.
+    /// The preferred slot of a key, which is proportional to its value.
     fn home(&self, first_word: u64) -> usize {
         let scaled = u128::from(first_word << STRIPE_BITS) * self.slots.len() as u128;
         usize::try_from(scaled >> u64::BITS).expect("below the number of slots")

@@ -6,18 +6,14 @@
 //! | [`group`] | Raft: leader election, log replication, membership, snapshots and leases. |
 //! | [`quorum`] | A leaderless quorum register. |
 //!
-//! The models of splits and moves are in [`ringleader_specs`]. The two deprecated modules check an earlier
-//! design, and are not in the catalog.
+//! The models of splits and moves are in [`ringleader_specs`].
 
 mod entry;
 pub mod group;
-#[deprecated(note = "`ringleader_specs` checks the splits that the server runs")]
-#[allow(deprecated, reason = "it checks a deprecated machine")]
-pub mod keyspace;
 pub mod quorum;
-#[deprecated(note = "`ringleader_specs` checks the splits that the server runs")]
-#[allow(deprecated, reason = "it checks a deprecated machine")]
-pub mod split;
-mod wording;
+pub(crate) mod wording;
 
 pub use entry::Entry;
+
+#[doc(hidden)]
+pub use crate::compat::{keyspace, split};

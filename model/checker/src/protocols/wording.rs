@@ -3,7 +3,7 @@
 use crate::world::clock::Clocks;
 
 /// A number with its noun: "1 term", "2 terms".
-pub(super) fn count(number: impl TryInto<u64>, noun: &str) -> String {
+pub(crate) fn count(number: impl TryInto<u64>, noun: &str) -> String {
     match number.try_into().unwrap_or(u64::MAX) {
         1 => format!("1 {noun}"),
         number if noun.ends_with("sh") || noun.ends_with("ss") => format!("{number} {noun}es"),
@@ -15,12 +15,12 @@ pub(super) fn count(number: impl TryInto<u64>, noun: &str) -> String {
 }
 
 /// The phrases whose condition is true.
-pub(super) fn applicable(phrases: &[(bool, &str)]) -> Vec<String> {
+pub(crate) fn applicable(phrases: &[(bool, &str)]) -> Vec<String> {
     phrases.iter().filter(|(applies, _)| *applies).map(|(_, text)| (*text).to_owned()).collect()
 }
 
 /// What a model assumes about time. Without clocks it assumes nothing: any timer may fire at any moment.
-pub(super) fn timing(clocks: Clocks, every_rate: bool) -> Vec<String> {
+pub(crate) fn timing(clocks: Clocks, every_rate: bool) -> Vec<String> {
     match clocks {
         Clocks::Off => Vec::new(),
         Clocks::Prompt => vec!["messages and timers on time".to_owned()],

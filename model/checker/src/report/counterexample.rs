@@ -18,7 +18,7 @@ pub fn narrate<P: Protocol>(
 ) -> Trace {
     let mut explored = initial(world);
     let mut told = explored.clone();
-    // Renames the explorer's state into the one that is told.
+    // Renames the explorer's state into the one that is reported.
     let mut names = 0;
     let mut steps = Vec::new();
     for action in actions {
@@ -123,7 +123,7 @@ impl std::error::Error for ReplayError {}
 
 /// What a replay led to.
 pub struct Replayed {
-    /// The same steps, told anew: what follows from each is worked out, not read from the file.
+    /// The same steps, described anew: what follows from each is worked out, not read from the file.
     pub trace: Trace,
     /// The `always` properties that do not hold in the last state.
     pub violated: Vec<&'static str>,

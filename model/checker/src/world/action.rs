@@ -20,9 +20,9 @@ pub enum Action {
     },
     /// `to` learns from `from` what needs no message.
     Hear {
-        /// Who knows.
+        /// The node whose implicit message is heard.
         from: u8,
-        /// Who learns.
+        /// The node that hears it.
         to: u8,
     },
     /// The oldest write of a node becomes durable.
@@ -159,7 +159,7 @@ impl<P: Protocol> World<P> {
         for id in 0..count {
             self.own_actions(state, id, actions);
             for from in (0..count).filter(|&from| from != id) {
-                self.hearsay_between(state, (from, id), actions);
+                self.implicit_between(state, (from, id), actions);
             }
         }
     }
@@ -196,7 +196,7 @@ impl<P: Protocol> World<P> {
         actions.extend(chores.map(|(nth, _)| Action::Chore(id, nth)));
     }
 
-    fn hearsay_between(&self, state: &State, (from, to): (u8, u8), actions: &mut Vec<Action>) {
+    fn implicit_between(&self, state: &State, (from, to): (u8, u8), actions: &mut Vec<Action>) {
         let node = |id: u8| self.node(state.nodes[usize::from(id)]);
         if self.heard(node(from), node(to)).is_some() {
             actions.push(Action::Hear { from, to });

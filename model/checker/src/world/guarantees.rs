@@ -143,7 +143,7 @@ pub struct Seen {
     block: u8,
     /// The guarantees that are broken, for ever.
     broken: u8,
-    /// A read returned what nobody had asked to write.
+    /// A read returned a value that no client wrote.
     invented: bool,
 }
 
@@ -255,7 +255,7 @@ impl Seen {
         self.spans.iter().any(|it| it.is_answered_read() && it.value().is_some())
     }
 
-    /// Whether a read returned what nobody had asked to write.
+    /// Whether a read returned a value that no client wrote.
     #[must_use]
     pub fn invented(&self) -> bool {
         self.invented

@@ -33,8 +33,8 @@ pub(super) enum Origin<'a> {
     Sent { cause: Cause, nth: u32 },
     /// A message, among those that wait for a node's disk.
     Waiting { node: u32, nth: u32 },
-    /// A message, as everybody may hear it of a node.
-    Hearsay { node: u32 },
+    /// The implicit message of a node.
+    Implicit { node: u32 },
     /// A message, as what is left of another for its receiver.
     Gist { node: u32, message: u32 },
     /// A bundle.
@@ -61,7 +61,7 @@ impl<'a> Origin<'a> {
             Self::Released { node, upto } => vec![5, node, upto.into()],
             Self::Renamed { node, permutation } => vec![6, node, permutation.into()],
             Self::Waiting { node, nth } => vec![7, node, nth],
-            Self::Hearsay { node } => vec![8, node],
+            Self::Implicit { node } => vec![8, node],
             Self::Gist { node, message } => vec![9, node, message],
             Self::Bundle { messages } => [&[10], messages].concat(),
             Self::Beginning => vec![11],
@@ -82,7 +82,7 @@ impl<'a> Origin<'a> {
             [5, node, upto] => Self::Released { node, upto: small(upto)? },
             [6, node, permutation] => Self::Renamed { node, permutation: small(permutation)? },
             [7, node, nth] => Self::Waiting { node, nth },
-            [8, node] => Self::Hearsay { node },
+            [8, node] => Self::Implicit { node },
             [9, node, message] => Self::Gist { node, message },
             [10, ref messages @ ..] => Self::Bundle { messages },
             [11] => Self::Beginning,
@@ -134,7 +134,7 @@ impl<P: Protocol> World<P> {
         self.journal.lock().expect("no thread panics while it writes the journal")
     }
 
-    /// Called before anybody can know the new number: so what is made of it stands behind it.
+    /// Called before any other thread sees the new number, so a value derived from it comes later in the journal.
     fn note(&self, origin: Origin<'_>) {
         let words = origin.words();
         let mut entries = self.entries();
@@ -144,7 +144,7 @@ impl<P: Protocol> World<P> {
         }
     }
 
-    /// The journal, behind a digest of all values. Nobody may give numbers meanwhile.
+    /// The journal, behind a digest of all values. No thread may assign numbers meanwhile.
     pub(super) fn written(&self) -> Vec<u8> {
         [&self.digest().to_le_bytes(), &self.entries()[..]].concat()
     }
@@ -158,7 +158,7 @@ impl<P: Protocol> World<P> {
             let origin = words.as_deref().and_then(Origin::of_words);
             let before = self.numbers_given();
             origin.and_then(|origin| self.make_again(origin)).ok_or(JournalError)?;
-            // Otherwise every later number would mean something else, and machines be told nonsense.
+            // Otherwise every later number would mean something else, and machines would get wrong inputs.
             if self.numbers_given() != before + 1 {
                 return Err(JournalError);
             }
@@ -195,7 +195,7 @@ impl<P: Protocol> World<P> {
                 let (_, message) = known(node)?.sends_waiting().nth(nth as usize)?;
                 self.number_message(message.clone(), origin)
             }
-            Origin::Hearsay { node } => {
+            Origin::Implicit { node } => {
                 self.number_message(self.protocol.hearsay(known(node)?)?, origin)
             }
             Origin::Gist { node, message } => {

@@ -168,7 +168,7 @@ pub struct Outbox<P: Protocol> {
     pub marks: u32,
     /// The first invariant that broke in this step.
     pub violation: Option<&'static str>,
-    /// The calls of the machine in this step, if somebody wants them.
+    /// The calls of the machine in this step, if they are being recorded.
     calls: Option<Vec<Call<P>>>,
 }
 
@@ -335,7 +335,7 @@ impl<P: Protocol> Node<P> {
         }
     }
 
-    /// What it will say once its disk is ready, and to whom.
+    /// The messages that wait for its disk, with their receivers.
     pub fn sends_waiting(&self) -> impl Iterator<Item = (ReplicaId, &<M<P> as Machine>::Message)> {
         self.waiting.iter().filter_map(|(_, what)| match what {
             Waiting::Send { to, message } => Some((*to, message)),
@@ -386,7 +386,7 @@ impl<P: Protocol> Node<P> {
         self.pauses_left > 0 && !self.paused
     }
 
-    /// From whom nothing arrives here any more.
+    /// The senders whose messages no longer arrive here.
     #[must_use]
     pub fn deaf_to(&self) -> ReplicaSet {
         self.deaf_to
@@ -610,7 +610,7 @@ impl<P: Protocol> Node<P> {
         } else if let Waiting::Send { to, message } = &what
             && protocol.is_hearsay(message)
         {
-            // It will reach nobody, so that to keep it would only tell apart what is the same.
+            // No node will receive it, so keeping it would only distinguish equivalent states.
             let broken = protocol.on_send(&self.once_durable(after), *to, message);
             if let Some(broken) = broken {
                 out.violate(broken);

@@ -91,7 +91,7 @@ pub trait Protocol: Explored + Ord {
     ) -> bool {
         false
     }
-    /// A request ended in the machine. Without it nobody notices.
+    /// Called when the machine answers a request. By default the answer is ignored.
     fn on_answer(
         &self,
         _id: RequestId,
@@ -210,7 +210,7 @@ pub trait Protocol: Explored + Ord {
     fn keeps_promises(&self) -> bool {
         false
     }
-    /// Up to which term a node asks nobody for a promise any more, but for what it has asked already.
+    /// The term up to which a node sends no further request for a promise.
     fn asked_upto(&self, _node: (&Node<Self>, &Self::View), _may_crash: bool) -> u64 {
         0
     }
@@ -242,7 +242,7 @@ pub trait Protocol: Explored + Ord {
         false
     }
 
-    /// Whether real messages tell `to` the hearsay of `from`, also after all were lost. Only then may it
+    /// Whether real messages bring `to` the implicit message of `from`, also after all were lost. Only then may it
     /// lead out of a trap.
     fn is_told(&self, _from: &Node<Self>, _to: &Node<Self>) -> bool {
         false

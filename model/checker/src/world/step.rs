@@ -103,7 +103,7 @@ impl<P: Protocol> World<P> {
         let code = if let Action::Hear { from, to } = *action {
             let teller = state.nodes[usize::from(from)];
             let said = self.heard(self.node(teller), self.node(node))?;
-            let message = self.number_message(said, Origin::Hearsay { node: teller });
+            let message = self.number_message(said, Origin::Implicit { node: teller });
             Action::Deliver { from, to, message }.code()
         } else {
             action.code()

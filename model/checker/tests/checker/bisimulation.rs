@@ -17,7 +17,7 @@ use std::hash::Hash;
 /// 3 replicas, 2 terms, 1 command, 1 crash.
 fn crash() -> World<GroupProtocol> {
     let entry = catalog::quick().into_iter().find(|entry| entry.name == "crash");
-    entry.expect("is in the catalogue").world()
+    entry.expect("is in the catalog").world()
 }
 
 /// States by number: what each shows, and where its steps lead.
@@ -27,7 +27,7 @@ struct Graph {
     next: Vec<Vec<usize>>,
 }
 
-/// All of a replica but whom it voted for and follows, what it knows of its peers, and what waits: those
+/// All of a replica but its vote and its leader, what it knows of its peers, and what waits: those
 /// show in what follows from them.
 fn show(node: &Node<GroupProtocol>) -> String {
     let machine = &node.machine;

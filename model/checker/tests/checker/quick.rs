@@ -19,7 +19,7 @@ use std::collections::{BTreeSet, HashSet, VecDeque};
 const STATES_MAX: usize = 130_000;
 
 fn entry(name: &str) -> Entry {
-    catalog::quick().into_iter().find(|entry| entry.name == name).expect("is in the catalogue")
+    catalog::quick().into_iter().find(|entry| entry.name == name).expect("is in the catalog")
 }
 
 /// 3 replicas, 2 terms, 1 command, fsync at once.
@@ -122,7 +122,7 @@ fn fsync_at_once_after_the_last_crash_loses_nothing() {
     }
 }
 
-/// A walk through the explorer's states, told with constant names, can be taken again step by step.
+/// A walk through the explorer's states, described with constant names, can be taken again step by step.
 #[test]
 fn what_is_told_can_be_replayed() {
     let entry = entry("crash");

@@ -54,7 +54,7 @@ fn compare<P: Protocol>(name: &str, protocol: &P, bounds: Bounds, show: fn(&Node
 }
 
 fn model<P: Bounded>(entries: &[Entry<P>], name: &str) -> (P, Bounds) {
-    let world = entries.iter().find(|it| it.name == name).expect("is in the catalogue").world();
+    let world = entries.iter().find(|it| it.name == name).expect("is in the catalog").world();
     (world.protocol().clone(), *world.bounds())
 }
 

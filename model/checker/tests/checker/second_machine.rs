@@ -1,6 +1,6 @@
 //! The worlds know nothing about the replication group: here they explore another machine.
 //!
-//! Two nodes mirror one cell. Whoever is asked writes the value, sends a copy, and answers when the
+//! Two nodes mirror one cell. The node that is asked writes the value, sends a copy, and answers when the
 //! other says that it holds it. Careful nodes let copy and receipt wait for the disk; hasty ones do
 //! not, and lose an answered value to a crash.
 

@@ -12,7 +12,7 @@ use stateright::Model;
 use std::collections::{BTreeSet, HashSet, VecDeque};
 
 fn entry(name: &str) -> Entry {
-    catalog::quick().into_iter().find(|entry| entry.name == name).expect("is in the catalogue")
+    catalog::quick().into_iter().find(|entry| entry.name == name).expect("is in the catalog")
 }
 
 /// What is seen of every state, and how many states there are.

@@ -38,9 +38,12 @@ struct Peer {
     has_acknowledged: bool,
 }
 
+#[doc(hidden)]
+pub use ServerSet as Fleet;
+
 /// One server's view of all admission servers.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Fleet {
+pub struct ServerSet {
     id: NodeId,
     incarnation: u64,
     timeout: u64,
@@ -51,7 +54,7 @@ pub struct Fleet {
     ready_since: Option<Tick>,
 }
 
-impl Fleet {
+impl ServerSet {
     /// The view of a server that has just started. `incarnation` must differ from its earlier ones.
     #[must_use]
     pub fn new(now: Tick, id: NodeId, peers: &[NodeId], incarnation: u64, timeout: u64) -> Self {

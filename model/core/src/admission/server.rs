@@ -8,7 +8,7 @@
 //! unpaid.
 
 use super::budget::{Budget, Plan};
-use super::fleet::Fleet;
+use super::fleet::ServerSet;
 use super::{Ask, Grant, SECOND};
 use crate::ids::Tick;
 use crate::keyspace::range::Token;
@@ -38,7 +38,7 @@ impl<'a, K> Account<'a, K> {
 /// An admission server whose budgets have keys of type `K`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Server<K> {
-    fleet: Fleet,
+    fleet: ServerSet,
     /// Each budget, with the start of the term of service to which it belongs.
     budgets: BTreeMap<K, (Tick, Budget)>,
 }
@@ -46,18 +46,18 @@ pub struct Server<K> {
 impl<K: Ord> Server<K> {
     /// A server without budgets.
     #[must_use]
-    pub fn new(fleet: Fleet) -> Self {
+    pub fn new(fleet: ServerSet) -> Self {
         Self { fleet, budgets: BTreeMap::new() }
     }
 
     /// Its view of all servers.
     #[must_use]
-    pub fn fleet(&self) -> &Fleet {
+    pub fn fleet(&self) -> &ServerSet {
         &self.fleet
     }
 
     /// The same, for heartbeats and changes of membership.
-    pub fn fleet_mut(&mut self) -> &mut Fleet {
+    pub fn fleet_mut(&mut self) -> &mut ServerSet {
         &mut self.fleet
     }
 

@@ -3,7 +3,7 @@
 use super::billing::{self, PeakMeter};
 use super::bucket::Bucket;
 use super::budget::{Budget, Plan, covers, divide};
-use super::fleet::{Fleet, position_of};
+use super::fleet::{ServerSet, position_of};
 use super::lease::{Decision, Lease};
 use super::node::NodeBudget;
 use super::scaling::{Policy, Scaler};
@@ -110,8 +110,8 @@ fn a_node_reports_its_load_and_slows_down_under_pressure() {
 #[test]
 fn the_ring_spreads_tables_and_a_failure_moves_only_those_of_the_failed_server() {
     let ids = [0, 1, 2, 3, 4].map(NodeId);
-    let mut fleets = ids.map(|id| Fleet::new(at(0), id, &ids, 0, 2 * SECOND));
-    let owners = |fleet: &Fleet, now| -> Vec<NodeId> {
+    let mut fleets = ids.map(|id| ServerSet::new(at(0), id, &ids, 0, 2 * SECOND));
+    let owners = |fleet: &ServerSet, now| -> Vec<NodeId> {
         (0..1_000).map(|table| fleet.owner(now, position_of(table))).collect()
     };
     let before = owners(&fleets[0], at(0));

@@ -59,7 +59,7 @@ impl Agent {
     /// replica in order, and must not forward them.
     pub fn admits(&mut self, revision: u64, step: &Step, leads: Option<Term>) -> bool {
         self.fence = self.fence.max(revision);
-        // A roster is fenced by its own version.
+        // A peer list is fenced by its own version.
         let Some(term) = step.term() else { return true };
         revision == self.fence && leads == Some(term)
     }

@@ -27,7 +27,7 @@ impl Planner {
         if !self.policy.rebalance {
             return true;
         }
-        let watch = self.fleet.watch(node, self.now);
+        let watch = self.node_table.watch(node, self.now);
         watch.wakes = watch.wakes.saturating_add(1);
         watch.wakes <= WAKES_PER_TICK
     }
@@ -43,7 +43,7 @@ impl Planner {
     /// The highest load at which another node may take over as the leader. It must not end up as loaded as
     /// the present one, or a single hot partition would move for ever.
     fn load_max_of_successor(&self, leader: &Leader) -> Option<u32> {
-        let from = self.fleet.get(leader.node)?;
+        let from = self.node_table.get(leader.node)?;
         let own = u64::from(from.load_percent).saturating_mul(leader.report.requests());
         let own = u32::try_from(own.checked_div(from.requests).unwrap_or(0)).ok()?;
         Some(from.load_percent.max(BUSY).checked_sub(own + 1)?.min(BUSY - 1))
@@ -51,13 +51,13 @@ impl Planner {
 
     fn may_take_over(&self, node: NodeId, leader: &Leader) -> bool {
         let load_max = self.load_max_of_successor(leader);
-        let onto = self.fleet.get(node);
+        let onto = self.node_table.get(node);
         onto.is_some_and(|it| self.now >= it.leads_after && Some(it.load_percent) <= load_max)
     }
 
     /// Moves an active partition away from its leader's node, if that is overloaded.
     fn shed(&mut self, id: GroupId, group: &GroupRecord, leader: &Leader) -> bool {
-        let from = self.fleet.get(leader.node);
+        let from = self.node_table.get(leader.node);
         let is_due =
             from.is_some_and(|it| it.load_percent >= OVERLOADED && self.now >= it.sheds_after);
         if !is_due || leader.report.requests() == 0 {
@@ -69,7 +69,7 @@ impl Planner {
         } else if !self.shed_replica(id, group, leader) {
             return false;
         }
-        self.fleet.watch(leader.node, self.now).sheds_after = self.end_of_rest();
+        self.node_table.watch(leader.node, self.now).sheds_after = self.end_of_rest();
         true
     }
 
@@ -81,7 +81,7 @@ impl Planner {
         else {
             return false;
         };
-        let is_free = self.fleet.get(leader.node).is_some_and(|it| it.sending == 0);
+        let is_free = self.node_table.get(leader.node).is_some_and(|it| it.sending == 0);
         let target = self.target(id, group, own, load_max).filter(|_| is_free);
         let target = target.filter(|&(_, crowding)| crowding <= self.burden(id, group, own).0);
         target.is_some_and(|(node, _)| self.begin_add(id, (node, false), Some(own.slot)))
@@ -107,7 +107,8 @@ impl Planner {
 
     /// Moves a storage replica to a zone that has fewer of the group's, or to a node with fewer replicas.
     fn move_replica(&mut self, id: GroupId, group: &GroupRecord, leader: &Leader) -> bool {
-        if self.fleet.get(leader.node).is_none_or(|it| it.sending >= self.copies_for_balance()) {
+        if self.node_table.get(leader.node).is_none_or(|it| it.sending >= self.copies_for_balance())
+        {
             return false;
         }
         let mut members = self.lasting(id, group, false);
@@ -117,7 +118,7 @@ impl Planner {
             let leads = member.node == leader.node;
             let load_max = if leads { self.load_max_of_successor(leader)? } else { BUSY - 1 };
             let (node, crowding) = self.target(id, group, member, load_max)?;
-            let watch = self.fleet.get(node)?;
+            let watch = self.node_table.get(node)?;
             let after = (crowding, watch.share(watch.planned + 1));
             (after < self.burden(id, group, member)).then_some((node, member.slot))
         });
@@ -127,7 +128,8 @@ impl Planner {
     /// Transfers the leadership to a member whose node leads fewer groups.
     fn move_leader(&mut self, id: GroupId, group: &GroupRecord, leader: &Leader) {
         let Some(to) = self.successor(id, group, leader.node) else { return };
-        let (Some(from), Some(onto)) = (self.fleet.get(leader.node), self.fleet.get(to.node))
+        let (Some(from), Some(onto)) =
+            (self.node_table.get(leader.node), self.node_table.get(to.node))
         else {
             return;
         };
@@ -147,10 +149,12 @@ impl Planner {
     /// The working storage replica on another node that is not busy and leads the fewest groups.
     pub(super) fn successor(&self, id: GroupId, group: &GroupRecord, of: NodeId) -> Option<Member> {
         let load = |it: &&Member| {
-            self.fleet.get(it.node).map(|it| (it.load_percent >= BUSY, it.share(it.leaders + 1)))
+            self.node_table
+                .get(it.node)
+                .map(|it| (it.load_percent >= BUSY, it.share(it.leaders + 1)))
         };
         let may_lead = |it: &&Member| {
-            let has_replica = self.fleet.held(it.node, id).is_some();
+            let has_replica = self.node_table.held(it.node, id).is_some();
             it.node != of && !group.is_log(it) && self.is_working(id, it) && has_replica
         };
         group.members().filter(may_lead).min_by_key(|it| (self.is_draining(it), load(it))).copied()

@@ -7,7 +7,7 @@ use super::planner::{Leader, Planner};
 use super::report::{Cut, Holding};
 use super::state::{Extent, GroupRecord, Phase, Record, TableRecord, Task};
 use super::step::Step;
-use crate::host::{Birth, GroupId, Member, Roster};
+use crate::host::{Birth, GroupId, Member, PeerList};
 use crate::ids::ReplicaId;
 use crate::keyspace::Descriptor;
 use crate::keyspace::range::Token;
@@ -88,11 +88,11 @@ impl Planner {
         true
     }
 
-    /// Whether enough members would start a child. A member starts it only if the roster names its
+    /// Whether enough members would start a child. A member starts it only if the peer list names its
     /// store, which is unknown until its node has reported.
     fn can_start_child(&self, id: GroupId, parent: &GroupRecord) -> bool {
         let starts =
-            |it: &&Member| self.is_working(id, it) && self.fleet.held(it.node, id).is_some();
+            |it: &&Member| self.is_working(id, it) && self.node_table.held(it.node, id).is_some();
         let storage = parent.members().filter(|it| !parent.is_log(it));
         let is_known =
             |it: &Member| self.state.nodes.contains_key(&it.node) || self.is_failed(id, it);
@@ -105,7 +105,7 @@ impl Planner {
     pub(super) fn await_fork(&mut self, id: GroupId, leader: &Leader, child: GroupId, since: u64) {
         match self.state.groups.get(&child).map(|it| it.phase) {
             Some(Phase::Planned) if leader.report.last_child == Some(child) => {
-                self.record_birth(child);
+                self.record_fork(child);
             }
             // Orders of the fork's own revision would confirm nothing about it.
             Some(Phase::Planned) if self.next_revision() == since => {}
@@ -123,7 +123,7 @@ impl Planner {
     }
 
     /// Enters both halves into the map in one update, so that the map never has a gap.
-    fn record_birth(&mut self, child: GroupId) {
+    fn record_fork(&mut self, child: GroupId) {
         self.edit(child, |child| child.phase = Phase::Born);
         let Some(parent) = self.state.groups.get(&child).and_then(|it| it.parent) else { return };
         self.edit(parent, |parent| {
@@ -144,9 +144,9 @@ impl Planner {
     ) -> bool {
         match (group.phase, leader) {
             (Phase::Planned, _)
-                if group.members().any(|it| self.fleet.held(it.node, id).is_some()) =>
+                if group.members().any(|it| self.node_table.held(it.node, id).is_some()) =>
             {
-                self.record_birth(id);
+                self.record_fork(id);
             }
             (Phase::Born, Some(_)) => {
                 self.edit(id, |group| group.phase = Phase::Running);
@@ -204,24 +204,24 @@ impl Planner {
         self.observed(home).vanished = vanished;
     }
 
-    /// Replicas delete themselves when they get a roster without them.
+    /// Replicas delete themselves when they get a peer list without them.
     fn delete(&mut self, partition: GroupId) {
         self.edit(partition, |group| {
-            let roster = Roster::new(group.roster.version + 1, Vec::new());
+            let roster = PeerList::new(group.roster.version + 1, Vec::new());
             *group = GroupRecord { phase: Phase::Deleted, ..GroupRecord::new(roster, None) };
         });
         self.count_leader(partition, None);
     }
 }
 
-/// The first roster of a child: the parent's members, each with a replica of the same kind.
+/// The first peer list of a child: the parent's members, each with a replica of the same kind.
 #[must_use]
-pub fn child_roster(parent: &[Member], logs: ReplicaSet) -> Roster {
+pub fn child_roster(parent: &[Member], logs: ReplicaSet) -> PeerList {
     let of_kind = |is_log: bool, first: u8| {
         let members = parent.iter().filter(move |it| logs.contains(it.slot) == is_log);
         members.zip(first..).map(|(member, slot)| Member { slot: ReplicaId(slot), ..*member })
     };
     let members = of_kind(false, 0).chain(of_kind(true, Member::FIRST_LOG_SLOT.0));
     let members = members.zip(1..).map(|(member, serial)| Member { serial, ..member });
-    Roster::new(1, members.collect())
+    PeerList::new(1, members.collect())
 }

@@ -1,22 +1,22 @@
-//! The next step of one group: handing out its roster, and carrying out its task.
+//! The next step of one group: handing out its peer list, and carrying out its task.
 //!
 //! ```text
-//! Idle -> Add (roster, create, Change::Add) -> Remove (transfer, Change::Remove, confirm, roster) -> Idle
+//! Idle -> Add (peer list, create, Change::Add) -> Remove (transfer, Change::Remove, confirm, peer list) -> Idle
 //! ```
 
 use super::elapsed;
-use super::fleet::Health;
+use super::node_table::Health;
 use super::planner::{Leader, Planner};
 use super::state::{GroupRecord, NodeState, Phase, Task};
 use super::step::Step;
 use crate::group::Change;
-use crate::host::{GroupId, Member, NodeId, Roster};
+use crate::host::{GroupId, Member, NodeId, PeerList};
 use crate::ids::ReplicaId;
 use crate::quorum::ReplicaSet;
 use alloc::vec::Vec;
 
 /// A group without a leader waits this many times [`super::Policy::create_after`] for its replicas.
-const LEADERLESS_PATIENCE: u64 = 10;
+const LEADERLESS_FACTOR: u64 = 10;
 
 impl Planner {
     /// Looks at one group. A rule that changes the record ends the look, and the group is due again.
@@ -31,7 +31,7 @@ impl Planner {
             return;
         }
         if group.is_managed() {
-            self.hand_out_roster(id, &group);
+            self.send_peer_list(id, &group);
         }
         let Some(leader) = leader.filter(|it| it.roster == group.roster.version) else { return };
         match group.task {
@@ -46,7 +46,7 @@ impl Planner {
 
     /// The group's leader, if it is live and settled.
     pub(super) fn working_leader(&self, id: GroupId) -> Option<&Leader> {
-        let is_live = |it: &&Leader| self.fleet.health(it.node) == Health::Live;
+        let is_live = |it: &&Leader| self.node_table.health(it.node) == Health::Live;
         self.leader(id).filter(is_live).filter(|it| it.report.is_settled)
     }
 
@@ -68,15 +68,15 @@ impl Planner {
     /// Whether the member's data is gone or unusable, although its node may be well.
     pub(super) fn is_lost(&self, id: GroupId, member: &Member) -> bool {
         self.state.nodes.get(&member.node).is_some_and(|it| it.info.store != member.store)
-            || self.fleet.held(member.node, id).is_some_and(|it| it.is_halted)
+            || self.node_table.held(member.node, id).is_some_and(|it| it.is_halted)
     }
 
     pub(super) fn is_failed(&self, id: GroupId, member: &Member) -> bool {
-        self.is_lost(id, member) || self.fleet.health(member.node) == Health::Dead
+        self.is_lost(id, member) || self.node_table.health(member.node) == Health::Dead
     }
 
     pub(super) fn is_working(&self, id: GroupId, member: &Member) -> bool {
-        !self.is_lost(id, member) && self.fleet.health(member.node) == Health::Live
+        !self.is_lost(id, member) && self.node_table.health(member.node) == Health::Live
     }
 
     pub(super) fn is_draining(&self, member: &Member) -> bool {
@@ -104,7 +104,7 @@ impl Planner {
             Member { slot, node, store: self.store_of(node), serial: 0 }
         };
         let members = leader.report.members;
-        let roster = Roster::new(0, members.voters.iter().map(member).collect());
+        let roster = PeerList::new(0, members.voters.iter().map(member).collect());
         let roster = roster.with_founders(leader.report.founders);
         if known.is_none_or(|it| it.roster != roster || it.logs != members.log_replicas) {
             let task = known.map_or(Task::Idle, |it| it.task);
@@ -113,7 +113,7 @@ impl Planner {
         }
     }
 
-    /// Gives a home group its first roster, once a leader has confirmed the mirrored members.
+    /// Gives a home group its first peer list, once a leader has confirmed the mirrored members.
     fn adopt(&mut self, id: GroupId, since: u64, leader: &Leader) {
         if leader.report.learner.is_some() {
             self.edit(id, |group| group.task = Task::Idle);
@@ -122,19 +122,19 @@ impl Planner {
         }
     }
 
-    /// Sends the roster to the nodes that lack it, and creates the replicas that are missing.
-    fn hand_out_roster(&mut self, id: GroupId, group: &GroupRecord) {
+    /// Sends the peer list to the nodes that lack it, and creates the replicas that are missing.
+    fn send_peer_list(&mut self, id: GroupId, group: &GroupRecord) {
         let roster = || group.roster.clone();
         let assign = |create, parent| Step::Assign { group: id, roster: roster(), create, parent };
         let missing_for = self.observed(id).missing_since.map(|since| elapsed(since, self.now).0);
-        let patience = if group.phase == Phase::Running { 1 } else { LEADERLESS_PATIENCE };
-        let is_overdue = missing_for.is_some_and(|it| it >= self.policy.create_after.0 * patience);
+        let factor = if group.phase == Phase::Running { 1 } else { LEADERLESS_FACTOR };
+        let is_overdue = missing_for.is_some_and(|it| it >= self.policy.create_after.0 * factor);
         let mut is_missing = false;
         for member in group.members() {
             if !self.is_working(id, member) {
                 continue;
             }
-            let held = self.fleet.held(member.node, id).map(|it| it.roster);
+            let held = self.node_table.held(member.node, id).map(|it| it.roster);
             let is_new = group.joining() == Some(member.slot);
             match held {
                 Some(version) if version >= group.roster.version => {}
@@ -158,7 +158,7 @@ impl Planner {
         let observed = self.observed(id);
         observed.missing_since = is_missing.then(|| observed.missing_since.unwrap_or(now));
         for node in observed.strays.iter().copied().collect::<Vec<_>>() {
-            if self.fleet.health(node) == Health::Live {
+            if self.node_table.health(node) == Health::Live {
                 self.order(node, assign(false, None));
             }
         }
@@ -167,11 +167,11 @@ impl Planner {
         }
     }
 
-    /// Whether every member has the roster and has committed the leader's configuration
+    /// Whether every member has the peer list and has committed the leader's configuration
     /// (`CONTROL-4`).
     pub(super) fn is_in_step(&self, id: GroupId, group: &GroupRecord, leader: &Leader) -> bool {
         group.members().all(|member| {
-            self.fleet.held(member.node, id).is_some_and(|held| {
+            self.node_table.held(member.node, id).is_some_and(|held| {
                 held.roster == group.roster.version
                     && held.committed_members == leader.committed_members
             })
@@ -193,7 +193,7 @@ impl Planner {
         })
     }
 
-    /// Puts a new member into the roster. Returns false if no slot is free.
+    /// Puts a new member into the peer list. Returns false if no slot is free.
     pub(super) fn begin_add(
         &mut self,
         id: GroupId,
@@ -242,12 +242,12 @@ impl Planner {
                 None => self.edit(id, |group| group.task = Task::Idle),
             }
         } else if self.is_lost(id, member)
-            || !matches!(self.fleet.health(member.node), Health::Live | Health::Silent)
+            || !matches!(self.node_table.health(member.node), Health::Live | Health::Silent)
             || self.is_draining(member)
             || self.delays_healing(id, group, member)
         {
             self.begin_remove(id, slot);
-        } else if report.learner != Some(slot) && self.fleet.held(member.node, id).is_some() {
+        } else if report.learner != Some(slot) && self.node_table.held(member.node, id).is_some() {
             let change = match report.learner {
                 Some(other) => Change::Remove(other),
                 None if group.is_log(member) => Change::AddLog(slot),
@@ -287,7 +287,7 @@ impl Planner {
         }
     }
 
-    /// Begins a task that makes roster and configuration agree, or frees retired slots. Returns
+    /// Begins a task that makes peer list and configuration agree, or frees retired slots. Returns
     /// whether it changed the record.
     pub(super) fn reconcile(&mut self, id: GroupId, group: &GroupRecord, leader: &Leader) -> bool {
         let voters = leader.report.members.voters;

@@ -17,7 +17,7 @@
 //! * `CONTROL-2` a leader takes a step only in the term that the planner saw, and only if its node
 //!   has seen no later revision. So a committed [`Step::Confirm`] proves that no earlier step of the
 //!   group can take effect any more.
-//! * `CONTROL-3` every voter is in the roster: a member is dropped only after a confirmed leader has
+//! * `CONTROL-3` every voter is in the peer list: a member is dropped only after a confirmed leader has
 //!   reported that its removal is committed.
 //! * `CONTROL-4` a slot is reused only after every member has committed its removal.
 //! * `CONTROL-5` a working replica is removed only after its replacement has become a voter.
@@ -30,9 +30,10 @@
 
 mod agent;
 mod balance;
-mod fleet;
 mod fork;
+mod invariant;
 mod membership;
+mod node_table;
 mod placement;
 mod planner;
 mod report;
@@ -42,8 +43,8 @@ mod step;
 mod view;
 
 pub use agent::Agent;
-pub use fleet::Health;
 pub use fork::child_roster;
+pub use node_table::Health;
 pub use planner::{Plan, Planner};
 pub use report::{Cut, Holding, LeaderReport, NodeReport, ReplicaReport};
 pub use requests::{Refusal, VALUE_BYTES_MAX};

@@ -3,7 +3,7 @@
 //! In order of urgency: replace a failed member, restore the number of copies, leave draining nodes,
 //! remove surplus members, fork, and [balance](super::balance).
 
-use super::fleet::{Health, Watch};
+use super::node_table::{Health, Watch};
 use super::planner::{Leader, Planner};
 use super::state::{GroupRecord, Task};
 use crate::host::{GroupId, Member, NodeId};
@@ -75,8 +75,8 @@ impl Planner {
     /// Takes over a home group if a member is dead, halted or draining, and another node can replace it.
     fn begin_adoption(&mut self, id: GroupId, group: &GroupRecord) -> bool {
         let is_leaving = |it: &&Member| {
-            let is_halted = self.fleet.held(it.node, id).is_some_and(|held| held.is_halted);
-            is_halted || self.fleet.health(it.node) == Health::Dead || self.is_draining(it)
+            let is_halted = self.node_table.held(it.node, id).is_some_and(|held| held.is_halted);
+            is_halted || self.node_table.health(it.node) == Health::Dead || self.is_draining(it)
         };
         let is_replaceable = |it: &Member| {
             let need = Need { copies: u32::MAX, ..self.need(group.is_log(it), Some(it.slot)) };
@@ -90,7 +90,7 @@ impl Planner {
         adopts
     }
 
-    /// Keeps the control group on the nodes of group 0, whoever changes those.
+    /// Keeps the control group on the nodes of group 0, also when the operator changes those.
     fn follow_first_home(&mut self, control: &GroupRecord) -> bool {
         let id = GroupId::CONTROL;
         let Some(home) = self.state.groups.get(&GroupId(0)) else { return false };
@@ -102,7 +102,7 @@ impl Planner {
         let voters = home.members().filter(is_wanted);
         let wanted: Vec<(NodeId, bool)> = voters.map(|it| (it.node, home.is_log(it))).collect();
         let missing = wanted.iter().find(|(node, _)| {
-            control.member_on(*node).is_none() && self.fleet.health(*node) == Health::Live
+            control.member_on(*node).is_none() && self.node_table.health(*node) == Health::Live
         });
         if let Some(&wanted) = missing {
             return self.begin_add(id, wanted, None);
@@ -181,7 +181,8 @@ impl Planner {
                 return true;
             }
             // The only node for the storage replica holds the log replica that stands in for it.
-            let has_room = |it: &&&Member| self.fleet.get(it.node).is_some_and(|it| it.weight > 0);
+            let has_room =
+                |it: &&&Member| self.node_table.get(it.node).is_some_and(|it| it.weight > 0);
             let is_well = group.members().all(|it| self.is_working(id, it));
             let blocking = stand_in.filter(has_room).filter(|_| is_well);
             return blocking.inspect(|it| self.begin_remove(id, it.slot)).is_some();
@@ -220,7 +221,7 @@ impl Planner {
 
     /// Begins to add a replica. Returns false if no node can take it, and true also if it must wait.
     fn place(&mut self, id: GroupId, group: &GroupRecord, leader: &Leader, need: Need) -> bool {
-        let may_send = self.fleet.get(leader.node).is_some_and(|it| it.sending < need.copies);
+        let may_send = self.node_table.get(leader.node).is_some_and(|it| it.sending < need.copies);
         match self.choose(id, group, need) {
             Choice::None => false,
             Choice::Node(node) if may_send => {
@@ -253,14 +254,15 @@ impl Planner {
     /// How badly a member is placed: the others in its zone, and then the load of its node.
     pub(super) fn burden(&self, id: GroupId, group: &GroupRecord, member: &Member) -> (usize, u64) {
         let crowding = self.crowding(id, group, self.zone_of(member.node), Some(member.slot));
-        (crowding, self.fleet.get(member.node).map_or(0, |it| it.share(it.planned)))
+        (crowding, self.node_table.get(member.node).map_or(0, |it| it.share(it.planned)))
     }
 
     /// The least loaded node of the zones that hold the fewest of the group's replicas.
     pub(super) fn choose(&self, id: GroupId, group: &GroupRecord, need: Need) -> Choice {
-        let has =
-            |node: NodeId, test: &dyn Fn(&Watch) -> bool| self.fleet.get(node).is_some_and(test);
-        let best = self.fleet.candidates.iter().filter_map(|(zone, nodes)| {
+        let has = |node: NodeId, test: &dyn Fn(&Watch) -> bool| {
+            self.node_table.get(node).is_some_and(test)
+        };
+        let best = self.node_table.candidates.iter().filter_map(|(zone, nodes)| {
             let mut suitable = nodes.iter().take(CANDIDATES_PER_ZONE).filter(|&&(_, node)| {
                 group.member_on(node).is_none()
                     && need.except != Some(node)

@@ -3,7 +3,8 @@
 //! A group is looked at when a report about it arrives, when one of its nodes changes, when a step
 //! is due to be repeated, and by a slow sweep. So the work of a round does not grow with the cluster.
 
-use super::fleet::{Fleet, Health, Held};
+use super::invariant::assert_update;
+use super::node_table::{Health, Held, NodeTable};
 use super::report::{LeaderReport, NodeReport, ReplicaReport};
 use super::state::{GroupRecord, NodeRecord, NodeState, Phase, Record, State, Task, Update};
 use super::step::{Orders, Step};
@@ -48,7 +49,7 @@ pub(super) struct Observed {
     pub(super) sender: Option<NodeId>,
     /// The steps that were sent recently, and when.
     sent: Vec<(NodeId, Step, Tick)>,
-    /// Nodes that hold a replica although the roster does not list them.
+    /// Nodes that hold a replica although the peer list does not name them.
     pub(super) strays: BTreeSet<NodeId>,
     /// Since when some member has no replica.
     pub(super) missing_since: Option<Tick>,
@@ -59,7 +60,7 @@ pub(super) struct Observed {
 }
 
 /// The result of one round. Commit the update first, and send the orders only if it took effect.
-/// If it did not, or nobody knows, drop the planner and make a new one from the stored state.
+/// If it did not, or if that is unknown, drop the planner and make a new one from the stored state.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub struct Plan {
@@ -76,7 +77,7 @@ pub struct Planner {
     /// The stored state, with the changes of the coming update.
     pub(super) state: State,
     pub(super) now: Tick,
-    pub(super) fleet: Fleet,
+    pub(super) node_table: NodeTable,
     pub(super) observed: BTreeMap<GroupId, Observed>,
     /// The partitions by table, index and first token. It includes planned ones.
     pub(super) map: BTreeSet<(u128, Option<String>, Token, GroupId)>,
@@ -105,7 +106,7 @@ impl Planner {
             overview_revision: state.counters.revision,
             state,
             now,
-            fleet: Fleet::default(),
+            node_table: NodeTable::default(),
             observed: BTreeMap::new(),
             map: BTreeSet::new(),
             written: BTreeMap::new(),
@@ -117,8 +118,8 @@ impl Planner {
             unswept: 0,
         };
         for node in planner.state.nodes.values() {
-            planner.fleet.watch(node.id, now);
-            planner.fleet.rank(node);
+            planner.node_table.watch(node.id, now);
+            planner.node_table.rank(node);
         }
         for (id, group) in groups {
             planner.index(id, &group, true);
@@ -152,7 +153,7 @@ impl Planner {
     pub fn report(&mut self, now: Tick, report: NodeReport) -> bool {
         self.now = now;
         let NodeReport { node, incarnation, sequence, load_percent, info, replicas, gone } = report;
-        let watch = self.fleet.watch(node, now);
+        let watch = self.node_table.watch(node, now);
         (watch.heard, watch.load_percent) = (now, load_percent);
         let previous = watch.session.filter(|it| it.0 == incarnation).map(|it| it.1);
         if previous.is_some_and(|it| it >= sequence) {
@@ -178,7 +179,7 @@ impl Planner {
         if was_silent || is_afresh {
             if self.policy.rebalance {
                 // A node that has just started is still catching up.
-                self.fleet.watch(node, now).leads_after = self.end_of_rest();
+                self.node_table.watch(node, now).leads_after = self.end_of_rest();
             }
             self.node_changed(node);
         }
@@ -219,8 +220,10 @@ impl Planner {
         self.state.counters.revision = revision;
         let mut records = Vec::from([Record::Counters(self.state.counters)]);
         records.extend(core::mem::take(&mut self.written).into_values());
+        let update = Update { expected, records };
+        assert_update(&update);
         let orders = orders.into_iter().map(|(node, steps)| (node, Orders { revision, steps }));
-        Some(Plan { update: Update { expected, records }, orders: orders.collect() })
+        Some(Plan { update, orders: orders.collect() })
     }
 
     /// The revision that the coming update makes.
@@ -231,13 +234,13 @@ impl Planner {
     fn tick(&mut self) {
         let since = elapsed(core::mem::replace(&mut self.last_tick, self.now), self.now);
         if since.0 > self.policy.retry_after.0 * 2 {
-            self.fleet.discount(elapsed(self.policy.retry_after, since), self.now);
+            self.node_table.discount(elapsed(self.policy.retry_after, since), self.now);
         }
-        for node in self.fleet.age(&self.state.nodes, &self.policy, self.now) {
+        for node in self.node_table.age(&self.state.nodes, &self.policy, self.now) {
             self.node_changed(node);
         }
         self.finish_drains();
-        if self.fleet.is_warming_up(self.now) {
+        if self.node_table.is_warming_up(self.now) {
             self.sweep_all();
         }
         self.due.append(&mut self.waiting);
@@ -261,7 +264,7 @@ impl Planner {
             let prefix = format!("hold/{}/", node.id.0);
             let values = self.state.values.range(prefix.clone()..);
             let mut holds = values.take_while(|(key, _)| key.starts_with(&prefix));
-            self.fleet.get(node.id).is_none_or(|it| it.groups.is_empty())
+            self.node_table.get(node.id).is_none_or(|it| it.groups.is_empty())
                 && holds.all(|(_, value)| value.bytes.is_none())
         };
         let draining = self.state.nodes.values().filter(|it| it.state == NodeState::Draining);
@@ -286,6 +289,7 @@ impl Planner {
 
     /// Orders a step for the group that is being looked at.
     pub(super) fn order(&mut self, node: NodeId, step: Step) {
+        self.assert_order(node, &step);
         self.steps.push((node, step));
     }
 
@@ -310,7 +314,7 @@ impl Planner {
     fn learn_replica(&mut self, node: NodeId, report: ReplicaReport) {
         let ReplicaReport { group, roster, committed_members, is_halted, leader } = report;
         let held = Held { roster, committed_members, is_halted };
-        self.fleet.watch(node, self.now).replicas.insert(group, held);
+        self.node_table.watch(node, self.now).replicas.insert(group, held);
         if self.state.groups.get(&group).is_some_and(|it| it.member_on(node).is_none()) {
             self.observed(group).strays.insert(node);
         }
@@ -338,13 +342,13 @@ impl Planner {
             it.leaving().is_some_and(|slot| it.member(slot).is_some_and(|it| it.node == previous))
         });
         if !is_leaving && self.observed(group).counted_leader != Some(node) {
-            self.fleet.watch(previous, self.now).leads_after = self.end_of_rest();
+            self.node_table.watch(previous, self.now).leads_after = self.end_of_rest();
         }
         self.sweep_all();
     }
 
     fn forget_replica(&mut self, node: NodeId, group: GroupId) {
-        self.fleet.watch(node, self.now).replicas.remove(&group);
+        self.node_table.watch(node, self.now).replicas.remove(&group);
         self.observed(group).strays.remove(&node);
         self.forget_leader(node, group);
         self.wake(group);
@@ -362,28 +366,28 @@ impl Planner {
     fn count_requests(&mut self, group: GroupId, node: NodeId, requests: u64) {
         let counted = (requests > 0).then_some((node, requests));
         if let Some(old) = core::mem::replace(&mut self.observed(group).counted_requests, counted) {
-            self.fleet.watch(old.0, self.now).requests -= old.1;
+            self.node_table.watch(old.0, self.now).requests -= old.1;
         }
-        self.fleet.watch(node, self.now).requests += requests;
+        self.node_table.watch(node, self.now).requests += requests;
     }
 
     /// Counts the group among the leaders of this node instead of the previous one.
     pub(super) fn count_leader(&mut self, group: GroupId, node: Option<NodeId>) {
         if let Some(old) = core::mem::replace(&mut self.observed(group).counted_leader, node) {
-            self.fleet.watch(old, self.now).leaders -= 1;
+            self.node_table.watch(old, self.now).leaders -= 1;
         }
         if let Some(new) = node {
-            self.fleet.watch(new, self.now).leaders += 1;
+            self.node_table.watch(new, self.now).leaders += 1;
         }
     }
 
     /// Counts the group's snapshot against this node instead of the previous one.
     pub(super) fn count_sender(&mut self, group: GroupId, node: Option<NodeId>) {
         if let Some(old) = core::mem::replace(&mut self.observed(group).sender, node) {
-            self.fleet.watch(old, self.now).sending -= 1;
+            self.node_table.watch(old, self.now).sending -= 1;
         }
         if let Some(new) = node {
-            self.fleet.watch(new, self.now).sending += 1;
+            self.node_table.watch(new, self.now).sending += 1;
         }
     }
 
@@ -397,9 +401,9 @@ impl Planner {
     fn node_changed(&mut self, node: NodeId) {
         self.sweep_all();
         if let Some(record) = self.state.nodes.get(&node) {
-            self.fleet.rank(record);
+            self.node_table.rank(record);
         }
-        self.due.extend(&self.fleet.watch(node, self.now).groups);
+        self.due.extend(&self.node_table.watch(node, self.now).groups);
     }
 
     pub(super) fn write(&mut self, record: Record) {
@@ -411,23 +415,24 @@ impl Planner {
         let id = node.id;
         self.overview_revision = self.next_revision();
         self.write(Record::Node(NodeRecord { changed: self.next_revision(), ..node }));
-        self.fleet.watch(id, self.now);
+        self.node_table.watch(id, self.now);
         self.node_changed(id);
     }
 
     /// Replaces or deletes the record of a group, and has the group looked at again.
     pub(super) fn set_group(&mut self, id: GroupId, mut group: Option<GroupRecord>) {
+        self.assert_change(id, group.as_ref());
         let old = self.state.groups.remove(&id);
         if let Some(old) = &old {
             self.index(id, old, false);
         }
         if let Some(group) = &mut group {
-            debug_assert!(old.as_ref().is_none_or(|it| it.roster.version <= group.roster.version));
             group.changed = self.next_revision();
             self.index(id, group, true);
             let dropped = old.iter().flat_map(GroupRecord::members).map(|it| it.node);
             let dropped = dropped.filter(|&node| group.member_on(node).is_none());
-            let strays: Vec<_> = dropped.filter(|&it| self.fleet.held(it, id).is_some()).collect();
+            let strays: Vec<_> =
+                dropped.filter(|&it| self.node_table.held(it, id).is_some()).collect();
             let observed = self.observed(id);
             observed.strays.retain(|&node| group.member_on(node).is_none());
             observed.strays.extend(strays);
@@ -452,9 +457,9 @@ impl Planner {
     }
 
     fn index(&mut self, id: GroupId, group: &GroupRecord, add: bool) {
-        self.fleet.count(id, group, add, self.now);
+        self.node_table.count(id, group, add, self.now);
         for node in group.members().filter_map(|it| self.state.nodes.get(&it.node)) {
-            self.fleet.rank(node);
+            self.node_table.rank(node);
         }
         if let Some(extent) = group.extent.as_ref().filter(|_| group.phase != Phase::Deleted) {
             let entry = (extent.table, extent.index.clone(), extent.descriptor.range.first(), id);

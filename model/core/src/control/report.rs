@@ -106,7 +106,7 @@ impl LeaderReport {
 pub struct ReplicaReport {
     /// Its group.
     pub group: GroupId,
-    /// The version of its roster, or 0 without one.
+    /// The version of its peer list, or 0 without one.
     pub roster: u64,
     /// The index of its latest configuration, if it knows that to be committed.
     pub committed_members: Option<LogIndex>,

@@ -1,7 +1,7 @@
 //! What operators and other subsystems ask of the control plane. A request that succeeds takes effect
 //! with the next plan's update, so its answer must wait for that.
 
-use super::fleet::Health;
+use super::node_table::Health;
 use super::planner::Planner;
 use super::state::{NodeInfo, NodeRecord, NodeState, Record, Task, Value};
 use crate::host::{GroupId, NodeId};
@@ -68,7 +68,7 @@ impl Planner {
         let record = if let Some(old) = present.find(|it| it.info.peer_address == info.peer_address)
         {
             let is_configured = old.id.configured().is_some();
-            if is_configured || self.fleet.health(old.id) == Health::Live {
+            if is_configured || self.node_table.health(old.id) == Health::Live {
                 return Err(Refusal::AddressInUse(old.id));
             }
             NodeRecord { info, ..old.clone() }
@@ -93,11 +93,11 @@ impl Planner {
         let others = self.state.nodes.values().filter(|it| {
             it.id != node
                 && it.state == NodeState::Active
-                && self.fleet.health(it.id) != Health::Dead
+                && self.node_table.health(it.id) != Health::Dead
         });
         let (all, with_room) = (others.clone().count(), others.filter(|it| it.info.weight > 0));
         let with_room = with_room.count();
-        let mut groups = self.fleet.get(node).into_iter().flat_map(|it| &it.groups);
+        let mut groups = self.node_table.get(node).into_iter().flat_map(|it| &it.groups);
         let cramped = groups.find(|&&id| {
             let shape = self.state.groups.get(&id).map(|it| it.shape).unwrap_or_default();
             id != GroupId::CONTROL
@@ -138,7 +138,7 @@ impl Planner {
             None if is_member => {
                 let record = self.state.nodes.get(&node).ok_or(Refusal::UnknownNode(node))?;
                 let is_log = record.info.weight == 0;
-                if self.fleet.health(node) != Health::Live {
+                if self.node_table.health(node) != Health::Live {
                     return Err(Refusal::NotLive(node));
                 }
                 if !self.begin_add(id, (node, is_log), None) {

@@ -1,6 +1,6 @@
 //! The durable state of the control plane: a set of records, and a revision that counts updates.
 
-use crate::host::{GroupId, Member, NodeId, Roster};
+use crate::host::{GroupId, Member, NodeId, PeerList};
 use crate::ids::ReplicaId;
 use crate::keyspace::Descriptor;
 use crate::quorum::ReplicaSet;
@@ -121,19 +121,19 @@ pub struct Shape {
 pub enum Task {
     /// Nothing.
     Idle,
-    /// Giving a home group its first roster.
+    /// Giving a home group its first peer list.
     Adopt {
         /// When it began.
         since: u64,
     },
-    /// Making a member of the roster a voter.
+    /// Making a member of the peer list a voter.
     Add {
         /// The new member.
         slot: ReplicaId,
         /// The member that is removed afterwards.
         replaces: Option<ReplicaId>,
     },
-    /// Removing a member from the configuration, and then from the roster.
+    /// Removing a member from the configuration, and then from the peer list.
     Remove {
         /// The member.
         slot: ReplicaId,
@@ -172,14 +172,14 @@ pub enum Phase {
 #[non_exhaustive]
 pub struct GroupRecord {
     /// Its members. Version 0 only mirrors a home group that the operator still manages.
-    pub roster: Roster,
+    pub roster: PeerList,
     /// The members that are log replicas.
     pub logs: ReplicaSet,
     /// The replicas that it should have.
     pub shape: Shape,
     /// The serial number of its next member.
     pub next_serial: u64,
-    /// Slots that were dropped from the roster and may not be reused yet.
+    /// Slots that were dropped from the peer list and may not be reused yet.
     pub retired: ReplicaSet,
     /// What the control plane is doing to it.
     pub task: Task,
@@ -194,15 +194,15 @@ pub struct GroupRecord {
 }
 
 impl GroupRecord {
-    /// A running group with this roster, in which slots say the kind of each member.
+    /// A running group with this peer list, in which slots say the kind of each member.
     #[must_use]
-    pub fn new(roster: Roster, extent: Option<Extent>) -> Self {
+    pub fn new(roster: PeerList, extent: Option<Extent>) -> Self {
         let logs = roster.members.iter().filter(|it| it.is_log_replica()).map(|it| it.slot);
         let logs = logs.collect();
         Self { extent, ..Self::with_kinds(roster, logs) }
     }
 
-    pub(super) fn with_kinds(roster: Roster, logs: ReplicaSet) -> Self {
+    pub(super) fn with_kinds(roster: PeerList, logs: ReplicaSet) -> Self {
         let count = logs.iter().count();
         Self {
             shape: Shape { storage: roster.members.len() - count, logs: count },

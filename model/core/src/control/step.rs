@@ -3,7 +3,7 @@
 use super::report::Cut;
 use super::state::Extent;
 use crate::group::Change;
-use crate::host::{Birth, GroupId, Roster};
+use crate::host::{Birth, GroupId, PeerList};
 use crate::ids::{ReplicaId, Term};
 use alloc::vec::Vec;
 
@@ -12,12 +12,12 @@ use alloc::vec::Vec;
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub enum Step {
-    /// Give the host a roster.
+    /// Give the host a peer list.
     Assign {
         /// The group.
         group: GroupId,
-        /// The roster.
-        roster: Roster,
+        /// The peer list.
+        roster: PeerList,
         /// Whether to create an empty replica if the node has none.
         create: bool,
         /// The group whose fork starts this replica. While the node has a storage replica of it that

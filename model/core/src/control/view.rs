@@ -1,6 +1,6 @@
 //! What the planner tells routers, nodes and operators about the cluster.
 
-use super::fleet::Health;
+use super::node_table::Health;
 use super::planner::Planner;
 use super::report::Holding;
 use super::state::{GroupRecord, NodeRecord, Phase, State, Task, Value};
@@ -162,7 +162,9 @@ impl Planner {
             let group = born(id)?;
             let mut nodes = group.storage_nodes();
             let leader = self.leader(id).map(|it| it.node);
-            nodes.sort_by_key(|&it| (self.fleet.health(it) != Health::Live, Some(it) != leader));
+            nodes.sort_by_key(|&it| {
+                (self.node_table.health(it) != Health::Live, Some(it) != leader)
+            });
             Some(Route { descriptor: group.extent.as_ref()?.descriptor, group: id, nodes })
         })
     }
@@ -186,10 +188,10 @@ impl Planner {
     /// Every node.
     pub fn nodes(&self) -> impl Iterator<Item = NodeView> {
         self.state.nodes.values().map(|record| {
-            let watch = self.fleet.get(record.id);
+            let watch = self.node_table.get(record.id);
             NodeView {
                 record: record.clone(),
-                health: self.fleet.health(record.id),
+                health: self.node_table.health(record.id),
                 replicas: watch.map_or(0, |it| it.groups.len()),
                 leaders: watch.map_or(0, |it| it.leaders),
                 load_percent: watch.map_or(0, |it| it.load_percent),

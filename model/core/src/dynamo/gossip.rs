@@ -16,9 +16,9 @@ pub struct Gossip {
     /// This node's position, if it is in the list.
     own: Option<usize>,
     beats: Vec<u64>,
-    /// For each node, the rounds since its heartbeat last rose. Stops at `patience`.
+    /// For each node, the rounds since its heartbeat last rose. Stops at `timeout`.
     silent: Vec<u8>,
-    patience: u8,
+    timeout: u8,
 }
 
 impl Gossip {
@@ -28,23 +28,23 @@ impl Gossip {
         u8::try_from(nodes.next_power_of_two().ilog2() + 4).unwrap_or(u8::MAX)
     }
 
-    /// A view that suspects nobody, and will suspect a node after `patience` silent rounds.
+    /// A view that suspects no node, and will suspect a node after `timeout` silent rounds.
     #[must_use]
-    pub fn new(own: Option<usize>, nodes: usize, patience: u8) -> Self {
-        Self { own, beats: vec![0; nodes], silent: vec![0; nodes], patience }
+    pub fn new(own: Option<usize>, nodes: usize, timeout: u8) -> Self {
+        Self { own, beats: vec![0; nodes], silent: vec![0; nodes], timeout }
     }
 
     /// Copies what an earlier view knew about the node that was at `from` and is now at `to`.
     pub(super) fn inherit(&mut self, earlier: &Self, from: usize, to: usize) {
         self.beats[to] = earlier.beats[from];
-        self.silent[to] = if earlier.suspects(from) { self.patience } else { earlier.silent[from] };
+        self.silent[to] = if earlier.suspects(from) { self.timeout } else { earlier.silent[from] };
     }
 
     /// Starts a round and returns the peer to send [`Gossip::beats`] to. Suspected peers are chosen
     /// like any other, which is how a healed network partition is noticed.
     pub fn round(&mut self, random: u64) -> Option<usize> {
         for silent in &mut self.silent {
-            *silent = silent.saturating_add(1).min(self.patience);
+            *silent = silent.saturating_add(1).min(self.timeout);
         }
         let Some(own) = self.own else {
             return (!self.beats.is_empty()).then(|| pick(random, self.beats.len()));
@@ -79,6 +79,6 @@ impl Gossip {
     /// Whether a node seems to be down or unreachable.
     #[must_use]
     pub fn suspects(&self, node: usize) -> bool {
-        self.silent[node] >= self.patience
+        self.silent[node] >= self.timeout
     }
 }

@@ -1,5 +1,17 @@
 //! Dynamo mode: leaderless replication of many keys. Every node runs one [`Peer`].
 //!
+//! The path of one put, in a table that keeps siblings:
+//!
+//! 1. Any node takes the [`Request`] and becomes its coordinator. The [`Layout`] names the key's N owners.
+//! 2. One owner answers [`Message::Prepare`] with the key's [`Object`] and a new [`Dot`]. The coordinator adds
+//!    the value under that dot, and drops the siblings that the client's [`Context`] covers.
+//! 3. It sends [`Message::Store`] to the owners. Each joins the object into its own, and replies once that is
+//!    durable. In a sloppy quorum, a fallback node stores a hint in place of an owner that does not respond.
+//! 4. After W replies the client gets its [`Answer`].
+//! 5. The other owners catch up by hinted handoff, read repair or anti-entropy.
+//!
+//! A get sends [`Message::Fetch`] instead, joins R replies, and then repairs the replicas that were stale.
+//!
 //! | Module | Part |
 //! |---|---|
 //! | `clock`, `object` | dotted version vectors, last-write-wins, contexts and session tokens |

@@ -1,7 +1,7 @@
 //! The configuration of a replica: its id, limits and options.
 
 use super::snapshot::Trim;
-use super::timing::Timing;
+use super::timing::{Drift, Lease, Timing};
 use crate::ids::{ReplicaId, Tick};
 use crate::quorum::ReplicaSet;
 
@@ -33,6 +33,45 @@ pub struct Config {
     pub timing: Timing,
     /// Where logs may begin.
     pub trim: Trim,
+}
+
+impl Config {
+    /// The configuration of replica `id` in a group that begins with `voters`, with the server's defaults.
+    ///
+    /// A leader sends a heartbeat every 50 ms, and a follower campaigns after 300 to 600 ms without one.
+    /// Pre-vote and check-quorum are on. The leader serves reads under a lease of 200 ms, which is safe while
+    /// no clock's rate is off by more than a tenth. Logs are trimmed up to the lowest checkpoint.
+    ///
+    /// ```
+    /// use ringleader_core::group::Config;
+    /// use ringleader_core::ids::ReplicaId;
+    /// use ringleader_core::quorum::ReplicaSet;
+    ///
+    /// let mut config = Config::new(ReplicaId(0), ReplicaSet::first(3));
+    /// config.timing.lease = None; // Every read asks a majority, so no clock affects safety.
+    /// ```
+    #[must_use]
+    pub fn new(id: ReplicaId, voters: ReplicaSet) -> Self {
+        let lease = Lease { span: Tick(200_000), drift: Drift { parts: 1, of: 10 } };
+        Self {
+            id,
+            voters,
+            log_replicas: ReplicaSet::default(),
+            election_timeout: Tick(300_000),
+            heartbeat_interval: Tick(50_000),
+            append_entries_max: 64,
+            inflight_entries_max: 1024,
+            at_election: AtElection::AppendNoOp,
+            announce_commit: AnnounceCommit::WithNextAppend,
+            timing: Timing {
+                evidence: Some(Tick(150_000)),
+                quorum_timeout: Some(Tick(600_000)),
+                lease: Some(lease),
+                promise: Some(lease.wait()),
+            },
+            trim: Trim::BelowEveryCheckpoint,
+        }
+    }
 }
 
 /// What a new leader does first.

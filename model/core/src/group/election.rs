@@ -48,8 +48,8 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
     pub(super) fn campaign(&mut self, why: Campaign, effects: &mut Effects<Self>) {
         self.enter(self.term.next());
         self.vote = Some(self.config.id);
-        let ballot = self.write_hard_state(effects);
-        self.role = Role::Candidate { votes: ReplicaSet::default(), ballot };
+        let vote_io = self.write_hard_state(effects);
+        self.role = Role::Candidate { votes: ReplicaSet::default(), vote_io };
         let log_end = self.log.end();
         for peer in self.peers() {
             let by_transfer = why == Campaign::Transfer;
@@ -95,8 +95,8 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
 
     /// Counts the candidate's own vote once it is durable. Until then a crash could undo it.
     pub(super) fn count_own_vote(&mut self, effects: &mut Effects<Self>) {
-        if let Role::Candidate { votes, ballot } = &mut self.role
-            && self.disk.is_durable(*ballot)
+        if let Role::Candidate { votes, vote_io } = &mut self.role
+            && self.disk.is_durable(*vote_io)
         {
             *votes = votes.with(self.config.id);
             self.tally(effects);

@@ -40,7 +40,7 @@ pub(super) struct Tenure {
     pub(super) lease_given_up: bool,
     /// The peers that have answered since the check-quorum timer was last reset.
     pub(super) heard: ReplicaSet,
-    /// Whom we give way to.
+    /// The leadership transfer in progress.
     pub(super) transfer: Option<Transfer>,
 }
 

@@ -36,7 +36,7 @@
 //! * `READ-1` a read returns the effect of every write that was answered before it was asked.
 //! * `READ-2` an eventual read returns what some committed prefix of the log wrote.
 //! * `PREVOTE-1`, `PREVOTE-2` (`pre_vote`) a pre-vote precedes an election.
-//! * `LEASE-1`, `LEASE-2` (`lease`) while a lease holds, nobody leads a later term.
+//! * `LEASE-1`, `LEASE-2` (`lease`) while a lease holds, no replica leads a later term.
 //! * `TRANSFER-1` (`transfer`) leadership is transferred only to a peer that holds the whole log,
 //!   and (`TRANSFER-2`) only when every client write is answered.
 
@@ -113,7 +113,7 @@ enum Role {
         /// The votes received. The candidate's own counts only once it is durable.
         votes: ReplicaSet,
         /// The I/O that holds our own vote.
-        ballot: IoNumber,
+        vote_io: IoNumber,
     },
     /// Won the election of its term.
     Leader(Leader),
@@ -296,7 +296,7 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Machine for Group<C> {
         self.time.rebase(now);
         match &mut self.role {
             Role::Follower { .. } | Role::PreCandidate { .. } => {}
-            Role::Candidate { ballot, .. } => ballot.0 = ballot.0.saturating_sub(io.0),
+            Role::Candidate { vote_io, .. } => vote_io.0 = vote_io.0.saturating_sub(io.0),
             Role::Leader(leader) => {
                 leader.tenure.lease_until.rebase(now);
                 leader.reads.rebase(now);

@@ -13,7 +13,7 @@
 //!   starts from them
 //! ```
 //!
-//! A majority without the silent replica took that entry, in the term of the fence. So nobody led a
+//! A majority without the silent replica took that entry, in the term of the fence. So no replica led a
 //! later term before, and all that the replica acknowledged is in the copy or was overwritten. And every
 //! candidate that it voted for lacks the entry, so that none can still win: its votes need no repair.
 //!

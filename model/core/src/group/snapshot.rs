@@ -100,7 +100,7 @@ pub enum Trim {
 pub(super) enum Incoming {
     /// So many parts of it are staged.
     Staging {
-        /// Which.
+        /// The snapshot.
         mark: SnapshotMark,
         /// How many.
         parts: u32,
@@ -109,7 +109,7 @@ pub(super) enum Incoming {
     },
     /// The log in memory starts with it. The state is swapped once the I/O is durable.
     Installing {
-        /// Which.
+        /// The snapshot.
         mark: SnapshotMark,
         /// The I/O, or `NONE` once it is durable.
         io: IoNumber,

@@ -111,8 +111,8 @@ impl Rename for Role {
             Self::PreCandidate { poll, agreed } => {
                 Self::PreCandidate { poll: *poll, agreed: agreed.rename(name) }
             }
-            Self::Candidate { votes, ballot } => {
-                Self::Candidate { votes: votes.rename(name), ballot: *ballot }
+            Self::Candidate { votes, vote_io } => {
+                Self::Candidate { votes: votes.rename(name), vote_io: *vote_io }
             }
             Self::Leader(leader) => Self::Leader(Leader {
                 peers: leader.peers.iter().map(|(&id, &peer)| (name(id), peer)).collect(),

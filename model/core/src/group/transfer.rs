@@ -24,7 +24,7 @@ use core::hash::Hash;
 pub(super) struct Transfer {
     /// Who is to lead.
     pub(super) to: ReplicaId,
-    /// Whether it was told.
+    /// Whether it was sent `TakeOver`.
     pub(super) told: bool,
 }
 

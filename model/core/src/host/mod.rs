@@ -1,12 +1,25 @@
 //! The rules of a host: a node that holds replicas of many replication groups.
 //!
-//! Raft names a replica by its *slot* in the group, a [`ReplicaId`](crate::ids::ReplicaId). A [`Roster`] says
-//! which node holds which slot. The [`Registry`] of a node decides which replicas exist there, and which
-//! messages reach them. Neither holds items.
+//! The path of one Raft message, from a leader to a follower:
+//!
+//! 1. Raft addresses it to a *slot* of the group, a [`ReplicaId`](crate::ids::ReplicaId). The leader's
+//!    [`PeerList`] says which node holds that slot.
+//! 2. The packet names the group, the [`PeerId`] of both replicas, and the version of the sender's peer list.
+//! 3. The receiving node looks the group up in its [`Registry`]. A message never creates a replica.
+//! 4. [`Record::admit`] passes the message only if the receiver's peer list has both peer ids. If the versions
+//!    differ, the two nodes exchange their lists.
+//! 5. [`sleep::Sleep::on_message`] wakes the replica if it sleeps, and Raft gets the message.
+//!
+//! A replica starts when its parent forks it ([`Registry::fork`]), or empty on the control plane's order
+//! ([`Registry::assign`]). A peer list without it removes it. These rules hold no items and do no I/O: the
+//! `Host` of `ringleader-replica` runs them.
 
+mod peer_list;
 mod registry;
-mod roster;
 pub mod sleep;
 
+pub use peer_list::{Birth, GroupId, Member, NodeId, PeerId, PeerList};
 pub use registry::{Admission, AssignRefusal, Assigned, Origin, Record, Registered, Registry};
-pub use roster::{Birth, GroupId, Member, NodeId, Roster, Seat};
+
+#[doc(hidden)]
+pub use self::{PeerId as Seat, PeerList as Roster};

@@ -6,16 +6,16 @@
 //! Invariants:
 //! * `REGISTRY-1` a replica starts at most once: nothing resets it, and a tombstone keeps it from coming
 //!   back. A second start would forget its votes.
-//! * `REGISTRY-2` a replica starts only in the store that its roster names. Another store of the same node
+//! * `REGISTRY-2` a replica starts only in the store that its peer list names. Another store of the same node
 //!   knows nothing of the replica's votes.
 //! * `REGISTRY-3` a replica that is created empty is outside its initial configuration, so it does not
 //!   campaign before it has the group's state.
-//! * `REGISTRY-4` a message reaches a replica only if its roster lists both seats. So the holders of a
+//! * `REGISTRY-4` a message reaches a replica only if its peer list names both peer ids. So the holders of a
 //!   reused slot are never taken for each other.
 //!
 //! Source: the replica tombstones of `CockroachDB` (`docs/RFCS/20150729_replica_tombstone.md`).
 
-use super::roster::{Birth, GroupId, Member, NodeId, Roster, Seat};
+use super::peer_list::{Birth, GroupId, Member, NodeId, PeerId, PeerList};
 use crate::group::{Config, Durable, Membership, SnapshotMark};
 use crate::ids::{LogEnd, LogIndex, Term};
 use crate::quorum::ReplicaSet;
@@ -41,11 +41,11 @@ pub enum Origin {
 #[non_exhaustive]
 pub struct Record {
     /// Its address within its group.
-    pub seat: Seat,
+    pub seat: PeerId,
     /// How it came to be.
     pub origin: Origin,
-    /// The latest roster that it knows.
-    pub roster: Roster,
+    /// The latest peer list that it knows.
+    pub roster: PeerList,
 }
 
 /// What a replica does with a message.
@@ -54,15 +54,15 @@ pub struct Record {
 pub struct Admission {
     /// Raft gets the message.
     pub delivers: bool,
-    /// The two rosters differ, so the receiver answers with its own. Whoever gets an older roster answers
+    /// The two peer lists differ, so the receiver answers with its own. A node that gets an older peer list answers
     /// with the newer one.
     pub sends_roster: bool,
 }
 
 impl Record {
-    /// Judges a message from the seat `from` on `node`, whose sender has the roster `version`.
+    /// Judges a message from the peer id `from` on `node`, whose sender has the peer list `version`.
     #[must_use]
-    pub fn admit(&self, node: NodeId, from: Seat, to: Seat, version: u64) -> Admission {
+    pub fn admit(&self, node: NodeId, from: PeerId, to: PeerId, version: u64) -> Admission {
         let holder = self.roster.in_slot(from.slot);
         let is_listed = holder.is_some_and(|it| it.node == node && it.serial == from.serial);
         let is_for_us = to == self.seat;
@@ -108,7 +108,16 @@ pub enum Registered {
     Tombstone(u64),
 }
 
-/// The effect of a roster on a node.
+impl Registered {
+    const fn serial(&self) -> u64 {
+        match self {
+            Self::Replica(record) => record.seat.serial,
+            Self::Tombstone(serial) => *serial,
+        }
+    }
+}
+
+/// The effect of a peer list on a node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Assigned {
@@ -120,16 +129,16 @@ pub struct Assigned {
     pub changes: bool,
 }
 
-/// Why a node refuses a roster, or to create a replica. Nothing has changed.
+/// Why a node refuses a peer list, or to create a replica. Nothing has changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub enum AssignRefusal {
-    /// See [`Roster::is_well_formed`].
+    /// See [`PeerList::is_well_formed`].
     Malformed,
-    /// The roster does not list this node.
+    /// The peer list does not name this node.
     NotListed,
-    /// The roster names another store of this node.
+    /// The peer list names another store of this node.
     OtherStore,
     /// This node has held that replica, or holds a later one.
     Superseded,
@@ -142,12 +151,12 @@ pub enum AssignRefusal {
 impl fmt::Display for AssignRefusal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Self::Malformed => "the roster has no version, or lists a slot or a node twice",
-            Self::NotListed => "the roster does not list this node",
-            Self::OtherStore => "the roster names a store that this node no longer has",
+            Self::Malformed => "the peer list has no version, or lists a slot or a node twice",
+            Self::NotListed => "the peer list does not name this node",
+            Self::OtherStore => "the peer list names a store that this node no longer has",
             Self::Superseded => "this node has held that replica already, or holds a later one",
             Self::NoInitialConfiguration => {
-                "the roster lacks the founders or other members, or reuses a founder's slot"
+                "the peer list lacks the founders or other members, or reuses a founder's slot"
             }
             Self::FixedGroups => "this node has a fixed set of groups",
         })
@@ -176,9 +185,9 @@ impl Registry {
     ) -> Self {
         let mut groups: BTreeMap<_, _> = stored.into_iter().collect();
         if let Some(slot) = node.configured() {
-            let (seat, origin) = (Seat::new(slot, 0), Origin::Configured);
+            let (seat, origin) = (PeerId::new(slot, 0), Origin::Configured);
             for group in (0..u64::from(home_groups)).map(GroupId) {
-                let record = Record { seat, origin, roster: Roster::default() };
+                let record = Record { seat, origin, roster: PeerList::default() };
                 groups.entry(group).or_insert(Registered::Replica(record));
             }
         }
@@ -214,20 +223,20 @@ impl Registry {
         }
         let origin = Origin::Forked(birth.roster.membership());
         let record = Record { seat: member.seat(), origin, roster: birth.roster.clone() };
-        self.groups.insert(birth.group, Registered::Replica(record));
+        self.set(birth.group, Registered::Replica(record));
         true
     }
 
-    /// Takes a roster from the control plane or from a peer. Only the control plane sets `create`, which
-    /// makes an empty replica if the node lacks the one that the roster lists. Repeating a call changes
+    /// Takes a peer list from the control plane or from a peer. Only the control plane sets `create`, which
+    /// makes an empty replica if the node lacks the one that the peer list names. Repeating a call changes
     /// nothing.
     ///
     /// # Errors
-    /// If the roster is malformed, or the replica must not be created.
+    /// If the peer list is malformed, or the replica must not be created.
     pub fn assign(
         &mut self,
         group: GroupId,
-        roster: &Roster,
+        roster: &PeerList,
         create: bool,
     ) -> Result<Assigned, AssignRefusal> {
         if !roster.is_well_formed() {
@@ -246,22 +255,58 @@ impl Registry {
             Some(_) | None => return Ok(Assigned::default()),
         };
         let removes = held.is_some() && !is_held;
-        self.groups.insert(group, entry);
+        self.set(group, entry);
         Ok(Assigned { removes, creates: create && !is_held, changes: true })
     }
 
-    /// The member that the roster places in this node's store (`REGISTRY-2`).
-    fn own_member(&self, roster: &Roster) -> Result<Member, AssignRefusal> {
+    /// Every change of the registry goes through here.
+    fn set(&mut self, group: GroupId, entry: Registered) {
+        let last_serial = self.groups.get(&group).map(Registered::serial);
+        match (self.record(group), &entry) {
+            (Some(old), Registered::Replica(new)) if old.seat == new.seat => {
+                debug_assert_eq!(
+                    old.origin, new.origin,
+                    "REGISTRY-1: a replica of {group} is reset"
+                );
+                debug_assert!(
+                    old.roster.version < new.roster.version,
+                    "an old peer list of {group}"
+                );
+            }
+            (_, Registered::Replica(new)) => {
+                debug_assert!(
+                    last_serial < Some(new.seat.serial),
+                    "REGISTRY-1: {new:?} starts again"
+                );
+                debug_assert!(
+                    new.roster.on_node(self.node).is_some_and(|it| it.store == self.store),
+                    "REGISTRY-2: {new:?} belongs in another store"
+                );
+                debug_assert!(
+                    !matches!(new.origin, Origin::Empty(first) if first.voters.contains(new.seat.slot)),
+                    "REGISTRY-3: {new:?} may campaign without a state"
+                );
+            }
+            (_, Registered::Tombstone(serial)) => {
+                debug_assert_eq!(
+                    last_serial,
+                    Some(*serial),
+                    "REGISTRY-1: a wrong tombstone in {group}"
+                );
+            }
+        }
+        self.groups.insert(group, entry);
+    }
+
+    /// The member that the peer list places in this node's store (`REGISTRY-2`).
+    fn own_member(&self, roster: &PeerList) -> Result<Member, AssignRefusal> {
         let member = roster.on_node(self.node).ok_or(AssignRefusal::NotListed)?;
         if member.store == self.store { Ok(member) } else { Err(AssignRefusal::OtherStore) }
     }
 
-    fn empty_replica(&self, group: GroupId, roster: &Roster) -> Result<Record, AssignRefusal> {
+    fn empty_replica(&self, group: GroupId, roster: &PeerList) -> Result<Record, AssignRefusal> {
         let member = self.own_member(roster)?;
-        let last_serial = self.groups.get(&group).map(|entry| match entry {
-            Registered::Replica(record) => record.seat.serial,
-            Registered::Tombstone(serial) => *serial,
-        });
+        let last_serial = self.groups.get(&group).map(Registered::serial);
         if last_serial.is_some_and(|last| member.serial <= last) {
             return Err(AssignRefusal::Superseded);
         }
@@ -296,7 +341,7 @@ mod tests {
     }
 
     fn birth() -> Birth {
-        let roster = Roster::new(1, vec![member(0, 0, 1), member(1, 1, 2)]);
+        let roster = PeerList::new(1, vec![member(0, 0, 1), member(1, 1, 2)]);
         Birth::new(GROUP, roster, Membership::default())
     }
 
@@ -305,14 +350,25 @@ mod tests {
         let mut node = registry();
         assert!(node.fork(&birth()) && !node.fork(&birth()));
         assert_eq!(node.assign(GROUP, &birth().roster, true), Ok(Assigned::default()));
-        let without = Roster::new(2, vec![member(0, 0, 1)]);
+        let without = PeerList::new(2, vec![member(0, 0, 1)]);
         assert!(node.assign(GROUP, &without, false).unwrap().removes);
         assert!(!node.fork(&birth()));
         assert_eq!(node.assign(GROUP, &birth().roster, true), Err(AssignRefusal::Superseded));
-        let again = Roster::new(3, vec![member(0, 0, 1), member(2, 1, 3)]);
+        let again = PeerList::new(3, vec![member(0, 0, 1), member(2, 1, 3)]);
         assert!(!node.assign(GROUP, &again, false).unwrap().changes, "a peer creates nothing");
         assert!(node.assign(GROUP, &again, true).unwrap().creates);
         assert!(!node.assign(GROUP, &without, false).unwrap().changes, "an old roster is ignored");
+    }
+
+    #[test]
+    #[cfg(debug_assertions)]
+    #[should_panic = "REGISTRY-1"]
+    fn a_second_start_fails_an_assertion() {
+        let mut node = registry();
+        node.fork(&birth());
+        let replica = node.entry(GROUP).unwrap().clone();
+        node.set(GROUP, Registered::Tombstone(replica.serial()));
+        node.set(GROUP, replica);
     }
 
     #[test]
@@ -325,7 +381,7 @@ mod tests {
     #[test]
     fn an_empty_replica_of_a_home_group_needs_the_founders() {
         let (mut node, home) = (registry(), GroupId(0));
-        let roster = Roster::new(1, vec![member(0, 0, 0), member(5, 1, 1)]);
+        let roster = PeerList::new(1, vec![member(0, 0, 0), member(5, 1, 1)]);
         assert_eq!(node.assign(home, &roster, true), Err(AssignRefusal::NoInitialConfiguration));
         let founders = Membership { voters: ReplicaSet::first(1), ..Membership::default() };
         let assigned = node.assign(home, &roster.with_founders(founders), true).unwrap();

@@ -3,10 +3,22 @@
 //! Each replica applies a split at the same log index. The partition continues as the left half, and the
 //! right half becomes a new group. Both get the next epoch.
 
-use super::partition_map::Epoch;
 use super::range::{KeyRange, Token};
 use crate::host::GroupId;
 use core::fmt;
+
+/// How often a key's ownership has changed. Grows with each split of the partition that owns the key.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+pub struct Epoch(pub u64);
+
+impl Epoch {
+    /// The epoch after this one.
+    #[must_use]
+    pub fn next(self) -> Self {
+        Self(self.0 + 1)
+    }
+}
 
 /// What a partition owns.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

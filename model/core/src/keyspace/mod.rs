@@ -6,6 +6,25 @@
 //! ([`Owners`]) costs a redirect, and never a wrong answer. [`crate::host`] starts and moves the
 //! replicas. [`ring`] places tokens on nodes.
 //!
+//! A split, and a router that learns of it:
+//!
+//! ```
+//! use ringleader_core::host::GroupId;
+//! use ringleader_core::keyspace::{Descriptor, Owners, range::Token};
+//!
+//! let (parent, child, key) = (GroupId(128), GroupId(129), Token(900));
+//! let mut router = Owners::new(parent);
+//! let (left, right) = Descriptor::WHOLE.split(Descriptor::WHOLE.epoch, Token(500))?;
+//! // The router still asks the parent, which refuses the key and names its child.
+//! assert_eq!(router.at(key).1, parent);
+//! assert!(!left.owns(key));
+//! router.learn(right, child);
+//! assert_eq!(router.at(key).1, child);
+//! // If the split is applied again, it has no effect.
+//! assert!(left.split(Descriptor::WHOLE.epoch, Token(500)).is_err());
+//! # Ok::<(), ringleader_core::keyspace::SplitRefusal>(())
+//! ```
+//!
 //! Invariants:
 //! * `OWNER-1` at most one partition owns a token.
 //! * `OWNER-2` some partition owns each token, and holds its latest value.
@@ -13,30 +32,14 @@
 //! * `SPLIT-2` a child begins on the nodes that hold its parent when the split is applied.
 //! * `SPLIT-3` a node that may still fork a child creates no empty replica of it ([`awaits_fork`]).
 //! * `REDIRECT-1` a refusal leads the router to another partition.
-//!
-//! The deprecated modules, and all of [`partition_map`] but its `Epoch`, are an earlier design that kept
-//! items in memory. No server runs them.
 
 mod descriptor;
 mod owners;
-pub mod partition_map;
 pub mod range;
 pub mod ring;
-#[cfg_attr(not(test), deprecated(note = "the server routes with `Owners`"))]
-#[allow(deprecated, reason = "the deprecated modules use each other")]
-pub mod routing;
-#[cfg_attr(
-    not(test),
-    deprecated(note = "the server splits with `Descriptor` and `host::Registry`")
-)]
-#[allow(deprecated, reason = "the deprecated modules use each other")]
-pub mod split;
-#[cfg_attr(
-    not(test),
-    deprecated(note = "the server splits with `Descriptor` and `host::Registry`")
-)]
-#[allow(deprecated, reason = "the deprecated modules use each other")]
-pub mod store;
 
-pub use descriptor::{Descriptor, SplitRefusal, awaits_fork};
+pub use descriptor::{Descriptor, Epoch, SplitRefusal, awaits_fork};
 pub use owners::Owners;
+
+#[doc(hidden)]
+pub use crate::compat::{partition_map, routing, split, store};

@@ -9,9 +9,8 @@
 //!
 //! Source: Elhemali et al., USENIX ATC 2022, section 6.1.
 
-use super::Descriptor;
-use super::partition_map::Epoch;
 use super::range::{KeyRange, Token};
+use super::{Descriptor, Epoch};
 use crate::host::GroupId;
 use alloc::collections::BTreeMap;
 

@@ -9,7 +9,7 @@
 //! ```
 //!
 //! Where a new node's tokens go is worked out from the ring, not drawn at random: each token cuts
-//! the largest interval of whoever owns most for its weight, at the point that leaves it with its
+//! the largest interval of the node that owns most for its weight, at the point that leaves it with its
 //! fair share.
 //!
 //! Source: Karger et al. 1997 (consistent hashing); `DeCandia` et al. 2007, section 4.2 (tokens,

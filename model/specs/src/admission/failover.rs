@@ -6,7 +6,7 @@
 use super::{Excess, SUBJECT, at};
 use crate::{Spec, Tier};
 use ringleader_core::admission::budget::Plan;
-use ringleader_core::admission::fleet::Fleet;
+use ringleader_core::admission::fleet::ServerSet;
 use ringleader_core::admission::lease::{Decision, Lease};
 use ringleader_core::admission::server::{Account, Server};
 use ringleader_core::admission::{Mode, SECOND};
@@ -123,13 +123,13 @@ impl Servers {
         let ids: Vec<NodeId> = (0..limits.servers).map(NodeId).collect();
         let mut plan = Plan::new(Mode::Global, RATE, 2 * DEPTH, vec![KeyRange::EVERYTHING]);
         (plan.burst_seconds, plan.period) = (DEPTH / RATE, u64::MAX);
-        let first_owner = Fleet::new(at(0), ids[0], &ids, 0, SECOND).owner(at(0), POSITION);
+        let first_owner = ServerSet::new(at(0), ids[0], &ids, 0, SECOND).owner(at(0), POSITION);
         Self { limits, ids, plan, first_owner }
     }
 
     fn start(&self, server: usize, second: u64, faults: u8) -> Server<()> {
         let (incarnation, timeout) = (u64::from(faults) * 100, TIMEOUT_SECONDS * SECOND);
-        Server::new(Fleet::new(at(second), self.ids[server], &self.ids, incarnation, timeout))
+        Server::new(ServerSet::new(at(second), self.ids[server], &self.ids, incarnation, timeout))
     }
 
     fn pass_second(&self, state: &mut State) {

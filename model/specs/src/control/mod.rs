@@ -209,7 +209,7 @@ pub(crate) fn specs() -> Vec<Spec> {
         .build(),
         spec(
             "control-cancel",
-            "whether a late step adds a voter that the roster has dropped",
+            "whether a late step adds a voter that the peer list has dropped",
             "5 nodes, 1 partition, a member and its replacement drained, 2 rounds of orders delayed",
             15_080,
             model(Start::Partition, &[1, 3], Budget { drains: 2, delays: 2, ..none }),
@@ -247,7 +247,7 @@ pub(crate) fn specs() -> Vec<Spec> {
         .build(),
         spec(
             "control-home",
-            "whether a home group gets a roster and is healed",
+            "whether a home group gets a peer list and is healed",
             "5 nodes, 1 table detached, 1 node killed, 1 control failover",
             2_151,
             model(Start::Home, &[0], Budget { kills: 1, failovers: 1, revivals: 1, ..none }),

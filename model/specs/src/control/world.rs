@@ -6,7 +6,7 @@ use ringleader_core::control::{
     Planner, Policy, ReplicaReport, State, Step, Task,
 };
 use ringleader_core::group::{Change, Membership};
-use ringleader_core::host::{Birth, GroupId, Member, NodeId, Registry, Roster};
+use ringleader_core::host::{Birth, GroupId, Member, NodeId, PeerList, Registry};
 use ringleader_core::ids::{LogIndex, ReplicaId, Term, Tick};
 use ringleader_core::keyspace::Descriptor;
 use ringleader_core::keyspace::range::Token;
@@ -41,7 +41,7 @@ pub(super) struct Group {
     known: BTreeMap<NodeId, u64>,
     /// The configuration that removed each slot.
     removed: BTreeMap<ReplicaId, u64>,
-    /// Its parent and its birth.
+    /// Its parent and its initial configuration.
     origin: Option<(GroupId, Birth)>,
     has_had_leader: bool,
 }
@@ -123,7 +123,7 @@ impl World {
         let mut nodes: BTreeMap<_, _> = (0..model.nodes).map(node).collect();
         let mut planner = Planner::new(State::default(), policy, Tick(0));
         let member = |id: u8| Member::new(ReplicaId(id), NodeId(id.into()), u64::from(id) + 1, 1);
-        let roster = Roster::new(1, (0..3).map(member).collect());
+        let roster = PeerList::new(1, (0..3).map(member).collect());
         let mut group = Group::new(roster.membership(), Descriptor::WHOLE);
         let mut id = GroupId::FIRST_PARTITION;
         if model.start == Start::Home {
@@ -475,7 +475,7 @@ impl World {
         self.groups.insert(child, Group { origin: Some((id, birth)), ..group });
     }
 
-    /// No revision fences two plans, and no node holds a roster that the stored state has gone back from.
+    /// No revision fences two plans, and no node holds a peer list that the stored state has gone back from.
     pub(super) fn plans_follow_each_other(&self) -> bool {
         !self.seen.revision_reused
             && self.nodes.values().flat_map(|it| it.registry.records()).all(|(id, held)| {

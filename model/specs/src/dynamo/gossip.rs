@@ -10,7 +10,7 @@ use stateright::{Model, Property};
 use std::collections::BTreeSet;
 
 const NODES: usize = 3;
-const PATIENCE: u8 = 2;
+const TIMEOUT_ROUNDS: u8 = 2;
 const ROUNDS: u8 = 3;
 
 /// The sender, the receiver, the heartbeats, and whether it is a reply.
@@ -78,7 +78,7 @@ impl Model for Cluster {
     type Action = Step;
 
     fn init_states(&self) -> Vec<State> {
-        let views = (0..NODES).map(|own| Gossip::new(Some(own), NODES, PATIENCE)).collect();
+        let views = (0..NODES).map(|own| Gossip::new(Some(own), NODES, TIMEOUT_ROUNDS)).collect();
         vec![State { views, network: BTreeSet::new(), rounds: 0, faults: 0, has_fallen: false }]
     }
 
@@ -103,7 +103,7 @@ impl Model for Cluster {
             }
             Step::StopOrRestart => {
                 state.faults += 1;
-                state.views[0] = Gossip::new(Some(0), NODES, PATIENCE);
+                state.views[0] = Gossip::new(Some(0), NODES, TIMEOUT_ROUNDS);
             }
         }
         Some(state)

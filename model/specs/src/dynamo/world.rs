@@ -296,7 +296,7 @@ impl World {
         self.layout.advance(&synced.map(|it| (it.peer.config().node, it.peer.progress())).collect())
     }
 
-    /// Drops replies that nobody awaits. Ids never repeat, so they could have no effect.
+    /// Drops replies that no node awaits. Ids never repeat, so they could have no effect.
     fn prune(&mut self) {
         self.network.retain(|packet| {
             let peer = &self.nodes[usize::from(packet.to)].peer;

@@ -5,9 +5,8 @@
 
 use ringleader_core::group::Membership;
 use ringleader_core::host::{Birth, GroupId};
-use ringleader_core::keyspace::Descriptor;
-use ringleader_core::keyspace::partition_map::Epoch;
 use ringleader_core::keyspace::range::Token;
+use ringleader_core::keyspace::{Descriptor, Epoch};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! The control plane, as plans of steps that keep the rules of [`Roster`]. Its orders travel like any
+//! The control plane, as plans of steps that keep the rules of [`PeerList`]. Its orders travel like any
 //! packet, so they are lost, late and repeated. The planner itself has its own models.
 
 use super::content::Command;
@@ -6,7 +6,7 @@ use super::node::Node;
 use super::world::{CONTROL, Packet, Partitions, STORE, leader};
 use crate::cluster::State;
 use ringleader_core::group::{Change, Group};
-use ringleader_core::host::{Birth, GroupId, Member, NodeId, Roster};
+use ringleader_core::host::{Birth, GroupId, Member, NodeId, PeerList};
 use ringleader_core::ids::ReplicaId;
 use ringleader_core::keyspace::range::Token;
 use std::collections::BTreeMap;
@@ -16,17 +16,17 @@ use std::sync::Arc;
 pub(super) enum Step {
     /// Splits a group after a token. Ends when the child has a leader.
     Split(GroupId, u128, GroupId),
-    /// Puts a node into a slot of the roster, and creates its replica.
+    /// Puts a node into a slot of the peer list, and creates its replica.
     List(GroupId, u8, ReplicaId),
     /// Ends when the change is committed.
     Change(GroupId, Change),
-    /// Takes a slot out of the roster.
+    /// Takes a slot out of the peer list.
     Unlist(GroupId, ReplicaId),
 }
 
 #[derive(Clone, Debug, Default, Hash)]
 pub(super) struct Control {
-    pub(super) rosters: BTreeMap<GroupId, Roster>,
+    pub(super) rosters: BTreeMap<GroupId, PeerList>,
     /// The parent of each forked group.
     pub(super) parents: BTreeMap<GroupId, GroupId>,
     /// What is left of each plan. Plans run side by side.
@@ -35,7 +35,7 @@ pub(super) struct Control {
     is_retry: bool,
 }
 
-/// The members of a first roster have serial numbers below this.
+/// The members of a first peer list have serial numbers below this.
 const FIRST_ADDED: u64 = 10;
 
 type World = State<Partitions>;
@@ -98,7 +98,7 @@ pub(super) fn advance(state: &mut World, plan: usize, step: Step) {
     let (to, raft) = leader(state, group).expect("the step is due");
     let (term, members) = (raft.term(), raft.members());
     let before = state.nodes.control.rosters[&group].clone();
-    let mut roster = Roster::new(before.version + 1, before.members.clone());
+    let mut roster = PeerList::new(before.version + 1, before.members.clone());
     match step {
         Step::Split(_, last, child) => {
             let descriptor = state.nodes.all[usize::from(to)].live.views[&group].1.descriptor;
@@ -106,7 +106,7 @@ pub(super) fn advance(state: &mut World, plan: usize, step: Step) {
             let voters = before.members.iter().filter(|it| members.voters.contains(it.slot));
             let founders =
                 voters.zip(1..).map(|(it, serial)| Member::new(it.slot, it.node, it.store, serial));
-            let birth = Birth::new(child, Roster::new(1, founders.collect()), members);
+            let birth = Birth::new(child, PeerList::new(1, founders.collect()), members);
             // The load, and so the split point, has moved by the second attempt.
             let last =
                 last + u128::from(std::mem::replace(&mut state.nodes.control.is_retry, true));
@@ -126,14 +126,14 @@ pub(super) fn advance(state: &mut World, plan: usize, step: Step) {
     let steps = &mut state.nodes.control.plans[plan];
     *steps = &steps[1..];
     for node in state.nodes.ids() {
-        if lacks_roster(state, node, group) {
-            send_roster(state, node, group);
+        if lacks_peer_list(state, node, group) {
+            send_peer_list(state, node, group);
         }
     }
 }
 
-/// Whether a node lacks the replica that the latest roster gives it, or has one with an older roster.
-pub(super) fn lacks_roster(state: &World, id: u8, group: GroupId) -> bool {
+/// Whether a node lacks the replica that the latest peer list gives it, or has one with an older peer list.
+pub(super) fn lacks_peer_list(state: &World, id: u8, group: GroupId) -> bool {
     let (roster, node) = (&state.nodes.control.rosters[&group], &state.nodes.all[usize::from(id)]);
     match node.replicas.get(&group) {
         Some(replica) => replica.record.roster.version < roster.version,
@@ -141,8 +141,8 @@ pub(super) fn lacks_roster(state: &World, id: u8, group: GroupId) -> bool {
     }
 }
 
-/// Orders a node to take the latest roster, and to create its replica. No timeout protects a slow fork.
-pub(super) fn send_roster(state: &mut World, id: u8, group: GroupId) {
+/// Orders a node to take the latest peer list, and to create its replica. No timeout protects a slow fork.
+pub(super) fn send_peer_list(state: &mut World, id: u8, group: GroupId) {
     let control = &*state.nodes.control;
     let roster = control.rosters[&group].clone();
     let member = roster.on_node(NodeId(id.into()));

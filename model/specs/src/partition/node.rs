@@ -1,13 +1,13 @@
 //! One node: the core's [`Registry`], its replicas and their states, driven as the server's host drives them.
 //!
 //! The store holds the registry and every state. A flush makes all of that durable at once, and a crash
-//! goes back to the last flush. A forked replica starts only after a flush. A roster and a snapshot take
+//! goes back to the last flush. A forked replica starts only after a flush. A peer list and a snapshot take
 //! effect with a flush of their own.
 
 use super::content::{Applied, Command, Content};
 use crate::cluster::{self, Raft, Shared};
 use ringleader_core::group::{Ask, Group, Membership, Message, Payload, Told};
-use ringleader_core::host::{Birth, GroupId, NodeId, Record, Registry, Roster, Seat};
+use ringleader_core::host::{Birth, GroupId, NodeId, PeerId, PeerList, Record, Registry};
 use ringleader_core::ids::{LogIndex, ReplicaId, RequestId};
 use ringleader_core::machine::{Effect, Input};
 use std::collections::{BTreeMap, VecDeque};
@@ -36,14 +36,19 @@ pub(super) struct Node {
     pub(super) replicas: BTreeMap<GroupId, Shared<Replica>>,
 }
 
-/// The addresses of a Raft message, and the version of its sender's roster.
+/// The addresses of a Raft message, and the version of its sender's peer list.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(super) struct Envelope(pub(super) GroupId, pub(super) Seat, pub(super) Seat, pub(super) u64);
+pub(super) struct Envelope(
+    pub(super) GroupId,
+    pub(super) PeerId,
+    pub(super) PeerId,
+    pub(super) u64,
+);
 
 /// What a node does, or what the properties need to know about it.
 pub(super) enum Output {
     Send(NodeId, Envelope, Message<Command>),
-    Started(GroupId, Seat),
+    Started(GroupId, PeerId),
     Removed(GroupId),
     /// The state after an entry, what the entry did, and the configuration in effect.
     Applied(GroupId, View, Option<(Applied, Membership)>),
@@ -109,7 +114,7 @@ impl Node {
     pub(super) fn assign(
         &mut self,
         group: GroupId,
-        roster: &Roster,
+        roster: &PeerList,
         create: bool,
         out: &mut Vec<Output>,
     ) {

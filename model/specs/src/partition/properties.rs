@@ -5,7 +5,7 @@ use super::node::View;
 use super::world::{Partitions, ROOT, TERM_MAX, column, leader};
 use crate::cluster::{Bounded, State};
 use ringleader_core::group::Membership;
-use ringleader_core::host::{GroupId, Origin, Seat};
+use ringleader_core::host::{GroupId, Origin, PeerId};
 use ringleader_core::ids::{LogIndex, Term};
 use ringleader_core::keyspace::range::Token;
 use ringleader_core::quorum::ReplicaSet;
@@ -57,7 +57,7 @@ impl History {
     }
 }
 
-pub(super) fn on_started(state: &mut World, group: GroupId, seat: Seat) {
+pub(super) fn on_started(state: &mut World, group: GroupId, seat: PeerId) {
     let is_first = state.nodes.history.started.insert((group, seat.serial));
     state.require("REGISTRY-1", is_first);
 }

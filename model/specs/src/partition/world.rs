@@ -7,7 +7,7 @@ use super::node::{Envelope, Node, Output};
 use super::properties::{self, History, Witness};
 use crate::cluster::{Bounded, Cluster, Kind, Letter, Shared, State, World};
 use ringleader_core::group::{Change, Group, Membership, Message, Request, Timer, Told};
-use ringleader_core::host::{Birth, GroupId, Member, NodeId, Roster};
+use ringleader_core::host::{Birth, GroupId, Member, NodeId, PeerList};
 use ringleader_core::ids::{ReplicaId, RequestId, Term};
 use ringleader_core::keyspace::range::Token;
 use ringleader_core::keyspace::{Descriptor, Owners};
@@ -80,8 +80,8 @@ pub(super) fn column(node: NodeId) -> u8 {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) enum Packet {
     Raft(Message<Command>, Envelope),
-    Roster(GroupId, Roster),
-    Assign { group: GroupId, create: bool, parent: Option<GroupId>, roster: Roster },
+    PeerList(GroupId, PeerList),
+    Assign { group: GroupId, create: bool, parent: Option<GroupId>, roster: PeerList },
     Propose(GroupId, Command),
     Change(GroupId, Term, Change),
 }
@@ -98,7 +98,7 @@ pub(super) enum Event {
     ClientTimeout(usize),
     /// The control plane takes a step of one plan.
     Plan(usize, Step),
-    /// The control plane sends a node the roster of a group.
+    /// The control plane sends a node the peer list of a group.
     Remind(u8, GroupId),
 }
 
@@ -249,7 +249,7 @@ impl Partitions {
         let admission = replica.record.admit(NodeId(from.into()), sender, receiver, version);
         if admission.sends_roster {
             let roster = replica.record.roster.clone();
-            state.network.send(to, from, Packet::Roster(group, roster));
+            state.network.send(to, from, Packet::PeerList(group, roster));
         }
         if admission.delivers {
             Self::step(state, to, group, Input::Receive { from: sender.slot, message });
@@ -268,7 +268,7 @@ impl Cluster for Partitions {
             let slot = if is_log { Member::FIRST_LOG_SLOT } else { ReplicaId(node) };
             Member::new(slot, NodeId(node.into()), STORE, u64::from(node) + 1)
         };
-        let roster = Roster::new(1, (0..3).map(member).collect());
+        let roster = PeerList::new(1, (0..3).map(member).collect());
         let items = [10, 20, 30].map(|token| (Token(token), 0)).into();
         let content = Content { descriptor: Some(Descriptor::WHOLE), items, children: Vec::new() };
         let client = |script: &&'static [Operation]| Client {
@@ -316,12 +316,12 @@ impl Cluster for Partitions {
         for id in state.nodes.ids() {
             events.extend(self.node_events(state, id).into_iter().map(|(kind, it)| (kind, id, it)));
             let groups = state.nodes.control.rosters.keys().copied();
-            let lacking = groups.filter(|group| control::lacks_roster(state, id, *group));
+            let lacking = groups.filter(|group| control::lacks_peer_list(state, id, *group));
             events.extend(lacking.map(|group| (Kind::Fair, CONTROL, Event::Remind(id, group))));
         }
         for (plan, steps) in state.nodes.control.plans.iter().enumerate() {
             let step = steps.first().filter(|step| control::is_due(state, **step));
-            // A replica that was removed hears nothing more, and waits for a roster without it.
+            // A replica that was removed hears nothing more, and waits for a peer list without it.
             let kind =
                 if matches!(step, Some(Step::Unlist(..))) { Kind::Fair } else { Kind::Optional };
             events.extend(step.map(|step| (kind, CONTROL, Event::Plan(plan, *step))));
@@ -370,7 +370,7 @@ impl Cluster for Partitions {
                 state.nodes.clients[number].has_timed_out = true;
             }
             Event::Plan(plan, step) => control::advance(state, plan, step),
-            Event::Remind(node, group) => control::send_roster(state, node, group),
+            Event::Remind(node, group) => control::send_peer_list(state, node, group),
         }
     }
 
@@ -380,10 +380,10 @@ impl Cluster for Partitions {
             Packet::Raft(message, envelope) => {
                 Self::on_message(state, (from, to), envelope, message);
             }
-            Packet::Roster(group, roster) => {
+            Packet::PeerList(group, roster) => {
                 let ours = node.replicas.get(&group).map(|it| it.record.roster.clone());
                 if let Some(ours) = ours.filter(|ours| ours.version > roster.version) {
-                    state.network.send(to, from, Packet::Roster(group, ours));
+                    state.network.send(to, from, Packet::PeerList(group, ours));
                 }
                 Self::on_node(state, to, |node, out| node.assign(group, &roster, false, out));
             }

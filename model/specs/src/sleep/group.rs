@@ -5,7 +5,7 @@
 use crate::cluster::{self, Bounded, Cluster, Kind, Letter, Raft, Shared, State, World};
 use ringleader_core::group::{Config, Durable, Group, Message, Request, Timer};
 use ringleader_core::host::sleep::{self, Local, Notice, Output, Sleep};
-use ringleader_core::host::{GroupId, NodeId, Roster};
+use ringleader_core::host::{GroupId, NodeId, PeerList};
 use ringleader_core::ids::{LogIndex, ReplicaId, RequestId, Term};
 use ringleader_core::machine::{Effect, Input};
 use ringleader_core::quorum::ReplicaSet;
@@ -126,7 +126,7 @@ impl Sleepers {
         id: u8,
         call: impl FnOnce(&mut Sleep, &Local<'_, ()>, &mut Vec<Output>) -> T,
     ) -> T {
-        let (node, roster) = (&mut state.nodes.all[usize::from(id)], Roster::default());
+        let (node, roster) = (&mut state.nodes.all[usize::from(id)], PeerList::default());
         let mut outputs = Vec::new();
         let result =
             call(&mut node.sleep, &Local::new(GROUP, &node.raft.group, &roster), &mut outputs);

@@ -4,7 +4,7 @@ use crate::Spec;
 use crate::cluster::{self, Raft};
 use ringleader_core::group::{Durable, Entry, Group, Message, Payload};
 use ringleader_core::host::sleep::{Config, Local, Notice, Output, Sleep};
-use ringleader_core::host::{GroupId, NodeId, Roster};
+use ringleader_core::host::{GroupId, NodeId, PeerList};
 use ringleader_core::ids::{LogEnd, LogIndex, ReplicaId, Term};
 use ringleader_core::machine::Input;
 use stateright::{Model, Property};
@@ -74,7 +74,7 @@ impl Model for Pacing {
 
     fn next_state(&self, state: &State, action: Action) -> Option<State> {
         let State { mut sleep, mut starts, .. } = state.clone();
-        let (roster, mut out, mut append_waits) = (Roster::default(), Vec::new(), false);
+        let (roster, mut out, mut append_waits) = (PeerList::default(), Vec::new(), false);
         let local = |group| Local::new(group, &self.follower, &roster);
         let leaders = Sleep::new(self.limits, starts);
         match action {

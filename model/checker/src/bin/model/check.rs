@@ -117,7 +117,7 @@ impl Tier {
     }
 }
 
-/// Prints the catalogue.
+/// Prints the catalog.
 pub(crate) fn list() -> Result<ExitCode> {
     for tier in Tier::value_variants() {
         say(&format!("--bounds {}\n\n{}\n", tier.name(), describe_tier(*tier)))?;

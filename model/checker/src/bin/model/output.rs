@@ -24,7 +24,7 @@ pub(crate) fn say(text: &str) -> anyhow::Result<()> {
     }
 }
 
-/// Writes to standard error. If nobody listens there, the work goes on.
+/// Writes to standard error. If it is closed, the work goes on.
 pub(crate) fn remark(text: &str) {
     let _ = std::io::stderr().write_all(text.as_bytes());
 }

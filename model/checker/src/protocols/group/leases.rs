@@ -117,7 +117,7 @@ pub(super) fn is_peek(id: RequestId) -> bool {
     (FIRST_PEEK..FIRST_TRANSFER).contains(&id.0)
 }
 
-/// Looks at a step: campaigns that nobody agreed to, writes by a leader that gives way.
+/// Looks at a step: campaigns without a pre-vote, writes by a leader that gives way.
 pub(super) fn watch(
     protocol: &GroupProtocol,
     (before, after): (&Group<Value>, &Group<Value>),
@@ -218,7 +218,7 @@ fn leads_later(it: &Snapshot<'_, GroupProtocol>, term: u64) -> bool {
     it.nodes.iter().any(|node| node.machine.is_leader() && node.machine.term().0 > term)
 }
 
-/// `CHURN-1`: nobody campaigns in a later term while a majority hears its leader; and as long as no
+/// `CHURN-1`: no replica campaigns in a later term while a majority hears its leader; and as long as no
 /// link is cut, the first leader leads on.
 fn is_churned(it: &Snapshot<'_, GroupProtocol>) -> bool {
     let whole = it.nodes.iter().all(|node| node.deaf_to().size() == 0);

@@ -27,10 +27,10 @@ pub struct Members {
 }
 
 impl Members {
-    /// Nobody joins, nobody leaves.
+    /// No replica joins or leaves.
     pub const FIXED: Self = Self { outside: 0, plan: &[], in_order: true, requests: 0 };
 
-    /// Whether anybody joins or leaves.
+    /// Whether any replica joins or leaves.
     #[must_use]
     pub fn may_change(&self) -> bool {
         self.requests > 0
@@ -83,7 +83,7 @@ fn holds_committed(it: &Snapshot<'_, GroupProtocol>, members: Membership) -> boo
     invariant::committed_are_durable(&it.ghost.committed, members.voters, log)
 }
 
-/// The leader of the latest term that anybody knows.
+/// The leader of the latest term that any replica knows.
 pub(super) fn current_leader<'a>(
     it: &'a Snapshot<'_, GroupProtocol>,
 ) -> Option<&'a Node<GroupProtocol>> {
@@ -93,7 +93,7 @@ pub(super) fn current_leader<'a>(
     it.nodes.iter().find(leads).copied()
 }
 
-/// `MEMBER-3`: whoever is outside our configuration, and lacks it, campaigns in vain.
+/// `MEMBER-3`: a replica that is outside this configuration, and lacks it, cannot win an election.
 fn is_not_disturbed(ours: &Group<Value>, theirs: &Node<GroupProtocol>) -> bool {
     let removed = !ours.voters().contains(theirs.id) && theirs.machine.may_campaign();
     let lacks = theirs.machine.members_index() < ours.members_index();
@@ -180,7 +180,7 @@ pub(super) fn properties(protocol: &GroupProtocol) -> Vec<Property<GroupProtocol
     properties
 }
 
-/// A leader has committed in its own term, and everybody in its configuration has applied all that
+/// A leader has committed in its own term, and every member of its configuration has applied all that
 /// it holds.
 pub(crate) fn is_settled(nodes: &[&Node<GroupProtocol>]) -> bool {
     nodes.iter().any(|leader| {
@@ -196,7 +196,7 @@ pub(crate) fn is_settled(nodes: &[&Node<GroupProtocol>]) -> bool {
     })
 }
 
-/// A configuration is in a log, and whoever takes part in it has applied that log.
+/// A configuration is in a log, and each of its members has applied that log.
 pub(crate) fn is_changed(nodes: &[&Node<GroupProtocol>]) -> bool {
     nodes.iter().any(|node| {
         let machine = &node.machine;

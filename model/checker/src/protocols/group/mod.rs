@@ -46,7 +46,7 @@ const FIRST_LEADER: ReplicaId = ReplicaId(0);
 pub struct GroupProtocol {
     /// How many replicas.
     pub replicas: u8,
-    /// The last term in which somebody may campaign.
+    /// The last term in which a replica may campaign.
     pub terms: u64,
     /// How many commands clients may ask for.
     pub commands: u8,
@@ -85,7 +85,8 @@ pub struct GroupProtocol {
     pub retries: u8,
     /// Whether one client makes all requests.
     pub clients: Clients,
-    /// Whether the step *hear* stands for [`Message::NewerTerm`]. Off only where nothing is collected.
+    /// Whether [`Message::NewerTerm`] is an implicit message, delivered by the step *hear*. Off only where
+    /// nothing is collected.
     pub hearsay: bool,
 }
 
@@ -100,7 +101,7 @@ pub struct Host {
     applied: LogIndex,
     /// What the state machine holds, where logs do not hold everything.
     storage: snapshots::Storage,
-    donation: repair::Donation,
+    snapshot_transfer: repair::SnapshotTransfer,
 }
 
 /// What a step tells the world.
@@ -123,7 +124,7 @@ pub enum Event {
     AskedToPeek,
     /// An eventual read was answered.
     Peeked {
-        /// With what.
+        /// The value returned.
         value: Option<Value>,
         /// By the leader, as far as it knows.
         leads: bool,
@@ -154,13 +155,13 @@ pub struct Ghost {
     pub retries: u8,
     /// How many of those were to end the sessions.
     pub ends: u8,
-    /// A write was answered that nobody had committed.
+    /// A write was answered that no leader had committed.
     pub answered_uncommitted: bool,
     /// Eventual reads asked for so far.
     pub peeks: u8,
     /// Transfers asked for so far.
     pub transfers: u8,
-    /// An eventual read returned what nobody had committed.
+    /// An eventual read returned a value that no leader had committed.
     pub peeked_uncommitted: bool,
     /// An eventual read returned something at a replica that does not lead.
     pub peeked_at_a_follower: bool,
@@ -554,7 +555,7 @@ impl Protocol for GroupProtocol {
     ) -> Request<Value> {
         match request {
             Request::Transfer { to } => Request::Transfer { to: name(*to) },
-            // Where members change, names matter: nobody is renamed.
+            // Where members change, names matter: no replica is renamed.
             Request::Change(_)
             | Request::Write(_)
             | Request::WriteAll(_)

@@ -92,7 +92,7 @@ pub(super) fn of(protocol: &GroupProtocol) -> Vec<Property<GroupProtocol>> {
     }
     properties.extend(leases::properties(protocol));
     if protocol.time.in_turn {
-        // Nobody leads on to announce the last commit.
+        // No leader remains to announce the last commit.
         properties.retain(|it| it.name != EVERYTHING_APPLIED);
     }
     properties

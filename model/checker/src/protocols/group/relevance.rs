@@ -220,7 +220,7 @@ pub(crate) fn gist<C: Command>(message: &Message<C>, view: &View<C>) -> Option<M
     }
 }
 
-/// Up to where whoever takes these entries holds the sender's log.
+/// The index up to which a replica that accepts these entries holds the sender's log.
 fn verified<C>(prev: LogEnd, entries: &[group::Entry<C>]) -> LogIndex {
     LogIndex(prev.index.0 + entries.len() as u64)
 }

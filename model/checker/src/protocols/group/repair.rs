@@ -24,10 +24,10 @@ pub enum AfterLoss {
     Repaired,
 }
 
-/// For whom a host is to copy its state, and beyond which fence.
-pub(super) type Donation = Option<(ReplicaId, Fence)>;
+/// The replica for which a host is to copy its state, and the fence that the copy must pass.
+pub(super) type SnapshotTransfer = Option<(ReplicaId, Fence)>;
 
-/// A host whose disk was wiped asks everybody.
+/// A host whose disk was wiped asks all its peers.
 pub(super) fn ask(protocol: &GroupProtocol, id: ReplicaId, out: &mut Outbox<GroupProtocol>) {
     let peers = ReplicaSet::first(protocol.replicas).without(id);
     out.sends.extend(peers.iter().map(|peer| (peer, ASKS)));
@@ -35,7 +35,7 @@ pub(super) fn ask(protocol: &GroupProtocol, id: ReplicaId, out: &mut Outbox<Grou
 
 /// Who gets which state, if this host has one to give.
 pub(super) fn offer(node: &Node<GroupProtocol>) -> Option<(ReplicaId, SnapshotMark)> {
-    let (to, fence) = node.host.donation?;
+    let (to, fence) = node.host.snapshot_transfer?;
     Some((to, node.machine.repair_mark(fence, node.host.applied)?))
 }
 
@@ -43,7 +43,7 @@ pub(super) fn offer(node: &Node<GroupProtocol>) -> Option<(ReplicaId, SnapshotMa
 pub(super) fn donate(node: &mut Node<GroupProtocol>, out: &mut Outbox<GroupProtocol>) {
     let (to, mark) = offer(node).expect("there is something to give");
     let content = node.host.storage.commands().to_vec();
-    node.host.donation = None;
+    node.host.snapshot_transfer = None;
     out.sends
         .push((to, Message::SnapshotPart { term: OF_HOSTS, mark, part: 0, last: true, content }));
 }
@@ -57,7 +57,7 @@ pub(super) fn hear(
 ) -> bool {
     if *message == ASKS {
         let fresh = node.machine.fence().map(|fence| (from, fence));
-        node.host.donation = node.host.donation.or(fresh);
+        node.host.snapshot_transfer = node.host.snapshot_transfer.or(fresh);
         return true;
     }
     let Message::SnapshotPart { term: OF_HOSTS, mark, content, .. } = message else { return false };

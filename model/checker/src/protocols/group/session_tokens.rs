@@ -54,7 +54,7 @@ pub(super) fn restrict(
     }
 }
 
-/// Notes what the one client asked or was told.
+/// Notes what the one client asked, and the answers that it got.
 pub(super) fn remember(ghost: &mut Ghost, event: &Event) {
     let Ghost { committed, seen, .. } = ghost;
     let index_of = |value: Value| {

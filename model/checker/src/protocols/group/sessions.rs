@@ -16,7 +16,7 @@ const FIRST_RETRY: u64 = 500;
 /// The command that ends both sessions.
 pub(super) const EXPIRE: Value = 200;
 
-/// The commands that a client may send again, to whoever leads: with the same number. And the end of
+/// The commands that a client may send again, to any leader, with the same number. And the end of
 /// the sessions.
 pub(super) fn requests(
     protocol: &GroupProtocol,

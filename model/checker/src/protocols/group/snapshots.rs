@@ -274,7 +274,7 @@ pub(super) fn properties(protocol: &GroupProtocol) -> Vec<Property<GroupProtocol
             })
         }),
         always("SNAPSHOT-3", |_, it| {
-            // Whoever came later holds in its log what its storage lacks.
+            // A replica that joined later holds in its log what its storage lacks.
             let votes = |node: &&&Node<GroupProtocol>| {
                 let members = node.machine.first_members();
                 members.storage_voters().contains(node.id)

@@ -13,7 +13,7 @@ pub(super) fn leader_matters(protocol: &GroupProtocol) -> bool {
     protocol.trim != Trim::Never || protocol.time != super::Timed::OFF || protocol.log_replicas != 0
 }
 
-/// Up to which term this replica asks nobody for a vote any more: it campaigns in later terms only.
+/// The term up to which this replica requests no more votes: it campaigns in later terms only.
 pub(super) fn asked_upto((node, view): (&Replica, &View), may_crash: bool) -> Term {
     let still_asks = |message: &Message<_>| matches!(message, Message::RequestVote { .. });
     let waiting = node.sends_waiting().map(|(_, message)| message).filter(|it| still_asks(it));
@@ -30,7 +30,7 @@ fn is_due(node: &Replica, term: Term) -> bool {
 /// This replica as if it had voted for itself in every term up to this one. Not as if it had not voted:
 /// that a vote does not count in a later term is for the machine to show.
 pub(super) fn forget_votes(node: &Replica, upto: Term) -> Replica {
-    // Nobody votes in term 0.
+    // No replica votes in term 0.
     let is_over = |term: Term| term > Term(0) && term <= upto && !is_due(node, term);
     let mut after = node.clone();
     if is_over(node.machine.term()) {

@@ -19,7 +19,7 @@ const STOOD_IN: &str = "a stand-in kept a copy";
 const REFUSED: &str = "a request of another ring was refused";
 const UNANSWERED: &str = "a request ended without an answer";
 
-/// Nothing is learned without a message, no disk is slow, nobody crashes or loses patience.
+/// Nothing is learned without a message, no disk is slow, no node crashes or times out.
 const CALM: [&str; 7] = ["hear", "persist", "crash", "timer", LOST_WRITE, STOOD_IN, UNANSWERED];
 
 /// The marks and actions that some bounds cannot reach, in lists that entries share: one writer
@@ -142,7 +142,7 @@ pub fn quick() -> Vec<Entry<QuorumProtocol>> {
     ]
     .into_iter()
     .chain(with_crashes())
-    .chain(with_patience())
+    .chain(with_retries())
     .collect()
 }
 
@@ -255,7 +255,7 @@ const RESTART: [&str; 10] = [
 ];
 
 /// Timers: asking again, and giving up.
-fn with_patience() -> Vec<Entry<QuorumProtocol>> {
+fn with_retries() -> Vec<Entry<QuorumProtocol>> {
     let two = write_and_two_reads(2, 1, 2, Mode::Blocking);
     let again = QuorumProtocol { retries: 3, ..register(2, two.clone(), &[Regular]) };
     let impatient =
@@ -264,8 +264,8 @@ fn with_patience() -> Vec<Entry<QuorumProtocol>> {
         Entry {
             goal: Some(Goal {
                 name: "PROGRESS-2",
-                reached: everybody_was_answered,
-                judged: has_patience,
+                reached: all_are_answered,
+                judged: has_retries_left,
             }),
             ..entry(
                 "quorum-retry",
@@ -302,13 +302,13 @@ const PATIENT: [&str; 10] = [
 const IMPATIENT: [&str; 8] =
     ["hear", "persist", "crash", LOST_WRITE, STOOD_IN, REFUSED, REPLACED, TOO_LATE];
 
-fn everybody_was_answered(world: &World<QuorumProtocol>, state: &State) -> bool {
+fn all_are_answered(world: &World<QuorumProtocol>, state: &State) -> bool {
     let all: usize = world.protocol().clients.iter().map(|it| it.script.len()).sum();
     world.ghost_of(state).seen.answered() == all
 }
 
 /// The last two firings of the timer are in reserve.
-fn has_patience(world: &World<QuorumProtocol>, state: &State) -> bool {
+fn has_retries_left(world: &World<QuorumProtocol>, state: &State) -> bool {
     let retries = world.nodes_of(state).into_iter().filter_map(|it| it.machine.retries_max());
     retries.max().is_none_or(|it| it + 1 < world.protocol().retries)
 }

@@ -20,7 +20,7 @@ use std::fmt::Write as _;
 /// What a client does next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Asked {
-    /// Writes a value that nobody else writes.
+    /// Writes a value that no other client writes.
     Write {
         /// How many copies must hold it.
         w: u8,
@@ -39,7 +39,7 @@ pub enum Asked {
 /// One client: asks one thing after another, always the same node.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Client {
-    /// Whom it asks.
+    /// The node that it asks.
     pub node: u8,
     /// What it asks, in order.
     pub script: Vec<Asked>,
@@ -125,7 +125,7 @@ impl Protocol for QuorumProtocol {
         self.nodes
     }
 
-    /// Owners that no client asks: nobody's stamp has their id. Stand-ins are found in the order of
+    /// Owners that no client asks: no stamp has their id. Stand-ins are found in the order of
     /// ids, so in a sloppy quorum every name matters.
     fn interchangeable(&self) -> u8 {
         let first_asked = self.clients.iter().map(|it| it.node).min().unwrap_or(0);

@@ -79,8 +79,8 @@ pub enum Clients {
 }
 
 impl Clients {
-    /// The guarantees that their programs can contradict, from the strongest: of two writers
-    /// nobody reads twice.
+    /// The guarantees that their programs can contradict, from the strongest: with two writers,
+    /// no client reads twice.
     fn guarantees(self) -> impl Iterator<Item = Guarantee> {
         let reads_twice = self == Self::OneWriter;
         let all = Guarantee::ALL.into_iter();
@@ -148,7 +148,7 @@ pub enum Outcome {
 /// What became of one cell.
 #[derive(Debug)]
 pub struct Explored {
-    /// Which.
+    /// The cell of the table.
     pub cell: Cell,
     /// How many states were visited, over all programs of clients.
     pub states: usize,

@@ -77,7 +77,7 @@ impl<const N: usize, const L: usize> Compact<N, L> {
         for at in 0..Self::WORDS.div_ceil(2) {
             hash = chain(hash, word(2 * at + 1) << 32 | word(2 * at), lane);
         }
-        // Once more: the last words were mixed once, by a factor that everybody knows.
+        // Once more: the last words were mixed once, by a fixed factor.
         chain(hash, 0, lane)
     }
 

@@ -77,7 +77,7 @@ impl<T: Eq + Hash> Interner<T> {
     }
 
     /// The number of `value`. If it is new, it is kept as `own` makes it, and `on_new` hears of it before
-    /// anybody else can.
+    /// any other thread can.
     pub(crate) fn number_with<Q: Eq + Hash + ?Sized, V: Borrow<Q>>(
         &self,
         value: V,

@@ -20,7 +20,7 @@ fn short(term: u64) -> u8 {
     u8::try_from(term).unwrap_or(u8::MAX)
 }
 
-/// By node: up to which term nobody will ask it for a promise. Given [`Promises::asked_upto`] by node, and
+/// By node: the term up to which no node will ask it for a promise. Given [`Promises::asked_upto`] by node, and
 /// [`World::asks_after`] by link.
 #[inline(always)]
 #[expect(clippy::inline_always, reason = "with constant lengths it has no loop")]
@@ -35,7 +35,7 @@ pub(in crate::world) fn unasked(asked_upto: &[u8], asks_after: &[[u8; 2]]) -> [u
 }
 
 impl<P: Protocol> World<P> {
-    /// Lets every node forget what nobody will ask it for.
+    /// Lets every node forget the promises that no node will ask for.
     pub(in crate::world) fn forget_promises(&self, next: &mut State) {
         let (nodes, links) = self.size();
         let (mut asked_upto, mut asks_after) = ([0; NODES_MAX], [[0; 2]; LINKS_MAX]);

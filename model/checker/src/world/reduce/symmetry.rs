@@ -157,7 +157,7 @@ impl<P: Protocol> World<P> {
         let renamed = (1..).take(self.permutations().len() - 1).map(|it| self.image(node, it));
         let images: Box<[u32]> = std::iter::once(node).chain(renamed).collect();
         let class = *images.iter().min().expect("there is the identity");
-        // First the class: whoever sees one of its members looks for it.
+        // Store the class first: a thread that sees one of its members looks it up.
         let images = self.known.classes.get_or_fill(class as usize, || images);
         for (&image, permutation) in images.iter().zip(0..) {
             self.known.places.get_or_fill(image as usize, || Place { class, permutation });

@@ -36,7 +36,7 @@ const ARBITER_MAX: usize = 70_000;
 const NAMED_MAX: usize = 10_000;
 
 fn entry(name: &str) -> Entry {
-    catalog::quick().into_iter().find(|entry| entry.name == name).expect("is in the catalogue")
+    catalog::quick().into_iter().find(|entry| entry.name == name).expect("is in the catalog")
 }
 
 /// Every small model of every protocol, by either searcher: the same verdict, states, steps and
@@ -134,7 +134,7 @@ fn orbits_add_up_to_the_states_without_symmetry() {
     assert!(count >= 2, "only {count} models of the register have interchangeable nodes");
 }
 
-/// The numbers that everybody gets: 288, 8,832 and 296,448 states.
+/// The known counts: 288, 8,832 and 296,448 states.
 #[test]
 fn two_phase_commit_has_the_known_number_of_states() {
     for (managers, states) in [(3, 288), (5, 8_832), (7, 296_448)] {

@@ -34,7 +34,7 @@ fn a_log_that_was_written_by_us_is_sound() {
     assert!(log.is_sound() && log.term_at(LogIndex(6)) == Some(Term(2)));
 }
 
-/// What somebody changed in a log that was sound.
+/// A damage to a log that was sound.
 type Change<'a> = &'a dyn Fn(&mut Log<char>);
 
 /// Each change breaks one relation and leaves the others as they are.

@@ -43,24 +43,25 @@ fn logs_that_match() {
 #[test]
 fn promises_that_are_durable() {
     let to = ReplicaId(1);
-    let ballot = |term: u64, vote| Durable { vote, ..disk::<char>(term, &[(1, 'x'), (1, 'y')]) };
+    let hard_state =
+        |term: u64, vote| Durable { vote, ..disk::<char>(term, &[(1, 'x'), (1, 'y')]) };
     let vote = Message::Vote { term: Term(2) };
     let log_end = LogEnd::default();
     let ask = Message::RequestVote { term: Term(2), log_end, by_transfer: false };
     let appended = |index| Message::Appended { term: Term(2), matched: LogIndex(index) };
     for (disk, said, kept) in [
-        (ballot(2, Some(to)), &vote, true),
-        (ballot(2, None), &vote, false),
-        (ballot(2, Some(ReplicaId(2))), &vote, false),
-        (ballot(1, Some(to)), &vote, false),
-        (ballot(3, None), &vote, true),
-        (ballot(2, Some(ReplicaId(0))), &ask, true),
-        (ballot(1, None), &ask, false),
-        (ballot(1, None), &Message::NewerTerm { term: Term(2) }, false),
-        (ballot(2, None), &appended(2), true),
-        (ballot(2, None), &appended(3), false),
-        (ballot(3, None), &appended(3), true),
-        (ballot(1, None), &Message::Confirmed { term: Term(2), round: 1 }, true),
+        (hard_state(2, Some(to)), &vote, true),
+        (hard_state(2, None), &vote, false),
+        (hard_state(2, Some(ReplicaId(2))), &vote, false),
+        (hard_state(1, Some(to)), &vote, false),
+        (hard_state(3, None), &vote, true),
+        (hard_state(2, Some(ReplicaId(0))), &ask, true),
+        (hard_state(1, None), &ask, false),
+        (hard_state(1, None), &Message::NewerTerm { term: Term(2) }, false),
+        (hard_state(2, None), &appended(2), true),
+        (hard_state(2, None), &appended(3), false),
+        (hard_state(3, None), &appended(3), true),
+        (hard_state(1, None), &Message::Confirmed { term: Term(2), round: 1 }, true),
     ] {
         assert_eq!(promise_is_durable(&disk, to, said), kept, "{said:?} with {disk:?}");
     }

@@ -73,7 +73,7 @@ fn only_a_peer_can_take_over() {
     }
 }
 
-/// Terms count campaigns: nobody leads term 0, and nobody gets to the last one.
+/// Terms count campaigns: no replica leads term 0 or reaches the last one.
 #[test]
 fn what_no_correct_peer_says_is_not_heard() {
     let vote = |term: Term| request_vote(term.0, end(0, 0));
@@ -135,7 +135,7 @@ fn words_keep_their_meaning_with_other_commands() {
     assert_eq!(numbered.map(&mut { back }), message);
 }
 
-/// Whoever is to take over is told once; a heartbeat repeats it.
+/// The next leader gets one `TakeOver`; a heartbeat repeats it.
 #[test]
 fn who_is_to_lead_is_told_once() {
     let mut one = One::leads(1, &[1]);

@@ -526,7 +526,7 @@ fn told_under(name: &dyn Fn(ReplicaId) -> ReplicaId, told: Told) -> Told {
     }
 }
 
-/// Whom the effect speaks to.
+/// The receiver of the effect.
 fn receiver(effect: &Effect<Replica>) -> Option<ReplicaId> {
     match *effect {
         Effect::Send { to, .. }

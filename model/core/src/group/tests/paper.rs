@@ -38,7 +38,7 @@ impl One {
         (Self { replica, issued: IoNumber::NONE }, effects.drain().collect())
     }
 
-    /// A candidate in `term`, its ballot durable.
+    /// A candidate in `term`, its hard state durable.
     pub(super) fn campaigns(config: &Config, term: u64, log: &[u64]) -> Self {
         let mut one = Self::start(config, term - 1, log).0;
         one.step(Input::Timer(Timer::Election));
@@ -184,8 +184,8 @@ fn a_newer_term_makes_everybody_follow() {
         for mut one in everybody {
             let happened = one.hears(1, message.clone());
             assert_eq!(one.role(), follower(5), "{message:?}");
-            let ballot = Write::Ballot { term: Term(5), vote: None };
-            assert_eq!(written(&happened).first(), Some(&ballot), "{message:?}");
+            let hard_state = Write::Ballot { term: Term(5), vote: None };
+            assert_eq!(written(&happened).first(), Some(&hard_state), "{message:?}");
         }
     }
 }
@@ -258,7 +258,7 @@ fn a_leader_sends_heartbeats() {
 
 /// "To begin an election, a follower increments its current term and transitions to candidate
 /// state. It then votes for itself and issues `RequestVote` RPCs in parallel to each of the other
-/// servers in the cluster." Here these wait until its own ballot is durable.
+/// servers in the cluster." Here these wait until its own vote is durable.
 #[test]
 fn a_follower_begins_an_election() {
     let mut one = One::follows(2, &[1, 2]);

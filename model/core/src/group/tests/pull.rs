@@ -52,7 +52,7 @@ fn sent(happened: &Happened) -> Vec<(u8, Message<char>, u64)> {
     happened.iter().filter_map(send).collect()
 }
 
-/// Whoever refuses says where its log ends, at once; where nobody holds a log only, it says nothing.
+/// A replica that refuses its vote reports the end of its log at once, but only in a group with log replicas.
 #[test]
 fn a_later_log_refuses() {
     let mut voter = One::start(&with_a_log_replica(), 3, &[1, 3]).0;
@@ -171,7 +171,7 @@ fn what_is_replaced_goes_in_the_same_write_and_nobody_is_told() {
     let write = Write::Append { after: LogIndex(1), entries: entries(&[3]) };
     assert_eq!(happened, [Effect::Write { io: IoNumber(2), write }]);
     assert_eq!(one.terms(), [1, 3]);
-    // Durable, it is still no promise to anybody.
+    // Durable, it is still no promise to any peer.
     assert_eq!(sent(&one.persist()), []);
 }
 

@@ -44,7 +44,7 @@ struct Run {
     random: Random,
     world: World<u64>,
     voters: ReplicaSet,
-    /// The one that nobody reaches, and that reaches nobody.
+    /// The replica that is cut off in both directions.
     cut_off: Option<ReplicaId>,
     /// What any replica ever took for committed.
     committed: Vec<Committed<u64>>,
@@ -186,7 +186,7 @@ impl Run {
         }
     }
 
-    /// Clients mostly ask somebody who leads, or thinks so.
+    /// Clients mostly ask a replica that believes that it leads.
     fn contact(&mut self, any: ReplicaId) -> ReplicaId {
         let leads = |id: &ReplicaId| self.world.nodes[usize::from(id.0)].replica.is_leader();
         let leaders: Vec<_> = self.voters.iter().filter(leads).collect();
@@ -287,7 +287,7 @@ impl Run {
         }
     }
 
-    /// The world heals: somebody leads, what was lost is found, and a write gets through.
+    /// The world heals: a leader is elected, what was lost is found, and a write gets through.
     fn heal(&mut self) {
         let ids: Vec<_> = self.voters.iter().collect();
         for &id in ids.iter().cycle().take(8 * ids.len()) {

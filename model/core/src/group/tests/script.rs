@@ -1,8 +1,9 @@
 //! The language of the stories: one command per line, and a transcript of what comes of it.
 //!
 //! ```text
-//! option L       before all else: append L | in-flight L | wait | at-once | replicas N
+//! option L       before all else: append L | in-flight L | wait | at-once | trim | replicas N
 //!                | evidence T | quorum T | lease T (clocks may differ by a third)
+//!                | log-replica N | learners N (so many more that are no members yet)
 //! log N: 1 1 4   before all else: replica N starts with entries of these terms
 //! term N T       before all else: replica N starts in term T
 //! timeout N      the election timer of replica N fires; likewise `heartbeat N`, `quorum N`, and
@@ -11,13 +12,6 @@
 //! write N x      a client asks N to write x; `read N r`: to read, and calls that read r;
 //!                `peek N r`: to read what is there; `peek N I r`: once entry I is applied
 //! transfer N M t the host of N asks, calling that t, that M lead
-//! option L       before all else: append L | in-flight L | wait | at-once | trim | replicas N |
-//!                log-replica N, and
-//!                learners N: so many more that are no members yet
-//! log N: 1 1 4   before all else: replica N starts with entries of these terms
-//! term N T       before all else: replica N starts in term T
-//! timeout N      the election timer of replica N fires; `heartbeat N`: the other one
-//! write N x      a client asks N to write x; `read N r`: to read, and calls that read r
 //! add N>M x      asks N to let M take part, and calls that change x; `add-log N>M x`, `remove N>M x`
 //! persist N      all I/Os of N become durable; `persist N I`: those up to number I
 //! deliver N>M    the oldest message on its way arrives; `.. last`: the newest; `.. all`: each that

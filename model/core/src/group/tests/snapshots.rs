@@ -40,7 +40,7 @@ fn messages(happened: &Happened) -> Vec<Message<char>> {
     happened.iter().filter_map(message).collect()
 }
 
-/// The leader of term 2 with entries 1 1 2, all committed; everybody's storage holds the first two,
+/// The leader of term 2 with entries 1 1 2, all committed; every replica's storage holds the first two,
 /// and no log does. A learner lacks everything.
 fn sender(change: Change) -> (One, Happened) {
     let mut one = One::leads_with(&trims(), 2, &[1, 1]);

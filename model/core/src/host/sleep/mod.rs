@@ -32,7 +32,7 @@ mod peers;
 
 pub use peers::{Beat, Stamp};
 
-use super::{GroupId, NodeId, Roster};
+use super::{GroupId, NodeId, PeerList};
 use crate::group::{self, Group, Message};
 use crate::ids::{LogEnd, LogIndex, ReplicaId};
 use crate::quorum::ReplicaSet;
@@ -109,14 +109,14 @@ pub struct Local<'a, C> {
     pub id: GroupId,
     /// Its Raft state.
     pub raft: &'a Group<C>,
-    /// Its roster.
-    pub roster: &'a Roster,
+    /// Its peer list.
+    pub roster: &'a PeerList,
 }
 
 impl<'a, C: Clone + Debug + Eq + Ord + Hash> Local<'a, C> {
     /// The replica with these parts.
     #[must_use]
-    pub const fn new(id: GroupId, raft: &'a Group<C>, roster: &'a Roster) -> Self {
+    pub const fn new(id: GroupId, raft: &'a Group<C>, roster: &'a PeerList) -> Self {
         Self { id, raft, roster }
     }
 
@@ -222,6 +222,10 @@ impl Sleep {
         }
         for _ in 0..self.config.wakes_per_tick {
             let Some(group) = self.queue.pop_first() else { break };
+            debug_assert!(
+                self.is_asleep(group),
+                "SLEEP-4: group {group} is awake, and waits in the queue"
+            );
             self.wake(group, None, out);
         }
     }
@@ -357,6 +361,12 @@ impl Sleep {
     {
         let Some(&Phase::Drowsy { asleep, .. }) = self.phases.get(&local.id) else { return };
         if self.awaited(local).is_some_and(|awaited| awaited.and(asleep) == awaited) {
+            let (commit, last) = (local.raft.commit(), local.raft.log().last());
+            debug_assert_eq!(commit, last, "SLEEP-2: a group sleeps with uncommitted entries");
+            debug_assert!(
+                self.trusted.contains(&local.id),
+                "SLEEP-1: a resignation would go unannounced"
+            );
             let peers = local.peers().map(|(_, node)| node).collect();
             let needed = local.raft.voters().majority() as usize - 1;
             self.phases.insert(local.id, Phase::Leading { peers, needed });

@@ -297,7 +297,7 @@ fn the_circle_goes_on_after_its_end() {
     assert_eq!([to(2, 3), to(8, 1), to(8, 2), to(8, 5), to(9, 1)], [5, 9, 0, 3, 0]);
 }
 
-/// Whoever lacks nearly everything still leaves a position to each interval that it cuts.
+/// A node that lacks nearly everything still leaves a position to each interval that it cuts.
 #[test]
 fn an_owner_keeps_the_end_of_its_interval() {
     let mut ring = TokenRing::new(Token(9_999));

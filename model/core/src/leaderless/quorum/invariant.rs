@@ -97,7 +97,7 @@ pub fn is_durable<V>(
     if holds { Ok(()) } else { Err(name) }
 }
 
-/// `ACK-1`: at least `w` different disks hold `stamp` or something later, for somebody.
+/// `ACK-1`: at least `w` different disks hold `stamp` or something later, for any owner.
 #[must_use]
 pub fn is_on_enough_disks<'a, V: 'a>(
     disks: impl Iterator<Item = &'a Durable<V>>,

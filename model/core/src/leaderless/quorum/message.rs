@@ -152,7 +152,7 @@ pub enum Answer<V> {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum Message<V> {
-    /// "By ring `epoch`, keep this; if `keep_for` names somebody, keep it in their stead."
+    /// "By ring `epoch`, keep this; if `keep_for` names a node, keep it in that node's stead."
     Store {
         /// The speaker's ring.
         epoch: RingEpoch,
@@ -238,7 +238,7 @@ pub struct Durable<V> {
     pub stamps: u64,
     /// No question that this node asked has a higher number.
     pub questions: u64,
-    /// The latest ring it was told, if any.
+    /// The latest ring that it was given, if any.
     pub ring: Option<Ring>,
 }
 
@@ -253,7 +253,7 @@ impl<V> Default for Durable<V> {
 pub enum Ask {
     /// Find a ring of at least this epoch, and tell it by [`Told::Ring`].
     Ring {
-        /// Somebody knows this one.
+        /// An epoch that some node knows.
         at_least: RingEpoch,
     },
 }

@@ -30,7 +30,7 @@
 //! * `COPY-1` the stamp of a copy never decreases.
 //! * `COPY-2` what a node says it holds is on its disk.
 //! * `ACK-1` an answered write is on the disks of W different nodes.
-//! * `VALUE-1` a read returns what somebody asked to write.
+//! * `VALUE-1` a read returns a value that a client asked to write.
 //! * `EPOCH-1` a replica takes part in no request of another ring.
 
 mod coordinator;
@@ -119,7 +119,7 @@ struct Counters {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Quorum<V> {
     config: Config,
-    /// The ring this node knows: that of the configuration, or a later one it was told.
+    /// The ring this node knows: that of the configuration, or a later one that it was given.
     ring: Ring,
     /// The copy that this node keeps as an owner.
     copy: Option<Version<V>>,

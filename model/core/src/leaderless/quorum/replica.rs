@@ -68,7 +68,7 @@ impl<V: Clone + Debug + Eq + Ord + Hash> Quorum<V> {
     }
 
     /// `EPOCH-1`: quorums intersect within one ring only, so a request of another ring gets no
-    /// answer that counts. Whoever is behind looks for the later ring.
+    /// answer that counts. A node that is behind looks for the later ring.
     fn refuses(&mut self, from: ReplicaId, epoch: RingEpoch, effects: &mut Effects<Self>) -> bool {
         let own = self.ring.epoch;
         if epoch == own || self.config.foreign_epoch == ForeignEpoch::Accept {

@@ -95,7 +95,7 @@ fn stored(version: &Version<u8>) -> Said {
 fn a_write_goes_to_all_and_waits_for_w_different_nodes() {
     let mut coordinator = node(3, Placement::Strict);
     let said = sends(&request(&mut coordinator, 7, write(1, 2)));
-    // The stamp is set aside by I/O 1, and nobody hears of it before.
+    // The stamp is set aside by I/O 1, and no message mentions it before.
     let store = Message::Store { epoch: EPOCH, version: version(1, 3, 1), keep_for: None };
     let expected: Vec<_> = (0..3).map(|to| (to, store.clone(), 1)).collect();
     assert_eq!(said, expected);
@@ -166,7 +166,7 @@ fn stamps_and_questions_are_not_used_again_after_a_crash() {
     assert!(matches!(said[0].1, Message::Question { number: 2, .. }));
 }
 
-/// SOSP 2007, section 4.6: the next nodes of the preference list stand in, and say for whom.
+/// SOSP 2007, section 4.6: the next nodes of the preference list stand in, and name the owner.
 #[test]
 fn stand_ins_count_in_a_sloppy_quorum_only() {
     for (placement, expected) in
@@ -231,7 +231,7 @@ fn another_ring_is_refused_and_whoever_is_behind_looks_for_it() {
     let effects = receive(&mut owner, 3, of_ring(2));
     assert_eq!(effects[0], Effect::Ask(Ask::Ring { at_least: RingEpoch(2) }));
     assert_eq!(sends(&effects), [(3, refused, 0)]);
-    // A new ring ends the requests of the old one, and is durable before anybody hears by it.
+    // A new ring ends the requests of the old one, and is durable before any message names it.
     request(&mut owner, 7, write(1, 3));
     let told = step(&mut owner, Input::Told(Told::Ring(ring(2, &[0, 1], &[]))));
     assert_eq!(answers(&told), [(7, Answer::Unknown)]);
@@ -291,7 +291,7 @@ fn any_request() -> impl Strategy<Value = Request<u8>> {
     ]
 }
 
-/// A version that names `node` as its writer is one that the node has made: nobody else makes them.
+/// A version that names `node` as its writer is one that the node has made: no other node makes them.
 fn can_be_said_to(node: &Node, message: &Said) -> bool {
     let (Message::Store { version, .. } | Message::Copy { version: Some(version), .. }) = message
     else {

@@ -289,7 +289,7 @@ pub(super) fn wider() -> Vec<Entry> {
     let two = GroupProtocol { retries: 1, ..group(2, 2) };
     let two_question = "two sessions: a command of either is sent again, or both expire";
     let members = Members { outside: 1, plan: LOG_JOINS, in_order: true, requests: 1 };
-    // Where anybody may campaign these two have many times as many states.
+    // If every replica may campaign, these two have many times as many states.
     let time = Timed { in_turn: true, ..Timed::OFF };
     let joins = GroupProtocol { replicas: 4, log_replicas: 0b1000, members, time, ..group(2, 2) };
     let joins_question = "a log replica joins three storage replicas; two crashes";
@@ -313,7 +313,7 @@ const ONE_TERM: [&str; 7] = [CRASH, LOST_WRITE, PERSIST, LATE_LEADER, REPLACED, 
 /// No command, so nothing is committed in any term, and no change may begin.
 const NO_COMMIT: [&str; 8] =
     [CRASH, LOST_WRITE, PERSIST, LATE_LEADER, REPLACED, "request", OBJECTED, DEPOSED];
-/// Nor, with two, anybody who could win against another.
+/// Nor, with two replicas, can one candidate win against another.
 const ONE_TERM_OF_TWO: [&str; 7] =
     [LOST_WRITE, PERSIST, LATE_LEADER, REPLACED, "hear", DEPOSED, GAVE_WAY];
 /// The same with writes that take time, and no crash.
@@ -327,7 +327,7 @@ fn has_read(world: &World<GroupProtocol>, state: &State) -> bool {
     world.nodes_of(state).iter().all(|node| !node.machine.has_open_round())
 }
 
-/// Somebody leads and all is well; or the change is made, and whoever stays has it all.
+/// The group has a leader and has settled; or the change is made, and every remaining member has the whole log.
 fn is_good(world: &World<GroupProtocol>, state: &State) -> bool {
     let nodes = world.nodes_of(state);
     is_settled(&nodes) || is_changed(&nodes)

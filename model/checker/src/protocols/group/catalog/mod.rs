@@ -58,7 +58,7 @@ pub(crate) const REPLACED: &str = "a follower replaced conflicting entries";
 /// What no world without crashes and slow disks reaches.
 pub(crate) const CALM: [&str; 4] = [CRASH, LOST_WRITE, PERSIST, LATE_LEADER];
 pub(crate) const CALM_ONE_ENTRY: [&str; 5] = [CRASH, LOST_WRITE, PERSIST, LATE_LEADER, REPLACED];
-/// One term: nobody is deposed, nothing conflicts.
+/// One term: no leader is deposed, and no entries conflict.
 const CALM_ONE_TERM: [&str; 7] = [
     CRASH,
     LOST_WRITE,
@@ -127,7 +127,7 @@ fn by_anybody(
     Entry { name, question, unreachable, pinned, ..entry }
 }
 
-/// Alone there is nobody to talk to, and nobody else to lead.
+/// A single replica sends no messages and has no rival.
 const ALONE: [&str; 7] = [
     "deliver",
     "hear",
@@ -264,7 +264,7 @@ const fn with_reserve(terms: u64, commands: u8) -> GroupProtocol {
 const LED: Goal<GroupProtocol> =
     Goal { name: "PROGRESS-1", reached: is_good, judged: is_within_bounds };
 
-/// A leader has committed in its own term, and everybody has applied all that it holds.
+/// A leader has committed in its own term, and every replica has applied the leader's whole log.
 fn is_good(world: &World<GroupProtocol>, state: &State) -> bool {
     let nodes = world.nodes_of(state);
     let leads_well = |leader: &&&crate::world::node::Node<GroupProtocol>| {

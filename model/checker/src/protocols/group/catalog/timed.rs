@@ -13,7 +13,7 @@ use ringleader_core::ids::{ReplicaId, Tick};
 
 /// A clock may be twice as fast as another, the factor of a drift of 1/3; no node is paused.
 pub(crate) const FREE: Clocks = Clocks::Free { fastest: 2, pauses: 0, longest: 7 };
-/// The same, and whoever may be reading alone may be paused, once.
+/// The same, and a leader that may read under its lease may be paused once.
 const PAUSED: Clocks = Clocks::Free { fastest: 2, pauses: 1, longest: 7 };
 /// Clocks that agree, for what is no question of their rates.
 const STEADY: Clocks = Clocks::Free { fastest: 1, pauses: 0, longest: 7 };
@@ -61,7 +61,7 @@ const fn timed(terms: u64, commands: u8, reads: u8, time: Timed) -> GroupProtoco
     GroupProtocol { reads, announce_commit, time, ..group(terms, commands) }
 }
 
-/// Where followers are told at once what is committed.
+/// Followers learn of each commit at once.
 const fn group_at(terms: u64, commands: u8, time: Timed) -> GroupProtocol {
     GroupProtocol { time, ..group(terms, commands) }
 }
@@ -90,7 +90,7 @@ const IN_TURN: [&str; 5] = [CRASH, LOST_WRITE, PERSIST, LATE_LEADER, GAVE_WAY];
 pub(super) const IN_TURN_ONE_ENTRY: [&str; 6] =
     [CRASH, LOST_WRITE, PERSIST, LATE_LEADER, GAVE_WAY, REPLACED];
 pub(super) const IN_TURN_CRASH: [&str; 5] = [LOST_WRITE, PERSIST, LATE_LEADER, REPLACED, GAVE_WAY];
-/// Nobody asks for anything, and the story ends with the second campaign.
+/// No client sends a request, and the run ends with the second campaign.
 const ON_TIME_ONLY: [&str; 10] = [
     CRASH,
     LOST_WRITE,

@@ -45,7 +45,7 @@ fn every_request_counts_its_own_retries() {
     step(&mut it, Input::Timer(Timer::Retry));
     assert_eq!((it.retries_min(), it.open_requests()), (Some(2), 1));
     step(&mut it, Input::Timer(Timer::Retry));
-    // Nobody is left to ask for.
+    // No owner is left to stand in for.
     assert_eq!(step(&mut it, Input::Timer(Timer::Retry)), []);
 }
 
@@ -124,7 +124,7 @@ fn counters_are_set_aside_together() {
     }
 }
 
-/// What was set aside durably holds nobody up any more.
+/// What was set aside durably delays no request any more.
 #[test]
 fn a_repeated_question_waits_for_no_disk() {
     let mut it = node(3, Placement::Strict);
@@ -194,7 +194,7 @@ fn only_a_later_ring_is_asked_for() {
     }
 }
 
-/// An owner that has answered needs nobody in its stead.
+/// An owner that has answered needs no stand-in.
 #[test]
 fn who_answered_has_no_stand_in() {
     let mut it = node(0, Placement::Sloppy);

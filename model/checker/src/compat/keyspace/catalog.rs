@@ -1,15 +1,15 @@
 //! The keyspace models: splits, moves and routers with stale maps.
 
 use crate::check::liveness::Goal;
+use crate::compat::keyspace::{Asked, Client, KeyspaceProtocol};
 use crate::protocols::Entry;
-use crate::protocols::keyspace::{Asked, Client, KeyspaceProtocol};
 use crate::world::node::Fsync;
 use crate::world::{Bounds, State, World};
+use ringleader_core::compat::partition_map::PartitionId;
+use ringleader_core::compat::routing::Router;
+use ringleader_core::compat::split::{Change, Host, Stage};
 use ringleader_core::ids::ReplicaId;
-use ringleader_core::keyspace::partition_map::PartitionId;
 use ringleader_core::keyspace::range::Token;
-use ringleader_core::keyspace::routing::Router;
-use ringleader_core::keyspace::split::{Change, Host, Stage};
 
 const LOST_WRITE: &str = "a crash lost a write on its way";
 
@@ -159,7 +159,7 @@ pub fn standard() -> Vec<Entry<KeyspaceProtocol>> {
 
 const NESTED: [&str; 3] = PROMISES;
 
-/// Every key has one owner, and nobody waits.
+/// Every key has one owner, and no client waits.
 fn everything_is_owned_and_answered(world: &World<KeyspaceProtocol>, state: &State) -> bool {
     let nodes = world.nodes_of(state);
     let owners = |key: &u128| {

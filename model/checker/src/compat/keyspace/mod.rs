@@ -9,11 +9,11 @@ use crate::world::guarantees::{Guarantee, Seen, client_of, request_of, value_of}
 use crate::world::history::Value;
 use crate::world::node::{MARK_LOST_WRITE, Node, Outbox};
 use crate::world::protocol::{Bounded, Concern, Property, Protocol, Snapshot, always, sometimes};
+use ringleader_core::compat::partition_map::{Assignment, Epoch, PartitionId, PartitionMap};
+use ringleader_core::compat::routing::{self, Access, Message, Router, RouterConfig};
+use ringleader_core::compat::split::{self, Change, Host, HostConfig, Outcome, Partition, Stage};
 use ringleader_core::ids::{ReplicaId, RequestId, Tick};
-use ringleader_core::keyspace::partition_map::{Assignment, Epoch, PartitionId, PartitionMap};
 use ringleader_core::keyspace::range::Token;
-use ringleader_core::keyspace::routing::{self, Access, Message, Router, RouterConfig};
-use ringleader_core::keyspace::split::{self, Change, Host, HostConfig, Outcome, Partition, Stage};
 use ringleader_core::machine::{Effect, Effects, Input, Machine};
 
 /// A router or a host.
@@ -25,7 +25,7 @@ const CONTROL_PLANE: u8 = 200;
 /// What a client does next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Asked {
-    /// Writes a value that nobody else writes.
+    /// Writes a value that no other client writes.
     Put(u128),
     /// Reads.
     Get(u128),

@@ -42,7 +42,7 @@ pub(super) struct Watch {
     /// The incarnation and sequence number of that report.
     pub(super) session: Option<(u64, u64)>,
     pub(super) replicas: BTreeMap<GroupId, Held>,
-    /// The groups whose roster lists it.
+    /// The groups whose peer list names it.
     pub(super) groups: BTreeSet<GroupId>,
     /// How many replicas it holds when the running tasks are done.
     pub(super) planned: u32,
@@ -71,15 +71,15 @@ impl Watch {
     }
 }
 
-/// All nodes.
+/// What the planner knows about each node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-pub(super) struct Fleet {
+pub(super) struct NodeTable {
     watches: BTreeMap<NodeId, Watch>,
     /// The live, active nodes of each zone, by their share with one more replica.
     pub(super) candidates: BTreeMap<String, BTreeSet<(u64, NodeId)>>,
 }
 
-impl Fleet {
+impl NodeTable {
     pub(super) fn get(&self, node: NodeId) -> Option<&Watch> {
         self.watches.get(&node)
     }

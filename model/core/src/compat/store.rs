@@ -31,9 +31,9 @@
 //! * `ITEM-1` a partition holds items of its own range only.
 
 use super::partition_map::PartitionId;
-use super::range::{KeyRange, Token};
 use crate::group::{self, Ask, Change, Config, Group, Membership, Payload, Rename};
 use crate::ids::{IoNumber, LogIndex, ReplicaId, RequestId, Tick};
+use crate::keyspace::range::{KeyRange, Token};
 use crate::machine::{Effect, Effects, Input, Machine, Recovered};
 use crate::quorum::ReplicaSet;
 use alloc::collections::{BTreeMap, VecDeque};
@@ -119,9 +119,9 @@ pub struct Message<V> {
 /// A timer of one of the groups.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Timer {
-    /// Whose.
+    /// The partition.
     pub partition: PartitionId,
-    /// Which.
+    /// The timer.
     pub timer: group::Timer,
 }
 
@@ -151,7 +151,7 @@ pub struct Beginning<V> {
 pub enum Write<V> {
     /// Of one of the groups.
     Of {
-        /// Whose.
+        /// The partition.
         partition: PartitionId,
         /// What.
         write: group::Write<Command<V>>,

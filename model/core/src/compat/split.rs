@@ -17,9 +17,9 @@
 //! * `COPY-3` no change is visible before it is durable.
 
 use super::partition_map::{Assignment, Epoch, PartitionId};
-use super::range::{KeyRange, Token};
 use super::routing::{Access, Message};
 use crate::ids::{IoNumber, ReplicaId, RequestId, Tick};
+use crate::keyspace::range::{KeyRange, Token};
 use crate::machine::{Effect, Effects, Input, Machine, Recovered};
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -98,21 +98,21 @@ pub struct Parcel<V> {
 pub enum Change {
     /// Split the partition: tokens up to `at` go left.
     Split {
-        /// Which.
+        /// The partition.
         partition: PartitionId,
         /// The last token of the left child.
         at: Token,
     },
     /// Hand the partition over.
     Move {
-        /// Which.
+        /// The partition.
         partition: PartitionId,
         /// Where to.
         to: ReplicaId,
     },
     /// Its leader may not be replaced until then.
     Promise {
-        /// Which.
+        /// The partition.
         partition: PartitionId,
         /// On its group's clock.
         until: u64,
@@ -150,7 +150,7 @@ pub enum Write<V> {
     },
     /// The partition ends here.
     Leave {
-        /// Which.
+        /// The partition.
         partition: PartitionId,
         /// Who owns the range next.
         successor: Assignment,
@@ -159,12 +159,12 @@ pub enum Write<V> {
     Install(Parcel<V>),
     /// The successor has it: what it held is not needed any more.
     Forget {
-        /// Which.
+        /// The partition.
         partition: PartitionId,
     },
     /// A promise.
     Promise {
-        /// Whose.
+        /// The partition.
         partition: PartitionId,
         /// Until when.
         until: u64,
@@ -510,6 +510,3 @@ impl<V: Clone> Partition<V> {
         self.items.keys().all(|token| range.contains(*token))
     }
 }
-
-#[cfg(test)]
-mod tests;

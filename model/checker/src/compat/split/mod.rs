@@ -2,28 +2,28 @@
 
 pub mod catalog;
 
+use crate::compat::keyspace::Asked;
 use crate::protocols::group::View;
 use crate::protocols::group::describe::describe_message;
 use crate::protocols::group::log_replicas::masked;
 use crate::protocols::group::membership;
 use crate::protocols::group::relevance::{self, To};
-use crate::protocols::keyspace::Asked;
 use crate::protocols::wording::{applicable, count, timing};
 use crate::world::clock::Clocks;
 use crate::world::guarantees::{Guarantee, Seen, client_of, request_of, value_of};
 use crate::world::history::Value;
 use crate::world::node::{Node, Outbox};
 use crate::world::protocol::{Bounded, Concern, Property, Protocol, Snapshot, always, sometimes};
+use ringleader_core::compat::partition_map::PartitionId;
+use ringleader_core::compat::store::{
+    Access, Answer, Beginning, Command, Content, Message, Replica, Request, Store, StoreConfig,
+    Timer,
+};
 use ringleader_core::group::{
     self, AnnounceCommit, AtElection, Change, Config, Group, Rename, Timing, Trim, invariant,
 };
 use ringleader_core::ids::{ReplicaId, RequestId, Term, Tick};
-use ringleader_core::keyspace::partition_map::PartitionId;
 use ringleader_core::keyspace::range::{KeyRange, Token};
-use ringleader_core::keyspace::store::{
-    Access, Answer, Beginning, Command, Content, Message, Replica, Request, Store, StoreConfig,
-    Timer,
-};
 use ringleader_core::machine::{Effect, Effects, Input, Machine};
 use ringleader_core::quorum::ReplicaSet;
 use std::collections::BTreeMap;
@@ -69,7 +69,7 @@ impl Options {
 pub struct StoreProtocol {
     /// How many nodes. Each has a replica of every partition.
     pub replicas: u8,
-    /// Who may campaign for the parent, as a bit mask, and the last term in which anybody does.
+    /// The replicas that may campaign for the parent, as a bit mask, and the last term in which one does.
     pub parent: (u8, u64),
     /// The same for those children of which a client asks anything.
     pub child: (u8, u64),
@@ -110,10 +110,10 @@ pub struct Ghost {
 /// What became of something that the control plane asks for once.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 enum Step {
-    /// Nobody asked for it.
+    /// No client has asked for it.
     #[default]
     Ahead,
-    /// Somebody did.
+    /// A client has asked for it.
     Asked,
     /// It was done, and answered.
     Done,
@@ -315,7 +315,7 @@ impl Protocol for StoreProtocol {
         holds_a_lease(node).next().is_some()
     }
 
-    /// A client asks whoever leads a partition that owns the key or owned it: routers know no better. A
+    /// A client asks the leader of any partition that owns the key or owned it: routers know no better. A
     /// write whose leader knows of the split already would only be told of the children.
     fn requests(&self, ghost: &Ghost, node: &StoreNode) -> Vec<(RequestId, Request<Value>)> {
         let mut requests = Vec::new();

@@ -1,4 +1,4 @@
-//! Nodes, groups, and the roster that says which node holds which slot of a group.
+//! Nodes, groups, and the peer list that says which node holds which slot of a group.
 
 use crate::group::Membership;
 use crate::ids::ReplicaId;
@@ -62,15 +62,15 @@ impl fmt::Display for GroupId {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
-pub struct Seat {
+pub struct PeerId {
     /// The replica's id in Raft.
     pub slot: ReplicaId,
     /// 0 for a configured node's replica of a home group.
     pub serial: u64,
 }
 
-impl Seat {
-    /// The seat with this slot and serial number.
+impl PeerId {
+    /// The peer id with this slot and serial number.
     #[must_use]
     pub const fn new(slot: ReplicaId, serial: u64) -> Self {
         Self { slot, serial }
@@ -104,8 +104,8 @@ impl Member {
 
     /// Its address within the group.
     #[must_use]
-    pub const fn seat(self) -> Seat {
-        Seat::new(self.slot, self.serial)
+    pub const fn seat(self) -> PeerId {
+        PeerId::new(self.slot, self.serial)
     }
 
     /// Whether its slot is for a log replica. The kind of a member with serial number 0 is in the
@@ -116,18 +116,18 @@ impl Member {
     }
 }
 
-/// Which node holds which slot of a group. Who votes is decided by the group's log, not by its roster.
+/// Which node holds which slot of a group. Who votes is decided by the group's log, not by its peer list.
 ///
-/// Whoever issues rosters keeps three rules:
+/// The issuer of peer lists keeps three rules:
 /// * `ROSTER-1` a member is listed before it is added, and until its removal is committed.
-/// * `ROSTER-2` a slot is reused only after every member holds a roster without it, and has committed its
+/// * `ROSTER-2` a slot is reused only after every member holds a peer list without it, and has committed its
 ///   removal.
 /// * `ROSTER-3` a node holds at most one slot.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
-pub struct Roster {
-    /// Grows with each change, from 1. Version 0 stands for a home group without a roster, in which slot
+pub struct PeerList {
+    /// Grows with each change, from 1. Version 0 stands for a home group without a peer list, in which slot
     /// `n` is node `n`.
     pub version: u64,
     /// The holders of slots.
@@ -137,14 +137,14 @@ pub struct Roster {
     pub founders: Membership,
 }
 
-impl Roster {
-    /// The roster of a group that is no home group.
+impl PeerList {
+    /// The peer list of a group that is no home group.
     #[must_use]
     pub fn new(version: u64, members: Vec<Member>) -> Self {
         Self { version, members, founders: Membership::default() }
     }
 
-    /// The same roster for a home group with this initial configuration.
+    /// The same peer list for a home group with this initial configuration.
     #[must_use]
     pub fn with_founders(self, founders: Membership) -> Self {
         Self { founders, ..self }
@@ -189,23 +189,23 @@ impl Roster {
     }
 }
 
-/// What a log entry says about the group that it forks from its own.
+/// The initial configuration of a forked group, as its parent's log entry states it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub struct Birth {
     /// The new group.
     pub group: GroupId,
-    /// Its first roster. Every member votes.
-    pub roster: Roster,
-    /// The parent's configuration for which the roster was chosen.
+    /// Its first peer list. Every member votes.
+    pub roster: PeerList,
+    /// The parent's configuration for which the peer list was chosen.
     pub expected: Membership,
 }
 
 impl Birth {
-    /// The birth with these fields.
+    /// The initial configuration with these fields.
     #[must_use]
-    pub const fn new(group: GroupId, roster: Roster, expected: Membership) -> Self {
+    pub const fn new(group: GroupId, roster: PeerList, expected: Membership) -> Self {
         Self { group, roster, expected }
     }
 

@@ -1,19 +1,19 @@
 //! The models of a split across replicas.
 
+use crate::compat::keyspace::Asked::{self, Get, Put};
+use crate::compat::split::{Options, StoreProtocol};
 use crate::protocols::Entry;
 use crate::protocols::group::catalog::OWN_STEP;
 use crate::protocols::group::catalog::timed::{FREE, lease};
-use crate::protocols::keyspace::Asked::{self, Get, Put};
-use crate::protocols::split::{Options, StoreProtocol};
 use crate::world::Bounds;
 use crate::world::node::Fsync;
 use ringleader_core::group::Change;
 use ringleader_core::ids::ReplicaId;
 
 const LOST_WRITE: &str = "a crash lost a write on its way";
-/// Writes are durable at once, and nobody crashes.
+/// Writes are durable at once, and no node crashes.
 const CALM: [&str; 3] = ["persist", "crash", LOST_WRITE];
-/// Nor is there a second leader, of whom others could hear.
+/// Nor is there a second leader that other replicas could learn of.
 const ONE_TERM: [&str; 4] = ["hear", "persist", "crash", LOST_WRITE];
 
 /// Who campaigns, as bit masks: one replica for the parent, another for the child.
