@@ -24,7 +24,7 @@ use ringleader_core::host::{GroupId, NodeId};
 use ringleader_node::{Cluster, Hosted, Node, NodeError, NodeOptions, Options, Running};
 use ringleader_replica::Tuning;
 use ringleader_replica::host::{Opener, States};
-use ringleader_state::{Agenda, NodeState};
+use ringleader_state::{NodeState, WorkSchedule};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -55,7 +55,7 @@ pub(crate) fn start(
     if let Some((id, address)) = joined {
         options = options.joined(id, address);
     }
-    let schedule = Agenda::default();
+    let schedule = WorkSchedule::default();
     let states =
         States::Stored { store: shared_store, home_groups: config.groups, open: opener(&schedule) };
     let (node, running) = Node::start(options, wal, &recovered, states, peers)
@@ -110,10 +110,10 @@ fn homes(config: &Config, node: &Node<NodeState>) -> Vec<Hosted<NodeState>> {
 }
 
 /// Opens the state machine of any group.
-fn opener(schedule: &Agenda) -> Opener<NodeState> {
+fn opener(schedule: &WorkSchedule) -> Opener<NodeState> {
     let schedule = schedule.clone();
     Box::new(move |group, view| {
-        Ok(NodeState::open(view, SNAPSHOT_PART_BYTES)?.with_agenda(group, schedule.clone()))
+        Ok(NodeState::open(view, SNAPSHOT_PART_BYTES)?.with_schedule(group, schedule.clone()))
     })
 }
 

@@ -23,7 +23,7 @@ use ringleader_item::{Consumed, Get, ItemCollection, TableName};
 use ringleader_node::{Handle, Node};
 use ringleader_replica::Status;
 use ringleader_state::NodeState;
-use ringleader_table::{Answer as TableAnswer, Command, Found, Read, v2, v3};
+use ringleader_table::request::{self, Found, Operation, Read};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -67,12 +67,12 @@ impl Service {
     pub(crate) async fn execute(&self, request: Request) -> Result<Answer, ApiError> {
         let of_resource = |error: ApiError| error.of_resource(&self.place);
         Ok(match request {
-            Request::PutItem(put) => Answer::PutItem(self.write_item(Command::Put(put)).await?),
+            Request::PutItem(put) => Answer::PutItem(self.write_item(Operation::Put(put)).await?),
             Request::UpdateItem(update) => {
-                Answer::UpdateItem(self.write_item(Command::Update(update)).await?)
+                Answer::UpdateItem(self.write_item(Operation::Update(update)).await?)
             }
             Request::DeleteItem(delete) => {
-                Answer::DeleteItem(self.write_item(Command::Delete(delete)).await?)
+                Answer::DeleteItem(self.write_item(Operation::Delete(delete)).await?)
             }
             Request::GetItem(get) => self.get(get).await?,
             Request::Query(query) => {
@@ -89,13 +89,13 @@ impl Service {
             Request::TransactWriteItems(write) => Box::pin(self.transact_write(write)).await?,
             Request::ListTables(list) => Box::pin(self.list_tables(list)).await?,
             Request::TagResource(tag) => {
-                let (table, command) = (tag.table.clone(), Command::Tag(tag));
-                Box::pin(self.change_schema(&table, command.into())).await.map_err(of_resource)?;
+                let (table, command) = (tag.table.clone(), Operation::Tag(tag));
+                Box::pin(self.change_schema(&table, command)).await.map_err(of_resource)?;
                 Answer::TagResource
             }
             Request::UntagResource(untag) => {
-                let (table, command) = (untag.table.clone(), Command::Untag(untag));
-                Box::pin(self.change_schema(&table, command.into())).await.map_err(of_resource)?;
+                let (table, command) = (untag.table.clone(), Operation::Untag(untag));
+                Box::pin(self.change_schema(&table, command)).await.map_err(of_resource)?;
                 Answer::UntagResource
             }
             Request::ListTagsOfResource(name) => {
@@ -108,8 +108,8 @@ impl Service {
                 Answer::DescribeTimeToLive(table.report.description.expiry_attribute)
             }
             Request::UpdateTimeToLive(update) => {
-                let command = Command::UpdateTimeToLive(update.clone());
-                let changing = Box::pin(self.change_schema(&update.table, command.into()));
+                let command = Operation::UpdateTimeToLive(update.clone());
+                let changing = Box::pin(self.change_schema(&update.table, command));
                 changing.await.map_err(ApiError::of_table)?;
                 Answer::UpdateTimeToLive(update)
             }
@@ -134,36 +134,34 @@ impl Service {
     }
 
     async fn get(&self, get: Get) -> Result<Answer, ApiError> {
-        let read = Read::Item(get).into();
-        let v3::Read::Base(v2::Read::Base(Read::Item(get))) = &read else { unreachable!() };
+        let read = Read::Item(get);
+        let Read::Item(get) = &read else { unreachable!() };
         let target = Target::new(&get.table, Key::Attributes(&get.key));
         let found =
             self.router.read_at(&target, &read, Consistency::of(get.consistent_read)).await?;
-        let v3::Found::Base(v2::Found::Base(Found::Item { item, consumed })) = found else {
+        let Found::Item { item, consumed } = found else {
             return Err(not_understood());
         };
         Ok(Answer::GetItem { item, consumed })
     }
 
-    async fn write_item(&self, command: Command) -> Result<Written, ApiError> {
-        written(self.router.write_item(command).await?)
+    async fn write_item(&self, operation: Operation) -> Result<Written, ApiError> {
+        written(self.router.write_item(operation).await?)
     }
 }
 
 /// The answer to a write of one item.
-pub(crate) fn written(answer: v3::Answer) -> Result<Written, ApiError> {
-    let v3::Answer::Base(v2::Answer::Base(TableAnswer::Written(written))) = answer else {
+pub(crate) fn written(answer: request::Answer) -> Result<Written, ApiError> {
+    let request::Answer::Written(written) = answer else {
         return Err(ApiError::outcome_unknown());
     };
-    let ringleader_table::Written { attributes, consumed, collection } = written;
+    let request::Written { attributes, consumed, collection } = written;
     Ok(Written { attributes, consumed, collection })
 }
 
 /// The answer to a batch or a transaction.
-fn all_written(answer: v3::Answer) -> Result<AllWritten, ApiError> {
-    let v3::Answer::Base(v2::Answer::Base(TableAnswer::AllWritten { consumed, collections })) =
-        answer
-    else {
+fn all_written(answer: request::Answer) -> Result<AllWritten, ApiError> {
+    let request::Answer::AllWritten { consumed, collections } = answer else {
         return Err(ApiError::outcome_unknown());
     };
     Ok((consumed, collections))

@@ -22,7 +22,7 @@ use ringleader_api::{Answer, ApiError, ErrorKind, Request};
 use ringleader_item::{Get, PackedItem};
 use ringleader_node::{Outcome, Pipe};
 use ringleader_replica::Role;
-use ringleader_table::{Command, v3};
+use ringleader_table::request::{self, Operation};
 use ringleader_wire::codec;
 use ringleader_wire::exchange::{self, Exchange};
 use ringleader_wire::frame::FrameError;
@@ -287,8 +287,8 @@ impl<'a> Conversation<'a> {
             NativeRequest::Delete(delete) if may_wait => {
                 return self.execute(number, Request::DeleteItem(delete));
             }
-            NativeRequest::Put(put) => Command::Put(put),
-            NativeRequest::Delete(delete) => Command::Delete(delete),
+            NativeRequest::Put(put) => Operation::Put(put),
+            NativeRequest::Delete(delete) => Operation::Delete(delete),
         };
         // The request was just decoded, so replicas can decode it, too.
         match self.server.service.router.begin_item(command) {
@@ -420,7 +420,7 @@ fn operation_of(request: &NativeRequest) -> &'static str {
 }
 
 /// What a write that ended is answered.
-fn written(answer: Result<v3::Answer, ApiError>) -> NativeAnswer {
+fn written(answer: Result<request::Answer, ApiError>) -> NativeAnswer {
     match answer.and_then(service::written) {
         Ok(written) => NativeAnswer::Item(written.attributes),
         Err(error) => NativeAnswer::from(&error),

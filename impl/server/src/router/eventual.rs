@@ -5,8 +5,7 @@
 
 use super::read::Unread;
 use ringleader_api::{ApiError, ErrorKind};
-use ringleader_table::v2;
-use ringleader_table::v3::Found;
+use ringleader_table::request::Found;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
@@ -15,7 +14,7 @@ const LEARN_MAX: Duration = Duration::from_secs(1);
 const LOOK_INTERVAL: Duration = Duration::from_millis(2);
 
 pub(super) fn is_rejection(found: &Found) -> bool {
-    matches!(found, Found::Base(v2::Found::Rejected(_)))
+    matches!(found, Found::Rejected(_))
 }
 
 /// After a rejection: the leader's rejection or redirect, or else what `here` finds once it has caught up.
@@ -24,7 +23,7 @@ pub(super) async fn confirm(
     at_leader: impl Future<Output = Result<Found, Unread>>,
 ) -> Result<Found, Unread> {
     let found = at_leader.await?;
-    if matches!(found, Found::Base(v2::Found::Rejected(_) | v2::Found::Moved(_))) {
+    if matches!(found, Found::Rejected(_) | Found::Moved(_)) {
         return Ok(found);
     }
     let deadline = Instant::now() + LEARN_MAX;
@@ -46,12 +45,12 @@ mod tests {
 
     fn refused() -> Found {
         let refusal = Refusal::TableNotFound(TableName::new("songs").unwrap());
-        Found::Base(v2::Found::Rejected(refusal.into()))
+        Found::Rejected(refusal.into())
     }
 
     fn item(version: u64) -> Found {
         let item = PackedItem::pack(&Item::from([("version", version.into())]));
-        Found::Base(ringleader_table::Found::Item { item: Some(item), consumed: None }.into())
+        Found::Item { item: Some(item), consumed: None }
     }
 
     fn run(here: impl AsyncFnMut() -> Result<Found, Unread>, at_leader: Found) -> Option<Found> {

@@ -11,8 +11,7 @@ use ringleader_item::{Refusal, Rejection};
 use ringleader_node::Outcome;
 use ringleader_replica::Role;
 use ringleader_state::NodeState;
-use ringleader_table::v3::{Found, Read};
-use ringleader_table::{two_phase, v2};
+use ringleader_table::request::{Found, Read};
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
@@ -80,11 +79,11 @@ impl Router {
             Err(Unread::Gone) => return Ok(None),
             Err(Unread::Failed(error)) => return Err(error),
         };
-        if let Found::Base(v2::Found::Moved(redirect)) = found {
+        if let Found::Moved(redirect) = found {
             self.redirected(group, *redirect);
             return Ok(None);
         }
-        let Found::Base(v2::Found::Rejected(rejection)) = found else {
+        let Found::Rejected(rejection) = found else {
             self.count_hit();
             return Ok(Some(found));
         };
@@ -126,8 +125,8 @@ impl Router {
         }
         let mut found = self.ask(link, read, consistency).await?;
         // A strong read waits for the transaction that has locked its item. A read transaction goes on in rounds.
-        let waits = !matches!(read, Read::Base(v2::Read::Base(ringleader_table::Read::Moment(_))));
-        let mut again = two_phase::read_again(read, &found).filter(|_| waits);
+        let waits = !matches!(read, Read::Moment(_));
+        let mut again = read.again(&found).filter(|_| waits);
         let mut retries = Retries::default();
         while let Some(read) = again {
             if !retries.wait().await {
@@ -137,7 +136,7 @@ impl Router {
                 );
             }
             found = self.ask(link, &read, consistency).await?;
-            again = two_phase::read_again(&read, &found);
+            again = read.again(&found);
         }
         if consistency == Consistency::Strong || !eventual::is_rejection(&found) {
             return Ok(found);
@@ -153,7 +152,7 @@ impl Router {
         consistency: Consistency,
     ) -> Result<Found, Unread> {
         let is_strong = consistency == Consistency::Strong;
-        let look = |state: &NodeState| state.tables().read_v3(read);
+        let look = |state: &NodeState| state.tables().lookup(read);
         let direct =
             if is_strong { link.reader.read(look) } else { link.reader.read_eventual(look) };
         // The queued read knows who leads, waits for the disk, and ends the node if the store has failed.
@@ -197,7 +196,7 @@ impl Router {
     /// through a follower, which learns of a commit only with the next heartbeat. The follower still answers
     /// from its own state, so its reads never go back in time.
     async fn catch_up(&self, link: &Link, read: &Read) -> Option<Found> {
-        let is_definition = matches!(read, Read::Base(v2::Read::Table(_)));
+        let is_definition = matches!(read, Read::Table(_));
         let lags_on_purpose = !self.0.index_lag.is_zero() && !is_definition;
         if lags_on_purpose || !self.encoder().has_version_2() {
             return None;
@@ -210,8 +209,8 @@ impl Router {
             let status = link.handle().status();
             if status.role == Role::Follower
                 && status.leader.is_some()
-                && let Ok(Found::Base(v2::Found::Applied(wanted))) =
-                    self.ask(link, &v2::Read::Applied.into(), Consistency::Strong).await
+                && let Ok(Found::Applied(wanted)) =
+                    self.ask(link, &Read::Applied, Consistency::Strong).await
             {
                 while applied().is_some_and(|applied| applied < wanted) {
                     sleep(CATCH_UP_INTERVAL).await;

@@ -7,9 +7,9 @@ use ringleader_core::host::GroupId;
 use ringleader_core::keyspace::range::{KeyRange, Token};
 use ringleader_item::{Get, IndexName, TableId, TableName};
 use ringleader_state::routed::{self, Failure};
-use ringleader_table::v3;
+use ringleader_table::request::{Answer, Found, Operation, Read};
 
-impl routed::Router for Router {
+impl routed::Routing for Router {
     type Error = ApiError;
     type Retries = Retries;
 
@@ -50,20 +50,20 @@ impl routed::Router for Router {
     async fn write(
         &self,
         group: GroupId,
-        operation: v3::Operation,
-    ) -> Result<Option<v3::Answer>, ApiError> {
+        operation: Operation,
+    ) -> Result<Option<Answer>, ApiError> {
         self.write_in(group, operation).await
     }
 
     async fn write_at(
         &self,
         (table, index, token): (&TableName, Option<&IndexName>, Token),
-        operation: &v3::Operation,
-    ) -> Result<v3::Answer, ApiError> {
+        operation: &Operation,
+    ) -> Result<Answer, ApiError> {
         Router::write_at(self, &Target { table, index, key: Key::Token(token) }, operation).await
     }
 
-    async fn read(&self, group: GroupId, read: &v3::Read) -> Result<Option<v3::Found>, ApiError> {
+    async fn read(&self, group: GroupId, read: &Read) -> Result<Option<Found>, ApiError> {
         self.read_in(group, read, Consistency::Strong).await
     }
 

@@ -10,7 +10,7 @@ use ringleader_core::host::GroupId;
 use ringleader_core::keyspace::range::Token;
 use ringleader_item::{Refusal, TableName};
 use ringleader_table::partition::{Redirect, Schema};
-use ringleader_table::{v2, v3};
+use ringleader_table::request::{Found, Read};
 use std::time::Duration;
 use tokio::time::timeout;
 
@@ -84,9 +84,8 @@ impl Router {
     ) -> Result<Option<Schema>, ApiError> {
         if !self.encoder().has_version_3() {
             // No table has partitions yet.
-            let found =
-                self.read_in(group, &v2::Read::Table(table.clone()).into(), consistency).await?;
-            let Some(v3::Found::Base(v2::Found::Table(it))) = found else {
+            let found = self.read_in(group, &Read::Table(table.clone()), consistency).await?;
+            let Some(Found::Table(it)) = found else {
                 return Err(not_understood());
             };
             return Ok(Some(Schema::new(it.report.description, it.options)));

@@ -2,7 +2,8 @@
 
 use ringleader_api::Answer;
 use ringleader_item::{BatchedWrite, Condition, PackedItem, TransactPart, TransactWrite};
-use ringleader_table::{Command, v2, v3};
+use ringleader_table::request::Operation;
+use ringleader_table::two_phase;
 
 fn of_condition(condition: Option<&Condition>) -> usize {
     condition.map_or(0, Condition::size)
@@ -12,34 +13,19 @@ fn of_items<'i>(items: impl IntoIterator<Item = &'i PackedItem>) -> usize {
     items.into_iter().map(PackedItem::size).sum()
 }
 
-pub(crate) fn of_operation(operation: &v3::Operation) -> usize {
-    if let v3::Operation::TwoPhase(ringleader_table::two_phase::Operation::Prepare {
-        write, ..
-    }) = operation
-    {
-        return of_transaction(write);
-    }
-    if let v3::Operation::Base(v2::Operation::Base(it)) = operation { of_command(it) } else { 0 }
-}
-
-fn of_command(command: &Command) -> usize {
-    match command {
-        Command::Put(put) => put.item.size() + of_condition(put.condition.as_ref()),
-        Command::Delete(delete) => delete.key.size() + of_condition(delete.condition.as_ref()),
-        Command::Update(it) => {
+#[expect(clippy::wildcard_enum_match_arm, reason = "the other operations hold no items")]
+pub(crate) fn of_operation(operation: &Operation) -> usize {
+    match operation {
+        Operation::Put(put) => put.item.size() + of_condition(put.condition.as_ref()),
+        Operation::Delete(delete) => delete.key.size() + of_condition(delete.condition.as_ref()),
+        Operation::Update(it) => {
             it.key.size() + it.update.size() + of_condition(it.condition.as_ref())
         }
-        Command::WriteBatch(batch) => batch.tables.values().flatten().map(of_batched).sum(),
-        Command::Transact { write, .. } => of_transaction(write),
-        Command::Untag(untag) => untag.keys.iter().map(String::len).sum(),
-        Command::CreateTable(_)
-        | Command::UpdateTable(_)
-        | Command::DeleteTable(_)
-        | Command::Tag(_)
-        | Command::UpdateTimeToLive(_)
-        | Command::Follow { .. }
-        | Command::Task { .. }
-        | Command::Expire { .. } => 0,
+        Operation::WriteBatch(batch) => batch.tables.values().flatten().map(of_batched).sum(),
+        Operation::Transact { write, .. }
+        | Operation::TwoPhase(two_phase::Operation::Prepare { write, .. }) => of_transaction(write),
+        Operation::Untag(untag) => untag.keys.iter().map(String::len).sum(),
+        _ => 0,
     }
 }
 

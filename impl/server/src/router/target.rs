@@ -3,7 +3,7 @@
 use ringleader_core::keyspace::range::Token;
 use ringleader_item::{BatchedWrite, IndexName, Item, PackedItem, Query, Scan, TableName};
 use ringleader_table::partition::{Schema, token_of};
-use ringleader_table::{Command, v2, v3};
+use ringleader_table::request::Operation;
 use std::ops::Bound;
 
 /// What a request must be routed to. Its token is only computed if the table is partitioned.
@@ -39,18 +39,13 @@ impl<'a> Target<'a> {
     }
 
     /// The item that a put, an update or a delete writes.
-    pub(super) fn of_write(operation: &'a v3::Operation) -> Option<Self> {
+    #[expect(clippy::wildcard_enum_match_arm, reason = "no other operation writes one item")]
+    pub(super) fn of_write(operation: &'a Operation) -> Option<Self> {
         match operation {
-            v3::Operation::Base(v2::Operation::Base(Command::Put(put))) => {
-                Some(Self::new(&put.table, Key::Item(&put.item)))
-            }
-            v3::Operation::Base(v2::Operation::Base(Command::Update(update))) => {
-                Some(Self::new(&update.table, Key::Attributes(&update.key)))
-            }
-            v3::Operation::Base(v2::Operation::Base(Command::Delete(delete))) => {
-                Some(Self::new(&delete.table, Key::Attributes(&delete.key)))
-            }
-            v3::Operation::Base(_) | v3::Operation::Partition(_) | _ => None,
+            Operation::Put(put) => Some(Self::new(&put.table, Key::Item(&put.item))),
+            Operation::Update(it) => Some(Self::new(&it.table, Key::Attributes(&it.key))),
+            Operation::Delete(it) => Some(Self::new(&it.table, Key::Attributes(&it.key))),
+            _ => None,
         }
     }
 

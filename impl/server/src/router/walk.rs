@@ -12,8 +12,9 @@ use ringleader_api::{ApiError, ErrorKind};
 use ringleader_core::host::GroupId;
 use ringleader_core::keyspace::range::Token;
 use ringleader_item::{IndexName, Refusal, Rejection, TableName};
+use ringleader_table::changes;
 use ringleader_table::partition::{self, Child, PartitionInfo, Redirect, Schema, SchemaChange};
-use ringleader_table::{changes, v2, v3};
+use ringleader_table::request::{Answer, Found, Read};
 use std::time::Duration;
 use tokio::time::timeout;
 
@@ -39,12 +40,8 @@ impl Router {
     ) -> Result<Option<(Schema, PartitionInfo)>, ApiError> {
         let read = partition::Read::Describe { table, index }.into();
         match self.find(&self.link(group), &read, consistency).await {
-            Ok(v3::Found::Partition(partition::Found::Described(described))) => {
-                Ok(Some(*described))
-            }
-            Ok(v3::Found::Base(v2::Found::Rejected(Rejection::Refused(
-                Refusal::TableNotFound(_),
-            ))))
+            Ok(Found::Partition(partition::Found::Described(described))) => Ok(Some(*described)),
+            Ok(Found::Rejected(Rejection::Refused(Refusal::TableNotFound(_))))
             | Err(Unread::Gone) => Ok(None),
             Ok(_) => Err(not_understood()),
             Err(Unread::Failed(error)) => Err(error),
@@ -114,13 +111,13 @@ impl Router {
         &self,
         mut child: Child,
         token: Token,
-        read: &v3::Read,
-    ) -> Result<v3::Found, ApiError> {
+        read: &Read,
+    ) -> Result<Found, ApiError> {
         loop {
             let found = self.read_child(&child, read).await?;
-            if let v3::Found::Changes(changes::Found::Moved(next)) = found {
+            if let Found::Changes(changes::Found::Moved(next)) = found {
                 child = next;
-            } else if let v3::Found::Base(v2::Found::Moved(redirect)) = found {
+            } else if let Found::Moved(redirect) = found {
                 // This partition has not heard of the deletion yet.
                 let mut children = redirect.placement.children.into_iter();
                 child = children.find(|it| it.descriptor.owns(token)).ok_or_else(not_understood)?;
@@ -130,7 +127,7 @@ impl Router {
         }
     }
 
-    async fn read_child(&self, child: &Child, read: &v3::Read) -> Result<v3::Found, ApiError> {
+    async fn read_child(&self, child: &Child, read: &Read) -> Result<Found, ApiError> {
         let link = Link::new(self.node(), child.group, None, &child.nodes);
         let mut retries = Retries::default();
         loop {
@@ -171,7 +168,7 @@ impl Router {
     ) -> Result<(), ApiError> {
         let read = partition::Read::Unconfirmed(table.cloned()).into();
         let found = self.read_in(home, &read, Consistency::Strong).await?;
-        let Some(v3::Found::Partition(partition::Found::Unconfirmed(changes))) = found else {
+        let Some(Found::Partition(partition::Found::Unconfirmed(changes))) = found else {
             return Err(not_understood());
         };
         let mut result = Ok(());
@@ -200,10 +197,10 @@ impl Router {
             for answer in concurrently(sending.collect()).await {
                 let unfinished = |message| ApiError::new(ErrorKind::ServiceUnavailable, message);
                 match answer {
-                    Ok(Some(v3::Answer::Partition(partition::Answer::SchemaSet(more)))) => {
+                    Ok(Some(Answer::Partition(partition::Answer::SchemaSet(more)))) => {
                         left.extend(more);
                     }
-                    Ok(Some(v3::Answer::Partition(partition::Answer::Finishing(more)))) => {
+                    Ok(Some(Answer::Partition(partition::Answer::Finishing(more)))) => {
                         left.extend(more);
                         failure = Some(unfinished("a transaction of the table is not finished"));
                     }

@@ -16,8 +16,7 @@ use ringleader_core::host::GroupId;
 use ringleader_core::resend::{Delivery, Failure, Next};
 use ringleader_item::{Refusal, Rejection};
 use ringleader_node::{Handle, Outcome};
-use ringleader_table::v3::{Answer, Operation, Session};
-use ringleader_table::{self as table, v2};
+use ringleader_table::request::{Answer, Operation, Session};
 use ringleader_wire::Command;
 use std::rc::Rc;
 
@@ -35,7 +34,6 @@ impl Sent {
 }
 
 /// What the first outcome of a command means.
-#[expect(clippy::large_enum_variant, reason = "nearly all outcomes are of the large variant")]
 pub(crate) enum Settled {
     Done(Result<Answer, ApiError>),
     /// It must go to [`Router::finish_item`].
@@ -44,9 +42,8 @@ pub(crate) enum Settled {
 
 impl Router {
     /// Applies a put, an update or a delete in the group that owns its item.
-    pub(crate) async fn write_item(&self, command: table::Command) -> Result<Answer, ApiError> {
+    pub(crate) async fn write_item(&self, operation: Operation) -> Result<Answer, ApiError> {
         self.await_clock().await?;
-        let operation = command.into();
         let borrowed = self.borrow_for_item(self.group_of(&item_of(&operation)));
         let sent = encode(borrowed, operation).await?;
         let outcome = sent.handle().write(sent.entry.clone()).await;
@@ -57,8 +54,7 @@ impl Router {
     }
 
     /// Encodes a put or a delete that was just decoded, for a caller that sends it itself.
-    pub(crate) fn begin_item(&self, command: table::Command) -> Result<Sent, ApiError> {
-        let operation = command.into();
+    pub(crate) fn begin_item(&self, operation: Operation) -> Result<Sent, ApiError> {
         let (guard, encoder) = self.borrow_for_item(self.group_of(&item_of(&operation)));
         Ok(Sent { guard, has_session: encoder.has_session(), entry: encoder.command(operation)? })
     }
@@ -68,9 +64,8 @@ impl Router {
         if let Outcome::Done(bytes) = &outcome
             && bytes.len() <= crate::limits::INLINE_BYTES_MAX
             && let Ok(answer) = encoding::answer(bytes)
-            && let Answer::Base(base) = &answer
-            && !matches!(base, v2::Answer::Moved(_))
-            && missing_table(base).is_none()
+            && !matches!(answer, Answer::Moved(_))
+            && missing_table(&answer).is_none()
         {
             self.count_hit();
             return Settled::Done(unless_rejected(answer));
@@ -208,13 +203,11 @@ impl Router {
     }
 
     fn learn_from(&self, group: GroupId, answer: Answer) -> Result<Option<Answer>, ApiError> {
-        if let Answer::Base(v2::Answer::Moved(redirect)) = answer {
+        if let Answer::Moved(redirect) = answer {
             self.redirected(group, *redirect);
             return Ok(None);
         }
-        if let Answer::Base(base) = &answer
-            && let Some(table) = missing_table(base).filter(|_| !group.is_home())
-        {
+        if let Some(table) = missing_table(&answer).filter(|_| !group.is_home()) {
             self.table_gone(group, table);
             return Ok(None);
         }
@@ -242,8 +235,8 @@ async fn operation_of(sent: &Sent) -> Result<Operation, ApiError> {
     workers::run(entry.len(), move || encoding::operation(&entry)).await
 }
 
-fn missing_table(answer: &v2::Answer) -> Option<&ringleader_item::TableName> {
-    if let v2::Answer::Rejected(Rejection::Refused(Refusal::TableNotFound(table))) = answer {
+fn missing_table(answer: &Answer) -> Option<&ringleader_item::TableName> {
+    if let Answer::Rejected(Rejection::Refused(Refusal::TableNotFound(table))) = answer {
         Some(table)
     } else {
         None
@@ -251,9 +244,5 @@ fn missing_table(answer: &v2::Answer) -> Option<&ringleader_item::TableName> {
 }
 
 fn unless_rejected(answer: Answer) -> Result<Answer, ApiError> {
-    if let Answer::Base(v2::Answer::Rejected(rejection)) = answer {
-        Err(rejection.into())
-    } else {
-        Ok(answer)
-    }
+    if let Answer::Rejected(rejection) = answer { Err(rejection.into()) } else { Ok(answer) }
 }

@@ -15,7 +15,8 @@ use ringleader_item::{
     BatchGet, BatchWrite, BatchedWrite, Called, Consumed, KeysAndAttributes, PackedItem, Refusal,
     TableName,
 };
-use ringleader_table::{Command, Found, Read, check_batch_with, v2, v3};
+use ringleader_table::check_batch_with;
+use ringleader_table::request::{self, Found, Operation, Read};
 use std::collections::BTreeMap;
 
 type Keys = BTreeMap<TableName, KeysAndAttributes>;
@@ -47,7 +48,7 @@ impl Service {
                 async move {
                     let batch =
                         BatchGet { tables: tables.clone(), capacity, called: Called::new() };
-                    let read = Read::Items { batch, size_max }.into();
+                    let read = Read::Items { batch, size_max };
                     (router.read_in(group, &read, Consistency::of(is_strong)).await, tables)
                 }
             });
@@ -62,11 +63,7 @@ impl Service {
                     found => found?,
                 };
                 match found {
-                    Some(v3::Found::Base(v2::Found::Base(Found::Items {
-                        found,
-                        unprocessed,
-                        consumed,
-                    }))) => {
+                    Some(Found::Items { found, unprocessed, consumed }) => {
                         read.add(found, consumed);
                         merge_keys(&mut left, unprocessed);
                     }
@@ -197,7 +194,7 @@ fn writes_by_group(tables: Writes, groups: Vec<GroupId>) -> BTreeMap<GroupId, Wr
 }
 
 /// The answer of a group to some writes, as from [`Router::write_in`].
-type PartAnswer = (Result<Option<v3::Answer>, ApiError>, Writes);
+type PartAnswer = (Result<Option<request::Answer>, ApiError>, Writes);
 
 /// Sends a part to its group. A locked item makes the group refuse the whole part, so each write is then sent alone.
 async fn write_part(router: Router, group: GroupId, part: BatchWrite) -> Vec<PartAnswer> {
@@ -207,7 +204,7 @@ async fn write_part(router: Router, group: GroupId, part: BatchWrite) -> Vec<Par
         async move {
             let part =
                 BatchWrite { tables: tables.clone(), capacity, metrics, called: Called::new() };
-            (router.write_in(group, Command::WriteBatch(part).into()).await, tables)
+            (router.write_in(group, Operation::WriteBatch(part)).await, tables)
         }
     };
     let (answer, tables) = send(part.tables).await;
@@ -266,7 +263,7 @@ impl Progress {
     /// Takes in the answer to some writes. Fails if their outcome is unknown.
     fn add(
         &mut self,
-        answer: Result<v3::Answer, ApiError>,
+        answer: Result<request::Answer, ApiError>,
         writes: Writes,
     ) -> Result<(), ApiError> {
         let error = match answer.and_then(all_written) {

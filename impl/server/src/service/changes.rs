@@ -11,7 +11,7 @@ use ringleader_item::{TableId, TableName};
 use ringleader_node::Outcome;
 use ringleader_state::{NodeState, routed};
 use ringleader_table::changes::{Batch, Delivery, Found, Operation, Read};
-use ringleader_table::v3;
+use ringleader_table::request;
 
 /// Steps after which a group goes to the back of the queue.
 const STEPS_MAX: usize = 256;
@@ -56,11 +56,11 @@ async fn step(router: &Router, group: GroupId) -> Result<bool, ApiError> {
     }
     let lag_ms = u64::from(encoder.index_lag_ms());
     let until_unix_ms = if lag_ms == 0 { u64::MAX } else { now_unix_ms.saturating_sub(lag_ms) };
-    let read = encoder.read(&v3::Read::Changes(Read::Work { until_unix_ms }))?;
+    let read = encoder.read(&request::Read::Changes(Read::Work { until_unix_ms }))?;
     let Outcome::Done(found) = node.read_eventual(group, &[], read).await else { return Ok(false) };
     let length = found.len();
     let found = workers::run(length, move || encoding::found(&found)).await?;
-    let v3::Found::Changes(Found::Work(Some(work))) = found else { return Ok(trims) };
+    let request::Found::Changes(Found::Work(Some(work))) = found else { return Ok(trims) };
     let feeds = routed::feed_indexes(router, &Leader { router, group, length }, *work).await?;
     Ok(trims || feeds)
 }
@@ -71,7 +71,7 @@ async fn propose(
     group: GroupId,
     operation: Operation,
 ) -> Result<(), ApiError> {
-    let entry = encoder.command(v3::Operation::Changes(operation))?;
+    let entry = encoder.command(request::Operation::Changes(operation))?;
     match router.node().write_here(group, entry).await {
         Outcome::Done(_) => Ok(()),
         Outcome::Unknown => Err(ApiError::outcome_unknown()),

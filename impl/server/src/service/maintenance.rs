@@ -3,7 +3,7 @@
 //!
 //! The state machine says what is next, and this has it committed. However often they are proposed, the
 //! commands have no effect beyond what is due. One timer serves all groups of the node: a group is looked
-//! at only when the [`Agenda`] names it, so idle groups stay asleep.
+//! at only when the [`WorkSchedule`] names it, so idle groups stay asleep.
 
 use super::changes;
 use crate::clock::unix_ms;
@@ -13,8 +13,9 @@ use crate::router::encoding;
 use crate::system::task::spawn;
 use ringleader_core::host::GroupId;
 use ringleader_node::{LocalBoxFuture, Node, Outcome};
-use ringleader_state::{Agenda, NodeState};
-use ringleader_table::{partition, v2, v3};
+use ringleader_state::{NodeState, WorkSchedule};
+use ringleader_table::partition;
+use ringleader_table::request::{Answer, Found, Read};
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -39,7 +40,7 @@ const RECONCILE_DELAY: Duration = Duration::from_millis(500);
 const RECONCILE_PAUSE: Duration = Duration::from_secs(3);
 
 /// Proposes what is due in the groups that this node leads, for ever.
-pub(crate) async fn run(router: Router, schedule: Agenda) {
+pub(crate) async fn run(router: Router, schedule: WorkSchedule) {
     let node = router.node().clone();
     // A follower drops its notes, so a new leader must look for itself.
     let notes = schedule.clone();
@@ -123,8 +124,8 @@ fn leads(node: &Node<NodeState>, group: GroupId) -> bool {
 
 fn has_unconfirmed_schema(node: &Node<NodeState>, group: GroupId) -> bool {
     let read = partition::Read::Unconfirmed(None).into();
-    let found = node.reader(group).read_eventual(|state| state.tables().read_v3(&read));
-    matches!(found, Some(Ok(v3::Found::Partition(partition::Found::Unconfirmed(all)))) if !all.is_empty())
+    let found = node.reader(group).read_eventual(|state| state.tables().lookup(&read));
+    matches!(found, Some(Ok(Found::Partition(partition::Found::Unconfirmed(all)))) if !all.is_empty())
 }
 
 async fn reconcile(router: Router, home: GroupId) {
@@ -147,15 +148,16 @@ async fn work(router: Router, group: GroupId) {
 /// Has the next command committed. `None` if there was nothing to do, or it did not work.
 async fn step(router: &Router, group: GroupId) -> Option<()> {
     let (node, encoder) = (router.node(), router.encoder());
-    let read = v2::Read::Maintenance { now_unix_ms: encoder.now_unix_ms() }.into();
+    let read = Read::Maintenance { now_unix_ms: encoder.now_unix_ms() };
     let Outcome::Done(found) = node.read_eventual(group, &[], encoder.read(&read).ok()?).await
     else {
         return None;
     };
-    let v3::Found::Base(v2::Found::Maintenance(operation)) = encoding::found(&found).ok()? else {
+    let Found::Maintenance(operation) = encoding::found(&found).ok()? else {
         return None;
     };
-    let entry = encoder.command(operation?.into()).ok()?;
+    let entry = encoder.command(operation?).ok()?;
     let Outcome::Done(answer) = node.write_here(group, entry).await else { return None };
-    matches!(encoding::answer(&answer), Ok(v3::Answer::Base(v2::Answer::Base(_)))).then_some(())
+    let answer = encoding::answer(&answer).ok()?;
+    (!matches!(answer, Answer::Rejected(_) | Answer::Moved(_))).then_some(())
 }

@@ -8,7 +8,7 @@ use ringleader_api::ApiError;
 use ringleader_core::keyspace::range::Token;
 use ringleader_item::{Consumed, Page, Query, Scan};
 use ringleader_table::partition::{self, PageProgress};
-use ringleader_table::{Found, Read, v2, v3};
+use ringleader_table::request::{Found, Read};
 
 type Paged = (Page, Option<Consumed>);
 
@@ -16,8 +16,8 @@ fn consistency(consistent_read: bool, of_index: bool) -> Consistency {
     if of_index && !consistent_read { Consistency::Fresh } else { Consistency::of(consistent_read) }
 }
 
-fn paged(found: v3::Found) -> Result<Paged, ApiError> {
-    if let v3::Found::Base(v2::Found::Base(Found::Page { page, consumed })) = found {
+fn paged(found: Found) -> Result<Paged, ApiError> {
+    if let Found::Page { page, consumed } = found {
         Ok((page, consumed))
     } else {
         Err(not_understood())
@@ -27,8 +27,8 @@ fn paged(found: v3::Found) -> Result<Paged, ApiError> {
 impl Service {
     pub(super) async fn query(&self, query: Query) -> Result<Paged, ApiError> {
         let consistency = consistency(query.consistent_read, query.index.is_some());
-        let read = Read::Query(query).into();
-        let v3::Read::Base(v2::Read::Base(Read::Query(query))) = &read else { unreachable!() };
+        let read = Read::Query(query);
+        let Read::Query(query) = &read else { unreachable!() };
         let target =
             Target { table: &query.table, index: query.index.as_ref(), key: Key::Query(query) };
         paged(self.router.read_at(&target, &read, consistency).await?)
@@ -39,7 +39,7 @@ impl Service {
         let (table, index) = (&scan.table, scan.index.as_ref());
         if !self.router.encoder().has_version_3() {
             let target = Target { table, index, key: Key::Scan(&scan) };
-            let read = Read::Scan(scan.clone()).into();
+            let read = Read::Scan(scan.clone());
             return paged(self.router.read_at(&target, &read, consistency).await?);
         }
         let (mut whole, mut retries) = (Page::default(), Retries::default());
@@ -54,8 +54,7 @@ impl Service {
                 retries.redirected(&self.router).await?;
                 continue;
             };
-            let v3::Found::Partition(partition::Found::Page { page, consumed, next }) = found
-            else {
+            let Found::Partition(partition::Found::Page { page, consumed, next }) = found else {
                 return Err(not_understood());
             };
             if let Some(items) = page.items {

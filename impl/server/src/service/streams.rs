@@ -19,7 +19,7 @@ use ringleader_core::host::GroupId;
 use ringleader_core::keyspace::range::{KeyRange, Token};
 use ringleader_item::{StreamDetails, TableId, TableName};
 use ringleader_table::changes::{Found, Read, Shards};
-use ringleader_table::v3;
+use ringleader_table::request;
 use std::ops::Range;
 
 /// Partitions that `DescribeStream` asks at the same time.
@@ -36,7 +36,7 @@ pub(super) async fn read_log(
     token: Token,
     read: Read,
 ) -> Result<Found, ApiError> {
-    let read = v3::Read::Changes(read);
+    let read = request::Read::Changes(read);
     let mut retries = Retries::default();
     let mut found = loop {
         // A partition of another table would answer as if there were no records.
@@ -48,10 +48,10 @@ pub(super) async fn read_log(
             None => retries.redirected(router).await?,
         }
     };
-    if let v3::Found::Changes(Found::Moved(child)) = found {
+    if let request::Found::Changes(Found::Moved(child)) = found {
         found = router.read_deleted(child, token, &read).await?;
     }
-    if let v3::Found::Changes(found) = found { Ok(found) } else { Err(not_understood()) }
+    if let request::Found::Changes(found) = found { Ok(found) } else { Err(not_understood()) }
 }
 
 /// The shards of a stream in the partition that owns a token.
@@ -104,10 +104,12 @@ impl Service {
         if !self.router.encoder().has_version_3() {
             return Ok(Vec::new());
         }
-        let read =
-            v3::Read::Changes(Read::Streams { from, limit: limit.try_into().unwrap_or(u32::MAX) });
+        let read = request::Read::Changes(Read::Streams {
+            from,
+            limit: limit.try_into().unwrap_or(u32::MAX),
+        });
         let found = self.router.read_in(home, &read, Consistency::Strong).await?;
-        let Some(v3::Found::Changes(Found::Streams(streams))) = found else {
+        let Some(request::Found::Changes(Found::Streams(streams))) = found else {
             return Err(not_understood());
         };
         Ok(streams)

@@ -13,7 +13,7 @@ use ringleader_item::{
     TableStatus,
 };
 use ringleader_table::partition::PartitionInfo;
-use ringleader_table::{Command, Found, Read, v2, v3};
+use ringleader_table::request::{self, Found, Operation, Read};
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
@@ -48,8 +48,7 @@ impl Service {
             (definition.name.clone(), table_id(u128::from_le_bytes(self.random.bytes())));
         let table =
             TableDescription { definition, id, created_unix_ms: unix_ms(), expiry_attribute: None };
-        let changed =
-            self.change(&name, v2::Operation::CreateTable(Box::new((table, options)))).await;
+        let changed = self.change(&name, Operation::CreateTable(Box::new((table, options)))).await;
         if changed.as_ref().is_err_and(|error| error.kind() == ErrorKind::InternalServer)
             && let Ok(Some(table)) = timeout(RECOVERY_MAX, self.created(&name, id)).await
         {
@@ -88,7 +87,7 @@ impl Service {
     }
 
     pub(crate) async fn update_table(&self, change: &TableChange) -> Result<Vec<u8>, ApiError> {
-        let operation = v2::Operation::UpdateTable(Box::new(change.clone()));
+        let operation = Operation::UpdateTable(Box::new(change.clone()));
         let mut table = match self.change(&change.update.table, operation).await {
             Ok(table) => table,
             Err(error) => return Err(self.naming_every_index(change, error).await),
@@ -137,7 +136,7 @@ impl Service {
     }
 
     pub(crate) async fn delete_table(&self, name: &TableName) -> Result<Vec<u8>, ApiError> {
-        let table = self.change(name, Command::DeleteTable(name.clone()).into()).await?;
+        let table = self.change(name, Operation::DeleteTable(name.clone())).await?;
         Ok(encode_changed_table(&table, &self.place, unix_ms()))
     }
 
@@ -145,10 +144,12 @@ impl Service {
     async fn change(
         &self,
         name: &TableName,
-        operation: v2::Operation,
+        operation: Operation,
     ) -> Result<TableDetails, ApiError> {
         let answer = self.change_schema(name, operation).await.map_err(ApiError::of_table)?;
-        let v2::Answer::Table(mut table) = answer else { return Err(ApiError::outcome_unknown()) };
+        let request::Answer::Table(mut table) = answer else {
+            return Err(ApiError::outcome_unknown());
+        };
         if table.report.extent.status == TableStatus::Updating {
             self.count_partitions(&mut table.report).await;
         }
@@ -161,14 +162,12 @@ impl Service {
     pub(super) async fn change_schema(
         &self,
         name: &TableName,
-        operation: v2::Operation,
-    ) -> Result<v2::Answer, ApiError> {
+        operation: Operation,
+    ) -> Result<request::Answer, ApiError> {
         let (home, is_new) =
-            (self.router.home(name), matches!(operation, v2::Operation::CreateTable(_)));
-        let Some(v3::Answer::Base(answer)) = self.router.write_in(home, operation.into()).await?
-        else {
-            return Err(ApiError::outcome_unknown());
-        };
+            (self.router.home(name), matches!(operation, Operation::CreateTable(_)));
+        let answer =
+            self.router.write_in(home, operation).await?.ok_or_else(ApiError::outcome_unknown)?;
         if !is_new && self.router.encoder().has_version_3() {
             let _ = timeout(PARTITIONS_MAX, self.router.propagate_schemas(home, Some(name))).await;
         }
@@ -219,9 +218,9 @@ impl Service {
         name: &TableName,
         consistency: Consistency,
     ) -> Result<TableDetails, ApiError> {
-        let read = v2::Read::Table(name.clone()).into();
+        let read = Read::Table(name.clone());
         match self.router.read_in(self.router.home(name), &read, consistency).await? {
-            Some(v3::Found::Base(v2::Found::Table(table))) => Ok(*table),
+            Some(Found::Table(table)) => Ok(*table),
             Some(_) | None => Err(not_understood()),
         }
     }
@@ -249,11 +248,10 @@ impl Service {
     pub(crate) async fn list_tables(&self, list: ListTables) -> Result<Answer, ApiError> {
         let limit = usize::from(list.limit);
         let (mut names, mut more) = (Vec::new(), false);
-        let read = Read::Tables(list).into();
+        let read = Read::Tables(list);
         for home in self.router.homes() {
             let found = self.router.read_in(home, &read, Consistency::Strong).await?;
-            let Some(v3::Found::Base(v2::Found::Base(Found::Tables { names: some, last }))) = found
-            else {
+            let Some(Found::Tables { names: some, last }) = found else {
                 return Err(not_understood());
             };
             names.extend(some);

@@ -22,7 +22,8 @@ use ringleader_item::{
 };
 use ringleader_state::routed;
 use ringleader_table::partition::Schema;
-use ringleader_table::{Command, Found, Read, two_phase, v2, v3};
+use ringleader_table::request::{Found, Operation, Read};
+use ringleader_table::two_phase;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// How recent the schemas of a transaction must be.
@@ -39,9 +40,9 @@ impl Service {
         let targets: Vec<_> = gets.gets.iter().map(target_of_get).collect();
         let mut retries = Retries::default();
         while let Some(group) = self.only_group(&targets) {
-            let read = Read::Moment(gets.clone()).into();
+            let read = Read::Moment(gets.clone());
             match self.router.read_in(group, &read, Consistency::Strong).await {
-                Ok(Some(v3::Found::Base(v2::Found::Base(Found::Moment { items, consumed })))) => {
+                Ok(Some(Found::Moment { items, consumed })) => {
                     return Ok(Answer::TransactGetItems { items, consumed });
                 }
                 Ok(Some(_)) => return Err(not_understood()),
@@ -68,8 +69,8 @@ impl Service {
         let mut retries = Retries::default();
         while let Some(group) = self.only_group(&targets) {
             let sent = TransactWrite { capacity, ..write.clone() };
-            let command = Command::Transact { write: sent, fingerprint, now_unix_ms: unix_ms() };
-            let answer = match self.router.write_in(group, command.into()).await {
+            let command = Operation::Transact { write: sent, fingerprint, now_unix_ms: unix_ms() };
+            let answer = match self.router.write_in(group, command).await {
                 // A group that has given the first item away checks the request without knowing its token.
                 Err(error) if write.token.is_some() && error.is_invalid_request() => {
                     let Target { table, key, .. } = targets[0];

@@ -27,6 +27,24 @@ const SERVER: Layers = Layers {
     ],
 };
 
+const TABLE: Layers = Layers {
+    folder: "impl/table/src/",
+    rows: &[
+        &["compat"],
+        &["tables"],
+        &["partition"],
+        &["catalog"],
+        &["background"],
+        &["transaction"],
+        &["item"],
+        &["index"],
+        &["changes"],
+        &["state"],
+        &["wire"],
+        &["request"],
+    ],
+};
+
 /// What a node takes from the machine, and a simulator has to replace.
 const ENVIRONMENT: [&str; 6] =
     ["SystemTime", "clock_gettime", "SystemRandom", "RandomState", "spawn_blocking", "tokio::net"];
@@ -117,6 +135,11 @@ fn assert_layered(layers: &Layers) {
 #[test]
 fn the_modules_of_the_server_import_only_from_lower_layers() {
     assert_layered(&SERVER);
+}
+
+#[test]
+fn the_modules_of_the_tables_import_only_from_lower_layers() {
+    assert_layered(&TABLE);
 }
 
 #[test]

@@ -17,7 +17,7 @@ use ringleader_core::ids::ReplicaId;
 use ringleader_core::keyspace::range::Token;
 use ringleader_item::{Get, Item, PackedItem, Put, TableName};
 use ringleader_table::partition::{self, Operation};
-use ringleader_table::{Command, v2, v3};
+use ringleader_table::request;
 use ringleader_wire::cluster::FeatureLevel;
 use serde_json::{Value, json};
 use std::cell::Cell;
@@ -103,7 +103,7 @@ impl Shop {
         };
         let answer = self.other.write_in(group, fork.into()).await;
         let is_forked =
-            matches!(answer, Ok(Some(v3::Answer::Partition(partition::Answer::Forked(_)))));
+            matches!(answer, Ok(Some(request::Answer::Partition(partition::Answer::Forked(_)))));
         assert!(is_forked, "{answer:?}");
     }
 
@@ -130,11 +130,11 @@ impl Shop {
         let (target, body) = (format!("DynamoDB_20120810.{operation}"), request.to_string());
         let call = parse_call(&target, body.as_bytes(), Wording::Latest).unwrap();
         let operation = if let Call::UpdateTable(change) = call {
-            v2::Operation::UpdateTable(change)
+            request::Operation::UpdateTable(change)
         } else {
-            Command::DeleteTable(orders()).into()
+            request::Operation::DeleteTable(orders())
         };
-        self.other.write_in(GroupId(0), operation.into()).await.unwrap();
+        self.other.write_in(GroupId(0), operation).await.unwrap();
         until(async || self.other.propagate_schemas(GroupId(0), None).await.is_ok()).await;
     }
 
@@ -389,7 +389,7 @@ fn the_leader_finishes_a_deletion_and_a_stale_router_finds_the_new_table() {
         shop.split_in_four().await;
         shop.fill(item).await;
         // The requester has died before it reached any partition.
-        shop.other.write_in(GroupId(0), Command::DeleteTable(orders()).into()).await.unwrap();
+        shop.other.write_in(GroupId(0), request::Operation::DeleteTable(orders())).await.unwrap();
         until(async || shop.describe().await.to_string().contains("ResourceNotFound")).await;
         shop.create("buyer").await;
         shop.fill(|at| json!({"buyer": {"S": format!("b{at}")}, "n": {"N": "0"}})).await;

@@ -13,7 +13,7 @@ use ringleader_item::{
     Consumed, ConsumedKind, Get, Item, Refusal, TransactPart, TransactWrite, Units,
 };
 use ringleader_table::partition::Schema;
-use ringleader_table::{Found, Read, v2, v3};
+use ringleader_table::request::{Found, Read};
 use std::collections::BTreeMap;
 
 /// Items that are read at the same time.
@@ -48,10 +48,8 @@ impl Service {
 async fn size_of_item(router: Router, get: Get) -> Result<usize, ApiError> {
     let (target, read) =
         (Target::new(&get.table, Key::Attributes(&get.key)), Read::Item(get.clone()));
-    match router.read_at(&target, &read.into(), Consistency::Strong).await {
-        Ok(v3::Found::Base(v2::Found::Base(Found::Item { item: Some(item), .. }))) => {
-            Ok(item.size())
-        }
+    match router.read_at(&target, &read, Consistency::Strong).await {
+        Ok(Found::Item { item: Some(item), .. }) => Ok(item.size()),
         Err(error) if error.status() >= 500 => Err(error),
         // If the read is refused, the part's table has been deleted.
         Ok(_) | Err(_) => Ok(0),

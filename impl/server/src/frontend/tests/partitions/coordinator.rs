@@ -5,7 +5,7 @@ use crate::clock::unix_ms;
 use ringleader_core::transaction::{Decision, TransactionId};
 use ringleader_item::{ReturnCapacity, ReturnMetrics, TransactPart, TransactWrite};
 use ringleader_state::NodeState;
-use ringleader_state::routed::Router as _;
+use ringleader_state::routed::Routing as _;
 use ringleader_table::partition::Schema;
 use ringleader_table::two_phase::{self, Location};
 
@@ -38,14 +38,14 @@ impl Shop {
     ) -> two_phase::Answer {
         self.other.partitions(&item.table, None).await.unwrap();
         let group = self.other.owner(&item.table, None, partition::token_of(&item.key));
-        let answer = self.other.write_in(group, v3::Operation::TwoPhase(operation)).await;
-        let Ok(Some(v3::Answer::TwoPhase(answer))) = answer else { panic!("{answer:?}") };
+        let answer = self.other.write_in(group, request::Operation::TwoPhase(operation)).await;
+        let Ok(Some(request::Answer::TwoPhase(answer))) = answer else { panic!("{answer:?}") };
         answer
     }
 
     pub(super) async fn locate(&self, put: &Put) -> Location {
-        let found = self.other.read(GroupId(0), &v2::Read::Table(put.table.clone()).into()).await;
-        let Ok(Some(v3::Found::Base(v2::Found::Table(table)))) = found else { panic!("{found:?}") };
+        let found = self.other.read(GroupId(0), &request::Read::Table(put.table.clone())).await;
+        let Ok(Some(request::Found::Table(table))) = found else { panic!("{found:?}") };
         let schema = Schema::new(table.report.description, table.options);
         two_phase::locate(&write_of(put), &[schema]).unwrap().remove(0)
     }

@@ -91,8 +91,8 @@ fn a_locked_item_delays_only_its_own_expiry() {
         until(async || shop.ledger().await == json!([id("entry")])).await;
         let is_idle = |state: &NodeState| {
             let (tables, now_unix_ms) = (state.tables(), unix_ms());
-            let proposal = tables.read_v2(&v2::Read::Maintenance { now_unix_ms });
-            matches!(proposal, Ok(v2::Found::Maintenance(None)))
+            let proposal = tables.lookup(&request::Read::Maintenance { now_unix_ms });
+            matches!(proposal, Ok(request::Found::Maintenance(None)))
                 && tables.next_maintenance(now_unix_ms).is_ok_and(|due| due > Some(now_unix_ms))
         };
         let home = shop.other.node().reader(GroupId(0));
