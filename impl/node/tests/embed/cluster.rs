@@ -86,6 +86,23 @@ fn lagging_and_new_members_catch_up_by_snapshot_and_replace_the_founders() {
 }
 
 #[test]
+fn a_snapshot_may_exceed_the_longest_frame() {
+    let site = Site::new(1);
+    let config = |id| site.config(id).snapshot_interval(2 * BYTES_MAX);
+    let zero = first_start(config(0));
+    for byte in 0..2 {
+        zero.apply(vec![byte; BYTES_MAX]).wait().unwrap();
+    }
+    until(|| zero.status().wait().unwrap().trimmed > 0);
+    let one = first_start(config(1));
+    zero.add_member(1, site.address(1)).wait().unwrap();
+    zero.remove_member(0).wait().unwrap();
+    drop((zero, one));
+    let length = site.restart(1).query("").wait().unwrap();
+    assert_eq!(length, (2 * BYTES_MAX).to_string().as_bytes());
+}
+
+#[test]
 fn invalid_membership_changes_are_refused_and_an_add_can_be_cancelled() {
     let site = Site::new(1);
     let member = site.first_start(0);
