@@ -33,7 +33,7 @@ use crate::service::Service;
 use crate::system::Random;
 use bytes::Bytes;
 use catalog::Table;
-use ringleader_core::admission::fleet::Fleet;
+use ringleader_core::admission::fleet::ServerSet;
 use ringleader_core::admission::node::NodeBudget;
 use ringleader_core::admission::server::Server;
 use ringleader_core::admission::{Mode, UNIT};
@@ -110,7 +110,8 @@ impl Admission {
         let (mode, now) = (config.admission.generation()?, Tick(0));
         let (settings, node) = (&config.admission_settings, &service.node);
         let timeout = settings.failover_ms * 1_000;
-        let servers = Fleet::new(now, node.id(), &node.peers(), Random::seeded().next(), timeout);
+        let servers =
+            ServerSet::new(now, node.id(), &node.peers(), Random::seeded().next(), timeout);
         let admission = Rc::new(Self {
             service: Rc::clone(service),
             mode,

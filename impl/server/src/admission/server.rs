@@ -289,7 +289,7 @@ mod tests {
     use super::*;
     use crate::admission::Access;
     use ringleader_core::admission::budget::Plan;
-    use ringleader_core::admission::fleet::Fleet;
+    use ringleader_core::admission::fleet::ServerSet;
     use ringleader_core::admission::lease::{Decision, Lease};
     use ringleader_core::admission::{Mode, UNIT};
     use ringleader_core::keyspace::range::KeyRange;
@@ -300,7 +300,7 @@ mod tests {
         let plan = Plan::new(Mode::Global, UNIT, 1_000 * UNIT, vec![KeyRange::EVERYTHING]);
         let id = BudgetId { table: TableId(1), index: None, access: Access::Write };
         let account = Account::new(id, Token(0), 3_600 * SECOND, &plan);
-        let mut server = Server::new(Fleet::new(Tick(0), NodeId(0), &[], 1, 60 * SECOND));
+        let mut server = Server::new(ServerSet::new(Tick(0), NodeId(0), &[], 1, 60 * SECOND));
         let Decision::Ask(ask) = Lease::new(0).admit(Tick(0), UNIT) else { panic!() };
         let mut answer = |now| {
             let waits = must_wait(&mut server, Tick(now), account.clone(), Token(0), &ask);

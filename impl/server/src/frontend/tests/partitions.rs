@@ -12,7 +12,7 @@ use crate::system::task::concurrently;
 use ringleader_api::{Call, Wording, parse_call};
 use ringleader_client::{Native, Outcome};
 use ringleader_core::control::Route;
-use ringleader_core::host::{Birth, GroupId, Member, NodeId, Roster};
+use ringleader_core::host::{Birth, GroupId, Member, NodeId, PeerList};
 use ringleader_core::ids::ReplicaId;
 use ringleader_core::keyspace::range::Token;
 use ringleader_item::{Get, Item, PackedItem, Put, TableName};
@@ -92,9 +92,9 @@ impl Shop {
         let (after, all) = (Token(after), self.other.partitions(table, None).await.unwrap());
         let owner = all.into_iter().find(|(_, it)| it.placement.owned.unwrap().owns(after));
         let (group, info) = owner.unwrap();
-        let roster = Roster::new(1, vec![Member::new(ReplicaId(0), NodeId(0), store, 1)]);
+        let peers = PeerList::new(1, vec![Member::new(ReplicaId(0), NodeId(0), store, 1)]);
         let child = GroupId(self.last_group.replace(self.last_group.get() + 1));
-        let birth = Birth::new(child, roster.clone(), roster.membership());
+        let birth = Birth::new(child, peers.clone(), peers.membership());
         let (source, epoch) = (info.placement.source, info.placement.owned.unwrap().epoch);
         let fork = if info.is_home {
             Operation::Detach { source, birth }
