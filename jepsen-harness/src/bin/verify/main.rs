@@ -16,7 +16,7 @@ use jepsen_harness::command::{self, Failure, UNUSABLE, VOID};
 use jepsen_harness::cross_check::{self, Exploration};
 use jepsen_harness::models::{self, CheckedMutant, MutantFile};
 use jepsen_harness::nemesis::Fault;
-use jepsen_harness::nemesis::catalogue;
+use jepsen_harness::nemesis::catalog;
 use jepsen_harness::output;
 use jepsen_harness::progress::Progress;
 use jepsen_harness::report::{self, Report};
@@ -241,9 +241,9 @@ async fn mutated(
     Ok(())
 }
 
-/// Faults of the catalogue.
+/// Faults of the catalog.
 fn faults(names: &str) -> Vec<Fault> {
-    catalogue::faults(names).expect("these are in the catalogue")
+    catalog::faults(names).expect("these are in the catalog")
 }
 
 /// The exit code for a mutant, and a clear line about it.
