@@ -40,3 +40,9 @@ fn a_cluster_splits_moves_and_heals_under_faults() {
 fn a_seed_determines_its_run() {
     assert_eq!(run_seed(3, 100, None), run_seed(3, 100, None));
 }
+
+/// One member of a new partition misses the fork, another is lost, and no planner stays for long.
+#[test]
+fn a_partition_without_a_majority_gets_its_missing_replica_soon() {
+    assert_eq!(run_seed(700_117, 400, None).violation, None);
+}

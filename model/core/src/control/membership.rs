@@ -15,9 +15,6 @@ use crate::ids::ReplicaId;
 use crate::quorum::ReplicaSet;
 use alloc::vec::Vec;
 
-/// A group without a leader waits this many times [`super::Policy::create_after`] for its replicas.
-const LEADERLESS_FACTOR: u64 = 10;
-
 impl Planner {
     /// Looks at one group. A rule that changes the record ends the look, and the group is due again.
     pub(super) fn decide(&mut self, id: GroupId) {
@@ -127,8 +124,7 @@ impl Planner {
         let roster = || group.roster.clone();
         let assign = |create, parent| Step::Assign { group: id, roster: roster(), create, parent };
         let missing_for = self.observed(id).missing_since.map(|since| elapsed(since, self.now).0);
-        let factor = if group.phase == Phase::Running { 1 } else { LEADERLESS_FACTOR };
-        let is_overdue = missing_for.is_some_and(|it| it >= self.policy.create_after.0 * factor);
+        let is_overdue = missing_for.is_some_and(|it| it >= self.policy.create_after.0);
         let mut is_missing = false;
         for member in group.members() {
             if !self.is_working(id, member) {
