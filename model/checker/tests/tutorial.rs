@@ -11,7 +11,7 @@ mod simulation;
 mod world;
 
 use lock::{Rules, variants};
-use ringleader_checker::search::{self, Options, Report, Verdict};
+use ringleader_checker::check::safety::{self, Options, Report, Verdict};
 use ringleader_checker::world::World;
 use ringleader_sim::machine::{explain, run};
 use ringleader_trace::diagram;
@@ -25,7 +25,7 @@ use world::{LockService, UNREACHABLE, bounds};
 
 fn check(rules: Rules) -> Report {
     let make = || World::new(LockService { rules }, bounds());
-    search::check("lock", &make, &UNREACHABLE, Options::default(), &mut |_| ())
+    safety::check("lock", &make, &UNREACHABLE, Options::default(), &mut |_| ())
 }
 
 const TUTORIAL: &str = include_str!("../../../docs/guide/tutorial.md");

@@ -14,7 +14,7 @@ mod world;
 
 use anyhow::{Context, Result, bail};
 use lock::variants;
-use ringleader_checker::search::{self, Options, Verdict};
+use ringleader_checker::check::safety::{self, Options, Verdict};
 use ringleader_checker::world::World;
 use ringleader_sim::machine::explain;
 use ringleader_trace::diagram;
@@ -44,7 +44,7 @@ fn main() -> Result<()> {
 fn check() {
     for (name, rules) in variants(2) {
         let make = || World::new(LockService { rules }, bounds());
-        let report = search::check("lock", &make, &UNREACHABLE, Options::default(), &mut |_| ());
+        let report = safety::check("lock", &make, &UNREACHABLE, Options::default(), &mut |_| ());
         println!("{name}: {} states", report.states);
         match report.verdict {
             Verdict::Holds => println!("holds"),

@@ -1,10 +1,10 @@
 //! What the checker has to know about the lock: who there is, what clients do, what must hold.
 
 use crate::lock::{Lock, Rules};
-use ringleader_checker::clock::Clocks;
-use ringleader_checker::node::{Fsync, Node};
-use ringleader_checker::protocol::{Property, Protocol, always, sometimes};
 use ringleader_checker::world::Bounds;
+use ringleader_checker::world::clock::Clocks;
+use ringleader_checker::world::node::{Fsync, Node};
+use ringleader_checker::world::protocol::{Property, Protocol, always, sometimes};
 use ringleader_core::ids::{ReplicaId, RequestId};
 
 /// One server and two clients.
