@@ -326,19 +326,14 @@ fn the_outbox_omits_the_place_of_an_item_that_is_too_long_for_its_index() {
 
 #[test]
 fn a_delete_writes_no_tombstone_for_a_place_that_is_too_long_for_its_index() {
-    let disk: Arc<dyn Disk> = Arc::new(SimulatedDisk::new());
-    let store = Store::open_on(&disk, StoreOptions::default()).unwrap();
-    store.blocking(|| {
-        let mut tables = Tables::open(store.view(0)).unwrap();
-        run(&mut tables, &Command::CreateTable(shop()));
-        run_v2(&mut tables, put(&large(1)));
-        let create = IndexUpdate::Create(global("by-text", "text", IndexProjection::KeysOnly));
-        run_v2(&mut tables, Command::UpdateTable(update(vec![create])));
-        while maintain(&mut tables, 0) {}
-        store.flush().unwrap();
-        run_v2(&mut tables, delete("ann", 1));
-        assert!(store.stats().delta_bytes < 10_000);
-    });
+    let mut tables = Tables::open(Tombstones::default()).unwrap();
+    run(&mut tables, &Command::CreateTable(shop()));
+    run_v2(&mut tables, put(&large(1)));
+    let create = IndexUpdate::Create(global("by-text", "text", IndexProjection::KeysOnly));
+    run_v2(&mut tables, Command::UpdateTable(update(vec![create])));
+    while maintain(&mut tables, 0) {}
+    run_v2(&mut tables, delete("ann", 1));
+    assert!(tables.engine().deleted.iter().map(Vec::len).max().unwrap() < 10_000);
 }
 
 #[test]
