@@ -2,7 +2,7 @@
 
 use crate::outcome::{ChangeOutcome, Outcome};
 use ringleader_core::group::Change;
-use ringleader_core::host::{GroupId, NodeId, Roster};
+use ringleader_core::host::{GroupId, NodeId, PeerList};
 use ringleader_core::ids::ReplicaId;
 use ringleader_replica::host::AssignRefusal;
 use ringleader_storage::wal::WriteError;
@@ -31,7 +31,7 @@ pub(crate) enum Input {
     /// A group gets a peer list.
     Assign {
         group: GroupId,
-        roster: Roster,
+        roster: PeerList,
         create: bool,
         reply: oneshot::Sender<Result<(), AssignRefusal>>,
     },

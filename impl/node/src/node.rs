@@ -11,7 +11,7 @@ use crate::services::{LocalBoxFuture, Services};
 use crate::wal::{Journal, Journals};
 use bytes::Bytes;
 use ringleader_core::group::Change;
-use ringleader_core::host::{GroupId, NodeId, Roster};
+use ringleader_core::host::{GroupId, NodeId, PeerList};
 use ringleader_core::ids::ReplicaId;
 use ringleader_replica::host::{AssignRefusal, Host};
 use ringleader_replica::{ReplicatedState, Role, Status};
@@ -46,7 +46,7 @@ pub struct ReplicaReport {
     /// The slot that it holds in its group.
     pub slot: ReplicaId,
     /// Which node holds which slot. A home group has none until one is assigned.
-    pub roster: Option<Roster>,
+    pub roster: Option<PeerList>,
     /// The node of the leader, if the replica knows it.
     pub leader: Option<NodeId>,
     /// The replica that is catching up to become a member, if this one leads.
@@ -173,7 +173,7 @@ impl<S: ReplicatedState + 'static> Node<S> {
     pub async fn assign(
         &self,
         group: GroupId,
-        roster: Roster,
+        roster: PeerList,
         create: bool,
     ) -> Result<(), AssignRefusal> {
         let (reply, answer) = oneshot::channel();

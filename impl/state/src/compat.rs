@@ -1,7 +1,7 @@
 //! Superseded interfaces, which programs written against earlier releases use. The server uses none of them.
 
 use crate::codec::{VERSION_3_TAG, encode};
-use crate::routed::{Failure, Routing};
+use crate::routed::{Failure, routing::Routing};
 use crate::{TableState, WorkSchedule};
 use ringleader_core::host::GroupId;
 use ringleader_core::keyspace::range::{KeyRange, Token};

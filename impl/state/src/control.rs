@@ -13,7 +13,7 @@ use ringleader_core::control::{
     Agent, Counters, Cut, Extent, Holding, Record, ReplicaReport, State, Step, Update,
 };
 use ringleader_core::group::Change;
-use ringleader_core::host::{Birth, GroupId, Roster};
+use ringleader_core::host::{Birth, GroupId, PeerList};
 use ringleader_core::ids::{LogIndex, ReplicaId};
 use ringleader_core::keyspace::awaits_fork;
 use ringleader_core::load::SplitPolicy;
@@ -156,7 +156,7 @@ pub enum Call {
     /// [`Host::assign`].
     Assign {
         /// The group's peer list.
-        roster: Roster,
+        roster: PeerList,
         /// Whether to create the replica.
         create: bool,
     },

@@ -6,7 +6,7 @@ use super::requests::Number;
 use crate::error::NodeError;
 use crate::outcome::ChangeOutcome;
 use ringleader_core::group::Change;
-use ringleader_core::host::{GroupId, NodeId, Roster};
+use ringleader_core::host::{GroupId, NodeId, PeerList};
 use ringleader_core::ids::{ReplicaId, RequestId};
 use ringleader_replica::host::{AssignRefusal, Host};
 use ringleader_replica::{Event, Outcome as ReplicaOutcome, Replica, ReplicatedState, Role};
@@ -46,7 +46,7 @@ impl<S: ReplicatedState> Driver<S> {
     pub(super) fn begin_assign(
         &mut self,
         group: GroupId,
-        roster: Roster,
+        roster: PeerList,
         create: bool,
         reply: oneshot::Sender<Result<(), AssignRefusal>>,
     ) -> Result<(), NodeError> {

@@ -5,7 +5,7 @@ use crate::list::number;
 use crate::{Clock, Group, asking, on_one_thread};
 use bytes::Bytes;
 use ringleader_core::group::{Change, Trim};
-use ringleader_core::host::{Birth, GroupId, Member, NodeId, Roster};
+use ringleader_core::host::{Birth, GroupId, Member, NodeId, PeerList};
 use ringleader_core::ids::ReplicaId;
 use ringleader_node::limits::{CALL_BYTES_MAX, CLIENT_REQUESTS_MAX};
 use ringleader_node::{
@@ -144,7 +144,7 @@ impl Hosts {
 
     /// Creates a group on the founders.
     async fn create(&self, group: GroupId) {
-        let roster = Roster::new(1, founders());
+        let roster = PeerList::new(1, founders());
         let command = fork(&Birth::new(group, roster.clone(), roster.membership()));
         done(|| self.nodes[&0].write(HOME, &[], command.clone())).await;
         until(|| (0..3).all(|id| self.nodes[&id].replica(group).is_some())).await;
@@ -175,7 +175,7 @@ fn a_group_is_created_moved_to_a_joined_node_and_removed_at_run_time() {
         assert_eq!(done(|| joined.read(CHILD, &FOUNDERS, add())).await, count, "without a replica");
         let mut members = [founders(), vec![member(3, JOINED)]].concat();
         for node in hosts.nodes.values() {
-            node.assign(CHILD, Roster::new(2, members.clone()), true).await.unwrap();
+            node.assign(CHILD, PeerList::new(2, members.clone()), true).await.unwrap();
         }
         assert!(joined.reader(CHILD).read_eventual(drop_state).is_none(), "it is still empty");
         hosts.change(CHILD, Change::Add(ReplicaId(3))).await;
@@ -189,7 +189,7 @@ fn a_group_is_created_moved_to_a_joined_node_and_removed_at_run_time() {
         hosts.change(CHILD, Change::Remove(ReplicaId(0))).await;
         members.remove(0);
         for node in hosts.nodes.values() {
-            node.assign(CHILD, Roster::new(3, members.clone()), false).await.unwrap();
+            node.assign(CHILD, PeerList::new(3, members.clone()), false).await.unwrap();
         }
         assert_eq!(first.groups(), [HOME]);
         let later = done(|| first.write(CHILD, &[NodeId(JOINED)], add())).await;

@@ -12,7 +12,7 @@ use super::start::Opener;
 use super::{Host, Now};
 use crate::limits::FIRST_CAMPAIGNS_MAX;
 use crate::state::{Fork, ReplicatedState, StateError, unless_pending};
-use ringleader_core::host::{AssignRefusal, GroupId, NodeId, Registered, Registry, Roster};
+use ringleader_core::host::{AssignRefusal, GroupId, NodeId, PeerList, Registered, Registry};
 use ringleader_core::ids::RequestId;
 use ringleader_storage::store::Store;
 use ringleader_wire::codec;
@@ -101,7 +101,7 @@ impl<S: ReplicatedState> Host<S> {
         now: Now,
         id: RequestId,
         group: GroupId,
-        roster: Roster,
+        roster: PeerList,
         create: bool,
     ) -> Result<(), StateError> {
         let result = self.take_peer_list(now, group, &{ roster }, create)?;
@@ -119,7 +119,7 @@ impl<S: ReplicatedState> Host<S> {
         &mut self,
         now: Now,
         group: GroupId,
-        roster: &Roster,
+        roster: &PeerList,
         create: bool,
     ) -> Result<Result<(), AssignRefusal>, StateError> {
         let Some(store) = self.store.clone() else { return Ok(Err(AssignRefusal::FixedGroups)) };

@@ -61,7 +61,7 @@ use log_reads::LogReads;
 use log_space::LogSpace;
 use ringleader_core::group::Timer;
 use ringleader_core::host::sleep::Sleep;
-use ringleader_core::host::{GroupId, NodeId, Roster};
+use ringleader_core::host::{GroupId, NodeId, PeerList};
 use ringleader_core::ids::{ReplicaId, Tick};
 use ringleader_storage::store::Store;
 use ringleader_wire::cluster::FeatureLevel;
@@ -267,7 +267,7 @@ impl<S: ReplicatedState> Host<S> {
 
     /// The durable peer list of this node's replica. A home group begins without one.
     #[must_use]
-    pub fn roster(&self, group: GroupId) -> Option<&Roster> {
+    pub fn roster(&self, group: GroupId) -> Option<&PeerList> {
         Some(&self.replicas.get(&group)?.record.roster).filter(|roster| roster.version > 0)
     }
 

@@ -9,7 +9,7 @@ use ringleader_item::{Get, IndexName, TableId, TableName};
 use ringleader_state::routed::{self, Failure};
 use ringleader_table::request::{Answer, Found, Operation, Read};
 
-impl routed::Routing for Router {
+impl routed::routing::Routing for Router {
     type Error = ApiError;
     type Retries = Retries;
 

@@ -97,12 +97,13 @@ fn a_node_whose_disk_is_full_takes_no_hints() {
     drop(third);
     let hints =
         |id| cluster.route(id, "GET /ringleader/kv").unwrap()["hint_bytes"].as_u64().unwrap();
-    let mut key = 0;
-    eventually(|| {
-        key += 1;
+    // Either node is the fallback of half of the stopped node's keys.
+    let leaves_hint = |key: &usize| {
+        let before = hints(0);
         let _ = cluster.route(key % 2, &format!("PUT /kv/carts/{key}?sloppy=true"));
-        (key >= 30 && hints(0) > 0).then_some(()).ok_or(format!("no hint after {key} puts"))
-    });
+        hints(0) > before
+    };
+    assert_eq!((0..1_000).filter(leaves_hint).take(10).count(), 10);
     assert_eq!(hints(1), 0);
 }
 

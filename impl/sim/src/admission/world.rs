@@ -3,7 +3,7 @@
 use super::scenario::{Crash, NODES, PARTITIONS, Phase, Scenario};
 use crate::random::Random;
 use ringleader_core::admission::budget::{Plan, divide};
-use ringleader_core::admission::fleet::{Fleet, position_of};
+use ringleader_core::admission::fleet::{ServerSet, position_of};
 use ringleader_core::admission::lease::{Decision, Lease};
 use ringleader_core::admission::node::NodeBudget;
 use ringleader_core::admission::server::{Account, Server};
@@ -182,7 +182,7 @@ impl World {
         let now = self.now();
         for (server, id) in self.servers.iter_mut().zip(&self.ids) {
             if server.as_ref().is_err_and(|restart| *restart <= self.millisecond) {
-                *server = Ok(Server::new(Fleet::new(now, *id, &self.ids, now.0, TIMEOUT)));
+                *server = Ok(Server::new(ServerSet::new(now, *id, &self.ids, now.0, TIMEOUT)));
             }
         }
         if self.millisecond.is_multiple_of(HEARTBEAT_MS) {

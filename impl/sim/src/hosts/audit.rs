@@ -10,7 +10,7 @@ use crate::oracle::Violation;
 use ringleader_core::changes::Shard;
 use ringleader_core::keyspace::range::Token;
 use ringleader_item::{ChangeRecord, ReturnCapacity, Scan, Select};
-use ringleader_state::routed::Routing as _;
+use ringleader_state::routed::routing::Routing as _;
 use ringleader_table::changes::{Found, Read};
 use ringleader_table::{partition, request};
 use std::collections::BTreeMap;

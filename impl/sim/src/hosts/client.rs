@@ -12,7 +12,7 @@ use ringleader_core::transaction::TransactionId;
 use ringleader_item::{
     PackedItem, Refusal, Rejection, ReturnCapacity, ReturnMetrics, TransactGet, TransactWrite,
 };
-use ringleader_state::routed::{Ended, Routing as _, Transaction, read_in_two_rounds};
+use ringleader_state::routed::{Ended, Transaction, read_in_two_rounds, routing::Routing as _};
 use ringleader_table::partition::Schema;
 use ringleader_table::request::{Found, Operation, Read};
 use std::rc::Rc;

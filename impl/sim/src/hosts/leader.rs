@@ -8,7 +8,7 @@ use ringleader_core::host::GroupId;
 use ringleader_core::keyspace::range::Token;
 use ringleader_core::transaction::{Decision, TransactionId};
 use ringleader_item::{TableId, TableName};
-use ringleader_state::routed::{self, Routing as _, Watch};
+use ringleader_state::routed::{self, Watch, routing::Routing as _};
 use ringleader_table::changes::{Batch, Delivery, Found, Operation, Read, Work};
 use ringleader_table::request;
 use ringleader_table::two_phase::Unfinished;

@@ -163,7 +163,7 @@ impl Router {
         (index, token): (Option<&IndexName>, Token),
         send: impl AsyncFn(GroupId) -> Result<Option<T>, Error>,
     ) -> Result<T, Error> {
-        let owner = || routed::Routing::owner(self, &table::name(), index, token);
+        let owner = || routed::routing::Routing::owner(self, &table::name(), index, token);
         loop {
             let group = owner();
             if let Some(answer) = send(group).await? {
@@ -181,11 +181,12 @@ impl Router {
         target: (Option<&IndexName>, Token),
         read: &Read,
     ) -> Result<Found, Error> {
-        self.at_owner(target, async |group| routed::Routing::read(self, group, read).await).await
+        self.at_owner(target, async |group| routed::routing::Routing::read(self, group, read).await)
+            .await
     }
 }
 
-impl routed::Routing for Router {
+impl routed::routing::Routing for Router {
     type Error = Error;
     type Retries = ();
 

@@ -6,7 +6,7 @@ use ringleader_core::control::{
     ReplicaReport, State, Step, Task,
 };
 use ringleader_core::group::{Change, Membership};
-use ringleader_core::host::{GroupId, Member, NodeId, Roster};
+use ringleader_core::host::{GroupId, Member, NodeId, PeerList};
 use ringleader_core::ids::{LogIndex, ReplicaId, Term, Tick};
 use ringleader_core::keyspace::Descriptor;
 use ringleader_core::keyspace::range::Token;
@@ -41,7 +41,7 @@ pub(crate) struct Group {
 }
 
 impl Group {
-    fn new(roster: &Roster, leader: NodeId, descriptor: Descriptor, shares: u128) -> Self {
+    fn new(roster: &PeerList, leader: NodeId, descriptor: Descriptor, shares: u128) -> Self {
         Self {
             term: 1,
             leader,
@@ -156,7 +156,8 @@ impl Cluster {
             cluster.add_node(weight);
         }
         let member = |at: u8| Member::new(ReplicaId(at), NodeId(at.into()), 1, 1);
-        let (id, roster) = (GroupId::FIRST_PARTITION, Roster::new(1, (0..3).map(member).collect()));
+        let (id, roster) =
+            (GroupId::FIRST_PARTITION, PeerList::new(1, (0..3).map(member).collect()));
         cluster.start(id, Group::new(&roster, NodeId(0), Descriptor::WHOLE, partitions.into()));
         let extent = Extent::new(TABLE, None, Descriptor::WHOLE);
         cluster.planner.discover(id, GroupRecord::new(roster, Some(extent)));

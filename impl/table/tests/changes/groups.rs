@@ -2,7 +2,7 @@
 
 use crate::shop;
 use ringleader_core::changes::{Shard, ShardId};
-use ringleader_core::host::{Birth, GroupId, Member, NodeId, Roster};
+use ringleader_core::host::{Birth, GroupId, Member, NodeId, PeerList};
 use ringleader_core::ids::ReplicaId;
 use ringleader_core::keyspace::range::{KeyRange, Token};
 use ringleader_item::{
@@ -26,8 +26,8 @@ pub(crate) struct Groups {
     pub(crate) sent: Vec<Delivery>,
 }
 
-fn roster() -> Roster {
-    Roster::new(1, vec![Member::new(ReplicaId(0), NodeId(0), 1, 1)])
+fn roster() -> PeerList {
+    PeerList::new(1, vec![Member::new(ReplicaId(0), NodeId(0), 1, 1)])
 }
 
 fn open(view: View) -> Tables<View> {

@@ -1,7 +1,7 @@
 //! The groups of one table in one store with very little memory, so that many reads are pending.
 
 use crate::shop::{name, shop};
-use ringleader_core::host::{Birth, GroupId, Member, NodeId, Roster};
+use ringleader_core::host::{Birth, GroupId, Member, NodeId, PeerList};
 use ringleader_core::ids::ReplicaId;
 use ringleader_core::keyspace::range::Token;
 use ringleader_item::{Consumed, Item, Page, Scan, TableDescription};
@@ -32,7 +32,7 @@ pub(crate) fn token(key: &Item) -> Token {
 }
 
 pub(crate) fn birth(group: GroupId) -> Birth {
-    let roster = Roster::new(1, vec![Member::new(ReplicaId(0), NodeId(0), 1, 1)]);
+    let roster = PeerList::new(1, vec![Member::new(ReplicaId(0), NodeId(0), 1, 1)]);
     let expected = roster.membership();
     Birth::new(group, roster, expected)
 }

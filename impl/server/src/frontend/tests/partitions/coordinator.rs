@@ -5,7 +5,7 @@ use crate::clock::unix_ms;
 use ringleader_core::transaction::{Decision, TransactionId};
 use ringleader_item::{ReturnCapacity, ReturnMetrics, TransactPart, TransactWrite};
 use ringleader_state::NodeState;
-use ringleader_state::routed::Routing as _;
+use ringleader_state::routed::routing::Routing as _;
 use ringleader_table::partition::Schema;
 use ringleader_table::two_phase::{self, Location};
 
