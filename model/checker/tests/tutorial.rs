@@ -5,8 +5,12 @@
 mod lock;
 #[path = "../examples/lock_service/process.rs"]
 mod process;
+#[path = "../examples/lock_service/restart.rs"]
+mod restart;
 #[path = "../examples/lock_service/simulation.rs"]
 mod simulation;
+#[path = "../examples/lock_service/spec.rs"]
+mod spec;
 #[path = "../examples/lock_service/world.rs"]
 mod world;
 
@@ -134,6 +138,8 @@ fn the_tutorial_shows_the_code_that_runs() {
         ("world.rs", include_str!("../examples/lock_service/world.rs")),
         ("simulation.rs", include_str!("../examples/lock_service/simulation.rs")),
         ("process.rs", include_str!("../examples/lock_service/process.rs")),
+        ("restart.rs", include_str!("../examples/lock_service/restart.rs")),
+        ("spec.rs", include_str!("../examples/lock_service/spec.rs")),
         ("main.rs", include_str!("../examples/lock_service/main.rs")),
     ] {
         // All but the file's own heading.
