@@ -19,19 +19,13 @@ use crate::limits::{
 use address::Address;
 use figment::Figment;
 use figment::providers::{Format, Toml};
-use ringleader_core::group::{self, AnnounceCommit, AtElection, Drift, Lease, Timing, Trim};
+use ringleader_core::group::{self, Drift, Lease, Timing};
 use ringleader_core::ids::{ReplicaId, Tick};
 use ringleader_core::quorum::ReplicaSet;
 use ringleader_replica::Tuning;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
-
-/// Entries of one append. 64 puts of 1 KiB fill a loopback segment.
-const APPEND_ENTRIES_MAX: u64 = 64;
-
-/// Entries on their way to one peer: at 100,000 puts a second, 10 ms of them.
-const INFLIGHT_ENTRIES_MAX: u64 = 1024;
 
 /// Checkpoints that come more often cost more than what they save.
 const CHECKPOINT_BYTES_MIN: usize = 64 << 10;
@@ -502,18 +496,13 @@ impl Config {
 
     /// The replica's part of it.
     pub(crate) fn group(&self) -> group::Config {
+        let voters = self.first_members().into_iter().map(ReplicaId).collect();
         group::Config {
-            id: ReplicaId(self.id),
-            voters: self.first_members().into_iter().map(ReplicaId).collect(),
             election_timeout: Tick(self.election_timeout_ms * 1000),
             heartbeat_interval: Tick(self.heartbeat_interval_ms * 1000),
-            append_entries_max: APPEND_ENTRIES_MAX,
-            inflight_entries_max: INFLIGHT_ENTRIES_MAX,
-            at_election: AtElection::AppendNoOp,
-            announce_commit: AnnounceCommit::WithNextAppend,
             timing: self.timing(),
-            trim: Trim::BelowEveryCheckpoint,
             log_replicas: self.log_replicas.iter().copied().map(ReplicaId).collect(),
+            ..group::Config::new(ReplicaId(self.id), voters)
         }
     }
 
@@ -584,6 +573,12 @@ mod tests {
         id = 1
         address = "127.0.0.1:7001"
     "#;
+
+    #[test]
+    fn the_default_timing_is_that_of_the_core() {
+        let group = load(GOOD).unwrap().group();
+        assert_eq!(group, group::Config::new(group.id, group.voters));
+    }
 
     fn load(text: &str) -> Result<Config, String> {
         let directory = tempfile::tempdir().unwrap();
