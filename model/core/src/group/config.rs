@@ -59,7 +59,9 @@ impl Config {
             log_replicas: ReplicaSet::default(),
             election_timeout: Tick(300_000),
             heartbeat_interval: Tick(50_000),
+            // 64 puts of 1 KiB fill a loopback segment.
             append_entries_max: 64,
+            // At 100,000 puts a second, these are 10 ms of them.
             inflight_entries_max: 1024,
             at_election: AtElection::AppendNoOp,
             announce_commit: AnnounceCommit::WithNextAppend,
