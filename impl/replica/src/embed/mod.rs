@@ -19,11 +19,14 @@ mod encoding;
 mod sessions;
 mod state;
 
+#[doc(hidden)]
 pub use caller::{Call, Caller};
+#[doc(hidden)]
 pub use encoding::{BYTES_MAX, CommandId, Members, Request, Response};
+#[doc(hidden)]
 pub use state::{Embedded, Limits};
 
-use ringleader_core::group::{AnnounceCommit, AtElection, Config, Timing, Trim};
+use ringleader_core::group::{Config, Timing};
 use ringleader_core::host::GroupId;
 use ringleader_core::ids::{ReplicaId, Tick};
 use ringleader_core::quorum::ReplicaSet;
@@ -66,21 +69,14 @@ pub const GROUP: GroupId = GroupId(0);
 #[must_use]
 pub fn group_config(id: ReplicaId, founders: ReplicaSet, election_timeout: Tick) -> Config {
     Config {
-        id,
-        voters: founders,
-        log_replicas: ReplicaSet::default(),
         election_timeout,
         heartbeat_interval: Tick(election_timeout.0 / 6),
-        append_entries_max: 64,
-        inflight_entries_max: 1024,
-        at_election: AtElection::AppendNoOp,
-        announce_commit: AnnounceCommit::WithNextAppend,
         timing: Timing {
             evidence: Some(Tick(election_timeout.0 / 2)),
             quorum_timeout: Some(Tick(election_timeout.0 * 2)),
             lease: None,
             promise: None,
         },
-        trim: Trim::BelowEveryCheckpoint,
+        ..Config::new(id, founders)
     }
 }
