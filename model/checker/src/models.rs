@@ -19,13 +19,21 @@ pub trait Listed {
     fn name(&self) -> &'static str;
     /// The question it answers.
     fn question(&self) -> &'static str;
-    /// The protocol under which summaries count it: election, replication, quorum or split.
+    /// The protocol under which summaries count it: election, replication or split, for example.
     fn subject(&self) -> &'static str {
         "other"
     }
+    /// Whether the server runs the rules that it checks.
+    fn is_served(&self) -> bool {
+        false
+    }
+    /// The properties that it evaluates but does not claim, because its bounds exclude their triggers.
+    fn disclaimed(&self) -> Vec<&'static str> {
+        Vec::new()
+    }
     /// Its bounds in one line.
     fn describe_bounds(&self) -> String;
-    /// The names of what must hold.
+    /// The names of what must hold and be exercised.
     fn properties(&self) -> Vec<&'static str>;
     /// The property that must fail, if the model shows what goes wrong without a rule.
     fn expected(&self) -> Option<&'static str>;
@@ -74,6 +82,14 @@ impl<P: Bounded> Listed for Entry<P> {
 
     fn subject(&self) -> &'static str {
         self.protocol.subject()
+    }
+
+    fn is_served(&self) -> bool {
+        self.protocol.is_served()
+    }
+
+    fn disclaimed(&self) -> Vec<&'static str> {
+        Self::disclaimed(self)
     }
 
     fn describe_bounds(&self) -> String {
@@ -139,6 +155,14 @@ impl Listed for Spec {
         self.subject
     }
 
+    fn is_served(&self) -> bool {
+        self.served
+    }
+
+    fn disclaimed(&self) -> Vec<&'static str> {
+        Self::disclaimed(self)
+    }
+
     fn describe_bounds(&self) -> String {
         self.bounds.clone()
     }
@@ -160,7 +184,7 @@ impl Listed for Spec {
     }
 
     fn judges_states(&self, property: &str) -> bool {
-        self.goal != Some(property)
+        !self.is_liveness(property)
     }
 
     fn check(

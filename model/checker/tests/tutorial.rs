@@ -11,6 +11,8 @@ mod restart;
 mod simulation;
 #[path = "../examples/lock_service/spec.rs"]
 mod spec;
+#[path = "../examples/lock_service/starvation.rs"]
+mod starvation;
 #[path = "../examples/lock_service/world.rs"]
 mod world;
 
@@ -18,6 +20,7 @@ use lock::{Rules, variants};
 use ringleader_checker::check::safety::{self, Options, Report, Verdict};
 use ringleader_checker::world::World;
 use ringleader_sim::machine::{explain, run};
+use ringleader_specs::spec::Ending;
 use ringleader_trace::diagram;
 use simulation::Simulation;
 use std::io::read_to_string;
@@ -58,6 +61,14 @@ fn the_lock_holds_and_the_count_is_that_of_the_tutorial() {
     let report = check(variants(2)[2].1);
     assert!(matches!(report.verdict, Verdict::Holds), "{:?}", report.verdict);
     assert!(TUTORIAL.contains(&format!("{} states", report.states)), "{}", report.states);
+}
+
+#[test]
+fn a_client_starves_as_shown() {
+    let ending = starvation::turns(false).build().check(None, 1, &mut |_, _| true).ending;
+    let Ending::Violated { trace, .. } = ending else { panic!("{ending:?}") };
+    let shown = diagram::text(&trace);
+    assert!(TUTORIAL.contains(&shown), "the tutorial does not show\n{shown}");
 }
 
 /// That of `main.rs`.
@@ -140,6 +151,7 @@ fn the_tutorial_shows_the_code_that_runs() {
         ("process.rs", include_str!("../examples/lock_service/process.rs")),
         ("restart.rs", include_str!("../examples/lock_service/restart.rs")),
         ("spec.rs", include_str!("../examples/lock_service/spec.rs")),
+        ("starvation.rs", include_str!("../examples/lock_service/starvation.rs")),
         ("main.rs", include_str!("../examples/lock_service/main.rs")),
     ] {
         // All but the file's own heading.

@@ -38,6 +38,7 @@
 //! * `TXN-1` atomicity: all parts of a transaction are finished with the same decision.
 //! * `TXN-2` isolation: transactions, writes and strong reads are strictly serializable.
 //! * `TXN-3` recovery can always release every lock and record, without the coordinator.
+//! * `TXN-4` if coordinators and recovery keep taking steps, every lock and record is released in the end.
 //!
 //! Source: Idziorek et al., "Distributed Transactions at Scale in Amazon `DynamoDB`", USENIX ATC 2023.
 //! Differences from the source: there is no ledger, because the primary's group holds the decision as in

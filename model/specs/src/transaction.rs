@@ -8,6 +8,7 @@
 //! The *logical* values change atomically when a commit is decided. Every read must agree with them, which makes
 //! the history strictly serializable.
 
+use crate::spec::Fairness;
 use crate::{Spec, Tier};
 use ringleader_core::transaction::{
     Access, Coordinator, Decision, Floor, Lock, Parts, Step, TransactionId, Validation,
@@ -84,7 +85,7 @@ struct State {
     logical: [u8; ITEMS],
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum Action {
     /// The coordinator's next step reaches the group of this part.
     Step {
@@ -405,6 +406,17 @@ pub(crate) fn specs() -> Vec<Spec> {
             .subject("transaction")
             .bounds(format!("2 items, {bounds}; crashes, timeouts and recovery at every step"))
             .goal("TXN-3", |_, state: &State| state.is_clean())
+            .leads_to("TXN-4", |_, _| true, |_, state| state.is_clean())
+            .fairness(|action| {
+                let is_due = matches!(
+                    action,
+                    Action::Step { .. }
+                        | Action::LatePrepare { .. }
+                        | Action::Recover { .. }
+                        | Action::RecoveryStep { .. }
+                );
+                if is_due { Fairness::weak(action) } else { Fairness::NONE }
+            })
             .states(states)
     };
     vec![

@@ -11,14 +11,20 @@
 //!         │  RequestVote t1   │
 //!   2     ├──────────────────▶│
 //! ```
+//!
+//! An arrow in the margin leads from the end of a lasso's cycle back to its start.
 
 use crate::{Step, Trace};
 use std::fmt::Write as _;
 
 /// Columns of text per node.
 const COLUMN: usize = 34;
+/// The same if there is only one node.
+const ONLY_COLUMN: usize = 94;
 /// Columns for the step's number.
 const MARGIN: usize = 6;
+/// The column of the arrow that closes a cycle.
+const CYCLE: usize = 4;
 
 /// A line of the picture, one character per cell.
 struct Line(Vec<char>);
@@ -56,28 +62,42 @@ fn column(node: u8) -> usize {
 /// Draws a trace.
 #[must_use]
 pub fn text(trace: &Trace) -> String {
-    let mut picture = String::new();
     let mut heading = Line(Vec::new());
     for node in 0..trace.nodes {
         heading.put(column(node), &format!("node {node}"));
     }
-    push(&mut picture, &heading);
-    push(&mut picture, &Line::with_lifelines(trace.nodes));
-    for (number, step) in trace.steps.iter().enumerate() {
-        draw_step(&mut picture, trace.nodes, number + 1, step);
+    let mut picture = vec![heading, Line::with_lifelines(trace.nodes)];
+    let (stem, cycle) = trace.parts();
+    for (number, step) in (1..).zip(stem) {
+        draw_step(&mut picture, trace.nodes, number, step);
     }
-    let _ = writeln!(picture, "after {} steps: {}", trace.steps.len(), trace.property);
-    picture
+    if !cycle.is_empty() {
+        let first = picture.len();
+        picture.push(Line::with_lifelines(trace.nodes));
+        for (number, step) in (stem.len() + 1..).zip(cycle) {
+            draw_step(&mut picture, trace.nodes, number, step);
+        }
+        picture.push(Line::with_lifelines(trace.nodes));
+        picture[first..].iter_mut().for_each(|line| line.put(CYCLE, "│"));
+        let last = picture.len() - 1;
+        picture[first].put(CYCLE, "┌▶");
+        picture[last].put(CYCLE, "└─");
+    }
+    let mut text: String = picture.iter().map(|line| line.text() + "\n").collect();
+    let end = trace.future().unwrap_or_else(|| format!("after {} steps", stem.len()));
+    let _ = writeln!(text, "{end}: {}", trace.property);
+    text
 }
 
-fn draw_step(picture: &mut String, nodes: u8, number: usize, step: &Step) {
+fn draw_step(picture: &mut Vec<Line>, nodes: u8, number: usize, step: &Step) {
+    let width = if nodes == 1 { ONLY_COLUMN } else { COLUMN };
     let mut line = Line::with_lifelines(nodes);
     match step.from {
         Some(from) if from != step.node => {
             let (left, right) = (column(from.min(step.node)), column(from.max(step.node)));
             let mut label = Line::with_lifelines(nodes);
             label.put(left + 2, &fit(&step.what, right - left - 3));
-            push(picture, &label);
+            picture.push(label);
             let shaft = "─".repeat(right - left - 2);
             let arrow = if from < step.node {
                 format!("├{shaft}▶│")
@@ -89,23 +109,18 @@ fn draw_step(picture: &mut String, nodes: u8, number: usize, step: &Step) {
         _ => {
             let at = column(step.node);
             line.put(at, "●");
-            line.put(at + 2, &fit(&step.what, COLUMN - 3));
+            line.put(at + 2, &fit(&step.what, width - 3));
         }
     }
     line.put(0, &format!("{number:>3}"));
-    push(picture, &line);
+    picture.push(line);
     for note in &step.notes {
-        for part in wrap(note, COLUMN - 4) {
+        for part in wrap(note, width - 4) {
             let mut line = Line::with_lifelines(nodes);
             line.put(column(step.node) + 2, &part);
-            push(picture, &line);
+            picture.push(line);
         }
     }
-}
-
-fn push(picture: &mut String, line: &Line) {
-    picture.push_str(&line.text());
-    picture.push('\n');
 }
 
 /// The text, cut with an ellipsis if it is longer than `width`.

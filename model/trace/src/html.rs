@@ -76,7 +76,10 @@ struct Picture {
 #[must_use]
 pub fn page(trace: &Trace, about: &str, verdict: &str) -> String {
     let (model, about, verdict) = (escape(&trace.model), escape(about), escape(verdict));
-    let steps = trace.steps.len();
+    let (stem, cycle) = trace.parts();
+    let steps = stem.len() + cycle.len();
+    let end =
+        trace.future().map_or_else(|| format!("After step {steps}"), |it| format!("A lasso: {it}"));
     format!(
         "<!DOCTYPE html>\n<html lang=\"en\"><head><meta charset=\"utf-8\">\n\
          <title>{model}: {verdict}</title>\n<style>{PAGE_STYLE}</style></head>\n<body>\n\
@@ -85,7 +88,7 @@ pub fn page(trace: &Trace, about: &str, verdict: &str) -> String {
          to where it arrived; a red, dashed one never arrived. A green square: a write became \
          durable. A red cross on a node: a crash. Green words: the node after the step. \
          \"clocks + 1, 2\" concerns all nodes: it says how far the clock of each advances.</p>\n\
-         {}<p><strong>After step {steps}: {verdict}</strong></p></body></html>\n",
+         {}<p><strong>{end}: {verdict}</strong></p></body></html>\n",
         trace.nodes,
         svg(trace)
     )
@@ -96,8 +99,16 @@ pub fn page(trace: &Trace, about: &str, verdict: &str) -> String {
 pub fn svg(trace: &Trace) -> String {
     let (arrows, words, open) = Default::default();
     let mut picture = Picture { nodes: trace.nodes, arrows, words, down: 2 * LINE, open };
-    for (number, step) in trace.steps.iter().enumerate() {
-        picture.step(number + 1, step);
+    let (stem, cycle) = trace.parts();
+    for (number, step) in (1..).zip(stem) {
+        picture.step(number, step);
+    }
+    let top = picture.down;
+    for (number, step) in (stem.len() + 1..).zip(cycle) {
+        picture.step(number, step);
+    }
+    if !cycle.is_empty() {
+        picture.close_cycle(top);
     }
     picture.finish()
 }
@@ -114,6 +125,15 @@ impl Picture {
             self.note(step.node, note);
         }
         self.down += LINE / 2;
+    }
+
+    /// An arrow in the margin, from here back to `top`.
+    fn close_cycle(&mut self, top: usize) {
+        let (left, right, bottom) = (MARGIN - 28, MARGIN - 9, self.down);
+        let _ = writeln!(
+            self.arrows,
+            "<path class=\"sent\" d=\"M{MARGIN} {bottom}H{left}V{top}H{right}\" marker-end=\"url(#tip)\"/>"
+        );
     }
 
     /// The oldest message like this one arrives; one that was delivered before may arrive again.

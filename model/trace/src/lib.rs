@@ -4,6 +4,8 @@
 //! A trace is a JSON document. A checker writes one when it finds a counterexample; replaying it
 //! means looking up, at each step, the action with that name among those that are possible.
 //! [`diagram`] draws it as a sequence diagram in text, [`html`] as a page.
+//!
+//! A counterexample to a liveness property is a *lasso*: its last step only says which steps repeat for ever.
 #![forbid(unsafe_code)]
 
 pub mod diagram;
@@ -17,6 +19,11 @@ pub const VERSION: u32 = 1;
 /// Most steps that a trace may have: far more than any shortest counterexample, and a bound on what
 /// a corrupt file can make us allocate.
 pub const STEPS_MAX: usize = 100_000;
+
+/// The last step of a lasso, before the number of the first step of its cycle.
+const BACK: &str = "↺ back to step ";
+/// The last step of a lasso without a cycle.
+const STOPS: &str = "↺ nothing more happens";
 
 /// A recorded run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -104,6 +111,41 @@ impl Trace {
         Ok(trace)
     }
 
+    /// Makes the trace a lasso, in which the steps after the first `stem` repeat for ever. If there are none,
+    /// the run stops.
+    pub fn close_lasso(&mut self, stem: usize) {
+        let what =
+            if stem < self.steps.len() { format!("{BACK}{}", stem + 1) } else { STOPS.to_owned() };
+        self.steps.push(Step { node: 0, from: None, what, notes: Vec::new() });
+    }
+
+    /// The stem and the cycle, if the trace is a lasso. The cycle is empty if the run stops.
+    #[must_use]
+    pub fn lasso(&self) -> Option<(&[Step], &[Step])> {
+        let (last, steps) = self.steps.split_last()?;
+        if last.what == STOPS {
+            return Some((steps, &[]));
+        }
+        let first: usize = last.what.strip_prefix(BACK)?.parse().ok()?;
+        (1..=steps.len()).contains(&first).then(|| steps.split_at(first - 1))
+    }
+
+    /// The steps before the cycle, and those of the cycle. Only a lasso has a cycle.
+    fn parts(&self) -> (&[Step], &[Step]) {
+        self.lasso().unwrap_or((&self.steps, &[]))
+    }
+
+    /// How a lasso goes on, in words.
+    fn future(&self) -> Option<String> {
+        let (stem, cycle) = self.lasso()?;
+        Some(match cycle.len() {
+            0 => format!("the run may stop after {} steps", stem.len()),
+            length => {
+                format!("steps {} to {} repeat for ever", stem.len() + 1, stem.len() + length)
+            }
+        })
+    }
+
     /// Writes it.
     #[must_use]
     pub fn to_json(&self) -> String {
@@ -128,6 +170,31 @@ mod tests {
     #[test]
     fn a_trace_survives_its_own_format() {
         assert_eq!(Trace::from_json(&trace().to_json()).unwrap(), trace());
+    }
+
+    #[test]
+    fn a_lasso_survives_the_format_and_is_drawn() {
+        let closed = |stem| {
+            let mut trace = trace();
+            trace.close_lasso(stem);
+            Trace::from_json(&trace.to_json()).unwrap()
+        };
+        let steps = trace().steps;
+        assert_eq!(trace().lasso(), None);
+        for stem in 0..=2 {
+            assert_eq!(closed(stem).lasso(), Some(steps.split_at(stem)));
+        }
+        let text = diagram::text(&closed(1));
+        let margins: Vec<String> = text.lines().map(|it| it.chars().take(6).collect()).collect();
+        assert_eq!(margins[3..], ["      ", "    ┌▶", "    │ ", "  2 │ ", "    └─", "steps "]);
+        assert!(text.ends_with("steps 2 to 2 repeat for ever: P\n"), "{text}");
+        assert!(diagram::text(&closed(2)).ends_with("the run may stop after 2 steps: P\n"));
+        let page = html::page(&closed(1), "", "P");
+        assert!(page.contains("<path class=\"sent\"") && page.contains("2 to 2 repeat for ever"));
+        for first in ["0", "3", "x"] {
+            let json = closed(1).to_json().replace("step 2", &format!("step {first}"));
+            assert_eq!(Trace::from_json(&json).unwrap().lasso(), None);
+        }
     }
 
     #[test]

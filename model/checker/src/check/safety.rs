@@ -104,7 +104,7 @@ pub enum Verdict {
     /// Every state was visited and nothing fails, but something that should happen never did: the
     /// model does not test what it claims to.
     Vacuous {
-        /// What never happened.
+        /// What never happened, and the names of the properties that were not exercised.
         missing: Vec<&'static str>,
     },
     /// A limit was reached first.
@@ -138,7 +138,7 @@ impl std::fmt::Display for Resource {
 }
 
 /// Stateright adds its limit to the time of day, which a longer one may overflow.
-const CENTURY: Duration = Duration::from_hours(100 * 365 * 24);
+pub(super) const CENTURY: Duration = Duration::from_hours(100 * 365 * 24);
 /// How often progress is reported.
 const REPORT_EVERY: Duration = Duration::from_millis(500);
 /// How often the end of a search is looked for.

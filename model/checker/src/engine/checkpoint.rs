@@ -12,9 +12,10 @@
 //! current, next      count, then chunks of packed states
 //! checksum           u64   over everything before it
 //! ```
-//! Text, bytes and lists are prefixed with their length, a u64.
+//! Text, bytes and lists are prefixed with their length, a u64. A hand-written model has one list of bytes
+//! in place of everything between `program` and `checksum`.
 
-use super::fingerprint::chain;
+use super::fingerprint::{Width, chain};
 use super::frontier::{Chunk, Level};
 use super::search::{Checkpoint, Search, Totals};
 use super::visited::{STRIPES, stripe_of};
@@ -156,7 +157,7 @@ fn beside(at: &Checkpoint, ending: &str) -> PathBuf {
 
 /// Keeps other searches from a checkpoint while the result lives. That it can be made also shows at once, and
 /// not after a minute, that there is a place to write to.
-pub(super) fn lock(at: &Checkpoint) -> Result<File, CheckpointError> {
+pub(crate) fn lock(at: &Checkpoint) -> Result<File, CheckpointError> {
     let io = |error| CheckpointError::Io(at.path.clone(), error);
     let file = File::create(beside(at, ".lock")).map_err(io)?;
     match file.try_lock() {
@@ -167,7 +168,7 @@ pub(super) fn lock(at: &Checkpoint) -> Result<File, CheckpointError> {
 }
 
 /// There is nothing to go on with. That the files may stay is harmless: they would only be read again.
-pub(super) fn remove(at: &Checkpoint) {
+pub(crate) fn remove(at: &Checkpoint) {
     let _ = std::fs::remove_file(&at.path);
     let _ = std::fs::remove_file(beside(at, ".lock"));
 }
@@ -178,11 +179,25 @@ pub(super) fn write<E: Explore, const W: usize>(
     at: &Checkpoint,
 ) -> Result<(), CheckpointError> {
     let journal = search.explore.journal();
+    write_file(at, search.settings.width, &mut |out| put(search, &journal, out))
+}
+
+/// Writes a search that has serialized itself.
+pub(crate) fn write_bytes(at: &Checkpoint, bytes: &[u8]) -> Result<(), CheckpointError> {
+    write_file(at, Width::Narrow, &mut |out| out.list(bytes))
+}
+
+/// Writes the header, the body and the checksum, and then replaces the old file.
+fn write_file(
+    at: &Checkpoint,
+    width: Width,
+    body: &mut dyn FnMut(&mut Out<BufWriter<File>>) -> io::Result<()>,
+) -> Result<(), CheckpointError> {
     let io = |error| CheckpointError::Io(at.path.clone(), error);
     let beside = beside(at, ".new");
     let file = File::create(&beside).map_err(io)?;
     let mut out = Out { to: BufWriter::with_capacity(1 << 20, file), sum: Sum::default() };
-    put(search, &at.identity, &journal, &mut out).map_err(io)?;
+    put_header(at, width, &mut out).and_then(|()| body(&mut out)).map_err(io)?;
     let sum = out.sum.value();
     out.number(sum).map_err(io)?;
     let file = out.to.into_inner().map_err(|error| io(error.into_error()))?;
@@ -193,17 +208,19 @@ pub(super) fn write<E: Explore, const W: usize>(
     File::open(directory.unwrap_or(Path::new("."))).and_then(|it| it.sync_all()).map_err(io)
 }
 
+fn put_header(at: &Checkpoint, width: Width, out: &mut Out<impl Write>) -> io::Result<()> {
+    out.bytes(&MAGIC)?;
+    out.bytes(&VERSION.to_le_bytes())?;
+    out.bytes(&width.bits().to_le_bytes())?;
+    out.list(at.identity.as_bytes())?;
+    out.number(program()?)
+}
+
 fn put<E: Explore, const W: usize>(
     search: &mut Search<'_, E, W>,
-    identity: &str,
     journal: &[u8],
     out: &mut Out<impl Write>,
 ) -> io::Result<()> {
-    out.bytes(&MAGIC)?;
-    out.bytes(&VERSION.to_le_bytes())?;
-    out.bytes(&search.settings.width.bits().to_le_bytes())?;
-    out.list(identity.as_bytes())?;
-    out.number(program()?)?;
     let elapsed_ms = search.elapsed_ms();
     let Totals { states, transitions, depth, seen, bytes_max, elapsed_ms: _, coverage } =
         &search.totals;
@@ -283,8 +300,31 @@ pub(super) fn read<E: Explore, const W: usize>(
     at: &Checkpoint,
 ) -> Result<bool, CheckpointError> {
     let path = || at.path.clone();
+    let read = read_file(at, search.settings.width, &mut |input| take(search, input))?;
+    let Some((journal, levels)) = read else { return Ok(false) };
+    search.explore.repeat(&journal).map_err(|error| CheckpointError::Journal(path(), error))?;
+    for (level, chunks) in [&search.current, &search.next].into_iter().zip(levels) {
+        fill(search.explore, level, chunks).ok_or_else(|| {
+            CheckpointError::Damaged(path(), "a state does not belong to this model")
+        })?;
+    }
+    Ok(true)
+}
+
+/// What [`write_bytes`] wrote, if the file exists.
+pub(crate) fn read_bytes(at: &Checkpoint) -> Result<Option<Vec<u8>>, CheckpointError> {
+    read_file(at, Width::Narrow, &mut In::list)
+}
+
+/// Reads the body of a file, if it exists, and checks its header and its checksum.
+fn read_file<T>(
+    at: &Checkpoint,
+    width: Width,
+    body: &mut impl FnMut(&mut In<BufReader<File>>) -> Result<T, Bad>,
+) -> Result<Option<T>, CheckpointError> {
+    let path = || at.path.clone();
     let file = match File::open(&at.path) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(false),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
         opened => opened.map_err(|error| CheckpointError::Io(path(), error))?,
     };
     let about = file.metadata().map_err(|error| CheckpointError::Io(path(), error))?;
@@ -304,13 +344,13 @@ pub(super) fn read<E: Explore, const W: usize>(
     let bits = u32::from_le_bytes(input.array().map_err(bad)?);
     let identity = input.list().map_err(bad)?;
     let identity = String::from_utf8_lossy(&identity).into_owned();
-    if identity != at.identity || bits != search.settings.width.bits() {
+    if identity != at.identity || bits != width.bits() {
         let found = format!("{identity}, {bits} bits");
-        let wanted = format!("{}, {} bits", at.identity, search.settings.width.bits());
+        let wanted = format!("{}, {} bits", at.identity, width.bits());
         return Err(CheckpointError::Other { path: path(), found, wanted });
     }
     let writer = input.number().map_err(bad)?;
-    let (journal, levels) = take(search, &mut input).map_err(bad)?;
+    let read = body(&mut input).map_err(bad)?;
     let sum = input.sum.value();
     if input.number().map_err(bad)? != sum {
         return Err(CheckpointError::Damaged(path(), "its checksum is wrong"));
@@ -321,13 +361,7 @@ pub(super) fn read<E: Explore, const W: usize>(
     if writer != program().map_err(|error| CheckpointError::Io(path(), error))? {
         return Err(CheckpointError::Program(path()));
     }
-    search.explore.repeat(&journal).map_err(|error| CheckpointError::Journal(path(), error))?;
-    for (level, chunks) in [&search.current, &search.next].into_iter().zip(levels) {
-        fill(search.explore, level, chunks).ok_or_else(|| {
-            CheckpointError::Damaged(path(), "a state does not belong to this model")
-        })?;
-    }
-    Ok(true)
+    Ok(Some(read))
 }
 
 type Levels = [Vec<Vec<u8>>; 2];

@@ -19,11 +19,11 @@
 //! Properties are `always` and `sometimes`. An `eventually` is refused: [`crate::check::liveness`] answers
 //! that question, and answers it for cycles too.
 
+pub(crate) mod checkpoint;
 pub mod fingerprint;
 pub mod packed;
 pub(crate) mod random;
 
-mod checkpoint;
 mod found;
 mod frontier;
 mod path;

@@ -5,7 +5,7 @@ use super::wording::count;
 use crate::check::liveness::{self, Goal};
 use crate::check::safety::{self, Options, Progress, Report, Verdict};
 use crate::world::node::Fsync;
-use crate::world::protocol::{Bounded, Kind, Protocol};
+use crate::world::protocol::{Bounded, Kind, Property, Protocol, Trigger};
 use crate::world::{Bounds, World};
 
 /// One model of one protocol; [`crate::models`] lists those of all protocols.
@@ -57,16 +57,46 @@ impl<P: Bounded> Entry<P> {
         if restrictions.is_empty() { text } else { format!("{text}; {}", restrictions.join(", ")) }
     }
 
-    /// The names of what must hold.
+    /// The names of what must hold and be exercised.
     #[must_use]
     pub fn properties(&self) -> Vec<&'static str> {
-        let world = self.world();
-        let always = |(_, kind): &&(&'static str, Kind)| *kind == Kind::Always;
-        let named = world.property_names().iter().filter(always).map(|(name, _)| *name);
-        match &self.goal {
-            Some(goal) => vec![goal.name],
-            None => named.collect(),
-        }
+        let disclaimed = self.disclaimed();
+        let claimed = self.invariants().into_iter().filter(|name| !disclaimed.contains(name));
+        self.goal.as_ref().map_or_else(|| claimed.collect(), |goal| vec![goal.name])
+    }
+
+    /// The properties that are evaluated, but whose [triggers](Bounded::triggers) the bounds exclude.
+    #[must_use]
+    pub fn disclaimed(&self) -> Vec<&'static str> {
+        let mut triggers = self.protocol.triggers();
+        triggers.retain(|it| !it.is_possible);
+        self.triggered_by(&triggers)
+    }
+
+    fn invariants(&self) -> Vec<&'static str> {
+        let properties = self.protocol.properties().into_iter();
+        let checked = properties.filter(|it| it.kind == Kind::Always && self.goal.is_none());
+        checked.map(|it| it.name).collect()
+    }
+
+    fn triggered_by(&self, triggers: &[Trigger<P>]) -> Vec<&'static str> {
+        let mut names = self.invariants();
+        names.retain(|name| triggers.iter().any(|it| it.properties.contains(name)));
+        names
+    }
+
+    /// What a search evaluates if it looks for a violation of `property` alone, or of any.
+    fn selection(&self, property: Option<&str>) -> Vec<Property<P>> {
+        let mut properties = self.protocol.properties();
+        properties.retain(|it| match it.kind {
+            Kind::Always => property.is_none_or(|property| property == it.name),
+            Kind::Sometimes => self.expected.is_none(),
+        });
+        let is_needed =
+            |it: &Trigger<P>| property.map_or(it.is_possible, |name| it.properties.contains(&name));
+        properties
+            .extend(self.protocol.triggers().into_iter().filter(is_needed).map(|it| it.reached));
+        properties
     }
 
     /// Explores it. With `property`, looks for a violation of that one alone.
@@ -91,15 +121,21 @@ impl<P: Bounded> Entry<P> {
         }
         let make = || {
             let mut world = world();
-            if let Some(property) = property {
-                world.retain_property(property);
-            }
+            world.set_properties(self.selection(property));
             world
         };
         let mut report = safety::check(self.name, &make, self.unreachable, options, progress);
-        // Such a model is there for its violation, and does not say what else happens in it.
-        if self.expected.is_some() && matches!(report.verdict, Verdict::Vacuous { .. }) {
-            report.verdict = Verdict::Holds;
+        if let Verdict::Vacuous { missing } = &mut report.verdict {
+            let mut triggers = self.protocol.triggers();
+            triggers.retain(|it| missing.contains(&it.reached.name));
+            let mut unexercised = self.triggered_by(&triggers);
+            unexercised.retain(|name| property.is_none_or(|property| property == *name));
+            // Such a model is there for its violation, and does not say what else happens in it.
+            if self.expected.is_some() && unexercised.is_empty() {
+                report.verdict = Verdict::Holds;
+            } else {
+                missing.extend(unexercised);
+            }
         }
         report
     }

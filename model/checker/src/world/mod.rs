@@ -247,8 +247,7 @@ impl<P: Protocol> World<P> {
     pub(crate) fn with_names(&self) -> Self {
         assert!(!self.symmetry.is_trivial(), "engine and world differ, and symmetry is not why");
         let mut world = Self::new(self.protocol.clone(), Bounds { symmetry: false, ..self.bounds });
-        world.properties.retain(|it| self.names.contains(&(it.name, it.kind)));
-        world.names.clone_from(&self.names);
+        world.set_properties(self.properties.clone());
         world
     }
 
@@ -271,6 +270,12 @@ impl<P: Protocol> World<P> {
     pub fn retain_property(&mut self, name: &str) {
         self.properties.retain(|it| it.name == name);
         self.names.retain(|it| it.0 == name);
+    }
+
+    /// Replaces the protocol's properties. No state may have been made yet.
+    pub(crate) fn set_properties(&mut self, properties: Vec<crate::world::protocol::Property<P>>) {
+        self.names = properties.iter().map(|it| (it.name, it.kind)).collect();
+        self.properties = properties;
     }
 
     /// Its properties, for stateright and a model of the same states.
@@ -443,7 +448,7 @@ fn replicas(mask: u8) -> ReplicaSet {
 }
 
 /// How many properties a world may have.
-const HOLDS: [(); 24] = [(); 24];
+const HOLDS: [(); 32] = [(); 32];
 
 /// Stateright's conditions are plain functions, so there is one per bit.
 fn bit_test<M>(bit: usize) -> fn(&M, &State) -> bool {
@@ -452,7 +457,6 @@ fn bit_test<M>(bit: usize) -> fn(&M, &State) -> bool {
             [$(|_: &M, state: &State| state.verdict & 1 << $n != 0),*]
         };
     }
-    let tests: [fn(&M, &State) -> bool; HOLDS.len()] =
-        tests!(0 1 2 3 4 5 6 7 8 9 10 11 12 13 14 15 16 17 18 19 20 21 22 23);
+    let tests: [fn(&M, &State) -> bool; HOLDS.len()] = tests!(0 1 2 3 4 5 6 7 8 9 10 11 12 13 14 15 16 17 18 19 20 21 22 23 24 25 26 27 28 29 30 31);
     tests[bit]
 }

@@ -343,9 +343,41 @@ pub trait Bounded: Protocol {
     fn restrictions(&self) -> Vec<String> {
         Vec::new()
     }
+    /// Whether Ringleader's server runs the rules that this model checks.
+    fn is_served(&self) -> bool {
+        false
+    }
+    /// What must happen for its properties to test anything.
+    fn triggers(&self) -> Vec<Trigger<Self>> {
+        Vec::new()
+    }
+}
+
+/// A situation without which some properties hold trivially. If no state shows it, they are *not exercised*.
+#[non_exhaustive]
+pub struct Trigger<P: Protocol> {
+    /// Their names.
+    pub properties: &'static [&'static str],
+    /// The situation, as a `sometimes` property.
+    pub reached: Property<P>,
+    /// Whether the bounds allow it. If so, it must occur. If not, the model does not claim the properties.
+    pub is_possible: bool,
+}
+
+impl<P: Protocol> Trigger<P> {
+    /// A trigger with these fields.
+    #[must_use]
+    pub fn new(
+        properties: &'static [&'static str],
+        reached: Property<P>,
+        is_possible: bool,
+    ) -> Self {
+        Self { properties, reached, is_possible }
+    }
 }
 
 /// A predicate over the nodes and the history.
+#[derive(Clone)]
 pub struct Property<P: Protocol> {
     /// Its name, as in the machine's documentation.
     pub name: &'static str,
@@ -355,6 +387,7 @@ pub struct Property<P: Protocol> {
 }
 
 /// What a property looks at, and whether it holds there.
+#[derive(Clone)]
 pub(crate) enum Predicate<P: Protocol> {
     Nodes(fn(&P, &Snapshot<'_, P>) -> bool),
     Outlines(fn(&P, &Outlines<'_, P>) -> bool),

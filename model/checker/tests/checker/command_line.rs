@@ -227,6 +227,63 @@ fn bounds_name_a_fixed_order_of_leaders_only_where_there_is_one() {
 }
 
 #[test]
+fn a_property_whose_trigger_is_never_reached_does_not_hold() {
+    let cases = [
+        ("dynamo-crash", "KV-3"),
+        ("dynamo-merkle", "KV-6"),
+        ("control-heal", "CONTROL-7"),
+        ("even", "COMMIT-2"),
+    ];
+    for (name, property) in cases {
+        let found = &document(&[name, "--property", property], 1)["models"][0];
+        assert_eq!(
+            (&found["verdict"], &found["not_exercised"]),
+            (&json!("not exercised"), &json!([property]))
+        );
+    }
+    let text = String::from_utf8(model(&["check", "even", "--property", "COMMIT-2"]).stdout)
+        .expect("text");
+    assert!(text.contains("not exercised: COMMIT-2") && !text.contains("holds"), "{text}");
+    let whole = &document(&["dynamo-crash"], 0)["models"][0]["properties"];
+    assert!(whole.to_string().contains("KV-1") && !whole.to_string().contains("KV-3"), "{whole}");
+}
+
+#[test]
+fn the_list_says_what_is_served_and_pins_every_routine_model() {
+    let listed: Value = serde_json::from_slice(&model(&["list", "--json"]).stdout).expect("JSON");
+    let models = listed["models"].as_array().expect("a list");
+    let served =
+        |name: &str| models.iter().find(|it| it["name"] == name).map(|it| it["served"].clone());
+    for name in ["replication", "split", "control-heal", "dynamo-abd"] {
+        assert_eq!(served(name), Some(json!(true)), "{name}");
+    }
+    for name in ["textbook", "sessions", "tokens", "dynamo-textbook-counter"] {
+        assert_eq!(served(name), Some(json!(false)), "{name}");
+    }
+    for it in models.iter().filter(|it| it["tier"] != "deep" && it["expected"].is_null()) {
+        assert_ne!(it["pinned_states"], 0, "{} has no pinned count", it["name"]);
+    }
+}
+
+#[test]
+fn a_hand_written_model_is_resumed_and_repeated_on_stateright() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let file = directory.path().join("search");
+    let file = file.to_string_lossy();
+    let name = "dynamo-hints-live";
+    let stopped = document(&[name, "--max-memory", "1K", "--checkpoint", &file], 3);
+    assert_eq!(stopped["models"][0]["out_of"], "memory");
+    check(&["check", "control-heal", "--checkpoint", &file], 2, "is of another search");
+    check(&["check", "even", "--checkpoint", &file], 2, "is of another search");
+    let [resumed, reference] = [["--checkpoint", &file], ["--engine", "stateright"]].map(|how| {
+        let found = &document(&[name, how[0], how[1]], 0)["models"][0];
+        ["verdict", "states", "transitions"].map(|field| found[field].clone())
+    });
+    assert_eq!(resumed, reference);
+    assert!(!std::path::Path::new(&*file).exists());
+}
+
+#[test]
 fn one_document_for_programs() {
     let document = document(&["alone", "even"], 0);
     assert_eq!((&document["version"], &document["verdict"]), (&1.into(), &"holds".into()));

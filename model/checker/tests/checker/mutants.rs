@@ -22,7 +22,8 @@ fn every_mutant_applies_to_the_sources_as_they_are() {
                 for model in mutant.also_in.iter().chain([model]) {
                     let found = models.iter().find(|it| it.name() == *model);
                     let found = found.unwrap_or_else(|| panic!("{name}: no model {model}"));
-                    let properties = found.properties();
+                    // A mutant may reach a trigger that the correct code cannot.
+                    let properties = [found.properties(), found.disclaimed()].concat();
                     let known = properties.contains(&property.as_str());
                     assert!(known, "{name}: {model} has no property {property}");
                 }

@@ -25,6 +25,8 @@
 //!   members until the child has a leader.
 //! * `CONTROL-7` partitions are deleted only after a confirmed leader of their table's home group
 //!   has reported that their table or index is gone, or that it holds a new one of that name.
+//! * `CONTROL-8` once the faults end, healing and rebalancing come to an end.
+//! * `CONTROL-9` after that, no single move would improve the balance.
 //!
 //! Source: Elhemali et al., USENIX ATC 2022, sections 5.1 and 6.1 (log replicas, automatic healing).
 

@@ -33,6 +33,7 @@
 //! * `KV-6` a read with a session token returns nothing older than the token.
 //! * `KV-7` the Merkle leaves equal those computed from the replicas.
 //! * `KV-8` hints stay within their bound.
+//! * `KV-9` a running owner gets its hints in the end, even if another owner never answers.
 
 mod blob;
 mod clock;

@@ -353,6 +353,13 @@ impl Peer {
             || self.collector.awaits(id)
     }
 
+    /// Numbers messages from 1 again, which keeps a model of endless retries finite. No reply may be awaited or
+    /// in transit.
+    #[doc(hidden)]
+    pub fn reset_ids(&mut self) {
+        self.last_id = 0;
+    }
+
     /// The root of a table's Merkle tree over all slots. Nodes with the same replicas have the same.
     #[must_use]
     pub fn root(&self, table: u64) -> u64 {

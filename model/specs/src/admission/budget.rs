@@ -17,6 +17,7 @@ pub(super) fn specs() -> Vec<Spec> {
     let spec = |name, question, mode, states| {
         Spec::new(name, question, Table { mode })
             .subject(SUBJECT)
+            .trigger("ADMIT-5", |_, it| it.is_split())
             .bounds(format!(
                 "{RATE} tokens a second, 2 partitions of at most {PARTITION_LIMIT}, 1 split, \
                  {BURST_SECONDS} s of burst, {SECONDS} s, 1 jump back of the clock"

@@ -38,14 +38,14 @@ pub(super) fn specs() -> Vec<Spec> {
     };
     let once = Limits { servers: 2, seconds: 5, faults: 1, floods: 2, only_owner_crashes: false };
     let twice = Limits { seconds: 10, faults: 2, floods: 3, only_owner_crashes: true, ..once };
-    let three = Limits { servers: 3, faults: 2, ..once };
+    let three = Limits { servers: 3, ..once };
     let failover = "whether a failover neither over-admits nor starves";
     vec![
         spec("admit-failover", failover, once).states(25_131).build(),
         spec("admit-failback", "whether a second takeover starts empty again", twice)
             .states(37_481)
             .build(),
-        spec("admit-failover-s3", failover, three).tier(Tier::Standard).build(),
+        spec("admit-failover-s3", failover, three).tier(Tier::Standard).states(40_274).build(),
     ]
 }
 

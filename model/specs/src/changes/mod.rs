@@ -39,13 +39,13 @@ pub(crate) fn specs() -> Vec<Spec> {
         streams("stream-order", Streams { writes: 2, splits: 2 }).states(11_794).build(),
         streams("stream-order-long", Streams { writes: 4, splits: 2 })
             .tier(Tier::Standard)
-            .states(0)
+            .states(347_940)
             .build(),
         indexes("index-one-item", one_item).states(61_800).build(),
         indexes("index-two-items", two_items).states(95_916).build(),
-        indexes("index-long", Indexes { writes: 2, splits: 2, ..two_items })
+        indexes("index-long", Indexes { writes: 2, batches: 1, ..two_items })
             .tier(Tier::Standard)
-            .states(0)
+            .states(175_367)
             .build(),
     ]
 }

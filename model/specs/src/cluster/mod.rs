@@ -15,7 +15,7 @@ pub(crate) use copy_on_write::Shared;
 pub(crate) use network::{Letter, Network};
 pub(crate) use raft::{Raft, config};
 
-use crate::spec::{Builder, Spec};
+use crate::spec::{Builder, Fairness, Spec};
 use stateright::{Model, Property};
 use std::fmt::Debug;
 use std::hash::Hash;
@@ -142,6 +142,16 @@ impl<C: Cluster> Bounded<C> {
             })
             .reliable(|action| {
                 matches!(action, Action::Happen(Kind::Fair, ..) | Action::Deliver(_))
+            })
+            .fairness(|action| match action {
+                Action::Happen(Kind::Fair, node, event) => {
+                    Fairness::weak((node, format!("{event:?}")))
+                }
+                Action::Deliver(_) => Fairness::weak("the next packet arrives"),
+                Action::Happen(..)
+                | Action::Lose(_)
+                | Action::Delay(_)
+                | Action::DeliverLate(_) => Fairness::NONE,
             })
     }
 }

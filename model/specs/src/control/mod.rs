@@ -3,10 +3,11 @@
 //! In a *round* the groups make progress, every running node reports, the planner plans, and its orders
 //! arrive. Between rounds anything in the model's budget of faults may happen. So the search covers every
 //! schedule that departs from the orderly one in a bounded number of places. A group is one atomic log;
-//! the models of Raft justify that.
+//! the models of Raft justify that. Like Raft, it refuses a removal that would leave too few copies.
 
 mod world;
 
+use crate::spec::{Builder, Fairness};
 use crate::{Spec, Tier};
 use ringleader_core::control::Policy;
 use ringleader_core::host::{GroupId, NodeId};
@@ -38,7 +39,7 @@ struct Budget {
 /// What the cluster holds at first, on nodes 0 to 2.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Start {
-    /// One partition.
+    /// Partitions that ask for nothing.
     Partition,
     /// One partition that asks for a split.
     Split,
@@ -46,7 +47,7 @@ enum Start {
     Home,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum Action {
     Round,
     /// A round whose orders to leaders stay in the network. They may arrive at any later time, or never.
@@ -74,9 +75,24 @@ enum Action {
     Recreate,
 }
 
+/// Whether the planner evens out the nodes.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Rebalancing {
+    Off,
+    On,
+    /// A new planner takes over after each move, and every counter starts again. Clocks, terms and versions
+    /// otherwise only grow, so this is what turns moves that repeat into a cycle of states.
+    Restarting,
+}
+
+#[derive(Clone, Copy)]
 struct Control {
     start: Start,
-    nodes: u64,
+    /// The zone of each node.
+    zones: &'static [&'static str],
+    /// The load of each of the first groups, in percent of a node.
+    loads: &'static [u32],
+    rebalancing: Rebalancing,
     /// Faults strike only these nodes; the others are like them.
     victims: &'static [u64],
     budget: Budget,
@@ -88,9 +104,58 @@ impl Control {
         let mut policy = Policy::healing_after(Tick(3));
         (policy.silent_after, policy.retry_after, policy.create_after) =
             (Tick(2), Tick(1), Tick(2));
-        (policy.slots, policy.rebalance) = (self.slots, false);
+        (policy.slots, policy.rebalance) = (self.slots, self.rebalancing != Rebalancing::Off);
         policy.home_groups = u32::from(self.start == Start::Home);
         policy
+    }
+
+    fn spec(self, name: &'static str, question: &'static str, bounds: &str) -> Builder<Self> {
+        let Budget { revivals, kills, wipes, drains, drops, recreations, .. } = self.budget;
+        let rebalances = self.rebalancing != Rebalancing::Off;
+        let moves =
+            kills + wipes + drains > 0 || rebalances && self.loads.iter().all(|it| *it == 0);
+        let claims = [
+            ("CONTROL-1", revivals > 0),
+            ("CONTROL-3", moves),
+            ("CONTROL-4", self.slots < 8),
+            ("CONTROL-5", moves),
+            ("CONTROL-6", self.start != Start::Partition),
+            ("CONTROL-7", drops + recreations > 0),
+            ("CONTROL-9", rebalances),
+        ];
+        let rebalancing = match self.rebalancing {
+            Rebalancing::Off => "no rebalancing",
+            Rebalancing::On => "rebalancing",
+            Rebalancing::Restarting => "rebalancing, with a new planner after each move",
+        };
+        Spec::new(name, question, self)
+            .subject("control")
+            .bounds(format!("{bounds}; {rebalancing}"))
+            .describe(|_, world| world.in_words())
+            .trigger("CONTROL-1", |model, world| {
+                let has_failed_over = world.budget.failovers < model.budget.failovers;
+                model.budget.revivals > 0 && has_failed_over && world.deposed.is_none()
+            })
+            .trigger("CONTROL-3", |_, world| world.has_removed_a_member())
+            .trigger("CONTROL-4", |_, world| world.seen.reuse)
+            .trigger("CONTROL-5", |_, world| world.has_removed_a_member())
+            .trigger("CONTROL-6", |model, world| world.groups.len() > model.loads.len())
+            .trigger("CONTROL-7", |_, world| world.has_deleted_a_partition())
+            .trigger("CONTROL-9", Self::must_be_balanced)
+            .disclaim(claims.into_iter().filter(|it| !it.1).map(|it| it.0))
+            .leads_to(
+                "CONTROL-8",
+                |_, _| true,
+                |_, world| world.is_at_rest() && world.is_as_desired(),
+            )
+            .fairness(|action| {
+                let is_due = matches!(action, Action::Round | Action::Resume(_) | Action::Unstall);
+                if is_due { Fairness::weak(action) } else { Fairness::NONE }
+            })
+    }
+
+    fn must_be_balanced(&self, world: &World) -> bool {
+        self.rebalancing != Rebalancing::Off && world.is_at_rest()
     }
 }
 
@@ -135,7 +200,11 @@ impl Model for Control {
 
     fn next_state(&self, world: &World, action: Action) -> Option<World> {
         let mut world = world.clone();
-        world.act(action, self.policy()).then_some(world)
+        if !world.act(action, self.policy()) {
+            return None;
+        }
+        let may_restart = self.rebalancing == Rebalancing::Restarting && action == Action::Round;
+        Some(may_restart.then(|| world.restarted(self)).flatten().unwrap_or(world))
     }
 
     fn properties(&self) -> Vec<Property<Self>> {
@@ -149,8 +218,10 @@ impl Model for Control {
                 world.only_dropped_tables_are_deleted()
             }),
             Property::always("CONTROL-PROGRESS", |_, world: &World| {
-                let is_calm = world.is_idle && world.paused.is_none() && !world.is_stalled;
-                world.now < ROUNDS_MAX && (!is_calm || world.is_as_desired())
+                world.now < ROUNDS_MAX && (!world.is_at_rest() || world.is_as_desired())
+            }),
+            Property::always("CONTROL-9", |model: &Self, world| {
+                !model.must_be_balanced(world) || world.is_balanced()
             }),
         ];
         if self.start != Start::Partition {
@@ -161,19 +232,79 @@ impl Model for Control {
                 it.groups.values().any(|it| it.log.members.log_replicas.size() > 0)
             }));
         }
-        if self.slots < 8 {
-            properties.push(Property::sometimes("a slot is reused", |_, it: &World| it.seen.reuse));
+        if self.budget.kills > 0 && self.budget.pauses > 0 {
+            let refuses = |_: &Self, it: &World| it.seen.refusal;
+            properties.push(Property::sometimes("Raft refuses a removal", refuses));
         }
         properties
     }
 }
 
 pub(crate) fn specs() -> Vec<Spec> {
+    [without_rebalancing(), with_rebalancing()].concat()
+}
+
+fn spec(
+    name: &'static str,
+    question: &'static str,
+    bounds: &str,
+    states: usize,
+    model: Control,
+) -> Builder<Control> {
+    model.spec(name, question, bounds).states(states)
+}
+
+fn model(start: Start, victims: &'static [u64], budget: Budget) -> Control {
+    let rebalancing = Rebalancing::Off;
+    Control { start, zones: &[""; 5], loads: &[0], rebalancing, victims, budget, slots: 8 }
+}
+
+fn with_rebalancing() -> Vec<Spec> {
     let none = Budget::default();
-    let spec = |name, question, bounds, states, model: Control| {
-        Spec::new(name, question, model).subject("control").bounds(bounds).states(states)
+    let two = |rebalancing, victims, budget| Control {
+        loads: &[0, 0],
+        rebalancing,
+        ..model(Start::Partition, victims, budget)
     };
-    let model = |start, victims, budget| Control { start, nodes: 5, victims, budget, slots: 8 };
+    let (kill, drain) = (Budget { kills: 1, ..none }, Budget { drains: 1, ..none });
+    vec![
+        spec(
+            "control-rebalance",
+            "whether moves of replicas and leaders come to an end",
+            "5 nodes, 2 partitions, 1 node killed",
+            146,
+            two(Rebalancing::Restarting, &[0, 3], kill),
+        )
+        .build(),
+        spec(
+            "control-hot",
+            "whether a partition that would overload any node stays where it is",
+            "4 nodes, 2 partitions that load a node by 90% and 30%, 1 node drained",
+            107,
+            Control { zones: &[""; 4], loads: &[90, 30], ..two(Rebalancing::Restarting, &[0, 1], drain) },
+        )
+        .build(),
+        spec(
+            "control-zones",
+            "whether replicas spread over the zones, also when a node dies during a move",
+            "5 nodes in 3 zones, 2 partitions, 1 node killed",
+            333,
+            Control { zones: &["a", "a", "b", "c", "c"], ..two(Rebalancing::On, &[0, 2, 3], kill) },
+        )
+        .build(),
+        spec(
+            "control-split-moves",
+            "whether both halves of a split move to emptier nodes, and only once the child has a leader",
+            "5 nodes, 1 split, the child's election stalled, 1 control failover",
+            309,
+            Control { rebalancing: Rebalancing::On, ..model(Start::Split, &[], Budget { stalls: 1, failovers: 1, ..none }) },
+        )
+        .build(),
+    ]
+}
+
+fn without_rebalancing() -> Vec<Spec> {
+    let none = Budget::default();
     vec![
         spec(
             "control-heal",
@@ -188,7 +319,7 @@ pub(crate) fn specs() -> Vec<Spec> {
             "whether a replica is replaced on its own node after the node lost its store",
             "3 nodes, 1 split, 1 store lost, 1 round of orders delayed",
             547,
-            Control { nodes: 3, ..model(Start::Split, &[0], Budget { wipes: 1, delays: 1, ..none }) },
+            Control { zones: &[""; 3], ..model(Start::Split, &[0], Budget { wipes: 1, delays: 1, ..none }) },
         )
         .build(),
         spec(
@@ -220,14 +351,23 @@ pub(crate) fn specs() -> Vec<Spec> {
             "control-slots",
             "whether a slot is reused while a member still knows its previous holder",
             "5 nodes, 1 partition of 4 slots, 2 nodes drained, 1 paused",
-            0,
+            84_291,
             Control {
                 slots: 4,
                 ..model(Start::Partition, &[1, 2], Budget { drains: 2, pauses: 1, ..none })
             },
         )
         .tier(Tier::Standard)
-.build(),
+        .build(),
+        spec(
+            "control-refusal",
+            "whether healing goes on when Raft refuses a removal for lack of copies",
+            "5 nodes, 1 partition, 1 node paused and 1 killed",
+            13_680,
+            model(Start::Partition, &[1, 2], Budget { pauses: 1, kills: 1, ..none }),
+        )
+        .tier(Tier::Standard)
+        .build(),
         spec(
             "control-drop",
             "whether a deposed leader of a home group can have a table's partitions deleted",
@@ -235,7 +375,6 @@ pub(crate) fn specs() -> Vec<Spec> {
             578,
             model(Start::Home, &[0], Budget { drops: 1, failovers: 1, mutes: 1, ..none }),
         )
-
         .build(),
         spec(
             "control-recreate",

@@ -1,6 +1,9 @@
 //! The state of the control plane's model, and what each action does to it.
 
+mod placement;
+
 use super::{Action, Budget, Control, Start};
+use placement::Placement;
 use ringleader_core::control::{
     Agent, Cut, Extent, GroupRecord, Holding, LeaderReport, NodeInfo, NodeState, Orders, Phase,
     Planner, Policy, ReplicaReport, State, Step, Task,
@@ -44,6 +47,8 @@ pub(super) struct Group {
     /// Its parent and its initial configuration.
     origin: Option<(GroupId, Birth)>,
     has_had_leader: bool,
+    /// The load that it puts on its leader's node, in percent.
+    load: u32,
 }
 
 impl Group {
@@ -58,6 +63,7 @@ impl Group {
             removed: BTreeMap::new(),
             origin: None,
             has_had_leader: false,
+            load: 0,
         }
     }
 }
@@ -67,16 +73,18 @@ struct Node {
     agent: Agent,
     registry: Registry,
     store: u64,
+    zone: &'static str,
     is_dead: bool,
 }
 
 impl Node {
-    fn new(id: NodeId, store: u64, home_groups: u32) -> Self {
-        let agent = Agent::new(id, NodeInfo::new(store, ""), store);
+    fn new(id: NodeId, store: u64, zone: &'static str, home_groups: u32) -> Self {
+        let agent = Agent::new(id, NodeInfo::new(store, zone), store);
         Self {
             agent,
             registry: Registry::recover(id, store, home_groups, []),
             store,
+            zone,
             is_dead: false,
         }
     }
@@ -89,6 +97,7 @@ pub(super) struct Seen {
     pub(super) reuse: bool,
     pub(super) early_reuse: bool,
     pub(super) early_removal: bool,
+    pub(super) refusal: bool,
     removal_before_child_leads: bool,
     revision_reused: bool,
     drop: bool,
@@ -112,51 +121,68 @@ pub(super) struct World {
     /// Whether further rounds change nothing.
     pub(super) is_idle: bool,
     wants_fork: bool,
+    /// Where the first groups were when the clock started.
+    origin: Vec<Placement>,
     pub(super) budget: Budget,
     pub(super) seen: Seen,
 }
 
 impl World {
     pub(super) fn new(model: &Control) -> Self {
+        let first = Placement { nodes: [0, 1, 2].map(NodeId).into(), leader: NodeId(0) };
+        let mut world = Self::placed(model, vec![first; model.loads.len()], State::default());
+        world.round(model.policy(), false);
+        world.wants_fork = model.start != Start::Partition;
+        world
+    }
+
+    /// A cluster before its first round.
+    fn placed(model: &Control, origin: Vec<Placement>, stored: State) -> Self {
         let policy = model.policy();
-        let node = |id| (NodeId(id), Node::new(NodeId(id), id + 1, policy.home_groups));
-        let mut nodes: BTreeMap<_, _> = (0..model.nodes).map(node).collect();
-        let mut planner = Planner::new(State::default(), policy, Tick(0));
-        let member = |id: u8| Member::new(ReplicaId(id), NodeId(id.into()), u64::from(id) + 1, 1);
-        let roster = PeerList::new(1, (0..3).map(member).collect());
-        let mut group = Group::new(roster.membership(), Descriptor::WHOLE);
-        let mut id = GroupId::FIRST_PARTITION;
-        if model.start == Start::Home {
-            id = GroupId(0);
-            group.deposed = Some((NodeId(2), group.log));
-            group.log.defines_table = true;
-        } else {
-            let birth = Birth::new(id, roster.clone(), roster.membership());
-            for node in nodes.values_mut() {
-                node.registry.fork(&birth);
+        let node =
+            |(id, zone)| (NodeId(id), Node::new(NodeId(id), id + 1, zone, policy.home_groups));
+        let mut nodes: BTreeMap<_, _> = (0..).zip(model.zones.iter().copied()).map(node).collect();
+        let mut planner = Planner::new(stored.clone(), policy, Tick(0));
+        let mut groups = BTreeMap::new();
+        for ((number, placement), &load) in (0..).zip(&origin).zip(model.loads) {
+            let member =
+                |(slot, &node): (u8, &NodeId)| Member::new(ReplicaId(slot), node, node.0 + 1, 1);
+            let roster = PeerList::new(1, (0..).zip(&placement.nodes).map(member).collect());
+            let mut group = Group::new(roster.membership(), Descriptor::WHOLE);
+            (group.leader, group.has_had_leader, group.load) = (Some(placement.leader), true, load);
+            let mut id = GroupId(GroupId::FIRST_PARTITION.0 + number);
+            if model.start == Start::Home {
+                id = GroupId(0);
+                group.deposed = Some((NodeId(2), group.log));
+                group.log.defines_table = true;
+            } else {
+                let birth = Birth::new(id, roster.clone(), roster.membership());
+                for node in nodes.values_mut() {
+                    node.registry.fork(&birth);
+                }
+                let extent = Extent::new(TABLE, None, Descriptor::WHOLE);
+                planner.discover(id, GroupRecord::new(roster, Some(extent)));
             }
-            let extent = Extent::new(TABLE, None, Descriptor::WHOLE);
-            planner.discover(id, GroupRecord::new(roster, Some(extent)));
+            group.log.term += 1;
+            groups.insert(id, group);
         }
-        let mut world = Self {
+        Self {
             now: 0,
-            stored: State::default(),
+            stored,
             planner,
             deposed: None,
             nodes,
-            groups: BTreeMap::from([(id, group)]),
+            groups,
             delayed: Vec::new(),
             paused: None,
             muted: None,
             is_stalled: false,
             is_idle: false,
             wants_fork: false,
+            origin,
             budget: model.budget,
             seen: Seen::default(),
-        };
-        world.round(policy, false);
-        world.wants_fork = model.start != Start::Partition;
-        world
+        }
     }
 
     /// Returns false if the action is not possible after all.
@@ -199,7 +225,9 @@ impl World {
             }
             Action::Wipe(node) => {
                 left.wipes -= 1;
-                self.nodes.entry(node).and_modify(|it| *it = Node::new(node, it.store + 100, 0));
+                self.nodes
+                    .entry(node)
+                    .and_modify(|it| *it = Node::new(node, it.store + 100, it.zone, 0));
             }
             Action::Pause(node) => (left.pauses, self.paused) = (left.pauses - 1, Some(node)),
             Action::Resume(_) => self.paused = None,
@@ -348,7 +376,11 @@ impl World {
         let children_lead = self.groups.values().filter(is_parent).all(|it| it.has_had_leader);
         let others =
             self.nodes.iter().filter_map(|(&node, it)| Some((node, it.registry.record(id)?)));
-        let others: Vec<_> = others.map(|(node, it)| (node, it.seat.slot)).collect();
+        // A dead node keeps its record of a slot that has gone to another.
+        let is_listed =
+            |node| self.stored.groups.get(&id).is_none_or(|it| it.roster.on_node(node).is_some());
+        let others: Vec<_> =
+            others.filter(|it| is_listed(it.0)).map(|(node, it)| (node, it.seat.slot)).collect();
         let Some(group) = self.groups.get_mut(&id) else { return };
         let before = group.log.members;
         let Some(members) = change.applied_to(before) else { return };
@@ -374,13 +406,19 @@ impl World {
             let reports: Vec<_> = records
                 .map(|(group, it)| self.replica_report(id, group, it.roster.version))
                 .collect();
+            let load = self.led_by(id).map(|it| it.load).sum();
             let Some(Node { agent, registry, .. }) = self.nodes.get_mut(&id) else { continue };
+            agent.set_load(load);
             agent.retain(|group| registry.record(group).is_some());
             for report in reports {
                 agent.observe(report);
             }
         }
         running
+    }
+
+    fn led_by(&self, node: NodeId) -> impl Iterator<Item = &Group> {
+        self.groups.values().filter(move |it| it.leader == Some(node))
     }
 
     /// The log as a node knows it that takes itself for the leader.
@@ -405,6 +443,7 @@ impl World {
             let cut = if id.is_home() { Cut::Detach } else { Cut::After(Token(7)) };
             let is_first = id == self.first_group()
                 && (log.last_child.is_none() || log.last_child == self.seen.replaced);
+            holding.writes = group.load;
             holding.cut = (self.wants_fork && is_first).then_some(cut);
             leader.holdings.push(holding);
         }
@@ -451,10 +490,16 @@ impl World {
     }
 
     fn change(&mut self, id: GroupId, change: Change) {
+        let running = self.running(id);
         let Some(group) = self.groups.get_mut(&id) else { return };
         let is_removal = change == Change::Remove(slot_of(change));
+        // Raft's `ChangeRefusal::TooFewCopies`. Clients keep writing, so only running replicas are up to date.
+        let lacks_copies = change.applied_to(group.log.members).is_some_and(|left| {
+            !running.is_majority_of(left.voters) || !running.is_majority_of(left.storage_voters())
+        });
         match group.learner {
             Some(add) if change == Change::Remove(slot_of(add)) => group.learner = None,
+            None if is_removal && lacks_copies => self.seen.refusal = true,
             None if is_removal => self.reconfigure(id, change),
             None if change.applied_to(group.log.members).is_some() => group.learner = Some(change),
             Some(_) | None => {}
@@ -511,6 +556,19 @@ impl World {
         self.seen.drop || deleted.all(|(&id, _)| Some(id) == self.seen.replaced)
     }
 
+    pub(super) fn has_removed_a_member(&self) -> bool {
+        self.groups.values().any(|it| !it.removed.is_empty())
+    }
+
+    pub(super) fn has_deleted_a_partition(&self) -> bool {
+        self.stored.groups.values().any(|it| it.phase == Phase::Deleted)
+    }
+
+    /// Whether no fault lasts, and further rounds change nothing.
+    pub(super) fn is_at_rest(&self) -> bool {
+        self.is_idle && self.paused.is_none() && !self.is_stalled
+    }
+
     /// Every group has three working storage replicas on active nodes and no other, the map is the truth,
     /// the fork has happened, and the partitions of a dropped table are gone.
     pub(super) fn is_as_desired(&self) -> bool {
@@ -529,7 +587,7 @@ impl World {
         let forks = usize::from(self.wants_fork) + usize::from(self.seen.replaced.is_some());
         self.groups.iter().all(is_in_order)
             && self.stored.nodes.values().all(|it| it.state != NodeState::Draining)
-            && (self.seen.drop || self.groups.len() == 1 + forks)
+            && (self.seen.drop || self.groups.len() == self.origin.len() + forks)
     }
 }
 

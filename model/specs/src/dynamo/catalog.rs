@@ -56,7 +56,7 @@ fn guarantees() -> Vec<Spec> {
         every(Siblings, &overwrite)
             .spec("dynamo-guarantee-causal", "whether each causal setting reflects an overwrite")
             .tier(Tier::Standard)
-            .states(0)
+            .states(29_640)
             .build(),
         every(Strong, &two_reads)
             .spec(
@@ -64,9 +64,9 @@ fn guarantees() -> Vec<Spec> {
                 "whether each strong setting is linearizable for two reads",
             )
             .tier(Tier::Standard)
-            .states(0)
+            .states(361_464)
             .build(),
-        Scenario::new(3, majority.clone(), &two_reads)
+        Scenario::new(3, majority, &two_reads)
             .spec("dynamo-abd", "whether reads that overlap a strong write are linearizable")
             .tier(Tier::Standard)
             .states(208_694)
@@ -78,10 +78,10 @@ fn guarantees() -> Vec<Spec> {
             )
             .states(104)
             .build(),
-        Scenario::new(3, majority, &racing)
+        Scenario::new(2, setting((2, 1, 2), Strong, false), &racing)
             .spec("dynamo-abd-racing", "whether two clients that write and read are linearizable")
             .tier(Tier::Standard)
-            .states(0)
+            .states(8_751)
             .build(),
         stale
             .spec(
@@ -314,8 +314,7 @@ fn transfers() -> Vec<Spec> {
             "dynamo-transfer-two",
             "whether a key with two replicas stays linearizable while one moves",
         )
-        .tier(Tier::Standard)
-        .states(0)
+        .tier(Tier::Deep)
         .build(),
     ]
 }

@@ -78,6 +78,7 @@ pub(super) fn spec() -> Spec {
     )
     .subject("dynamo")
     .bounds("nodes: 1, two clients that read and then write")
+    .unserved()
     .expect("KV-1")
     .build()
 }

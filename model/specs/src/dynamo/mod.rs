@@ -3,6 +3,7 @@
 mod catalog;
 mod counters;
 mod gossip;
+mod hints;
 mod history;
 mod scenario;
 mod world;
@@ -11,7 +12,7 @@ use crate::Spec;
 
 pub(crate) fn specs() -> Vec<Spec> {
     let mut specs = catalog::specs();
-    specs.extend([counters::spec(), gossip::spec()]);
+    specs.extend([counters::spec(), gossip::spec(), hints::spec()]);
     specs
 }
 

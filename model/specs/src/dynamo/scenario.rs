@@ -1,7 +1,6 @@
 //! The bounds of a model: the cluster, what its clients do, and which timers and faults may occur.
 
-use super::world::Step;
-use crate::Spec;
+use super::world::{Step, triggers};
 use crate::spec::Builder;
 use ringleader_core::dynamo::{Conflicts, Guarantee, Member, Quorums, Ring, Table, Timer};
 use ringleader_core::host::NodeId;
@@ -132,6 +131,9 @@ impl Scenario {
         let bounds =
             format!("nodes: {}, {setting}, {}", self.nodes, counts.collect::<Vec<_>>().join(", "));
         let nodes = self.nodes;
-        Spec::new(name, question, self).subject("dynamo").bounds(bounds).nodes(nodes, Step::place)
+        triggers::spec(name, question, self)
+            .subject("dynamo")
+            .bounds(bounds)
+            .nodes(nodes, Step::place)
     }
 }

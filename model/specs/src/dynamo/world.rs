@@ -3,6 +3,8 @@
 //! A lost message is one that is never delivered. As in the server, a node's messages to itself do
 //! not cross the network. Each node's clock is behind that of the node before it.
 
+pub(super) mod triggers;
+
 use super::history::History;
 use super::scenario::{Change, Kind, Recovery, Scenario};
 use ringleader_core::dynamo::{

@@ -6,6 +6,7 @@ mod content;
 mod control;
 mod node;
 mod properties;
+mod triggers;
 mod world;
 
 use crate::Tier::{Quick, Standard};
@@ -224,7 +225,8 @@ pub(crate) fn specs() -> Vec<Spec> {
     let of_family = |family: &'static Family| {
         family.names.iter().map(|&(name, bound, tier, states)| {
             let (title, bounds) = ((name, family.question), describe(&family.model));
-            Bounded::spec(title, (CONTROL + 1, &bounds), family.model, bound)
+            let spec = Bounded::spec(title, (CONTROL + 1, &bounds), family.model, bound);
+            triggers::add(spec, &family.model)
                 .subject(if family.model.plans.is_empty() { "replication" } else { "split" })
                 .goal("PROGRESS-3", |_, state| properties::is_served(state))
                 .judged(|_, state| properties::has_terms_left(state))

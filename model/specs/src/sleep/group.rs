@@ -86,6 +86,14 @@ fn hears_heartbeats(state: &State<Sleepers>, id: u8) -> bool {
     state.network.is_connected(id) && working(state).any(|it| it.leads() && !it.is_paused)
 }
 
+/// The goal of `PROGRESS-6`: a working node leads, and the working nodes have committed its whole log.
+pub(super) fn is_led(state: &State<Sleepers>) -> bool {
+    working(state).filter(|it| it.leads()).any(|leader| {
+        let (term, last) = (leader.raft.group.term(), leader.raft.group.log().last());
+        working(state).all(|it| it.raft.group.term() == term && it.raft.group.commit() == last)
+    })
+}
+
 /// The goal of `SLEEP-1`. A halted replica answers no notice, so its group stays awake. A log replica
 /// starts no election, so nothing tells a sleeping leader that it is awake.
 pub(super) fn is_at_rest(state: &State<Sleepers>) -> bool {

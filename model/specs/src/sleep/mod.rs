@@ -47,12 +47,15 @@ fn spec(
 ) -> Spec {
     let kinds = if cluster.has_log_replica { "2 replicas and a log replica" } else { "3 replicas" };
     let bounds = format!("{kinds}, 1 request, faults: {:?}", cluster.faults);
-    Bounded::spec(title, (3, &bounds), cluster, bound)
+    let spec = Bounded::spec(title, (3, &bounds), cluster, bound)
         .subject("sleep")
         .goal("SLEEP-1", |_, state| group::is_at_rest(state))
         .tier(tier)
-        .states(states)
-        .build()
+        .states(states);
+    if cluster.faults == [RestartFollower] {
+        return spec.build();
+    }
+    spec.leads_to("PROGRESS-6", |_, _| true, |_, state| group::is_led(state)).build()
 }
 
 #[cfg(test)]

@@ -1,5 +1,8 @@
 //! Hides a model's types, so that the search, stateright's checker and its explorer are compiled once.
 
+use super::coverage::Kind;
+use super::fairness::Fairness;
+use super::fingerprint::fingerprint;
 use stateright::{Expectation, Model, Property};
 use std::any::Any;
 use std::fmt::{self, Debug};
@@ -7,7 +10,7 @@ use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
 /// The most properties that a model may have: one bit each.
-const PROPERTIES_MAX: usize = 32;
+pub(super) const PROPERTIES_MAX: usize = 32;
 
 trait Value: Any + Debug + Send + Sync {}
 impl<T: Any + Debug + Send + Sync> Value for T {}
@@ -16,6 +19,8 @@ impl<T: Any + Debug + Send + Sync> Value for T {}
 #[derive(Clone)]
 pub struct State {
     pub(super) fingerprint: u64,
+    /// The number of its initial state if the model keeps those apart, and otherwise 0.
+    pub(super) start: usize,
     value: Arc<dyn Value>,
 }
 
@@ -47,56 +52,102 @@ pub struct Action {
     pub next: State,
 }
 
+/// What a search wants computed with each step.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Mode {
+    /// Symmetric states get the same fingerprint.
+    pub(super) symmetry: bool,
+    pub(super) fairness: bool,
+}
+
+/// An action that is possible in some state, without its name.
+pub(super) struct Transition {
+    /// Its position in [`Model::actions`].
+    pub(super) action: u32,
+    pub(super) kind: Kind,
+    pub(super) is_reliable: bool,
+    pub(super) fairness: Fairness,
+    /// `None` outside the model's boundary.
+    pub(super) next: Option<State>,
+}
+
 /// What the search needs from a model.
 pub(super) trait Dynamic: Send + Sync {
-    fn initial(&self) -> Vec<State>;
-    /// Reports each successor, and whether the action that leads there is reliable.
-    fn successors(&self, state: &State, each: &mut dyn FnMut(State, bool));
-    /// The successors with the names of their actions. Slower than [`Dynamic::successors`].
-    fn actions(&self, state: &State) -> Vec<Action>;
-    fn properties(&self) -> Vec<(&'static str, Expectation)>;
-    fn holds(&self, state: &State, property: usize) -> bool;
-    fn is_goal(&self, state: &State) -> bool;
-    fn is_judged(&self, state: &State) -> bool;
+    fn initial(&self, mode: Mode) -> Vec<State>;
+    fn transitions(&self, state: &State, mode: Mode, each: &mut dyn FnMut(Transition));
+    /// The actions whose positions are `wanted`, with their names. Slower than [`Dynamic::transitions`].
+    fn actions(
+        &self,
+        state: &State,
+        mode: Mode,
+        wanted: &dyn Fn(u32) -> bool,
+    ) -> Vec<(u32, Action)>;
+    fn holds(&self, state: &State, predicate: usize) -> bool;
 }
+
+pub(super) type Predicate<M> = fn(&M, &<M as Model>::State) -> bool;
+type Representative<M> = fn(&<M as Model>::State) -> <M as Model>::State;
+type Describe<M> = fn(&M, &<M as Model>::State) -> String;
 
 /// A model with the functions that its catalog entry adds.
 pub(super) struct Typed<M: Model> {
-    model: M,
-    properties: Vec<Property<M>>,
+    pub(super) model: M,
+    /// The conditions of the model's properties, and then those of the entry.
+    predicates: Vec<Predicate<M>>,
     pub(super) place: fn(&M::Action) -> (u8, Option<u8>),
-    pub(super) reached: fn(&M, &M::State) -> bool,
-    pub(super) judged: fn(&M, &M::State) -> bool,
     pub(super) reliable: fn(&M::Action) -> bool,
+    pub(super) fairness: fn(&M::Action) -> Fairness,
+    pub(super) representative: Option<Representative<M>>,
+    pub(super) describe: Option<Describe<M>>,
+    pub(super) separates_starts: bool,
 }
 
 impl<M: Model> Typed<M> {
     pub(super) fn new(model: M) -> Self {
         Self {
-            properties: model.properties(),
+            predicates: model.properties().iter().map(|it| it.condition).collect(),
             model,
             place: |_| (0, None),
-            reached: |_, _| true,
-            judged: |_, _| true,
             reliable: |_| true,
+            fairness: |_| Fairness::weak(()),
+            representative: None,
+            describe: None,
+            separates_starts: false,
         }
+    }
+
+    /// Returns the number by which [`Dynamic::holds`] knows the predicate.
+    pub(super) fn register(&mut self, predicate: Predicate<M>) -> usize {
+        self.predicates.push(predicate);
+        self.predicates.len() - 1
     }
 }
 
 impl<M: Model<State: Hash + Debug + Send + Sync + 'static>> Typed<M> {
-    fn erase(&self, state: M::State) -> Option<State> {
-        let is_within = self.model.within_boundary(&state);
-        is_within.then(|| State { fingerprint: fingerprint(&state), value: Arc::new(state) })
+    /// Under symmetry the state itself is kept, so that a trace needs no renaming.
+    fn erase(&self, state: M::State, start: usize, mode: Mode) -> Option<State> {
+        self.model.within_boundary(&state).then(|| {
+            let representative = self.representative.filter(|_| mode.symmetry).map(|it| it(&state));
+            let fingerprint = fingerprint(&(start, representative.as_ref().unwrap_or(&state)));
+            State { fingerprint, start, value: Arc::new(state) }
+        })
     }
 
     fn typed(state: &State) -> &M::State {
         (&*state.value as &dyn Any).downcast_ref().expect("a state of this model")
     }
 
-    fn enabled(&self, state: &M::State) -> Vec<M::Action> {
+    fn enabled(&self, state: &State) -> impl Iterator<Item = (u32, M::Action)> {
         let mut actions = Vec::new();
-        self.model.actions(state, &mut actions);
-        actions
+        self.model.actions(Self::typed(state), &mut actions);
+        (0..).zip(actions)
+    }
+
+    /// The description of `next`, if it differs from that of `state`.
+    fn note(&self, state: &State, next: &State) -> Option<String> {
+        let describe = self.describe?;
+        let [before, after] = [state, next].map(|it| describe(&self.model, Self::typed(it)));
+        (before != after).then(|| format!("= {after}"))
     }
 }
 
@@ -104,48 +155,49 @@ impl<M> Dynamic for Typed<M>
 where
     M: Model<State: Hash + Debug + Send + Sync + 'static, Action: Debug> + Send + Sync,
 {
-    fn initial(&self) -> Vec<State> {
-        self.model.init_states().into_iter().filter_map(|state| self.erase(state)).collect()
+    fn initial(&self, mode: Mode) -> Vec<State> {
+        let within = |state: &M::State| self.model.within_boundary(state);
+        let states = self.model.init_states().into_iter().filter(within).enumerate();
+        let start = |number| if self.separates_starts { number } else { 0 };
+        states.filter_map(|(number, state)| self.erase(state, start(number), mode)).collect()
     }
 
-    fn successors(&self, state: &State, each: &mut dyn FnMut(State, bool)) {
-        let state = Self::typed(state);
-        for action in self.enabled(state) {
-            let is_reliable = (self.reliable)(&action);
-            if let Some(next) = self.model.next_state(state, action).and_then(|it| self.erase(it)) {
-                each(next, is_reliable);
+    fn transitions(&self, state: &State, mode: Mode, each: &mut dyn FnMut(Transition)) {
+        for (number, action) in self.enabled(state) {
+            let (kind, is_reliable) = (Kind::of(&action), (self.reliable)(&action));
+            let fairness = if mode.fairness { (self.fairness)(&action) } else { Fairness::NONE };
+            if let Some(next) = self.model.next_state(Self::typed(state), action) {
+                let next = self.erase(next, state.start, mode);
+                each(Transition { action: number, kind, is_reliable, fairness, next });
             }
         }
     }
 
-    fn actions(&self, state: &State) -> Vec<Action> {
-        let state = Self::typed(state);
-        let named = |action: M::Action| {
+    fn actions(
+        &self,
+        state: &State,
+        mode: Mode,
+        wanted: &dyn Fn(u32) -> bool,
+    ) -> Vec<(u32, Action)> {
+        let named = |(number, action): (u32, M::Action)| {
             let ((node, from), what) = ((self.place)(&action), self.model.format_action(&action));
-            let next = self.erase(self.model.next_state(state, action)?)?;
-            Some(Action { step: ringleader_trace::Step { node, from, what, notes: vec![] }, next })
+            let next = self.model.next_state(Self::typed(state), action)?;
+            let next = self.erase(next, state.start, mode)?;
+            let notes = self.note(state, &next).into_iter().collect();
+            Some((
+                number,
+                Action { step: ringleader_trace::Step { node, from, what, notes }, next },
+            ))
         };
-        self.enabled(state).into_iter().filter_map(named).collect()
+        self.enabled(state).filter(|it| wanted(it.0)).filter_map(named).collect()
     }
 
-    fn properties(&self) -> Vec<(&'static str, Expectation)> {
-        self.properties.iter().map(|it| (it.name, it.expectation.clone())).collect()
-    }
-
-    fn holds(&self, state: &State, property: usize) -> bool {
-        (self.properties[property].condition)(&self.model, Self::typed(state))
-    }
-
-    fn is_goal(&self, state: &State) -> bool {
-        (self.reached)(&self.model, Self::typed(state))
-    }
-
-    fn is_judged(&self, state: &State) -> bool {
-        (self.judged)(&self.model, Self::typed(state))
+    fn holds(&self, state: &State, predicate: usize) -> bool {
+        self.predicates[predicate](&self.model, Self::typed(state))
     }
 }
 
-/// A stateright model that stands for any other.
+/// A stateright model that stands for any other, without symmetry reduction.
 #[derive(Clone)]
 pub struct Erased {
     pub(super) inner: Arc<dyn Dynamic>,
@@ -153,12 +205,19 @@ pub struct Erased {
 }
 
 impl Erased {
-    pub(super) fn new(inner: Arc<dyn Dynamic>) -> Self {
-        let properties = inner.properties();
+    pub(super) fn new<M>(typed: Typed<M>) -> Self
+    where
+        M: Model<State: Hash + Debug + Send + Sync, Action: Debug> + Send + Sync + 'static,
+    {
+        let properties = typed.model.properties().into_iter();
+        let properties: Vec<_> = properties.map(|it| (it.name, it.expectation)).collect();
         assert!(properties.len() <= PROPERTIES_MAX, "a model has at most 32 properties");
-        let is_decidable = properties.iter().all(|(_, it)| *it != Expectation::Eventually);
-        assert!(is_decidable, "`eventually` misses cycles: state it as a goal");
-        Self { inner, properties }
+        Self { inner: Arc::new(typed), properties }
+    }
+
+    /// The action at this position in [`Model::actions`], if it is possible.
+    pub(super) fn action(&self, state: &State, mode: Mode, number: u32) -> Option<Action> {
+        self.inner.actions(state, mode, &|it| it == number).pop().map(|it| it.1)
     }
 
     /// The number and name of each property of one kind.
@@ -180,11 +239,12 @@ impl Model for Erased {
     type Action = Action;
 
     fn init_states(&self) -> Vec<State> {
-        self.inner.initial()
+        self.inner.initial(Mode::default())
     }
 
     fn actions(&self, state: &State, actions: &mut Vec<Action>) {
-        actions.extend(self.inner.actions(state));
+        let all = self.inner.actions(state, Mode::default(), &|_| true);
+        actions.extend(all.into_iter().map(|it| it.1));
     }
 
     fn next_state(&self, _: &State, action: Action) -> Option<State> {
@@ -206,48 +266,5 @@ impl Model for Erased {
         let properties = self.properties.iter().cloned().zip(conditions);
         let property = |((name, expectation), condition)| Property { expectation, name, condition };
         properties.map(property).collect()
-    }
-}
-
-/// The 64-bit hash by which states are told apart.
-pub(crate) fn fingerprint(value: &impl Hash) -> u64 {
-    let mut hasher = Fingerprinter(0);
-    value.hash(&mut hasher);
-    hasher.0
-}
-
-/// A 64-bit hash whose step is a bijection of its state: the finalizer of `SplitMix64`.
-struct Fingerprinter(u64);
-
-impl Hasher for Fingerprinter {
-    fn finish(&self) -> u64 {
-        self.0
-    }
-
-    fn write(&mut self, bytes: &[u8]) {
-        for chunk in bytes.chunks(8) {
-            let mut word = [0; 8];
-            word[..chunk.len()].copy_from_slice(chunk);
-            self.write_u64(u64::from_le_bytes(word));
-        }
-    }
-
-    fn write_u8(&mut self, number: u8) {
-        self.write_u64(u64::from(number));
-    }
-
-    fn write_u32(&mut self, number: u32) {
-        self.write_u64(u64::from(number));
-    }
-
-    fn write_usize(&mut self, number: usize) {
-        self.write_u64(number as u64);
-    }
-
-    fn write_u64(&mut self, number: u64) {
-        let mut mixed = (self.0 ^ number).wrapping_add(0x9E37_79B9_7F4A_7C15);
-        mixed = (mixed ^ mixed >> 30).wrapping_mul(0xBF58_476D_1CE4_E5B9);
-        mixed = (mixed ^ mixed >> 27).wrapping_mul(0x94D0_49BB_1331_11EB);
-        self.0 = mixed ^ mixed >> 31;
     }
 }

@@ -1,5 +1,8 @@
 //! A catalog entry for any stateright model: its name, its bounds and its expected result.
 //!
+//! The model needs no change. Its `always`, `sometimes` and `eventually` properties are checked, the
+//! last also on cycles. The entry may add triggers, further liveness properties, fairness and symmetry.
+//!
 //! ```
 //! use ringleader_specs::Spec;
 //! use stateright::{Model, Property};
@@ -20,26 +23,37 @@
 //! Spec::new("counter", "whether the sum stays small", Counter)
 //!     .bounds("5 values")
 //!     .goal("RETURNS", |_, sum| *sum == 0)
+//!     .leads_to("WRAPS", |_, sum| *sum == 4, |_, sum| *sum < 2)
 //!     .states(5)
 //!     .build()
 //!     .assert();
 //! ```
 
+mod checks;
+mod coverage;
 mod erased;
+mod fairness;
+mod fingerprint;
+mod graph;
+mod reference;
+mod replay;
+mod resume;
 mod search;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use erased::fingerprint;
 pub use erased::{Action, Erased, State};
-pub use search::{Ending, Outcome};
+pub use fairness::Fairness;
+pub(crate) use fingerprint::fingerprint;
+pub use resume::ResumeError;
+pub use search::{Ending, Outcome, Search, Settings};
 
-use erased::Typed;
+use checks::{Checks, Demand, Liveness};
+use erased::{PROPERTIES_MAX, Typed};
 use ringleader_trace::diagram;
 use stateright::{Expectation, Model};
 use std::fmt::Debug;
 use std::hash::Hash;
-use std::sync::Arc;
 
 /// When a model is checked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -73,10 +87,13 @@ pub struct Spec {
     pub expected: Option<&'static str>,
     /// How many nodes its traces show.
     pub nodes: u8,
-    /// The name of the liveness property, if there is one.
+    /// The name of its [goal](Builder::goal), if it has one.
     pub goal: Option<&'static str>,
     /// The model.
     pub model: Erased,
+    /// Whether the server runs the rules that it checks.
+    pub served: bool,
+    checks: Checks,
 }
 
 /// Builds a [`Spec`].
@@ -90,7 +107,10 @@ pub struct Builder<M: Model> {
     states: usize,
     expected: Option<&'static str>,
     nodes: u8,
-    goal: Option<&'static str>,
+    served: bool,
+    goal: Option<(&'static str, usize)>,
+    judged: Option<usize>,
+    checks: Checks,
     typed: Typed<M>,
 }
 
@@ -130,17 +150,76 @@ where
         Self { nodes, ..self }
     }
 
-    /// Adds a liveness property: from every state, a state that satisfies `reached` is reachable.
+    /// Shows the state in traces, after each step that changes its description.
+    pub fn describe(mut self, describe: fn(&M, &M::State) -> String) -> Self {
+        self.typed.describe = Some(describe);
+        self
+    }
+
+    /// Declares that no server runs the rules that the model checks. `cargo verify` then leaves it out of
+    /// the protocol's row.
+    pub fn unserved(self) -> Self {
+        Self { served: false, ..self }
+    }
+
+    /// Declares that the `always` property of this name tests something only in states that satisfy
+    /// `reached`. If no state does, the property is *not exercised*, and the check fails.
+    pub fn trigger(mut self, property: &'static str, reached: fn(&M, &M::State) -> bool) -> Self {
+        self.checks.triggers.insert(property, self.typed.register(reached));
+        self
+    }
+
+    /// Declares that the bounds exclude the triggers of these properties. They are still evaluated, but
+    /// the verdict does not claim them, and [`Spec::properties`] omits them.
+    pub fn disclaim(mut self, properties: impl IntoIterator<Item = &'static str>) -> Self {
+        self.checks.disclaimed.extend(properties);
+        self
+    }
+
+    /// Treats each initial state as a configuration of its own, in which every `sometimes` property must
+    /// hold somewhere.
+    pub fn separate_starts(mut self) -> Self {
+        self.typed.separates_starts = true;
+        self
+    }
+
+    /// Explores one of all states that have the same `representative`. No action and no property may tell
+    /// such states apart.
+    pub fn symmetry(mut self, representative: fn(&M::State) -> M::State) -> Self {
+        self.typed.representative = Some(representative);
+        self
+    }
+
+    /// Adds a liveness property: in every fair run, each state that satisfies `from` satisfies `to`, or is
+    /// followed by one that does. A counterexample ends in a cycle, or in a state where the run may stop.
+    pub fn leads_to(
+        mut self,
+        name: &'static str,
+        from: fn(&M, &M::State) -> bool,
+        to: fn(&M, &M::State) -> bool,
+    ) -> Self {
+        let (from, to) = (Some(self.typed.register(from)), self.typed.register(to));
+        self.checks.liveness.push(Liveness { name, demand: Demand::LeadsTo, from, to });
+        self
+    }
+
+    /// Says which runs are fair, for [`Self::leads_to`] and the model's `eventually` properties. By
+    /// default a run is fair unless it stops while an action could change the state.
+    pub fn fairness(mut self, fairness: fn(&M::Action) -> Fairness) -> Self {
+        self.typed.fairness = fairness;
+        self
+    }
+
+    /// Adds a weaker liveness property: from every state, a state that satisfies `reached` is reachable.
+    /// It finds traps, but no livelock.
     pub fn goal(mut self, name: &'static str, reached: fn(&M, &M::State) -> bool) -> Self {
-        self.typed.reached = reached;
-        Self { goal: Some(name), ..self }
+        Self { goal: Some((name, self.typed.register(reached))), ..self }
     }
 
     /// Requires the goal only of states that satisfy `judged`. Use it to exempt states that have
     /// exhausted a bound.
     pub fn judged(mut self, judged: fn(&M, &M::State) -> bool) -> Self {
-        self.typed.judged = judged;
-        self
+        Self { judged: Some(self.typed.register(judged)), ..self }
     }
 
     /// Allows only actions that satisfy `reliable` on the way to the goal. Use it to exclude faults.
@@ -153,13 +232,50 @@ where
     ///
     /// # Panics
     ///
-    /// If the model has more than 32 properties, or an `eventually` property: use [`Self::goal`].
+    /// If the model has more than 32 properties; if a trigger names no `always` property, or a disclaimed
+    /// property has no trigger; or if symmetry is combined with a property that assumes fairness.
     #[must_use]
     pub fn build(self) -> Spec {
-        let Self { name, question, subject, bounds, tier, states, expected, nodes, goal, typed } =
+        let Self { name, question, subject, bounds, tier, states, expected, nodes, served, .. } =
             self;
-        let model = Erased::new(Arc::new(typed));
-        Spec { name, question, subject, bounds, tier, states, expected, nodes, goal, model }
+        let Self { goal, judged, mut checks, typed, .. } = self;
+        let is_symmetric = typed.representative.is_some();
+        let model = Erased::new(typed);
+        let eventually = |(to, name)| Liveness { name, demand: Demand::Eventually, from: None, to };
+        checks.liveness.extend(model.named(&Expectation::Eventually).map(eventually));
+        assert!(
+            !is_symmetric || checks.liveness.is_empty(),
+            "{name}: a cycle of representatives need not be fair, so check liveness without symmetry"
+        );
+        let reachable = |(name, to)| Liveness { name, demand: Demand::Reachable, from: judged, to };
+        checks.liveness.splice(..0, goal.map(reachable));
+        assert!(
+            checks.liveness.len() <= PROPERTIES_MAX,
+            "{name}: more than 32 liveness properties"
+        );
+        for property in checks.triggers.keys() {
+            let is_known = model.named(&Expectation::Always).any(|it| it.1 == *property);
+            assert!(is_known, "{name}: a trigger names {property}, which is no `always` property");
+        }
+        for property in &checks.disclaimed {
+            let has_trigger = checks.triggers.contains_key(property);
+            assert!(has_trigger, "{name}: {property} is disclaimed, but has no trigger");
+        }
+        let goal = goal.map(|it| it.0);
+        Spec {
+            name,
+            question,
+            subject,
+            bounds,
+            tier,
+            states,
+            expected,
+            nodes,
+            goal,
+            model,
+            served,
+            checks,
+        }
     }
 }
 
@@ -178,16 +294,32 @@ impl Spec {
             states: 0,
             expected: None,
             nodes: 1,
+            served: true,
             goal: None,
+            judged: None,
+            checks: Checks::default(),
             typed: Typed::new(model),
         }
     }
 
-    /// The names of the properties that must hold, the liveness property last.
+    /// The names of the properties that must hold and be exercised, the liveness properties last.
     #[must_use]
     pub fn properties(&self) -> Vec<&'static str> {
         let names = self.model.named(&Expectation::Always).map(|(_, name)| name);
-        names.chain(self.goal).collect()
+        let claimed = names.filter(|name| !self.checks.disclaimed.contains(name));
+        claimed.chain(self.checks.liveness.iter().map(|it| it.name)).collect()
+    }
+
+    /// The names of the [disclaimed](Builder::disclaim) properties.
+    #[must_use]
+    pub fn disclaimed(&self) -> Vec<&'static str> {
+        self.checks.disclaimed.iter().copied().collect()
+    }
+
+    /// Whether a property is about runs, and not about single states.
+    #[must_use]
+    pub fn is_liveness(&self, property: &str) -> bool {
+        self.checks.liveness.iter().any(|it| it.name == property)
     }
 
     /// Checks the model on one thread and prints its size: for unit tests.
@@ -195,7 +327,7 @@ impl Spec {
     /// # Panics
     ///
     /// With the counterexample if a property fails; if an expected counterexample is not found; if a
-    /// `sometimes` property never holds; or if the number of states is not the pinned one.
+    /// property is not exercised or a `sometimes` property never holds; or if the number of states is not the pinned one.
     pub fn assert(&self) {
         let name = self.name;
         let Outcome { states, depth, ending, .. } = self.check(None, 1, &mut |_, _| true);
@@ -209,7 +341,7 @@ impl Spec {
                 assert_eq!(self.expected, None, "{name}: no counterexample was found");
                 assert!([0, states].contains(&self.states), "{name} has {states} states");
             }
-            Ending::Vacuous { missing } => panic!("{name} never reaches {missing:?}"),
+            Ending::Vacuous { missing } => panic!("{name} never reaches or exercises {missing:?}"),
             Ending::Stopped => unreachable!("the search has no limit"),
         }
     }

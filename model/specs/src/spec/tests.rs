@@ -1,6 +1,8 @@
 //! The search agrees with stateright, and finds violations, traps and unreached properties.
 
-use super::{Builder, Ending, Spec};
+mod liveness;
+
+use super::{Builder, Ending, ResumeError, Settings, Spec};
 use stateright::{Checker, Model, Property};
 
 /// A walk to the right and upwards on a square grid.
@@ -81,4 +83,147 @@ fn a_trap_is_a_judged_state_without_a_reliable_path_to_the_goal() {
 fn a_property_that_never_holds_makes_the_model_vacuous() {
     let ending = grid(2).build().check(None, 1, &mut |_, _| true).ending;
     assert!(matches!(ending, Ending::Vacuous { missing } if missing == ["the third column"]));
+}
+
+/// The verdict in words. Both engines must agree on it.
+fn verdict(spec: &Spec, property: Option<&str>) -> String {
+    let settings = Settings { property, ..Settings::default() };
+    let outcomes =
+        [spec.search(settings).run(&mut |_, _| true), spec.check_with_stateright(settings, None)];
+    let [own, reference] = outcomes.map(|outcome| match outcome.ending {
+        Ending::Holds => {
+            format!("holds in {} states, {} steps", outcome.states, outcome.transitions)
+        }
+        Ending::Violated { property, trace } => format!("{property} in {}", trace.steps.len()),
+        Ending::Vacuous { missing } => format!("missing {}", missing.join(", ")),
+        Ending::Stopped => "stopped".to_owned(),
+    });
+    assert_eq!(own, reference);
+    own
+}
+
+#[test]
+fn a_property_whose_trigger_is_never_reached_is_not_exercised() {
+    let near = |side| grid(side).trigger("NEAR", |_, &(x, y)| x + y > 10);
+    assert_eq!(verdict(&near(10).build(), None), "holds in 100 states, 180 steps");
+    assert_eq!(verdict(&near(4).build(), None), "missing NEAR");
+    let disclaimed = near(4).disclaim(["NEAR"]).build();
+    assert_eq!((disclaimed.properties(), disclaimed.disclaimed()), (vec![], vec!["NEAR"]));
+    assert_eq!(verdict(&disclaimed, None), "holds in 16 states, 24 steps");
+    assert_eq!(verdict(&disclaimed, Some("NEAR")), "missing NEAR");
+    assert_eq!(verdict(&near(12).disclaim(["NEAR"]).build(), None), "NEAR in 20");
+    let never_due = grid(4).leads_to("DUE", |_, &(x, _)| x > 9, |_, _| false);
+    assert_eq!(verdict(&never_due.build(), None), "missing DUE");
+}
+
+#[test]
+#[should_panic = "a trigger names FAR, which is no `always` property"]
+fn a_misspelled_trigger_is_refused() {
+    let _ = grid(4).trigger("FAR", |_, _| true).build();
+}
+
+/// Counts down from 3 or from 1.
+struct Countdown;
+
+impl Model for Countdown {
+    type State = u8;
+    type Action = ();
+
+    fn init_states(&self) -> Vec<u8> {
+        vec![3, 1]
+    }
+
+    fn actions(&self, _: &u8, actions: &mut Vec<()>) {
+        actions.push(());
+    }
+
+    fn next_state(&self, count: &u8, (): ()) -> Option<u8> {
+        count.checked_sub(1)
+    }
+
+    fn properties(&self) -> Vec<Property<Self>> {
+        vec![Property::sometimes("two", |_, count| *count == 2)]
+    }
+}
+
+#[test]
+fn separate_starts_must_each_reach_a_sometimes_property() {
+    let countdown = || Spec::new("countdown", "", Countdown);
+    assert_eq!(verdict(&countdown().build(), None), "holds in 4 states, 3 steps");
+    assert_eq!(verdict(&countdown().separate_starts().build(), None), "missing two");
+}
+
+fn mirrored(side: u8) -> Builder<Grid> {
+    grid(side).symmetry(|&(x, y)| (x.max(y), x.min(y)))
+}
+
+#[test]
+fn symmetry_merges_states_and_leaves_traces_replayable() {
+    let spec = mirrored(10).build();
+    assert!(verdict(&spec, None).starts_with("holds in 55 states"));
+    let mut plain = spec.search(Settings { symmetry: false, ..Settings::default() });
+    assert_eq!(plain.run(&mut |_, _| true).states, 100);
+    let spec = mirrored(12).build();
+    let Ending::Violated { trace, .. } = spec.check(None, 1, &mut |_, _| true).ending else {
+        panic!()
+    };
+    let rights = trace.steps.iter().filter(|it| it.what == "Right").count();
+    assert!(trace.steps.len() == 20 && (9..12).contains(&rights), "{trace:?}");
+}
+
+#[test]
+#[should_panic = "check liveness without symmetry"]
+fn symmetry_is_refused_together_with_fairness() {
+    let _ = mirrored(4).leads_to("CORNER", |_, _| true, |_, it| *it == (3, 3)).build();
+}
+
+#[test]
+fn coverage_counts_kinds_of_actions_and_witnesses() {
+    let spec = grid(4).trigger("NEAR", |_, it| *it == (3, 3)).build();
+    let coverage = spec.check(None, 1, &mut |_, _| true).coverage;
+    assert_eq!(coverage, [("Right", 12), ("Up", 12), ("the third column", 4), ("NEAR", 1)]);
+}
+
+#[test]
+fn a_search_that_is_resumed_after_every_batch_ends_like_any_other() {
+    let lasso =
+        grid(6).leads_to("MIDDLE", |_, _| true, |_, it| *it == (1, 1)).fairness(|it| match it {
+            Move::Right => super::Fairness::weak(()),
+            Move::Up => super::Fairness::NONE,
+        });
+    let cycles = liveness::example();
+    let specs =
+        [grid(10), grid(12), mirrored(10), grid(6).goal("MIDDLE", |_, it| *it == (1, 1)), lasso];
+    for spec in specs.map(Builder::build).into_iter().chain([cycles]) {
+        let (mut saved, mut stops) = (spec.search(Settings::default()).save(), 0);
+        let resumed = loop {
+            let (mut search, mut is_first) = (spec.search(Settings::default()), true);
+            search.resume(&saved).unwrap();
+            let outcome = search.run(&mut |_, _| std::mem::take(&mut is_first));
+            if !matches!(outcome.ending, Ending::Stopped) {
+                break outcome;
+            }
+            (saved, stops) = (search.save(), stops + 1);
+        };
+        assert!(stops > 1);
+        assert_eq!(format!("{resumed:?}"), format!("{:?}", spec.check(None, 1, &mut |_, _| true)));
+    }
+}
+
+#[test]
+fn damaged_or_foreign_bytes_are_not_resumed() {
+    let spec = mirrored(10).build();
+    let mut search = spec.search(Settings::default());
+    search.run(&mut |states, _| states < 10);
+    let saved = search.save();
+    for at in 0..saved.len() {
+        let mut damaged = saved.clone();
+        damaged[at] ^= 4;
+        assert_eq!(search.resume(&damaged), Err(ResumeError));
+        assert_eq!(search.resume(&saved[..at]), Err(ResumeError));
+    }
+    let mut plain = spec.search(Settings { symmetry: false, ..Settings::default() });
+    assert_eq!(plain.resume(&saved), Err(ResumeError));
+    assert_eq!(mirrored(2).build().search(Settings::default()).resume(&saved), Err(ResumeError));
+    assert_eq!(search.run(&mut |_, _| true).states, 55);
 }

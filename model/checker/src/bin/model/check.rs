@@ -1,11 +1,12 @@
-//! `model list` and `model check`.
+//! `model check`.
 
+use crate::list::{Tier, claimed, evaluated, find};
 use crate::output::{Meter, UNDECIDED, VIOLATED, grouped, invocation, remark, say};
 use anyhow::{Context, Result, bail, ensure};
 use clap::{Args, ValueEnum};
 use ringleader_checker::engine::Checkpoint;
 use ringleader_checker::engine::fingerprint::Width;
-use ringleader_checker::models::{self, Listed};
+use ringleader_checker::models::Listed;
 use ringleader_checker::search::{Engine, Options, Report, Verdict};
 use ringleader_trace::{Trace, diagram};
 use serde_json::{Value, json};
@@ -28,14 +29,14 @@ pub(crate) struct Check {
     #[arg(long, value_name = "SECONDS")]
     time_limit: Option<u64>,
     /// Give up at this much resident memory, in bytes or with a K, M or G suffix. Does not apply to
-    /// liveness models.
+    /// the liveness models of a single Raft group or register.
     #[arg(long, value_name = "BYTES", value_parser = bytes)]
     max_memory: Option<usize>,
     /// Resume from this file if it exists; save to it once a minute and when a limit is reached.
-    /// Takes a single model. Liveness models write no checkpoint.
+    /// Takes a single model. The liveness models of a single Raft group or register write none.
     #[arg(long, value_name = "FILE")]
     checkpoint: Option<PathBuf>,
-    /// The search engine. Liveness models always use the built-in one.
+    /// The search engine. The built-in one always decides liveness properties.
     #[arg(long, value_enum, default_value_t = EngineName::Own)]
     engine: EngineName,
     /// Use 128-bit fingerprints instead of 64-bit: 16 bytes per state, and negligible collision odds.
@@ -56,7 +57,7 @@ pub(crate) struct Check {
     /// Also write the verdicts as JUnit XML.
     #[arg(long, value_name = "FILE")]
     junit: Option<PathBuf>,
-    /// Also print how often each kind of step was taken.
+    /// Also print how often each kind of step was taken, and what else was reached.
     #[arg(long)]
     coverage: bool,
 }
@@ -87,67 +88,6 @@ fn bytes(text: &str) -> Result<usize, String> {
     };
     let number: usize = digits.parse().map_err(|_| "expected a number, or one with K, M or G")?;
     number.checked_mul(1 << unit).ok_or_else(|| "the number is too large".to_owned())
-}
-
-#[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
-enum Tier {
-    /// Takes seconds per model. Run it for every change.
-    Quick,
-    /// Takes minutes per model. Run it after changing a protocol.
-    Standard,
-    /// Takes hours.
-    Deep,
-}
-
-impl Tier {
-    fn name(self) -> &'static str {
-        match self {
-            Self::Quick => "quick",
-            Self::Standard => "standard",
-            Self::Deep => "deep",
-        }
-    }
-
-    fn models(self) -> Vec<Box<dyn Listed>> {
-        match self {
-            Self::Quick => models::quick(),
-            Self::Standard => models::standard(),
-            Self::Deep => models::deep(),
-        }
-    }
-}
-
-/// Prints the catalog.
-pub(crate) fn list() -> Result<ExitCode> {
-    for tier in Tier::value_variants() {
-        say(&format!("--bounds {}\n\n{}\n", tier.name(), describe_tier(*tier)))?;
-    }
-    Ok(ExitCode::SUCCESS)
-}
-
-fn describe_tier(tier: Tier) -> String {
-    let mut text = String::new();
-    for entry in tier.models() {
-        let states = match (entry.expected(), entry.pinned()) {
-            (Some(property), _) => format!("expected counterexample to {property}"),
-            (None, 0) => "states not counted".to_owned(),
-            (None, pinned) => format!("{} states", grouped(pinned)),
-        };
-        let _ = writeln!(text, "{:<20} {}", entry.name(), entry.question());
-        let _ = writeln!(text, "{:<20} {}; {states}", "", entry.describe_bounds());
-        let _ = writeln!(text, "{:<20} {}", "", entry.properties().join(", "));
-    }
-    text
-}
-
-/// The entry with a name.
-pub(crate) fn find(name: &str) -> Result<Box<dyn Listed>> {
-    let mut entries = models::all();
-    let Some(position) = entries.iter().position(|entry| entry.name() == name) else {
-        let known: Vec<_> = entries.iter().map(|entry| entry.name()).collect();
-        bail!("no model is called {name:?}; there are {}", known.join(", "));
-    };
-    Ok(entries.swap_remove(position))
 }
 
 /// Writes a counterexample into a directory, `target/model` if none is given; where it is. If it cannot, it says
@@ -193,6 +133,14 @@ struct Checked {
     expected_count: bool,
 }
 
+impl Checked {
+    /// The properties that were not exercised although they should be, and what else never happened.
+    fn missing(&self) -> (Vec<&'static str>, Vec<&'static str>) {
+        let Verdict::Vacuous { missing } = &self.report.verdict else { return Default::default() };
+        missing.iter().partition(|it| self.properties.contains(it))
+    }
+}
+
 impl Check {
     pub(crate) fn run(self) -> Result<ExitCode> {
         let entries = if self.names.is_empty() {
@@ -202,7 +150,7 @@ impl Check {
         };
         if let Some(property) = &self.property {
             for entry in &entries {
-                let known = entry.properties();
+                let known = evaluated(&**entry);
                 if !known.contains(&property.as_str()) {
                     let (name, known) = (entry.name(), known.join(", "));
                     bail!("model {name} has no property {property:?}; it has {known}");
@@ -251,9 +199,10 @@ impl Check {
         let expected_count = self.symmetry == Symmetry::Off
             || !matches!(report.verdict, Verdict::Holds)
             || [0, report.states].contains(&entry.pinned());
-        let alone = self.property.as_deref().or(entry.expected());
-        let mut properties = entry.properties();
-        properties.retain(|it| alone.is_none_or(|alone| alone == *it));
+        let properties = match self.property.as_deref() {
+            Some(alone) => evaluated(&*entry).into_iter().filter(|it| *it == alone).collect(),
+            None => claimed(&*entry),
+        };
         let must_fail = entry.expected().filter(|it| properties.contains(it));
         let checked = Checked { entry, report, properties, must_fail, trace, expected_count };
         if !self.json {
@@ -282,7 +231,7 @@ impl Check {
     fn describe(&self, checked: &Checked) -> String {
         let Checked { entry, report, trace, .. } = checked;
         let mut text = format!(
-            "{:<20} {:<10} {:>11} states {:>12} steps  depth {:>3} {:>7.1} s {:>7} CPU\n",
+            "{:<20} {:<13} {:>11} states {:>12} steps  depth {:>3} {:>7.1} s {:>7} CPU\n",
             entry.name(),
             verdict_label(checked),
             grouped(report.states),
@@ -302,7 +251,7 @@ impl Check {
         match &report.verdict {
             Verdict::Violated { property, trace: steps } => {
                 if checked.must_fail == Some(*property) {
-                    let count = steps.steps.len();
+                    let count = length(steps);
                     let _ = writeln!(
                         text,
                         "{:<20} expected counterexample to {property}: {count} steps",
@@ -315,8 +264,14 @@ impl Check {
                 }
                 let _ = write!(text, "\n{}", describe_violation(steps, trace.as_deref()));
             }
-            Verdict::Vacuous { missing } => {
-                let _ = writeln!(text, "{:<20} never reached: {}", "", missing.join("; "));
+            Verdict::Vacuous { .. } => {
+                let (unexercised, unreached) = checked.missing();
+                for (label, names) in [("not exercised", unexercised), ("never reached", unreached)]
+                {
+                    if !names.is_empty() {
+                        let _ = writeln!(text, "{:<20} {label}: {}", "", names.join("; "));
+                    }
+                }
             }
             Verdict::Holds if checked.must_fail.is_some() => {
                 let _ = writeln!(text, "{:<20} the expected counterexample was not found", "");
@@ -339,6 +294,11 @@ impl Check {
     }
 }
 
+/// The number of steps, without the one that closes a lasso.
+fn length(trace: &Trace) -> usize {
+    trace.steps.len() - usize::from(trace.lasso().is_some())
+}
+
 fn cpu_seconds(report: &Report) -> Option<f64> {
     report.cpu.map(|it| it.as_secs_f64())
 }
@@ -354,7 +314,7 @@ fn describe_sum(checked: &[Checked]) -> String {
     let cpu = cpu.map_or_else(|| "-".to_owned(), |it| format!("{it:.1} s"));
     let verdict = if checked.iter().all(is_as_expected) { "as expected" } else { "FAILED" };
     format!(
-        "{name:<20} {verdict:<11} {states:>11} states {steps:>12} steps  {:>9} {wall:>7.1} s {cpu:>7} CPU\n",
+        "{name:<20} {verdict:<13} {states:>11} states {steps:>12} steps  {:>9} {wall:>7.1} s {cpu:>7} CPU\n",
         ""
     )
 }
@@ -395,7 +355,8 @@ fn verdict_name(checked: &Checked) -> &'static str {
         Verdict::Holds if checked.expected_count => "holds",
         Verdict::Holds => "changed",
         Verdict::Violated { .. } => "violated",
-        Verdict::Vacuous { .. } => "vacuous",
+        Verdict::Vacuous { .. } if checked.missing().0.is_empty() => "vacuous",
+        Verdict::Vacuous { .. } => "not exercised",
         Verdict::Incomplete { .. } => "incomplete",
         Verdict::Unusable { .. } => "unusable",
     }
@@ -417,7 +378,10 @@ fn is_as_expected(checked: &Checked) -> bool {
 /// The verdict on all of them, and its exit code. What failed counts more than what is undecided.
 fn overall(verdicts: impl IntoIterator<Item = &'static str>) -> (&'static str, u8) {
     let names: Vec<_> = verdicts.into_iter().collect();
-    if names.iter().any(|name| ["violated", "vacuous", "changed", "survived"].contains(name)) {
+    if names
+        .iter()
+        .any(|name| ["violated", "vacuous", "not exercised", "changed", "survived"].contains(name))
+    {
         ("violated", VIOLATED)
     } else if names.contains(&"incomplete") {
         ("incomplete", UNDECIDED)
@@ -437,6 +401,7 @@ fn model_value(checked: &Checked) -> Value {
     let mut value = json!({
         "name": entry.name(),
         "protocol": entry.subject(),
+        "served": entry.is_served(),
         "bounds": entry.describe_bounds(),
         "properties": checked.properties,
         "states": report.states,
@@ -454,11 +419,15 @@ fn model_value(checked: &Checked) -> Value {
     match &report.verdict {
         Verdict::Violated { property, trace: steps } => {
             value["property"] = json!(property);
-            value["steps"] = json!(steps.steps.len());
+            value["steps"] = json!(length(steps));
+            value["cycle_steps"] = json!(steps.lasso().map(|it| it.1.len()));
             value["diagram"] = json!(diagram::text(steps));
             value["trace"] = json!(trace.as_deref().map(Path::to_string_lossy));
         }
-        Verdict::Vacuous { missing } => value["missing"] = json!(missing),
+        Verdict::Vacuous { missing } => {
+            value["missing"] = json!(missing);
+            value["not_exercised"] = json!(checked.missing().0);
+        }
         Verdict::Incomplete { out_of } => value["out_of"] = json!(out_of.to_string()),
         Verdict::Holds | Verdict::Unusable { .. } => {}
     }
@@ -501,7 +470,7 @@ mod tests {
     fn a_limit_in_one_model_hides_no_failure_of_another() {
         assert_eq!(overall(["holds", "refuted"]), ("holds", 0));
         assert_eq!(overall(["holds", "incomplete"]), ("incomplete", UNDECIDED));
-        for failure in ["violated", "vacuous", "changed", "survived"] {
+        for failure in ["violated", "vacuous", "not exercised", "changed", "survived"] {
             assert_eq!(overall(["incomplete", failure, "holds"]), ("violated", VIOLATED));
         }
     }

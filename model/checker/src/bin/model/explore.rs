@@ -1,6 +1,6 @@
 //! `model explore`.
 
-use crate::check::find;
+use crate::list::find;
 use crate::output::say;
 use anyhow::{Context, Result};
 use clap::Args;

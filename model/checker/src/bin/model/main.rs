@@ -2,6 +2,7 @@
 
 mod check;
 mod explore;
+mod list;
 mod mutants;
 mod output;
 mod quorum;
@@ -13,8 +14,8 @@ use clap_complete::Shell;
 use std::os::unix::process::CommandExt;
 use std::process::{Command, ExitCode};
 
-/// Model-check Ringleader's protocols within stated bounds. The models run the same state machines
-/// as the server.
+/// Model-check Ringleader's protocols within stated bounds. `model list` says which models check
+/// code that the server runs.
 #[derive(Parser)]
 #[command(
     name = "model",
@@ -30,9 +31,9 @@ use std::process::{Command, ExitCode};
   model mutants ack-before-fsync
   model quorum --copies 2
 
-Exit codes: 0 as expected, 1 a property is violated (for mutants: one survived, or with --smallest
-a smaller model kills it), 2 bad arguments or input, 3 undecided (out of time or memory),
-101 a build failed."
+Exit codes: 0 as expected, 1 a property is violated or not exercised (for mutants: one survived,
+or with --smallest a smaller model kills it), 2 bad arguments or input, 3 undecided (out of time or
+memory), 101 a build failed."
 )]
 struct Arguments {
     #[command(subcommand)]
@@ -42,7 +43,7 @@ struct Arguments {
 #[derive(Subcommand)]
 enum Subcommands {
     /// List the models of each tier with their purpose, bounds, state count and properties.
-    List,
+    List(list::List),
     /// Explore models exhaustively, and draw the shortest counterexample to an unexpected violation.
     Check(check::Check),
     /// Take random walks through a model that is too large to explore exhaustively.
@@ -68,7 +69,7 @@ fn main() -> ExitCode {
         ask_for_huge_pages();
     }
     let result = match command {
-        Subcommands::List => check::list(),
+        Subcommands::List(command) => command.run(),
         Subcommands::Check(command) => command.run(),
         Subcommands::Random(command) => command.run(),
         Subcommands::Explore(command) => command.run(),

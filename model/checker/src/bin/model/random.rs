@@ -1,6 +1,7 @@
 //! `model random`.
 
-use crate::check::{describe_violation, find, write_trace};
+use crate::check::{describe_violation, write_trace};
+use crate::list::find;
 use crate::output::{Meter, VIOLATED, grouped, say};
 use anyhow::{Result, ensure};
 use clap::Args;

@@ -1,6 +1,6 @@
 //! `model replay`.
 
-use crate::check::find;
+use crate::list::{evaluated, find};
 use crate::output::{UNDECIDED, VIOLATED, say};
 use anyhow::{Context, Result, ensure};
 use clap::Args;
@@ -38,14 +38,14 @@ impl Replay {
         let (nodes, model) = (entry.nodes(), entry.name());
         let named = trace.nodes;
         ensure!(nodes == named, "{path}: {named} nodes, model {model} has {nodes}");
-        let (known, property) = (entry.properties(), trace.property.as_str());
+        let (known, property) = (evaluated(&*entry), trace.property.as_str());
         let all = known.join(", ");
         ensure!(
             known.contains(&property),
             "{path}: model {model} has no {property:?}; it has {all}"
         );
         let replayed = entry.replay(&trace).with_context(|| path.to_string())?;
-        let (verdict, code) = if !entry.judges_states(property) {
+        let (verdict, code) = if !entry.judges_states(property) && trace.lasso().is_none() {
             (format!("{property} is a liveness property; `model check {model}` decides it"), 0)
         } else if replayed.violated.contains(&property) {
             (format!("violated here: {}", replayed.violated.join(", ")), VIOLATED)

@@ -2,7 +2,7 @@
 
 use super::{AfterLoss, Clients, GroupProtocol, Members, Timed};
 use crate::protocols::wording::{applicable, count, timing};
-use crate::world::protocol::Bounded;
+use crate::world::protocol::{Bounded, Trigger};
 use ringleader_core::group::{AnnounceCommit, AtElection, Trim};
 
 impl Bounded for GroupProtocol {
@@ -22,6 +22,15 @@ impl Bounded for GroupProtocol {
         let Timed { timing, transfers, .. } = self.time;
         let is_election = timing != Timed::OFF.timing || transfers > 0 || self.terms > 3;
         if is_election { "election" } else { "replication" }
+    }
+
+    /// No server uses `group::session` or session tokens.
+    fn is_served(&self) -> bool {
+        self.retries == 0 && self.clients == Clients::Unrelated
+    }
+
+    fn triggers(&self) -> Vec<Trigger<Self>> {
+        super::triggers::of(self)
     }
 
     fn restrictions(&self) -> Vec<String> {

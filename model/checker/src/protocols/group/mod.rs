@@ -14,6 +14,7 @@ mod session_tokens;
 mod sessions;
 mod snapshot_sender;
 mod snapshots;
+mod triggers;
 mod votes;
 
 pub use leases::{Timed, a_majority_is_led, could_be_led};

@@ -17,7 +17,7 @@ const EVERYTHING_APPLIED: &str = "every command is committed and applied everywh
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Outline {
     /// The term that it leads.
-    leads: Option<Term>,
+    pub(super) leads: Option<Term>,
     /// Its log in memory, with every payload.
     log: Log<Value>,
     /// Its log on disk.

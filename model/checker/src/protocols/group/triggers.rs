@@ -1,0 +1,50 @@
+//! When the properties that every Raft model has test something. Each of the others comes with an option of the
+//! model, and with a `sometimes` property that shows that the option is used.
+
+use super::GroupProtocol;
+use crate::world::protocol::{Kind, Outlines, Property, Trigger, sometimes};
+use ringleader_core::group::{AtElection, Change, Payload};
+
+pub(super) fn of(protocol: &GroupProtocol) -> Vec<Trigger<GroupProtocol>> {
+    type Reached = fn(&GroupProtocol, &Outlines<'_, GroupProtocol>) -> bool;
+    let outlined = |name, reached: Reached| Property::of_outlines(name, Kind::Sometimes, reached);
+    let commits = protocol.commands > 0 || protocol.at_election == AtElection::AppendNoOp;
+    // Among more than three replicas, too few links fail to depose the first leader.
+    let changes_leader = protocol.terms > 1 && !(protocol.time.cuts && protocol.replicas > 3);
+    let is_founder =
+        |it: &Change| matches!(*it, Change::Remove(id) if protocol.first_voters().contains(id));
+    let mut triggers = vec![
+        Trigger::new(
+            &["LOG-4", "COMMIT-1", "COMMIT-3", "APPLY-1", "MEMBER-1", "MEMBER-2"],
+            outlined("an entry is committed", |_, it| !it.ghost.committed.is_empty()),
+            commits,
+        ),
+        Trigger::new(
+            &["ANSWER-1"],
+            outlined("a command is committed", |_, it| {
+                it.ghost.committed.iter().any(|it| matches!(it.entry.payload, Payload::Command(_)))
+            }),
+            protocol.commands > 0,
+        ),
+        Trigger::new(
+            &["COMMIT-2"],
+            outlined("a replica leads after a commit of an earlier term", |_, it| {
+                let is_followed = |term| it.nodes.iter().any(|node| node.leads > Some(term));
+                it.ghost.committed.iter().any(|it| is_followed(it.in_term))
+            }),
+            commits && changes_leader,
+        ),
+    ];
+    if protocol.members.may_change() {
+        triggers.push(Trigger::new(
+            &["MEMBER-3", "MEMBER-4"],
+            sometimes("a leader removes itself", |_: &GroupProtocol, it| {
+                it.nodes
+                    .iter()
+                    .any(|it| it.machine.is_leader() && !it.machine.voters().contains(it.id))
+            }),
+            commits && protocol.members.plan.iter().any(is_founder),
+        ));
+    }
+    triggers
+}
