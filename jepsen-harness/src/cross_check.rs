@@ -9,8 +9,12 @@ use serde::Deserialize;
 use crate::models::{CheckedModel, output, parse};
 use crate::verdict::{Row, Verdict, grouped};
 
-/// The protocols that have models, in the order of the summary.
+/// The first four of [`ROWS`].
 pub const PROTOCOLS: [&str; 4] = ["election", "replication", "quorum", "split"];
+
+/// The protocols that have a row of their own in the summary, in order.
+pub const ROWS: &[&str] =
+    &["election", "replication", "quorum", "split", "transactions", "control-plane"];
 
 /// Stateright explores a model of this size in about a second.
 const STATES_MAX: u64 = 50_000;
@@ -22,14 +26,31 @@ pub struct Exploration {
     /// The result.
     #[serde(flatten)]
     pub checked: CheckedModel,
-    /// One of [`PROTOCOLS`].
+    /// The protocol under which the checker lists it.
     #[serde(default)]
     pub protocol: String,
+    #[serde(default)]
+    served: Option<bool>,
     #[serde(default)]
     transitions: u64,
     /// Absent for liveness models, which have a search of their own that `--engine` does not replace.
     #[serde(default)]
     collision_odds: Option<f64>,
+}
+
+impl Exploration {
+    /// The row of the summary that counts it: one of [`ROWS`], or `other`. No row counts a model of code that the
+    /// server does not run.
+    #[must_use]
+    pub fn row(&self) -> Option<&'static str> {
+        let row = match self.protocol.as_str() {
+            "dynamo" => "quorum",
+            "transaction" => "transactions",
+            "control" => "control-plane",
+            name => PROTOCOLS.into_iter().find(|it| *it == name).unwrap_or("other"),
+        };
+        (self.served != Some(false)).then_some(row)
+    }
 }
 
 #[derive(Deserialize)]
@@ -46,10 +67,12 @@ pub async fn explore(model: &Path, traces: &Path) -> Result<Vec<Exploration>> {
     check(model, &["--bounds", "quick"], traces).await
 }
 
-/// Runs one model of each protocol on stateright, and returns one row for each protocol.
+/// Runs one served model of each of [`ROWS`] on stateright, and returns a row for each.
 pub async fn cross_check(model: &Path, explored: &[Exploration], traces: &Path) -> Vec<Row> {
     let mut rows = Vec::new();
-    for protocol in PROTOCOLS {
+    let is_due =
+        |name: &&str| PROTOCOLS.contains(name) || explored.iter().any(|it| it.row() == Some(name));
+    for protocol in ROWS.iter().copied().filter(is_due) {
         let compared = async {
             let ours = sample(explored, protocol).context("no model that holds to compare")?;
             let arguments = [&ours.checked.name, "--engine", "stateright"];
@@ -73,7 +96,7 @@ async fn check(model: &Path, arguments: &[&str], traces: &Path) -> Result<Vec<Ex
 /// The largest exhausted safety model of a protocol within [`STATES_MAX`], or else its smallest.
 fn sample<'a>(explored: &'a [Exploration], protocol: &str) -> Option<&'a Exploration> {
     let candidates = explored.iter().filter(|it| {
-        it.protocol == protocol && it.checked.verdict == "holds" && it.collision_odds.is_some()
+        it.row() == Some(protocol) && it.checked.verdict == "holds" && it.collision_odds.is_some()
     });
     let small = candidates.clone().filter(|it| it.checked.states <= STATES_MAX);
     small.max_by_key(|it| it.checked.states).or(candidates.min_by_key(|it| it.checked.states))
@@ -107,6 +130,7 @@ mod tests {
         let document = json!({
             "name": name, "protocol": "quorum", "bounds": "", "states": states, "depth": 1,
             "transitions": transitions, "seconds": 0.1, "verdict": verdict, "collision_odds": odds,
+            "served": name != "register",
         });
         serde_json::from_value(document).unwrap()
     }
@@ -119,6 +143,7 @@ mod tests {
             model("textbook", "refuted", 30_000, 1),
             model("medium", "holds", 20_000, 1),
             model("tiny", "holds", 30, 1),
+            model("register", "holds", 45_000, 1),
         ];
         let name = |models, protocol| sample(models, protocol).map(|it| it.checked.name.as_str());
         assert_eq!(name(&all, "quorum"), Some("medium"));

@@ -16,16 +16,20 @@ const MODEL: &str = r#"#!/bin/sh
 echo "exploring: $*" >&2
 model() {
     [ "$3" = refuted ] && printf '{"property":"LINEARIZABLE",' || printf '{'
+    [ "$1" = register ] && printf '"served":false,' || printf '"served":true,'
     printf '"name":"%s","protocol":"%s","verdict":"%s","states":%s,' "$@"
     echo '"bounds":"3 replicas","transitions":99,"depth":9,"seconds":0.5,"collision_odds":1e-9}'
 }
 case "$*" in
 "check --bounds quick --json --traces "*)
     echo "{\"models\":[$(model group election holds 1234),$(model log replication holds 20),
-        $(model abd quorum holds 30),$(model move split holds 40),$(model textbook quorum refuted 5)]}" ;;
+        $(model abd dynamo holds 30),$(model move split holds 40),$(model textbook dynamo refuted 5),
+        $(model register quorum holds 50),$(model txn transaction holds 60),$(model heal control holds 70)]}" ;;
+"check txn --engine stateright "*) echo "{\"models\":[$(model txn transaction holds 60)]}" ;;
+"check heal --engine stateright "*) echo "{\"models\":[$(model heal control holds 70)]}" ;;
 "check group --engine stateright "*) echo "{\"models\":[$(model group election holds 1234)]}" ;;
 "check log --engine stateright "*) echo "{\"models\":[$(model log replication holds 20)]}" ;;
-"check abd --engine stateright "*) echo "{\"models\":[$(model abd quorum holds 30)]}" ;;
+"check abd --engine stateright "*) echo "{\"models\":[$(model abd dynamo holds 30)]}" ;;
 "check move --engine stateright "*) echo "{\"models\":[$(model move split holds 41)]}" ;;
 "mutants --json planted")
     echo '{"version":1,"mutants":[{"name":"planted","verdict":"killed","property":"READ-1",
@@ -135,7 +139,10 @@ fn the_summary_groups_models_and_lists_only_what_failed() {
     for line in [
         "election holds 1 model, 1,234 states\n",
         "quorum holds 1 model, 30 states; also 1 expected counterexample\n",
-        "stateright void its own checker counts the same states and transitions on 3 of 4",
+        "transactions holds 1 model, 60 states\n",
+        "control-plane holds 1 model, 70 states\n",
+        "not counted above: 1 model of code that no server runs\n",
+        "stateright void its own checker counts the same states and transitions on 5 of 6",
         "stateright: split void model move: stateright says holds with 41 states",
         "item violated see below",
         "item: history is linearizable violated",

@@ -1,7 +1,7 @@
 //! The text summary: one line per protocol and per workload. A part that does not hold is always
 //! listed in full.
 
-use jepsen_harness::cross_check::{Exploration, PROTOCOLS};
+use jepsen_harness::cross_check::{Exploration, ROWS};
 use jepsen_harness::models::CheckedModel;
 use jepsen_harness::run::{Outcome, Played};
 use jepsen_harness::verdict::{Row, Verdict, grouped, overall, table};
@@ -22,6 +22,13 @@ pub(crate) fn text(findings: &Findings, arguments: &Arguments) -> String {
     let mut lines = lines.split_inclusive('\n');
     let mut text = format!("Models, explored exhaustively within the quick bounds{hint}\n");
     text.extend(lines.by_ref().take(models.len()));
+    let unserved = findings.models.iter().filter(|it| it.row().is_none()).count();
+    if unserved > 0 {
+        text.extend([format!(
+            "  Checked but not counted above: {} of code that no server runs\n",
+            count(unserved, "model")
+        )]);
+    }
     text.extend([format!("Cluster of 3 nodes, {seconds} s of load under faults, seed {seed}\n")]);
     text.extend(lines);
 
@@ -34,11 +41,10 @@ pub(crate) fn text(findings: &Findings, arguments: &Arguments) -> String {
     text
 }
 
-/// One row per protocol, and one for any model of another.
+/// One row per protocol, and one for the served models of any other.
 fn protocols(models: &[Exploration]) -> Vec<Row> {
-    let name = |it: &Exploration| PROTOCOLS.into_iter().find(|name| *name == it.protocol);
-    let row = |protocol: Option<&str>| {
-        let of_protocol = models.iter().filter(|it| name(it) == protocol).map(|it| &it.checked);
+    let row = |part: &str| {
+        let of_protocol = models.iter().filter(|it| it.row() == Some(part)).map(|it| &it.checked);
         let rows: Vec<Row> = of_protocol.clone().map(CheckedModel::row).collect();
         let (expected, others): (Vec<_>, Vec<_>) =
             of_protocol.partition(|it| it.verdict == "refuted");
@@ -47,10 +53,9 @@ fn protocols(models: &[Exploration]) -> Vec<Row> {
         if !expected.is_empty() {
             detail.push(count(expected.len(), "expected counterexample"));
         }
-        let part = protocol.unwrap_or("other");
         (!rows.is_empty()).then(|| Row::new(part, overall(&rows), detail.join("; also ")))
     };
-    PROTOCOLS.map(Some).into_iter().chain([None]).filter_map(row).collect()
+    ROWS.iter().copied().chain(["other"]).filter_map(row).collect()
 }
 
 fn stateright(rows: &[Row]) -> Row {
