@@ -10,6 +10,7 @@ mod changes;
 mod cluster;
 mod control;
 mod dynamo;
+pub mod generate;
 mod partition;
 mod resend;
 mod sleep;
@@ -17,6 +18,10 @@ pub mod spec;
 mod transaction;
 
 pub use spec::{Spec, Tier};
+
+// For the tests that replay this model on the tables. It is no part of the stable interface.
+#[doc(hidden)]
+pub use changes::stream;
 
 /// Every model of this crate, of all tiers.
 #[must_use]

@@ -4,7 +4,8 @@
 //! failover shows as a clock that goes back, and as work of an earlier leader that still arrives.
 
 mod index;
-mod stream;
+#[doc(hidden)]
+pub mod stream;
 
 use crate::{Spec, Tier};
 use index::Indexes;

@@ -19,41 +19,41 @@ const ITEMS: u8 = 3;
 const CLOCKS: [u64; 2] = [0, 9];
 
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Streams {
-    pub(super) writes: u8,
-    pub(super) splits: usize,
+pub struct Streams {
+    pub writes: u8,
+    pub splits: usize,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-struct Record {
-    stamp: Stamp,
-    item: u8,
-    version: u8,
+pub struct Record {
+    pub stamp: Stamp,
+    pub item: u8,
+    pub version: u8,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-struct Partition {
+pub struct Partition {
     range: KeyRange,
-    log: ChangeLog,
-    shards: Vec<Shard>,
-    records: Vec<Record>,
+    pub log: ChangeLog,
+    pub shards: Vec<Shard>,
+    pub records: Vec<Record>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(super) struct State {
+pub struct State {
     /// In the order of their ranges.
-    partitions: Vec<Partition>,
+    pub partitions: Vec<Partition>,
     /// How often each item was written.
     written: [u8; ITEMS as usize],
     /// The consumer's iterator for each shard that it has begun; none once the shard is finished.
-    positions: BTreeMap<ShardId, Option<u64>>,
+    pub positions: BTreeMap<ShardId, Option<u64>>,
     /// The last version of each item that the consumer has seen.
-    seen: [u8; ITEMS as usize],
+    pub seen: [u8; ITEMS as usize],
     is_in_order: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Action {
+pub enum Action {
     Write {
         item: u8,
         clock: u64,
