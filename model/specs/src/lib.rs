@@ -12,6 +12,7 @@ mod control;
 mod dynamo;
 pub mod generate;
 mod partition;
+mod production;
 mod resend;
 mod sleep;
 pub mod spec;
@@ -28,6 +29,7 @@ pub use changes::stream;
 pub fn all() -> Vec<Spec> {
     let modules: &[fn() -> Vec<Spec>] = &[
         // One line per module.
+        production::specs,
         control::specs,
         changes::specs,
         resend::specs,

@@ -17,7 +17,7 @@ pub(crate) use raft::{Raft, config};
 
 use crate::spec::{Builder, Fairness, Spec};
 use stateright::{Model, Property};
-use std::fmt::Debug;
+use std::fmt::{self, Debug, Display};
 use std::hash::Hash;
 
 /// A cascade of more packets than this never ends.
@@ -112,6 +112,16 @@ pub(crate) enum Bound {
     Faults(u8),
 }
 
+impl Display for Bound {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (count, noun) = match *self {
+            Self::Deviations(count) => (count, "deviation"),
+            Self::Faults(count) => (count, "fault"),
+        };
+        write!(f, "{count} {noun}{}", if count == 1 { "" } else { "s" })
+    }
+}
+
 /// A cluster with a bound on deviations.
 pub(crate) struct Bounded<C> {
     cluster: C,
@@ -120,8 +130,19 @@ pub(crate) struct Bounded<C> {
 }
 
 impl<C: Cluster> Bounded<C> {
-    /// The catalog entry for a cluster of `nodes` columns. `bounds` describes the cluster.
+    /// The catalog entry for a cluster of `nodes` columns, whose replicas are [`Raft`]s. `bounds` describes it.
     pub(crate) fn spec(
+        title: (&'static str, &'static str),
+        (nodes, bounds): (u8, &str),
+        cluster: C,
+        bound: Bound,
+    ) -> Builder<Self> {
+        let described = format!("{bounds}, {bound}, instant log fsync");
+        Self::spec_with_slow_disks(title, (nodes, bounds), cluster, bound).bounds(described)
+    }
+
+    /// The same for a cluster that syncs its logs in steps of their own.
+    pub(crate) fn spec_with_slow_disks(
         (name, question): (&'static str, &'static str),
         (nodes, bounds): (u8, &str),
         cluster: C,
@@ -131,10 +152,8 @@ impl<C: Cluster> Bounded<C> {
             Bound::Deviations(count) => (count, false),
             Bound::Faults(count) => (count, true),
         };
-        let noun = if allows_only_faults { "fault" } else { "deviation" };
-        let plural = if deviations == 1 { "" } else { "s" };
         Spec::new(name, question, Self { cluster, deviations, allows_only_faults })
-            .bounds(format!("{bounds}, {deviations} {noun}{plural}, instant log fsync"))
+            .bounds(format!("{bounds}, {bound}"))
             .nodes(nodes, |action| match action {
                 Action::Happen(_, node, _) => (*node, None),
                 Action::Lose(letter) | Action::Delay(letter) => (letter.from, None),
