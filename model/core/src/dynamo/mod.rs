@@ -34,6 +34,7 @@
 //! * `KV-7` the Merkle leaves equal those computed from the replicas.
 //! * `KV-8` hints stay within their bound.
 //! * `KV-9` a running owner gets its hints in the end, even if another owner never answers.
+//! * `KV-10` a sloppy request does not wait for the nodes that are suspected.
 
 mod blob;
 mod clock;

@@ -319,6 +319,73 @@ fn transfers() -> Vec<Spec> {
     ]
 }
 
+fn suspicions() -> Vec<Spec> {
+    // No timer fires, so a request that waits for a node that is down waits for ever.
+    let down = Scenario {
+        down: &[0, 2],
+        recovery: Some(Recovery::Handoff),
+        ..Scenario::new(4, setting((2, 2, 2), Siblings, true), &[call(0, Put, 3), call(0, Get, 1)])
+    };
+    let wrong = Scenario {
+        settings: [1, 2].map(|w| setting((2, 1, w), Siblings, true)).to_vec(),
+        suspicion: Some((2, 1)),
+        timers: vec![(2, Handoff)],
+        recovery: Some(Recovery::Handoff),
+        nodes: 3,
+        calls: vec![call(0, Put, 2)],
+        ..Scenario::default()
+    };
+    vec![
+        down.spec("dynamo-suspected", "whether a sloppy quorum avoids the nodes that are down")
+            .goal("KV-10", |scenario, world| world.have_all_succeeded(scenario))
+            .states(10)
+            .build(),
+        wrong
+            .spec(
+                "dynamo-suspected-wrongly",
+                "whether a node that is wrongly suspected gets a write",
+            )
+            .states(178)
+            .build(),
+    ]
+}
+
+fn disks() -> Vec<Spec> {
+    let slow = |scenario| Scenario { pending_reads: 1, ..scenario };
+    let calls = [call(0, Put, 0), call(0, Get, 2)];
+    let requests = slow(Scenario::new(3, setting((2, 1, 2), Siblings, false), &calls));
+    let hints = slow(Scenario {
+        timers: vec![(1, Handoff)],
+        recovery: Some(Recovery::Handoff),
+        ..Scenario::new(2, setting((1, 1, 1), Siblings, true), &[call(0, Put, 1).before(&[1])])
+    });
+    let calls = [call(0, Put, 0).before(&[0]), call(0, Get, 1)];
+    let transfer = slow(Scenario {
+        change: Some(Change::Join),
+        timers: vec![(1, Transfer); 2],
+        ..Scenario::new(2, setting((1, 1, 1), Siblings, false), &calls)
+    });
+    let calls = [call(0, Put, 0).before(&[0, 1]), call(0, Get, 1)];
+    let wiped = Scenario {
+        change: Some(Change::Wipe),
+        timers: vec![(1, Transfer)],
+        ..Scenario::new(2, setting((2, 1, 2), Siblings, false), &calls)
+    };
+    let pending = "whether a pending read is mistaken for a missing record or a finished write";
+    vec![
+        requests.spec("dynamo-pending", pending).states(29).build(),
+        hints.spec("dynamo-pending-hints", pending).states(14).build(),
+        transfer.spec("dynamo-pending-transfer", pending).states(14_380).build(),
+        wiped
+            .spec(
+                "dynamo-wiped",
+                "whether a node that has lost its disk counts before it is refilled",
+            )
+            .states(3_592)
+            .build(),
+    ]
+}
+
 pub(super) fn specs() -> Vec<Spec> {
-    [guarantees(), conflicts(), handoffs(), repairs(), transfers()].concat()
+    [guarantees(), conflicts(), handoffs(), repairs(), transfers(), suspicions(), disks()].concat()
 }

@@ -5,6 +5,7 @@ mod counters;
 mod gossip;
 mod hints;
 mod history;
+mod merkle;
 mod scenario;
 mod world;
 
@@ -12,7 +13,7 @@ use crate::Spec;
 
 pub(crate) fn specs() -> Vec<Spec> {
     let mut specs = catalog::specs();
-    specs.extend([counters::spec(), gossip::spec(), hints::spec()]);
+    specs.extend([counters::spec(), gossip::spec(), hints::spec(), merkle::spec()]);
     specs
 }
 

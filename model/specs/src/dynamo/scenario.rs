@@ -53,6 +53,8 @@ pub(super) enum Change {
     Join,
     /// The last node is declared lost.
     Remove,
+    /// Node 1 has lost its disk, and rejoins with a new store.
+    Wipe,
 }
 
 pub(super) type Setting = (Table, Quorums);
@@ -77,6 +79,12 @@ pub(super) struct Scenario {
     /// With crashes, a write becomes durable in a step of its own.
     pub(super) crashes: u8,
     pub(super) duplicates: u8,
+    /// How many reads of a storage may be pending. The message that was being handled is delivered again.
+    pub(super) pending_reads: u8,
+    /// Nodes that get no message until the faults end. The others suspect them from the start.
+    pub(super) down: &'static [u8],
+    /// The first node may come to suspect the second at any moment, although that is alive.
+    pub(super) suspicion: Option<(u8, u8)>,
     /// How often the grace period of tombstones may pass, ending every message in transit.
     pub(super) waits: u8,
     pub(super) change: Option<Change>,
@@ -124,6 +132,10 @@ impl Scenario {
             (self.timers.len(), "timers"),
             (self.crashes.into(), "crashes"),
             (self.duplicates.into(), "duplicates"),
+            (self.pending_reads.into(), "pending reads"),
+            (self.down.len(), "nodes down"),
+            (self.suspicion.iter().count(), "false suspicions"),
+            ((self.change == Some(Change::Wipe)).into(), "lost disks"),
             (self.change.iter().count(), "ring changes"),
         ];
         let counts =

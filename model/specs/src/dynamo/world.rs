@@ -3,10 +3,12 @@
 //! A lost message is one that is never delivered. As in the server, a node's messages to itself do
 //! not cross the network. Each node's clock is behind that of the node before it.
 
+mod faults;
 pub(super) mod triggers;
 
 use super::history::History;
 use super::scenario::{Change, Kind, Recovery, Scenario};
+use faults::Slow;
 use ringleader_core::dynamo::{
     Action, Answer, Area, Blob, Config, Conflicts, Context, Envelope, Guarantee, Input, Key,
     Layout, MemoryStorage, Message, Object, Output, Peer, Request, Timer,
@@ -19,6 +21,9 @@ use std::hash::BuildHasher;
 use std::sync::Arc;
 
 const GRACE: u64 = 1_000;
+
+/// The reads of one step that may be pending. No step of a scenario makes more.
+const READS_MAX: u8 = 4;
 
 /// The table's id is the epoch in which it is created.
 fn key() -> Key {
@@ -66,18 +71,34 @@ pub(super) struct World {
     crashes: u8,
     duplicates: u8,
     waits: u8,
+    pending_reads: u8,
+    /// Within a step: how many reads precede the one that is pending.
+    reads_left: Option<u8>,
+    has_suspected: bool,
     violated: BTreeSet<&'static str>,
     is_healed: bool,
 }
 
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum Step {
-    Call { via: u8, number: usize },
-    Deliver { packet: Arc<Packet>, again: bool },
-    Fire { node: u8, number: usize },
+    Call {
+        via: u8,
+        number: usize,
+    },
+    Deliver {
+        packet: Arc<Packet>,
+        again: bool,
+    },
+    Fire {
+        node: u8,
+        number: usize,
+    },
     Sync(u8),
     Crash(u8),
     Announce(u8),
+    Suspect(u8),
+    /// A step in which the read with this number is pending.
+    Pending(u8, Box<Self>),
     Advance,
     Wait,
     Heal,
@@ -91,7 +112,9 @@ impl Step {
             | Self::Fire { node, .. }
             | Self::Sync(node)
             | Self::Crash(node)
-            | Self::Announce(node) => (*node, None),
+            | Self::Announce(node)
+            | Self::Suspect(node) => (*node, None),
+            Self::Pending(_, step) => step.place(),
             Self::Advance | Self::Wait | Self::Heal => (0, None),
         }
     }
@@ -109,10 +132,19 @@ fn join<'a>(disks: impl IntoIterator<Item = &'a MemoryStorage>) -> Object {
 }
 
 impl World {
+    pub(super) fn have_all_succeeded(&self, scenario: &Scenario) -> bool {
+        self.history.succeeded.count_ones() as usize == scenario.calls.len()
+    }
+
     fn post(&mut self, scenario: &Scenario, packet: Packet) {
         if packet.from == packet.to {
-            return self.deliver(scenario, &packet);
+            self.deliver(scenario, &packet);
+        } else if self.is_healed || !scenario.down.contains(&packet.to) {
+            self.enqueue(packet);
         }
+    }
+
+    fn enqueue(&mut self, packet: Packet) {
         let hash = |packet: &Packet| FxBuildHasher.hash_one(packet);
         if let Err(at) = self.network.binary_search_by_key(&hash(&packet), |it| hash(it)) {
             self.network.insert(at, Arc::new(packet));
@@ -131,13 +163,17 @@ impl World {
             .then(|| node.storage.clone());
         node.storage.is_dirty = node.synced.is_some();
         let mut outputs = Vec::new();
-        node.peer
-            .step(now, input, &mut node.storage, &mut outputs)
-            .expect("memory is never pending");
+        let mut storage = Slow(&mut node.storage, self.reads_left.into());
+        let is_pending = node.peer.step(now, input, &mut storage, &mut outputs).is_err();
+        self.reads_left = storage.1.get();
         if node.storage.is_dirty && node.synced.is_none() {
             node.synced = before;
         }
         node.storage.is_dirty = false;
+        if let (true, Input::Receive(from, envelope)) = (is_pending, input) {
+            let from = u8::try_from(from.0).unwrap_or(0);
+            self.enqueue(Packet { from, to: at, envelope: envelope.clone() });
+        }
         for output in outputs {
             match output {
                 Output::Answer(number, result) => {
@@ -257,7 +293,9 @@ impl World {
     fn heal(&mut self, scenario: &Scenario, recovery: Recovery) {
         let all: Vec<u8> = (0..scenario.nodes).collect();
         let (table, mut quorums) = scenario.settings[self.setting].clone();
-        self.network.clear();
+        self.is_healed = true;
+        self.network.retain(|packet| packet.from == packet.to);
+        (0..scenario.nodes).for_each(|node| self.suspect(scenario, node, &[]));
         self.finish_requests(scenario, &all);
         (0..TIMEOUT_TICKS).for_each(|_| self.fire_everywhere(scenario, Timer::Refill, &all));
         match recovery {
@@ -288,13 +326,14 @@ impl World {
         if !self.nodes.iter().all(has_converged) {
             self.violated.insert("KV-3");
         }
-        self.is_healed = true;
     }
 
     /// The next layout, if the nodes' durable progress allows one.
     fn advanced(&self) -> Option<Layout> {
         let synced = self.nodes.iter().filter(|node| node.synced.is_none());
-        self.layout.next.as_ref()?;
+        if self.layout.next.is_none() {
+            return self.reconciled();
+        }
         self.layout.advance(&synced.map(|it| (it.peer.config().node, it.peer.progress())).collect())
     }
 
@@ -347,6 +386,9 @@ impl Scenario {
             crashes: 0,
             duplicates: 0,
             waits: 0,
+            pending_reads: 0,
+            reads_left: None,
+            has_suspected: false,
             violated: BTreeSet::new(),
             is_healed: false,
         };
@@ -360,7 +402,14 @@ impl Scenario {
                 );
             }
         }
+        for node in (0..self.nodes).filter(|node| !self.down.contains(node)) {
+            world.suspect(self, node, self.down);
+        }
         let changed = match self.change {
+            Some(Change::Wipe) => {
+                world.wipe(1);
+                None
+            }
             Some(Change::Join) => Some(layout.with_next(self.ring(true))),
             Some(Change::Remove) => {
                 layout.reconcile(&(0..self.nodes - 1).map(Self::member).collect::<Vec<_>>(), &[])
@@ -423,6 +472,13 @@ impl Model for Scenario {
                 (node.peer.layout().epoch < world.layout.epoch).then_some(Step::Announce(at)),
             );
         }
+        if world.pending_reads < self.pending_reads {
+            for step in steps.clone() {
+                steps
+                    .extend((0..READS_MAX).map(|read| Step::Pending(read, Box::new(step.clone()))));
+            }
+        }
+        steps.extend(self.suspicion.filter(|_| !world.has_suspected).map(|it| Step::Suspect(it.0)));
         steps.extend(world.advanced().map(|_| Step::Advance));
         steps.extend((world.waits < self.waits && begun == ended).then_some(Step::Wait));
         let is_done =
@@ -448,6 +504,14 @@ impl Model for Scenario {
             Step::Crash(node) => world.crash(self, node),
             Step::Announce(node) => {
                 world.step(self, node, &Input::Layout(Arc::clone(&world.layout)));
+            }
+            Step::Suspect(node) => {
+                world.has_suspected = true;
+                world.suspect(self, node, &[self.suspicion?.1]);
+            }
+            Step::Pending(read, step) => {
+                (world.pending_reads, world.reads_left) = (world.pending_reads + 1, Some(read));
+                return self.next_state(&world, *step).filter(|it| it.reads_left.is_none());
             }
             Step::Advance => world.layout = Arc::new(world.advanced()?),
             Step::Wait => {
@@ -486,7 +550,7 @@ impl Model for Scenario {
                 world.nodes.iter().all(|it| it.peer.hint_bytes() <= it.peer.config().hint_bytes_max)
             }),
             Property::<Self>::sometimes("every request succeeds", |it, world| {
-                world.history.succeeded.count_ones() as usize == it.calls.len()
+                world.have_all_succeeded(it)
             }),
         ];
         if self.recovery.is_some() {
@@ -495,7 +559,12 @@ impl Model for Scenario {
         }
         if self.change.is_some() {
             properties.push(Property::<Self>::sometimes("the ring changes", |_, world| {
-                world.layout.next.is_none()
+                world.layout.next.is_none() && world.layout.epoch > 1
+            }));
+        }
+        if self.pending_reads > 0 {
+            properties.push(Property::<Self>::sometimes("a read is pending", |_, world| {
+                world.pending_reads > 0
             }));
         }
         if self.waits > 0 {
@@ -531,7 +600,11 @@ impl Model for Scenario {
             Step::Sync(node) => format!("node {node} syncs its disk"),
             Step::Crash(node) => format!("node {node} crashes and restarts"),
             Step::Announce(node) => format!("node {node} learns the layout"),
-            Step::Advance => "the control plane ends the transfer".to_owned(),
+            Step::Suspect(node) => format!("node {node} suspects another"),
+            Step::Pending(read, step) => {
+                format!("{}, with read {read} pending", self.format_action(step))
+            }
+            Step::Advance => "the control plane makes the next layout".to_owned(),
             Step::Wait => "the grace period passes".to_owned(),
             Step::Heal => "the faults end".to_owned(),
         }
