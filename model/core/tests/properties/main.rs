@@ -1,0 +1,9 @@
+//! Property tests of the core's machines, with more parts, nodes and steps than a model can explore.
+
+#![allow(clippy::unwrap_used, reason = "a test that cannot go on panics")]
+
+mod control;
+mod dynamo;
+mod host;
+mod resend;
+mod transaction;
