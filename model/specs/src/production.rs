@@ -435,6 +435,8 @@ pub(crate) fn specs() -> Vec<Spec> {
         "3 replicas, {TERMS_MAX} terms, lease renewals per term: {ROUNDS_MAX}, 2 pipelined writes, then 1 checkpoint, \
          then 1 read"
     );
-    let builder = Bounded::spec_with_slow_disks(title, (3, &bounds), Production, Bound::Faults(1));
+    let builder = Bounded::spec_with_slow_disks(title, (3, &bounds), Production, Bound::Faults(1))
+        .trigger("READ-1", |_, state| state.nodes.shown == Some(Mark::LeaseRead))
+        .trigger("LEASE-1", |_, state| state.nodes.groups().any(|it| it.holds_lease(Tick(0))));
     vec![builder.subject("replication").states(64_125).build()]
 }
