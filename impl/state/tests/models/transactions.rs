@@ -437,14 +437,14 @@ impl Scenario {
             [true, false]
                 .map(|is_strong| self.cluster.number(Read::Item(self.get(item, is_strong))))
         });
+        let takes_locks = clients.iter().any(|it| matches!(it, Client::TwoPhase(_)));
         let (cluster, clients) = (Mutex::new(self.cluster), clients.to_vec());
         let model = Transactions { cluster, clients, probes, doomed: self.doomed, wanted };
-        Spec::new(name, "whether transactions are atomic and isolated", model)
-            .goal("TXN-3", Transactions::is_clean)
-            .reliable(Action::is_background)
-            .states(states)
-            .build()
-            .assert();
+        let mut spec = Spec::new(name, "whether transactions are atomic and isolated", model);
+        if takes_locks {
+            spec = spec.goal("TXN-3", Transactions::is_clean).reliable(Action::is_background);
+        }
+        spec.states(states).build().assert();
     }
 }
 
