@@ -4,8 +4,10 @@ use crate::action::LogRecord;
 use ringleader_core::group::Write;
 use ringleader_core::ids::{IoNumber, LogIndex};
 use ringleader_wire::Command;
-use ringleader_wire::limits::ENTRIES_LENGTH_MAX;
 use ringleader_wire::record::{self, length_of};
+
+/// Appends are merged up to this length. A longer record would save little, and might not fit in a small segment.
+const MERGED_LENGTH_MAX: usize = 128 << 10;
 
 /// What an encoded record does to the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -51,7 +53,7 @@ impl LogBatch {
                 Some((open_io, Write::Append { after: open_after, entries: open }, length)),
                 Write::Append { after, mut entries },
             ) if open_after.0 + open.len() as u64 == after.0
-                && *length + added <= ENTRIES_LENGTH_MAX =>
+                && *length + added <= MERGED_LENGTH_MAX =>
             {
                 open.append(&mut entries);
                 *length += added;
