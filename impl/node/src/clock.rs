@@ -5,8 +5,8 @@
 //! [`std::time::Instant`] stands still meanwhile. Its *rate* is what leases rest on: a daemon that
 //! corrects the time bends it, by a bounded fraction (see [`ringleader_core::group::Drift`]).
 
+use crate::system::since_boot;
 use ringleader_core::ids::Tick;
-use rustix::time::{ClockId, clock_gettime};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -93,11 +93,6 @@ impl Clock {
         let elapsed = shown.saturating_sub(self.origin).as_micros();
         Tick(u64::try_from(elapsed).expect("a node does not run for 500,000 years"))
     }
-}
-
-fn since_boot() -> Duration {
-    let time = clock_gettime(ClockId::Boottime);
-    Duration::try_from(time).expect("no machine has booted in the future")
 }
 
 #[cfg(test)]

@@ -34,7 +34,7 @@ pub fn start<S: ReplicatedState + 'static>(
     states: Vec<S>,
     listener: TcpListener,
 ) -> Result<Started<S>, NodeError> {
-    start_node((options, None, None), (wal, recovered), States::Fixed(states), listener)
+    start_node((options, None, None), (wal, recovered), States::Fixed(states), listener.into())
         .map(started)
 }
 

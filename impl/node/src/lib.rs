@@ -26,6 +26,7 @@
 //! | Module | Contents |
 //! |---|---|
 //! | [`limits`], `clock`, `error`, `outcome`, `input`, `tasks` | bounds and shared types |
+//! | `system` | clocks, random numbers, sockets, files and threads, which a simulator replaces |
 //! | `local` | the host, as the driver shares it with readers |
 //! | `peer` | addresses, the handshake, links and the listener |
 //! | `wal` | the log thread, trimming and [`Journal`]s |
@@ -59,6 +60,8 @@ pub mod repair;
 mod services;
 mod space;
 mod start;
+#[doc(hidden)]
+pub mod system;
 mod tasks;
 mod wal;
 
@@ -70,7 +73,7 @@ pub use error::NodeError;
 pub use node::{Node, ReplicaReport};
 pub use outcome::{CallError, ChangeOutcome, Outcome, RefusedBecause};
 pub use peer::{Cluster, PeerTls};
-pub use services::LocalBoxFuture;
 pub use space::DiskReport;
 pub use start::{NodeOptions, Options, Running};
+pub use tasks::LocalBoxFuture;
 pub use wal::{Journal, JournalError};

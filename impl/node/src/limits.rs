@@ -77,6 +77,10 @@ pub const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
 /// the kernel tries more and more seldom: after a minute without a network, once in a minute.
 pub const UNACKNOWLEDGED_MAX: Duration = Duration::from_secs(1);
 
+/// A connection is closed if bytes arrive for so long without ending a frame: the longest frame at 4 Mbit/s. A
+/// frame's checksum is read last, so a damaged length would otherwise swallow all messages for hours.
+pub(crate) const FRAME_TIMEOUT: Duration = Duration::from_secs(15);
+
 /// Wait before the second attempt to connect; doubles with each further one.
 pub const RECONNECT_DELAY_MIN: Duration = Duration::from_millis(25);
 

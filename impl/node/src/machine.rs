@@ -117,7 +117,7 @@ impl<M: Runnable> Process<M> {
         let (tasks, addresses) = (Tasks::default(), Addresses::configured(peers));
         let peers = Peers { id: id.into(), incarnation, addresses, tls, cluster: None };
         let network = Network::start(peers, loopback.clone(), tasks.spawner());
-        tasks.spawner().spawn(Inbound::new(Rc::clone(&network), None).run(listener));
+        tasks.spawner().spawn(Inbound::new(Rc::clone(&network), None).run(listener.into()));
         let mut process = Self {
             id,
             incarnation,

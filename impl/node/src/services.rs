@@ -5,19 +5,15 @@ use crate::input::{Arrived, Input};
 use crate::limits::{CALL_BYTES_MAX, CALL_TIMEOUT, CALLS_MAX};
 use crate::outcome::CallError;
 use crate::peer::Network;
-use crate::tasks::Spawner;
+use crate::tasks::{LocalBoxFuture, Spawner};
 use bytes::Bytes;
 use ringleader_core::host::NodeId;
 use ringleader_wire::peer::{Payload, PeerFrame, Ticket};
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
-use std::pin::Pin;
 use std::rc::Rc;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
-
-/// A future that stays on the node's thread.
-pub type LocalBoxFuture<T> = Pin<Box<dyn Future<Output = T>>>;
 
 type Server = Rc<dyn Fn(NodeId, Bytes) -> LocalBoxFuture<Bytes>>;
 type Caller = oneshot::Sender<Option<Payload>>;

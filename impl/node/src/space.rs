@@ -7,6 +7,7 @@ use crate::limits::{
     EXHAUSTED_MAX, FULL_ANNOUNCED_FOR, FULL_INTERVAL, SPACE_INTERVAL, SPACE_SERVICE,
 };
 use crate::node::Node;
+use crate::system::{Work, blocking};
 use bytes::Bytes;
 use ringleader_core::host::NodeId;
 use ringleader_replica::ReplicatedState;
@@ -17,7 +18,7 @@ use ringleader_wire::peer::Ticket;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::time::Duration;
-use tokio::task::{spawn_blocking, spawn_local};
+use tokio::task::spawn_local;
 use tokio::time::{Instant, sleep};
 
 /// The space of the disk that is closest to its reserve.
@@ -146,8 +147,8 @@ impl<S: ReplicatedState + 'static> Node<S> {
             while !node.0.inputs.is_closed() {
                 sleep(pause).await;
                 let volumes = volumes.clone();
-                let measured = spawn_blocking(move || measure(&volumes)).await;
-                pause = node.take_measurement(measured.ok().flatten());
+                let measured = blocking(Work::Compute, move || measure(&volumes)).await;
+                pause = node.take_measurement(measured);
             }
         });
     }

@@ -10,6 +10,7 @@ use crate::node::{Node, Parts};
 use crate::peer::{Addresses, Cluster, FIRST_CLIENT, Inbound, Network, PeerTls, Peers};
 use crate::repair;
 use crate::services::Services;
+use crate::system::{self, Listener};
 use crate::tasks::Tasks;
 use crate::wal::{Journals, LogWriter, trim_log};
 use ringleader_core::group::Config;
@@ -21,7 +22,6 @@ use ringleader_storage::store::Store;
 use ringleader_storage::wal::{Recovered, Wal};
 use ringleader_wire::frame::Incarnation;
 use std::collections::BTreeMap;
-use std::hash::{BuildHasher, RandomState};
 use std::path::PathBuf;
 use std::rc::Rc;
 use tokio::net::TcpListener;
@@ -95,11 +95,22 @@ impl<S: ReplicatedState + 'static> Node<S> {
     /// # Panics
     /// Outside of a `LocalSet` of a tokio runtime with I/O and time.
     pub fn start(
-        NodeOptions { options, cluster, joined }: NodeOptions,
+        options: NodeOptions,
         wal: Wal,
         recovered: &Recovered,
         states: States<S>,
         listener: TcpListener,
+    ) -> Result<(Self, Running), NodeError> {
+        Self::start_on(options, (wal, recovered), states, listener.into())
+    }
+
+    /// [`Node::start`] on a port that may be simulated.
+    #[doc(hidden)]
+    pub fn start_on(
+        NodeOptions { options, cluster, joined }: NodeOptions,
+        (wal, recovered): (Wal, &Recovered),
+        states: States<S>,
+        listener: Listener,
     ) -> Result<(Self, Running), NodeError> {
         start_node((options, Some(cluster), joined), (wal, recovered), states, listener)
     }
@@ -112,7 +123,9 @@ impl<S: ReplicatedState + 'static> Node<S> {
     /// Outside of a `LocalSet` of a tokio runtime with I/O and time.
     #[must_use]
     pub fn client(seeds: Vec<String>, cluster: Cluster, tls: Option<PeerTls>) -> Self {
-        let random = RandomState::new().hash_one(0);
+        let mut random = [0; 8];
+        system::fill_random(&mut random).expect("the system has random numbers");
+        let random = u64::from_le_bytes(random);
         let (id, incarnation) = (NodeId(FIRST_CLIENT.0 | random), Incarnation(random));
         let (addresses, cluster) = (Addresses::default(), Some(cluster));
         let (tasks, (inputs, receiver)) = (Tasks::default(), mpsc::channel(INPUTS_MAX));
@@ -130,7 +143,7 @@ pub(crate) fn start_node<S: ReplicatedState + 'static>(
     (options, cluster, joined): (Options, Option<Cluster>, Option<(NodeId, String)>),
     (wal, recovered): (Wal, &Recovered),
     states: States<S>,
-    listener: TcpListener,
+    listener: Listener,
 ) -> Result<(Node<S>, Running), NodeError> {
     let Options { group: config, peers, tls, tuning, incarnation: seed, skew, evidence } = options;
     let (id, addresses) = match joined {
@@ -221,12 +234,12 @@ fn run<S: ReplicatedState + 'static>(
 
 /// Tells the driver the cluster's feature level whenever that may have risen.
 async fn follow_level(cluster: Cluster, inputs: mpsc::Sender<Input>) {
-    let mut changes = cluster.changes();
     loop {
-        let level = changes.borrow_and_update().level;
-        if inputs.send(Input::Level(level)).await.is_err() || changes.changed().await.is_err() {
+        let known = cluster.identity();
+        if inputs.send(Input::Level(known.level)).await.is_err() {
             return;
         }
+        cluster.changed_from(known).await;
     }
 }
 

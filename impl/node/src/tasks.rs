@@ -4,6 +4,9 @@ use std::cell::RefCell;
 use std::rc::{Rc, Weak};
 use tokio::task::{AbortHandle, JoinSet};
 
+/// A future that stays on the node's thread.
+pub type LocalBoxFuture<T> = std::pin::Pin<Box<dyn Future<Output = T>>>;
+
 /// Owns the tasks. Dropping it aborts them.
 #[derive(Debug, Default)]
 pub(crate) struct Tasks(Rc<RefCell<JoinSet<()>>>);

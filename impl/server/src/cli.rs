@@ -13,6 +13,7 @@ mod repair;
 mod ring;
 mod router;
 mod serve;
+pub mod simulated;
 mod status;
 
 use crate::exit::Failure;

@@ -38,14 +38,24 @@ const INTERVAL: Duration = Duration::from_secs(5);
 const DISPUTED: &str = "the clocks of the running nodes disagree and no majority settles it, so writes \
                         are refused: correct the wrong clock, or start another node";
 
+/// What a node has found out about the time.
+#[derive(Default)]
+struct Findings {
+    /// The reference, as milliseconds to add to [`since_boot_ms`].
+    reference: Cell<Option<i64>>,
+    is_unchecked: Cell<bool>,
+    is_disputed: Cell<bool>,
+    /// The peers that lacked the service when they were last asked.
+    earlier_peers: RefCell<BTreeSet<NodeId>>,
+}
+
 thread_local! {
     // A node runs on one thread.
-    /// The reference, as milliseconds to add to [`since_boot_ms`].
-    static REFERENCE: Cell<Option<i64>> = const { Cell::new(None) };
-    static IS_CHECKED: Cell<bool> = const { Cell::new(true) };
-    static IS_DISPUTED: Cell<bool> = const { Cell::new(false) };
-    /// The peers that lacked the service when they were last asked.
-    static EARLIER_PEERS: RefCell<BTreeSet<NodeId>> = const { RefCell::new(BTreeSet::new()) };
+    static FINDINGS: Findings = Findings::default();
+}
+
+fn findings<T>(work: impl FnOnce(&Findings) -> T) -> T {
+    system::with_variable(&FINDINGS, work)
 }
 
 /// What a node says about the time, in milliseconds since 1970.
@@ -65,22 +75,25 @@ pub(crate) fn unix_ms() -> u64 {
 
 /// False from the start of a node until it has compared its clock, or has found that it has no peer to ask.
 pub(crate) fn is_checked() -> bool {
-    IS_CHECKED.get()
+    !findings(|it| it.is_unchecked.get())
 }
 
 /// Why the clock is not checked although peers have answered, if that is so.
 pub(crate) fn dispute() -> Option<&'static str> {
-    IS_DISPUTED.get().then_some(DISPUTED)
+    findings(|it| it.is_disputed.get()).then_some(DISPUTED)
 }
 
 /// Whether a peer runs a release from before clocks were compared. No feature level separates the two.
 pub(crate) fn has_peer_of_earlier_release() -> bool {
-    EARLIER_PEERS.with_borrow(|peers| !peers.is_empty())
+    findings(|it| !it.earlier_peers.borrow().is_empty())
 }
 
 /// Records whether a peer runs such a release.
 pub(crate) fn note_release(peer: NodeId, is_earlier: bool) {
-    EARLIER_PEERS.with_borrow_mut(|it| if is_earlier { it.insert(peer) } else { it.remove(&peer) });
+    findings(|it| {
+        let mut peers = it.earlier_peers.borrow_mut();
+        if is_earlier { peers.insert(peer) } else { peers.remove(&peer) }
+    });
 }
 
 /// How far the node's own clock is ahead of the reference, in the text format of Prometheus.
@@ -92,7 +105,7 @@ pub(crate) fn metrics() -> String {
 
 /// Answers the comparisons of peers, and makes those of this node until it stops.
 pub(crate) fn start(node: &Node<NodeState>) {
-    IS_CHECKED.set(false);
+    findings(|it| it.is_unchecked.set(true));
     node.serve(PeerService::Clock.into(), |_, _| {
         let reading = Reading { own: own_ms(), checked: is_checked().then(unix_ms) };
         let answer = serde_json::to_vec(&reading).expect("numbers are JSON");
@@ -111,7 +124,8 @@ fn own_ms() -> u64 {
 }
 
 fn reference_ms() -> Option<u64> {
-    REFERENCE.get().map(|offset| offset.saturating_add(since_boot_ms()).try_into().unwrap_or(0))
+    findings(|it| it.reference.get())
+        .map(|offset| offset.saturating_add(since_boot_ms()).try_into().unwrap_or(0))
 }
 
 fn offset_ms() -> i64 {
@@ -132,7 +146,8 @@ async fn watch(node: Node<NodeState>) {
                 report(was_off);
             }
         }
-        sleep(if is_checked() || IS_DISPUTED.get() { OFF_INTERVAL } else { FIRST_INTERVAL }).await;
+        sleep(if is_checked() || dispute().is_some() { OFF_INTERVAL } else { FIRST_INTERVAL })
+            .await;
     }
 }
 
@@ -149,15 +164,15 @@ fn report(is_off: bool) {
 async fn compare(node: &Node<NodeState>, turn: usize) {
     let mut peers = node.peers();
     let is_alone = peers.is_empty();
-    EARLIER_PEERS.with_borrow_mut(|earlier| earlier.retain(|peer| peers.contains(peer)));
+    findings(|it| it.earlier_peers.borrow_mut().retain(|peer| peers.contains(peer)));
     peers.retain(|&peer| node.is_reachable(peer));
     if peers.is_empty() {
         let status = node.report(GroupId(0)).map(|it| it.status);
         let is_only_voter = status.is_some_and(|it| it.voters.size() == 1)
             && node.leader(GroupId(0)) == Some(node.id());
         if is_alone && !node.is_client() || is_only_voter {
-            REFERENCE.set(None);
-            IS_CHECKED.set(true);
+            findings(|it| it.reference.set(None));
+            findings(|it| it.is_unchecked.set(false));
         }
         return;
     }
@@ -166,7 +181,7 @@ async fn compare(node: &Node<NodeState>, turn: usize) {
         asking.spawn_local(ask(node.clone(), peer));
     }
     // Each vote is an offset to the monotonic clock, so it does not matter when it was cast.
-    let (mut votes, mut tie_breaker) = (Vec::new(), REFERENCE.get());
+    let (mut votes, mut tie_breaker) = (Vec::new(), findings(|it| it.reference.get()));
     while let Some(answer) = asking.join_next().await {
         match answer.ok().flatten() {
             // A stand-alone router takes the time that the nodes use.
@@ -175,7 +190,7 @@ async fn compare(node: &Node<NodeState>, turn: usize) {
                 votes.push(own);
                 tie_breaker = tie_breaker.or(checked);
             }
-            Some(Answer::EarlierRelease) => IS_CHECKED.set(true),
+            Some(Answer::EarlierRelease) => findings(|it| it.is_unchecked.set(false)),
             None => continue,
         }
         // A peer that hangs must not delay the first write.
@@ -190,12 +205,12 @@ fn adopt(node: &Node<NodeState>, mut votes: Vec<i64>, tie_breaker: Option<i64>) 
     if !votes.is_empty() {
         votes.extend((!node.is_client()).then(|| offset_of(own_ms(), since_boot_ms())));
         let reference = median(votes, tie_breaker);
-        if IS_DISPUTED.replace(reference.is_none()) != reference.is_none() && reference.is_none() {
+        if !findings(|it| it.is_disputed.replace(reference.is_none())) && reference.is_none() {
             tracing::warn!("{DISPUTED}");
         }
         if reference.is_some() {
-            REFERENCE.set(reference);
-            IS_CHECKED.set(true);
+            findings(|it| it.reference.set(reference));
+            findings(|it| it.is_unchecked.set(false));
         }
     }
 }
@@ -259,7 +274,7 @@ mod tests {
     #[test]
     fn a_clock_is_used_only_near_the_reference() {
         for (behind, is_used) in [(1_000, true), (YEAR, false), (-YEAR, false)] {
-            REFERENCE.set(Some(offset_of(own_ms(), since_boot_ms()) - behind));
+            findings(|it| it.reference.set(Some(offset_of(own_ms(), since_boot_ms()) - behind)));
             let own = own_ms();
             assert_eq!((own..own + 600_000).contains(&unix_ms()), is_used, "{behind}");
         }

@@ -16,6 +16,7 @@ use crate::exit::Failure;
 use crate::limits::{
     CACHE_BYTES, GROUPS_MAX, MEMORY_BYTES_MIN, PEER_SECRET_LENGTH_MIN, REPLICAS_MAX,
 };
+use crate::system::{Limit, files, limit};
 use address::Address;
 use figment::Figment;
 use figment::providers::{Format, Toml};
@@ -316,7 +317,7 @@ impl Config {
         };
         // Read here, because figment takes a file that is missing for an empty one.
         let text =
-            path.map(std::fs::read_to_string).transpose().map_err(|error| unusable(&error))?;
+            path.map(|it| files().read_text(it)).transpose().map_err(|error| unusable(&error))?;
         let text = text.unwrap_or_default();
         // A flag that was not given is no line of it; a path that is no UTF-8 cannot be one.
         let flags = toml::to_string(flags).map_err(|error| unusable(&error))?;
@@ -336,7 +337,7 @@ impl Config {
         let unusable = |error: String| {
             Failure::Configuration(format!("credentials {}: {error}", path.display()))
         };
-        let text = std::fs::read_to_string(path).map_err(|error| unusable(error.to_string()))?;
+        let text = files().read_text(path).map_err(|error| unusable(error.to_string()))?;
         let credentials = Credentials::parse(&text).map_err(unusable)?;
         Ok(Some(Verifier::new(credentials, self.region.clone())))
     }
@@ -347,7 +348,7 @@ impl Config {
         let unusable = |error: String| {
             Failure::Configuration(format!("peer_secret_file {}: {error}", path.display()))
         };
-        let bytes = std::fs::read(path).map_err(|error| unusable(error.to_string()))?;
+        let bytes = files().read(path).map_err(|error| unusable(error.to_string()))?;
         let secret = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&bytes).trim_ascii();
         if secret.len() < PEER_SECRET_LENGTH_MIN {
             return Err(unusable(format!("a secret has at least {PEER_SECRET_LENGTH_MIN} bytes")));
@@ -486,10 +487,12 @@ impl Config {
     /// When the replica makes checkpoints.
     pub(crate) fn tuning(&self) -> Tuning {
         let usual = Tuning::default();
+        let checkpoint_bytes = limit(Limit::Checkpoint, self.checkpoint_bytes);
         Tuning {
-            checkpoint_bytes: self.checkpoint_bytes,
+            checkpoint_bytes,
+            held_back_bytes: limit(Limit::HeldBack, usual.held_back_bytes),
             // Several in the records that come between two checkpoints.
-            base_interval_bytes: usual.base_interval_bytes.min(self.checkpoint_bytes / 8),
+            base_interval_bytes: usual.base_interval_bytes.min(checkpoint_bytes / 8),
             ..usual
         }
     }
@@ -497,12 +500,15 @@ impl Config {
     /// The replica's part of it.
     pub(crate) fn group(&self) -> group::Config {
         let voters = self.first_members().into_iter().map(ReplicaId).collect();
+        let usual = group::Config::new(ReplicaId(self.id), voters);
+        let entries_max = usize::try_from(usual.append_entries_max).unwrap_or(usize::MAX);
         group::Config {
+            append_entries_max: limit(Limit::AppendEntries, entries_max) as u64,
             election_timeout: Tick(self.election_timeout_ms * 1000),
             heartbeat_interval: Tick(self.heartbeat_interval_ms * 1000),
             timing: self.timing(),
             log_replicas: self.log_replicas.iter().copied().map(ReplicaId).collect(),
-            ..group::Config::new(ReplicaId(self.id), voters)
+            ..usual
         }
     }
 

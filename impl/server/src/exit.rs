@@ -4,7 +4,8 @@ use std::process::ExitCode;
 
 /// Why the program ends without having done what it was asked to do. Each kind has its exit code.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum Failure {
+#[non_exhaustive]
+pub enum Failure {
     /// Arguments or configuration, or what they point at, cannot be used: 2.
     #[error("{0}")]
     Configuration(String),

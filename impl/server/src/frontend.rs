@@ -8,6 +8,7 @@ mod http;
 mod native;
 mod pacer;
 mod response;
+mod shutdown;
 mod state;
 
 use crate::admission::Admission;
@@ -20,22 +21,22 @@ use crate::limits::{CROWDED_IDLE_MIN, DRAIN_MAX, HANDSHAKE_TIMEOUT, NATIVE_LONG_
 use crate::metrics::{Metrics, SUM_UP_INTERVAL};
 use crate::service::Service;
 use crate::system::task::spawn;
-use crate::system::{TcpListener, TcpStream};
+use crate::system::{self, Listener};
 use answers::AnswerMemory;
 use connections::{Activity, Connections};
 use http::body::BodyMemory;
 use http::origin::Origins;
-use hyper_util::server::graceful::{GracefulShutdown, Watcher};
 use metrics_exporter_prometheus::PrometheusHandle;
 use pacer::Pacer;
 use ringleader_api::native::TLS_PROTOCOL;
+use shutdown::{Shutdown, Stopping};
 use state::{Ends, Server};
 use std::convert::Infallible;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{sleep, timeout};
 use tokio_rustls::TlsAcceptor;
 
@@ -74,7 +75,7 @@ impl Settings {
 
 /// Serves clients until `stop`; then finishes the requests that it has, for at most [`DRAIN_MAX`].
 pub(crate) async fn run(
-    listener: TcpListener,
+    listener: Listener,
     Settings { tls, verifier, origins, connections }: Settings,
     Backend { service, admission, kv }: Backend,
     stop: impl Future<Output = ()>,
@@ -98,9 +99,10 @@ pub(crate) async fn run(
     spawn(async move { paced.pacer.run().await });
     let (open, shutdown) = (Rc::new(Connections::default()), Shutdown::default());
     tokio::select! {
-        never = accept(&listener, (tls, connections), &server, (&open, &shutdown)) => match never {},
-        () = open.sweep() => {}
+        biased;
         () = stop => {}
+        () = open.sweep() => {}
+        never = accept(&listener, (tls, connections), &server, (&open, &shutdown)) => match never {},
     }
     drop(listener);
     if timeout(DRAIN_MAX, shutdown.finish()).await.is_err() {
@@ -108,24 +110,8 @@ pub(crate) async fn run(
     }
 }
 
-/// Tells the connections of both protocols to stop.
-#[derive(Default)]
-struct Shutdown {
-    http: GracefulShutdown,
-    /// Says whether the node is stopping; closed when the last connection is.
-    native: watch::Sender<bool>,
-}
-
-impl Shutdown {
-    /// Lets all finish what they have begun.
-    async fn finish(self) {
-        self.native.send_replace(true);
-        tokio::join!(self.http.shutdown(), self.native.closed());
-    }
-}
-
 async fn accept(
-    listener: &TcpListener,
+    listener: &Listener,
     (tls, connections): (Option<TlsAcceptor>, usize),
     server: &Rc<Server>,
     (open, shutdown): (&Rc<Connections>, &Shutdown),
@@ -142,18 +128,11 @@ async fn accept(
             }
         };
         let slot = free_slot(&slots, open).await;
-        // Without it, an answer waits for the client's delayed acknowledgement of the one before.
-        let Ok(node) = stream.set_nodelay(true).and_then(|()| stream.local_addr()) else {
-            continue;
-        };
+        let Ok(node) = stream.local_addr() else { continue };
         open.open(|activity| {
             let (server, tls) = (Rc::clone(server), tls.clone());
-            let accepted = Accepted {
-                ends: Ends { client, node },
-                activity,
-                watcher: shutdown.http.watcher(),
-                stopping: shutdown.native.subscribe(),
-            };
+            let accepted =
+                Accepted { ends: Ends { client, node }, activity, stopping: shutdown.connection() };
             let task = async move {
                 let _slot = slot;
                 server.pacer.pace(Box::pin(accepted.serve(&server, stream, tls))).await;
@@ -179,18 +158,20 @@ async fn free_slot(slots: &Arc<Semaphore>, open: &Connections) -> OwnedSemaphore
 struct Accepted {
     ends: Ends,
     activity: Activity,
-    /// For HTTP.
-    watcher: Watcher,
-    /// For the native protocol.
-    stopping: watch::Receiver<bool>,
+    stopping: Stopping,
 }
 
 impl Accepted {
     /// Finds out the protocol, and answers requests until the connection ends.
-    async fn serve(self, server: &Rc<Server>, stream: TcpStream, tls: Option<TlsAcceptor>) {
+    async fn serve(
+        self,
+        server: &Rc<Server>,
+        mut stream: system::Stream,
+        tls: Option<TlsAcceptor>,
+    ) {
         let client = self.ends.client;
         let (is_native, stream): (_, Box<dyn Stream>) = match tls {
-            None => (matches!(native::is_spoken(&stream).await, Ok(true)), Box::new(stream)),
+            None => (matches!(native::is_spoken(&mut stream).await, Ok(true)), Box::new(stream)),
             Some(tls) => match timeout(HANDSHAKE_TIMEOUT, tls.accept(stream)).await {
                 Ok(Ok(stream)) => {
                     (stream.get_ref().1.alpn_protocol() == Some(TLS_PROTOCOL), Box::new(stream))
@@ -203,14 +184,12 @@ impl Accepted {
                 }
             },
         };
-        let Self { ends, activity, watcher, stopping } = self;
+        let Self { ends, activity, stopping } = self;
         if is_native {
-            drop(watcher);
             let reason = native::serve(server, stream, (ends, activity), stopping).await;
             tracing::debug!(client = %ends.client, %reason, "closed a native connection");
         } else {
-            drop(stopping);
-            http::serve(server, stream, (ends, activity), watcher).await;
+            http::serve(server, stream, (ends, activity), stopping).await;
         }
     }
 }

@@ -13,7 +13,7 @@
 //! | `control`, `store` | run the control plane; open the data directory |
 //! | `clock`, `config`, `metrics` | provide the checked time of day, the settings and the counters |
 //! | `auth`, `faults`, `workers` | verify signatures, inject faults, and bound the work on other threads |
-//! | `system` | reaches the operating system: clocks, randomness, sockets, tasks and process limits |
+//! | `system` | reaches the operating system: clocks, randomness, sockets, files, tasks and process limits |
 //! | `exit`, `limits`, `peer_service` | name exit codes, bounds and the services between nodes |
 
 #![forbid(unsafe_code)]
@@ -37,6 +37,9 @@ mod service;
 mod store;
 mod system;
 mod workers;
+
+#[doc(hidden)]
+pub use cli::simulated;
 
 use std::process::ExitCode;
 

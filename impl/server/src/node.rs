@@ -16,9 +16,8 @@ use crate::limits::SNAPSHOT_PART_BYTES;
 use crate::router::Router;
 use crate::service::{Service, maintenance};
 use crate::store::{REPAIR_ADVICE, Store};
-use crate::system::Random;
-use crate::system::TcpListener;
 use crate::system::task::spawn;
+use crate::system::{Limit, Listener, Random, limit};
 use ringleader_api::Place;
 use ringleader_core::host::{GroupId, NodeId};
 use ringleader_node::{Cluster, Hosted, Node, NodeError, NodeOptions, Options, Running};
@@ -37,7 +36,7 @@ pub(crate) fn start(
     tuning: Tuning,
     joined: Option<(NodeId, String)>,
     store: Store,
-    peers: TcpListener,
+    peers: Listener,
     faults: Option<Arc<Injected>>,
 ) -> Result<(Backend, Running), Failure> {
     let options = Options {
@@ -58,7 +57,7 @@ pub(crate) fn start(
     let schedule = WorkSchedule::default();
     let states =
         States::Stored { store: shared_store, home_groups: config.groups, open: opener(&schedule) };
-    let (node, running) = Node::start(options, wal, &recovered, states, peers)
+    let (node, running) = Node::start_on(options, (wal, &recovered), states, peers)
         .map_err(|error| failure(config, &error))?;
     node.watch_disks(space.reserves);
     spawn(identity::store_changes(cluster, identity, config.data_dir.clone()));
@@ -113,7 +112,8 @@ fn homes(config: &Config, node: &Node<NodeState>) -> Vec<Hosted<NodeState>> {
 fn opener(schedule: &WorkSchedule) -> Opener<NodeState> {
     let schedule = schedule.clone();
     Box::new(move |group, view| {
-        Ok(NodeState::open(view, SNAPSHOT_PART_BYTES)?.with_schedule(group, schedule.clone()))
+        let part_bytes = limit(Limit::SnapshotPart, SNAPSHOT_PART_BYTES);
+        Ok(NodeState::open(view, part_bytes)?.with_schedule(group, schedule.clone()))
     })
 }
 

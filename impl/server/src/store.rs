@@ -29,15 +29,15 @@ pub(crate) use repair::Renewal;
 use crate::config::{Config, Engine};
 use crate::exit::Failure;
 use crate::faults::Injected;
+use crate::system::{Limit, files, limit};
 use marker::Marker;
-use ringleader_storage::disk::{DirectoryDisk, Disk, FaultyDisk};
+use ringleader_storage::disk::{Disk, FaultyDisk};
 use ringleader_storage::store::{self as shared, FORMAT_VERSION};
 use ringleader_storage::wal::{self, OpenError, Recovered, Wal};
 use ringleader_wire::cluster::{FeatureLevel, Identity};
 use space::Space;
 use std::fmt::Display;
-use std::fs;
-use std::io::{self, Write as _};
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -107,12 +107,14 @@ impl Store {
 }
 
 fn wal_options(owner: u8) -> wal::Options {
-    wal::Options::new(u64::from(owner))
+    let usual = wal::Options::new(u64::from(owner));
+    let length = usize::try_from(usual.segment_length).unwrap_or(usize::MAX);
+    wal::Options { segment_length: limit(Limit::Segment, length) as u64, ..usual }
 }
 
 /// Whether a directory holds the store of a node, finished, or a part of one.
 pub(crate) fn exists(data_dir: &Path) -> bool {
-    Directory(data_dir).identity().exists()
+    files().exists(&Directory(data_dir).identity())
 }
 
 /// Durably replaces what `node.toml` says about the cluster.
@@ -145,11 +147,12 @@ impl Directory<'_> {
     }
 
     fn has_tables(&self) -> bool {
-        self.0.join(tree_name(0)).exists() || Engine::ALL.iter().any(|it| it.exists_in(self.0))
+        files().exists(&self.0.join(tree_name(0)))
+            || Engine::ALL.iter().any(|it| it.exists_in(self.0))
     }
 
     fn read_marker(&self) -> Result<Marker, Failure> {
-        let text = fs::read_to_string(self.identity());
+        let text = files().read_text(&self.identity());
         let text = text.map_err(|it| self.failed("read node.toml:", it))?;
         toml::from_str(&text).map_err(|it| self.damaged(it.message()))
     }
@@ -159,8 +162,7 @@ impl Directory<'_> {
     }
 
     fn disk(&self) -> Result<Arc<dyn Disk>, Failure> {
-        let disk = DirectoryDisk::open(self.log());
-        Ok(Arc::new(disk.map_err(|it| self.failed("open log:", it))?))
+        files().open_disk(&self.log()).map_err(|it| self.failed("open log:", it))
     }
 
     fn open_log(&self, owner: u8, faults: Option<&Injected>) -> Result<(Wal, Recovered), Failure> {
@@ -176,14 +178,15 @@ impl Directory<'_> {
 
     /// The data directory itself. The process that has it open locks it.
     fn tree_disk(&self, faults: Option<&Injected>) -> Result<Arc<dyn Disk>, Failure> {
-        DirectoryDisk::open(self.0)
-            .and_then(|disk| with_faults(Arc::new(disk), faults))
+        files()
+            .open_disk(self.0)
+            .and_then(|disk| with_faults(disk, faults))
             .map_err(|it| self.failed("open:", it))
     }
 
     /// Makes a store, or goes on with one whose making was interrupted.
     fn make(&self, identity: &Marker) -> Result<(), Failure> {
-        if self.identity().exists() {
+        if files().exists(&self.identity()) {
             return Err(Failure::Configuration(format!(
                 "{} holds a store already: start without --bootstrap, which is for the first start",
                 self.0.display()
@@ -202,13 +205,13 @@ impl Directory<'_> {
             let lost = format!("but there is {left}: the node was wiped in part; {REPAIR_ADVICE}");
             self.failed("node.toml is missing,", lost)
         };
-        if self.renewal().exists() {
+        if files().exists(&self.renewal()) {
             return Err(self.failed("a repair did not finish:", "run `ringleader repair` again"));
         }
         if self.has_tables() {
             return Err(wiped("a store"));
         }
-        if !self.log().exists() {
+        if !files().exists(&self.log()) {
             return Ok(());
         }
         match Wal::open(&self.disk()?, wal_options(owner)) {
@@ -221,11 +224,11 @@ impl Directory<'_> {
     /// Makes the directories, durably: one that a power failure takes back looks like a wiped one.
     fn create(&self) -> io::Result<()> {
         let log = self.log();
-        let missing: Vec<&Path> = log.ancestors().take_while(|it| !it.exists()).collect();
-        fs::create_dir_all(&log)?;
+        let missing: Vec<&Path> = log.ancestors().take_while(|it| !files().exists(it)).collect();
+        files().create_directories(&log)?;
         for made in missing {
             let parent = made.parent().filter(|it| !it.as_os_str().is_empty());
-            fs::File::open(parent.unwrap_or(Path::new(".")))?.sync_all()?;
+            files().sync_directory(parent.unwrap_or(Path::new(".")))?;
         }
         Ok(())
     }
@@ -234,18 +237,16 @@ impl Directory<'_> {
     fn write_identity(&self, identity: &Marker) -> Result<(), Failure> {
         let text = toml::to_string(identity).map_err(|it| self.failed("node.toml:", it))?;
         let unfinished = self.0.join("node.unfinished");
-        let written = fs::File::create(&unfinished).and_then(|mut file| {
-            file.write_all(text.as_bytes())?;
-            file.sync_all()?;
-            fs::rename(&unfinished, self.identity())?;
-            fs::File::open(self.0)?.sync_all()
+        let written = files().write(&unfinished, text.as_bytes()).and_then(|()| {
+            files().rename(&unfinished, &self.identity())?;
+            files().sync_directory(self.0)
         });
         written.map_err(|it| self.failed("write node.toml:", it))
     }
 
     fn check_identity(&self, expected: &Marker) -> Result<Identity, Failure> {
-        let text = match fs::read_to_string(self.identity()) {
-            Ok(text) if self.log().exists() => text,
+        let text = match files().read_text(&self.identity()) {
+            Ok(text) if files().exists(&self.log()) => text,
             Ok(_) => {
                 let lost = format!("the node was wiped in part; {REPAIR_ADVICE}");
                 return Err(self.failed("the log is missing:", lost));
@@ -287,7 +288,7 @@ impl Directory<'_> {
 
     /// Why a node does not start where there is no store, or the beginning of one.
     fn unmade(&self) -> Failure {
-        if self.log().exists() {
+        if files().exists(&self.log()) {
             return self.failed(
                 "the first start of this node did not finish:",
                 "nothing is lost, start it with --bootstrap again",
@@ -307,6 +308,7 @@ impl Directory<'_> {
 mod tests {
     use super::*;
     use crate::config::Replica;
+    use std::fs;
 
     pub(super) fn config(directory: &Path, id: u8) -> Config {
         let replicas = [0, 1].map(|id| Replica { id, address: "127.0.0.1:1".to_owned() });

@@ -2,24 +2,36 @@
 //! encoding and compressing long bodies.
 
 use crate::limits::{INLINE_BYTES_MAX, WORKERS_MAX};
-use crate::system::task::blocking;
+use crate::system::{Limit, Work, blocking, limit, with_variable};
+use std::sync::Arc;
 use tokio::sync::Semaphore;
 
 /// Bounds the threads, and with them the memory that their work takes.
-static WORKERS: Semaphore = Semaphore::const_new(WORKERS_MAX);
+struct Turns(Arc<Semaphore>);
+
+impl Default for Turns {
+    fn default() -> Self {
+        Self(Arc::new(Semaphore::new(WORKERS_MAX)))
+    }
+}
+
+thread_local! {
+    static TURNS: Turns = Turns::default();
+}
 
 /// Does work on about `bytes` bytes: at once if they are few, and otherwise on another thread.
 pub(crate) async fn run<T: Send + 'static>(
     bytes: usize,
     work: impl FnOnce() -> T + Send + 'static,
 ) -> T {
-    if bytes <= INLINE_BYTES_MAX {
+    if bytes <= limit(Limit::Inline, INLINE_BYTES_MAX) {
         return work();
     }
     // On the heap, so that the future of a short request stays small.
     Box::pin(async {
-        let permit = WORKERS.acquire().await.expect("the semaphore is never closed");
-        blocking(move || {
+        let turns = with_variable(&TURNS, |it| Arc::clone(&it.0));
+        let permit = turns.acquire_owned().await.expect("the semaphore is never closed");
+        blocking(Work::Compute, move || {
             let _permit = permit;
             work()
         })

@@ -1,5 +1,8 @@
-//! A deterministic simulator. It runs the core's Raft machine and the production code around it on a
-//! simulated network, disks and clocks, all driven by one seed.
+//! A deterministic simulator. It runs production code on a simulated network, disks and clocks, all
+//! driven by one seed.
+//!
+//! **The module `server` simulates whole nodes and routers.** The rest of this page is about the simulation
+//! of one Raft group, whose parts also serve [`machine`] and [`embed`].
 //!
 //! The real parts are the machine (`ringleader-core`), the effect interpreter with its timers and group
 //! commit (`ringleader-replica`), the write-ahead log and the tree (`ringleader-storage`), the server's
@@ -27,13 +30,12 @@
 //! | `world` | the three phases of a run |
 //! | `oracle`, `check` | the checks during and after a run |
 //! | [`mod@run`], [`report`], `trace` | running and shrinking, counters, diagrams |
-//! | [`hosts`] | a cluster with many groups per node, splits and healing |
 //! | [`machine`] | the same environment for any other machine |
 //! | [`embed`] | an application's own state machine under faults |
 //! | [`admission`] | a hot partition under each generation of admission control |
 //!
-//! Architecture invariant: nothing here reads a clock, starts a thread or draws a number that does not
-//! come from the seed.
+//! Architecture invariant: nothing here reads a real clock or draws a number that does not come from
+//! the seed, and a run uses one thread.
 
 #![forbid(unsafe_code)]
 
@@ -68,7 +70,12 @@ pub mod run;
 pub mod report;
 mod trace;
 
+#[cfg(feature = "server")]
+#[doc(hidden)]
 pub mod hosts;
+#[cfg(feature = "server")]
+pub mod server;
+
 pub mod machine;
 
 pub mod embed;

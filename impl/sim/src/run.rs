@@ -73,8 +73,11 @@ pub fn shrink(plan: &Plan, runs_max: u32) -> (Plan, Report) {
     shrinker.simplify_network();
     loop {
         let before = (shrinker.best.faults.len(), shrinker.best.operations.len());
-        shrinker.drop_parts(|plan| &mut plan.faults);
-        shrinker.drop_parts(|plan| &mut plan.operations);
+        let mut best = shrinker.best.clone();
+        let mut accepts =
+            |plan: &Plan| (shrinker.runs_left > 0).then(|| shrinker.accepts(plan.clone()));
+        drop_parts(&mut best, |plan| &mut plan.faults, &mut accepts);
+        drop_parts(&mut best, |plan| &mut plan.operations, &mut accepts);
         let after = (shrinker.best.faults.len(), shrinker.best.operations.len());
         if before == after || shrinker.runs_left == 0 {
             return (shrinker.best, shrinker.report);
@@ -120,29 +123,28 @@ impl Shrinker {
             }
         }
     }
+}
 
-    /// Delta debugging (Zeller and Hildebrandt 2002): takes out runs of things, half of them first.
-    fn drop_parts<T: Clone>(&mut self, parts: impl Fn(&mut Plan) -> &mut Vec<T>) {
-        let mut plan = self.best.clone();
-        let mut length = parts(&mut plan).len().div_ceil(2);
-        while length > 0 {
-            let mut at = 0;
-            loop {
-                let mut plan = self.best.clone();
-                let list = parts(&mut plan);
-                if at >= list.len() {
-                    break;
-                }
-                let end = (at + length).min(list.len());
-                list.drain(at..end);
-                if !self.accepts(plan) {
-                    at += length;
-                }
-                if self.runs_left == 0 {
-                    return;
-                }
+/// Delta debugging (Zeller and Hildebrandt 2002): takes runs of things out of a plan, half of them first.
+/// `still_fails` returns `None` to end the search.
+pub(crate) fn drop_parts<P: Clone, T>(
+    best: &mut P,
+    parts: impl Fn(&mut P) -> &mut Vec<T>,
+    still_fails: &mut impl FnMut(&P) -> Option<bool>,
+) {
+    let mut length = parts(best).len().div_ceil(2);
+    while length > 0 {
+        let mut at = 0;
+        while at < parts(best).len() {
+            let mut plan = best.clone();
+            let list = parts(&mut plan);
+            list.drain(at..(at + length).min(list.len()));
+            match still_fails(&plan) {
+                Some(true) => *best = plan,
+                Some(false) => at += length,
+                None => return,
             }
-            length /= 2;
         }
+        length /= 2;
     }
 }

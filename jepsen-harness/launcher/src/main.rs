@@ -1,5 +1,5 @@
 //! The program behind `cargo verify`. An alias can build only one program, so it builds this one, which has no
-//! dependencies. This builds `verify`, the server and the model checker together, and then becomes `verify`.
+//! dependencies. This builds `verify`, the server, the checker and the simulator together, and then becomes `verify`.
 
 use std::env;
 use std::io;
@@ -7,8 +7,12 @@ use std::os::unix::process::CommandExt;
 use std::process::{Command, ExitCode};
 
 /// Each package with its program.
-const PROGRAMS: [(&str, &str); 3] =
-    [("jepsen-harness", "verify"), ("ringleader", "ringleader"), ("ringleader-checker", "model")];
+const PROGRAMS: [(&str, &str); 4] = [
+    ("jepsen-harness", "verify"),
+    ("ringleader", "ringleader"),
+    ("ringleader-checker", "model"),
+    ("ringleader-sim", "simulate"),
+];
 
 /// The exit code of `verify` for a program that is missing or did not build.
 const BROKEN: u8 = 101;
@@ -33,7 +37,9 @@ fn launch() -> io::Result<io::Error> {
     build.arg(concat!(env!("CARGO_MANIFEST_DIR"), "/Cargo.toml"));
     build.args(PROGRAMS.iter().flat_map(|(package, program)| ["-p", package, "--bin", program]));
     if !build.status()?.success() {
-        return Err(io::Error::other("cargo could not build verify, ringleader and model"));
+        return Err(io::Error::other(
+            "cargo could not build verify, ringleader, model and simulate",
+        ));
     }
     Ok(Command::new(this.with_file_name("verify")).args(env::args_os().skip(1)).exec())
 }

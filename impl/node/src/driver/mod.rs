@@ -27,6 +27,7 @@ use crate::local::Local;
 use crate::outcome::{Outcome, RefusedBecause};
 use crate::peer::Network;
 use crate::services::Services;
+use crate::system;
 use crate::wal::{Journals, LogWriter};
 use forwarding::Routing;
 use membership::Changes;
@@ -314,6 +315,11 @@ impl<S: ReplicatedState> Driver<S> {
             Input::Request { request, reply } if self.local.is_stopped(request.group) => {
                 reply.send(Outcome::Refused(RefusedBecause::Stopping));
             }
+            Input::Request { reply, .. }
+                if system::simulated().is_some_and(|it| it.is_overloaded()) =>
+            {
+                reply.send(Outcome::Refused(RefusedBecause::Overloaded));
+            }
             Input::Request { request, reply } => {
                 if let Some(number) = self.requests.open(request, reply, self.instant) {
                     self.route(number)?;
@@ -419,7 +425,12 @@ impl<S: ReplicatedState> Driver<S> {
             match action {
                 HostAction::Send { packet: Packet::Raft(envelope, _), .. }
                     if self.local.is_stopped(envelope.group) => {}
-                HostAction::Send { to, packet } => self.network.send_packet(to, packet),
+                HostAction::Send { to, packet } => {
+                    if let Some(system) = system::simulated() {
+                        system.observe(to, &packet);
+                    }
+                    self.network.send_packet(to, packet);
+                }
                 HostAction::Log { stream, record } => disk.log.queue().push(stream, record),
                 HostAction::TrimLog { below } => disk.journals.replicas_release(below),
                 HostAction::Run(task) => disk.workers.run(task).map_err(NodeError::Thread)?,
@@ -441,6 +452,7 @@ impl<S: ReplicatedState> Driver<S> {
             "this replica has stopped: an invariant is broken"
         );
         if let Some(directory) = self.disk.as_ref().and_then(|disk| disk.crash_dumps.as_ref())
+            && system::simulated().is_none()
             && let Some(recording) = self.local.with_replica(group, Replica::recording)
         {
             let name = format!("group-{group}-{:016x}.flight", self.network.incarnation().0);

@@ -4,6 +4,7 @@
 //! The queues have no bound of their own: the store and the host limit how many tasks are open.
 
 use crate::limits::READ_THREADS;
+use crate::system::{self, Work};
 use ringleader_replica::host::{Done, Task, TaskKind};
 use ringleader_storage::store::Store;
 use ringleader_storage::wal::WalReader;
@@ -11,7 +12,8 @@ use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::{Arc, Mutex, mpsc as queue};
 use std::thread::{self, JoinHandle};
-use tokio::sync::mpsc;
+use tokio::sync::{Semaphore, mpsc};
+use tokio::task::JoinSet;
 
 /// The index of the pool that compacts.
 const COMPACTION: usize = 3;
@@ -26,6 +28,8 @@ pub(super) struct Workers {
     store: Option<Store>,
     finish: mpsc::UnboundedSender<Finished>,
     finished: mpsc::UnboundedReceiver<Finished>,
+    /// A simulation has tasks in place of the threads.
+    simulated: JoinSet<()>,
 }
 
 struct Pool {
@@ -36,6 +40,8 @@ struct Pool {
     tasks: Option<queue::Sender<Task>>,
     queued: Arc<Mutex<queue::Receiver<Task>>>,
     open: usize,
+    /// One permit for each thread that a simulated pool would have.
+    turns: Arc<Semaphore>,
 }
 
 impl Workers {
@@ -44,10 +50,11 @@ impl Workers {
         let pools = pools.map(|(name, threads_max)| {
             let (tasks, queued) = queue::channel();
             let queued = Arc::new(Mutex::new(queued));
-            Pool { name, threads_max, threads: Vec::new(), tasks: Some(tasks), queued, open: 0 }
+            let (threads, turns) = (Vec::new(), Arc::new(Semaphore::new(threads_max)));
+            Pool { name, threads_max, threads, tasks: Some(tasks), queued, open: 0, turns }
         });
         let (finish, finished) = mpsc::unbounded_channel();
-        Self { pools, log, store, finish, finished }
+        Self { pools, log, store, finish, finished, simulated: JoinSet::new() }
     }
 
     /// Queues a task. Fails if it needs a thread and none can be started.
@@ -59,6 +66,19 @@ impl Workers {
             TaskKind::Compact | _ => COMPACTION,
         };
         let pool = &mut self.pools[index];
+        if let Some(system) = system::simulated() {
+            let (turns, log) = (Arc::clone(&pool.turns), self.log.clone());
+            let (finish, kind) =
+                (self.finish.clone(), if index < 2 { Work::Read } else { Work::Write });
+            while self.simulated.try_join_next().is_some() {}
+            self.simulated.spawn_local(async move {
+                let _turn = turns.acquire().await;
+                let done = system::delayed(&*system, kind, || task.run(&log)).await;
+                let _ = finish.send((index, Ok(done)));
+            });
+            pool.open += 1;
+            return Ok(());
+        }
         if pool.open >= pool.threads.len() && pool.threads.len() < pool.threads_max {
             let (queued, log) = (Arc::clone(&pool.queued), self.log.clone());
             let finish = self.finish.clone();

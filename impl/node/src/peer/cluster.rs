@@ -9,7 +9,7 @@ use ringleader_wire::cluster::{FeatureLevel, Identity, Proof};
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 
 /// A node's view of its cluster. Clones share it, and stay on the node's thread.
 ///
@@ -21,6 +21,8 @@ pub struct Cluster(Rc<Shared>);
 #[derive(Debug)]
 struct Shared {
     identity: watch::Sender<Identity>,
+    /// The channel wakes several receivers in a random order, which a simulation cannot repeat.
+    changed: Notify,
     secret: Option<hmac::Key>,
     /// The highest level that each peer has reported.
     supported: RefCell<BTreeMap<ReplicaId, FeatureLevel>>,
@@ -34,6 +36,7 @@ impl Cluster {
     pub fn new(identity: Identity, secret: Option<&[u8]>) -> Self {
         Self(Rc::new(Shared {
             identity: watch::Sender::new(identity),
+            changed: Notify::new(),
             secret: secret.map(|secret| hmac::Key::new(hmac::HMAC_SHA256, secret)),
             supported: RefCell::default(),
             old_connections: Cell::new(0),
@@ -59,6 +62,13 @@ impl Cluster {
         self.0.identity.subscribe()
     }
 
+    /// Waits until the identity differs from `known`.
+    pub(crate) async fn changed_from(&self, known: Identity) {
+        while self.identity() == known {
+            self.0.changed.notified().await;
+        }
+    }
+
     /// Merges an identity into what is known. Returns false, and changes nothing, if it names another
     /// cluster.
     #[must_use]
@@ -70,6 +80,7 @@ impl Cluster {
             let merged = known.merged(identity);
             std::mem::replace(known, merged) != merged
         });
+        self.0.changed.notify_waiters();
         true
     }
 

@@ -15,8 +15,8 @@ use super::addresses::Addresses;
 use super::cluster::{Cluster, OldConnection, are_foreign};
 use super::transport::{self, Connection, PeerTls};
 use crate::limits::{COMPARE_DELAY_MAX, CONNECT_TIMEOUT, HANDSHAKE_TIMEOUT, PROBE_TIMEOUT};
+use crate::system::{self, Stream};
 use bytes::BytesMut;
-use ring::rand::{SecureRandom as _, SystemRandom};
 use ringleader_core::host::NodeId;
 use ringleader_wire::cluster::{
     FeatureLevel, HANDSHAKE_FRAME_LENGTH_MAX, Handshake, Identity, Nonce, Purpose, Rejection,
@@ -25,7 +25,6 @@ use ringleader_wire::cluster::{
 use ringleader_wire::frame::{self, Frame, FrameError, Hello, Incarnation};
 use std::io;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
 use tokio::time::error::Elapsed;
 use tokio::time::{sleep, timeout};
 
@@ -238,7 +237,7 @@ impl Peers {
     }
 
     /// The acceptor's half.
-    pub(crate) async fn accept(&self, stream: TcpStream) -> Result<Accepted, HandshakeError> {
+    pub(crate) async fn accept(&self, stream: Stream) -> Result<Accepted, HandshakeError> {
         let mut stream = transport::from_peer(stream, self.tls.as_ref()).await?;
         let mut bytes = BytesMut::new();
         let is_handshake =
@@ -389,8 +388,7 @@ fn transcript(messages: &[Handshake]) -> Vec<u8> {
 
 fn nonce() -> io::Result<Nonce> {
     let mut nonce = Nonce::default();
-    let filled = SystemRandom::new().fill(&mut nonce);
-    filled.map(|()| nonce).map_err(|_| io::Error::other("the system has no random numbers"))
+    system::fill_random(&mut nonce).map(|()| nonce)
 }
 
 fn is_hang_up(error: &io::Error) -> bool {

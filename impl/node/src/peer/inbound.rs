@@ -6,6 +6,7 @@ use super::network::Network;
 use super::receive::{Closed, Receiver, Sender};
 use super::transport::Connection;
 use crate::limits::{ACCEPT_RETRY_DELAY, HELLO_TIMEOUT, INBOUND_CONNECTIONS_MAX, WARNINGS_MAX};
+use crate::system::{Listener, Stream};
 use ringleader_core::host::NodeId;
 use ringleader_core::ids::ReplicaId;
 use ringleader_wire::cluster::Purpose;
@@ -14,7 +15,6 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::rc::Rc;
-use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Notify, mpsc};
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{sleep, timeout};
@@ -48,7 +48,7 @@ impl Inbound {
     }
 
     /// Accepts until the node stops.
-    pub(crate) async fn run(self, listener: TcpListener) {
+    pub(crate) async fn run(self, listener: Listener) {
         let inbound = Rc::new(self);
         // Dropped with this task, and all connections with it.
         let mut connections = JoinSet::new();
@@ -79,7 +79,7 @@ impl Inbound {
         }
     }
 
-    async fn serve(self: Rc<Self>, number: u64, stream: TcpStream, address: SocketAddr) {
+    async fn serve(self: Rc<Self>, number: u64, stream: Stream, address: SocketAddr) {
         let accepted = timeout(HELLO_TIMEOUT, self.network.peers.accept(stream)).await;
         let closed = match accepted.unwrap_or_else(|elapsed| Err(elapsed.into())) {
             Ok(Accepted { connection, hello, purpose: Purpose::Repair }) => {

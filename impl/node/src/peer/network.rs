@@ -265,8 +265,9 @@ impl Network {
         }
         let receiver = Receiver { from, incarnation, sender: Sender::Client, inputs: &self.inputs };
         tokio::select! {
-            closed = receiver.run(reading, connection.bytes) => closed,
+            biased;
             error = open.write_to(writing) => error.into(),
+            closed = receiver.run(reading, connection.bytes) => closed,
         }
     }
 

@@ -3,6 +3,7 @@
 
 use super::transport::read_some;
 use crate::input::{Arrived, Input};
+use crate::limits::FRAME_TIMEOUT;
 use bytes::BytesMut;
 use ringleader_core::host::{GroupId, NodeId};
 use ringleader_wire::frame::{Frame, FrameError, GroupNumber, Incarnation, Layout, Repair};
@@ -10,6 +11,7 @@ use ringleader_wire::peer::{self, AnyFrame, PeerFrame};
 use std::io;
 use tokio::io::AsyncRead;
 use tokio::sync::mpsc;
+use tokio::time::Instant;
 
 /// Why a connection was closed.
 #[derive(Debug, thiserror::Error)]
@@ -18,6 +20,8 @@ pub(super) enum Closed {
     Frame(#[from] FrameError),
     #[error("{0}")]
     Io(#[from] io::Error),
+    #[error("a frame has not ended within {} s; its length may be damaged", FRAME_TIMEOUT.as_secs())]
+    Unfinished,
     #[error("the peer has opened another one")]
     Replaced,
     #[error("the peer sent a frame that does not belong on this connection")]
@@ -60,12 +64,18 @@ impl Receiver<'_> {
         mut bytes: BytesMut,
     ) -> Closed {
         let Self { from, incarnation, inputs, .. } = self;
-        let mut group = GroupId(0);
+        let (mut group, mut unfinished_since) = (GroupId(0), None::<Instant>);
         loop {
+            let length = bytes.len();
             let frames = match self.take_all(&mut bytes, &mut group) {
                 Ok(frames) => frames,
                 Err(closed) => return closed,
             };
+            if bytes.len() < length || length == 0 {
+                unfinished_since = None;
+            } else if unfinished_since.get_or_insert_with(Instant::now).elapsed() > FRAME_TIMEOUT {
+                return Closed::Unfinished;
+            }
             if !frames.is_empty()
                 && inputs.send(Input::Frames { from, incarnation, frames }).await.is_err()
             {

@@ -1,12 +1,11 @@
 //! Connections between nodes, plain or over TLS.
 
 use crate::limits::{READ_BUFFER_BYTES, UNACKNOWLEDGED_MAX};
+use crate::system::Stream;
 use bytes::BytesMut;
-use rustix::net::sockopt;
 use std::fmt;
 use std::io;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite};
-use tokio::net::TcpStream;
 use tokio_rustls::rustls::pki_types::ServerName;
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
@@ -35,10 +34,7 @@ pub(crate) type Connection = Box<dyn Duplex>;
 
 /// Connects to `address`, which is a host and a port.
 pub(crate) async fn to_peer(address: &str, tls: Option<&PeerTls>) -> io::Result<Connection> {
-    let stream = TcpStream::connect(address).await?;
-    stream.set_nodelay(true)?;
-    let timeout_ms = u32::try_from(UNACKNOWLEDGED_MAX.as_millis()).unwrap_or(u32::MAX);
-    sockopt::set_tcp_user_timeout(&stream, timeout_ms)?;
+    let stream = Stream::connect(address, Some(UNACKNOWLEDGED_MAX)).await?;
     let Some(tls) = tls else { return Ok(Box::new(stream)) };
     let host = address.rsplit_once(':').map_or(address, |(host, _port)| host);
     let host = host.trim_start_matches('[').trim_end_matches(']').to_owned();
@@ -47,8 +43,7 @@ pub(crate) async fn to_peer(address: &str, tls: Option<&PeerTls>) -> io::Result<
 }
 
 /// Makes a connection of one that was accepted.
-pub(crate) async fn from_peer(stream: TcpStream, tls: Option<&PeerTls>) -> io::Result<Connection> {
-    stream.set_nodelay(true)?;
+pub(crate) async fn from_peer(stream: Stream, tls: Option<&PeerTls>) -> io::Result<Connection> {
     match tls {
         None => Ok(Box::new(stream)),
         Some(tls) => Ok(Box::new(tls.acceptor.accept(stream).await?)),

@@ -2,6 +2,7 @@
 
 use crate::input::Input;
 use crate::limits::FULL_INTERVAL;
+use crate::system::{Work, blocking};
 use ringleader_storage::wal::{Lsn, WalTrimmer, WriteError};
 use std::io::ErrorKind::{QuotaExceeded, StorageFull};
 use tokio::sync::{mpsc, watch};
@@ -14,8 +15,7 @@ pub(crate) async fn trim_log(
 ) {
     while wanted.changed().await.is_ok() {
         let (below, trimmer) = (*wanted.borrow_and_update(), trimmer.clone());
-        let trimming = tokio::task::spawn_blocking(move || trimmer.trim(below));
-        match trimming.await.expect("trimming does not panic, and is not cancelled") {
+        match blocking(Work::Write, move || trimmer.trim(below)).await {
             Ok(start) => tracing::debug!(below = below.0, start = start.0, "trimmed the log"),
             Err(WriteError::Io { source, .. })
                 if matches!(source.kind(), StorageFull | QuotaExceeded) =>

@@ -2,7 +2,8 @@
 //! serves all replicas and journals of the node.
 
 use crate::error::NodeError;
-use crate::limits::{LOG_BACKLOG_BYTES_MAX, LOG_BACKLOG_RECORDS_MAX};
+use crate::limits::{FULL_INTERVAL, LOG_BACKLOG_BYTES_MAX, LOG_BACKLOG_RECORDS_MAX};
+use crate::system::{self, System, Work};
 use ringleader_handoff::{BatchQueue, Mailbox, Poster, mailbox};
 use ringleader_replica::LogRecord;
 use ringleader_replica::group_commit::{self, Written};
@@ -15,6 +16,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
 use tokio::sync::Notify;
+use tokio::task::JoinSet;
 
 /// What one commit has made durable, by stream. After an error nothing more is written.
 type Completion = Result<BTreeMap<u64, Written>, WriteError>;
@@ -25,6 +27,8 @@ type Completion = Result<BTreeMap<u64, Written>, WriteError>;
 pub(crate) struct LogWriter {
     queue: LogQueue,
     thread: Option<JoinHandle<()>>,
+    /// A simulation has a task in place of the thread.
+    _task: JoinSet<()>,
     completions: Mailbox<Completion>,
     woken: Arc<Notify>,
     /// Until the node stops, a full disk delays a commit and does not fail it.
@@ -41,24 +45,32 @@ pub(crate) struct LogQueue {
     /// How many records, and how many bytes, are not known to be durable.
     backlog: Rc<Cell<(usize, usize)>>,
     record_bytes_max: usize,
+    /// Wakes the task of a simulation.
+    pushed: Option<Rc<Notify>>,
 }
 
 impl LogWriter {
     pub(crate) fn start(mut wal: Wal) -> io::Result<Self> {
-        let waits_for_room = Arc::new(AtomicBool::new(true));
+        let simulated = system::simulated();
+        let waits_for_room = Arc::new(AtomicBool::new(simulated.is_none()));
         wal.wait_for_room(Arc::clone(&waits_for_room));
         let queue = LogQueue {
             records: BatchQueue::new(usize::MAX),
             backlog: Rc::default(),
             record_bytes_max: wal.payload_length_max(),
+            pushed: simulated.as_ref().map(|_| Rc::default()),
         };
         let woken = Arc::new(Notify::new());
         let (work, wake) = (queue.records.clone(), Arc::clone(&woken));
         let (poster, completions) = mailbox(move || wake.notify_one());
-        let thread = std::thread::Builder::new()
-            .name("log".to_owned())
-            .spawn(move || write_all(wal, &work, &poster))?;
-        Ok(Self { queue, thread: Some(thread), completions, woken, waits_for_room })
+        let (mut thread, mut task) = (None, JoinSet::new());
+        if let Some((system, pushed)) = simulated.zip(queue.pushed.clone()) {
+            task.spawn_local(write_simulated(system, wal, (work, pushed), poster));
+        } else {
+            let builder = std::thread::Builder::new().name("log".to_owned());
+            thread = Some(builder.spawn(move || write_all(wal, &work, &poster))?);
+        }
+        Ok(Self { queue, thread, _task: task, completions, woken, waits_for_room })
     }
 
     pub(crate) fn queue(&self) -> &LogQueue {
@@ -103,6 +115,9 @@ impl LogQueue {
         self.backlog.set((records + 1, bytes + record.bytes.len()));
         // A closed queue means that the thread is gone; its mailbox says so.
         let _ = self.records.push((stream, record));
+        if let Some(pushed) = &self.pushed {
+            pushed.notify_one();
+        }
     }
 
     /// Whether too much waits for the disk.
@@ -122,13 +137,47 @@ fn write_all(mut wal: Wal, work: &BatchQueue<(u64, LogRecord)>, poster: &Poster<
     wal.prepare_ahead();
     let mut batch = Vec::new();
     while work.take(&mut batch) {
-        let records = batch.iter().map(|(stream, record)| (*stream, record));
-        let completion = group_commit::write_groups(&mut wal, records);
-        let has_failed = completion.is_err();
-        poster.post(completion);
-        if has_failed {
+        if !post(poster, commit(&mut wal, &mut batch)) {
             return;
         }
-        batch.clear();
     }
+}
+
+/// Does what [`write_all`] does, and waits in virtual time where that blocks.
+async fn write_simulated(
+    system: Rc<dyn System>,
+    mut wal: Wal,
+    (work, pushed): (BatchQueue<(u64, LogRecord)>, Rc<Notify>),
+    poster: Poster<Completion>,
+) {
+    let mut batch = Vec::new();
+    loop {
+        pushed.notified().await;
+        work.try_take(&mut batch);
+        if batch.is_empty() {
+            continue;
+        }
+        while !wal.prepare_for(batch.iter().map(|(_, record)| record.bytes.len())) {
+            tokio::time::sleep(FULL_INTERVAL).await;
+        }
+        let committing = system::delayed(&*system, Work::Commit, || commit(&mut wal, &mut batch));
+        if !post(&poster, committing.await) {
+            return;
+        }
+    }
+}
+
+/// Writes a batch and empties it.
+fn commit(wal: &mut Wal, batch: &mut Vec<(u64, LogRecord)>) -> Completion {
+    let records = batch.iter().map(|(stream, record)| (*stream, record));
+    let completion = group_commit::write_groups(wal, records);
+    batch.clear();
+    completion
+}
+
+/// Returns whether the log may be written again.
+fn post(poster: &Poster<Completion>, completion: Completion) -> bool {
+    let has_succeeded = completion.is_ok();
+    poster.post(completion);
+    has_succeeded
 }

@@ -6,7 +6,7 @@ use crate::config::{Config, ErrorWording, Replica, placement};
 use crate::exit::Failure;
 use crate::limits::REPLICAS_MAX;
 use crate::store;
-use crate::system::Random;
+use crate::system::{Random, Work, blocking};
 use serde::{Deserialize, Serialize};
 use std::fs;
 use std::io::{self, Write as _};
@@ -383,7 +383,7 @@ async fn await_reports(configs: &[Config]) {
         loop {
             let address = address.clone();
             let ask = move || endpoint::cluster(&address, &Trust::default());
-            if let Ok(cluster) = crate::system::task::blocking(ask).await
+            if let Ok(cluster) = blocking(Work::Read, ask).await
                 && cluster["nodes"].as_array().is_some_and(|it| it.len() >= nodes)
             {
                 return;

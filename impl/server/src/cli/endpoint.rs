@@ -4,6 +4,7 @@ use crate::auth::credentials::Secret;
 use crate::auth::signature;
 use crate::clock::unix_ms;
 use crate::config::tls::{self, host_of};
+use crate::system::Stream;
 use hyper::header::HOST;
 use hyper::{Method, Request};
 use serde_json::Value;
@@ -11,6 +12,9 @@ use std::io::{self, Read, Write};
 use std::net::{TcpStream, ToSocketAddrs};
 use std::path::PathBuf;
 use std::time::Duration;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+const STATUS: &str = "/ringleader/status";
 
 /// A running node accepts a connection and reports its status within milliseconds.
 const TIMEOUT: Duration = Duration::from_secs(2);
@@ -38,10 +42,23 @@ pub(super) struct Signer {
 
 /// The status document of a node.
 pub(super) fn status(endpoint: &str, trust: &Trust) -> io::Result<Value> {
-    match exchange(endpoint, (Method::GET, "/ringleader/status"), TIMEOUT, trust, None)? {
+    match exchange(endpoint, (Method::GET, STATUS), TIMEOUT, trust, None)? {
         (200, document) => Ok(document),
         _ => Err(no_node()),
     }
+}
+
+/// The same over plain HTTP, without blocking the thread.
+pub(super) async fn plain_status(endpoint: &str) -> io::Result<Value> {
+    let authority = endpoint.strip_prefix("http://").unwrap_or(endpoint).trim_end_matches('/');
+    let request = encode(authority, (Method::GET, STATUS), None)?;
+    let asking = async {
+        let (mut stream, mut answer) = (Stream::connect(authority, None).await?, String::new());
+        stream.write_all(&request).await?;
+        stream.take(ANSWER_LENGTH_MAX).read_to_string(&mut answer).await.map(|_| answer)
+    };
+    let answer = parsed(&tokio::time::timeout(2 * TIMEOUT, asking).await??);
+    answer.filter(|(status, _)| *status == 200).map(|(_, document)| document).ok_or_else(no_node)
 }
 
 /// The nodes and partitions of a node's cluster.
@@ -66,17 +83,7 @@ pub(super) fn exchange(
 ) -> io::Result<(u16, Value)> {
     let (scheme, authority) = endpoint.split_once("://").unwrap_or(("http", endpoint));
     let authority = authority.trim_end_matches('/');
-    let request = Request::builder().method(method).uri(path).header(HOST, authority).body(());
-    let (mut request, ()) = request.map_err(io::Error::other)?.into_parts();
-    if let Some(Signer { access_key, secret, region }) = signer {
-        signature::sign(&mut request, (access_key, secret), region, unix_ms() / 1_000)
-            .map_err(io::Error::other)?;
-    }
-    let mut bytes = format!("{} {path} HTTP/1.1\r\n", request.method).into_bytes();
-    for (name, value) in &request.headers {
-        bytes.extend([name.as_ref(), b": ".as_slice(), value.as_bytes(), b"\r\n"].concat());
-    }
-    bytes.extend(b"content-length: 0\r\nconnection: close\r\n\r\n");
+    let bytes = encode(authority, (method, path), signer)?;
     let stream = connect(authority)?;
     stream.set_read_timeout(Some(timeout))?;
     stream.set_write_timeout(Some(TIMEOUT))?;
@@ -89,6 +96,25 @@ pub(super) fn exchange(
         _ => return Err(io::Error::other("the endpoint is neither http nor https")),
     };
     parsed(&answer).ok_or_else(no_node)
+}
+
+fn encode(
+    authority: &str,
+    (method, path): (Method, &str),
+    signer: Option<&Signer>,
+) -> io::Result<Vec<u8>> {
+    let request = Request::builder().method(method).uri(path).header(HOST, authority).body(());
+    let (mut request, ()) = request.map_err(io::Error::other)?.into_parts();
+    if let Some(Signer { access_key, secret, region }) = signer {
+        signature::sign(&mut request, (access_key, secret), region, unix_ms() / 1_000)
+            .map_err(io::Error::other)?;
+    }
+    let mut bytes = format!("{} {path} HTTP/1.1\r\n", request.method).into_bytes();
+    for (name, value) in &request.headers {
+        bytes.extend([name.as_ref(), b": ".as_slice(), value.as_bytes(), b"\r\n"].concat());
+    }
+    bytes.extend(b"content-length: 0\r\nconnection: close\r\n\r\n");
+    Ok(bytes)
 }
 
 /// Tries each address of the host: a node on `localhost` listens on only one of them.

@@ -3,7 +3,7 @@
 //! The answer is kept in `DATA_DIR/joined.toml`, which is written before the store is made. A joined node's
 //! replicas are tied to the id of its store, so it may always begin again with an empty directory.
 
-use super::endpoint::{self, Trust};
+use super::endpoint;
 use crate::config::Config;
 use crate::config::placement::JOINED as FILE;
 use crate::config::tls::NodeTls;
@@ -12,15 +12,15 @@ use crate::control::{self, Registry};
 use crate::exit::Failure;
 use crate::node::cluster_settings;
 use crate::store;
-use crate::system::Random;
+use crate::system::{Random, files};
 use ringleader_core::control::Refusal;
 use ringleader_core::host::NodeId;
 use ringleader_node::{Cluster, Node};
 use ringleader_state::NodeState;
 use ringleader_wire::cluster::{FeatureLevel, Identity};
 use serde::{Deserialize, Serialize};
-use std::fs;
-use std::io::{self, Write as _};
+use std::collections::BTreeMap;
+use std::io;
 use std::path::Path;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
@@ -55,7 +55,7 @@ impl Joined {
         let unusable = |error: &dyn std::fmt::Display| {
             Failure::Storage(format!("storage {}: {error}", path.display()))
         };
-        match fs::read_to_string(&path) {
+        match files().read_text(&path) {
             Ok(text) => {
                 return toml::from_str(&text).map(Some).map_err(|it| unusable(&it.message()));
             }
@@ -72,7 +72,7 @@ impl Joined {
             )));
         }
         // Before the cluster hears of a node that could not start.
-        fs::create_dir_all(&config.data_dir).map_err(|error| unusable(&error))?;
+        files().create_directories(&config.data_dir).map_err(|error| unusable(&error))?;
         let joined = ask(config, seed).await?;
         let text = toml::to_string(&joined).expect("numbers and names are TOML");
         write_durably(&config.data_dir, &text).map_err(|error| unusable(&error))?;
@@ -98,12 +98,10 @@ impl Joined {
 
 fn write_durably(directory: &Path, text: &str) -> io::Result<()> {
     let unfinished = directory.join(format!("{FILE}.new"));
-    let mut file = fs::File::create(&unfinished)?;
-    file.write_all(text.as_bytes())?;
-    file.sync_all()?;
-    fs::rename(unfinished, directory.join(FILE))?;
-    fs::File::open(directory)?.sync_all()?;
-    fs::File::open(std::path::absolute(directory)?.parent().unwrap_or(directory))?.sync_all()
+    files().write(&unfinished, text.as_bytes())?;
+    files().rename(&unfinished, &directory.join(FILE))?;
+    files().sync_directory(directory)?;
+    files().sync_directory(std::path::absolute(directory)?.parent().unwrap_or(directory))
 }
 
 async fn ask(config: &Config, seed: &str) -> Result<Joined, Failure> {
@@ -114,7 +112,7 @@ async fn ask(config: &Config, seed: &str) -> Result<Joined, Failure> {
         let unknown = Identity::new(None, FeatureLevel::FIRST);
         let cluster = Cluster::new(unknown, config.peer_secret()?.as_deref());
         let tls = config.peer_tls.as_ref().map(NodeTls::load).transpose()?;
-        let failure = match peer_address(seed) {
+        let failure = match peer_address(seed).await {
             Ok(address) => {
                 let client = Node::client(vec![address], cluster, tls);
                 let answer = attempt(config, &client, token).await;
@@ -139,14 +137,25 @@ async fn ask(config: &Config, seed: &str) -> Result<Joined, Failure> {
 }
 
 /// The peer address of the node whose API or peer address this is.
-fn peer_address(seed: &str) -> io::Result<String> {
-    match endpoint::status(seed, &Trust::default()) {
+async fn peer_address(seed: &str) -> io::Result<String> {
+    match endpoint::plain_status(seed).await {
         Ok(status) => status["peer_address"].as_str().map(str::to_owned).ok_or_else(|| {
             io::Error::other("it names no peer address: it is a router, or of an older release")
         }),
         Err(error) if seed.contains("://") => Err(error),
         Err(_) => Ok(seed.to_owned()),
     }
+}
+
+/// The other nodes. A new control plane has not heard from the founders yet, so the seed's peers count too.
+fn with_known_peers(
+    client: &Node<NodeState>,
+    own: NodeId,
+    registered: Vec<(NodeId, String)>,
+) -> Vec<(u64, String)> {
+    let known = client.peers().into_iter().filter_map(|it| Some((it, client.address(it)?)));
+    let all: BTreeMap<_, _> = known.chain(registered).filter(|it| it.0 != own).collect();
+    all.into_iter().map(|(id, address)| (id.0, address)).collect()
 }
 
 async fn attempt(config: &Config, client: &Node<NodeState>, token: u64) -> Result<Joined, Failure> {
@@ -167,7 +176,7 @@ async fn attempt(config: &Config, client: &Node<NodeState>, token: u64) -> Resul
             node: node.0,
             groups: home_groups,
             cluster: cluster.to_string(),
-            peers: peers.into_iter().map(|(id, address)| (id.0, address)).collect(),
+            peers: with_known_peers(client, node, peers),
             settings: shared.inherited,
         }),
         (Some(Response::Refused(refusal @ Refusal::AddressInUse(other))), _) => {

@@ -6,7 +6,8 @@ use crate::config::tls::NodeTls;
 use crate::exit::Failure;
 use crate::limits::SNAPSHOT_PART_BYTES;
 use crate::store::{Renewal, Store};
-use crate::system::Random;
+use crate::system::process::{create_private_files, print, print_progress};
+use crate::system::{Listener, Random};
 use ringleader_core::group::SnapshotMark;
 use ringleader_core::ids::ReplicaId;
 use ringleader_node::repair::{RepairError, fetch_in_cluster, identity_of};
@@ -17,8 +18,11 @@ use ringleader_state::NodeState;
 use ringleader_wire::cluster::{FeatureLevel, Identity};
 use ringleader_wire::frame::{GroupNumber, Hello, Incarnation, Layout};
 use std::fmt::Display;
-use std::path::PathBuf;
-use std::time::{Duration, Instant};
+use std::future::poll_fn;
+use std::path::{Path, PathBuf};
+use std::pin::pin;
+use std::time::Duration;
+use tokio::time::Instant;
 
 /// Wait before the peers are asked again: an election.
 const RETRY_DELAY: Duration = Duration::from_millis(300);
@@ -48,33 +52,46 @@ pub(crate) struct Arguments {
 }
 
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
-    let config = Config::load(&arguments.config, &arguments.flags)?;
+    let config = load(&arguments.config, &arguments.flags)?;
+    create_private_files();
+    super::serve::runtime()?.block_on(repair(&config, Duration::from_secs(arguments.wait)))
+}
+
+/// The configuration of a node that can be repaired.
+pub(super) fn load(path: &Path, flags: &Flags) -> Result<Config, Failure> {
+    let config = Config::load(path, flags)?;
     if crate::config::placement::has_joined(&config.data_dir) {
         return Err(Failure::Configuration(format!(
             "a node that has joined needs no repair: empty {} and start it with --join, and it gets new replicas. Keys of Dynamo mode without a copy on another node are lost that way: if the node still runs, drain it first",
             config.data_dir.display()
         )));
     }
+    Ok(config)
+}
+
+/// Replaces the store. It asks the peers again for `wait` while none gives a copy.
+pub(super) async fn repair(config: &Config, wait: Duration) -> Result<(), Failure> {
     let tls = config.peer_tls.as_ref().map(NodeTls::load).transpose()?;
-    crate::system::process::create_private_files();
     let secret = config.peer_secret()?;
-    let runtime = crate::cli::serve::runtime()?;
     // A node whose directory was taken from under it holds no lock that we could see, but its port.
     let address = config.peer_address.resolve("peer_address")?;
-    let _port = std::net::TcpListener::bind(address).map_err(|error| {
+    let _port = Listener::bind(address).await.map_err(|error| {
         Failure::Configuration(format!("peer_address {address}: {error}: stop the node first"))
     })?;
-    let mut renewal = Renewal::begin(&config)?;
+    let mut renewal = Renewal::begin(config)?;
     let identity = renewal.old_identity.unwrap_or(Identity::new(None, FeatureLevel::FIRST));
     let peers = Peers {
-        config: &config,
+        config,
         tls,
         cluster: Cluster::new(identity, secret.as_deref()),
         incarnation: Incarnation(Random::seeded().next()),
-        wait: Duration::from_secs(arguments.wait),
+        wait,
     };
     let shared = renewal.store.shared.clone();
-    let filled = shared.blocking(|| runtime.block_on(peers.fill(&mut renewal.store)));
+    let filled = {
+        let mut filling = pin!(peers.fill(&mut renewal.store));
+        poll_fn(|context| shared.blocking(|| filling.as_mut().poll(context))).await
+    };
     drop(shared);
     let salvaged = match filled.and_then(|()| renewal.salvage()) {
         Ok(salvaged) => salvaged,
@@ -84,20 +101,23 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         }
     };
     if salvaged.records > 0 {
-        eprintln!("Dynamo mode: kept {} keys and hints of the old store", salvaged.records);
+        print_progress(&format!(
+            "Dynamo mode: kept {} keys and hints of the old store",
+            salvaged.records
+        ));
     }
     match renewal.finish()? {
         Some(kept) if salvaged.is_complete => {
-            println!("the old store is in {}; nothing needs it", kept.display());
+            print(&format!("the old store is in {}; nothing needs it", kept.display()));
         }
-        Some(kept) => println!(
+        Some(kept) => print(&format!(
             "the old store is in {}. Parts of it cannot be read: if they held keys of Dynamo mode, those \
              without a copy on another node are lost",
             kept.display()
-        ),
+        )),
         None => {}
     }
-    println!("node {} is repaired: start it without --bootstrap", config.id);
+    print(&format!("node {} is repaired: start it without --bootstrap", config.id));
     Ok(())
 }
 
@@ -189,7 +209,9 @@ impl Peers<'_> {
                 {
                     Ok(mark) => {
                         let (peer, upto) = (to.0, mark.end.index.0);
-                        eprintln!("group {group}: copied from node {peer}, up to entry {upto}");
+                        print_progress(&format!(
+                            "group {group}: copied from node {peer}, up to entry {upto}"
+                        ));
                         return Ok(mark);
                     }
                     Err(RepairError::State(error)) => return Err(in_storage(self.config, error)),
@@ -212,7 +234,7 @@ fn progress(group: u32) -> impl FnMut(usize) {
     move |bytes| {
         if said.elapsed() >= PROGRESS_INTERVAL {
             said = Instant::now();
-            eprintln!("group {group}: {} MiB so far", bytes >> 20);
+            print_progress(&format!("group {group}: {} MiB so far", bytes >> 20));
         }
     }
 }

@@ -1,12 +1,12 @@
 //! `ringleader router`: the API without a store, in front of a cluster.
 
-use super::serve::{bind, runtime, stop_request};
+use super::serve::{StopRequest, bind, runtime, stop_request};
 use crate::config::address::Address;
 use crate::config::tls::{ApiTls, NodeTls};
 use crate::config::{Config, ErrorWording};
 use crate::exit::Failure;
 use crate::node::cluster_settings::{self, SharedSettings};
-use crate::system::process;
+use crate::system::{files, process};
 use crate::{frontend, node};
 use figment::Figment;
 use figment::providers::{Format, Toml};
@@ -14,7 +14,6 @@ use ringleader_node::{Cluster, Node};
 use ringleader_state::NodeState;
 use ringleader_wire::cluster::{FeatureLevel, Identity};
 use serde::{Deserialize, Serialize};
-use std::io::{self, Write as _};
 use std::mem::ManuallyDrop;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -45,7 +44,7 @@ pub(crate) struct Arguments {
 }
 
 /// Each is absent unless it was given.
-#[derive(Debug, clap::Args, Serialize, Deserialize)]
+#[derive(Debug, Default, clap::Args, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 #[command(
     next_help_heading = "Settings (flags override the environment, which overrides the file)"
@@ -80,24 +79,32 @@ struct Settings {
     peer_tls: Option<NodeTls>,
 }
 
+impl Arguments {
+    pub(super) fn new(config: PathBuf) -> Self {
+        Self { config: Some(config), stop_with_stdin: false, settings: Settings::default() }
+    }
+}
+
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let (config, seeds) = configuration(arguments)?;
+    let (connections, with_stdin) = (process::client_connections(1)?, arguments.stop_with_stdin);
+    let ready = Box::new(move || stop_request(with_stdin));
     // Dropped by a panic, it would wait for the read of standard input, and the process would stay.
     let runtime = ManuallyDrop::new(runtime()?);
-    let ended = LocalSet::new().block_on(&runtime, route(arguments, config, seeds));
+    let ended = LocalSet::new().block_on(&runtime, route(config, seeds, connections, ready));
     ManuallyDrop::into_inner(runtime).shutdown_background();
     ended
 }
 
 /// The settings in the form of a node's, and the addresses to join.
-fn configuration(arguments: &Arguments) -> Result<(Config, Vec<String>), Failure> {
+pub(super) fn configuration(arguments: &Arguments) -> Result<(Config, Vec<String>), Failure> {
     let unusable = |error: &dyn std::fmt::Display| {
         Failure::Configuration(match &arguments.config {
             Some(path) => format!("configuration {}: {error}", path.display()),
             None => error.to_string(),
         })
     };
-    let text = arguments.config.as_ref().map(std::fs::read_to_string).transpose();
+    let text = arguments.config.as_ref().map(|it| files().read_text(it)).transpose();
     let text = text.map_err(|error| unusable(&error))?.unwrap_or_default();
     let flags = toml::to_string(&arguments.settings).map_err(|error| unusable(&error))?;
     let merged = Figment::new().merge(Toml::string(&text)).merge(Toml::string(&flags));
@@ -122,12 +129,13 @@ fn configuration(arguments: &Arguments) -> Result<(Config, Vec<String>), Failure
     Ok((config, seeds))
 }
 
-async fn route(
-    arguments: &Arguments,
+/// Runs a router that takes so many client connections. `ready` is called when it has reached its cluster.
+pub(super) async fn route(
     mut config: Config,
     seeds: Vec<String>,
+    connections: usize,
+    ready: Box<dyn FnOnce() -> Result<StopRequest, Failure>>,
 ) -> Result<(), Failure> {
-    let connections = process::client_connections(1)?;
     let api = bind("api_address", &config.api_address).await?;
     let unknown = Identity::new(None, FeatureLevel::FIRST);
     let cluster = Cluster::new(unknown, config.peer_secret()?.as_deref());
@@ -139,11 +147,10 @@ async fn route(
     shared.apply_to(&mut config)?;
     let settings = frontend::Settings::of(&config, connections)?;
     let backend = node::start_router(&config, node);
-    let stop_requested = stop_request(arguments.stop_with_stdin)?;
+    let stop_requested = ready()?;
     let address =
         api.local_addr().map_or_else(|_| config.api_address.to_string(), |it| it.to_string());
-    // The parent process may not be listening, and that is no reason to stop.
-    let _ = writeln!(io::stdout(), "ringleader router ready: api {address}");
+    process::print(&format!("ringleader router ready: api {address}"));
     let stop = async {
         let reason = stop_requested.await;
         tracing::info!(reason, "stopping");

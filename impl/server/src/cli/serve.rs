@@ -8,12 +8,13 @@ use crate::exit::Failure;
 use crate::faults::Injected;
 use crate::store::{Start, Store};
 use crate::system::task::spawn;
-use crate::system::{TcpListener, process};
+use crate::system::{Listener, process};
 use crate::{frontend, node, store};
 use ringleader_core::host::NodeId;
+use ringleader_node::{LocalBoxFuture, Node};
 use ringleader_replica::flight::Replay;
+use ringleader_state::NodeState;
 use std::convert::Infallible;
-use std::io::{self, Write as _};
 use std::mem::ManuallyDrop;
 use std::path::PathBuf;
 use tokio::io::AsyncReadExt;
@@ -22,7 +23,7 @@ use tokio::sync::oneshot;
 use tokio::task::LocalSet;
 
 /// Run one node of a cluster.
-#[derive(Debug, clap::Args)]
+#[derive(Debug, Default, clap::Args)]
 #[command(after_help = "Examples:
   ringleader serve --config node-0.toml --bootstrap   # the first start of a node
   ringleader serve --config node-0.toml               # every later one
@@ -54,12 +55,32 @@ pub(crate) struct Arguments {
     flags: Flags,
 }
 
+impl Arguments {
+    pub(super) fn new(config: PathBuf, bootstrap: bool) -> Self {
+        Self { config: Some(config), bootstrap, ..Self::default() }
+    }
+
+    pub(super) fn load(&self) -> Result<Config, Failure> {
+        Config::load_optional(self.config.as_deref(), &self.flags)
+    }
+}
+
+/// Ends when the process is asked to stop, and says what asked.
+pub(super) type StopRequest = LocalBoxFuture<&'static str>;
+
+/// Is called when the node runs.
+type Ready = Box<dyn FnOnce(&Node<NodeState>) -> Result<StopRequest, Failure>>;
+
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
-    let config = Config::load_optional(arguments.config.as_deref(), &arguments.flags)?;
+    let config = arguments.load()?;
+    process::create_private_files();
+    let connections = process::client_connections(config.groups)?;
+    let with_stdin = arguments.stop_with_stdin;
+    let ready = Box::new(move |_: &Node<NodeState>| stop_request(with_stdin));
     // Dropped by a panic, it would wait for the read of standard input, and the process would stay.
     let runtime = ManuallyDrop::new(runtime()?);
     let tasks = LocalSet::new();
-    let ended = tasks.block_on(&runtime, serve(arguments, &config));
+    let ended = tasks.block_on(&runtime, serve(arguments, &config, connections, ready));
     // Reads from the log that are still running have no receiver left.
     ManuallyDrop::into_inner(runtime).shutdown_background();
     ended
@@ -73,9 +94,13 @@ pub(crate) fn runtime() -> Result<tokio::runtime::Runtime, Failure> {
         .map_err(|error| Failure::Configuration(format!("cannot start a runtime: {error}")))
 }
 
-async fn serve(arguments: &Arguments, config: &Config) -> Result<(), Failure> {
-    process::create_private_files();
-    let connections = process::client_connections(config.groups)?;
+/// Runs a node that takes so many client connections.
+pub(super) async fn serve(
+    arguments: &Arguments,
+    config: &Config,
+    connections: usize,
+    ready: Ready,
+) -> Result<(), Failure> {
     for warning in config.open_peer_port().into_iter().chain(tls::problems(config)?) {
         tracing::warn!("{warning}");
     }
@@ -85,10 +110,7 @@ async fn serve(arguments: &Arguments, config: &Config) -> Result<(), Failure> {
     let joined = Joined::obtain(config).await?;
     let config = &match &joined {
         // Once more, because a node that has just joined has inherited settings.
-        Some(joined) => Config {
-            groups: joined.groups,
-            ..Config::load_optional(arguments.config.as_deref(), &arguments.flags)?
-        },
+        Some(joined) => Config { groups: joined.groups, ..arguments.load()? },
         None => config.clone(),
     };
     let is_first =
@@ -120,7 +142,7 @@ async fn serve(arguments: &Arguments, config: &Config) -> Result<(), Failure> {
         let Err(_dropped) = stopped_serving.await;
     });
     let clients = spawn(clients);
-    let stop_requested = stop_request(arguments.stop_with_stdin)?;
+    let stop_requested = ready(&node)?;
     spawn(async move {
         // Not within the line below: where that is not logged, it is not evaluated either.
         let reason = stop_requested.await;
@@ -138,8 +160,8 @@ async fn serve(arguments: &Arguments, config: &Config) -> Result<(), Failure> {
     ended
 }
 
-pub(super) async fn bind(setting: &str, address: &Address) -> Result<TcpListener, Failure> {
-    TcpListener::bind(address.resolve(setting)?)
+pub(super) async fn bind(setting: &str, address: &Address) -> Result<Listener, Failure> {
+    Listener::bind(address.resolve(setting)?)
         .await
         .map_err(|error| Failure::Configuration(format!("{setting} {address}: {error}")))
 }
@@ -147,29 +169,25 @@ pub(super) async fn bind(setting: &str, address: &Address) -> Result<TcpListener
 /// Says on standard output that the ports are open.
 fn announce(id: NodeId, config: &Config) {
     let Config { api_address, peer_address, .. } = config;
-    let mut out = io::stdout().lock();
-    // The parent process may not be listening, and that is no reason to stop.
-    let _ = writeln!(out, "ringleader node {id} ready: api {api_address}, peers {peer_address}");
-    let _ = out.flush();
+    process::print(&format!("ringleader node {id} ready: api {api_address}, peers {peer_address}"));
 }
 
 /// Waits for SIGTERM, SIGINT, or the end of standard input, and says which came.
-pub(super) fn stop_request(
-    with_stdin: bool,
-) -> Result<impl Future<Output = &'static str>, Failure> {
+pub(super) fn stop_request(with_stdin: bool) -> Result<StopRequest, Failure> {
     let listen = |kind| {
         signal(kind)
             .map_err(|error| Failure::Configuration(format!("cannot catch signals: {error}")))
     };
     let (mut terminate, mut interrupt) =
         (listen(SignalKind::terminate())?, listen(SignalKind::interrupt())?);
-    Ok(async move {
+    Ok(Box::pin(async move {
         tokio::select! {
+            biased;
             _ = terminate.recv() => "SIGTERM",
             _ = interrupt.recv() => "SIGINT",
             () = stdin_ended(), if with_stdin => "the end of standard input",
         }
-    })
+    }))
 }
 
 async fn stdin_ended() {

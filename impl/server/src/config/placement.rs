@@ -2,6 +2,7 @@
 
 use super::address::Address;
 use super::{Config, Replica};
+use crate::system::files;
 use figment::Figment;
 use figment::providers::{Format, Toml};
 use ringleader_core::control::NodeInfo;
@@ -103,11 +104,11 @@ impl Config {
 
 /// The settings that a node took from its cluster when it joined, as TOML.
 fn inherited(data_dir: &Path) -> Option<String> {
-    let joined: toml::Table = std::fs::read_to_string(data_dir.join(JOINED)).ok()?.parse().ok()?;
+    let joined: toml::Table = files().read_text(&data_dir.join(JOINED)).ok()?.parse().ok()?;
     toml::to_string(joined.get("settings")?.as_table()?).ok()
 }
 
 /// Whether this is the data directory of a node that has joined its cluster.
 pub(crate) fn has_joined(data_dir: &Path) -> bool {
-    data_dir.join(JOINED).exists()
+    files().exists(&data_dir.join(JOINED))
 }

@@ -14,11 +14,13 @@ use ringleader_core::ids::{Term, Tick};
 use ringleader_core::keyspace::range::Token;
 use ringleader_node::Outcome;
 use ringleader_replica::{ReplicatedState as _, Role};
-use ringleader_state::control;
-use std::cell::RefCell;
+use ringleader_state::{codec, control};
+use ringleader_table::request::Read;
+use ringleader_wire::cluster::FeatureLevel;
+use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::time::Duration;
-use tokio::sync::{Notify, watch};
+use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout};
 
 /// The most routes or partitions in one answer.
@@ -29,13 +31,17 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// One planner, from its start to the first update that fails.
 struct PlannerState {
     node: Node,
+    term: Term,
     home_groups: u32,
     started: Instant,
     planner: RefCell<Planner>,
     /// The committed part of what nodes cache.
     overview: RefCell<Overview>,
-    /// The committed revision. The sender is dropped when the planner ends.
-    committed: watch::Receiver<u64>,
+    /// The committed revision.
+    committed: Cell<u64>,
+    has_ended: Cell<bool>,
+    /// One of these two has changed.
+    progress: Notify,
     work: Notify,
 }
 
@@ -59,18 +65,23 @@ pub(super) async fn run(node: Node, policy: Policy) {
             && let Some(planner) = start_planner(&node, policy).await
         {
             tracing::info!(term = term.0, "leading the control plane");
-            let committed = watch::Sender::new(planner.state().counters.revision);
+            let committed = Cell::new(planner.state().counters.revision);
             let state = Rc::new(PlannerState {
                 node: node.clone(),
+                term,
                 home_groups: policy.home_groups,
                 started: Instant::now(),
                 overview: RefCell::new(planner.overview(0).unwrap_or_default()),
                 planner: RefCell::new(planner),
-                committed: committed.subscribe(),
+                committed,
+                has_ended: Cell::new(false),
+                progress: Notify::new(),
                 work: Notify::new(),
             });
             current.replace(Some(Rc::clone(&state)));
-            state.plan_until_deposed(term, &committed).await;
+            state.plan_until_deposed().await;
+            state.has_ended.set(true);
+            state.progress.notify_waiters();
             current.replace(None);
         }
         sleep(POLL_INTERVAL).await;
@@ -107,24 +118,40 @@ impl PlannerState {
         Tick(self.started.elapsed().as_micros().try_into().unwrap_or(u64::MAX))
     }
 
+    /// Whether this planner was still the current one when the call began. Unlike a barrier, a strong read leaves no
+    /// entry, so routers that poll do not keep the log growing.
+    async fn is_confirmed(&self) -> bool {
+        let Ok(read) = codec::encode_read(&Read::Applied, FeatureLevel::THIRD) else {
+            return false;
+        };
+        matches!(self.node.read(GroupId::CONTROL, &[], read).await, Outcome::Done(_))
+            && leading_term(&self.node) == Some(self.term)
+            && !self.has_ended.get()
+    }
+
     /// Plans until the term ends or an update fails.
-    async fn plan_until_deposed(&self, term: Term, committed: &watch::Sender<u64>) {
+    async fn plan_until_deposed(&self) {
         if let Some(roster) = self.node.report(GroupId::CONTROL).and_then(|it| it.roster) {
             let mut record = GroupRecord::new(roster, None);
             record.parent = Some(GroupId(0));
             self.planner.borrow_mut().discover(GroupId::CONTROL, record);
         }
-        while leading_term(&self.node) == Some(term) {
+        while leading_term(&self.node) == Some(self.term) {
             let plan = self.planner.borrow_mut().plan(self.now());
             if let Some(plan) = plan {
                 let changes = self.planner.borrow().overview(self.overview.borrow().revision);
                 let planned_on = plan.update.expected;
-                assert_eq!(planned_on, *committed.borrow(), "CONTROL-1: an earlier update is open");
+                assert_eq!(
+                    planned_on,
+                    self.committed.get(),
+                    "CONTROL-1: an earlier update is open"
+                );
                 if !self.commit(&plan).await {
                     return;
                 }
                 self.overview.borrow_mut().merge(changes.unwrap_or_default());
-                committed.send_replace(planned_on + 1);
+                self.committed.set(planned_on + 1);
+                self.progress.notify_waiters();
                 for (node, orders) in &plan.orders {
                     assert_eq!(orders.revision, planned_on + 1, "CONTROL-1: uncommitted orders");
                     self.node.send(*node, PeerService::ControlOrders.into(), encode(orders));
@@ -160,8 +187,11 @@ impl PlannerState {
         let revision = self.planner.borrow().pending_revision();
         self.work.notify_one();
         // A refusal waits too: it may rest on an update that is not committed.
-        if self.committed.clone().wait_for(|&it| it >= revision).await.is_err() {
-            return Response::Unknown;
+        while self.committed.get() < revision {
+            if self.has_ended.get() {
+                return Response::Unknown;
+            }
+            self.progress.notified().await;
         }
         result.map_or_else(Response::Refused, answer)
     }
@@ -178,10 +208,10 @@ impl PlannerState {
                 self.work.notify_one();
                 Response::Reported { is_in_sequence, changes: changes(known) }
             }
-            Request::Refresh { known } => match barrier(&self.node).await {
-                Some(()) => Response::Changes(changes(known)),
-                None => Response::NotLeader(None),
-            },
+            Request::Refresh { known } if self.is_confirmed().await => {
+                Response::Changes(changes(known))
+            }
+            Request::Refresh { .. } => Response::NotLeader(None),
             Request::Put { key, expected, bytes, known } => {
                 let stored = |version| Response::Stored { version, changes: changes(known) };
                 self.change(|it| it.put(key, expected, bytes), stored).await

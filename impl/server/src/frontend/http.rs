@@ -9,6 +9,7 @@ mod other_service;
 
 use super::connections::Activity;
 use super::response::{CHECKSUM, HttpResponse, plain};
+use super::shutdown::Stopping;
 use super::state::{Ends, Server};
 use crate::kv::Reply;
 use crate::limits::{HEAD_BYTES_MAX, HEADER_BYTES_MAX};
@@ -22,9 +23,9 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper::{HeaderMap, Method, Request, StatusCode};
 use hyper_util::rt::TokioIo;
-use hyper_util::server::graceful::Watcher;
 use ringleader_api::{ApiError, ErrorKind, header};
 use std::convert::Infallible;
+use std::pin::pin;
 use std::rc::Rc;
 use tokio::io::{AsyncRead, AsyncWrite};
 
@@ -39,7 +40,7 @@ pub(super) async fn serve(
     server: &Rc<Server>,
     stream: impl AsyncRead + AsyncWrite + Unpin + 'static,
     (ends, activity): (Ends, Activity),
-    watcher: Watcher,
+    stopping: Stopping,
 ) {
     let activity = Rc::new(activity);
     let answer = service_fn(|request| {
@@ -52,8 +53,16 @@ pub(super) async fn serve(
     // Listening for the end of a connection while its request is open takes a new buffer each time.
     http.half_close(true);
     http.max_buf_size(HEADER_BYTES_MAX);
-    let connection = http.serve_connection(TokioIo::new(stream), answer);
-    if let Err(error) = watcher.watch(connection).await {
+    let mut connection = pin!(http.serve_connection(TokioIo::new(stream), answer));
+    let ended = tokio::select! {
+        biased;
+        () = stopping.requested() => {
+            connection.as_mut().graceful_shutdown();
+            connection.await
+        }
+        ended = &mut connection => ended,
+    };
+    if let Err(error) = ended {
         tracing::debug!(client = %ends.client, %error, "closed a client's connection");
     }
 }

@@ -5,6 +5,7 @@
 //! reading, storing and removing of items) has one.
 
 use super::connections::{Activity, Unsent};
+use super::shutdown::Stopping;
 use super::state::{Context, Ends, NO_OPERATION, Server, Target};
 use crate::limits::{
     BODY_TIMEOUT, BODY_UNIT_LENGTH, CLIENT_SLICE, NATIVE_ANSWERS_BYTES_MAX, NATIVE_READ_BYTES,
@@ -13,7 +14,7 @@ use crate::limits::{
 use crate::router::encoding;
 use crate::router::{Sent, Settled};
 use crate::service::{self, Stored};
-use crate::system::{Random, TcpStream};
+use crate::system::{Random, Stream};
 use crate::workers;
 use bytes::{Bytes, BytesMut};
 use hyper::StatusCode;
@@ -30,11 +31,10 @@ use ringleader_wire::limits::COMMAND_LENGTH_MAX;
 use std::collections::BTreeMap;
 use std::io;
 use std::rc::Rc;
-use std::time::Instant;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
-use tokio::sync::{SemaphorePermit, watch};
+use tokio::sync::SemaphorePermit;
 use tokio::task::{JoinSet, yield_now};
-use tokio::time::{sleep_until, timeout};
+use tokio::time::{Instant, sleep_until, timeout};
 
 /// Why a connection was closed.
 #[derive(Debug, thiserror::Error)]
@@ -55,10 +55,8 @@ pub(crate) enum Closed {
 
 /// Whether a client that has just connected speaks this protocol. HTTP begins with a method, and no
 /// method that we answer begins with the same letter.
-pub(crate) async fn is_spoken(stream: &TcpStream) -> io::Result<bool> {
-    let mut first = [0];
-    let there = stream.peek(&mut first).await?;
-    Ok(there == 1 && first[0] == ringleader_wire::frame::MAGIC[0])
+pub(crate) async fn is_spoken(stream: &mut Stream) -> io::Result<bool> {
+    Ok(stream.peek().await? == Some(ringleader_wire::frame::MAGIC[0]))
 }
 
 /// A request that is not answered yet.
@@ -87,7 +85,7 @@ struct Conversation<'a> {
     /// Room for a long request that is arriving.
     units: Option<SemaphorePermit<'a>>,
     /// When that has to have arrived.
-    must_arrive_by: tokio::time::Instant,
+    must_arrive_by: Instant,
     answers: Vec<u8>,
     /// Room for writes that have ended.
     ended: Vec<(u64, Outcome)>,
@@ -103,7 +101,7 @@ pub(super) async fn serve(
     server: &Rc<Server>,
     mut stream: impl AsyncRead + AsyncWrite + Unpin,
     client: (Ends, Activity),
-    mut stopping: watch::Receiver<bool>,
+    stopping: Stopping,
 ) -> Closed {
     let mut conversation = Conversation::new(server, client);
     let mut bytes = BytesMut::with_capacity(NATIVE_READ_BYTES);
@@ -124,7 +122,7 @@ pub(super) async fn serve(
             yield_now().await;
             continue;
         }
-        let is_stopping = *stopping.borrow();
+        let is_stopping = stopping.is_requested();
         if is_stopping && conversation.open.is_empty() {
             return Closed::Stopping;
         }
@@ -143,9 +141,7 @@ pub(super) async fn serve(
                 Err(error) => return error.into(),
             },
             // The listener is gone: the same as a request to stop.
-            changed = stopping.changed(), if !is_stopping => if changed.is_err() {
-                return Closed::Stopping;
-            },
+            () = stopping.requested(), if !is_stopping => {}
             () = sleep_until(conversation.must_arrive_by), if conversation.units.is_some() => {
                 return Closed::Slow;
             }
@@ -164,7 +160,7 @@ impl<'a> Conversation<'a> {
             last: 0,
             tasks: JoinSet::new(),
             units: None,
-            must_arrive_by: tokio::time::Instant::now(),
+            must_arrive_by: Instant::now(),
             answers: Vec::new(),
             ended: Vec::new(),
             is_signed_in: server.verifier.is_none(),
@@ -213,7 +209,7 @@ impl<'a> Conversation<'a> {
             if self.units.is_none() && self.open.is_empty() {
                 self.units = long_requests.acquire().await.ok();
             }
-            self.must_arrive_by = tokio::time::Instant::now() + BODY_TIMEOUT;
+            self.must_arrive_by = Instant::now() + BODY_TIMEOUT;
         }
         self.units.is_some() && may_ask
     }
@@ -241,7 +237,7 @@ impl<'a> Conversation<'a> {
         }
         if self.last != before {
             // Whatever is arriving now has just begun.
-            self.must_arrive_by = tokio::time::Instant::now() + BODY_TIMEOUT;
+            self.must_arrive_by = Instant::now() + BODY_TIMEOUT;
         }
         Ok(())
     }

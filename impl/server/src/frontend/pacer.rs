@@ -9,9 +9,10 @@ use std::cell::{Cell, RefCell};
 use std::future::poll_fn;
 use std::pin::pin;
 use std::task::{Poll, Waker};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::task::yield_now;
+use tokio::time::Instant;
 
 /// Turns of the runtime in a pause: one to read from a peer, one to step the replica, one to write.
 const PAUSE_TURNS: usize = 3;

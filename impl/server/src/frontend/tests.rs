@@ -21,6 +21,7 @@ use serde::Serialize;
 use std::net::SocketAddr;
 use std::time::Instant;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{TcpListener, TcpStream};
 use tokio::task::LocalSet;
 
 /// Runs a test against a node.
@@ -97,11 +98,11 @@ async fn start_node(
     };
     let store = Store::open(&config, Start::First, None).unwrap();
     let (backend, running) =
-        crate::node::start(&config, config.tuning(), None, store, peers, None).unwrap();
+        crate::node::start(&config, config.tuning(), None, store, peers.into(), None).unwrap();
     tokio::task::spawn_local(running);
     let settings = Settings { tls, verifier, ..Settings::of(&config, CONNECTIONS_MAX).unwrap() };
     let router = backend.service.router.clone();
-    (address, spawn(run(api, settings, backend, stop)), router)
+    (address, spawn(run(api.into(), settings, backend, stop)), router)
 }
 
 /// Of a node with one user.

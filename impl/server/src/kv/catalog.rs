@@ -5,7 +5,8 @@ use super::answer::Problem;
 use super::local::Local;
 use crate::control::PutError;
 use crate::peer_service::PeerService;
-use crate::system::task::{blocking, concurrently};
+use crate::system::task::concurrently;
+use crate::system::{Work, blocking};
 use bytes::Bytes;
 use ringleader_core::control::NodeState;
 use ringleader_core::dynamo::{Layout, Member, Progress, Ring, Table};
@@ -176,7 +177,7 @@ impl Kv {
             }
             Arc::new(Layout::new(ring))
         };
-        blocking(allocate).await
+        blocking(Work::Compute, allocate).await
     }
 
     /// Creates a table. It is no error if the same table exists.

@@ -5,8 +5,7 @@
 
 use crate::limits::{IDENTITY_POLL_INTERVAL, IDENTITY_RETRY_DELAY};
 use crate::store;
-use crate::system::Random;
-use crate::system::task::blocking;
+use crate::system::{Random, Work, blocking};
 use ringleader_node::{Cluster, Hosted, Node};
 use ringleader_replica::Role;
 use ringleader_state::NodeState;
@@ -54,7 +53,7 @@ pub(crate) async fn store_changes(cluster: Cluster, mut stored: Identity, data_d
     let mut changes = cluster.changes();
     while let Ok(identity) = changes.wait_for(|it| *it != stored).await.map(|it| *it) {
         let data_dir = data_dir.clone();
-        match blocking(move || store::record(&data_dir, identity)).await {
+        match blocking(Work::Write, move || store::record(&data_dir, identity)).await {
             Ok(()) => {
                 let id = identity.cluster.map(|it| it.to_string());
                 tracing::info!(id, feature_level = %identity.level, "cluster identity");

@@ -7,6 +7,7 @@ use crate::router::encoding::not_understood;
 use crate::router::size;
 use crate::router::{Consistency, Key, Retries, Router, Target};
 use crate::system::task::concurrently;
+use crate::system::{Limit, limit};
 use crate::workers;
 use ringleader_api::{Answer, ApiError, ErrorKind};
 use ringleader_core::host::GroupId;
@@ -42,7 +43,7 @@ impl Service {
             for (_, later) in parts.split_off(at_once) {
                 merge_keys(&mut left, later);
             }
-            let size_max = BATCH_PART_BYTES_MAX.min(room / at_once);
+            let size_max = part_bytes_max().min(room / at_once);
             let reading = parts.into_iter().map(|((group, is_strong), tables)| {
                 let (router, capacity) = (self.router.clone(), batch.capacity);
                 async move {
@@ -115,8 +116,7 @@ impl Service {
         while !left.is_empty() {
             let groups = self.groups_of(&left);
             let bytes = left.values().flatten().map(size::of_batched).sum();
-            let is_divided =
-                bytes > BATCH_PART_BYTES_MAX || groups.iter().any(|it| *it != groups[0]);
+            let is_divided = bytes > part_bytes_max() || groups.iter().any(|it| *it != groups[0]);
             // The check sees the writes in the client's order, so it reports the error that one group would.
             if is_divided && !is_checked {
                 self.check_whole(BatchWrite { tables: left.clone(), ..batch.clone() }, bytes)
@@ -181,6 +181,10 @@ impl Service {
         });
         Ok(checking.await?)
     }
+}
+
+fn part_bytes_max() -> usize {
+    limit(Limit::BatchPart, BATCH_PART_BYTES_MAX)
 }
 
 fn writes_by_group(tables: Writes, groups: Vec<GroupId>) -> BTreeMap<GroupId, Writes> {
@@ -311,7 +315,7 @@ fn parts_of(batch: BatchWrite) -> Vec<BatchWrite> {
     for (table, writes) in tables {
         for write in writes {
             let length = size::of_batched(&write);
-            if bytes > 0 && bytes + length > BATCH_PART_BYTES_MAX {
+            if bytes > 0 && bytes + length > part_bytes_max() {
                 parts.push(std::mem::replace(&mut part, empty()));
                 bytes = 0;
             }

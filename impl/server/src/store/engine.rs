@@ -5,14 +5,15 @@ use super::{Directory, REPAIR_ADVICE, Space, damage, tree_name};
 use crate::config::{Config, Engine};
 use crate::exit::Failure;
 use crate::limits::{MEMORY_BYTES_MIN, MEMORY_PER_CHECKPOINT_BYTE};
-use crate::system::Random;
+use crate::system::{Limit, Random, files, limit};
 use ringleader_replica::FoundLog;
 use ringleader_storage::disk::Disk;
 use ringleader_storage::store::{BTREE_FILE, LSM_DIRECTORY, Store, StoreError, StoreOptions};
 use ringleader_storage::wal::Recovered;
 use std::path::Path;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
+use tokio::time::Instant;
 
 /// The engine of a new store, unless the configuration names one.
 const DEFAULT_ENGINE: Engine = Engine::Lsm;
@@ -56,7 +57,7 @@ impl Engine {
     }
 
     pub(super) fn exists_in(self, data_dir: &Path) -> bool {
-        data_dir.join(self.file_name()).exists()
+        files().exists(&data_dir.join(self.file_name()))
     }
 
     /// Opens or creates the store of this engine in a data directory.
@@ -75,8 +76,8 @@ impl Engine {
 fn options(config: &Config, space: &Space) -> StoreOptions {
     let for_changes = config.checkpoint_bytes.saturating_mul(MEMORY_PER_CHECKPOINT_BYTE);
     let derived = config.cache_bytes.saturating_add(for_changes).max(MEMORY_BYTES_MIN);
-    let mut options =
-        StoreOptions::new(config.memory_bytes.unwrap_or(derived), Random::seeded().next());
+    let memory_bytes = limit(Limit::Memory, config.memory_bytes.unwrap_or(derived));
+    let mut options = StoreOptions::new(memory_bytes, Random::seeded().next());
     options.compaction_percent = config.compaction_percent;
     options.open_files = crate::system::process::store_files().try_into().unwrap_or(usize::MAX);
     (options.file_bytes, options.spare_bytes) = (space.file_bytes, space.spare_bytes);
@@ -97,7 +98,7 @@ pub(super) fn open(
         opened.map_err(|it| failure(config, engine.file_name(), it, (log, 0..config.groups)))?;
     for group in 0..config.groups {
         let tree = tree_name(group);
-        let file_bytes = config.data_dir.join(&tree).metadata().ok().map(|it| it.len());
+        let file_bytes = files().length(&config.data_dir.join(&tree));
         if let Some(file_mib) = file_bytes.map(|bytes| bytes >> 20) {
             tracing::info!(tree, file_mib, "importing the tree of an earlier release");
         }

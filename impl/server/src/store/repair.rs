@@ -8,12 +8,11 @@ use super::{Directory, Engine, IDENTITY, LOG, Marker, Space, Start, Store, damag
 use super::{KV_STREAM, KV_VIEW};
 use crate::config::Config;
 use crate::exit::Failure;
+use crate::system::files;
 use ringleader_dynamo::Salvaged;
 use ringleader_storage::disk::Disk;
 use ringleader_wire::cluster::Identity;
-use std::fs;
 use std::io;
-use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -37,21 +36,23 @@ impl<'c> Renewal<'c> {
             Err(foreign @ Failure::Configuration(_)) => return Err(foreign),
             checked => checked.ok(),
         };
-        let (log, device) =
-            (directory.log(), |path: &Path| fs::metadata(path).ok().map(|it| it.dev()));
-        if log.is_symlink() || log.exists() && device(&log) != device(&config.data_dir) {
+        let (log, files) = (directory.log(), files());
+        let is_apart = files.exists(&log) && files.device(&log) != files.device(&config.data_dir);
+        if files.is_link(&log) || is_apart {
             return Err(Failure::Configuration(format!(
                 "{} is a link or a mount point: take it away, repair, then move the new log there",
                 log.display()
             )));
         }
         // A running node holds the lock of its log.
-        if log.is_dir() {
+        if files.is_directory(&log) {
             drop(directory.disk()?);
         }
         let data_dir = directory.renewal();
-        if data_dir.exists() {
-            fs::remove_dir_all(&data_dir).map_err(|it| directory.failed("remove repair:", it))?;
+        if files.exists(&data_dir) {
+            files
+                .remove_directory(&data_dir)
+                .map_err(|it| directory.failed("remove repair:", it))?;
         }
         let engine = config.engine.or_else(|| Engine::of(config).ok());
         let store =
@@ -65,8 +66,10 @@ impl<'c> Renewal<'c> {
         let (space, engine) =
             (Space::of(config, None), Engine::ALL.into_iter().find(|it| it.exists_in(directory.0)));
         let open = || Some(engine?.open(config, (&self.lock, &space)).ok()?.view(KV_VIEW));
-        let log =
-            directory.log().is_dir().then(|| directory.open_log(config.id, None).ok()).flatten();
+        let log = files()
+            .is_directory(&directory.log())
+            .then(|| directory.open_log(config.id, None).ok())
+            .flatten();
         let mut is_log_complete = log.is_some();
         let records = log.iter().flat_map(|(_, recovered)| recovered.records());
         let records =
@@ -83,7 +86,7 @@ impl<'c> Renewal<'c> {
     pub(crate) fn abandon(self) {
         drop(self.store);
         // What stays, the next repair removes.
-        let _ = fs::remove_dir_all(Directory(&self.config.data_dir).renewal());
+        let _ = files().remove_directory(&Directory(&self.config.data_dir).renewal());
     }
 
     /// Puts the new store in the place of the old one. Says where that is now, if there was any of it.
@@ -93,11 +96,12 @@ impl<'c> Renewal<'c> {
         super::record(&directory.renewal(), store.identity)?;
         drop(store);
         let places = (1..u32::MAX).map(|number| config.data_dir.join(format!("damaged-{number}")));
-        let aside = { places }.find(|it| !it.exists()).expect("no directory has so many names");
+        let aside =
+            { places }.find(|it| !files().exists(it)).expect("no directory has so many names");
         let moved = moves(config, &aside).iter().try_for_each(|(from, to)| rename(from, to));
-        let done = moved.and_then(|()| fs::remove_dir_all(directory.renewal()));
+        let done = moved.and_then(|()| files().remove_directory(&directory.renewal()));
         done.map_err(|it| directory.failed("exchange the stores:", it))?;
-        Ok(aside.exists().then_some(aside))
+        Ok(files().exists(&aside).then_some(aside))
     }
 }
 
@@ -109,15 +113,15 @@ fn moves(config: &Config, aside: &Path) -> Vec<(PathBuf, PathBuf)> {
     let names = names.map(str::to_owned).chain(trees);
     let old = names.clone().map(|name| (here.join(&name), aside.join(&name)));
     let new = names.rev().map(|name| (new.join(&name), here.join(&name)));
-    old.chain(new).filter(|(from, _)| from.exists()).collect()
+    old.chain(new).filter(|(from, _)| files().exists(from)).collect()
 }
 
 /// Durably, so that a power failure keeps the order of the moves.
 fn rename(from: &Path, to: &Path) -> io::Result<()> {
-    to.parent().map_or(Ok(()), fs::create_dir_all)?;
-    fs::rename(from, to)?;
+    to.parent().map_or(Ok(()), |it| files().create_directories(it))?;
+    files().rename(from, to)?;
     let mut parents = [to, from].into_iter().filter_map(Path::parent);
-    parents.try_for_each(|parent| fs::File::open(parent)?.sync_all())
+    parents.try_for_each(|parent| files().sync_directory(parent))
 }
 
 #[cfg(test)]
@@ -167,7 +171,7 @@ mod tests {
         drop(running);
         assert!(error(1).contains("belongs to replica 0"));
         let [log, elsewhere] = ["node/log", "elsewhere"].map(|it| directory.path().join(it));
-        fs::rename(&log, &elsewhere).unwrap();
+        std::fs::rename(&log, &elsewhere).unwrap();
         std::os::unix::fs::symlink(elsewhere, log).unwrap();
         assert!(error(0).contains("is a link or a mount point"));
     }

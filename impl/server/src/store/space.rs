@@ -6,9 +6,8 @@
 use super::Directory;
 use crate::config::Config;
 use crate::faults::Injected;
+use crate::system::files;
 use ringleader_storage::disk::Volume;
-use std::os::unix::fs::MetadataExt;
-use std::path::Path;
 
 /// A file of the store, and the commands between two checkpoints, take at most one part in this many of a disk.
 const PARTS: u64 = 64;
@@ -44,13 +43,12 @@ pub(crate) struct Space {
 
 impl Space {
     pub(super) fn of(config: &Config, faults: Option<&Injected>) -> Self {
-        let volume = Volume::new(&config.data_dir);
+        let volume = files().volume(&config.data_dir);
         let volume =
             faults.into_iter().fold(volume, |it, faults| it.with_faults(faults.disk.clone()));
-        let (log, device) = (Directory(&config.data_dir).log(), |path: &Path| {
-            path.metadata().ok().map(|it| it.dev())
-        });
-        let log = (device(&log) != device(&config.data_dir)).then(|| Volume::new(log));
+        let log = Directory(&config.data_dir).log();
+        let is_apart = files().device(&log) != files().device(&config.data_dir);
+        let log = is_apart.then(|| files().volume(&log));
         let size = |volume: &Volume| volume.space().map_or(u64::MAX, |it| it.total_bytes);
         let part = |volume: &Volume| (size(volume) / PARTS).max(PART_BYTES_MIN);
         let file_bytes = part(&volume).min(FILE_BYTES_MAX);

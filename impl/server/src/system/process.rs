@@ -1,12 +1,32 @@
-//! Settings of the whole process: its file mode mask, and its limit of file descriptors.
+//! The process as a whole: its output, its file mode mask, and its limit of file descriptors.
 
 use crate::exit::Failure;
 use crate::limits::{
     CONNECTIONS_MAX, CONNECTIONS_MIN, DESCRIPTORS_PER_GROUP, DESCRIPTORS_PER_STORE_FILE,
     DESCRIPTORS_RESERVED, STORE_FILES_MAX,
 };
+use ringleader_node::system::simulated;
 use rustix::fs::Mode;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit, umask};
+use std::io;
+
+/// Prints a line on standard output. The reader may have closed the pipe, and that is no reason to stop.
+pub(crate) fn print(line: &str) {
+    write_line(&mut io::stdout(), line);
+}
+
+/// Prints a line on standard error.
+pub(crate) fn print_progress(line: &str) {
+    write_line(&mut io::stderr(), line);
+}
+
+fn write_line(to: &mut dyn io::Write, line: &str) {
+    if simulated().is_some() {
+        tracing::debug!(line, "printed a line");
+    } else {
+        let _ = writeln!(to, "{line}").and_then(|()| to.flush());
+    }
+}
 
 /// Makes every file and directory that this process creates private to its user.
 pub(crate) fn create_private_files() {

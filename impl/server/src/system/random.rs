@@ -1,23 +1,21 @@
 //! Random numbers for names: request ids, table ids, incarnations.
 
-use ring::rand::{SecureRandom as _, SystemRandom};
+use ringleader_node::system::fill_random;
 use std::cell::Cell;
-use std::hash::{BuildHasher, RandomState};
 
 /// A generator (splitmix64, Steele et al. 2014), seeded by the operating system. Not for secrets.
 #[derive(Debug)]
 pub(crate) struct Random(Cell<u64>);
 
 impl Random {
-    /// Seeds a generator. `RandomState` is the standard library's source of random keys.
     pub(crate) fn seeded() -> Self {
-        Self(Cell::new(RandomState::new().hash_one("ringleader")))
+        Self(Cell::new(u64::from_le_bytes(Self::secret())))
     }
 
     /// Bytes straight from the operating system, fit for secrets.
     pub(crate) fn secret<const N: usize>() -> [u8; N] {
         let mut bytes = [0; N];
-        SystemRandom::new().fill(&mut bytes).expect("the system has random numbers");
+        fill_random(&mut bytes).expect("the system has random numbers");
         bytes
     }
 

@@ -1,15 +1,12 @@
-//! Tasks on the node's thread, and blocking work on other threads.
+//! Tasks on the node's thread.
 //!
 //! The compiler copies tokio's task machinery for each type that is spawned. These functions box their argument, so
 //! that one copy serves all callers.
 
 use ringleader_node::LocalBoxFuture;
-use std::any::Any;
 use std::cell::RefCell;
 use std::rc::Rc;
-use tokio::task::{JoinError, JoinHandle, JoinSet};
-
-type AnyResult = Box<dyn Any + Send>;
+use tokio::task::{JoinHandle, JoinSet};
 
 /// Runs a task on this thread.
 pub(crate) fn spawn(task: impl Future<Output = ()> + 'static) -> JoinHandle<()> {
@@ -24,8 +21,9 @@ pub(crate) fn spawn_until_stopped(
     let node = node.clone();
     spawn(async move {
         tokio::select! {
-            () = task => {}
+            biased;
             () = node.stopped() => {}
+            () = task => {}
         }
     });
 }
@@ -49,21 +47,6 @@ pub(crate) async fn concurrently<T: 'static>(
     }
     tasks.join_all().await;
     results.take().into_iter().map(|it| it.expect("every task has ended")).collect()
-}
-
-/// Does work on another thread. A panic of the work resumes here.
-pub(crate) async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
-    let result = run_boxed(Box::new(move || Box::new(work()))).await;
-    *result.downcast().expect("the work returns this type")
-}
-
-async fn run_boxed(work: Box<dyn FnOnce() -> AnyResult + Send>) -> AnyResult {
-    match tokio::task::spawn_blocking(work).await.map_err(JoinError::try_into_panic) {
-        Ok(result) => result,
-        Err(Ok(panic)) => std::panic::resume_unwind(panic),
-        // The runtime is shutting down.
-        Err(Err(_)) => std::future::pending().await,
-    }
 }
 
 #[cfg(test)]

@@ -57,8 +57,11 @@ const RULES: &[Rule] = &[
     Rule { package: DYNAMO, imports: &[CORE, STORAGE], never: &["tokio"] },
     Rule {
         package: SIM,
-        imports: &[CORE, TRACE, WIRE, STORAGE, REPLICA, STATE, TABLE, ITEM, DYNAMO, LINCHECK],
-        never: &["tokio"],
+        imports: &[
+            CORE, TRACE, WIRE, STORAGE, REPLICA, STATE, TABLE, ITEM, DYNAMO, LINCHECK, NODE, API,
+            SERVER,
+        ],
+        never: &[CHECKER, "stateright"],
     },
     // Shows that the core needs nothing else.
     Rule { package: MAELSTROM, imports: &[CORE], never: &["tokio"] },
@@ -89,9 +92,9 @@ const RULES: &[Rule] = &[
 /// What a package brings in that reads files, opens sockets or waits.
 const IO: [&str; 6] = ["tokio", "mio", "socket2", "hyper", "redb", STORAGE];
 
-/// The only packages with an event loop: the node, who listens and who dials. The machines, their
+/// The only packages with an event loop: the node, who listens, who dials and who simulates them. The machines, their
 /// interpreter, the storage and the checkers run without one.
-const MAY_REACH_TOKIO: [&str; 4] = [NODE, SERVER, CLIENT, HARNESS];
+const MAY_REACH_TOKIO: [&str; 5] = [NODE, SERVER, CLIENT, HARNESS, SIM];
 
 fn complaints(graph: &Graph) -> Vec<String> {
     let mut found = Vec::new();

@@ -45,9 +45,47 @@ const TABLE: Layers = Layers {
     ],
 };
 
-/// What a node takes from the machine, and a simulator has to replace.
-const ENVIRONMENT: [&str; 6] =
-    ["SystemTime", "clock_gettime", "SystemRandom", "RandomState", "spawn_blocking", "tokio::net"];
+/// Only its `system` module matters here.
+const NODE: Layers = Layers { folder: "impl/node/src/", rows: &[] };
+
+/// What a simulation cannot replace or repeat.
+const ENVIRONMENT: [&str; 12] = [
+    "SystemTime",
+    "std::time::Instant",
+    "time::{Duration, Instant}",
+    "clock_gettime",
+    "SystemRandom",
+    "RandomState",
+    "HashMap",
+    "HashSet",
+    "spawn_blocking",
+    "std::fs",
+    "TcpStream",
+    "thread::",
+];
+
+/// The modules that provide those things, and those that no simulated process runs.
+const OUTSIDE_THE_SIMULATION: [&str; 19] = [
+    "impl/node/src/driver/crash_dump.rs",
+    "impl/node/src/driver/workers.rs",
+    "impl/node/src/embed/",
+    "impl/node/src/machine.rs",
+    "impl/node/src/system/",
+    "impl/node/src/wal/writer.rs",
+    "impl/server/src/cli/advise.rs",
+    "impl/server/src/cli/dev.rs",
+    "impl/server/src/cli/drain.rs",
+    "impl/server/src/cli/endpoint.rs",
+    "impl/server/src/cli/flight.rs",
+    "impl/server/src/cli/key.rs",
+    "impl/server/src/cli/members.rs",
+    "impl/server/src/cli/status.rs",
+    "impl/server/src/config/fuzz.rs",
+    "impl/server/src/config/reference.rs",
+    "impl/server/src/config/tls.rs",
+    "impl/server/src/faults.rs",
+    "impl/server/src/system",
+];
 
 /// A file below the crate's root: the path of its module, and its code without comments and unit tests.
 struct Module<'a> {
@@ -119,9 +157,15 @@ fn first_segments(text: &str) -> Vec<&str> {
 
 fn complaints_about_environment(files: &[File]) -> Vec<String> {
     let mut found = Vec::new();
-    for Module { file, code, .. } in SERVER.modules(files).filter(|it| it.path[0] != "system") {
+    for Module { file, code, .. } in SERVER.modules(files).chain(NODE.modules(files)) {
+        if OUTSIDE_THE_SIMULATION.iter().any(|it| file.starts_with(it)) {
+            continue;
+        }
         let names = ENVIRONMENT.iter().filter(|name| code.contains(*name));
         found.extend(names.map(|name| format!("{file}: only `system` may use `{name}`")));
+        if code.split("select! {").skip(1).any(|it| !it.trim_start().starts_with("biased;")) {
+            found.push(format!("{file}: a `select!` without `biased` chooses at random"));
+        }
     }
     found
 }
@@ -143,10 +187,12 @@ fn the_modules_of_the_tables_import_only_from_lower_layers() {
 }
 
 #[test]
-fn only_the_system_module_of_the_server_reaches_the_machine() {
+fn only_the_system_module_reaches_the_machine() {
     assert_none(&complaints_about_environment(&files()));
     let file = File::new("impl/server/src/kv.rs", "let now = SystemTime::now();");
     assert_one(&complaints_about_environment(&[file]), "may use `SystemTime`");
+    let file = File::new("impl/node/src/node.rs", "tokio::select! {\n a = b => {} }");
+    assert_one(&complaints_about_environment(&[file]), "chooses at random");
 }
 
 #[test]

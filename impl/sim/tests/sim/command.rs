@@ -34,6 +34,17 @@ fn a_story_is_a_sequence_diagram() {
 }
 
 #[test]
+fn a_run_of_servers_is_reported_and_drawn() {
+    let arguments = ["server", "--seeds", "1", "--operations", "5", "--story", "--json"];
+    let output = simulate(&arguments);
+    assert_eq!(output.status.code(), Some(0), "{}", text(&output.stdout));
+    let document: Value = serde_json::from_slice(&output.stdout).expect("one JSON document");
+    assert_eq!(document["events"]["log: leading the control plane"]["seeds"], 1);
+    assert!(document["diagram"].as_str().unwrap().contains("client 99 sends"), "{document}");
+    assert_eq!(simulate(&["server", "--seeds", "0"]).status.code(), Some(2));
+}
+
+#[test]
 fn arguments_that_cannot_be_used_end_with_2() {
     for arguments in [&["--seeds", "0"][..], &["--operations", "0"], &["--threads", "0"], &["--x"]]
     {

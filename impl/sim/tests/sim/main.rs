@@ -4,7 +4,7 @@
 mod admission;
 mod command;
 mod embed;
-mod hosts;
 mod machine;
 mod runs;
+mod server;
 mod tickets;

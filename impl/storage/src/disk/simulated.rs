@@ -17,7 +17,7 @@ use std::io;
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use self::contents::{Bytes, Contents, Version};
-use super::{Disk, DiskFile};
+use super::{Disk, DiskFile, DiskSpace};
 
 mod contents;
 
@@ -199,6 +199,12 @@ impl SimulatedDisk {
         self.lock().capacity = bytes;
     }
 
+    pub(super) fn space(&self) -> DiskSpace {
+        let state = self.lock();
+        let total_bytes = state.capacity.unwrap_or(u64::MAX);
+        DiskSpace { total_bytes, free_bytes: total_bytes.saturating_sub(state.used_bytes()) }
+    }
+
     /// The disk as a power loss right now would leave it, in every possible way. The first is the
     /// one that loses everything unsynced.
     ///
@@ -301,17 +307,19 @@ impl State {
         }
     }
 
+    /// The lengths of the files that have a name.
+    fn used_bytes(&self) -> u64 {
+        self.names.values().map(|&id| self.files[id].cached.length() as u64).sum()
+    }
+
     /// Makes a file at least this long, where the capacity allows.
     fn grow(&mut self, id: usize, length: usize) -> io::Result<()> {
         let before = self.files[id].cached.length();
         if length <= before {
             return Ok(());
         }
-        if let Some(capacity) = self.capacity {
-            let used: usize = self.files.iter().map(|file| file.cached.length()).sum();
-            if (used + length - before) as u64 > capacity {
-                return Err(io::ErrorKind::StorageFull.into());
-            }
+        if self.capacity.is_some_and(|it| self.used_bytes() + (length - before) as u64 > it) {
+            return Err(io::ErrorKind::StorageFull.into());
         }
         self.files[id].cached.resize(length);
         Ok(())

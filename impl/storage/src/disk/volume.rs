@@ -4,13 +4,14 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-use super::DiskFaults;
+use super::{DiskFaults, SimulatedDisk};
 
 /// A directory on a real file system, for storage that does not go through a [`Disk`](super::Disk).
 #[derive(Clone, Debug)]
 pub struct Volume {
     directory: PathBuf,
     faults: Option<DiskFaults>,
+    simulated: Option<SimulatedDisk>,
 }
 
 /// The size of a file system, and how much of it an unprivileged process can still use.
@@ -26,7 +27,14 @@ pub struct DiskSpace {
 impl Volume {
     /// The file system that holds `directory`.
     pub fn new(directory: impl Into<PathBuf>) -> Self {
-        Self { directory: directory.into(), faults: None }
+        Self { directory: directory.into(), faults: None, simulated: None }
+    }
+
+    /// The same with the size and the free space of a simulated disk. The LSM tree cannot use it.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn on(self, disk: SimulatedDisk) -> Self {
+        Self { simulated: Some(disk), ..self }
     }
 
     /// The same with injected faults. [`DiskSetting::forgetful`](super::DiskSetting::forgetful) has no
@@ -47,6 +55,9 @@ impl Volume {
     /// # Errors
     /// What the file system reports.
     pub fn space(&self) -> io::Result<DiskSpace> {
+        if let Some(disk) = &self.simulated {
+            return Ok(disk.space());
+        }
         if let Some(total_bytes) = self.capacity() {
             let free_bytes = total_bytes.saturating_sub(used_bytes(&self.directory));
             return Ok(DiskSpace { total_bytes, free_bytes });

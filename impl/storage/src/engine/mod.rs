@@ -41,7 +41,7 @@ pub(crate) mod snapshot;
 
 use std::ops::Bound;
 
-pub use caught::caught;
+pub use caught::{caught, is_catching};
 pub use memory::{MemoryEngine, MemoryError, MemorySnapshot};
 pub use snapshot::{Part, PartError};
 

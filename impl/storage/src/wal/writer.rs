@@ -203,6 +203,17 @@ impl Wal {
         self.waits_for_room = waits;
     }
 
+    /// For an owner that may neither start a thread nor block: prepares the next segment now, and says whether a
+    /// commit of records with these payload lengths need not wait for room. The commit reports any other failure.
+    #[doc(hidden)]
+    pub fn prepare_for(&mut self, lengths: impl Iterator<Item = usize>) -> bool {
+        let (_, offset) = files::locate(&self.shared.options, self.position);
+        let end = offset + lengths.map(record::span).sum::<u64>() + BLOCK_LENGTH;
+        let is_full =
+            || matches!(prepare(&self.shared, self.number + 1), Err(WriteError::DiskFull { .. }));
+        self.stopped || !is_full() || end < self.shared.options.segment_length
+    }
+
     /// The longest payload that [`Wal::append`] accepts.
     #[must_use]
     pub fn payload_length_max(&self) -> usize {

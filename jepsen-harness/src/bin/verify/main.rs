@@ -2,6 +2,7 @@
 //! gives one verdict.
 
 mod scenarios;
+mod simulation;
 mod summary;
 
 use std::path::{Path, PathBuf};
@@ -10,7 +11,7 @@ use std::time::Duration;
 
 use anyhow::Context;
 use clap::{CommandFactory, Parser};
-use jepsen_harness::binaries::{MODEL, invocation, results_directory};
+use jepsen_harness::binaries::{MODEL, find, invocation, results_directory};
 use jepsen_harness::cluster::Reads;
 use jepsen_harness::command::{self, Failure, UNUSABLE, VOID};
 use jepsen_harness::cross_check::{self, Exploration};
@@ -25,7 +26,7 @@ use jepsen_harness::verdict::{Row, Verdict, junit, overall, table};
 use jepsen_harness::workload::{Kind, Load, Size, Target};
 use serde_json::{Value, json};
 
-/// Model-check the protocols, then inject faults into a three-node cluster and check its client
+/// Simulate whole servers and model-check the protocols, then inject faults into a three-node cluster and check its client
 /// histories for consistency violations.
 #[derive(Parser)]
 #[command(
@@ -98,6 +99,8 @@ struct Findings {
     models: Vec<Exploration>,
     /// The comparisons with stateright; they are in `rows` too.
     cross_checks: Vec<Row>,
+    /// The verdict of the simulator, if it is installed; it is in `rows` too.
+    simulation: Option<Row>,
     mutant: Option<CheckedMutant>,
     outcome: Option<Outcome>,
     /// One row for each further scenario; its parts are in `rows`.
@@ -136,8 +139,14 @@ async fn verify(arguments: Arguments) -> Result<u8, Failure> {
     let exit_code = match mutant {
         None => {
             let (server, found) = command::programs(arguments.server.as_ref(), &[MODEL])?;
+            // An installation from before the simulator was part of this may lack it.
+            let simulator = find(&[simulation::SIMULATOR]).unwrap_or_default();
             // Building is not verifying: the clock starts here.
             progress = Progress::start();
+            if let Some(simulator) = simulator.first() {
+                progress.say("simulating whole servers");
+                simulation::run(simulator, arguments.seed, &mut findings).await;
+            }
             clean(&arguments, &found[0], &server, &out, progress, &mut findings).await;
             overall(&findings.rows).exit_code()
         }
@@ -332,8 +341,15 @@ fn conclude(
     if arguments.mutant.is_some() {
         text += &table(&findings.rows);
     } else {
+        if let Some(row) = &findings.simulation {
+            text += "Whole nodes and routers, simulated under faults\n";
+            text += &table(std::slice::from_ref(row));
+        }
         text += &summary::text(findings, arguments);
         text += "Not run\n";
+        if findings.simulation.is_none() {
+            text += "  the simulator: the program `simulate` was not found\n";
+        }
         for skipped in skipped(findings) {
             text.extend(["  ", &skipped, "\n"]);
         }

@@ -121,14 +121,21 @@ struct Written {
     also_in: Vec<String>,
     /// Seeds, at most.
     simulator: Option<u64>,
+    /// Seeds of `simulate server`, at most. It may stand beside another check.
+    server: Option<u64>,
     test: Option<Test>,
     cluster: Option<InCluster>,
 }
 
 impl Written {
+    fn has_no_other_check(&self) -> bool {
+        self.model.is_none() && self.simulator.is_none() && self.test.is_none()
+    }
+
     fn into_mutant(self, name: String) -> Result<Mutant> {
         ensure!(self.also_in.is_empty() || self.model.is_some(), "also_in needs a model");
-        let check = match (self.model, self.property, self.simulator, self.test) {
+        let simulator = self.simulator.or(self.server.filter(|_| self.has_no_other_check()));
+        let check = match (self.model, self.property, simulator, self.test) {
             (Some(model), Some(property), None, None) => Check::Model { model, property },
             (None, None, Some(seeds), None) => Check::Simulator { seeds },
             (None, None, None, Some(test)) => Check::Test(test),
@@ -162,6 +169,18 @@ pub fn all(root: &Path) -> Result<Vec<Mutant>> {
     }
     mutants.sort_by(|a, b| a.name.cmp(&b.name));
     Ok(mutants)
+}
+
+/// How many seeds of `simulate server` may be needed to kill a mutant, and whether that is its only check.
+///
+/// # Errors
+///
+/// If its file cannot be read.
+#[doc(hidden)]
+pub fn server_seeds(root: &Path, name: &str) -> Result<Option<(u64, bool)>> {
+    let path = root.join("model").join("mutants").join(format!("{name}.toml"));
+    let written: Written = toml::from_str(&std::fs::read_to_string(path)?)?;
+    Ok(written.server.map(|seeds| (seeds, written.has_no_other_check())))
 }
 
 impl Mutant {

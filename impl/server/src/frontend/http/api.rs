@@ -22,8 +22,8 @@ use ringleader_api::{ApiError, ErrorKind, header};
 use std::future::poll_fn;
 use std::pin::pin;
 use std::task::Poll;
-use std::time::Instant;
 use tokio::task::yield_now;
+use tokio::time::Instant;
 use tokio::time::timeout;
 
 /// Names the operation.

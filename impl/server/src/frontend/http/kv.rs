@@ -14,7 +14,7 @@ use hyper::{Method, Request, StatusCode};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use ringleader_api::ApiError;
 use ringleader_core::dynamo::Blob;
-use std::time::Instant;
+use tokio::time::Instant;
 
 static CONTEXT: HeaderName = HeaderName::from_static("x-ringleader-context");
 static GUARANTEE: HeaderName = HeaderName::from_static("x-ringleader-guarantee");

@@ -2,6 +2,7 @@
 
 use ringleader_sim::{Report, Size, Sum, is_violated, run_seed};
 use std::num::NonZeroUsize;
+use std::ops::Range;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -27,39 +28,9 @@ impl Batch {
         keep_going: bool,
     ) -> Self {
         let start = Instant::now();
-        let next = AtomicU64::new(0);
-        let stop = AtomicBool::new(false);
-        let told = Mutex::new(start);
-        let work = || {
-            let mut reports = Vec::new();
-            loop {
-                // Seeds are handed out in order and always run to the end. So the seeds run before
-                // a failure are a prefix, and the first failure does not depend on the number of
-                // threads.
-                let number = next.fetch_add(1, Ordering::Relaxed);
-                if number >= seeds || stop.load(Ordering::Relaxed) {
-                    return reports;
-                }
-                let report = run_seed(first + number, size);
-                if is_violated(&report) && !keep_going {
-                    stop.store(true, Ordering::Relaxed);
-                }
-                reports.push(report);
-                tell(&told, number + 1, seeds, start);
-            }
-        };
-        let mut reports: Vec<Report> = std::thread::scope(|scope| {
-            let others: Vec<_> = (1..threads.get()).map(|_| scope.spawn(work)).collect();
-            let mut reports = work();
-            for other in others {
-                reports.extend(other.join().expect("a run catches what panics in it"));
-            }
-            reports
-        });
-        reports.sort_by_key(|report| report.seed);
-        if let Some(end) = reports.iter().position(is_violated).filter(|_| !keep_going) {
-            reports.truncate(end + 1);
-        }
+        let is_last = |report: &Report| is_violated(report) && !keep_going;
+        let reports =
+            run_seeds(first..first + seeds, threads, |seed| run_seed(seed, size), is_last);
         let mut sum = Sum::default();
         for report in &reports {
             sum.add(report);
@@ -69,6 +40,43 @@ impl Batch {
         let (elapsed, threads) = (start.elapsed(), threads.get());
         Self { sum, failed, undecided: rest, elapsed, threads }
     }
+}
+
+/// Runs seeds up to the first whose report is the last, and returns the reports in the order of the seeds.
+pub(crate) fn run_seeds<R: Send>(
+    seeds: Range<u64>,
+    threads: NonZeroUsize,
+    run: impl Fn(u64) -> R + Sync,
+    is_last: impl Fn(&R) -> bool + Sync,
+) -> Vec<R> {
+    let (start, count) = (Instant::now(), seeds.end - seeds.start);
+    let (next, stop, told) = (AtomicU64::new(0), AtomicBool::new(false), Mutex::new(start));
+    let work = || {
+        let mut reports = Vec::new();
+        // Seeds are handed out in order and always run to the end. So the seeds run before a failure are a
+        // prefix, and the first failure does not depend on the number of threads.
+        while !stop.load(Ordering::Relaxed)
+            && let number = next.fetch_add(1, Ordering::Relaxed)
+            && number < count
+        {
+            let report = run(seeds.start + number);
+            stop.fetch_or(is_last(&report), Ordering::Relaxed);
+            reports.push((number, report));
+            tell(&told, number + 1, count, start);
+        }
+        reports
+    };
+    let mut reports = std::thread::scope(|scope| {
+        let others: Vec<_> = (1..threads.get()).map(|_| scope.spawn(work)).collect();
+        let mut reports = work();
+        for other in others {
+            reports.extend(other.join().expect("a run catches what panics in it"));
+        }
+        reports
+    });
+    reports.sort_by_key(|it| it.0);
+    let end = reports.iter().position(|it| is_last(&it.1)).map_or(reports.len(), |last| last + 1);
+    reports.into_iter().take(end).map(|it| it.1).collect()
 }
 
 fn tell(told: &Mutex<Instant>, done: u64, seeds: u64, start: Instant) {

@@ -2,12 +2,13 @@
 
 mod batch;
 mod dynamo;
-mod hosts;
 mod output;
+mod server;
 
 use anyhow::{Context, Result, ensure};
 use batch::Batch;
 use clap::{CommandFactory, Parser};
+use ringleader_sim::server::Preset;
 use ringleader_sim::{Plan, Size, admission, is_violated, run_and_tell, shrink};
 use ringleader_trace::diagram;
 use std::collections::BTreeMap;
@@ -15,6 +16,9 @@ use std::io::Write;
 use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
+
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 /// As expected.
 const HOLDS: u8 = 0;
@@ -28,24 +32,24 @@ const VOID: u8 = 3;
 /// A batch this large must have seen every kind of fault.
 const EVERY_FAULT_SEEDS: u64 = 500;
 
-/// Run replicas and their real storage code on a simulated network, disks and clocks. Each seed
-/// injects faults, heals a quorum, and checks the client history.
+/// Run whole servers, or one Raft group with its storage, on a simulated network, disks and clocks. Each
+/// seed injects faults, lets the cluster recover, and checks the client history.
 #[derive(Parser)]
 #[command(
     name = "simulate",
     version,
     args_conflicts_with_subcommands = true,
     after_help = "Examples:
-  simulate                                     100 seeds
+  simulate server --seeds 300 --threads 2      whole servers
+  simulate                                     100 seeds of one Raft group
   simulate --seeds 10000 --threads 2
   simulate --seed 4711 --seeds 1               one seed; a failing seed prints this line
   simulate --seed 4711 --seeds 1 --story       also draw its last steps, even if it passes
   simulate --seeds 1000 --operations 200 --json
-  simulate hosts --seeds 100                   many groups per node, with splits and healing
   simulate --hot-partition story.html          five generations of admission control
 
-Exit codes: 0 everything holds, 1 a check failed, 2 bad arguments, 3 undecided, or a kind of fault
-never occurred in 500 or more seeds, 101 an internal error."
+Exit codes: 0 everything holds, 1 a check failed, 2 bad arguments, 3 undecided, or a large batch
+never reached a kind of fault or a rare event, 101 an internal error."
 )]
 struct Arguments {
     #[command(subcommand)]
@@ -95,10 +99,21 @@ struct Arguments {
 /// Simulations other than that of one group.
 #[derive(clap::Subcommand)]
 enum Other {
-    Hosts(hosts::Arguments),
+    /// Simulate whole nodes and routers, through the whole API and under every fault.
+    Server(server::Arguments),
+    /// The same as `server --preset hosts`.
+    Hosts(server::Arguments),
     /// Simulate Dynamo mode. Exits with 1 if a guarantee or a bound does not hold.
     #[command(subcommand)]
     Dynamo(dynamo::Command),
+}
+
+/// How the user has started this program.
+fn program() -> &'static str {
+    // The alias exists only in a checkout, where cargo starts this program.
+    let is_alias =
+        std::env::var_os("CARGO_PKG_NAME").is_some_and(|it| it == env!("CARGO_PKG_NAME"));
+    if is_alias { "cargo sim" } else { "simulate" }
 }
 
 fn main() -> ExitCode {
@@ -120,8 +135,11 @@ impl Arguments {
             std::io::stdout().write_all(&script)?;
             return Ok(HOLDS);
         }
+        if let Some(Other::Server(arguments)) = &self.other {
+            return arguments.run(Preset::All);
+        }
         if let Some(Other::Hosts(arguments)) = &self.other {
-            return Ok(if hosts::run(arguments)? { HOLDS } else { VIOLATED });
+            return arguments.run(Preset::Hosts);
         }
         if let Some(Other::Dynamo(command)) = &self.other {
             let ran =
@@ -194,10 +212,7 @@ impl Arguments {
         };
         let operations = unless("operations", self.operations, usual.operations);
         let faults = unless("faults", self.faults, usual.faults);
-        // The alias exists only in a checkout, where cargo starts this program.
-        let is_alias =
-            std::env::var_os("CARGO_PKG_NAME").is_some_and(|it| it == env!("CARGO_PKG_NAME"));
-        let program = if is_alias { "cargo sim" } else { "simulate" };
+        let program = program();
         format!("{program} --seed {seed} --seeds 1{operations}{faults}")
     }
 

@@ -4,8 +4,11 @@ use crate::output::{BROKEN, UNDECIDED, VIOLATED, remark, say};
 use anyhow::{Context, Result, bail, ensure};
 use clap::{Args, ValueEnum};
 use ringleader_checker::models;
-use ringleader_checker::mutant::{Check, Mutant, SWITCH, Test, Workshop, all, workspace_root};
+use ringleader_checker::mutant::{
+    Check, Mutant, SWITCH, Test, Workshop, all, server_seeds, workspace_root,
+};
 use serde_json::{Value, json};
+use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::process::{Command, ExitCode, Stdio};
@@ -34,6 +37,9 @@ pub(crate) struct Mutants {
     /// Build the server with this mutant, and print its path.
     #[arg(long, value_name = "NAME", conflicts_with_all = ["names", "list"])]
     build_server: Option<String>,
+    /// The mutants for which the simulator runs whole servers.
+    #[arg(skip)]
+    on_server: RefCell<BTreeSet<String>>,
 }
 
 /// The kinds of check that kill mutants.
@@ -41,6 +47,8 @@ pub(crate) struct Mutants {
 enum By {
     Model,
     Simulator,
+    /// The simulator of whole servers, also for the mutants that name it beside another check.
+    Server,
     Test,
 }
 
@@ -98,7 +106,18 @@ impl Mutants {
             return build_server(&root, &select(&all, std::slice::from_ref(name))?[0]);
         }
         let mut mutants = select(&all, &self.names)?;
-        mutants.retain(|mutant| self.by.is_none_or(|by| by.should_kill(mutant)));
+        for mutant in &mut mutants {
+            if let Some((seeds, is_only_check)) = server_seeds(&root, &mutant.name)?
+                && (is_only_check || self.by == Some(By::Server))
+            {
+                (mutant.check, mutant.also_in) = (Check::Simulator { seeds }, Vec::new());
+                self.on_server.borrow_mut().insert(mutant.name.clone());
+            }
+        }
+        mutants.retain(|mutant| match self.by {
+            Some(By::Server) => self.subcommand(mutant).is_some(),
+            by => by.is_none_or(|by| by.should_kill(mutant)),
+        });
         if self.list {
             for Mutant { name, check, rule, .. } in &mutants {
                 let (by, expected) = (check.name(), fit(check.expected()));
@@ -172,11 +191,17 @@ impl Mutants {
         Ok(tried)
     }
 
+    /// The subcommand of `simulate` for a mutant.
+    fn subcommand(&self, mutant: &Mutant) -> Option<&'static str> {
+        self.on_server.borrow().contains(&mutant.name).then_some("server")
+    }
+
     /// The control run: every check must pass without a mutant, or a kill would prove nothing.
     fn control(&self, workshop: &Workshop, mutants: &[Mutant]) -> Result<()> {
         let checks = || mutants.iter().map(|mutant| &mutant.check);
-        if checks().any(|check| matches!(check, Check::Simulator { .. })) {
-            let simulated = simulate(workshop, CONTROL_SEEDS, None)?;
+        let simulated = mutants.iter().filter(|it| matches!(it.check, Check::Simulator { .. }));
+        for subcommand in simulated.map(|it| self.subcommand(it)).collect::<BTreeSet<_>>() {
+            let simulated = simulate(workshop, (subcommand, CONTROL_SEEDS), None)?;
             if simulated["verdict"] != "holds" {
                 bail!("control: the simulator says {} without a mutant", simulated["verdict"]);
             }
@@ -226,7 +251,9 @@ impl Mutants {
         }
         match &mutant.check {
             Check::Model { model, .. } => self.try_models(workshop, (mutant, model), number),
-            Check::Simulator { seeds } => try_simulator(workshop, *seeds, number),
+            Check::Simulator { seeds } => {
+                try_simulator(workshop, (self.subcommand(mutant), *seeds), number)
+            }
             Check::Test(test) => Ok(if workshop.passes(test, number)? {
                 Outcome::Survived(test.target.clone())
             } else {
@@ -333,8 +360,12 @@ fn try_model(
     })
 }
 
-fn try_simulator(workshop: &Workshop, seeds: u64, number: Option<usize>) -> Result<Outcome> {
-    let simulated = simulate(workshop, seeds, number)?;
+fn try_simulator(
+    workshop: &Workshop,
+    run: (Option<&str>, u64),
+    number: Option<usize>,
+) -> Result<Outcome> {
+    let simulated = simulate(workshop, run, number)?;
     Ok(match simulated["verdict"].as_str() {
         Some("violated") => Outcome::Killed(Kill {
             property: text_of(&simulated["violations"][0]["check"]),
@@ -352,10 +383,14 @@ fn text_of(value: &Value) -> String {
 
 /// Runs the first seeds of the simulator of the workshop, up to the first that fails, with the mutant of this
 /// number or none.
-fn simulate(workshop: &Workshop, seeds: u64, number: Option<usize>) -> Result<Value> {
+fn simulate(
+    workshop: &Workshop,
+    (subcommand, seeds): (Option<&str>, u64),
+    number: Option<usize>,
+) -> Result<Value> {
     let binary = workshop.build("ringleader-sim", "simulate")?;
     let mut command = Command::new(&binary);
-    command.args(["--seeds", &seeds.to_string(), "--json", "--shrink-runs", "40"]);
+    command.args(subcommand).args(["--seeds", &seeds.to_string(), "--json", "--shrink-runs", "40"]);
     command.args(["--story-steps", "30"]);
     command.envs(number.map(|it| (SWITCH, it.to_string())));
     document_of(&binary, command)

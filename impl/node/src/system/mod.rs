@@ -1,0 +1,212 @@
+//! What a node takes from the operating system: clocks, random numbers, sockets, files and other threads.
+//!
+//! Nodes and routers reach these only through this module. A simulator implements [`System`] and polls a
+//! process's tasks within [`enter`]; everywhere else the calls go to the real machine. Timers are tokio's, which
+//! a simulator pauses.
+//!
+//! This module is no part of the stable interface.
+
+mod files;
+mod net;
+
+pub use files::{Files, files};
+pub use net::{Listener, SimulatedListener, SimulatedStream, Stream};
+
+use crate::tasks::LocalBoxFuture;
+use ring::rand::{SecureRandom as _, SystemRandom};
+use ringleader_core::host::NodeId;
+use ringleader_wire::packet::Packet;
+use rustix::time::{ClockId, clock_gettime};
+use std::any::{Any, TypeId};
+use std::cell::RefCell;
+use std::io;
+use std::net::SocketAddr;
+use std::rc::Rc;
+use std::thread::LocalKey;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use tokio::task::JoinError;
+
+/// A simulated operating system, as one process sees it.
+pub trait System {
+    /// See [`since_boot`].
+    fn since_boot(&self) -> Duration;
+
+    /// See [`unix_time`].
+    fn unix_time(&self) -> Duration;
+
+    /// See [`fill_random`].
+    fn fill_random(&self, bytes: &mut [u8]);
+
+    /// See [`files()`].
+    fn files(&self) -> Rc<dyn Files>;
+
+    /// Opens a port.
+    ///
+    /// # Errors
+    /// When the port is in use, or the address is another machine's.
+    fn listen(&self, address: SocketAddr) -> io::Result<Box<dyn SimulatedListener>>;
+
+    /// Connects to a host and a port. The connection breaks when data stays unacknowledged for `user_timeout`.
+    fn connect(
+        &self,
+        address: &str,
+        user_timeout: Option<Duration>,
+    ) -> LocalBoxFuture<io::Result<Box<dyn SimulatedStream>>>;
+
+    /// Takes the time that passes before a piece of work has its effect, or between that and its completion.
+    fn delay(&self, work: Work) -> LocalBoxFuture<()>;
+
+    /// See [`limit`].
+    fn limit(&self, limit: Limit) -> Option<usize>;
+
+    /// This process's value of a type, which `make` creates at the first call.
+    fn variable(&self, of: TypeId, make: fn() -> Rc<dyn Any>) -> Rc<dyn Any>;
+
+    /// Whether the node is to refuse the next request for a group, as it does when too many are open.
+    fn is_overloaded(&self) -> bool;
+
+    /// Sees a packet before the node sends it. It may look at the node's host.
+    fn observe(&self, to: NodeId, packet: &Packet);
+}
+
+/// The kinds of work that leave a node's thread.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Work {
+    /// A commit of the log.
+    Commit,
+    /// A read from the store or the log.
+    Read,
+    /// Any other write to the disk.
+    Write,
+    /// Work that needs no disk.
+    Compute,
+}
+
+/// The sizes that a simulator lowers, so that short runs reach them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
+pub enum Limit {
+    /// The bytes of a segment of the log.
+    Segment,
+    /// The bytes of commands between two checkpoints.
+    Checkpoint,
+    /// The bytes of commands that the log keeps for a peer that is down.
+    HeldBack,
+    /// The bytes of memory of the store.
+    Memory,
+    /// The bytes of one part of a snapshot.
+    SnapshotPart,
+    /// The bytes of one part of a batch.
+    BatchPart,
+    /// The bytes that the node's thread parses or encodes itself.
+    Inline,
+    /// The entries of one append.
+    AppendEntries,
+}
+
+thread_local! {
+    static SIMULATED: RefCell<Option<Rc<dyn System>>> = const { RefCell::new(None) };
+}
+
+/// Does `work` as a process of a simulated system.
+pub fn enter<T>(system: Rc<dyn System>, work: impl FnOnce() -> T) -> T {
+    struct Leave(Option<Rc<dyn System>>);
+    impl Drop for Leave {
+        fn drop(&mut self) {
+            SIMULATED.replace(self.0.take());
+        }
+    }
+    let _leave = Leave(SIMULATED.replace(Some(system)));
+    work()
+}
+
+/// The simulated system, if this code runs in one.
+#[inline]
+#[must_use]
+pub fn simulated() -> Option<Rc<dyn System>> {
+    SIMULATED.with_borrow(Clone::clone)
+}
+
+/// A clock that is never set, and that goes on while the machine is suspended.
+#[must_use]
+pub fn since_boot() -> Duration {
+    let real = || clock_gettime(ClockId::Boottime).try_into().unwrap_or_default();
+    simulated().map_or_else(real, |it| it.since_boot())
+}
+
+/// The time since 1970. An earlier time counts as 1970.
+#[must_use]
+pub fn unix_time() -> Duration {
+    let real = || SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    simulated().map_or_else(real, |it| it.unix_time())
+}
+
+/// Fills a buffer with random bytes that are fit for secrets.
+///
+/// # Errors
+/// When the operating system has none.
+pub fn fill_random(bytes: &mut [u8]) -> io::Result<()> {
+    if let Some(system) = simulated() {
+        system.fill_random(bytes);
+        return Ok(());
+    }
+    SystemRandom::new()
+        .fill(bytes)
+        .map_err(|_| io::Error::other("the system has no random numbers"))
+}
+
+/// A size: `usual`, unless a simulator lowers it.
+#[inline]
+#[must_use]
+pub fn limit(limit: Limit, usual: usize) -> usize {
+    simulated().and_then(|it| it.limit(limit)).map_or(usual, |lowered| lowered.min(usual))
+}
+
+/// Uses a variable of the node's thread. Simulated processes share one thread, so each has a value of its own.
+///
+/// # Panics
+/// When a simulator returns a value of another type.
+pub fn with_variable<V: Default + 'static, T>(
+    real: &'static LocalKey<V>,
+    work: impl FnOnce(&V) -> T,
+) -> T {
+    let Some(system) = simulated() else { return real.with(work) };
+    let value = system.variable(TypeId::of::<V>(), || Rc::new(V::default()));
+    work(value.downcast_ref().expect("a variable has the type that names it"))
+}
+
+type AnyResult = Box<dyn Any + Send>;
+
+/// Does work on another thread.
+///
+/// # Panics
+/// When the work panics.
+pub async fn blocking<T: Send + 'static>(
+    kind: Work,
+    work: impl FnOnce() -> T + Send + 'static,
+) -> T {
+    // Boxed, because the compiler copies tokio's task machinery for each type that is spawned.
+    let result = run_boxed(kind, Box::new(move || Box::new(work()))).await;
+    *result.downcast().expect("the work returns this type")
+}
+
+async fn run_boxed(kind: Work, work: Box<dyn FnOnce() -> AnyResult + Send>) -> AnyResult {
+    if let Some(system) = simulated() {
+        return delayed(&*system, kind, work).await;
+    }
+    match tokio::task::spawn_blocking(work).await.map_err(JoinError::try_into_panic) {
+        Ok(result) => result,
+        Err(Ok(panic)) => std::panic::resume_unwind(panic),
+        // The runtime is shutting down.
+        Err(Err(_)) => std::future::pending().await,
+    }
+}
+
+/// Does work as a simulated thread does: a crash may come before its effect, or before its completion.
+pub(crate) async fn delayed<T>(system: &dyn System, kind: Work, work: impl FnOnce() -> T) -> T {
+    system.delay(kind).await;
+    let result = work();
+    system.delay(kind).await;
+    result
+}

@@ -1,0 +1,194 @@
+//! TCP listeners and connections, real or simulated.
+
+use super::simulated;
+use crate::tasks::LocalBoxFuture;
+use rustix::net::sockopt;
+use std::future::poll_fn;
+use std::io::{self, IoSlice};
+use std::net::SocketAddr;
+use std::pin::Pin;
+use std::task::{Context, Poll};
+use std::time::Duration;
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::net::{TcpListener, TcpStream};
+
+/// An open port of a simulated system. Dropping it closes the port.
+pub trait SimulatedListener {
+    /// Waits for a connection, and returns it with the address of its other end.
+    fn accept(&self) -> LocalBoxFuture<(Box<dyn SimulatedStream>, SocketAddr)>;
+
+    /// The address of the port.
+    fn address(&self) -> SocketAddr;
+}
+
+/// One end of a simulated connection.
+pub trait SimulatedStream: AsyncRead + AsyncWrite + Unpin {
+    /// The address of this end.
+    fn address(&self) -> SocketAddr;
+
+    /// The next byte, which stays to be read. `None` at the end of the stream.
+    fn poll_peek(&mut self, context: &mut Context<'_>) -> Poll<io::Result<Option<u8>>>;
+}
+
+/// An open port.
+pub struct Listener(Either<TcpListener, Box<dyn SimulatedListener>>);
+
+/// One end of a connection. It sends small writes at once.
+pub struct Stream(Either<TcpStream, Box<dyn SimulatedStream>>);
+
+enum Either<R, S> {
+    Real(R),
+    Simulated(S),
+}
+
+use Either::{Real, Simulated};
+
+impl From<TcpListener> for Listener {
+    fn from(listener: TcpListener) -> Self {
+        Self(Real(listener))
+    }
+}
+
+impl Listener {
+    /// Opens a port.
+    ///
+    /// # Errors
+    /// When the port is in use, or the address is another machine's.
+    pub async fn bind(address: SocketAddr) -> io::Result<Self> {
+        Ok(Self(match simulated() {
+            Some(system) => Simulated(system.listen(address)?),
+            None => Real(TcpListener::bind(address).await?),
+        }))
+    }
+
+    /// The address of the port.
+    ///
+    /// # Errors
+    /// What the operating system reports.
+    pub fn local_addr(&self) -> io::Result<SocketAddr> {
+        match &self.0 {
+            Real(listener) => listener.local_addr(),
+            Simulated(listener) => Ok(listener.address()),
+        }
+    }
+
+    /// Waits for a connection, and returns it with the address of its other end.
+    ///
+    /// # Errors
+    /// What the operating system reports, most likely a lack of descriptors.
+    pub async fn accept(&self) -> io::Result<(Stream, SocketAddr)> {
+        match &self.0 {
+            Real(listener) => loop {
+                let (stream, from) = listener.accept().await?;
+                // It fails if the connection has ended already.
+                if stream.set_nodelay(true).is_ok() {
+                    return Ok((Stream(Real(stream)), from));
+                }
+            },
+            Simulated(listener) => {
+                let (stream, from) = listener.accept().await;
+                Ok((Stream(Simulated(stream)), from))
+            }
+        }
+    }
+}
+
+impl Stream {
+    /// Connects to a host and a port. The connection breaks when data stays unacknowledged for `user_timeout`.
+    ///
+    /// # Errors
+    /// When the host is unknown or does not accept the connection.
+    pub async fn connect(address: &str, user_timeout: Option<Duration>) -> io::Result<Self> {
+        if let Some(system) = simulated() {
+            return Ok(Self(Simulated(system.connect(address, user_timeout).await?)));
+        }
+        let stream = TcpStream::connect(address).await?;
+        stream.set_nodelay(true)?;
+        if let Some(timeout) = user_timeout {
+            let timeout_ms = timeout.as_millis().try_into().unwrap_or(u32::MAX);
+            sockopt::set_tcp_user_timeout(&stream, timeout_ms)?;
+        }
+        Ok(Self(Real(stream)))
+    }
+
+    /// The address of this end.
+    ///
+    /// # Errors
+    /// What the operating system reports.
+    pub fn local_addr(&self) -> io::Result<SocketAddr> {
+        match &self.0 {
+            Real(stream) => stream.local_addr(),
+            Simulated(stream) => Ok(stream.address()),
+        }
+    }
+
+    /// Waits for the next byte, which stays to be read. `None` at the end of the stream.
+    ///
+    /// # Errors
+    /// When the connection has broken.
+    pub async fn peek(&mut self) -> io::Result<Option<u8>> {
+        match &mut self.0 {
+            Real(stream) => {
+                let mut next = [0];
+                Ok((stream.peek(&mut next).await? == 1).then_some(next[0]))
+            }
+            Simulated(stream) => poll_fn(|context| stream.poll_peek(context)).await,
+        }
+    }
+}
+
+/// Calls the same method of either kind of stream.
+macro_rules! delegate {
+    ($stream:expr, $method:ident($($argument:expr),*)) => {
+        match &mut $stream.get_mut().0 {
+            Real(stream) => Pin::new(stream).$method($($argument),*),
+            Simulated(stream) => Pin::new(stream).$method($($argument),*),
+        }
+    };
+}
+
+impl AsyncRead for Stream {
+    #[inline]
+    fn poll_read(
+        self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        delegate!(self, poll_read(context, buffer))
+    }
+}
+
+impl AsyncWrite for Stream {
+    #[inline]
+    fn poll_write(
+        self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        delegate!(self, poll_write(context, bytes))
+    }
+
+    #[inline]
+    fn poll_write_vectored(
+        self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        slices: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        delegate!(self, poll_write_vectored(context, slices))
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        match &self.0 {
+            Real(stream) => stream.is_write_vectored(),
+            Simulated(stream) => stream.is_write_vectored(),
+        }
+    }
+
+    fn poll_flush(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        delegate!(self, poll_flush(context))
+    }
+
+    fn poll_shutdown(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        delegate!(self, poll_shutdown(context))
+    }
+}

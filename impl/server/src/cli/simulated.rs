@@ -1,0 +1,54 @@
+//! The subcommands that a simulator runs as its processes. Each reads a configuration file and does what the
+//! program does, but leaves signals and the limits of the process alone.
+//!
+//! This module is no part of the stable interface.
+
+pub use crate::exit::Failure;
+
+use super::{repair, router, serve};
+use crate::config::flags::Flags;
+use crate::limits::CONNECTIONS_MAX;
+use ringleader_node::{LocalBoxFuture, Node};
+use ringleader_state::NodeState;
+use std::path::PathBuf;
+use std::time::Duration;
+
+/// A running subcommand. It must be polled within a `LocalSet`.
+pub type Command = LocalBoxFuture<Result<(), Failure>>;
+
+/// Gets the node once it runs.
+pub type Started = Box<dyn FnOnce(&Node<NodeState>)>;
+
+/// `ringleader serve`. `stop` stands for SIGTERM.
+#[must_use]
+pub fn serve(
+    config: PathBuf,
+    bootstrap: bool,
+    started: Started,
+    stop: LocalBoxFuture<&'static str>,
+) -> Command {
+    Box::pin(async move {
+        let arguments = serve::Arguments::new(config, bootstrap);
+        let config = arguments.load()?;
+        let ready = Box::new(|node: &Node<NodeState>| {
+            started(node);
+            Ok(stop)
+        });
+        serve::serve(&arguments, &config, CONNECTIONS_MAX, ready).await
+    })
+}
+
+/// `ringleader router`.
+#[must_use]
+pub fn router(config: PathBuf, stop: LocalBoxFuture<&'static str>) -> Command {
+    Box::pin(async move {
+        let (config, seeds) = router::configuration(&router::Arguments::new(config))?;
+        router::route(config, seeds, CONNECTIONS_MAX, Box::new(|| Ok(stop))).await
+    })
+}
+
+/// `ringleader repair`.
+#[must_use]
+pub fn repair(config: PathBuf, wait: Duration) -> Command {
+    Box::pin(async move { repair::repair(&repair::load(&config, &Flags::default())?, wait).await })
+}

@@ -1,0 +1,189 @@
+//! `simulate server` and its preset `simulate hosts`: run seeds of whole servers, and shrink and draw the first that fails.
+
+use crate::batch::run_seeds;
+use crate::{HOLDS, VIOLATED, VOID};
+use anyhow::{Context as _, Result, ensure};
+use clap::ValueEnum as _;
+use ringleader_sim::server::{self, Plan, Preset, Report, rare_events};
+use ringleader_trace::diagram;
+use serde_json::json;
+use std::collections::BTreeMap;
+use std::fmt::Write as _;
+use std::io::Write as _;
+use std::num::NonZeroUsize;
+use std::path::PathBuf;
+use std::time::Instant;
+
+const OPERATIONS: u32 = 200;
+
+/// A batch this large must reach every rare event.
+const EVERY_EVENT_SEEDS: usize = 300;
+
+#[derive(Debug, clap::Args)]
+#[expect(clippy::struct_excessive_bools, reason = "flags")]
+pub(crate) struct Arguments {
+    /// The first seed.
+    #[arg(long, default_value_t = 0, value_name = "S")]
+    seed: u64,
+    /// How many consecutive seeds to run.
+    #[arg(long, default_value_t = 20, value_name = "N")]
+    seeds: u64,
+    /// Client operations in each run. A longer run has as many faults, further apart.
+    #[arg(long, default_value_t = OPERATIONS, value_name = "N", value_parser = clap::value_parser!(u32).range(..=100_000))]
+    operations: u32,
+    /// Which features the seeds choose from.
+    #[arg(long, value_enum)]
+    preset: Option<Preset>,
+    /// How many threads to use. The result does not depend on it.
+    #[arg(long, default_value = "1", value_name = "N")]
+    threads: NonZeroUsize,
+    /// Continue after a failing seed, and list all that fail.
+    #[arg(long)]
+    keep_going: bool,
+    /// Print each request, answer, fault and log entry, and the servers' logs, on standard error. A failing seed is
+    /// then not shrunk.
+    #[arg(long)]
+    log: bool,
+    /// Draw the last steps of the first seed, even if it passes.
+    #[arg(long)]
+    story: bool,
+    /// How many steps to draw.
+    #[arg(long, default_value_t = 40, value_name = "N")]
+    story_steps: usize,
+    /// The most runs to spend on shrinking a failing plan.
+    #[arg(long, default_value_t = 150, value_name = "N")]
+    shrink_runs: u32,
+    /// Write the whole trace of the drawn run to this file.
+    #[arg(long, value_name = "FILE")]
+    trace: Option<PathBuf>,
+    /// Print one JSON document on standard output.
+    #[arg(long)]
+    json: bool,
+}
+
+/// What the runs of a batch add up to.
+#[derive(Default)]
+struct Sum {
+    /// For each event, how often it occurred and in how many seeds.
+    counts: BTreeMap<&'static str, (u64, u64)>,
+    digest: u64,
+    virtual_ms: u64,
+}
+
+fn is_violated(report: &Report) -> bool {
+    report.violation.is_some() && !report.is_undecided()
+}
+
+impl Arguments {
+    /// Returns the exit code. `usual` is the preset of the subcommand.
+    pub(crate) fn run(&self, usual: Preset) -> Result<u8> {
+        let Self { seed: first, seeds, .. } = *self;
+        ensure!(seeds > 0, "--seeds 0: at least one seed is needed");
+        ensure!(
+            first.checked_add(seeds).is_some(),
+            "--seed {first} --seeds {seeds}: beyond the last seed"
+        );
+        let (preset, start) = (self.preset.unwrap_or(usual), Instant::now());
+        let plan = |seed| Plan::of_seed(seed, self.operations, preset);
+        let run = |seed| server::run(&plan(seed), self.log.then_some(|line| eprintln!("{line}")));
+        let reports = run_seeds(first..first + seeds, self.threads, run, |it| {
+            is_violated(it) && !self.keep_going
+        });
+        let seconds = start.elapsed().as_secs_f64();
+        let mut sum = Sum::default();
+        for report in &reports {
+            for (name, count) in &report.counts {
+                let (total, seeds) = sum.counts.entry(name).or_default();
+                (*total, *seeds) = (*total + count, *seeds + 1);
+            }
+            sum.digest = sum.digest.rotate_left(1) ^ report.digest;
+            sum.virtual_ms += report.virtual_ms;
+        }
+        let must_reach_all = preset == Preset::All
+            && self.operations >= OPERATIONS
+            && reports.len() >= EVERY_EVENT_SEEDS;
+        let missing: Vec<_> =
+            rare_events().filter(|it| must_reach_all && !sum.counts.contains_key(it)).collect();
+        let failed: Vec<_> =
+            (first..).zip(&reports).filter(|it| it.1.violation.is_some()).collect();
+        let violated = failed.iter().find(|it| is_violated(it.1)).map(|it| it.0);
+        let drawn = violated.filter(|_| !self.log).or(self.story.then_some(first));
+        let story = drawn.map(|seed| self.story_of(&plan(seed))).transpose()?;
+        let (code, verdict) = match violated {
+            Some(_) => (VIOLATED, "violated"),
+            None if failed.is_empty() && missing.is_empty() => (HOLDS, "holds"),
+            None => (VOID, "void"),
+        };
+        let mut out = std::io::stdout().lock();
+        let failures = failed.iter().filter_map(|(seed, it)| Some((*seed, it.violation.as_ref()?)));
+        if self.json {
+            let events = sum.counts.iter().map(|(name, (count, seeds))| {
+                ((*name).to_owned(), json!({ "count": count, "seeds": seeds }))
+            });
+            let failures = failures.map(|(seed, it)| json!({ "seed": seed, "check": it.check, "detail": it.detail, "replay": self.replay(seed, preset) }));
+            let document = json!({
+                "version": 1,
+                "verdict": verdict,
+                "seeds": reports.len(),
+                "virtual_ms": sum.virtual_ms,
+                "seconds": seconds,
+                "digest": format!("{:016x}", sum.digest),
+                "events": events.collect::<serde_json::Map<_, _>>(),
+                "events_missing": missing,
+                "violations": failures.collect::<Vec<_>>(),
+                "diagram": story,
+            });
+            writeln!(out, "{document:#}")?;
+            return Ok(code);
+        }
+        writeln!(out, "{:>10} {:>6}  event", "times", "seeds")?;
+        for (name, (count, seeds)) in &sum.counts {
+            writeln!(out, "{count:>10} {seeds:>6}  {name}")?;
+        }
+        for name in missing {
+            writeln!(out, "void: no seed has reached {name:?}")?;
+        }
+        story.iter().try_for_each(|it| writeln!(out, "\n{it}"))?;
+        for (seed, violation) in failures {
+            writeln!(
+                out,
+                "seed {seed}: {}: {}\n  replay: {}",
+                violation.check,
+                violation.detail,
+                self.replay(seed, preset)
+            )?;
+        }
+        let (ran, virtual_seconds) = (reports.len(), sum.virtual_ms / 1_000);
+        writeln!(
+            out,
+            "{virtual_seconds} s of virtual time in {seconds:.1} s; digest {:016x}",
+            sum.digest
+        )?;
+        writeln!(out, "{} of {ran} seeds pass", ran - failed.len())?;
+        Ok(code)
+    }
+
+    /// The command that runs one seed again.
+    fn replay(&self, seed: u64, preset: Preset) -> String {
+        let mut words = vec![format!("{} server --seed {seed} --seeds 1", crate::program())];
+        words.extend(
+            (self.operations != OPERATIONS).then(|| format!("--operations {}", self.operations)),
+        );
+        let name = preset.to_possible_value().filter(|_| preset != Preset::All);
+        words.extend(name.map(|it| format!("--preset {}", it.get_name())));
+        words.join(" ")
+    }
+
+    /// Shrinks a plan if it fails, and draws it.
+    fn story_of(&self, plan: &Plan) -> Result<String> {
+        let (plan, mut story) = (server::shrink(plan, self.shrink_runs), String::new());
+        writeln!(story, "{} operations and {} faults:", plan.operations(), plan.faults().len())?;
+        plan.faults().iter().try_for_each(|line| writeln!(story, "  {line}"))?;
+        if let Some(path) = &self.trace {
+            let whole = server::draw(&plan, usize::MAX).to_json();
+            std::fs::write(path, whole)
+                .with_context(|| format!("cannot write {}", path.display()))?;
+        }
+        Ok(story + "\n" + &diagram::text(&server::draw(&plan, self.story_steps)))
+    }
+}

@@ -1,0 +1,229 @@
+//! What the clients have written and read, and the checks of that.
+//!
+//! Every write has a value of its own, and a refused write is not recorded. So a read of its value is a violation.
+
+use super::serializable;
+use crate::oracle::Violation;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+
+/// An item. Each table of a name has keys of its own, so that nothing of an earlier one can pass for its data.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Key {
+    /// Numbers the tables of a run in the order of their creation.
+    pub(super) table: usize,
+    pub(super) partition: u64,
+    pub(super) sort: u64,
+}
+
+impl fmt::Debug for Key {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}-{}-{}", self.table, self.partition, self.sort)
+    }
+}
+
+/// What an operation did with an item. `None` is an absent item.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Access {
+    Read(Option<u64>),
+    Write(Option<u64>),
+}
+
+/// How much an operation promises.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Level {
+    /// It is linearizable.
+    Strict,
+    /// The same, for a write that may lock its items.
+    Transaction,
+    /// A consistent query or scan. It does not wait for locks, so it may see a part of a transaction that has not
+    /// returned.
+    Committed,
+    /// It returns something that was written.
+    Eventual,
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Operation {
+    pub(super) name: &'static str,
+    pub(super) level: Level,
+    pub(super) invoked: u64,
+    /// `None` if the outcome is unknown.
+    pub(super) returned: Option<u64>,
+    pub(super) accesses: Vec<(Key, Access)>,
+}
+
+/// One write of one item.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Write {
+    pub(super) value: Option<u64>,
+    pub(super) invoked: u64,
+    /// `u64::MAX` if the outcome is unknown.
+    pub(super) returned: u64,
+    is_transaction: bool,
+}
+
+#[derive(Default)]
+pub(super) struct History {
+    operations: Vec<Operation>,
+    /// For some tables, the moment from which reads promise nothing. A request that overlaps the deletion of its
+    /// table may have reached the next one.
+    ends: BTreeMap<usize, u64>,
+    /// The values with which an item may vanish at any time.
+    expiring: BTreeSet<(Key, u64)>,
+}
+
+impl History {
+    pub(super) fn record(&mut self, operation: Operation) {
+        self.operations.push(operation);
+    }
+
+    pub(super) fn may_expire(&mut self, key: Key, value: u64) {
+        self.expiring.insert((key, value));
+    }
+
+    pub(super) fn end(&mut self, table: usize, moment: u64) {
+        self.ends.entry(table).and_modify(|it| *it = moment.min(*it)).or_insert(moment);
+    }
+
+    pub(super) fn writes(&self) -> BTreeMap<Key, Vec<Write>> {
+        let mut writes = BTreeMap::<_, Vec<_>>::new();
+        for Operation { level, invoked, returned, accesses, .. } in &self.operations {
+            for &(key, access) in accesses {
+                let Access::Write(value) = access else { continue };
+                let (returned, is_transaction) =
+                    (returned.unwrap_or(u64::MAX), *level == Level::Transaction);
+                let write = Write { value, invoked: *invoked, returned, is_transaction };
+                let expires = value.is_some_and(|it| self.expiring.contains(&(key, it)));
+                let expiry =
+                    Write { value: None, returned: u64::MAX, is_transaction: false, ..write };
+                writes
+                    .entry(key)
+                    .or_default()
+                    .extend([write].into_iter().chain(expires.then_some(expiry)));
+            }
+        }
+        writes
+    }
+
+    pub(super) fn check(&self) -> Result<(), Violation> {
+        let writes = self.writes();
+        let writes_of = |key: &Key| writes.get(key).map_or(&[][..], Vec::as_slice);
+        let mut strict = Vec::new();
+        for operation in &self.operations {
+            let returned = operation.returned.unwrap_or(u64::MAX);
+            let is_binding =
+                |key: &Key| self.ends.get(&key.table).is_none_or(|&end| returned < end);
+            for (key, access) in operation.accesses.iter().filter(|_| operation.returned.is_some())
+            {
+                if let Access::Read(value) = *access {
+                    let is_fresh = operation.level != Level::Eventual && is_binding(key);
+                    check_read(operation, (*key, value), writes_of(key), is_fresh)?;
+                }
+            }
+            let meets_lock = |it: &Write| {
+                it.is_transaction && it.invoked < returned && operation.invoked < it.returned
+            };
+            let mut kept = operation.clone();
+            kept.accesses.retain(|(key, access)| match (access, operation.level) {
+                (Access::Write(_), _) => true,
+                (_, Level::Strict | Level::Transaction) => is_binding(key),
+                (_, Level::Committed) => is_binding(key) && !writes_of(key).iter().any(meets_lock),
+                (_, Level::Eventual) => false,
+            });
+            strict.extend((!kept.accesses.is_empty()).then_some(kept));
+        }
+        serializable::check(&strict, &self.expiring)
+    }
+}
+
+/// A read returns what some write has written. If it is fresh, no later write had ended before it began.
+fn check_read(
+    read: &Operation,
+    (key, value): (Key, Option<u64>),
+    writes: &[Write],
+    is_fresh: bool,
+) -> Result<(), Violation> {
+    let initial = Write { value: None, invoked: 0, returned: 0, is_transaction: false };
+    let is_source = |it: &&Write| it.value == value && Some(it.invoked) < read.returned;
+    let sources: Vec<_> = writes.iter().chain([&initial]).filter(is_source).collect();
+    let name = read.name;
+    if sources.is_empty() {
+        let detail = format!(
+            "{name} finds {value:?} in item {key:?}, but that write was refused or never sent"
+        );
+        return Err(Violation::new("EFFECT", detail));
+    }
+    let successor = |source: &Write| {
+        writes.iter().find(|it| source.returned < it.invoked && it.returned < read.invoked)
+    };
+    match sources.into_iter().map(successor).collect::<Option<Vec<_>>>() {
+        Some(newer) if is_fresh => {
+            let detail = format!(
+                "{name} finds {value:?} in item {key:?} after the write of {:?}",
+                newer[0].value
+            );
+            Err(Violation::new("STALE", detail))
+        }
+        _ => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Access::{Read, Write};
+    use super::*;
+
+    type Recorded<'a> = (Level, u64, Option<u64>, &'a [(u64, Access)]);
+
+    fn verdict(operations: &[Recorded<'_>]) -> Option<String> {
+        let mut history = History::default();
+        for &(level, invoked, returned, accesses) in operations {
+            let accesses =
+                accesses.iter().map(|&(partition, it)| (Key { table: 0, partition, sort: 0 }, it));
+            history.record(Operation {
+                name: "",
+                level,
+                invoked,
+                returned,
+                accesses: accesses.collect(),
+            });
+        }
+        history.check().err().map(|it| it.check)
+    }
+
+    #[test]
+    fn a_value_that_nobody_wrote_is_a_violation_at_every_level() {
+        assert_eq!(
+            verdict(&[(Level::Eventual, 1, Some(2), &[(0, Read(Some(7)))])]).unwrap(),
+            "EFFECT"
+        );
+    }
+
+    #[test]
+    fn a_transaction_of_unknown_outcome_is_whole_or_absent() {
+        let both = [(0, Write(Some(1))), (1, Write(Some(2)))];
+        let after = |second| {
+            let [first, second] = [[(0, Read(Some(1)))], [(1, Read(second))]];
+            verdict(&[
+                (Level::Transaction, 1, None, &both),
+                (Level::Strict, 2, Some(3), &first),
+                (Level::Strict, 4, Some(5), &second),
+            ])
+        };
+        assert_eq!([after(Some(2)), after(None)], [None, Some("LINEARIZABLE".to_owned())]);
+    }
+
+    #[test]
+    fn a_query_may_miss_a_transaction_only_until_it_has_returned() {
+        let both = [(0, Write(Some(1))), (1, Write(Some(2)))];
+        let half = [(0, Read(Some(1))), (1, Read(None))];
+        let until = |end| {
+            verdict(&[
+                (Level::Transaction, 1, Some(end), &both),
+                (Level::Committed, 3, Some(4), &half),
+            ])
+        };
+        assert_eq!([until(5), until(2)], [None, Some("STALE".to_owned())]);
+    }
+}

@@ -1,0 +1,168 @@
+//! A machine: its address, disk and clock, and the state of its process.
+
+use super::plan::{FOUNDERS, Setup};
+use crate::random::Random;
+use ringleader_core::host::NodeId;
+use ringleader_node::Node;
+use ringleader_state::NodeState;
+use ringleader_storage::disk::SimulatedDisk;
+use std::cell::{Cell, RefCell};
+use std::net::{IpAddr, Ipv4Addr};
+use std::task::Waker;
+use std::time::Duration;
+use tokio::sync::Notify;
+use tokio::time::Instant;
+
+/// The true time of day at which every run begins, in seconds since 1970.
+pub(super) const FIRST_SECOND: u64 = 1_800_000_000;
+
+/// What a machine runs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Role {
+    Founder,
+    Joiner,
+    Router,
+}
+
+/// How a process is to end, and what happens to its machine then.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Order {
+    pub(super) ending: Ending,
+    /// The process goes on until its disk has reached its [`SimulatedDisk::crash_after`].
+    pub(super) awaits_write: bool,
+    pub(super) down_ms: u64,
+    pub(super) sequel: Sequel,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Ending {
+    Stop,
+    Kill,
+    PowerLoss,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Sequel {
+    Restart,
+    Move,
+    DamageLog,
+    DamageStore,
+    ReplaceDisk,
+    Retire,
+}
+
+pub(super) struct Machine {
+    pub(super) number: usize,
+    pub(super) role: Role,
+    /// How often it has changed its address.
+    pub(super) moves: Cell<u8>,
+    pub(super) disk: RefCell<SimulatedDisk>,
+    pub(super) clock: RefCell<Clock>,
+    pub(super) random: RefCell<Random>,
+    pub(super) paused_until: Cell<Instant>,
+    pub(super) slow_until: Cell<Instant>,
+    pub(super) overloaded_until: Cell<Instant>,
+    /// How many faults fill its disk now.
+    pub(super) fillers: Cell<u32>,
+    /// Its disk has failed or was full since its process started, so that process may stop.
+    pub(super) may_stop: Cell<bool>,
+    /// Its store may be damaged, so it may need a repair.
+    pub(super) may_be_damaged: Cell<bool>,
+    pub(super) is_running: Cell<bool>,
+    pub(super) is_draining: Cell<bool>,
+    pub(super) is_retired: Cell<bool>,
+    /// The node, while it runs.
+    pub(super) node: RefCell<Option<Node<NodeState>>>,
+    /// The id with which it has run last.
+    pub(super) id: Cell<Option<NodeId>>,
+    pub(super) order: Cell<Option<Order>>,
+    /// Stands for SIGTERM.
+    pub(super) terminate: Notify,
+    /// Makes the process look at its order.
+    pub(super) waker: RefCell<Option<Waker>>,
+}
+
+impl Machine {
+    pub(super) fn new(setup: &Setup, number: usize, role: Role) -> Self {
+        assert_eq!(role == Role::Founder, number < FOUNDERS, "a founder's id is its number");
+        let (mut random, now) = (Random::fork(setup.seed, 100 + number as u64), Instant::now());
+        let offset_ms = random.below(400).cast_signed() - 200;
+        Self {
+            number,
+            role,
+            moves: Cell::new(0),
+            disk: RefCell::default(),
+            clock: RefCell::new(Clock {
+                since: now,
+                shown: Duration::ZERO,
+                rate_ppm: 0,
+                offset_ms,
+            }),
+            random: RefCell::new(random),
+            paused_until: Cell::new(now),
+            slow_until: Cell::new(now),
+            overloaded_until: Cell::new(now),
+            fillers: Cell::new(0),
+            may_stop: Cell::new(false),
+            may_be_damaged: Cell::new(false),
+            is_running: Cell::new(false),
+            is_draining: Cell::new(false),
+            is_retired: Cell::new(false),
+            node: RefCell::default(),
+            id: Cell::new(None),
+            order: Cell::new(None),
+            terminate: Notify::new(),
+            waker: RefCell::default(),
+        }
+    }
+
+    /// A loopback address, so that the administrative routes take every client for a local one.
+    pub(super) fn address(&self) -> IpAddr {
+        Ipv4Addr::new(127, 1, self.moves.get(), self.number.try_into().unwrap_or(u8::MAX)).into()
+    }
+
+    pub(super) fn node(&self) -> Option<Node<NodeState>> {
+        self.node.borrow().clone()
+    }
+
+    /// Ends the process. Returns false if none runs, or it has an order already.
+    pub(super) fn end(&self, ending: Ending, down_ms: u64, sequel: Sequel) -> bool {
+        if !self.is_running.get() || self.order.get().is_some() {
+            return false;
+        }
+        self.order.set(Some(Order { ending, awaits_write: false, down_ms, sequel }));
+        self.terminate.notify_waiters();
+        self.wake();
+        true
+    }
+
+    pub(super) fn wake(&self) {
+        self.waker.take().into_iter().for_each(Waker::wake);
+    }
+}
+
+/// A clock that showed `shown` at `since`, and runs at its own rate from there.
+pub(super) struct Clock {
+    since: Instant,
+    shown: Duration,
+    rate_ppm: i64,
+    /// How far the time of day is set ahead.
+    pub(super) offset_ms: i64,
+}
+
+impl Clock {
+    pub(super) fn since_boot(&self) -> Duration {
+        let rate = (1_000_000 + self.rate_ppm).unsigned_abs();
+        let elapsed_ms = u64::try_from(self.since.elapsed().as_millis()).unwrap_or(u64::MAX);
+        self.shown + Duration::from_nanos(elapsed_ms * rate)
+    }
+
+    pub(super) fn unix_time(&self) -> Duration {
+        Duration::from_millis((FIRST_SECOND * 1_000).saturating_add_signed(self.offset_ms))
+            + self.since_boot()
+    }
+
+    pub(super) fn set_rate(&mut self, rate_ppm: i64) {
+        (self.shown, self.since, self.rate_ppm) = (self.since_boot(), Instant::now(), rate_ppm);
+    }
+}

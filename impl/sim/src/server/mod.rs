@@ -1,0 +1,234 @@
+//! Simulates the server that ships: whole nodes and routers, in one process and in virtual time.
+//!
+//! Each process runs `ringleader serve`, `router` or `repair`, from its configuration file and its ports down to
+//! the B-tree. Only what the operating system provides is replaced: the network, clocks, random numbers, disks,
+//! and the threads for blocking work. Time is that of a paused tokio runtime.
+//!
+//! ```no_run
+//! use ringleader_sim::server::{Plan, Preset, run};
+//!
+//! let plan = Plan::of_seed(7, 200, Preset::All);
+//! let report = run(&plan, None);
+//! assert_eq!(report.violation, None);
+//! assert_eq!(report, run(&plan, None));
+//! ```
+//!
+//! | Modules, in reading order | Contents |
+//! |---|---|
+//! | `plan` | the cluster, the operations and the faults of a seed |
+//! | `record` | the violation, the counts, the digest and the steps of a run |
+//! | `network`, `files`, `machine`, `world` | TCP, file systems, clocks, and what holds them |
+//! | `process`, `supervisor` | a process of the server, and its restarts and repairs |
+//! | `nemesis`, `operator` | the faults, and the operator's joins and drains |
+//! | `connection`, `workload` | the clients |
+//! | `raft`, `history`, `serializable`, `settle` | the checks |
+//! | `rare` | the events that a batch of seeds must reach |
+
+mod connection;
+mod files;
+mod history;
+mod machine;
+mod nemesis;
+mod network;
+mod operator;
+mod plan;
+mod process;
+mod raft;
+mod rare;
+mod record;
+mod serializable;
+mod settle;
+mod supervisor;
+mod workload;
+mod world;
+
+pub use plan::{Plan, Preset};
+pub use rare::rare_events;
+
+use crate::check::UNDECIDED;
+use crate::oracle::Violation;
+use crate::run::drop_parts;
+use machine::Role;
+use plan::{CLIENTS, FOUNDERS};
+use record::{Log, Record, ServerLog};
+use ringleader_trace::{Trace, VERSION};
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use tokio::task::{LocalSet, spawn_local};
+use workload::Workload;
+use world::{World, sleep_ms};
+
+/// The cluster must have settled and passed its audit within this time after the last fault.
+const SETTLING_MS_MAX: u64 = 120_000;
+
+/// The server's futures are large without optimization.
+const STACK_BYTES: usize = 16 << 20;
+
+/// The result of one run.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Report {
+    /// The check that failed, if any.
+    pub violation: Option<Violation>,
+    /// How often each kind of event occurred.
+    pub counts: BTreeMap<&'static str, u64>,
+    /// A hash of every packet between nodes and every answer to a client, with their times.
+    pub digest: u64,
+    /// The virtual time that the run took.
+    pub virtual_ms: u64,
+}
+
+impl Report {
+    /// Whether the checker of the history gave up. Nothing is known to be violated then.
+    #[must_use]
+    pub fn is_undecided(&self) -> bool {
+        self.violation.as_ref().is_some_and(|it| it.check == UNDECIDED)
+    }
+}
+
+/// Runs a plan to its end or to the first violation. With `log`, it is called with a line for each request, answer,
+/// fault and log entry, and for each line of the servers' own logs.
+#[must_use]
+pub fn run(plan: &Plan, log: Option<fn(&str)>) -> Report {
+    on_own_thread(plan, false, log).0
+}
+
+/// Runs a plan, and returns its last steps with a lane for each machine.
+#[must_use]
+pub fn draw(plan: &Plan, steps_max: usize) -> Trace {
+    let (report, mut steps) = on_own_thread(plan, true, None);
+    steps.drain(..steps.len().saturating_sub(steps_max.min(ringleader_trace::STEPS_MAX)));
+    let property = match report.violation {
+        Some(Violation { check, detail }) => format!("{check} is violated: {detail}"),
+        None => "nothing is violated".to_owned(),
+    };
+    let nodes = steps.iter().map(|it| it.node + 1).max().unwrap_or(1);
+    Trace {
+        version: VERSION,
+        model: format!("simulate server, seed {}", plan.setup.seed),
+        nodes,
+        property,
+        steps,
+    }
+}
+
+/// Removes faults and operations from a failing plan, in at most `runs_max` runs. The result violates the same
+/// property.
+#[must_use]
+pub fn shrink(plan: &Plan, mut runs_max: u32) -> Plan {
+    let check = |plan: &Plan| run(plan, None).violation.map(|it| it.check);
+    let (mut best, Some(violated)) = (plan.clone(), check(plan)) else { return plan.clone() };
+    let mut still_fails = |plan: &Plan| {
+        runs_max = runs_max.checked_sub(1)?;
+        Some(check(plan).as_ref() == Some(&violated))
+    };
+    loop {
+        let before = (best.faults.len(), best.operations.len());
+        drop_parts(&mut best, |it| &mut it.faults, &mut still_fails);
+        drop_parts(&mut best, |it| &mut it.operations, &mut still_fails);
+        if before == (best.faults.len(), best.operations.len()) {
+            return best;
+        }
+    }
+}
+
+/// A new thread has no state from an earlier run, and no runtime of the caller's.
+fn on_own_thread(
+    plan: &Plan,
+    is_drawn: bool,
+    log: Option<Log>,
+) -> (Report, Vec<ringleader_trace::Step>) {
+    let simulate = || {
+        let runtime =
+            tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build();
+        let runtime = runtime.expect("a runtime without I/O needs nothing of the system");
+        let _entered = runtime.enter();
+        let record = Record::start(is_drawn, log);
+        let (world, tasks) = (World::new(plan.setup.clone(), Rc::clone(&record)), LocalSet::new());
+        let phases = async {
+            let mut running = spawn_local(run_phases(Rc::clone(&world), plan.clone()));
+            tokio::select! {
+                biased;
+                () = record.violated() => {}
+                _ = &mut running => {}
+            }
+        };
+        tracing::subscriber::with_default(ServerLog, || tasks.block_on(&runtime, phases));
+        world.machines().iter().for_each(|machine| world.count_store(machine));
+        let (violation, counts, digest, virtual_ms) =
+            (record.violation(), record.counts(), record.digest(), record.now_ms());
+        // The processes then need not close their files.
+        world.machines().iter().for_each(|machine| machine.disk.borrow().crash_after(0));
+        drop(tasks);
+        (Report { violation, counts, digest, virtual_ms }, record.take_steps())
+    };
+    std::thread::scope(|scope| {
+        let thread =
+            std::thread::Builder::new().stack_size(STACK_BYTES).spawn_scoped(scope, simulate);
+        thread
+            .expect("a thread can be started")
+            .join()
+            .expect("a run catches the panics of its tasks")
+    })
+}
+
+async fn run_phases(world: Rc<World>, Plan { setup, operations, faults }: Plan) {
+    let roles = [
+        (Role::Founder, FOUNDERS),
+        (Role::Joiner, setup.joiners),
+        (Role::Router, setup.has_router.into()),
+    ];
+    for (role, count) in roles {
+        (0..count).for_each(|_| supervisor::start(&world, role));
+    }
+    let workload = Rc::new(Workload::default());
+    let start_client = |client| {
+        let own = operations.iter().filter(|it| it.client == client).copied().collect();
+        spawn_local(Rc::clone(&workload).run_client(Rc::clone(&world), client, own))
+    };
+    let clients: Vec<_> = (0..CLIENTS + setup.tables + setup.kv_tables).map(start_client).collect();
+    let faults: Vec<_> =
+        faults.into_iter().map(|it| spawn_local(nemesis::inject(Rc::clone(&world), it))).collect();
+    // A task that has panicked has ended the run.
+    for fault in faults {
+        let _ = fault.await;
+    }
+    world.sleep_until_ms(operations.last().map_or(0, |it| it.at_ms)).await;
+    let pending = RefCell::new(("LIVENESS", "a client has not finished".to_owned()));
+    let finishing = async {
+        for client in clients {
+            let _ = client.await;
+        }
+        settle::settle(&world, |it| drop(pending.replace(it))).await;
+        settle::check_replicas(&world, &workload.table_names());
+        pending.replace(("LIVENESS", "the audit has not finished".to_owned()));
+        workload.audit(&world).await;
+    };
+    tokio::select! {
+        biased;
+        () = finishing => {}
+        () = sleep_ms(SETTLING_MS_MAX) => {
+            let (check, why) = pending.take();
+            return world.record.fail(check, format!("long after the last fault, {why}"));
+        }
+    }
+    if let Err(Violation { check, detail }) = workload.check(&world) {
+        world.record.fail(&check, detail);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_failure_that_needs_no_operation_shrinks_to_none() {
+        let mut plan = Plan::of_seed(0, 8, Preset::All);
+        plan.setup.split_bytes = 1;
+        assert_eq!(run(&plan, None).violation.unwrap().check, "EXIT");
+        let shrunk = shrink(&plan, 50);
+        assert_eq!((shrunk.operations(), shrunk.faults().len()), (0, 0));
+        assert!(draw(&shrunk, 5).property.contains("split_bytes: 1 is neither"));
+    }
+}

@@ -1,0 +1,259 @@
+//! Injects the faults of a plan, and begins joins and drains. Faults overlap freely, except that only one
+//! machine ever loses data.
+
+use super::machine::{Ending, Machine, Order, Role, Sequel};
+use super::operator;
+use super::plan::{FOUNDERS, Fault, PlannedFault};
+use super::supervisor::{self, RESERVE_BYTES};
+use super::world::{World, sleep_ms};
+use crate::random::Random;
+use ringleader_core::host::GroupId;
+use ringleader_storage::disk::{self, Volume};
+use std::rc::Rc;
+use std::time::Duration;
+use tokio::time::{Instant, timeout};
+
+/// A fault whose trigger has not come by then strikes anyway.
+const TRIGGER_WAIT: Duration = Duration::from_secs(2);
+
+const MACHINES_MAX: usize = 9;
+
+/// Clocks stay within the drift that leases allow.
+const DRIFT_PPM: i64 = 90_000;
+
+const HOUR_MS: i64 = 3_600_000;
+
+struct Strike {
+    world: Rc<World>,
+    machine: Rc<Machine>,
+    random: Random,
+    fault: Fault,
+    duration_ms: u64,
+}
+
+/// Returns when the fault has ended.
+pub(super) async fn inject(world: Rc<World>, planned: PlannedFault) {
+    let PlannedFault { at_ms, trigger, fault, duration_ms, seed } = planned;
+    // A short overload would refuse nothing.
+    let duration_ms = if fault == Fault::Overload { duration_ms.max(600) } else { duration_ms };
+    let (mut random, mut wanted) = (Random::new(seed), None);
+    world.sleep_until_ms(at_ms).await;
+    if let Some(event) = trigger {
+        wanted = timeout(TRIGGER_WAIT, world.record.watch(event)).await.ok().and_then(Result::ok);
+        let steps = random.pick(&[1, 6, 6]);
+        sleep_ms(random.between(0, steps * (world.setup.network_ms + world.setup.disk_ms))).await;
+    }
+    let is_exclusive = matches!(
+        fault,
+        Fault::ClockStep
+            | Fault::DiskError
+            | Fault::DamagedLog
+            | Fault::DamagedStore
+            | Fault::LostDisk
+            | Fault::LostNode
+    );
+    let machines = world.machines();
+    let machine = match if is_exclusive { Some(world.setup.fragile) } else { wanted } {
+        Some(number) => machines.iter().find(|it| it.number == number).cloned(),
+        None => Some(Rc::clone(&machines[random.index(machines.len())])),
+    };
+    if let Some(machine) = machine {
+        Strike { world, machine, random, fault, duration_ms }.run().await;
+    }
+}
+
+impl Strike {
+    async fn run(mut self) {
+        let (world, machine) = (Rc::clone(&self.world), Rc::clone(&self.machine));
+        let (number, duration_ms) = (machine.number, self.duration_ms);
+        let others: Vec<_> = (0..MACHINES_MAX).filter(|&it| it != number).collect();
+        let until = Instant::now() + Duration::from_millis(duration_ms);
+        match self.fault {
+            Fault::Crash => self.end(Ending::Kill, Sequel::Restart).await,
+            Fault::PowerLoss => self.end(Ending::PowerLoss, Sequel::Restart).await,
+            Fault::CrashInWrite => self.end_in_write(Ending::Kill).await,
+            Fault::PowerLossInWrite => self.end_in_write(Ending::PowerLoss).await,
+            Fault::Restart => self.end(Ending::Stop, Sequel::Restart).await,
+            Fault::Move => self.end(Ending::Kill, Sequel::Move).await,
+            Fault::DamagedLog
+            | Fault::DamagedStore
+            | Fault::LostDisk
+            | Fault::LostNode
+            | Fault::Drain
+            | Fault::DiskError
+                if !self.has_formed() => {}
+            Fault::DamagedLog => self.end(Ending::Kill, Sequel::DamageLog).await,
+            Fault::DamagedStore => self.end(Ending::Kill, Sequel::DamageStore).await,
+            Fault::LostDisk => self.end(Ending::PowerLoss, Sequel::ReplaceDisk).await,
+            Fault::LostNode | Fault::Drain => self.remove(),
+            Fault::DiskError => self.fail_disk().await,
+            Fault::Outage => {
+                for machine in world.machines() {
+                    machine.end(
+                        Ending::PowerLoss,
+                        self.random.between(0, duration_ms),
+                        Sequel::Restart,
+                    );
+                }
+                self.last().await;
+            }
+            Fault::Partition => {
+                let (mut near, far): (Vec<_>, Vec<_>) =
+                    others.iter().partition(|_| self.random.below(4) == 0);
+                near.push(number);
+                let pairs =
+                    near.iter().flat_map(|&a| far.iter().flat_map(move |&b| [(a, b), (b, a)]));
+                self.cut(&pairs.collect::<Vec<_>>()).await;
+            }
+            Fault::OneWayPartition => {
+                let is_mute = self.random.below(2) == 0;
+                let ways = others
+                    .iter()
+                    .map(|&other| if is_mute { (number, other) } else { (other, number) });
+                self.cut(&ways.collect::<Vec<_>>()).await;
+            }
+            Fault::PartialPartition => {
+                let other = self.random.pick(&others[..world.machine_count() - 1]);
+                self.cut(&[(number, other), (other, number)]).await;
+            }
+            Fault::Reset => {
+                world.network.reset(number);
+                self.note();
+            }
+            Fault::Corruption => {
+                world.network.corrupt(20);
+                self.last().await;
+                world.network.corrupt(0);
+            }
+            Fault::Pause | Fault::SlowDisk => {
+                let ends = if self.fault == Fault::Pause {
+                    &machine.paused_until
+                } else {
+                    &machine.slow_until
+                };
+                ends.update(|it| it.max(until));
+                world.delayed_until_ms.update(|it| it.max(world.record.now_ms() + duration_ms));
+                self.last().await;
+            }
+            Fault::Overload => {
+                machine.overloaded_until.update(|it| it.max(until));
+                self.last().await;
+            }
+            Fault::Drift => {
+                machine.clock.borrow_mut().set_rate(self.random.pick(&[-DRIFT_PPM, DRIFT_PPM]));
+                self.last().await;
+                machine.clock.borrow_mut().set_rate(0);
+            }
+            Fault::ClockStep => {
+                let step_ms = self.random.pick(&[-HOUR_MS, HOUR_MS, 8_760 * HOUR_MS]);
+                machine.clock.borrow_mut().offset_ms += step_ms;
+                self.last().await;
+                machine.clock.borrow_mut().offset_ms -= step_ms;
+            }
+            Fault::FullDisk => self.fill_disk().await,
+            Fault::Join if world.machine_count() < MACHINES_MAX - 2 => {
+                supervisor::start(&world, Role::Joiner);
+                self.note();
+            }
+            Fault::Join => {}
+        }
+    }
+
+    fn note(&self) {
+        // Damage is counted when it is done.
+        if !matches!(self.fault, Fault::DamagedLog | Fault::DamagedStore) {
+            self.world.record.count(self.fault.name());
+        }
+        self.world.record.step(self.machine.number, || {
+            format!("{} for {} ms", self.fault.name(), self.duration_ms)
+        });
+    }
+
+    async fn last(&self) {
+        self.note();
+        sleep_ms(self.duration_ms).await;
+    }
+
+    /// Whether every founder holds the control group. Until then the cluster cannot do without one of them.
+    fn has_formed(&self) -> bool {
+        let holds =
+            |it: &Rc<Machine>| it.node().is_some_and(|it| it.leader(GroupId::CONTROL).is_some());
+        self.machine.role != Role::Router
+            && self.machine.node().is_some()
+            && self.world.nodes().iter().filter(|it| holds(it)).count() >= FOUNDERS
+    }
+
+    async fn end(&self, ending: Ending, sequel: Sequel) {
+        if self.machine.end(ending, self.duration_ms, sequel) {
+            self.last().await;
+        }
+    }
+
+    async fn end_in_write(&mut self, ending: Ending) {
+        let machine = Rc::clone(&self.machine);
+        if machine.node().is_some() && machine.end(ending, self.duration_ms, Sequel::Restart) {
+            let set = |awaits_write| {
+                machine.order.update(|it| it.map(|order| Order { awaits_write, ..order }))
+            };
+            set(true);
+            let operations = self.random.pick(&[4, 4, 60]);
+            machine.disk.borrow().crash_after(self.random.below(operations));
+            self.note();
+            // An idle node writes nothing.
+            sleep_ms(500).await;
+            set(false);
+            machine.wake();
+            sleep_ms(self.duration_ms).await;
+        }
+    }
+
+    async fn cut(&self, ways: &[(usize, usize)]) {
+        self.world.network.cut(ways, true);
+        self.last().await;
+        self.world.network.cut(ways, false);
+    }
+
+    /// Fails one write or sync. After a failed sync, a later power loss may damage the store.
+    async fn fail_disk(&mut self) {
+        let disk = self.machine.disk.borrow().clone();
+        disk.fail_at(disk::Fault::Operation(disk.operations() + self.random.below(8)));
+        self.machine.may_stop.set(true);
+        self.machine.may_be_damaged.set(true);
+        self.last().await;
+        // The power loss shows what the restarted process has wrongly taken for durable.
+        if self.random.below(2) == 0 {
+            sleep_ms(self.random.between(0, 600)).await;
+            self.machine.end(Ending::PowerLoss, 50, Sequel::Restart);
+        }
+    }
+
+    /// Leaves less than the reserve free, less than half of it, or nothing.
+    async fn fill_disk(&mut self) {
+        let (machine, disk) = (&self.machine, self.machine.disk.borrow().clone());
+        disk.set_capacity(None);
+        let space = Volume::new("/").on(disk.clone()).space().expect("a simulated disk has a size");
+        let free_bytes = self.random.pick(&[RESERVE_BYTES * 3 / 4, RESERVE_BYTES / 3, 0]);
+        disk.set_capacity(Some(space.total_bytes - space.free_bytes + free_bytes));
+        machine.fillers.update(|it| it + 1);
+        machine.may_stop.set(true);
+        self.last().await;
+        machine.fillers.update(|it| it - 1);
+        disk.set_capacity(None);
+    }
+
+    /// Drains a node, which may be lost first.
+    fn remove(&self) {
+        let (world, machine) = (&self.world, &self.machine);
+        let is_first = world.drains.get() == 0 && world.machines().len() == world.machine_count();
+        if !is_first
+            || self.fault == Fault::LostNode && !machine.end(Ending::PowerLoss, 0, Sequel::Retire)
+        {
+            return;
+        }
+        self.note();
+        if self.fault == Fault::LostNode {
+            world.note_loss();
+        }
+        operator::replace(world, machine);
+    }
+}

@@ -1,0 +1,418 @@
+//! TCP in virtual time.
+//!
+//! A connection delivers its bytes in order, after a delay. While the way from its dialer to its acceptor is cut,
+//! it delivers nothing in either direction, and it breaks once the dialer's user timeout has passed. Nodes send on
+//! the connections that they dial, so a cut in one direction is a one-way network partition.
+
+use super::record::Record;
+use crate::random::Random;
+use bytes::{Buf as _, BytesMut};
+use ringleader_node::LocalBoxFuture;
+use ringleader_node::system::{SimulatedListener, SimulatedStream};
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, VecDeque};
+use std::future::pending;
+use std::io::{self, ErrorKind};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::pin::Pin;
+use std::rc::{Rc, Weak};
+use std::task::{Context, Poll, Waker, ready};
+use std::time::Duration;
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::sync::Notify;
+use tokio::time::{Instant, Sleep, sleep, sleep_until};
+
+pub(super) const API_PORT: u16 = 8000;
+pub(super) const PEER_PORT: u16 = 7000;
+
+/// Stands for the machine of the clients, which no fault cuts off.
+pub(super) const CLIENT_MACHINE: usize = 255;
+
+/// The bytes that may be on their way, or unread, in one direction.
+const WINDOW_BYTES: usize = 256 << 10;
+
+/// The machines, their ports and their connections.
+pub(super) struct Network {
+    record: Rc<Record>,
+    random: RefCell<Random>,
+    delay_max_ms: u64,
+    /// The address of each machine that has power.
+    addresses: RefCell<BTreeMap<usize, IpAddr>>,
+    ports: RefCell<BTreeMap<(usize, u16), Weak<Backlog>>>,
+    connections: RefCell<Vec<Weak<Connection>>>,
+    /// How many faults cut the way from a dialer to an acceptor.
+    cuts: RefCell<BTreeMap<(usize, usize), u32>>,
+    /// How many of the next packets between nodes get a bit flipped.
+    corruptions: Cell<u32>,
+}
+
+#[derive(Default)]
+struct Backlog {
+    accepted: RefCell<VecDeque<End>>,
+    arrived: Notify,
+}
+
+struct Connection {
+    /// The dialer's machine, and the acceptor's. All pairs here have this order.
+    machines: [usize; 2],
+    addresses: [SocketAddr; 2],
+    user_timeout: Option<Duration>,
+    /// What each end has sent.
+    pipes: [RefCell<Pipe>; 2],
+    is_cut: Cell<bool>,
+    /// A machine has lost power, so the connection stays cut.
+    is_dead: Cell<bool>,
+    /// Whether each end gets an error.
+    is_reset: [Cell<bool>; 2],
+    /// Since when the dialer's data has not got through.
+    stalled_since: Cell<Option<Instant>>,
+}
+
+#[derive(Default)]
+struct Pipe {
+    /// Packets with the times of their arrival. An empty one ends the stream.
+    packets: VecDeque<(Instant, BytesMut)>,
+    bytes: usize,
+    has_ended: bool,
+    is_reader_gone: bool,
+    reader: Option<Waker>,
+    writer: Option<Waker>,
+}
+
+/// One end of a connection.
+struct End {
+    network: Rc<Network>,
+    connection: Rc<Connection>,
+    /// 0 for the dialer, and 1 for the acceptor.
+    side: usize,
+    timer: Pin<Box<Sleep>>,
+}
+
+/// The name under which the other machines find one, whatever its address.
+pub(super) fn host_name(machine: usize) -> String {
+    format!("machine{machine}")
+}
+
+impl Network {
+    pub(super) fn new(record: Rc<Record>, random: Random, delay_max_ms: u64) -> Rc<Self> {
+        let (addresses, ports, connections, cuts, corruptions) = Default::default();
+        let random = RefCell::new(random);
+        Rc::new(Self {
+            record,
+            random,
+            delay_max_ms,
+            addresses,
+            ports,
+            connections,
+            cuts,
+            corruptions,
+        })
+    }
+
+    pub(super) fn power_on(&self, machine: usize, address: IpAddr) {
+        self.addresses.borrow_mut().insert(machine, address);
+    }
+
+    /// The machine's connections fall silent: their other ends hear of no close.
+    pub(super) fn power_off(&self, machine: usize) {
+        self.addresses.borrow_mut().remove(&machine);
+        for connection in self.open().into_iter().filter(|it| it.machines.contains(&machine)) {
+            connection.is_dead.set(true);
+            connection.set_cut(true);
+        }
+    }
+
+    /// Cuts the ways from dialers to acceptors, or takes such cuts back.
+    pub(super) fn cut(&self, ways: &[(usize, usize)], is_cut: bool) {
+        for way in ways {
+            let mut cuts = self.cuts.borrow_mut();
+            let count = cuts.entry(*way).or_default();
+            *count = if is_cut { *count + 1 } else { *count - 1 };
+        }
+        for connection in self.open() {
+            connection.set_cut(connection.is_dead.get() || self.is_cut(connection.machines));
+        }
+    }
+
+    /// Resets about half of a machine's connections.
+    pub(super) fn reset(&self, machine: usize) {
+        for connection in self.open().into_iter().filter(|it| it.machines.contains(&machine)) {
+            if self.random.borrow_mut().below(2) == 0 {
+                connection.is_reset.iter().for_each(|it| it.set(true));
+                connection.wake();
+            }
+        }
+    }
+
+    pub(super) fn corrupt(&self, packets: u32) {
+        self.corruptions.set(packets);
+    }
+
+    pub(super) fn listen(
+        &self,
+        machine: usize,
+        address: SocketAddr,
+    ) -> io::Result<Box<dyn SimulatedListener>> {
+        if self.addresses.borrow().get(&machine) != Some(&address.ip()) {
+            return Err(ErrorKind::AddrNotAvailable.into());
+        }
+        let (mut ports, backlog) = (self.ports.borrow_mut(), Rc::default());
+        let port = ports.entry((machine, address.port())).or_default();
+        if port.strong_count() > 0 {
+            return Err(ErrorKind::AddrInUse.into());
+        }
+        *port = Rc::downgrade(&backlog);
+        Ok(Box::new(Port { address, backlog }))
+    }
+
+    /// Never returns if the machine cannot be reached.
+    pub(super) async fn connect(
+        self: Rc<Self>,
+        from: usize,
+        address: String,
+        user_timeout: Option<Duration>,
+    ) -> io::Result<Box<dyn SimulatedStream>> {
+        sleep(self.delay() + self.delay()).await;
+        let (host, port) = address.rsplit_once(':').ok_or(ErrorKind::InvalidInput)?;
+        let port = port.parse().map_err(|_| ErrorKind::InvalidInput)?;
+        let is_meant = |(machine, ip): &(usize, IpAddr)| {
+            host == host_name(*machine) || host.parse() == Ok(*ip)
+        };
+        let found = self.addresses.borrow().clone().into_iter().find(is_meant);
+        let Some((to, ip)) = found.filter(|it| !self.is_cut([from, it.0])) else {
+            return pending().await;
+        };
+        let backlog = self.ports.borrow().get(&(to, port)).and_then(Weak::upgrade);
+        let backlog = backlog.ok_or(ErrorKind::ConnectionRefused)?;
+        let own = self.addresses.borrow().get(&from).copied().unwrap_or(Ipv4Addr::LOCALHOST.into());
+        let (pipes, is_cut, is_dead, is_reset, stalled_since) = Default::default();
+        let (machines, addresses) =
+            ([from, to], [SocketAddr::new(own, 1), SocketAddr::new(ip, port)]);
+        let connection = Rc::new(Connection {
+            machines,
+            addresses,
+            user_timeout,
+            pipes,
+            is_cut,
+            is_dead,
+            is_reset,
+            stalled_since,
+        });
+        self.connections.borrow_mut().push(Rc::downgrade(&connection));
+        let [dialer, acceptor] = [0, 1].map(|side| End {
+            network: Rc::clone(&self),
+            connection: Rc::clone(&connection),
+            side,
+            timer: Box::pin(sleep_until(Instant::now())),
+        });
+        backlog.accepted.borrow_mut().push_back(acceptor);
+        backlog.arrived.notify_one();
+        Ok(Box::new(dialer))
+    }
+
+    fn is_cut(&self, [from, to]: [usize; 2]) -> bool {
+        self.cuts.borrow().get(&(from, to)).is_some_and(|&count| count > 0)
+    }
+
+    fn open(&self) -> Vec<Rc<Connection>> {
+        let mut connections = self.connections.borrow_mut();
+        connections.retain(|it| it.strong_count() > 0);
+        connections.iter().filter_map(Weak::upgrade).collect()
+    }
+
+    /// One packet in a thousand is lost, and arrives when it is sent again.
+    fn delay(&self) -> Duration {
+        let mut random = self.random.borrow_mut();
+        let most = if random.below(1_000) == 0 { 200 } else { self.delay_max_ms };
+        Duration::from_millis(random.between(0, most))
+    }
+}
+
+impl Connection {
+    fn set_cut(&self, is_cut: bool) {
+        if self.is_cut.replace(is_cut) != is_cut {
+            let is_unacknowledged = is_cut && !self.pipes[0].borrow().packets.is_empty();
+            self.stalled_since.set(is_unacknowledged.then(Instant::now));
+            self.wake();
+        }
+    }
+
+    fn wake(&self) {
+        for pipe in &self.pipes {
+            let mut pipe = pipe.borrow_mut();
+            [pipe.reader.take(), pipe.writer.take()].into_iter().flatten().for_each(Waker::wake);
+        }
+    }
+}
+
+impl End {
+    fn check(&self) -> io::Result<()> {
+        let connection = &self.connection;
+        let is_told = connection.is_reset[1 - self.side].get() && !connection.is_cut.get();
+        if connection.is_reset[self.side].get() || is_told {
+            return Err(ErrorKind::ConnectionReset.into());
+        }
+        Ok(())
+    }
+
+    fn poll_until(&mut self, at: Instant, context: &mut Context<'_>) -> Poll<()> {
+        if at <= Instant::now() {
+            return Poll::Ready(());
+        }
+        if self.timer.deadline() != at {
+            self.timer.as_mut().reset(at);
+        }
+        self.timer.as_mut().poll(context)
+    }
+
+    /// Waits until the first packet for this end has arrived.
+    fn poll_arrival(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.check()?;
+        let connection = Rc::clone(&self.connection);
+        let mut pipe = connection.pipes[1 - self.side].borrow_mut();
+        pipe.reader = Some(context.waker().clone());
+        if !connection.is_cut.get() {
+            let Some(&(at, _)) = pipe.packets.front() else { return Poll::Pending };
+            return self.poll_until(at, context).map(Ok);
+        }
+        let stalled = connection.stalled_since.get().zip(connection.user_timeout);
+        let Some((since, timeout)) = stalled.filter(|_| self.side == 0) else {
+            return Poll::Pending;
+        };
+        ready!(self.poll_until(since + timeout, context));
+        connection.is_reset[0].set(true);
+        self.network.record.count("network: user timeout");
+        Poll::Ready(Err(ErrorKind::TimedOut.into()))
+    }
+
+    fn send(&self, packet: BytesMut) {
+        let connection = &self.connection;
+        let mut pipe = connection.pipes[self.side].borrow_mut();
+        pipe.bytes += packet.len();
+        pipe.has_ended = packet.is_empty();
+        pipe.packets.push_back((Instant::now() + self.network.delay(), packet));
+        pipe.reader.take().into_iter().for_each(Waker::wake);
+        drop(pipe);
+        if self.side == 0 && connection.is_cut.get() && connection.stalled_since.get().is_none() {
+            connection.stalled_since.set(Some(Instant::now()));
+            connection.wake();
+        }
+    }
+
+    fn close(&self) {
+        if !self.connection.pipes[self.side].borrow().has_ended {
+            self.send(BytesMut::new());
+        }
+    }
+}
+
+impl Drop for End {
+    fn drop(&mut self) {
+        self.close();
+        let mut pipe = self.connection.pipes[1 - self.side].borrow_mut();
+        pipe.is_reader_gone = true;
+        pipe.writer.take().into_iter().for_each(Waker::wake);
+    }
+}
+
+impl AsyncRead for End {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        ready!(self.poll_arrival(context))?;
+        let (mut pipe, now) = (self.connection.pipes[1 - self.side].borrow_mut(), Instant::now());
+        while let Some((at, packet)) = pipe.packets.front_mut()
+            && *at <= now
+            && let count @ 1.. = packet.len().min(buffer.remaining())
+        {
+            buffer.put_slice(&packet[..count]);
+            packet.advance(count);
+            pipe.packets.pop_front_if(|(_, rest)| rest.is_empty());
+            pipe.bytes -= count;
+        }
+        pipe.writer.take().into_iter().for_each(Waker::wake);
+        Poll::Ready(Ok(()))
+    }
+}
+
+impl AsyncWrite for End {
+    fn poll_write(
+        self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        self.check()?;
+        let (network, connection) = (&self.network, &self.connection);
+        let mut pipe = connection.pipes[self.side].borrow_mut();
+        if pipe.has_ended || pipe.is_reader_gone && pipe.bytes > 0 && !connection.is_cut.get() {
+            return Poll::Ready(Err(ErrorKind::BrokenPipe.into()));
+        }
+        if pipe.bytes >= WINDOW_BYTES {
+            pipe.writer = Some(context.waker().clone());
+            return Poll::Pending;
+        }
+        let count = bytes.len().min(WINDOW_BYTES - pipe.bytes);
+        drop(pipe);
+        if count == 0 {
+            return Poll::Ready(Ok(0));
+        }
+        let mut packet = BytesMut::from(&bytes[..count]);
+        // HTTP has no checksum, and its answers carry the real date.
+        if connection.addresses[1].port() == PEER_PORT {
+            network.record.absorb(&packet);
+            if network.corruptions.get() > 0 && network.random.borrow_mut().below(4) == 0 {
+                network.corruptions.update(|left| left - 1);
+                let bit = network.random.borrow_mut().index(8 * count);
+                packet[bit / 8] ^= 1 << (bit % 8);
+            }
+        }
+        self.send(packet);
+        Poll::Ready(Ok(count))
+    }
+
+    fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn poll_shutdown(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.close();
+        Poll::Ready(Ok(()))
+    }
+}
+
+impl SimulatedStream for End {
+    fn address(&self) -> SocketAddr {
+        self.connection.addresses[self.side]
+    }
+
+    fn poll_peek(&mut self, context: &mut Context<'_>) -> Poll<io::Result<Option<u8>>> {
+        ready!(self.poll_arrival(context))?;
+        Poll::Ready(Ok(self.connection.pipes[1 - self.side].borrow().packets[0].1.first().copied()))
+    }
+}
+
+struct Port {
+    address: SocketAddr,
+    backlog: Rc<Backlog>,
+}
+
+impl SimulatedListener for Port {
+    fn accept(&self) -> LocalBoxFuture<(Box<dyn SimulatedStream>, SocketAddr)> {
+        let backlog = Rc::clone(&self.backlog);
+        Box::pin(async move {
+            loop {
+                if let Some(end) = backlog.accepted.borrow_mut().pop_front() {
+                    let from = end.connection.addresses[0];
+                    return (Box::new(end) as Box<dyn SimulatedStream>, from);
+                }
+                backlog.arrived.notified().await;
+            }
+        })
+    }
+
+    fn address(&self) -> SocketAddr {
+        self.address
+    }
+}

@@ -1,0 +1,404 @@
+//! What a seed decides before its run: the cluster, the operations and the faults.
+//!
+//! Each seed switches most kinds of operations and faults off, so that the others occur densely (swarm testing,
+//! Groce et al. 2012). Names and keys are few and limits are tiny, so that short runs reach splits, flushes, trims
+//! and evictions.
+
+use crate::random::Random;
+use ringleader_node::system::Limit;
+use std::collections::BTreeMap;
+
+/// The nodes that the configuration lists. All others join.
+pub(super) const FOUNDERS: usize = 3;
+pub(super) const CLIENTS: usize = 5;
+
+/// The cluster has formed and has its first tables by this time, in milliseconds.
+const FIRST_OPERATION_MS: u64 = 1_200;
+
+/// The mean time between two operations.
+const OPERATION_GAP_MS: u64 = 40;
+
+/// Which features the seeds choose from.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
+#[non_exhaustive]
+pub enum Preset {
+    /// The whole API and every fault.
+    #[default]
+    All,
+    /// Items and transactions on one table that splits, while nodes fail and replicas move.
+    Hosts,
+    /// Dynamo mode.
+    Kv,
+}
+
+/// A run: its settings, operations and faults.
+#[derive(Clone, Debug)]
+pub struct Plan {
+    pub(super) setup: Setup,
+    pub(super) operations: Vec<PlannedOperation>,
+    pub(super) faults: Vec<PlannedFault>,
+}
+
+/// The cluster and its data.
+#[derive(Clone, Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "independent switches")]
+pub(super) struct Setup {
+    pub(super) seed: u64,
+    /// The nodes that join at the start.
+    pub(super) joiners: usize,
+    pub(super) has_router: bool,
+    /// Whether the last founder keeps only a log of the home groups.
+    pub(super) has_log_replica: bool,
+    pub(super) has_zones: bool,
+    pub(super) home_groups: u32,
+    pub(super) has_lease: bool,
+    pub(super) admission: Option<&'static str>,
+    pub(super) index_lag_ms: u64,
+    pub(super) split_bytes: u64,
+    pub(super) limits: BTreeMap<Limit, usize>,
+    /// The longest usual delay of the network, and of the disk.
+    pub(super) network_ms: u64,
+    pub(super) disk_ms: u64,
+    /// The only machine that may lose its data, and the only one whose clock may be set.
+    pub(super) fragile: usize,
+    pub(super) tables: usize,
+    pub(super) kv_tables: usize,
+    /// The partition keys of a table.
+    pub(super) partition_keys: u64,
+    pub(super) padding_bytes: usize,
+    /// In how many percent of the cases a new table has a global index, a stream and a time to live.
+    pub(super) features_percent: [u64; 3],
+    /// How many percent of the items have a time to live.
+    pub(super) expiring_percent: u64,
+    /// How many percent of the requests use the native protocol.
+    pub(super) native_percent: u64,
+    /// The machine that clients prefer, and how many percent of the requests go to a random one instead. A node
+    /// that gets few requests has stale caches.
+    pub(super) favorite: usize,
+    pub(super) roaming_percent: u64,
+}
+
+/// The kinds of operations.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Kind {
+    Write,
+    Get,
+    Query,
+    Scan,
+    BatchWrite,
+    BatchGet,
+    TransactWrite,
+    TransactGet,
+    Statement,
+    BatchStatements,
+    TransactStatements,
+    ReadStream,
+    Describe,
+    Kv,
+    /// A change of the table with this number. One client makes all changes of a table.
+    Schema(Change, usize),
+    /// Deletes the table of Dynamo mode with this number, and creates it again.
+    RecreateKv(usize),
+}
+
+/// The changes of a table.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Change {
+    Recreate,
+    ToggleIndex,
+    ToggleStream,
+    EnableExpiry,
+    Capacity,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(super) struct PlannedOperation {
+    /// It begins at this time, or when its client's previous one has ended.
+    pub(super) at_ms: u64,
+    pub(super) client: usize,
+    pub(super) kind: Kind,
+    /// Decides its keys and options.
+    pub(super) seed: u64,
+}
+
+/// The kinds of faults, and the operator's changes of the cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Fault {
+    Crash,
+    PowerLoss,
+    CrashInWrite,
+    PowerLossInWrite,
+    Outage,
+    Restart,
+    Move,
+    Partition,
+    OneWayPartition,
+    PartialPartition,
+    Reset,
+    Corruption,
+    Pause,
+    Overload,
+    Drift,
+    ClockStep,
+    SlowDisk,
+    FullDisk,
+    DiskError,
+    DamagedLog,
+    DamagedStore,
+    LostDisk,
+    LostNode,
+    Join,
+    Drain,
+}
+
+impl Fault {
+    /// Each with the name under which it is counted when it has had an effect.
+    pub(super) const ALL: [(Self, &'static str); 25] = [
+        (Self::Crash, "fault: crash"),
+        (Self::PowerLoss, "fault: power loss"),
+        (Self::CrashInWrite, "fault: crash during a write"),
+        (Self::PowerLossInWrite, "fault: power loss during a write"),
+        (Self::Outage, "fault: power loss on all machines"),
+        (Self::Restart, "fault: graceful restart"),
+        (Self::Move, "fault: restart at another address"),
+        (Self::Partition, "fault: network partition"),
+        (Self::OneWayPartition, "fault: one-way network partition"),
+        (Self::PartialPartition, "fault: partial network partition"),
+        (Self::Reset, "fault: connections reset"),
+        (Self::Corruption, "fault: corrupted packet"),
+        (Self::Pause, "fault: pause"),
+        (Self::Overload, "fault: overload"),
+        (Self::Drift, "fault: clock drift"),
+        (Self::ClockStep, "fault: clock step"),
+        (Self::SlowDisk, "fault: slow disk"),
+        (Self::FullDisk, "fault: full disk"),
+        (Self::DiskError, "fault: disk error"),
+        (Self::DamagedLog, "fault: damaged log"),
+        (Self::DamagedStore, "fault: damaged store"),
+        (Self::LostDisk, "fault: lost disk"),
+        (Self::LostNode, "fault: lost node"),
+        (Self::Join, "fault: new node"),
+        (Self::Drain, "fault: drain"),
+    ];
+
+    pub(super) fn name(self) -> &'static str {
+        Self::ALL.iter().find(|it| it.0 == self).expect("every fault is listed").1
+    }
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(super) struct PlannedFault {
+    pub(super) at_ms: u64,
+    /// If there is one, the fault waits for this event, and strikes its machine a moment later.
+    pub(super) trigger: Option<&'static str>,
+    pub(super) fault: Fault,
+    pub(super) duration_ms: u64,
+    /// Decides its machines and its strength.
+    pub(super) seed: u64,
+}
+
+/// Events that begin work of several steps. Few faults at random times would fall between those steps.
+const TRIGGERS: [&str; 6] = [
+    "request: DeleteTable",
+    "request: UpdateTable",
+    "log: splitting",
+    "log: adding a replica",
+    "message: SnapshotPart",
+    "message: Vote",
+];
+
+impl Plan {
+    /// The plan of a seed, with so many operations.
+    #[must_use]
+    pub fn of_seed(seed: u64, operations: u32, preset: Preset) -> Self {
+        let mut random = Random::fork(seed, 0);
+        let kinds = kinds(&mut random, preset);
+        let setup = Setup::of_seed(seed, &kinds, preset);
+        let end_ms = FIRST_OPERATION_MS + u64::from(operations) * OPERATION_GAP_MS;
+        let mut operations = plan_operations(&mut random, &kinds, operations, end_ms);
+        if preset != Preset::Hosts {
+            operations.extend(plan_changes(&mut random, &setup, end_ms));
+        }
+        operations.sort_by_key(|it| it.at_ms);
+        Self { setup, operations, faults: plan_faults(&mut Random::fork(seed, 2), &kinds, end_ms) }
+    }
+
+    /// How many operations it has.
+    #[must_use]
+    pub fn operations(&self) -> usize {
+        self.operations.len()
+    }
+
+    /// A line for each fault.
+    #[must_use]
+    pub fn faults(&self) -> Vec<String> {
+        let line = |it: &PlannedFault| {
+            let trigger = it.trigger.map(|event| format!(", after the next {event:?}"));
+            let (at, name, duration) = (it.at_ms, it.fault.name(), it.duration_ms);
+            format!("{at:>6} ms  {name} for {duration} ms{}", trigger.unwrap_or_default())
+        };
+        self.faults.iter().map(line).collect()
+    }
+}
+
+/// Each of these with a chance of one in `one_in`, and at least one. Some are there several times.
+fn some_of<T: Copy>(random: &mut Random, all: &[T], one_in: u64) -> Vec<T> {
+    let mut chosen = vec![random.pick(all)];
+    for &one in all {
+        if random.below(one_in) == 0 {
+            chosen.extend(std::iter::repeat_n(one, random.pick(&[1, 1, 3])));
+        }
+    }
+    chosen
+}
+
+fn kinds(random: &mut Random, preset: Preset) -> Vec<Kind> {
+    use Kind::{BatchGet, BatchStatements, BatchWrite, Describe, Get, Kv, Query, ReadStream, Scan};
+    use Kind::{Statement, TransactGet, TransactStatements, TransactWrite, Write};
+    let writes = [Write, BatchWrite, TransactWrite, TransactWrite];
+    let statements = [Statement, BatchStatements, TransactStatements];
+    let reads = [Get, Query, Scan, BatchGet, TransactGet, ReadStream, Describe];
+    match preset {
+        Preset::Hosts => vec![Write, Get, TransactWrite, TransactGet],
+        Preset::Kv => vec![Kv],
+        Preset::All if random.below(8) == 0 => vec![Kv],
+        Preset::All => {
+            let mut kinds = some_of(random, &writes, 2);
+            kinds.extend(some_of(random, &reads, 4));
+            kinds.extend(statements.into_iter().chain([Kv]).filter(|_| random.below(4) == 0));
+            kinds
+        }
+    }
+}
+
+fn plan_operations(
+    random: &mut Random,
+    kinds: &[Kind],
+    count: u32,
+    end_ms: u64,
+) -> Vec<PlannedOperation> {
+    let mut at_ms = FIRST_OPERATION_MS;
+    let plan = |_| {
+        // Half of the operations race with the one before.
+        let races = random.below(2) == 0;
+        at_ms = if races {
+            at_ms + random.below(8)
+        } else {
+            random.between(FIRST_OPERATION_MS, end_ms)
+        };
+        let (client, kind) = (random.index(CLIENTS), random.pick(kinds));
+        PlannedOperation { at_ms, client, kind, seed: random.draw() }
+    };
+    (0..count).map(plan).collect()
+}
+
+fn plan_changes(random: &mut Random, setup: &Setup, end_ms: u64) -> Vec<PlannedOperation> {
+    use Change::{Capacity, EnableExpiry, Recreate, ToggleIndex, ToggleStream};
+    let all = [Recreate, Recreate, ToggleIndex, ToggleIndex, ToggleStream, EnableExpiry, Capacity];
+    let changes = if random.below(3) == 0 { vec![Recreate] } else { some_of(random, &all, 4) };
+    let plan = |_| {
+        let table = random.index(setup.tables + setup.kv_tables);
+        let kind = match table.checked_sub(setup.tables) {
+            Some(table) => Kind::RecreateKv(table),
+            None => Kind::Schema(random.pick(&changes), table),
+        };
+        let at_ms = random.between(FIRST_OPERATION_MS, end_ms);
+        PlannedOperation { at_ms, client: CLIENTS + table, kind, seed: random.draw() }
+    };
+    (0..Random::fork(setup.seed, 3).pick(&[0, 3, 5, 8])).map(plan).collect()
+}
+
+fn plan_faults(random: &mut Random, operations: &[Kind], end_ms: u64) -> Vec<PlannedFault> {
+    use Fault::{Crash, CrashInWrite, Outage, Overload, Pause, PowerLoss, PowerLossInWrite};
+    let interruptions =
+        [Crash, PowerLoss, CrashInWrite, PowerLossInWrite, Pause, Outage, Overload, Overload];
+    let mut kinds = some_of(random, &interruptions, 7);
+    // A third of the seeds have only these, many of them, and each in the middle of a write.
+    let is_dense = random.below(3) == 0;
+    let mut triggers = vec![match random.pick(operations) {
+        _ if operations.contains(&Kind::TransactWrite) && random.below(4) > 0 => {
+            "request: TransactWriteItems"
+        }
+        Kind::Kv => "request: PUT /kv/{table}/{key}",
+        _ => "message: Appended",
+    }];
+    let (mut count, mut triggered_percent, mut durations) =
+        (random.pick(&[12, 24]), 100, &[10, 10, 50, 1_500][..]);
+    if !is_dense {
+        kinds.truncate(2);
+        kinds.extend(some_of(random, &Fault::ALL.map(|it| it.0), 7));
+        triggers.extend(some_of(random, &TRIGGERS, 6));
+        (count, triggered_percent) =
+            (random.pick(&[0, 4, 7, 7, 10, 10, 16]), random.pick(&[0, 50, 90]));
+        // The longest is enough for the control plane to replace a node's replicas.
+        durations = &[50, 50, 300, 300, 900, 900, 2_000, 5_000];
+    }
+    let plan = |_| PlannedFault {
+        at_ms: random.between(FIRST_OPERATION_MS / 4, end_ms.max(FIRST_OPERATION_MS)),
+        trigger: (random.below(100) < triggered_percent).then(|| random.pick(&triggers)),
+        fault: random.pick(&kinds),
+        duration_ms: random.pick(durations),
+        seed: random.draw(),
+    };
+    let mut faults: Vec<_> = (0..count).map(plan).collect();
+    faults.sort_by_key(|it| it.at_ms);
+    faults
+}
+
+impl Setup {
+    fn of_seed(seed: u64, kinds: &[Kind], preset: Preset) -> Self {
+        let random = &mut Random::fork(seed, 1);
+        let (partition_keys, padding_bytes) = (random.pick(&[3, 6, 10]), random.pick(&[150, 500]));
+        let table_bytes = 2 * partition_keys * padding_bytes as u64;
+        let limits = [
+            (Limit::Segment, random.pick(&[512 << 10, 1 << 20])),
+            (Limit::Checkpoint, random.pick(&[4_000, 32_000, 32_000, usize::MAX])),
+            (Limit::HeldBack, random.pick(&[4_000, 1 << 20])),
+            (Limit::Memory, random.pick(&[64_000, 256_000, 8 << 20])),
+            (Limit::SnapshotPart, random.pick(&[4_000, 64_000])),
+            (Limit::BatchPart, random.pick(&[600, usize::MAX])),
+            (Limit::Inline, random.pick(&[300, usize::MAX, usize::MAX])),
+            (Limit::AppendEntries, random.pick(&[2, usize::MAX, usize::MAX])),
+        ];
+        let (joiners, has_router) = (random.pick(&[0, 0, 1, 2]), random.below(3) == 0);
+        let modes = ["uniform", "burst", "adaptive", "split", "global"];
+        let has_tables = kinds.iter().any(|&it| it != Kind::Kv);
+        Self {
+            seed,
+            joiners,
+            has_router,
+            // Dynamo mode needs three nodes with data.
+            has_log_replica: random.below(6) == 0 && !kinds.contains(&Kind::Kv),
+            has_zones: random.below(2) == 0,
+            home_groups: random.pick(&[1, 1, 2]),
+            has_lease: random.below(4) > 0,
+            admission: (preset == Preset::All && random.below(5) == 0).then(|| random.pick(&modes)),
+            index_lag_ms: random.pick(&[0, 0, 0, 0, 0, 100]),
+            split_bytes: match random.pick(&[0, 2, 3, 3, 4]) {
+                0 if preset != Preset::Hosts => 0,
+                parts => (table_bytes / parts.max(2)).max(1024),
+            },
+            limits: limits.into(),
+            network_ms: random.pick(&[1, 2, 6]),
+            disk_ms: random.pick(&[1, 2, 8]),
+            fragile: random.index(FOUNDERS + joiners),
+            tables: if preset == Preset::Hosts {
+                1
+            } else {
+                usize::from(has_tables) * random.pick(&[1, 2])
+            },
+            kv_tables: usize::from(kinds.contains(&Kind::Kv)) * random.pick(&[1, 2]),
+            partition_keys,
+            padding_bytes,
+            features_percent: [(); 3].map(|()| random.pick(&[0, 50, 100])),
+            native_percent: random.pick(&[0, 0, 50]),
+            expiring_percent: random.pick(&[10, 30, 90]),
+            favorite: if has_router {
+                FOUNDERS + joiners
+            } else {
+                random.index(FOUNDERS + joiners)
+            },
+            roaming_percent: random.pick(&[2, 6, 100]),
+        }
+    }
+}

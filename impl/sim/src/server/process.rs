@@ -1,0 +1,193 @@
+//! Runs one of the server's subcommands as a process of a machine.
+//!
+//! Each process has a `LocalSet` of its own. Not polling that set is a pause, and dropping it is a crash.
+
+use super::files::FileSystem;
+use super::machine::{Ending, Machine, Order};
+use super::world::World;
+use ringleader::simulated::{Command, Failure};
+use ringleader_core::host::NodeId;
+use ringleader_node::LocalBoxFuture;
+use ringleader_node::system::{
+    self, Files, Limit, SimulatedListener, SimulatedStream, System, Work,
+};
+use ringleader_wire::packet::Packet;
+use std::any::{Any, TypeId};
+use std::cell::RefCell;
+use std::future::poll_fn;
+use std::io;
+use std::net::SocketAddr;
+use std::pin::pin;
+use std::rc::Rc;
+use std::task::{Poll, ready};
+use std::time::Duration;
+use tokio::task::{LocalSet, yield_now};
+use tokio::time::{Instant, sleep, sleep_until};
+
+/// A process gets so many turns in a millisecond. Virtual time would stand still while it has work.
+const TURNS_MAX: u32 = 100;
+
+/// A process that uses all its turns for so many milliseconds in a row is spinning.
+const BUSY_MS_MAX: u32 = 500;
+
+/// An overloaded node refuses one in so many commands and reads.
+const OVERLOAD_ONE_IN: u64 = 8;
+
+/// The operating system, as one process sees it.
+struct Process {
+    world: Rc<World>,
+    machine: Rc<Machine>,
+    files: Rc<FileSystem>,
+    variables: RefCell<Vec<(TypeId, Rc<dyn Any>)>>,
+}
+
+/// The tasks of a process. They are dropped within their system, like everything else that they do.
+struct Tasks {
+    system: Rc<Process>,
+    main: Option<Command>,
+}
+
+impl Drop for Tasks {
+    fn drop(&mut self) {
+        let machine = Rc::clone(&self.system.machine);
+        machine.is_running.set(false);
+        system::enter(Rc::clone(&self.system) as _, || {
+            drop((self.main.take(), machine.node.take()));
+        });
+    }
+}
+
+/// Runs a command until it ends, or until an order kills it. Then there is no result.
+pub(super) async fn run(
+    (world, machine): (&Rc<World>, &Rc<Machine>),
+    configuration: String,
+    command: Command,
+) -> Option<Result<(), Failure>> {
+    let disk = machine.disk.borrow().clone();
+    let system = Rc::new(Process {
+        world: Rc::clone(world),
+        machine: Rc::clone(machine),
+        files: Rc::new(FileSystem { disk: disk.clone(), configuration }),
+        variables: RefCell::default(),
+    });
+    let main = Box::pin(async move { LocalSet::new().run_until(command).await });
+    let mut tasks = Tasks { system, main: Some(main) };
+    machine.is_running.set(true);
+    let ending = || machine.order.get().map(|it| it.ending);
+    let is_due = |it: Order| it.ending != Ending::Stop && (!it.awaits_write || disk.has_crashed());
+    let is_killed = || machine.order.get().is_some_and(is_due);
+    let mut timer = pin!(sleep_until(Instant::now()));
+    let (mut last_turn, mut turns, mut busy_ms) = (Instant::now(), 0, 0);
+    let result = poll_fn(|context| {
+        machine.waker.replace(Some(context.waker().clone()));
+        if is_killed() {
+            return Poll::Ready(None);
+        }
+        let now = Instant::now();
+        if std::mem::replace(&mut last_turn, now) != now {
+            busy_ms = if turns > TURNS_MAX { busy_ms + 1 } else { 0 };
+            turns = 0;
+        }
+        if busy_ms > BUSY_MS_MAX {
+            world.record.fail("SPIN", format!("machine {} never waits", machine.number));
+        }
+        turns += 1;
+        let resumes =
+            machine.paused_until.get().max(now + Duration::from_millis((turns > TURNS_MAX).into()));
+        if resumes > now {
+            timer.as_mut().reset(resumes);
+            ready!(timer.as_mut().poll(context));
+        }
+        world.record.running.set(machine.number);
+        let main = tasks.main.as_mut().expect("only dropping takes it");
+        let polled = system::enter(Rc::clone(&tasks.system) as _, || main.as_mut().poll(context));
+        if is_killed() { Poll::Ready(None) } else { polled.map(Some) }
+    })
+    .await;
+    if result.is_none() {
+        // A process that is killed closes no file, and a machine without power closes no connection.
+        disk.crash_after(0);
+        if ending() != Some(Ending::Kill) {
+            world.network.power_off(machine.number);
+        }
+    }
+    world.count_store(machine);
+    drop(tasks);
+    disk.restart();
+    result
+}
+
+impl System for Process {
+    fn since_boot(&self) -> Duration {
+        self.machine.clock.borrow().since_boot()
+    }
+
+    fn unix_time(&self) -> Duration {
+        self.machine.clock.borrow().unix_time()
+    }
+
+    fn fill_random(&self, bytes: &mut [u8]) {
+        for chunk in bytes.chunks_mut(8) {
+            chunk.copy_from_slice(
+                &self.machine.random.borrow_mut().draw().to_le_bytes()[..chunk.len()],
+            );
+        }
+    }
+
+    fn files(&self) -> Rc<dyn Files> {
+        Rc::clone(&self.files) as _
+    }
+
+    fn listen(&self, address: SocketAddr) -> io::Result<Box<dyn SimulatedListener>> {
+        self.world.network.listen(self.machine.number, address)
+    }
+
+    fn connect(
+        &self,
+        address: &str,
+        user_timeout: Option<Duration>,
+    ) -> LocalBoxFuture<io::Result<Box<dyn SimulatedStream>>> {
+        Box::pin(Rc::clone(&self.world.network).connect(
+            self.machine.number,
+            address.to_owned(),
+            user_timeout,
+        ))
+    }
+
+    fn delay(&self, work: Work) -> LocalBoxFuture<()> {
+        let usual_ms = self.world.setup.disk_ms;
+        let most_ms = match work {
+            Work::Compute => 1,
+            _ if Instant::now() < self.machine.slow_until.get() => 200,
+            Work::Write => 10 * usual_ms,
+            Work::Commit | Work::Read | _ => usual_ms,
+        };
+        match self.machine.random.borrow_mut().between(0, most_ms) {
+            0 => Box::pin(yield_now()),
+            ms => Box::pin(sleep(Duration::from_millis(ms))),
+        }
+    }
+
+    fn limit(&self, limit: Limit) -> Option<usize> {
+        self.world.setup.limits.get(&limit).copied()
+    }
+
+    fn variable(&self, of: TypeId, make: fn() -> Rc<dyn Any>) -> Rc<dyn Any> {
+        let mut variables = self.variables.borrow_mut();
+        let known = variables.iter().position(|it| it.0 == of);
+        let at = known.unwrap_or_else(|| {
+            variables.push((of, make()));
+            variables.len() - 1
+        });
+        Rc::clone(&variables[at].1)
+    }
+
+    fn is_overloaded(&self) -> bool {
+        Instant::now() < self.machine.overloaded_until.get()
+            && self.machine.random.borrow_mut().below(OVERLOAD_ONE_IN) == 0
+    }
+
+    fn observe(&self, to: NodeId, packet: &Packet) {
+        self.world.raft.borrow_mut().on_packet(&self.machine, to, packet);
+    }
+}

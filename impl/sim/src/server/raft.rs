@@ -1,0 +1,299 @@
+//! Checks Raft's invariants in every group: on each message that a node sends, and when a node starts.
+
+use super::machine::Machine;
+use super::record::Record;
+use crate::digest;
+use crate::trace::describe_message;
+use ringleader_core::group::{Entry, Group, Message, Payload, invariant};
+use ringleader_core::host::{GroupId, NodeId, PeerId};
+use ringleader_core::ids::{LogIndex, Term};
+use ringleader_node::Node;
+use ringleader_replica::Replica;
+use ringleader_state::{NodeState, codec};
+use ringleader_table::request::Operation;
+use ringleader_wire::Command;
+use ringleader_wire::packet::Packet;
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+/// A leader proposes the same background work at most so often, with no pause between two attempts.
+const REPETITIONS_MAX: u32 = 12;
+const PAUSE_MS: u64 = 200;
+
+type Checked = Result<(), (&'static str, String)>;
+
+/// What was seen so far of all groups.
+pub(super) struct Raft {
+    record: Rc<Record>,
+    groups: BTreeMap<GroupId, Seen>,
+    /// When the last new entry was seen, and what it was.
+    pub(super) last_entry: (u64, GroupId, &'static str),
+}
+
+#[derive(Default)]
+struct Seen {
+    leaders: BTreeMap<Term, usize>,
+    /// For each entry, the term of the one before it and the digest of its payload.
+    entries: BTreeMap<(LogIndex, Term), (Term, u64)>,
+    /// For each committed entry, its term and that of the replica at which it was first seen committed.
+    committed: BTreeMap<LogIndex, (Term, Term)>,
+    /// By machine.
+    replicas: BTreeMap<usize, Promises>,
+    /// For each operation of background work, when it was last proposed and how often without a pause.
+    background: BTreeMap<String, (u64, u32)>,
+}
+
+/// What a replica has told others.
+struct Promises {
+    peer: PeerId,
+    votes: BTreeMap<Term, NodeId>,
+    acknowledged: (Term, LogIndex),
+    /// How much of its committed log was checked.
+    checked: LogIndex,
+}
+
+impl Promises {
+    fn new(peer: PeerId) -> Self {
+        let (votes, acknowledged, checked) = Default::default();
+        Self { peer, votes, acknowledged, checked }
+    }
+}
+
+impl Raft {
+    pub(super) fn new(record: Rc<Record>) -> Self {
+        Self { record, groups: BTreeMap::new(), last_entry: (0, GroupId(0), "") }
+    }
+
+    pub(super) fn on_packet(&mut self, machine: &Machine, to: NodeId, packet: &Packet) {
+        let Packet::Raft(envelope, message) = packet else {
+            self.record.add("message: Sleep", matches!(packet, Packet::Sleep(..)).into());
+            return;
+        };
+        let (Some(node), group) = (machine.node(), envelope.group) else { return };
+        let seen = self.groups.entry(group).or_default();
+        let promises =
+            seen.replicas.entry(machine.number).or_insert_with(|| Promises::new(envelope.from));
+        if promises.peer != envelope.from {
+            *promises = Promises::new(envelope.from);
+        }
+        let checked =
+            self.on_message((machine.number, node.id()), (group, to), message).and_then(|()| {
+                let seen = self.groups.entry(group).or_default();
+                let check = |raft: &Group<Command>| seen.check_replica(machine.number, raft);
+                node.with_host(|host| host.replica(group).map(Replica::group).map(check))
+                    .flatten()
+                    .unwrap_or(Ok(()))
+            });
+        if let Err((check, detail)) = checked {
+            self.record
+                .fail(check, format!("group {group} on machine {}: {detail}", machine.number));
+        }
+    }
+
+    fn on_message(
+        &mut self,
+        (machine, own): (usize, NodeId),
+        (group, to): (GroupId, NodeId),
+        message: &Message<Command>,
+    ) -> Checked {
+        self.record.event(machine, name_of(message));
+        if !matches!(
+            message,
+            Message::Append { .. }
+                | Message::Appended { .. }
+                | Message::Trim { .. }
+                | Message::Checkpointed { .. }
+                | Message::Confirm { .. }
+                | Message::Confirmed { .. }
+        ) {
+            self.record.log(machine, || {
+                format!("group {group}, to node {to}: {}", describe_message(message).0)
+            });
+        }
+        let seen = self.groups.entry(group).or_default();
+        let promises = seen.replicas.get_mut(&machine).expect("the caller has added it");
+        let mut vote = |term: Term, candidate| match promises.votes.insert(term, candidate) {
+            Some(other) if other != candidate => Err((
+                "ELECTION-2",
+                format!("it votes for {other} and {candidate} in term {}", term.0),
+            )),
+            _ => Ok(()),
+        };
+        #[expect(clippy::wildcard_enum_match_arm, reason = "the other messages promise nothing")]
+        match message {
+            Message::Vote { term } => vote(*term, to),
+            Message::RequestVote { term, .. } => vote(*term, own),
+            Message::Appended { term, matched } => {
+                promises.acknowledged = promises.acknowledged.max((*term, *matched));
+                Ok(())
+            }
+            Message::Append { term, prev, entries, .. } => {
+                match seen.leaders.insert(*term, machine) {
+                    None => self
+                        .record
+                        .log(machine, || format!("leads group {group} in term {}", term.0)),
+                    Some(other) if other == machine => {}
+                    Some(other) => {
+                        return Err((
+                            "ELECTION-1",
+                            format!("machine {other} led term {} too", term.0),
+                        ));
+                    }
+                }
+                let mut before = prev.term;
+                for (index, entry) in (prev.index.0 + 1..).map(LogIndex).zip(entries) {
+                    self.on_entry(
+                        (machine, group),
+                        (index, std::mem::replace(&mut before, entry.term)),
+                        entry,
+                    )?;
+                }
+                Ok(())
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn on_entry(
+        &mut self,
+        (machine, group): (usize, GroupId),
+        (index, before): (LogIndex, Term),
+        entry: &Entry<Command>,
+    ) -> Checked {
+        let content = match &entry.payload {
+            Payload::Command(command) => digest::of(command.as_bytes()),
+            other @ (Payload::NoOp | Payload::Members(_)) => {
+                digest::of(format!("{other:?}").as_bytes())
+            }
+        };
+        let seen = self.groups.entry(group).or_default();
+        match seen.entries.insert((index, entry.term), (before, content)) {
+            Some(known) if known == (before, content) => return Ok(()),
+            Some(_) => {
+                return Err((
+                    "LOG-4",
+                    format!("there are two entries {} of term {}", index.0, entry.term.0),
+                ));
+            }
+            None => {}
+        }
+        let operation = match &entry.payload {
+            Payload::Command(command) => {
+                codec::decode_command(command.as_bytes()).ok().map(|it| it.operation)
+            }
+            Payload::NoOp | Payload::Members(_) => None,
+        };
+        let (kind, is_background) = kind_of(&entry.payload, operation.as_ref());
+        self.record.event(machine, kind);
+        self.record.log(machine, || {
+            let text = operation.as_ref().map(|it| format!(" {it:?}")).unwrap_or_default();
+            format!("group {group}, {kind} {}{}", index.0, &text[..text.floor_char_boundary(160)])
+        });
+        let now_ms = self.record.now_ms();
+        self.last_entry = (now_ms, group, kind);
+        if let Some(operation) = operation.filter(|_| is_background) {
+            let (last_ms, count) = seen.background.entry(format!("{operation:?}")).or_default();
+            *count =
+                if std::mem::replace(last_ms, now_ms) + PAUSE_MS > now_ms { *count + 1 } else { 1 };
+            if *count > REPETITIONS_MAX {
+                return Err(("QUIET", format!("it appends {count} times {operation:?}")));
+            }
+        }
+        Ok(())
+    }
+
+    /// `ELECTION-2`: a node that starts still has the votes and the entries that it has reported.
+    pub(super) fn on_start(&mut self, machine: usize, node: &Node<NodeState>) {
+        node.with_host(|host| {
+            for (&group, seen) in &mut self.groups {
+                let Some((promises, replica)) = seen.replicas.get_mut(&machine).zip(host.replica(group)) else {
+                    continue;
+                };
+                let raft = replica.group();
+                let member = host.roster(group).and_then(|it| it.in_slot(raft.id()));
+                if promises.peer != PeerId::new(raft.id(), member.map_or(0, |it| it.serial)) {
+                    continue;
+                }
+                promises.checked = LogIndex::ZERO;
+                let (voted, acknowledged) = (promises.votes.last_key_value(), promises.acknowledged);
+                let has_vote = |(term, _): (&Term, _)| (raft.term(), raft.vote().is_some()) >= (*term, true);
+                if !voted.is_none_or(has_vote) || (raft.term(), raft.log().last()) < acknowledged {
+                    let (term, vote, last) = (raft.term(), raft.vote(), raft.log().last());
+                    let detail = format!(
+                        "group {group} on machine {machine} restarts with {term:?}, the vote {vote:?} and {last:?}, \
+                         but it voted {voted:?} and acknowledged {acknowledged:?}"
+                    );
+                    self.record.fail("ELECTION-2", detail);
+                }
+            }
+        });
+    }
+
+    /// A machine has a new store.
+    pub(super) fn forget(&mut self, machine: usize) {
+        self.groups.values_mut().for_each(|seen| drop(seen.replicas.remove(&machine)));
+    }
+}
+
+impl Seen {
+    fn check_replica(&mut self, machine: usize, raft: &Group<Command>) -> Checked {
+        invariant::replica_is_sound(raft)
+            .map_err(|name| (name, "the replica is not sound".to_owned()))?;
+        let (log, promises) =
+            (raft.log(), self.replicas.get_mut(&machine).expect("the caller has added it"));
+        let first =
+            std::mem::replace(&mut promises.checked, raft.commit()).next().max(log.start().index);
+        for index in (first.0..=raft.commit().0).map(LogIndex) {
+            let Some(term) = log.term_at(index) else { continue };
+            let (known, _) = *self.committed.entry(index).or_insert((term, raft.term()));
+            if known != term {
+                return Err((
+                    "COMMIT-3",
+                    format!("entry {} is committed in {known:?} and in {term:?}", index.0),
+                ));
+            }
+        }
+        if let Some((&index, &(term, seen_in))) = self.committed.last_key_value()
+            && raft.is_leader()
+            && seen_in < raft.term()
+            && index >= log.start().index
+            && log.term_at(index) != Some(term)
+        {
+            return Err(("COMMIT-2", format!("the leader lacks the committed entry {}", index.0)));
+        }
+        Ok(())
+    }
+}
+
+#[expect(clippy::wildcard_enum_match_arm, reason = "the other messages are common")]
+fn name_of(message: &Message<Command>) -> &'static str {
+    match message {
+        Message::Vote { .. } => "message: Vote",
+        Message::Appended { .. } => "message: Appended",
+        Message::Rejected { .. } => "message: Rejected",
+        Message::TakeOver { .. } => "message: TakeOver",
+        Message::Trim { .. } => "message: Trim",
+        Message::SnapshotPart { .. } => "message: SnapshotPart",
+        Message::Pulled { .. } => "message: Pulled",
+        _ => "message: other",
+    }
+}
+
+/// The name under which an entry is counted, and whether it is background work that one entry finishes.
+#[expect(clippy::wildcard_enum_match_arm, reason = "all other operations are clients' requests")]
+fn kind_of(payload: &Payload<Command>, operation: Option<&Operation>) -> (&'static str, bool) {
+    match (payload, operation) {
+        (Payload::Members(_), _) => ("entry: membership", false),
+        (_, None) => ("entry: control", false),
+        (_, Some(operation)) => match operation {
+            Operation::Propagate { limit: 0 } => ("entry: barrier", false),
+            Operation::Propagate { .. } => ("entry: delayed index update", false),
+            Operation::Advance { .. } => ("entry: background task", true),
+            Operation::Expire { .. } => ("entry: expiry", true),
+            Operation::Partition(_) => ("entry: partition", false),
+            Operation::Changes(_) => ("entry: index feed", false),
+            Operation::TwoPhase(_) => ("entry: two-phase commit", false),
+            _ => ("entry: request", false),
+        },
+    }
+}

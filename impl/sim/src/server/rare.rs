@@ -1,0 +1,53 @@
+//! The events that a batch of seeds must reach. A simulator that no longer reaches one checks less than it seems to.
+
+use super::plan::Fault;
+use super::record::LOGGED;
+use super::workload::{DESCRIPTIONS, REQUESTS};
+
+const OTHERS: [&str; 38] = [
+    "answer: condition failed",
+    "answer: conflict",
+    "answer: invalid",
+    "answer: success after an unknown outcome",
+    "answer: throttled",
+    "answer: unavailable",
+    "answer: unknown outcome",
+    "answer: unprocessed write",
+    "disk: unsynced writes lost",
+    "entry: background task",
+    "entry: delayed index update",
+    "entry: expiry",
+    "entry: index feed",
+    "entry: membership",
+    "entry: two-phase commit",
+    "exit: damage",
+    "exit: disk failure",
+    "kv: answer from a fallback node",
+    "kv: siblings",
+    "message: Pulled",
+    "message: Rejected",
+    "message: Sleep",
+    "message: SnapshotPart",
+    "message: TakeOver",
+    "message: Trim",
+    "network: user timeout",
+    "operator: finished drain",
+    "operator: repair",
+    "partitions: splits of a table",
+    "partitions: splits of an index",
+    "request: a route for operators",
+    "request: native protocol",
+    "schema: index created",
+    "schema: index deleted",
+    "schema: table created again",
+    "store: fetches",
+    "store: flushes",
+    "stream: shards with a parent",
+];
+
+/// The names in [`Report::counts`](super::Report::counts) that a few hundred seeds with [`Preset::All`](super::Preset)
+/// must reach: every operation, every fault, and the rare paths of the server.
+pub fn rare_events() -> impl Iterator<Item = &'static str> {
+    let requests = REQUESTS.into_iter().chain(DESCRIPTIONS.map(|it| it.0));
+    requests.chain(Fault::ALL.map(|it| it.1)).chain(LOGGED).chain(OTHERS)
+}

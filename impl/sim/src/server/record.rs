@@ -1,0 +1,249 @@
+//! What a run reports: its first violation, how often each event occurred, a digest of all traffic, and the steps
+//! of a diagram. The server's log events and panics arrive here too.
+
+use crate::digest::Digest;
+use crate::oracle::Violation;
+use ringleader_storage::engine::is_catching;
+use ringleader_trace::Step;
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::fmt::{self, Write as _};
+use std::hash::Hasher as _;
+use std::rc::Rc;
+use std::sync::Once;
+use tokio::sync::{Notify, oneshot};
+use tokio::time::Instant;
+use tracing::field::{Field, Visit};
+use tracing::{Event, Level, Metadata, Subscriber, span};
+
+/// Gets a line for each step of a run.
+pub(super) type Log = fn(&str);
+
+/// The observations of one run.
+pub(super) struct Record {
+    started: Instant,
+    violation: RefCell<Option<Violation>>,
+    violated: Notify,
+    counts: RefCell<BTreeMap<&'static str, u64>>,
+    digest: RefCell<Digest>,
+    /// `None` unless the run is to be drawn.
+    steps: Option<RefCell<Vec<Step>>>,
+    log: Option<Log>,
+    /// Those who wait for an event, and get its machine.
+    watchers: RefCell<Vec<(&'static str, oneshot::Sender<usize>)>>,
+    /// The machine whose process is being polled.
+    pub(super) running: Cell<usize>,
+}
+
+thread_local! {
+    // Each run has a thread of its own.
+    static CURRENT: RefCell<Option<Rc<Record>>> = const { RefCell::new(None) };
+}
+
+fn current() -> Option<Rc<Record>> {
+    CURRENT.try_with(|it| it.borrow().clone()).ok()?
+}
+
+impl Record {
+    /// Begins the record of this thread's run.
+    pub(super) fn start(is_drawn: bool, log: Option<Log>) -> Rc<Self> {
+        catch_panics();
+        let record = Rc::new(Self {
+            started: Instant::now(),
+            violation: RefCell::default(),
+            violated: Notify::new(),
+            counts: RefCell::default(),
+            digest: RefCell::new(Digest::new()),
+            steps: is_drawn.then(RefCell::default),
+            log,
+            watchers: RefCell::default(),
+            running: Cell::new(0),
+        });
+        CURRENT.set(Some(Rc::clone(&record)));
+        record
+    }
+
+    /// The virtual time since the run began.
+    pub(super) fn now_ms(&self) -> u64 {
+        self.started.elapsed().as_millis().try_into().unwrap_or(u64::MAX)
+    }
+
+    /// Notes that a property is violated. The first violation ends the run.
+    pub(super) fn fail(&self, check: &str, detail: String) {
+        self.violation.borrow_mut().get_or_insert(Violation::new(check, detail));
+        self.violated.notify_one();
+    }
+
+    pub(super) async fn violated(&self) {
+        self.violated.notified().await;
+    }
+
+    pub(super) fn count(&self, name: &'static str) {
+        self.add(name, 1);
+    }
+
+    pub(super) fn add(&self, name: &'static str, count: u64) {
+        if count > 0 {
+            *self.counts.borrow_mut().entry(name).or_default() += count;
+        }
+    }
+
+    /// Counts an event for which a fault may wait.
+    pub(super) fn event(&self, machine: usize, name: &'static str) {
+        self.count(name);
+        for (_, watcher) in self.watchers.borrow_mut().extract_if(.., |it| it.0 == name) {
+            // The fault may have stopped waiting.
+            let _ = watcher.send(machine);
+        }
+    }
+
+    /// Yields the machine of the next event of this name.
+    pub(super) fn watch(&self, name: &'static str) -> oneshot::Receiver<usize> {
+        let (sender, receiver) = oneshot::channel();
+        self.watchers.borrow_mut().push((name, sender));
+        receiver
+    }
+
+    /// Adds bytes that were sent now to the digest.
+    pub(super) fn absorb(&self, bytes: &[u8]) {
+        let mut digest = self.digest.borrow_mut();
+        digest.add(self.now_ms());
+        digest.write(bytes);
+    }
+
+    /// Adds a step to the diagram and to the log.
+    pub(super) fn step(&self, machine: usize, what: impl FnOnce() -> String) {
+        if self.steps.is_none() && self.log.is_none() {
+            return;
+        }
+        let what = what();
+        self.log(machine, || what.clone());
+        if let Some((steps, node)) = self.steps.as_ref().zip(u8::try_from(machine).ok()) {
+            let what = format!("{} ms: {what}", self.now_ms());
+            steps.borrow_mut().push(Step { node, from: None, what, notes: Vec::new() });
+        }
+    }
+
+    /// Adds a line to the log alone.
+    pub(super) fn log(&self, machine: usize, what: impl FnOnce() -> String) {
+        if let Some(log) = self.log {
+            log(&format!("{:>6} ms  machine {machine}  {}", self.now_ms(), what()));
+        }
+    }
+
+    pub(super) fn violation(&self) -> Option<Violation> {
+        self.violation.borrow().clone()
+    }
+
+    pub(super) fn counts(&self) -> BTreeMap<&'static str, u64> {
+        self.counts.borrow().clone()
+    }
+
+    pub(super) fn digest(&self) -> u64 {
+        self.digest.borrow().finish()
+    }
+
+    pub(super) fn take_steps(&self) -> Vec<Step> {
+        self.steps.as_ref().map(RefCell::take).unwrap_or_default()
+    }
+}
+
+/// Makes each panic on a run's thread a violation. Tokio would hide that of a task which nobody awaits.
+fn catch_panics() {
+    static HOOK: Once = Once::new();
+    HOOK.call_once(|| {
+        let report = std::panic::take_hook();
+        std::panic::set_hook(Box::new(move |panic| match current().filter(|_| !is_catching()) {
+            Some(record) => {
+                record.fail("PANIC", panic.to_string().replace('\n', " "));
+                if record.log.is_some() {
+                    report(panic);
+                }
+            }
+            None => report(panic),
+        }));
+    });
+}
+
+/// The messages of the server's log that mark rare events.
+pub(super) const LOGGED: [&str; 20] = [
+    "log: a schema change has not reached every partition",
+    "log: adding a replica",
+    "log: cannot finish a transaction yet",
+    "log: change records have to wait",
+    "log: changed the ring",
+    "log: cut a torn write from the log",
+    "log: finished a stalled transaction",
+    "log: handing over",
+    "log: joined the cluster",
+    "log: leading the control plane",
+    "log: removed a replica",
+    "log: removing a replica",
+    "log: sent a copy for a repair",
+    "log: splitting",
+    "log: the disk has room again",
+    "log: the disk is full: writes that add data are refused",
+    "log: this node's clock agrees with its peers' again",
+    "log: this node's clock differs from its peers'; it uses their time",
+    "log: transferring leadership",
+    "log: trimmed the log",
+];
+
+/// Passes the server's log events to the record of their thread.
+pub(super) struct ServerLog;
+
+#[derive(Default)]
+struct Fields {
+    message: String,
+    /// `None` if nobody reads them.
+    others: Option<String>,
+}
+
+impl Visit for Fields {
+    fn record_debug(&mut self, field: &Field, value: &dyn fmt::Debug) {
+        if field.name() == "message" {
+            self.message = format!("{value:?}");
+        } else if let Some(others) = &mut self.others {
+            write!(others, " {field}={value:?}").expect("a String takes every text");
+        }
+    }
+}
+
+impl Subscriber for ServerLog {
+    fn enabled(&self, metadata: &Metadata<'_>) -> bool {
+        metadata.is_event() && metadata.target().starts_with("ringleader")
+    }
+
+    fn event(&self, event: &Event<'_>) {
+        let Some(record) = current() else { return };
+        let is_read = record.steps.is_some() || record.log.is_some();
+        let mut fields = Fields { others: is_read.then(String::new), ..Fields::default() };
+        event.record(&mut fields);
+        let (machine, level) = (record.running.get(), *event.metadata().level());
+        let rare = LOGGED.into_iter().find(|it| it.strip_prefix("log: ") == Some(&fields.message));
+        let text = || fields.message.clone() + fields.others.as_deref().unwrap_or_default();
+        if level <= Level::WARN || rare.is_some() && level == Level::INFO {
+            record.step(machine, text);
+        } else {
+            record.log(machine, text);
+        }
+        if let Some(name) = rare {
+            record.event(machine, name);
+        }
+        if fields.message.ends_with("an invariant is broken") {
+            record.fail("HALT", format!("machine {machine}: {}", text()));
+        }
+    }
+
+    fn new_span(&self, _: &span::Attributes<'_>) -> span::Id {
+        span::Id::from_u64(1)
+    }
+
+    fn record(&self, _: &span::Id, _: &span::Record<'_>) {}
+
+    fn record_follows_from(&self, _: &span::Id, _: &span::Id) {}
+
+    fn enter(&self, _: &span::Id) {}
+
+    fn exit(&self, _: &span::Id) {}
+}

@@ -1,0 +1,165 @@
+//! Checks with `lincheck` that operations on several items are strictly serializable.
+
+use super::history::{Access, Key, Operation};
+use crate::check::UNDECIDED;
+use crate::oracle::Violation;
+use lincheck::{Budget, Model, Nature, Verdict};
+use std::collections::{BTreeMap, BTreeSet};
+
+const SEARCH_STEPS_MAX: u64 = 30_000_000;
+
+/// What an item holds. Values that no read returns are all alike, which saves the search most of its states.
+type Content = u32;
+
+const ABSENT: Content = 0;
+
+/// Set in the content of an item that may expire.
+const EXPIRES: Content = 1;
+
+const UNREAD: Content = 2;
+
+/// The items of one object, by their numbers. An item that may expire does so when a read first misses it.
+struct Items {
+    count: usize,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+struct Action {
+    object: usize,
+    reads: Vec<(usize, Content)>,
+    writes: Vec<(usize, Content)>,
+    /// Whether it finds an item absent that may have expired.
+    may_expire: bool,
+}
+
+impl Model for Items {
+    type Action = Action;
+    type State = Box<[Content]>;
+    type Key = usize;
+
+    fn key(&self, action: &Action) -> usize {
+        action.object
+    }
+
+    fn initial(&self) -> Self::State {
+        vec![ABSENT; self.count].into()
+    }
+
+    fn step(&self, state: &Self::State, action: &Action) -> Option<Self::State> {
+        let finds = |&(item, seen): &(usize, Content)| {
+            state[item] == seen || seen == ABSENT && state[item] & EXPIRES != 0
+        };
+        let mut next = action.reads.iter().all(finds).then(|| state.clone())?;
+        action.reads.iter().chain(&action.writes).for_each(|&(item, content)| next[item] = content);
+        Some(next)
+    }
+
+    fn nature(&self, action: &Action) -> Nature {
+        match (action.reads.is_empty(), action.writes.is_empty() && !action.may_expire) {
+            (_, true) => Nature::Pure,
+            (true, false) => Nature::Total,
+            (false, false) => Nature::Partial,
+        }
+    }
+}
+
+/// Each set of items that operations connect is one object.
+pub(super) fn check(
+    operations: &[Operation],
+    expiring: &BTreeSet<(Key, u64)>,
+) -> Result<(), Violation> {
+    let operations = narrowed(operations, expiring);
+    let accesses: BTreeSet<_> =
+        operations.iter().flat_map(|it| it.accesses.iter().copied()).collect();
+    let keys: BTreeSet<_> = accesses.iter().map(|it| it.0).collect();
+    let items: BTreeMap<Key, usize> = keys.into_iter().zip(0..).collect();
+    let mut objects = items.clone();
+    for operation in &operations {
+        let joined: Vec<_> = operation.accesses.iter().map(|it| objects[&it.0]).collect();
+        objects.values_mut().filter(|it| joined.contains(it)).for_each(|it| *it = joined[0]);
+    }
+    let read = accesses.iter().filter(|it| matches!(it.1, Access::Read(Some(_))));
+    let contents: BTreeMap<_, _> = read.copied().zip((2 * UNREAD..).step_by(2)).collect();
+    let content = |key, value: Option<u64>| {
+        let Some(value) = value else { return (items[&key], ABSENT) };
+        let content = contents.get(&(key, Access::Read(Some(value)))).unwrap_or(&UNREAD);
+        (items[&key], content | Content::from(expiring.contains(&(key, value))))
+    };
+    let convert = |(index, it): (usize, &Operation)| {
+        let mut action = Action {
+            object: objects[&it.accesses[0].0],
+            reads: Vec::new(),
+            writes: Vec::new(),
+            may_expire: false,
+        };
+        for &(key, access) in &it.accesses {
+            match access {
+                Access::Read(value) => action.reads.push(content(key, value)),
+                Access::Write(value) => action.writes.push(content(key, value)),
+            }
+            action.may_expire |= access == Access::Read(None)
+                && expiring.range((key, 0)..=(key, u64::MAX)).next().is_some();
+        }
+        lincheck::Operation {
+            process: index as u64,
+            action,
+            invoked: it.invoked,
+            returned: it.returned,
+            index,
+        }
+    };
+    let history: Vec<_> = operations.iter().enumerate().map(convert).collect();
+    match lincheck::check(&history, &Items { count: items.len() }, &Budget::steps(SEARCH_STEPS_MAX))
+    {
+        Verdict::Legal(_) => Ok(()),
+        Verdict::Illegal(illegal) => {
+            let Operation { name, accesses, .. } = &operations[illegal.position];
+            Err(Violation::new(
+                "LINEARIZABLE",
+                format!("no order explains {name} with {accesses:?}"),
+            ))
+        }
+        Verdict::Undecided(undecided) => {
+            Err(Violation::new(UNDECIDED, undecided.reason.to_string()))
+        }
+    }
+}
+
+/// Decides what it can about the operations of unknown outcome, because each doubles the search. One that alone has
+/// written a value which a read has returned took effect before that read returned. One that no read can depend on
+/// may as well have had no effect.
+fn narrowed(operations: &[Operation], expiring: &BTreeSet<(Key, u64)>) -> Vec<Operation> {
+    // For each item and value: how many operations write it, and when those that read it have returned.
+    let mut uses = BTreeMap::<(Key, Option<u64>), (u32, Vec<Option<u64>>)>::new();
+    for operation in operations {
+        for &(key, access) in &operation.accesses {
+            match access {
+                Access::Write(value) => uses.entry((key, value)).or_default().0 += 1,
+                Access::Read(value) => {
+                    uses.entry((key, value)).or_default().1.push(operation.returned);
+                }
+            }
+        }
+    }
+    let narrow = |operation: &Operation| {
+        let (mut returned, mut matters) = (operation.returned, operation.returned.is_some());
+        for &(key, access) in operation.accesses.iter().filter(|_| operation.returned.is_none()) {
+            let Access::Write(value) = access else { continue };
+            let (writers, readers) = &uses[&(key, value)];
+            if let Some(&first) =
+                readers.iter().flatten().min().filter(|_| value.is_some() && *writers == 1)
+            {
+                returned = Some(returned.map_or(first, |it| it.min(first)).max(operation.invoked));
+            }
+            let is_read = |value| {
+                uses.get(&(key, value)).is_some_and(|it| {
+                    it.1.iter().any(|at| at.is_none_or(|at| at > operation.invoked))
+                })
+            };
+            matters |= is_read(value)
+                || value.is_some_and(|it| expiring.contains(&(key, it))) && is_read(None);
+        }
+        matters.then(|| Operation { returned, ..operation.clone() })
+    };
+    operations.iter().filter_map(narrow).collect()
+}

@@ -1,0 +1,267 @@
+//! Keeps a machine's process running, as an init system and an operator would: it restarts the process, repairs a
+//! damaged founder, and lets a damaged node that has joined begin again.
+
+use super::files::{CONFIGURATION, DATA, FileSystem};
+use super::machine::{Ending, Machine, Order, Role, Sequel};
+use super::network::{API_PORT, PEER_PORT, host_name};
+use super::operator;
+use super::plan::{FOUNDERS, Fault};
+use super::process;
+use super::world::{World, sleep_ms};
+use ringleader::simulated::{self, Failure};
+use ringleader_node::system::{Files as _, Limit};
+use ringleader_storage::disk::{Disk as _, SimulatedDisk};
+use ringleader_storage::store::BTREE_FILE;
+use ringleader_storage::wal::{BLOCK_LENGTH, Options, Wal};
+use std::path::Path;
+use std::rc::Rc;
+use std::time::Duration;
+
+/// Writes that add data are refused while a disk has less free space than this.
+pub(super) const RESERVE_BYTES: u64 = 16 << 20;
+
+const RESTART_DELAY_MS: u64 = 300;
+
+/// A repair asks only the founders, and another node may lead by now. After so many failures the node is replaced.
+const REPAIRS_MAX: u32 = 6;
+
+struct Supervisor {
+    world: Rc<World>,
+    machine: Rc<Machine>,
+    needs_repair: bool,
+    failed_repairs: u32,
+    /// Its log is damaged, so it must not start.
+    must_refuse: bool,
+}
+
+/// Switches a new machine on.
+pub(super) fn start(world: &Rc<World>, role: Role) {
+    let (world, machine) = (Rc::clone(world), world.add_machine(role));
+    tokio::task::spawn_local(
+        Supervisor { world, machine, needs_repair: false, failed_repairs: 0, must_refuse: false }
+            .run(),
+    );
+}
+
+impl Supervisor {
+    async fn run(mut self) {
+        let (world, machine) = (Rc::clone(&self.world), Rc::clone(&self.machine));
+        while !machine.is_retired.get() {
+            world.network.power_on(machine.number, machine.address());
+            machine.may_stop.set(machine.fillers.get() > 0);
+            let result =
+                process::run((&world, &machine), self.configuration(), self.command()).await;
+            let order = machine.order.take();
+            match result {
+                None => {}
+                Some(Ok(())) if self.needs_repair => {
+                    world.record.count("operator: repair");
+                    (self.needs_repair, self.must_refuse) = (false, false);
+                    machine.may_be_damaged.set(false);
+                }
+                Some(Ok(())) if order.is_some() => {}
+                Some(Ok(())) => {
+                    world.record.fail("EXIT", format!("machine {} stops unasked", machine.number));
+                }
+                Some(Err(failure)) => self.on_failure(&failure),
+            }
+            if let Some(order) = order {
+                self.carry_out(order);
+            }
+            sleep_ms(order.map_or(RESTART_DELAY_MS, |it| it.down_ms)).await;
+        }
+    }
+
+    fn files(&self) -> FileSystem {
+        FileSystem { disk: self.machine.disk.borrow().clone(), configuration: String::new() }
+    }
+
+    fn command(&self) -> simulated::Command {
+        let (world, machine) = (Rc::clone(&self.world), Rc::clone(&self.machine));
+        let stopped = Rc::clone(&machine);
+        let stop = Box::pin(async move {
+            while stopped.order.get().is_none_or(|it| it.ending != Ending::Stop) {
+                stopped.terminate.notified().await;
+            }
+            "SIGTERM"
+        });
+        if machine.role == Role::Router {
+            return simulated::router(CONFIGURATION.into(), stop);
+        }
+        if self.needs_repair {
+            return simulated::repair(CONFIGURATION.into(), Duration::from_secs(3));
+        }
+        let has_store = self.files().exists(&Path::new(DATA).join("node.toml"));
+        let is_first = machine.role == Role::Founder && machine.id.get().is_none() && !has_store;
+        let must_refuse = self.must_refuse;
+        let started = Box::new(move |node: &ringleader_node::Node<_>| {
+            world.record.step(machine.number, || format!("starts as node {}", node.id()));
+            if must_refuse {
+                world
+                    .record
+                    .fail("WAL-5", format!("machine {} starts with a damaged log", machine.number));
+            }
+            world.raft.borrow_mut().on_start(machine.number, node);
+            machine.id.set(Some(node.id()));
+            machine.node.replace(Some(node.clone()));
+        });
+        simulated::serve(CONFIGURATION.into(), is_first, started, stop)
+    }
+
+    fn configuration(&self) -> String {
+        let (setup, machine) = (&self.world.setup, &self.machine);
+        let (number, ip) = (machine.number, machine.address());
+        let peer = |machine| format!("\"{}:{PEER_PORT}\"", host_name(machine));
+        let mut lines = vec![format!("api_address = \"{ip}:{API_PORT}\"")];
+        if machine.role == Role::Router {
+            let seeds: Vec<_> = self.world.nodes().iter().map(|it| peer(it.number)).collect();
+            lines.push(format!("join = [{}]", seeds.join(", ")));
+            return lines.join("\n");
+        }
+        lines.push(format!(
+            "peer_address = \"{ip}:{PEER_PORT}\"\ndata_dir = \"{DATA}\"\nengine = \"btree\"\n\
+             disk_reserve_bytes = {RESERVE_BYTES}\nscrub_rate = 20000\n\
+             kv_timeout_ms = 1000\nkv_tombstone_grace = 8\nkv_abandon_after = 8"
+        ));
+        lines.extend(setup.has_zones.then(|| format!("zone = \"zone{}\"", number % FOUNDERS)));
+        if machine.role == Role::Joiner {
+            let founders: Vec<_> =
+                self.world.nodes().into_iter().filter(|it| it.role == Role::Founder).collect();
+            let mut random = machine.random.borrow_mut();
+            let seed = host_name(founders[random.index(founders.len())].number);
+            lines.push(format!("join = \"{seed}:{}\"", random.pick(&[API_PORT, PEER_PORT])));
+            return lines.join("\n");
+        }
+        let replicas = (0..FOUNDERS).map(|id| format!("{{ id = {id}, address = {} }}", peer(id)));
+        lines.push(format!(
+            "id = {number}\nreplicas = [{}]\ngroups = {}\nlease = {}\nindex_lag_ms = {}\nsplit_bytes = {}\nheal_after = 3",
+            replicas.collect::<Vec<_>>().join(", "),
+            setup.home_groups,
+            setup.has_lease,
+            setup.index_lag_ms,
+            setup.split_bytes,
+        ));
+        lines.extend(setup.has_log_replica.then(|| format!("log_replicas = [{}]", FOUNDERS - 1)));
+        lines.extend(setup.admission.map(|mode| {
+            format!(
+                "admission = \"{mode}\"\n[admission_settings]\nlimit_changes = false\nburst_seconds = 2\n\
+                 adaptive_period_seconds = 1\non_demand_period_seconds = 3\nscaling_period_seconds = 2"
+            )
+        }));
+        lines.join("\n")
+    }
+
+    fn on_failure(&mut self, failure: &Failure) {
+        let (record, machine) = (&self.world.record, &self.machine);
+        record.step(machine.number, || format!("exits: {failure}"));
+        let text = failure.to_string();
+        let is_damaged = text.contains("damaged") || text.contains("`ringleader repair`");
+        let may_be_damaged =
+            if text.contains(": log: ") { self.must_refuse } else { machine.may_be_damaged.get() };
+        match failure {
+            Failure::NoAnswer(_) if self.needs_repair => {
+                self.failed_repairs += 1;
+                if self.failed_repairs == REPAIRS_MAX {
+                    record.count("operator: node replaced instead of repaired");
+                    machine.is_retired.set(true);
+                    self.world.network.power_off(machine.number);
+                    operator::replace(&self.world, machine);
+                }
+            }
+            // A router or a new node may not reach the cluster in time.
+            Failure::NoAnswer(_) => {}
+            Failure::Configuration(_)
+                if machine.role == Role::Router && text.starts_with("join ") => {}
+            Failure::Storage(_) if is_damaged && may_be_damaged => {
+                record.count("exit: damage");
+                self.renew();
+            }
+            Failure::Storage(_) if !is_damaged && machine.may_stop.get() => {
+                record.count("exit: disk failure");
+            }
+            Failure::Storage(_) | Failure::Configuration(_) | _ => {
+                record.fail("EXIT", format!("machine {}: {failure}", machine.number));
+            }
+        }
+    }
+
+    /// Gives the machine a new store.
+    fn renew(&mut self) {
+        self.world.note_loss();
+        self.world.raft.borrow_mut().forget(self.machine.number);
+        self.needs_repair = self.machine.role == Role::Founder;
+        if !self.needs_repair {
+            self.machine.disk.take();
+            self.machine.may_be_damaged.set(false);
+            self.must_refuse = false;
+        }
+    }
+
+    fn carry_out(&mut self, Order { ending, sequel, .. }: Order) {
+        let (world, machine) = (Rc::clone(&self.world), Rc::clone(&self.machine));
+        let disk = machine.disk.borrow().clone();
+        if ending == Ending::PowerLoss {
+            let mut random = machine.random.borrow_mut();
+            let loses_all = random.below(3) == 0;
+            let loss =
+                disk.lose_power(&mut |options| if loses_all { 0 } else { random.index(options) });
+            world.record.add("disk: unsynced writes lost", (loss.lost > 0).into());
+        }
+        match sequel {
+            Sequel::Restart => {}
+            Sequel::Move => machine.moves.update(|it| it.wrapping_add(1)),
+            Sequel::DamageLog | Sequel::DamageStore if self.needs_repair || self.must_refuse => {}
+            Sequel::DamageLog => {
+                self.must_refuse = self.damage_log(&disk).is_some();
+                world.record.add(Fault::DamagedLog.name(), self.must_refuse.into());
+            }
+            Sequel::DamageStore => {
+                machine.may_be_damaged.set(true);
+                world
+                    .record
+                    .add(Fault::DamagedStore.name(), self.damage_store(&disk).is_some().into());
+            }
+            Sequel::ReplaceDisk => {
+                machine.disk.take();
+                self.renew();
+            }
+            Sequel::Retire => {
+                machine.is_retired.set(true);
+                world.network.power_off(machine.number);
+            }
+        }
+    }
+
+    /// Flips a bit of a record before the last commit. Damage to that one looks like a torn write.
+    fn damage_log(&self, disk: &SimulatedDisk) -> Option<()> {
+        let copy = FileSystem { disk: disk.copied(), configuration: String::new() };
+        let segment_length = self.world.setup.limits[&Limit::Segment] as u64;
+        let owner = if self.machine.role == Role::Founder { self.machine.number as u64 } else { 0 };
+        let directory = copy.open_disk(&Path::new(DATA).join("log")).ok()?;
+        let (_, recovered) = Wal::open(&directory, Options { owner, segment_length }).ok()?;
+        let mut records: Vec<_> =
+            recovered.records().flatten().map(|it| (it.lsn.0, it.payload.len())).collect();
+        // Each commit begins at a block. So does an occasional record within one, hence the margin.
+        let last_commit =
+            records.iter().map(|it| it.0).rev().filter(|it| it % BLOCK_LENGTH == 0).nth(3)?;
+        records.retain(|it| it.0 < last_commit);
+        let mut random = self.machine.random.borrow_mut();
+        let (position, length) = *records.get(random.index(records.len().max(1)))?;
+        let bit = 8 * (position % segment_length) + random.below(8 * (length as u64 + 32));
+        disk.flip(&format!("{DATA}/log/{:012}.wal", position / segment_length), bit);
+        Some(())
+    }
+
+    /// Flips bits of the store. Most of its file is unused, so they are bits of bytes that are not zero.
+    fn damage_store(&self, disk: &SimulatedDisk) -> Option<()> {
+        let name = format!("{DATA}/{BTREE_FILE}");
+        disk.open(&name).ok()?;
+        let bytes = self.files().read(Path::new(&name)).ok()?;
+        let used: Vec<_> = (0_u64..).zip(bytes).filter(|it| it.1 != 0).map(|it| it.0).collect();
+        let mut random = self.machine.random.borrow_mut();
+        for _ in 0..random.pick(&[1, 8]) {
+            disk.flip(&name, 8 * used.get(random.index(used.len().max(1)))? + random.below(8));
+        }
+        Some(())
+    }
+}

@@ -1,0 +1,111 @@
+//! The last client of a run. It reads every item, index and stream of a cluster that has settled.
+
+use super::Client;
+use super::reads::Pages;
+use super::table::{GLOBAL_INDEX, LOCAL_INDEX, Table, number_in};
+use crate::server::history::Key;
+use crate::server::world::sleep_ms;
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+/// A request may still be throttled, or meet a connection that died during the faults.
+pub(super) const ATTEMPTS_MAX: usize = 20;
+pub(super) const RETRY_MS: u64 = 500;
+
+/// An item is removed so long after it has expired at the latest.
+const EXPIRY_SECONDS_MAX: u64 = 3;
+
+/// Evaluates a request until it gives something, and otherwise fails the run and returns.
+macro_rules! served {
+    ($client:expr, $request:expr) => {{
+        let mut attempts = 0;
+        loop {
+            if let Some(answer) = $request {
+                break answer;
+            }
+            attempts += 1;
+            if attempts == ATTEMPTS_MAX {
+                let detail = format!("a settled cluster does not serve `{}`", stringify!($request));
+                return $client.world.record.fail("LIVENESS", detail);
+            }
+            sleep_ms(RETRY_MS).await;
+        }
+    }};
+}
+
+pub(super) use served;
+
+fn values<'i>(items: impl Iterator<Item = (&'i Key, &'i Value)>) -> BTreeMap<Key, u64> {
+    items.filter_map(|(key, item)| Some((*key, number_in(item, "v")?))).collect()
+}
+
+impl Client {
+    pub(super) async fn audit_tables(&mut self) {
+        let tables: Vec<_> = self.shared.tables.borrow().values().cloned().collect();
+        for table in &tables {
+            self.audit_table(table).await;
+        }
+    }
+
+    async fn audit_table(&mut self, table: &Rc<Table>) {
+        for key in table.keys(self.world.setup.partition_keys) {
+            served!(self, self.get_key(table, key, true).await.then_some(()));
+        }
+        let pages = served!(self, self.scan_table(table).await);
+        self.check_items(table, &pages);
+        let all = values(pages.items.iter());
+        let categorized = values(pages.items.iter().filter(|it| it.1["g"].get("S").is_some()));
+        let indexes = [
+            (GLOBAL_INDEX, &categorized, table.index.get().0 == Some(true)),
+            (LOCAL_INDEX, &all, table.has_local_index),
+        ];
+        for (index, expected, _) in indexes.into_iter().filter(|it| it.2) {
+            let entries =
+                served!(self, self.read_pages("Scan", table, json!({ "IndexName": index })).await);
+            let found = values(entries.items.iter());
+            if found != *expected || entries.rows != expected.len() {
+                let detail = format!(
+                    "{index} has {} entries, {found:?}, and the table {expected:?}",
+                    entries.rows
+                );
+                self.world.record.fail("INDEX-2", detail);
+            }
+        }
+        served!(self, self.audit_stream(table, &all).await.then_some(()));
+        let body = json!({ "TableName": table.name });
+        // A count is an estimate for a moment after a split.
+        let mut counted = Value::Null;
+        for _ in 0..ATTEMPTS_MAX {
+            counted = self.call("DescribeTable", &body).await.body["Table"]["ItemCount"].clone();
+            if counted == all.len() {
+                return;
+            }
+            sleep_ms(RETRY_MS).await;
+        }
+        let detail = format!("{} counts {counted} items, and has {}", table.name, all.len());
+        self.world.record.fail("COUNT", detail);
+    }
+
+    /// No item has outlived its time, or the table that it was written to.
+    fn check_items(&self, table: &Table, pages: &Pages) {
+        let (record, writes) = (&self.world.record, self.shared.history.borrow().writes());
+        for (key, item) in &pages.items {
+            let is_overdue = |at| at + EXPIRY_SECONDS_MAX < self.world.unix_seconds();
+            if table.expires.get() && number_in(item, "expires").is_some_and(is_overdue) {
+                record.fail("EXPIRY", format!("item {key:?} has not expired"));
+            }
+            let mut sources =
+                writes.get(key).into_iter().flatten().filter(|it| it.value == number_in(item, "v"));
+            if !sources.any(|it| it.returned > table.since) {
+                record.fail(
+                    "STALE",
+                    format!(
+                        "table {} has item {key:?}, which was written before it existed",
+                        table.number
+                    ),
+                );
+            }
+        }
+    }
+}

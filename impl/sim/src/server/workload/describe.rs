@@ -1,0 +1,129 @@
+//! The operations that touch no item: lists, tags, features that are off, and the routes for operators.
+
+use super::table::Life;
+use super::validity::{IndexUse, Premises};
+use super::{Client, Outgoing, list};
+use serde_json::json;
+
+/// What the body of such an operation names.
+#[derive(Clone, Copy)]
+pub(in crate::server) enum Subject {
+    Nothing,
+    Table,
+    /// The table, by its resource name.
+    Resource,
+    /// Something that does not exist: the member for its name, and the end of that name.
+    Missing(&'static str, &'static str),
+}
+
+use Subject::{Missing, Nothing, Resource, Table};
+
+/// Each operation with its subject, and the error with which it says that there is no such thing.
+pub(in crate::server) const DESCRIPTIONS: [(&str, Subject, &str); 25] = [
+    (
+        "request: DeleteBackup",
+        Missing("BackupArn", "/backup/01700000000000-abcdef12"),
+        "BackupNotFound",
+    ),
+    ("request: DeleteResourcePolicy", Resource, ""),
+    (
+        "request: DescribeBackup",
+        Missing("BackupArn", "/backup/01700000000000-abcdef12"),
+        "BackupNotFound",
+    ),
+    ("request: DescribeContinuousBackups", Table, ""),
+    ("request: DescribeContributorInsights", Table, ""),
+    ("request: DescribeEndpoints", Nothing, ""),
+    (
+        "request: DescribeExport",
+        Missing("ExportArn", "/export/01700000000000-abcdef12"),
+        "ExportNotFound",
+    ),
+    ("request: DescribeGlobalTable", Missing("GlobalTableName", ""), "GlobalTableNotFound"),
+    ("request: DescribeGlobalTableSettings", Missing("GlobalTableName", ""), "GlobalTableNotFound"),
+    (
+        "request: DescribeImport",
+        Missing("ImportArn", "/import/01700000000000-abcdef12"),
+        "ImportNotFound",
+    ),
+    ("request: DescribeKinesisStreamingDestination", Table, ""),
+    ("request: DescribeLimits", Nothing, ""),
+    ("request: DescribeTableReplicaAutoScaling", Table, "ResourceNotFound"),
+    ("request: GetResourcePolicy", Resource, "PolicyNotFound"),
+    ("request: ListBackups", Nothing, ""),
+    ("request: ListContributorInsights", Nothing, ""),
+    ("request: ListExports", Nothing, ""),
+    ("request: ListGlobalTables", Nothing, ""),
+    ("request: ListImports", Nothing, ""),
+    ("request: ListTables", Nothing, ""),
+    ("request: ListTagsOfResource", Resource, ""),
+    ("request: TagResource", Resource, ""),
+    ("request: UntagResource", Resource, ""),
+    ("request: UpdateContinuousBackups", Table, ""),
+    ("request: UpdateContributorInsights", Table, ""),
+];
+
+const ROUTES: [&str; 9] = [
+    "/livez",
+    "/readyz",
+    "/metrics",
+    "/ringleader/status",
+    "/ringleader/partitions",
+    "/ringleader/cluster",
+    "/ringleader/capacity",
+    "/ringleader/flight",
+    "/ringleader/",
+];
+
+impl Client {
+    pub(super) async fn describe(&mut self) {
+        if self.percent(25) {
+            let path = self.random.pick(&ROUTES);
+            let reply = self
+                .send("request: a route for operators", Outgoing::Http(("GET", path), &[], b""))
+                .await;
+            if reply.status == 500 {
+                self.world.record.fail("VALID-1", format!("GET {path} fails: {}", reply.body));
+            }
+            return;
+        }
+        let ((name, subject, absent), table) = (self.random.pick(&DESCRIPTIONS), self.any_table());
+        let name = name.trim_start_matches("request: ");
+        let mut body = match subject {
+            Nothing => json!({}),
+            Table => json!({ "TableName": table.name }),
+            Resource => json!({ "ResourceArn": table.arn() }),
+            Missing(member, "") => json!({ member: table.name }),
+            Missing(member, end) => json!({ member: table.arn() + end }),
+        };
+        match name {
+            "TagResource" => {
+                body["Tags"] =
+                    json!([{ "Key": "team", "Value": self.random.below(9).to_string() }]);
+            }
+            "UntagResource" => body["TagKeys"] = json!(["team"]),
+            "UpdateContinuousBackups" => {
+                body["PointInTimeRecoverySpecification"] =
+                    json!({ "PointInTimeRecoveryEnabled": false });
+            }
+            "UpdateContributorInsights" => {
+                let enables = self.world.setup.admission.is_some() && self.percent(70);
+                body["ContributorInsightsAction"] =
+                    if enables { "ENABLE" } else { "DISABLE" }.into();
+            }
+            _ => {}
+        }
+        let premises = Premises::of(&table, IndexUse::None);
+        let reply = self.call(name, &body).await;
+        if table.life.get() != Life::Active || !absent.is_empty() && reply.error() == absent {
+            return;
+        }
+        self.judge(name, &premises, &reply);
+        if name == "ListTables"
+            && reply.status == 200
+            && !list(&reply.body["TableNames"]).contains(&json!(table.name))
+        {
+            self.world.record.fail("STALE", format!("ListTables lacks {}", table.name));
+        }
+    }
+}

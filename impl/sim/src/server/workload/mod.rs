@@ -1,0 +1,308 @@
+//! The clients. They use the whole API through any node, check each answer, and record the history.
+
+mod audit;
+mod describe;
+mod kv;
+mod reads;
+mod schema;
+mod statements;
+mod streams;
+mod table;
+mod validity;
+mod writes;
+
+pub(super) use describe::DESCRIPTIONS;
+
+use super::connection::{Connections, NO_ANSWER, Reply};
+use super::history::{Access, History, Key, Level, Operation};
+use super::plan::{CLIENTS, Kind, PlannedOperation};
+use super::world::{World, sleep_ms};
+use crate::oracle::Violation;
+use crate::random::Random;
+use ringleader_api::{header, streams::TARGET_PREFIX as STREAMS_PREFIX};
+use serde_json::{Value, json};
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+use table::{SORT_KEYS, Table};
+
+/// The operations of the workload beside [`DESCRIPTIONS`], by the names under which they are counted.
+pub(super) const REQUESTS: [&str; 30] = [
+    "request: BatchExecuteStatement",
+    "request: BatchGetItem",
+    "request: BatchWriteItem",
+    "request: CreateTable",
+    "request: DeleteItem",
+    "request: DeleteTable",
+    "request: DescribeStream",
+    "request: DescribeTable",
+    "request: DescribeTimeToLive",
+    "request: ExecuteStatement",
+    "request: ExecuteTransaction",
+    "request: GetItem",
+    "request: GetRecords",
+    "request: GetShardIterator",
+    "request: ListStreams",
+    "request: PutItem",
+    "request: Query",
+    "request: Scan",
+    "request: TransactGetItems",
+    "request: TransactWriteItems",
+    "request: UpdateItem",
+    "request: UpdateTable",
+    "request: UpdateTimeToLive",
+    "request: GET /kv",
+    "request: GET /kv/{table}",
+    "request: PUT /kv/{table}",
+    "request: DELETE /kv/{table}",
+    "request: GET /kv/{table}/{key}",
+    "request: PUT /kv/{table}/{key}",
+    "request: DELETE /kv/{table}/{key}",
+];
+
+/// What all clients know.
+#[derive(Default)]
+pub(super) struct Workload {
+    history: RefCell<History>,
+    /// The latest table of each name that was created.
+    tables: RefCell<BTreeMap<usize, Rc<Table>>>,
+    kv: kv::Tables,
+    /// How many tables of either kind there have been.
+    table_count: Cell<usize>,
+    /// Each item that was sent, by its value.
+    items: RefCell<Vec<Value>>,
+    /// The last value seen of each item, for conditions that mostly hold.
+    latest: RefCell<BTreeMap<Key, Option<u64>>>,
+    /// The values of the transactions whose token may have been deleted with a table before they were repeated.
+    repeatable: RefCell<BTreeSet<u64>>,
+}
+
+struct Client {
+    world: Rc<World>,
+    shared: Rc<Workload>,
+    random: Random,
+    connections: Connections,
+    has_failed: bool,
+    /// When its last change of a table ended with an unknown outcome, if it did.
+    unknown_change_ms: Option<u64>,
+}
+
+impl Workload {
+    /// Runs one client's operations. Those after the first [`CLIENTS`] change the tables, one each.
+    pub(super) async fn run_client(
+        self: Rc<Self>,
+        world: Rc<World>,
+        number: usize,
+        plan: Vec<PlannedOperation>,
+    ) {
+        let mut client = Client::new(&world, self, number);
+        match number
+            .checked_sub(CLIENTS)
+            .map(|table| (table, table.checked_sub(world.setup.tables)))
+        {
+            None => {}
+            Some((table, None)) => client.create_table(table).await,
+            Some((_, Some(table))) => client.create_kv_table(table).await,
+        }
+        for PlannedOperation { at_ms, kind, seed, .. } in plan {
+            world.sleep_until_ms(at_ms).await;
+            client.random = Random::new(seed);
+            client.perform(kind).await;
+        }
+    }
+
+    /// Reads everything from a cluster that has settled, and compares it.
+    pub(super) async fn audit(self: &Rc<Self>, world: &Rc<World>) {
+        let mut client = Client::new(world, Rc::clone(self), 99);
+        client.audit_tables().await;
+        client.audit_kv().await;
+    }
+
+    pub(super) fn check(&self, world: &World) -> Result<(), Violation> {
+        self.kv.check(world, &mut self.history.borrow_mut())?;
+        self.history.borrow().check()
+    }
+
+    /// The names of the tables that exist.
+    pub(super) fn table_names(&self) -> Vec<String> {
+        self.tables.borrow().values().map(|it| it.name.clone()).collect()
+    }
+
+    fn next_table_number(&self) -> usize {
+        self.table_count.replace(self.table_count.get() + 1)
+    }
+}
+
+impl Client {
+    fn new(world: &Rc<World>, shared: Rc<Workload>, number: usize) -> Self {
+        Self {
+            world: Rc::clone(world),
+            shared,
+            random: Random::fork(world.setup.seed, 1_000 + number as u64),
+            connections: Connections::new(world, format!("client {number}")),
+            has_failed: false,
+            unknown_change_ms: None,
+        }
+    }
+
+    async fn perform(&mut self, kind: Kind) {
+        match kind {
+            Kind::Kv => self.use_kv().await,
+            Kind::RecreateKv(table) => self.recreate_kv_table(table).await,
+            Kind::Schema(change, table) => self.change_table(change, table).await,
+            _ if self.shared.tables.borrow().is_empty() => {}
+            Kind::Write => self.write().await,
+            Kind::Get => self.get().await,
+            Kind::Query => self.query().await,
+            Kind::Scan => self.scan().await,
+            Kind::BatchWrite => self.batch_write().await,
+            Kind::BatchGet => self.batch_get().await,
+            Kind::TransactWrite => self.transact_write().await,
+            Kind::TransactGet => self.transact_get().await,
+            Kind::Statement => self.statement().await,
+            Kind::BatchStatements => self.batch_statements().await,
+            Kind::TransactStatements => self.transact_statements().await,
+            Kind::ReadStream => self.read_stream().await,
+            Kind::Describe => self.describe().await,
+        }
+    }
+
+    fn percent(&mut self, chance: u64) -> bool {
+        self.random.below(100) < chance
+    }
+
+    /// The latest table of some name. It may be gone.
+    fn any_table(&mut self) -> Rc<Table> {
+        let tables: Vec<_> = self.shared.tables.borrow().values().cloned().collect();
+        Rc::clone(&tables[self.random.index(tables.len())])
+    }
+
+    /// Up to so many different items, of any tables.
+    fn some_keys(&mut self, most: u64) -> Vec<(Rc<Table>, Key)> {
+        let mut keys = Vec::<(_, Key)>::new();
+        for _ in 0..self.random.between(most.div_ceil(2), most) {
+            let (table, partition) =
+                (self.any_table(), self.random.below(self.world.setup.partition_keys));
+            let key = Key { table: table.number, partition, sort: self.random.below(SORT_KEYS) };
+            if keys.iter().all(|it| it.1 != key) {
+                keys.push((table, key));
+            }
+        }
+        keys
+    }
+
+    /// The machine for the next request. A client whose last request got no answer tries any.
+    fn choose_machine(&mut self) -> usize {
+        let (machines, setup) = (self.world.machines(), &self.world.setup);
+        let roams =
+            std::mem::take(&mut self.has_failed) || self.random.below(100) < setup.roaming_percent;
+        let favorite = machines.iter().find(|it| !roams && it.number == setup.favorite);
+        favorite.unwrap_or(&machines[self.random.index(machines.len())]).number
+    }
+
+    /// Sends a request to the first machine that takes a connection.
+    async fn send(&mut self, name: &'static str, request: Outgoing<'_>) -> Reply {
+        for _ in 0..6 {
+            let machine = self.choose_machine();
+            self.world.record.event(machine, name);
+            let reply = match request {
+                Outgoing::Http(route, headers, body) => {
+                    self.connections.http(machine, route, headers, body).await
+                }
+                Outgoing::Native(operation, body) => {
+                    self.connections.native(machine, operation, body).await
+                }
+            };
+            self.has_failed = reply.as_ref().is_none_or(|it| it.status == NO_ANSWER);
+            if let Some(reply) = reply {
+                return reply;
+            }
+        }
+        sleep_ms(50).await;
+        let body = json!({ "error": "overloaded" });
+        Reply {
+            status: 503,
+            body,
+            invoked: self.world.next_moment(),
+            returned: self.world.next_moment(),
+        }
+    }
+
+    /// Calls an operation of the `DynamoDB` API.
+    async fn call(&mut self, operation: &str, body: &Value) -> Reply {
+        let mut names = REQUESTS.into_iter().chain(DESCRIPTIONS.map(|it| it.0));
+        let name = names.find(|it| it.strip_prefix("request: ") == Some(operation));
+        let (name, body) = (name.expect("every operation is listed"), body.to_string());
+        let is_stream = ["ListStreams", "DescribeStream", "GetShardIterator", "GetRecords"]
+            .contains(&operation);
+        if !is_stream && self.percent(self.world.setup.native_percent) {
+            self.world.record.count("request: native protocol");
+            return self.send(name, Outgoing::Native(operation, body.as_bytes())).await;
+        }
+        let target = format!(
+            "{}{operation}",
+            if is_stream { STREAMS_PREFIX } else { header::TARGET_PREFIX }
+        );
+        let headers = [("x-amz-target", target.as_str()), ("content-type", header::CONTENT_TYPE)];
+        self.send(name, Outgoing::Http(("POST", "/"), &headers, body.as_bytes())).await
+    }
+
+    /// The value of an item in an answer. The item must be as it was written.
+    fn value_of(&self, item: &Value) -> Option<u64> {
+        item.as_object()?;
+        let value = table::number_in(item, "v");
+        let items = self.shared.items.borrow();
+        let written = value.and_then(|it| items.get(usize::try_from(it).ok()?));
+        if written != Some(item) {
+            self.world
+                .record
+                .fail("ITEM", format!("an answer has {item}, and the write had {written:?}"));
+        }
+        value
+    }
+
+    fn record(
+        &self,
+        name: &'static str,
+        level: Level,
+        (invoked, returned): (u64, Option<u64>),
+        accesses: Vec<(Key, Access)>,
+    ) {
+        for &(key, Access::Read(value) | Access::Write(value)) in
+            accesses.iter().filter(|_| level != Level::Eventual)
+        {
+            self.shared.latest.borrow_mut().insert(key, value);
+        }
+        self.shared.history.borrow_mut().record(Operation {
+            name,
+            level,
+            invoked,
+            returned,
+            accesses,
+        });
+    }
+
+    /// Records what an answer has for an item.
+    fn record_read(
+        &self,
+        name: &'static str,
+        level: Level,
+        reply: &Reply,
+        (key, item): (Key, &Value),
+    ) {
+        let read = vec![(key, Access::Read(self.value_of(item)))];
+        self.record(name, level, (reply.invoked, Some(reply.returned)), read);
+    }
+}
+
+#[derive(Clone, Copy)]
+enum Outgoing<'a> {
+    /// The method and the path, the headers, and the body.
+    Http((&'a str, &'a str), &'a [(&'a str, &'a str)], &'a [u8]),
+    Native(&'a str, &'a [u8]),
+}
+
+/// The members of a JSON array, or none.
+fn list(value: &Value) -> &[Value] {
+    value.as_array().map_or(&[], Vec::as_slice)
+}

@@ -1,0 +1,224 @@
+//! Reads of items: alone, in batches, in transactions, and by pages.
+
+use super::table::{
+    CATEGORIES, GLOBAL_INDEX, LOCAL_INDEX, Life, SORT_KEYS, Table, category, key_in,
+};
+use super::validity::{IndexUse, Outcome, Premises};
+use super::{Client, list};
+use crate::server::connection::Reply;
+use crate::server::history::{Access, Key, Level};
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+/// The items of all pages, and the moments at which the first was asked for and the last had come.
+pub(super) struct Pages {
+    pub(super) items: BTreeMap<Key, Value>,
+    /// How many items they had, with those that came twice.
+    pub(super) rows: usize,
+    span: (u64, Option<u64>),
+    count: usize,
+}
+
+pub(super) fn level(is_strong: bool) -> Level {
+    if is_strong { Level::Strict } else { Level::Eventual }
+}
+
+pub(super) fn premises_of<'t>(
+    tables: impl IntoIterator<Item = &'t Rc<Table>>,
+    is_strong: bool,
+) -> Premises {
+    let mut premises = Premises::default();
+    premises.is_eventual = !is_strong;
+    tables.into_iter().for_each(|table| premises.add(table, IndexUse::None));
+    premises
+}
+
+impl Client {
+    pub(super) async fn get(&mut self) {
+        let ((table, key), is_strong) = (self.some_keys(1).remove(0), self.percent(70));
+        self.get_key(&table, key, is_strong).await;
+    }
+
+    /// Returns whether the read has succeeded.
+    pub(super) async fn get_key(&mut self, table: &Rc<Table>, key: Key, is_strong: bool) -> bool {
+        let (name, premises) = ("GetItem", premises_of([table], is_strong));
+        let body =
+            json!({ "TableName": table.name, "Key": table.key(key), "ConsistentRead": is_strong });
+        let reply = self.call(name, &body).await;
+        let is_done = self.judge(name, &premises, &reply) == Outcome::Done;
+        if is_done {
+            self.record_read(name, level(is_strong), &reply, (key, &reply.body["Item"]));
+        }
+        is_done
+    }
+
+    pub(super) async fn batch_get(&mut self) {
+        let (name, keys, is_strong) = ("BatchGetItem", self.some_keys(6), self.percent(70));
+        let mut tables = json!({});
+        for (table, _) in &keys {
+            let wanted: Vec<_> = keys
+                .iter()
+                .filter(|it| it.0.name == table.name)
+                .map(|it| table.key(it.1))
+                .collect();
+            tables[&table.name] = json!({ "Keys": wanted, "ConsistentRead": is_strong });
+        }
+        let premises = premises_of(keys.iter().map(|it| &it.0), is_strong);
+        let reply = self.call(name, &json!({ "RequestItems": tables })).await;
+        if self.judge(name, &premises, &reply) != Outcome::Done {
+            return;
+        }
+        for (table, key) in &keys {
+            let among = |all| list(all).iter().find(|it| key_in(it) == Some(*key));
+            if among(&reply.body["UnprocessedKeys"][&table.name]["Keys"]).is_none() {
+                let item = among(&reply.body["Responses"][&table.name]).unwrap_or(&Value::Null);
+                self.record_read(name, level(is_strong), &reply, (*key, item));
+            }
+        }
+    }
+
+    pub(super) async fn transact_get(&mut self) {
+        let (name, keys) = ("TransactGetItems", self.some_keys(5));
+        let get = |(table, key): &(Rc<Table>, Key)| json!({ "Get": { "TableName": table.name, "Key": table.key(*key) } });
+        let premises = premises_of(keys.iter().map(|it| &it.0), true);
+        let reply = self
+            .call(name, &json!({ "TransactItems": keys.iter().map(get).collect::<Value>() }))
+            .await;
+        self.record_snapshot(name, &premises, &reply, &keys);
+    }
+
+    /// Records the answer to a read transaction.
+    pub(super) fn record_snapshot(
+        &self,
+        name: &'static str,
+        premises: &Premises,
+        reply: &Reply,
+        keys: &[(Rc<Table>, Key)],
+    ) {
+        if self.judge(name, premises, reply) == Outcome::Done {
+            let read = |(at, it): (usize, &(_, Key))| {
+                (it.1, Access::Read(self.value_of(&reply.body["Responses"][at]["Item"])))
+            };
+            self.record(
+                name,
+                Level::Strict,
+                (reply.invoked, Some(reply.returned)),
+                keys.iter().enumerate().map(read).collect(),
+            );
+        }
+    }
+
+    pub(super) async fn query(&mut self) {
+        let (table, key) = self.some_keys(1).remove(0);
+        if self.percent(70) {
+            let is_strong = self.percent(80);
+            return self.query_key(&table, key, is_strong).await;
+        }
+        let body = json!({
+            "IndexName": GLOBAL_INDEX,
+            "KeyConditionExpression": "g = :g",
+            "ExpressionAttributeValues": { ":g": category(self.random.below(CATEGORIES)) },
+        });
+        self.read_pages("Query", &table, body).await;
+    }
+
+    /// Reads the items with the partition key of this one.
+    pub(super) async fn query_key(&mut self, table: &Rc<Table>, key: Key, is_strong: bool) {
+        let mut body = json!({
+            "KeyConditionExpression": format!("{} = :key", table.partition_attribute),
+            "ExpressionAttributeValues": { ":key": table.key(key)[table.partition_attribute] },
+            "ConsistentRead": is_strong,
+            "ScanIndexForward": self.percent(50),
+        });
+        if table.has_local_index && self.percent(50) {
+            body["IndexName"] = LOCAL_INDEX.into();
+        }
+        let sorts = if table.has_sort_key { 0..SORT_KEYS } else { key.sort..key.sort + 1 };
+        if let Some(pages) =
+            self.read_pages("Query", table, body).await.filter(|it| is_strong && it.count == 1)
+        {
+            self.record_pages("Query", &pages, sorts.map(|sort| Key { sort, ..key }));
+        }
+    }
+
+    pub(super) async fn scan(&mut self) {
+        let table = self.any_table();
+        let body = match self.random.below(5) {
+            0 => json!({ "IndexName": GLOBAL_INDEX }),
+            1 => json!({ "Segment": self.random.below(3), "TotalSegments": 3 }),
+            2 => json!({}),
+            _ => return drop(self.scan_table(&table).await),
+        };
+        self.read_pages("Scan", &table, body).await;
+    }
+
+    /// Reads a whole table consistently.
+    pub(super) async fn scan_table(&mut self, table: &Rc<Table>) -> Option<Pages> {
+        let pages = self.read_pages("Scan", table, json!({ "ConsistentRead": true })).await?;
+        for key in table.keys(self.world.setup.partition_keys) {
+            self.record_pages("Scan", &pages, [key].into_iter());
+        }
+        Some(pages)
+    }
+
+    /// Records that consistent pages have shown these items at one moment, or have lacked them.
+    fn record_pages(&self, name: &'static str, pages: &Pages, keys: impl Iterator<Item = Key>) {
+        let read =
+            |key| (key, Access::Read(pages.items.get(&key).and_then(|it| self.value_of(it))));
+        self.record(name, Level::Committed, pages.span, keys.map(read).collect());
+    }
+
+    /// Reads all pages of a query or a scan. `None` if one has failed.
+    pub(super) async fn read_pages(
+        &mut self,
+        name: &'static str,
+        table: &Rc<Table>,
+        mut body: Value,
+    ) -> Option<Pages> {
+        body["TableName"] = table.name.as_str().into();
+        if self.percent(40) {
+            body["Limit"] = self.random.pick(&[3, 7]).into();
+        }
+        let (is_strong, is_global) =
+            (body["ConsistentRead"] == true, body["IndexName"] == GLOBAL_INDEX);
+        let mut premises =
+            Premises::of(table, if is_global { IndexUse::Reads } else { IndexUse::None });
+        premises.is_eventual = !is_strong;
+        let mut pages = Pages {
+            items: BTreeMap::new(),
+            rows: 0,
+            span: (self.world.next_moment(), None),
+            count: 0,
+        };
+        loop {
+            let reply = self.call(name, &body).await;
+            if self.judge(name, &premises, &reply) != Outcome::Done {
+                return None;
+            }
+            for item in list(&reply.body["Items"]) {
+                let key = key_in(item).expect("every item has its key");
+                self.record_read(name, Level::Eventual, &reply, (key, item));
+                pages.rows += 1;
+                let is_repeated = pages.items.insert(key, item.clone()).is_some();
+                if is_repeated
+                    && body.get("IndexName").is_none()
+                    && table.life.get() == Life::Active
+                {
+                    self.world.record.fail("PAGE", format!("{name} returns item {key:?} twice"));
+                }
+            }
+            (pages.span.1, pages.count) = (Some(reply.returned), pages.count + 1);
+            match reply.body.get("LastEvaluatedKey") {
+                // A replica that lags may show an earlier table, whose keys the next page would refuse.
+                Some(last)
+                    if key_in(last).is_some_and(|it| it.table != table.number) && !is_strong =>
+                {
+                    return None;
+                }
+                Some(last) => body["ExclusiveStartKey"] = last.clone(),
+                None => return Some(pages),
+            }
+        }
+    }
+}

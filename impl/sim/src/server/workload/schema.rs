@@ -1,0 +1,187 @@
+//! Changes of tables. One client makes all changes of a name, and sees each to its end before it begins the next.
+
+use super::table::{GLOBAL_INDEX, Life, Table, stream_specification, throughput};
+use super::validity::Outcome;
+use super::writes::Form;
+use super::{Client, list};
+use crate::server::connection::Reply;
+use crate::server::plan::Change;
+use crate::server::world::sleep_ms;
+use serde_json::{Value, json};
+use std::rc::Rc;
+
+pub(super) const POLL_MS: u64 = 100;
+
+/// A request of unknown outcome takes effect within this time, if no machine is paused or slow.
+const PENDING_MS: u64 = 6_000;
+
+fn is_active(reply: &Reply) -> bool {
+    let table = &reply.body["Table"];
+    table["TableStatus"] == "ACTIVE"
+        && list(&table["GlobalSecondaryIndexes"]).iter().all(|it| it["IndexStatus"] == "ACTIVE")
+}
+
+fn has_index(reply: &Reply) -> bool {
+    list(&reply.body["Table"]["GlobalSecondaryIndexes"])
+        .iter()
+        .any(|it| it["IndexName"] == GLOBAL_INDEX)
+}
+
+fn has_stream(reply: &Reply) -> bool {
+    reply.body["Table"]["StreamSpecification"]["StreamEnabled"] == true
+}
+
+impl Client {
+    pub(super) async fn create_table(&mut self, slot: usize) {
+        let table = Rc::new(Table::new(
+            self.shared.next_table_number(),
+            format!("table{slot}"),
+            self.world.next_moment(),
+            &mut self.random,
+        ));
+        let [with_index, with_stream, expires] =
+            self.world.setup.features_percent.map(|it| self.percent(it));
+        let body = table.definition(with_index, with_stream);
+        let described =
+            self.converge(("CreateTable", &body), "DescribeTable", &|it| it.status == 200).await;
+        table.set_index(Some(with_index));
+        self.note_stream(&table, &described);
+        self.shared.tables.borrow_mut().insert(slot, Rc::clone(&table));
+        // The table is large enough to split once it has all its items.
+        let keys: Vec<_> = table.keys(self.world.setup.partition_keys).collect();
+        for keys in keys.chunks(5) {
+            let writes: Vec<_> = keys
+                .iter()
+                .map(|&key| self.new_write((Rc::clone(&table), key), Form::Put, false))
+                .collect();
+            self.send_batch(&writes).await;
+        }
+        if expires {
+            self.enable_expiry(&table).await;
+        }
+    }
+
+    pub(super) async fn change_table(&mut self, change: Change, slot: usize) {
+        self.await_pending_change().await;
+        let table = Rc::clone(&self.shared.tables.borrow()[&slot]);
+        let mut body = json!({ "TableName": table.name });
+        match change {
+            Change::Recreate => {
+                table.life.set(Life::Deleting);
+                self.shared.history.borrow_mut().end(table.number, self.world.next_moment());
+                self.converge(("DeleteTable", &body), "DescribeTable", &|it| {
+                    it.error() == "ResourceNotFound"
+                })
+                .await;
+                table.life.set(Life::Gone);
+                sleep_ms(self.random.pick(&[0, 0, 300])).await;
+                self.await_pending_change().await;
+                table.life.set(Life::Replaced);
+                self.create_table(slot).await;
+                self.world.record.count("schema: table created again");
+            }
+            Change::ToggleIndex => {
+                let creates = table.index.get().0 == Some(false);
+                table.set_index(None);
+                self.update(&table.index_update(creates), &|it| has_index(it) == creates).await;
+                table.set_index(Some(creates));
+                self.world.record.count(if creates {
+                    "schema: index created"
+                } else {
+                    "schema: index deleted"
+                });
+            }
+            Change::ToggleStream => {
+                let enables = table.stream.take().is_none();
+                body["StreamSpecification"] = stream_specification(enables);
+                let described = self.update(&body, &|it| has_stream(it) == enables).await;
+                self.note_stream(&table, &described);
+            }
+            Change::EnableExpiry if !table.expires.get() => self.enable_expiry(&table).await,
+            Change::Capacity if table.is_provisioned.get() && self.percent(70) => {
+                let units = 41 + self.world.next_moment();
+                body["ProvisionedThroughput"] = throughput(units);
+                self.update(&body, &|it| {
+                    it.body["Table"]["ProvisionedThroughput"]["ReadCapacityUnits"] == units
+                })
+                .await;
+            }
+            Change::Capacity if table.is_provisioned.replace(false) => {
+                body["BillingMode"] = "PAY_PER_REQUEST".into();
+                self.update(&body, &|it| {
+                    it.body["Table"]["BillingModeSummary"]["BillingMode"] == "PAY_PER_REQUEST"
+                })
+                .await;
+            }
+            Change::EnableExpiry | Change::Capacity => {}
+        }
+    }
+
+    /// Waits until a repeated change can no longer undo the next one.
+    pub(super) async fn await_pending_change(&mut self) {
+        let Some(since_ms) = self.unknown_change_ms.take() else { return };
+        while self.world.record.now_ms()
+            < since_ms.max(self.world.delayed_until_ms.get()) + PENDING_MS
+        {
+            sleep_ms(POLL_MS).await;
+        }
+    }
+
+    fn note_stream(&self, table: &Table, described: &Reply) {
+        let arn =
+            described.body["Table"]["LatestStreamArn"].as_str().filter(|_| has_stream(described));
+        table.stream.replace(arn.map(|it| (it.to_owned(), self.world.next_moment())));
+    }
+
+    async fn enable_expiry(&mut self, table: &Table) {
+        table.expires.set(true);
+        let body = json!({ "TableName": table.name, "TimeToLiveSpecification": { "Enabled": true, "AttributeName": "expires" } });
+        let is_enabled =
+            |it: &Reply| it.body["TimeToLiveDescription"]["TimeToLiveStatus"] == "ENABLED";
+        self.converge(("UpdateTimeToLive", &body), "DescribeTimeToLive", &is_enabled).await;
+        while !is_active(&self.call("DescribeTable", &json!({ "TableName": table.name })).await) {
+            sleep_ms(POLL_MS).await;
+        }
+    }
+
+    async fn update(&mut self, body: &Value, is_done: &dyn Fn(&Reply) -> bool) -> Reply {
+        self.converge(("UpdateTable", body), "DescribeTable", &|it| is_active(it) && is_done(it))
+            .await
+    }
+
+    /// Sends a change until it is accepted, and returns the first description that shows it.
+    async fn converge(
+        &mut self,
+        (name, body): (&str, &Value),
+        describe: &str,
+        is_done: &dyn Fn(&Reply) -> bool,
+    ) -> Reply {
+        let (mut is_accepted, mut is_unknown) = (false, false);
+        loop {
+            if !is_accepted {
+                let reply = self.call(name, body).await;
+                is_accepted = reply.status == 200;
+                if reply.outcome() == Outcome::Unknown {
+                    (is_unknown, self.unknown_change_ms) = (true, Some(self.world.record.now_ms()));
+                } else if !(is_accepted || is_unknown || reply.is_unavailable()) {
+                    self.world
+                        .record
+                        .fail("VALID-1", format!("a valid {name} is refused: {}", reply.body));
+                }
+            }
+            let described = self.call(describe, &json!({ "TableName": body["TableName"] })).await;
+            if is_done(&described) {
+                if !(is_accepted || is_unknown) {
+                    self.world.record.fail("EFFECT", format!("a refused {name} has taken effect"));
+                }
+                return described;
+            }
+            if name == "CreateTable" && is_accepted && !described.is_unavailable() {
+                self.world
+                    .record
+                    .fail("STALE", format!("a new table is described as {}", described.body));
+            }
+            sleep_ms(POLL_MS).await;
+        }
+    }
+}

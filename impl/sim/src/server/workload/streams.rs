@@ -1,0 +1,174 @@
+//! Reads a table's stream as a consumer does, and compares it with the history and with the table.
+
+use super::table::{Life, Table, key_in};
+use super::validity::{IndexUse, Outcome, Premises};
+use super::{Client, list};
+use crate::server::history::Key;
+use crate::server::machine::FIRST_SECOND;
+use serde_json::{Value, json};
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+
+/// How far the time of a record may be from the truth: the clocks' tolerance, and their drift.
+const SKEW_SECONDS: u64 = 10;
+
+/// The values of an item, from that before its first record on.
+type Changes = BTreeMap<Key, Vec<Option<u64>>>;
+
+/// A table's stream, and the moment from which it has had it.
+struct Stream {
+    table: Rc<Table>,
+    arn: String,
+    since: u64,
+}
+
+impl Client {
+    pub(super) async fn read_stream(&mut self) {
+        let table = self.any_table();
+        if let Some(stream) = stream_of(&table) {
+            self.read_changes(&stream).await;
+        }
+    }
+
+    /// Checks the stream of a table that no longer changes, and has these values. False if it could not be read.
+    pub(super) async fn audit_stream(
+        &mut self,
+        table: &Rc<Table>,
+        values: &BTreeMap<Key, u64>,
+    ) -> bool {
+        let Some(stream) = stream_of(table) else { return true };
+        let Some(changes) = self.read_changes(&stream).await else { return false };
+        let (record, writes) = (&self.world.record, self.shared.history.borrow().writes());
+        let repeatable = self.shared.repeatable.borrow();
+        for (key, writes) in writes.iter().filter(|it| it.0.table == table.number) {
+            let changes = changes.get(key).map_or(&[][..], Vec::as_slice);
+            if changes.last().is_some_and(|last| *last != values.get(key).copied()) {
+                record.fail(
+                    "STREAM-1",
+                    format!("item {key:?} changes by {changes:?}, and is {:?}", values.get(key)),
+                );
+            }
+            let recorded: Vec<_> = changes.iter().skip(1).flatten().copied().collect();
+            let mut latest_invoked = 0;
+            for value in recorded.iter().filter(|it| !repeatable.contains(it)) {
+                let write = writes.iter().find(|it| it.value == Some(*value));
+                if write.is_none_or(|it| it.returned < latest_invoked)
+                    || recorded.iter().filter(|it| *it == value).count() > 1
+                {
+                    record.fail(
+                        "STREAM-1",
+                        format!("the writes of item {key:?} do not explain {value} in {changes:?}"),
+                    );
+                }
+                latest_invoked = write.map_or(0, |it| it.invoked).max(latest_invoked);
+            }
+            let acknowledged =
+                writes.iter().filter(|it| it.invoked > stream.since && it.returned < u64::MAX);
+            if let Some(value) =
+                acknowledged.filter_map(|it| it.value).find(|it| !recorded.contains(it))
+            {
+                record.fail(
+                    "STREAM-1",
+                    format!("the write of {value} to item {key:?} is not in {changes:?}"),
+                );
+            }
+        }
+        true
+    }
+
+    /// Reads all shards. Each record must continue from the one before it. `None` if a request has failed.
+    async fn read_changes(&mut self, stream: &Stream) -> Option<Changes> {
+        let listed = self
+            .ask_stream(stream, "ListStreams", json!({ "TableName": stream.table.name }))
+            .await?;
+        if !list(&listed["Streams"]).iter().any(|it| it["StreamArn"] == stream.arn) {
+            self.world.record.fail("STREAM-1", format!("{listed} lacks {}", stream.arn));
+        }
+        let described =
+            self.ask_stream(stream, "DescribeStream", json!({ "StreamArn": stream.arn })).await?;
+        let mut unread = list(&described["StreamDescription"]["Shards"]).to_vec();
+        self.world
+            .record
+            .add("stream: shards with a parent", unread.len().saturating_sub(1) as u64);
+        let (mut changes, mut finished) = (Changes::new(), BTreeSet::from([None]));
+        let name = |shard: &Value| shard.as_str().map(str::to_owned);
+        // The latest shard whose parent is finished comes first, so that no other order helps.
+        while let Some(at) =
+            unread.iter().rposition(|it| finished.contains(&name(&it["ParentShardId"])))
+        {
+            let shard = unread.remove(at);
+            for record in self.read_shard(stream, &shard["ShardId"]).await? {
+                self.add_record(&mut changes, &record["dynamodb"]);
+            }
+            finished.insert(name(&shard["ShardId"]));
+        }
+        if !unread.is_empty() {
+            self.world.record.fail("STREAM-4", format!("the parent of {} is missing", unread[0]));
+        }
+        Some(changes)
+    }
+
+    async fn read_shard(&mut self, stream: &Stream, shard: &Value) -> Option<Vec<Value>> {
+        let mut body = json!({ "StreamArn": stream.arn, "ShardId": shard, "ShardIteratorType": "TRIM_HORIZON" });
+        if self.percent(20) {
+            (body["ShardIteratorType"], body["Timestamp"]) =
+                ("AT_TIMESTAMP".into(), (FIRST_SECOND - SKEW_SECONDS).into());
+        }
+        let mut iterator =
+            self.ask_stream(stream, "GetShardIterator", body.clone()).await?["ShardIterator"]
+                .take();
+        let (mut records, limit) = (Vec::<Value>::new(), self.random.pick(&[25, 1_000]));
+        while !iterator.is_null() {
+            let mut page = self
+                .ask_stream(
+                    stream,
+                    "GetRecords",
+                    json!({ "ShardIterator": iterator, "Limit": limit }),
+                )
+                .await?;
+            let Some(last) = list(&page["Records"]).last().cloned() else { break };
+            records.extend_from_slice(list(&page["Records"]));
+            iterator = page["NextShardIterator"].take();
+            // A consumer that restarts goes on from its checkpoint.
+            if !iterator.is_null() && self.percent(20) {
+                let (kind, number) = ("AFTER_SEQUENCE_NUMBER", &last["dynamodb"]["SequenceNumber"]);
+                body = json!({ "StreamArn": stream.arn, "ShardId": shard, "ShardIteratorType": kind, "SequenceNumber": number });
+                iterator = self.ask_stream(stream, "GetShardIterator", body.clone()).await?["ShardIterator"].take();
+            }
+        }
+        Some(records)
+    }
+
+    fn add_record(&self, changes: &mut Changes, record: &Value) {
+        let key = key_in(&record["Keys"]).expect("every record has its key");
+        let [old, new] = ["OldImage", "NewImage"].map(|image| self.value_of(&record[image]));
+        let values = changes.entry(key).or_insert_with(|| vec![old]);
+        if values.last() != Some(&old) {
+            self.world.record.fail(
+                "STREAM-1",
+                format!("item {key:?} changes from {old:?} to {new:?} after {values:?}"),
+            );
+        }
+        values.push(new);
+        let times = FIRST_SECOND - SKEW_SECONDS..self.world.unix_seconds() + SKEW_SECONDS;
+        if !record["ApproximateCreationDateTime"].as_u64().is_some_and(|it| times.contains(&it)) {
+            self.world
+                .record
+                .fail("CLOCK", format!("a record is of {}", record["ApproximateCreationDateTime"]));
+        }
+    }
+
+    /// `None` if the request has failed, or the stream may have ended.
+    async fn ask_stream(&mut self, stream: &Stream, name: &str, body: Value) -> Option<Value> {
+        let premises = Premises::of(&stream.table, IndexUse::None);
+        let reply = self.call(name, &body).await;
+        stream_of(&stream.table).filter(|it| it.since == stream.since)?;
+        (self.judge(name, &premises, &reply) == Outcome::Done).then_some(reply.body)
+    }
+}
+
+fn stream_of(table: &Rc<Table>) -> Option<Stream> {
+    let (arn, since) =
+        table.stream.borrow().clone().filter(|_| table.life.get() == Life::Active)?;
+    Some(Stream { table: Rc::clone(table), arn, since })
+}

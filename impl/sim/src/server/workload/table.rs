@@ -1,0 +1,199 @@
+//! What the clients know about a table, and the JSON of its keys and items.
+
+use crate::random::Random;
+use crate::server::history::Key;
+use serde_json::{Map, Value, json};
+use std::cell::{Cell, RefCell};
+
+/// The sort keys of each partition key.
+pub(super) const SORT_KEYS: u64 = 2;
+
+/// The partition keys of the global index.
+pub(super) const CATEGORIES: u64 = 6;
+
+pub(super) const GLOBAL_INDEX: &str = "by-category";
+pub(super) const LOCAL_INDEX: &str = "by-value";
+
+/// The stages of a table's life, as far as clients have been told.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Life {
+    Active,
+    Deleting,
+    Gone,
+    /// The creation of the next table of its name has begun.
+    Replaced,
+}
+
+/// One table, from its creation to that of the next one of its name.
+pub(super) struct Table {
+    pub(super) number: usize,
+    pub(super) name: String,
+    /// The moment at which its creation began.
+    pub(super) since: u64,
+    /// The tables of one name differ in their keys.
+    pub(super) partition_attribute: &'static str,
+    pub(super) has_sort_key: bool,
+    pub(super) has_local_index: bool,
+    pub(super) life: Cell<Life>,
+    /// Whether it has the global index, or `None` while that changes; and how often that has changed.
+    pub(super) index: Cell<(Option<bool>, u32)>,
+    /// The name of its stream and the moment from which it has had it, unless that is changing.
+    pub(super) stream: RefCell<Option<(String, u64)>>,
+    /// Whether a client has begun to enable its time to live.
+    pub(super) expires: Cell<bool>,
+    pub(super) is_provisioned: Cell<bool>,
+}
+
+pub(super) fn text(value: impl Into<String>) -> Value {
+    json!({ "S": value.into() })
+}
+
+pub(super) fn number(value: u64) -> Value {
+    json!({ "N": value.to_string() })
+}
+
+pub(super) fn number_in(item: &Value, attribute: &str) -> Option<u64> {
+    item[attribute]["N"].as_str()?.parse().ok()
+}
+
+/// The key of an item, whichever table it was written for.
+pub(super) fn key_in(item: &Value) -> Option<Key> {
+    let mut parts = item["pk"]["S"].as_str().or(item["id"]["S"].as_str())?.split('-');
+    let (table, partition) = (parts.next()?.parse().ok()?, parts.next()?.parse().ok()?);
+    let sort = parts.next().map_or_else(|| number_in(item, "sk"), |it| it.parse().ok())?;
+    Some(Key { table, partition, sort })
+}
+
+/// The key of the global index. It is long, so that the index splits too.
+pub(super) fn category(number: u64) -> Value {
+    text(format!("{number}{}", "~".repeat(60)))
+}
+
+fn attribute(name: &str, kind: &str) -> Value {
+    json!({ "AttributeName": name, "AttributeType": kind })
+}
+
+fn key_part(name: &str, kind: &str) -> Value {
+    json!({ "AttributeName": name, "KeyType": kind })
+}
+
+impl Table {
+    pub(super) fn new(number: usize, name: String, since: u64, random: &mut Random) -> Self {
+        let has_sort_key = random.below(3) > 0;
+        Self {
+            number,
+            name,
+            since,
+            partition_attribute: random.pick(&["pk", "id"]),
+            has_sort_key,
+            has_local_index: has_sort_key && random.below(4) == 0,
+            life: Cell::new(Life::Active),
+            index: Cell::new((Some(false), 0)),
+            stream: RefCell::default(),
+            expires: Cell::new(false),
+            is_provisioned: Cell::new(random.below(3) == 0),
+        }
+    }
+
+    pub(super) fn set_index(&self, state: Option<bool>) {
+        self.index.update(|(_, changes)| (state, changes + 1));
+    }
+
+    pub(super) fn arn(&self) -> String {
+        format!(
+            "arn:aws:dynamodb:local:{}:table/{}",
+            ringleader_api::Place::default().account,
+            self.name
+        )
+    }
+
+    /// The body of `CreateTable`.
+    pub(super) fn definition(&self, has_index: bool, has_stream: bool) -> Value {
+        let partition = key_part(self.partition_attribute, "HASH");
+        let (mut keys, mut attributes) =
+            (vec![partition.clone()], vec![attribute(self.partition_attribute, "S")]);
+        let mut body = json!({ "TableName": self.name, "BillingMode": "PAY_PER_REQUEST" });
+        if self.has_sort_key {
+            keys.push(key_part("sk", "RANGE"));
+            attributes.push(attribute("sk", "N"));
+        }
+        if self.has_local_index {
+            attributes.push(attribute("v", "N"));
+            let (keys, projection) =
+                ([partition, key_part("v", "RANGE")], json!({ "ProjectionType": "ALL" }));
+            body["LocalSecondaryIndexes"] =
+                json!([{ "IndexName": LOCAL_INDEX, "KeySchema": keys, "Projection": projection }]);
+        }
+        if has_index {
+            attributes.push(attribute("g", "S"));
+            body["GlobalSecondaryIndexes"] = json!([self.global_index()]);
+        }
+        if has_stream {
+            body["StreamSpecification"] = stream_specification(true);
+        }
+        if self.is_provisioned.get() {
+            (body["BillingMode"], body["ProvisionedThroughput"]) =
+                ("PROVISIONED".into(), throughput(40));
+        }
+        (body["KeySchema"], body["AttributeDefinitions"]) = (keys.into(), attributes.into());
+        body
+    }
+
+    /// The body of an `UpdateTable` that creates or deletes the global index.
+    pub(super) fn index_update(&self, creates: bool) -> Value {
+        let mut body = json!({ "TableName": self.name });
+        if creates {
+            body["AttributeDefinitions"] = json!([attribute("g", "S")]);
+            body["GlobalSecondaryIndexUpdates"] = json!([{ "Create": self.global_index() }]);
+        } else {
+            body["GlobalSecondaryIndexUpdates"] =
+                json!([{ "Delete": { "IndexName": GLOBAL_INDEX } }]);
+        }
+        body
+    }
+
+    fn global_index(&self) -> Value {
+        let (keys, projection) = ([key_part("g", "HASH")], json!({ "ProjectionType": "ALL" }));
+        let mut index =
+            json!({ "IndexName": GLOBAL_INDEX, "KeySchema": keys, "Projection": projection });
+        if self.is_provisioned.get() {
+            index["ProvisionedThroughput"] = throughput(40);
+        }
+        index
+    }
+
+    /// The key attributes of an item.
+    pub(super) fn key(&self, Key { table, partition, sort }: Key) -> Map<String, Value> {
+        let mut key = Map::new();
+        if self.has_sort_key {
+            key.insert(self.partition_attribute.to_owned(), text(format!("{table}-{partition}")));
+            key.insert("sk".to_owned(), number(sort));
+        } else {
+            key.insert(
+                self.partition_attribute.to_owned(),
+                text(format!("{table}-{partition}-{sort}")),
+            );
+        }
+        key
+    }
+
+    /// All keys that the workload uses.
+    pub(super) fn keys(&self, partition_keys: u64) -> impl Iterator<Item = Key> + use<> {
+        let table = self.number;
+        (0..partition_keys).flat_map(move |partition| {
+            (0..SORT_KEYS).map(move |sort| Key { table, partition, sort })
+        })
+    }
+}
+
+pub(super) fn throughput(units: u64) -> Value {
+    json!({ "ReadCapacityUnits": units, "WriteCapacityUnits": units })
+}
+
+pub(super) fn stream_specification(is_enabled: bool) -> Value {
+    if is_enabled {
+        json!({ "StreamEnabled": true, "StreamViewType": "NEW_AND_OLD_IMAGES" })
+    } else {
+        json!({ "StreamEnabled": false })
+    }
+}

@@ -1,0 +1,316 @@
+//! Writes of items: alone, in batches and in transactions.
+
+use super::table::{CATEGORIES, Life, Table, category, key_in, number, number_in, text};
+use super::validity::{IndexUse, Outcome, Premises, plain_name};
+use super::{Client, list};
+use crate::server::connection::Reply;
+use crate::server::history::{Access, Key, Level};
+use crate::server::world::sleep_ms;
+use serde_json::{Value, json};
+use std::rc::Rc;
+
+/// No item with this time to live expires during a run.
+const FAR_SECONDS: u64 = 1_000;
+
+/// The attributes beside the key. A write sets or removes each, so its value says what the item holds.
+pub(super) const ATTRIBUTES: [&str; 4] = ["v", "g", "pad", "expires"];
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Form {
+    Put,
+    Update,
+    Delete,
+    Check,
+}
+
+/// A write of one item.
+pub(super) struct Write {
+    pub(super) table: Rc<Table>,
+    pub(super) key: Key,
+    pub(super) form: Form,
+    /// Null for a delete and for a check.
+    pub(super) item: Value,
+    /// What the item must be now, if the write has a condition.
+    pub(super) expected: Option<Expected>,
+}
+
+/// The value of an item, or `None` if it is absent.
+type Expected = Option<u64>;
+
+impl Write {
+    fn accesses(&self) -> impl Iterator<Item = (Key, Access)> + use<> {
+        let write = (self.form != Form::Check).then(|| Access::Write(number_in(&self.item, "v")));
+        let key = self.key;
+        self.expected.map(Access::Read).into_iter().chain(write).map(move |it| (key, it))
+    }
+
+    /// Its body, alone or within a transaction.
+    fn body(&self) -> Value {
+        let mut body = json!({ "TableName": self.table.name });
+        if self.form == Form::Put {
+            body["Item"] = self.item.clone();
+        } else {
+            body["Key"] = self.table.key(self.key).into();
+        }
+        if self.form == Form::Update {
+            let (set, removed): (Vec<&str>, _) =
+                ATTRIBUTES.iter().partition(|it| self.item.get(it).is_some());
+            let assignments: Vec<_> = set.iter().map(|it| format!("#{it} = :{it}")).collect();
+            let removals: Vec<_> = removed.iter().map(|it| format!("#{it}")).collect();
+            let removal = if removed.is_empty() { "" } else { " REMOVE " };
+            body["UpdateExpression"] =
+                format!("SET {}{removal}{}", assignments.join(", "), removals.join(", ")).into();
+            for name in ATTRIBUTES {
+                body["ExpressionAttributeNames"][format!("#{name}")] = name.into();
+            }
+            for name in set {
+                body["ExpressionAttributeValues"][format!(":{name}")] = self.item[name].clone();
+            }
+        }
+        if let Some(expected) = self.expected {
+            body["ReturnValuesOnConditionCheckFailure"] = "ALL_OLD".into();
+            body["ConditionExpression"] =
+                if expected.is_some() { "v = :old" } else { "attribute_not_exists(v)" }.into();
+            if let Some(value) = expected {
+                body["ExpressionAttributeValues"][":old"] = number(value);
+            }
+        }
+        body
+    }
+}
+
+pub(super) fn premises_of(writes: &[Write]) -> Premises {
+    let mut premises = Premises::default();
+    for write in writes {
+        let mistypes = write.item["g"].get("N").is_some();
+        premises.add(&write.table, if mistypes { IndexUse::Mistypes } else { IndexUse::None });
+        premises.has_condition |= write.expected.is_some();
+    }
+    premises
+}
+
+impl Client {
+    pub(super) fn new_write(
+        &mut self,
+        (table, key): (Rc<Table>, Key),
+        form: Form,
+        has_condition: bool,
+    ) -> Write {
+        let latest = self.shared.latest.borrow().get(&key).copied().flatten();
+        let expected = (has_condition || form == Form::Check).then_some(latest);
+        let item = if matches!(form, Form::Put | Form::Update) {
+            self.new_item(&table, key)
+        } else {
+            Value::Null
+        };
+        Write { table, key, form, item, expected }
+    }
+
+    fn new_item(&mut self, table: &Table, key: Key) -> Value {
+        let (mut item, value) =
+            (Value::from(table.key(key)), self.shared.items.borrow().len() as u64);
+        (item["v"], item["pad"]) =
+            (number(value), text("~".repeat(self.world.setup.padding_bytes)));
+        match self.random.below(25) {
+            0 => item["g"] = number(value),
+            1..=3 => {}
+            _ => item["g"] = category(self.random.below(CATEGORIES)),
+        }
+        if self.percent(self.world.setup.expiring_percent) {
+            let seconds = self.random.pick(&[0, 6, 7, 5 + FAR_SECONDS]);
+            item["expires"] = number(self.world.unix_seconds() + seconds - 5);
+        }
+        self.shared.items.borrow_mut().push(item.clone());
+        item
+    }
+
+    /// Records writes that take effect together, unless they were refused.
+    pub(super) fn record_writes(
+        &self,
+        name: &'static str,
+        writes: &[Write],
+        outcome: Outcome,
+        (invoked, returned): (u64, u64),
+    ) {
+        if outcome == Outcome::Refused {
+            return;
+        }
+        let level = if writes.len() > 1 { Level::Transaction } else { Level::Strict };
+        let returned = (outcome == Outcome::Done).then_some(returned);
+        self.record(
+            name,
+            level,
+            (invoked, returned),
+            writes.iter().flat_map(Write::accesses).collect(),
+        );
+        for Write { key, item, .. } in writes.iter().filter(|it| self.expires_soon(&it.item)) {
+            let value = number_in(item, "v").expect("every item has a value");
+            self.shared.history.borrow_mut().may_expire(*key, value);
+        }
+    }
+
+    fn expires_soon(&self, item: &Value) -> bool {
+        number_in(item, "expires")
+            .is_some_and(|at| at < self.world.unix_seconds() + FAR_SECONDS / 2)
+    }
+
+    /// Records the item that a failed condition has returned.
+    fn record_failed_condition(
+        &self,
+        name: &'static str,
+        reply: &Reply,
+        write: &Write,
+        item: &Value,
+    ) {
+        if write.expected == Some(self.value_of(item)) {
+            self.world.record.fail(
+                "CONDITION",
+                format!("the condition of {name} fails on the item that it expects"),
+            );
+        }
+        self.record_read(name, Level::Strict, reply, (write.key, item));
+    }
+
+    pub(super) async fn write(&mut self) {
+        let (name, form) = self.random.pick(&[
+            ("PutItem", Form::Put),
+            ("PutItem", Form::Put),
+            ("UpdateItem", Form::Update),
+            ("UpdateItem", Form::Update),
+            ("DeleteItem", Form::Delete),
+        ]);
+        let (key, has_condition) = (self.some_keys(1).remove(0), self.percent(30));
+        let mut writes = [self.new_write(key, form, has_condition)];
+        let (premises, mut body, returns_old) =
+            (premises_of(&writes), writes[0].body(), self.percent(70));
+        if returns_old {
+            body["ReturnValues"] = "ALL_OLD".into();
+        }
+        let reply = self.call(name, &body).await;
+        let outcome = self.judge(name, &premises, &reply);
+        if reply.error() == "ConditionalCheckFailed" {
+            self.record_failed_condition(name, &reply, &writes[0], &reply.body["Item"]);
+        }
+        if outcome == Outcome::Done && returns_old {
+            let old = self.value_of(&reply.body["Attributes"]);
+            if writes[0].expected.replace(old).is_some_and(|expected| expected != old) {
+                self.world
+                    .record
+                    .fail("CONDITION", format!("{name} replaces {old:?} against its condition"));
+            }
+        }
+        self.record_writes(name, &writes, outcome, (reply.invoked, reply.returned));
+    }
+
+    pub(super) async fn batch_write(&mut self) {
+        let keys = self.some_keys(4).into_iter();
+        let writes = keys.map(|key| {
+            let form = if self.percent(20) { Form::Delete } else { Form::Put };
+            self.new_write(key, form, false)
+        });
+        let writes: Vec<_> = writes.collect();
+        self.send_batch(&writes).await;
+    }
+
+    pub(super) async fn send_batch(&mut self, writes: &[Write]) {
+        let mut tables = std::collections::BTreeMap::<_, Vec<_>>::new();
+        for Write { table, key, item, .. } in writes {
+            tables.entry(&table.name).or_default().push(if item.is_null() {
+                json!({ "DeleteRequest": { "Key": table.key(*key) } })
+            } else {
+                json!({ "PutRequest": { "Item": item } })
+            });
+        }
+        let (name, premises) = ("BatchWriteItem", premises_of(writes));
+        let reply = self.call(name, &json!({ "RequestItems": tables })).await;
+        let outcome = self.judge(name, &premises, &reply);
+        for write in writes {
+            let is_same = |it: &Value| {
+                key_in(&it["PutRequest"]["Item"]).or(key_in(&it["DeleteRequest"]["Key"]))
+                    == Some(write.key)
+            };
+            if list(&reply.body["UnprocessedItems"][&write.table.name]).iter().any(is_same) {
+                self.world.record.count("answer: unprocessed write");
+            } else {
+                self.record_writes(
+                    name,
+                    std::slice::from_ref(write),
+                    outcome,
+                    (reply.invoked, reply.returned),
+                );
+            }
+        }
+    }
+
+    pub(super) async fn transact_write(&mut self) {
+        let (mut writes, mut parts) = (Vec::new(), Vec::new());
+        for key in self.some_keys(4) {
+            let (name, form) = self.random.pick(&[
+                ("Put", Form::Put),
+                ("Put", Form::Put),
+                ("Put", Form::Put),
+                ("Update", Form::Update),
+                ("Update", Form::Update),
+                ("Delete", Form::Delete),
+                ("ConditionCheck", Form::Check),
+            ]);
+            let has_condition = self.percent(15);
+            let write = self.new_write(key, form, has_condition);
+            parts.push(json!({ name: write.body() }));
+            writes.push(write);
+        }
+        self.transact("TransactWriteItems", json!({ "TransactItems": parts }), &writes).await;
+    }
+
+    /// Sends a transaction. One with a token is sent again after an unknown outcome, and sometimes after a success.
+    pub(super) async fn transact(&mut self, name: &'static str, mut body: Value, writes: &[Write]) {
+        let (premises, has_token) = (premises_of(writes), self.percent(70));
+        if has_token {
+            body["ClientRequestToken"] = format!("token-{}", self.world.next_moment()).into();
+        }
+        let (mut outcome, mut span, mut attempts) = (Outcome::Refused, None, 0);
+        loop {
+            let reply = self.call(name, &body).await;
+            attempts += 1;
+            let (latest, (_, returned)) =
+                (self.judge(name, &premises, &reply), span.get_or_insert((reply.invoked, 0)));
+            if outcome != Outcome::Done && latest != Outcome::Refused {
+                self.world.record.add(
+                    "answer: success after an unknown outcome",
+                    (latest == Outcome::Done && attempts > 1).into(),
+                );
+                (outcome, *returned) = (latest, reply.returned);
+            }
+            for (write, reason) in writes.iter().zip(list(&reply.body["CancellationReasons"])) {
+                if name == "TransactWriteItems"
+                    && plain_name(&reason["Code"]) == "ConditionalCheckFailed"
+                {
+                    self.record_failed_condition(name, &reply, write, &reason["Item"]);
+                }
+            }
+            let is_open = outcome == Outcome::Unknown && attempts < 6;
+            if !(has_token
+                && (is_open || attempts == 1 && outcome == Outcome::Done && self.percent(20)))
+            {
+                break;
+            }
+            sleep_ms(self.random.pick(&[0, 20, 300])).await;
+        }
+        let span = span.expect("there was an attempt");
+        self.record_writes(name, writes, outcome, span);
+        if attempts > 1 && writes[0].table.life.get() != Life::Active {
+            // The token is kept with the first item.
+            self.record_writes(name, writes, Outcome::Unknown, span);
+            self.shared
+                .repeatable
+                .borrow_mut()
+                .extend(writes.iter().filter_map(|it| number_in(&it.item, "v")));
+        }
+        // Clients often read what they have just written, above all after some trouble.
+        if outcome == Outcome::Done && (attempts > 1 || self.percent(10)) {
+            for write in writes {
+                self.query_key(&write.table, write.key, true).await;
+            }
+        }
+    }
+}

@@ -1,0 +1,103 @@
+//! What all tasks of a run share.
+
+use super::machine::{FIRST_SECOND, Machine, Role};
+use super::network::Network;
+use super::plan::Setup;
+use super::raft::Raft;
+use super::record::Record;
+use crate::random::Random;
+use ringleader_storage::store::Store;
+use std::cell::{Cell, RefCell};
+use std::rc::Rc;
+use std::time::Duration;
+use tokio::time::sleep;
+
+/// The machines and the network of a run.
+pub(super) struct World {
+    pub(super) setup: Setup,
+    pub(super) record: Rc<Record>,
+    pub(super) network: Rc<Network>,
+    pub(super) raft: RefCell<Raft>,
+    machines: RefCell<Vec<Rc<Machine>>>,
+    /// Counts invocations and returns, so that each has a time of its own.
+    moment: Cell<u64>,
+    /// The moment at which a node first lost its data.
+    pub(super) first_loss: Cell<Option<u64>>,
+    /// Until when a pause or a slow disk may have held a request back.
+    pub(super) delayed_until_ms: Cell<u64>,
+    /// The drains that the operator has begun and not seen to the end.
+    pub(super) drains: Cell<u32>,
+}
+
+impl World {
+    pub(super) fn new(setup: Setup, record: Rc<Record>) -> Rc<Self> {
+        let network =
+            Network::new(Rc::clone(&record), Random::fork(setup.seed, 4), setup.network_ms);
+        let raft = RefCell::new(Raft::new(Rc::clone(&record)));
+        let (machines, moment, first_loss, delayed_until_ms, drains) = Default::default();
+        Rc::new(Self {
+            setup,
+            record,
+            network,
+            raft,
+            machines,
+            moment,
+            first_loss,
+            delayed_until_ms,
+            drains,
+        })
+    }
+
+    pub(super) fn add_machine(&self, role: Role) -> Rc<Machine> {
+        let mut machines = self.machines.borrow_mut();
+        let machine = Rc::new(Machine::new(&self.setup, machines.len(), role));
+        machines.push(Rc::clone(&machine));
+        machine
+    }
+
+    /// How many machines there have been.
+    pub(super) fn machine_count(&self) -> usize {
+        self.machines.borrow().len()
+    }
+
+    /// The machines that are not switched off for good.
+    pub(super) fn machines(&self) -> Vec<Rc<Machine>> {
+        self.machines.borrow().iter().filter(|it| !it.is_retired.get()).cloned().collect()
+    }
+
+    /// Those of them that hold data.
+    pub(super) fn nodes(&self) -> Vec<Rc<Machine>> {
+        self.machines().into_iter().filter(|it| it.role != Role::Router).collect()
+    }
+
+    pub(super) fn next_moment(&self) -> u64 {
+        self.moment.update(|it| it + 1);
+        self.moment.get()
+    }
+
+    /// The true time of day, in seconds since 1970.
+    pub(super) fn unix_seconds(&self) -> u64 {
+        FIRST_SECOND + self.record.now_ms() / 1_000
+    }
+
+    pub(super) async fn sleep_until_ms(&self, at_ms: u64) {
+        sleep_ms(at_ms.saturating_sub(self.record.now_ms())).await;
+    }
+
+    pub(super) fn note_loss(&self) {
+        self.first_loss.set(self.first_loss.get().or(Some(self.next_moment())));
+    }
+
+    /// Adds the figures of a node's store to the counts, when its process or the run ends.
+    pub(super) fn count_store(&self, machine: &Machine) {
+        if let Some(stats) = machine.node().and_then(|node| node.store().map(Store::stats)) {
+            self.record.add("store: flushes", stats.flushes);
+            self.record.add("store: fetches", stats.fetches);
+            self.record.add("store: scrubs", stats.scrubs);
+        }
+    }
+}
+
+pub(super) async fn sleep_ms(ms: u64) {
+    sleep(Duration::from_millis(ms)).await;
+}
