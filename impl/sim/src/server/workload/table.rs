@@ -11,6 +11,10 @@ pub(super) const SORT_KEYS: u64 = 2;
 /// The partition keys of the global index.
 pub(super) const CATEGORIES: u64 = 6;
 
+/// Two for tables without a sort key, and two for those with one. A late write for a deleted table then has the
+/// same key in the next table, or is invalid there.
+const PARTITION_ATTRIBUTES: [&str; 4] = ["ident", "pkey", "id", "pk"];
+
 pub(super) const GLOBAL_INDEX: &str = "by-category";
 pub(super) const LOCAL_INDEX: &str = "by-value";
 
@@ -58,7 +62,8 @@ pub(super) fn number_in(item: &Value, attribute: &str) -> Option<u64> {
 
 /// The key of an item, whichever table it was written for.
 pub(super) fn key_in(item: &Value) -> Option<Key> {
-    let mut parts = item["pk"]["S"].as_str().or(item["id"]["S"].as_str())?.split('-');
+    let mut parts =
+        PARTITION_ATTRIBUTES.iter().find_map(|name| item[name]["S"].as_str())?.split('-');
     let (table, partition) = (parts.next()?.parse().ok()?, parts.next()?.parse().ok()?);
     let sort = parts.next().map_or_else(|| number_in(item, "sk"), |it| it.parse().ok())?;
     Some(Key { table, partition, sort })
@@ -84,7 +89,8 @@ impl Table {
             number,
             name,
             since,
-            partition_attribute: random.pick(&["pk", "id"]),
+            partition_attribute: PARTITION_ATTRIBUTES
+                [2 * usize::from(has_sort_key) + random.index(2)],
             has_sort_key,
             has_local_index: has_sort_key && random.below(4) == 0,
             life: Cell::new(Life::Active),
