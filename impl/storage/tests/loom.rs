@@ -1,4 +1,5 @@
-//! The interleavings of a log's writer, reader and trimmer, while trimmed segments are reused or removed.
+//! The interleavings of a log's writer, reader and trimmer, while trimmed segments are reused or removed, and those
+//! of a flush that a job shares with a blocking caller.
 //!
 //! `RUSTFLAGS="--cfg loom" cargo test -p ringleader-storage --test loom`. Loom switches threads at the log's locks and
 //! at every disk operation, and preempts a running thread at most twice in one execution.
@@ -7,6 +8,7 @@
 use loom::sync::atomic::{AtomicUsize, Ordering};
 use loom::thread;
 use ringleader_storage::disk::{Disk, DiskFile, SimulatedDisk};
+use ringleader_storage::store::{JobKind, Store, StoreOptions};
 use ringleader_storage::wal::{Lsn, Options, ReadError, Record, Wal};
 use std::collections::BTreeSet;
 use std::io;
@@ -183,4 +185,30 @@ fn two_trims_leave_the_later_start() {
         positions.iter().position(|lsn| *lsn == start)
     });
     assert_eq!(starts, [Some(1), Some(4)].into());
+}
+
+#[test]
+fn a_job_and_a_blocking_caller_run_their_flush_once() {
+    let was_job_first = outcomes(|| {
+        let simulated = SimulatedDisk::new();
+        let disk: Arc<dyn Disk> = Arc::new(simulated.clone());
+        let store = Store::open_on(&disk, StoreOptions::default()).unwrap();
+        store.flush().unwrap();
+        store.run_jobs().unwrap();
+        store.set_record(b"frozen", Some(b"1"));
+        store.request_flush();
+        let job = store.take_job().filter(|job| job.kind() == JobKind::Flush).unwrap();
+        let (flushes, operations) = (store.stats().flushes, simulated.operations());
+        let running = spawn(move || (simulated.operations() == operations, job.run()));
+        store.set_record(b"later", Some(b"2"));
+        store.flush().unwrap();
+        assert_eq!(store.durable_version(), store.version());
+        let (is_first, done) = running.join().unwrap();
+        store.complete(done).unwrap();
+        assert_eq!(store.stats().flushes, flushes + 2);
+        drop(store);
+        assert_eq!(Store::open_on(&disk, StoreOptions::default()).unwrap().records().len(), 2);
+        is_first
+    });
+    assert_eq!(was_job_first, [false, true].into());
 }

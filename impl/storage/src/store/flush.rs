@@ -1,6 +1,11 @@
 //! A flush: one atomic write of the frozen delta, the metadata, and some deletions of abandoned keys.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
+#[cfg(not(loom))]
+use std::sync::Mutex;
+
+#[cfg(loom)]
+use loom::sync::Mutex;
 
 use super::backend::{Backend, Checkpoint, Write};
 use super::catalog::{CATALOG_SPACE, Garbage};
