@@ -121,6 +121,15 @@ mod tests {
     }
 
     #[test]
+    fn a_long_run_of_appends_fits_in_small_segments() {
+        let entry = Entry { term: Term(1), payload: Payload::Command(vec![7; 1_000].into()) };
+        let write = |after| Write::Append { after: LogIndex(after), entries: vec![entry.clone()] };
+        let lengths =
+            records((0..600).map(write)).into_iter().map(|it| record::encode(&it.1).len());
+        assert!((100_000..150_000).contains(&lengths.max().unwrap()));
+    }
+
+    #[test]
     fn what_replaces_a_suffix_is_a_record_of_its_own() {
         let writes = [append(3, 2), append(4, 1)];
         assert_eq!(records(writes.clone()), [(1, writes[0].clone()), (2, writes[1].clone())]);

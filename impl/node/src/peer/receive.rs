@@ -118,3 +118,34 @@ impl Receiver<'_> {
         Ok(frames)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use ringleader_wire::frame;
+    use tokio::io::AsyncWriteExt as _;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_frame_with_a_damaged_length_closes_its_connection() {
+        let (inputs, _received) = mpsc::channel(1);
+        let (from, incarnation) = (NodeId(1), Incarnation(1));
+        let receiver = Receiver { from, incarnation, sender: Sender::Peer, inputs: &inputs };
+        let (mut whole, (mut sending, receiving)) = (Vec::new(), tokio::io::duplex(1_024));
+        frame::encode_into(&Frame::Group(GroupNumber(0)), &mut whole);
+        let mut damaged = whole.clone();
+        damaged[6] ^= 1;
+        let sender = async {
+            for second in 0..3 * FRAME_TIMEOUT.as_secs() {
+                let is_damaged = second == FRAME_TIMEOUT.as_secs() + 2;
+                sending.write_all(if is_damaged { &damaged } else { &whole }).await.unwrap();
+                tokio::time::sleep(std::time::Duration::from_secs(1)).await;
+            }
+        };
+        let begun = Instant::now();
+        tokio::select! {
+            closed = receiver.run(receiving, BytesMut::new()) => assert!(matches!(closed, Closed::Unfinished), "{closed}"),
+            () = sender => panic!("the connection is still open"),
+        }
+        assert!(begun.elapsed() > 2 * FRAME_TIMEOUT, "whole frames close nothing");
+    }
+}

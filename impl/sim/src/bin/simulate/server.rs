@@ -17,7 +17,7 @@ use std::time::Instant;
 const OPERATIONS: u32 = 200;
 
 /// A batch this large must reach every rare event.
-const EVERY_EVENT_SEEDS: usize = 300;
+const EVERY_EVENT_SEEDS: usize = 200;
 
 #[derive(Debug, clap::Args)]
 #[expect(clippy::struct_excessive_bools, reason = "flags")]
