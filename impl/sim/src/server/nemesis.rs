@@ -193,7 +193,7 @@ impl Strike {
         let machine = Rc::clone(&self.machine);
         if machine.node().is_some() && machine.end(ending, self.duration_ms, Sequel::Restart) {
             let set = |awaits_write| {
-                machine.order.update(|it| it.map(|order| Order { awaits_write, ..order }))
+                machine.order.update(|it| it.map(|order| Order { awaits_write, ..order }));
             };
             set(true);
             let operations = self.random.pick(&[4, 4, 60]);

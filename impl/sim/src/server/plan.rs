@@ -315,12 +315,13 @@ fn plan_faults(random: &mut Random, operations: &[Kind], end_ms: u64) -> Vec<Pla
     let mut kinds = some_of(random, &interruptions, 7);
     // A third of the seeds have only these, many of them, and each in the middle of a write.
     let is_dense = random.below(3) == 0;
-    let mut triggers = vec![match random.pick(operations) {
-        _ if operations.contains(&Kind::TransactWrite) && random.below(4) > 0 => {
-            "request: TransactWriteItems"
-        }
-        Kind::Kv => "request: PUT /kv/{table}/{key}",
-        _ => "message: Appended",
+    let favoured = random.pick(operations);
+    let mut triggers = vec![if operations.contains(&Kind::TransactWrite) && random.below(4) > 0 {
+        "request: TransactWriteItems"
+    } else if favoured == Kind::Kv {
+        "request: PUT /kv/{table}/{key}"
+    } else {
+        "message: Appended"
     }];
     let (mut count, mut triggered_percent, mut durations) =
         (random.pick(&[12, 24]), 100, &[10, 10, 50, 1_500][..]);
