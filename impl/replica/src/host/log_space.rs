@@ -152,3 +152,32 @@ impl<S: ReplicatedState> Host<S> {
         Ok(())
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_idle_stream_is_found_and_its_relocation_lets_the_log_be_trimmed() {
+        let lag_max = 1 << 20;
+        let mut space = LogSpace {
+            needed: BTreeMap::new(),
+            oldest: BTreeSet::new(),
+            end: Lsn(0),
+            trimmed: Lsn(0),
+            lag_max,
+            searched: Lsn(0),
+            is_gathering: false,
+        };
+        let (idle, busy, end) = (1, 2, Lsn(2 * lag_max));
+        space.hold(idle, Lsn(0));
+        space.hold(busy, Lsn(0));
+        space.log_reaches(end);
+        space.release(busy, end);
+        assert_eq!(space.take_trim(), None);
+        assert_eq!(space.take_lagging(), [(idle, end.0)]);
+
+        space.release(idle, end);
+        assert_eq!(space.take_trim(), Some(end));
+    }
+}
