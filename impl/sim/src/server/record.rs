@@ -166,7 +166,7 @@ fn catch_panics() {
 }
 
 /// The messages of the server's log that mark rare events.
-pub(super) const LOGGED: [&str; 20] = [
+pub(super) const LOGGED: [&str; 19] = [
     "log: a schema change has not reached every partition",
     "log: adding a replica",
     "log: cannot finish a transaction yet",
@@ -174,7 +174,6 @@ pub(super) const LOGGED: [&str; 20] = [
     "log: changed the ring",
     "log: cut a torn write from the log",
     "log: finished a stalled transaction",
-    "log: handing over",
     "log: joined the cluster",
     "log: leading the control plane",
     "log: removed a replica",
