@@ -221,7 +221,8 @@ impl PlannerState {
                     let overview = self.overview.borrow();
                     let present =
                         overview.nodes.values().filter(|it| it.state != NodeState::Removed);
-                    let others = present.filter(|it| it.id != node);
+                    let others =
+                        present.filter(|it| it.id != node && !it.info.peer_address.is_empty());
                     let peers = others.map(|it| (it.id, it.info.peer_address.clone())).collect();
                     Response::Joined { node, home_groups: self.home_groups, peers }
                 };

@@ -180,7 +180,7 @@ impl Registry {
             // A removed node stays known while it is connected: it may be made active again.
             if other.state == NodeState::Removed && !node.is_reachable(other.id) {
                 node.forget(other.id);
-            } else {
+            } else if !other.info.peer_address.is_empty() {
                 node.set_address(other.id, other.info.peer_address.clone());
             }
         }

@@ -52,6 +52,15 @@ impl Problem {
         Self::new(400, "invalid-request", message)
     }
 
+    /// In place of a refusal that rests on a definition which may be out of date.
+    pub(super) fn unconfirmed(&self) -> Self {
+        let message = format!(
+            "the control plane does not answer, and by this node's copy of the table's definition the request is invalid: {}",
+            self.message
+        );
+        Self::new(503, "control-plane-unavailable", message)
+    }
+
     pub(super) fn stopped() -> Self {
         Self::new(503, "stopped", "this node has stopped; a write may still take effect")
     }

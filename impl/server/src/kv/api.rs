@@ -70,14 +70,20 @@ impl Kv {
     async fn route(&self, local: &Local, call: &Call) -> Result<Reply, Problem> {
         let described = match (&*call.method, parse::resource(&call.path)?) {
             ("GET" | "HEAD" | "PUT" | "DELETE", Resource::Key(name, key)) => {
+                let options = Options::parse(&call.query)?;
                 let table = self.table(local, name).await?;
-                return match execute(local, &table, &key, call).await {
-                    // This node has just learned that the table was deleted. It may have been created again.
-                    Err(problem) if problem.code == "no-such-table" => {
-                        Box::pin(execute(local, &self.table(local, name).await?, &key, call)).await
+                // The table may have been deleted and created again, with other settings.
+                match execute(local, &table, &key, (call, &options)).await {
+                    Err(problem) if problem.code == "no-such-table" => {}
+                    Err(problem) if problem.status == 400 => {
+                        if !Box::pin(self.refresh(local)).await {
+                            return Err(problem.unconfirmed());
+                        }
                     }
-                    result => result,
-                };
+                    result => return result,
+                }
+                let table = self.table(local, name).await?;
+                return Box::pin(execute(local, &table, &key, (call, &options))).await;
             }
             ("GET" | "HEAD", Resource::Tables) => {
                 self.refresh(local).await;
@@ -122,8 +128,12 @@ fn context(
     Ok((!is_read || own_us() < issued.saturating_add(lifetime)).then_some(context))
 }
 
-async fn execute(local: &Local, table: &Table, key: &[u8], call: &Call) -> Result<Reply, Problem> {
-    let options = Options::parse(&call.query)?;
+async fn execute(
+    local: &Local,
+    table: &Table,
+    key: &[u8],
+    (call, options): (&Call, &Options),
+) -> Result<Reply, Problem> {
     let action = match &*call.method {
         "PUT" => parse::put(table, &call.body)?,
         "DELETE" => Action::Delete,

@@ -72,7 +72,7 @@ impl Local {
             appends: VecDeque::new(),
             logged: records.last().map(|last| (driver.written(), last.lsn)).into_iter().collect(),
             bypassed: None,
-            held_max: config.checkpoint_bytes as u64,
+            held_max: config.tuning().checkpoint_bytes as u64,
         };
         let (waiting, requests, has_asked, wake) = Default::default();
         let local = Rc::new(Self {

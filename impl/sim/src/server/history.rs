@@ -63,14 +63,19 @@ pub(super) struct Write {
     is_transaction: bool,
 }
 
+/// A violation, and the moment at which the operation that shows it returned, if there is one.
+pub(super) type Finding = (Violation, Option<u64>);
+
 #[derive(Default)]
 pub(super) struct History {
     operations: Vec<Operation>,
     /// For some tables, the moment from which reads promise nothing. A request that overlaps the deletion of its
     /// table may have reached the next one.
     ends: BTreeMap<usize, u64>,
-    /// The values with which an item may vanish at any time.
-    expiring: BTreeSet<(Key, u64)>,
+    /// The values whose time to live ends during the run.
+    short_lived: BTreeSet<(Key, u64)>,
+    /// The tables whose time to live a client has begun to enable.
+    with_expiry: BTreeSet<usize>,
 }
 
 impl History {
@@ -79,7 +84,17 @@ impl History {
     }
 
     pub(super) fn may_expire(&mut self, key: Key, value: u64) {
-        self.expiring.insert((key, value));
+        self.short_lived.insert((key, value));
+    }
+
+    pub(super) fn enable_expiry(&mut self, table: usize) {
+        self.with_expiry.insert(table);
+    }
+
+    /// The values with which an item may vanish at any time.
+    fn expiring(&self) -> BTreeSet<(Key, u64)> {
+        let expires = |it: &&(Key, u64)| self.with_expiry.contains(&it.0.table);
+        self.short_lived.iter().filter(expires).copied().collect()
     }
 
     pub(super) fn end(&mut self, table: usize, moment: u64) {
@@ -87,14 +102,14 @@ impl History {
     }
 
     pub(super) fn writes(&self) -> BTreeMap<Key, Vec<Write>> {
-        let mut writes = BTreeMap::<_, Vec<_>>::new();
+        let (mut writes, expiring) = (BTreeMap::<_, Vec<_>>::new(), self.expiring());
         for Operation { level, invoked, returned, accesses, .. } in &self.operations {
             for &(key, access) in accesses {
                 let Access::Write(value) = access else { continue };
                 let (returned, is_transaction) =
                     (returned.unwrap_or(u64::MAX), *level == Level::Transaction);
                 let write = Write { value, invoked: *invoked, returned, is_transaction };
-                let expires = value.is_some_and(|it| self.expiring.contains(&(key, it)));
+                let expires = value.is_some_and(|it| expiring.contains(&(key, it)));
                 let expiry =
                     Write { value: None, returned: u64::MAX, is_transaction: false, ..write };
                 writes
@@ -106,7 +121,7 @@ impl History {
         writes
     }
 
-    pub(super) fn check(&self) -> Result<(), Violation> {
+    pub(super) fn check(&self) -> Result<(), Finding> {
         let writes = self.writes();
         let writes_of = |key: &Key| writes.get(key).map_or(&[][..], Vec::as_slice);
         let mut strict = Vec::new();
@@ -118,7 +133,8 @@ impl History {
             {
                 if let Access::Read(value) = *access {
                     let is_fresh = operation.level != Level::Eventual && is_binding(key);
-                    check_read(operation, (*key, value), writes_of(key), is_fresh)?;
+                    check_read(operation, (*key, value), writes_of(key), is_fresh)
+                        .map_err(|it| (it, operation.returned))?;
                 }
             }
             let meets_lock = |it: &Write| {
@@ -133,7 +149,7 @@ impl History {
             });
             strict.extend((!kept.accesses.is_empty()).then_some(kept));
         }
-        serializable::check(&strict, &self.expiring)
+        serializable::check(&strict, &self.expiring())
     }
 }
 
@@ -189,7 +205,7 @@ mod tests {
                 accesses: accesses.collect(),
             });
         }
-        history.check().err().map(|it| it.check)
+        history.check().err().map(|it| it.0.check)
     }
 
     #[test]
@@ -212,6 +228,28 @@ mod tests {
             ])
         };
         assert_eq!([after(Some(2)), after(None)], [None, Some("LINEARIZABLE".to_owned())]);
+    }
+
+    #[test]
+    fn an_item_expires_only_from_a_table_with_a_time_to_live() {
+        let (mut history, key) = (History::default(), Key { table: 0, partition: 0, sort: 0 });
+        for (invoked, access) in [(1, Write(Some(7))), (3, Read(None))] {
+            let (returned, accesses) = (Some(invoked + 1), vec![(key, access)]);
+            history.record(Operation {
+                name: "",
+                level: Level::Strict,
+                invoked,
+                returned,
+                accesses,
+            });
+        }
+        history.may_expire(key, 7);
+        assert_eq!(
+            history.check().map_err(|it| (it.0.check, it.1)),
+            Err(("STALE".to_owned(), Some(4)))
+        );
+        history.enable_expiry(0);
+        assert_eq!(history.check(), Ok(()));
     }
 
     #[test]

@@ -1,13 +1,17 @@
 //! A machine: its address, disk and clock, and the state of its process.
 
+use super::files::{DATA, FileSystem};
 use super::plan::{FOUNDERS, Setup};
 use crate::random::Random;
 use ringleader_core::host::NodeId;
 use ringleader_node::Node;
+use ringleader_node::system::Files as _;
 use ringleader_state::NodeState;
 use ringleader_storage::disk::SimulatedDisk;
+use ringleader_storage::wal::{Options, Recovered, Wal};
 use std::cell::{Cell, RefCell};
 use std::net::{IpAddr, Ipv4Addr};
+use std::path::Path;
 use std::task::Waker;
 use std::time::Duration;
 use tokio::sync::Notify;
@@ -44,6 +48,8 @@ pub(super) enum Ending {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Sequel {
     Restart,
+    /// It restarts only when [`Machine::stays_away`] is cleared.
+    StayAway,
     Move,
     DamageLog,
     DamageStore,
@@ -69,6 +75,7 @@ pub(super) struct Machine {
     /// Its store may be damaged, so it may need a repair.
     pub(super) may_be_damaged: Cell<bool>,
     pub(super) is_running: Cell<bool>,
+    pub(super) stays_away: Cell<bool>,
     pub(super) is_draining: Cell<bool>,
     pub(super) is_retired: Cell<bool>,
     /// The node, while it runs.
@@ -83,10 +90,10 @@ pub(super) struct Machine {
 }
 
 impl Machine {
-    pub(super) fn new(setup: &Setup, number: usize, role: Role) -> Self {
+    pub(super) fn new(setup: &Setup, number: usize, role: Role, now_ms: u64) -> Self {
         assert_eq!(role == Role::Founder, number < FOUNDERS, "a founder's id is its number");
         let (mut random, now) = (Random::fork(setup.seed, 100 + number as u64), Instant::now());
-        let offset_ms = random.below(400).cast_signed() - 200;
+        let offset_ms = (now_ms + random.below(400)).cast_signed() - 200;
         Self {
             number,
             role,
@@ -106,6 +113,7 @@ impl Machine {
             may_stop: Cell::new(false),
             may_be_damaged: Cell::new(false),
             is_running: Cell::new(false),
+            stays_away: Cell::new(false),
             is_draining: Cell::new(false),
             is_retired: Cell::new(false),
             node: RefCell::default(),
@@ -125,12 +133,21 @@ impl Machine {
         self.node.borrow().clone()
     }
 
+    /// What a start would find in its log now. `None` if there is no log, or it is damaged.
+    pub(super) fn read_log(&self, segment_length: u64) -> Option<Recovered> {
+        let copy = FileSystem { disk: self.disk.borrow().copied(), configuration: String::new() };
+        let owner = if self.role == Role::Founder { self.number as u64 } else { 0 };
+        let directory = copy.open_disk(&Path::new(DATA).join("log")).ok()?;
+        Wal::open(&directory, Options { owner, segment_length }).ok().map(|it| it.1)
+    }
+
     /// Ends the process. Returns false if none runs, or it has an order already.
     pub(super) fn end(&self, ending: Ending, down_ms: u64, sequel: Sequel) -> bool {
         if !self.is_running.get() || self.order.get().is_some() {
             return false;
         }
         self.order.set(Some(Order { ending, awaits_write: false, down_ms, sequel }));
+        self.stays_away.set(sequel == Sequel::StayAway);
         self.terminate.notify_waiters();
         self.wake();
         true
@@ -146,7 +163,7 @@ pub(super) struct Clock {
     since: Instant,
     shown: Duration,
     rate_ppm: i64,
-    /// How far the time of day is set ahead.
+    /// The time of day at which the machine was switched on, after that at which the run began. Setting the clock changes it.
     pub(super) offset_ms: i64,
 }
 

@@ -21,12 +21,16 @@
 //! | `process`, `supervisor` | a process of the server, and its restarts and repairs |
 //! | `nemesis`, `operator` | the faults, and the operator's joins and drains |
 //! | `connection`, `workload` | the clients |
-//! | `raft`, `history`, `serializable`, `settle` | the checks |
+//! | `raft`, `history`, `kv_history`, `serializable`, `settle` | the checks |
 //! | `rare` | the events that a batch of seeds must reach |
+//! | `cases` | tests with a script in place of a plan, for faults of the server that seeds have found |
 
+#[cfg(test)]
+mod cases;
 mod connection;
 mod files;
 mod history;
+mod kv_history;
 mod machine;
 mod nemesis;
 mod network;
@@ -49,7 +53,7 @@ use crate::check::UNDECIDED;
 use crate::oracle::Violation;
 use crate::run::drop_parts;
 use machine::Role;
-use plan::{CLIENTS, FOUNDERS};
+use plan::{CLIENTS, FOUNDERS, Setup};
 use record::{Log, Record, ServerLog};
 use ringleader_trace::{Trace, VERSION};
 use std::cell::RefCell;
@@ -59,7 +63,8 @@ use tokio::task::{LocalSet, spawn_local};
 use workload::Workload;
 use world::{World, sleep_ms};
 
-/// The cluster must have settled and passed its audit within this time after the last fault.
+/// The cluster must have settled and passed its audit within this time after the last fault. The time begins again
+/// while clients that are behind their plan still finish operations.
 const SETTLING_MS_MAX: u64 = 120_000;
 
 /// The server's futures are large without optimization.
@@ -91,13 +96,14 @@ impl Report {
 /// fault and log entry, and for each line of the servers' own logs.
 #[must_use]
 pub fn run(plan: &Plan, log: Option<fn(&str)>) -> Report {
-    on_own_thread(plan, false, log).0
+    on_own_thread(&plan.setup, false, log, |world| run_phases(world, plan.clone())).0
 }
 
 /// Runs a plan, and returns its last steps with a lane for each machine.
 #[must_use]
 pub fn draw(plan: &Plan, steps_max: usize) -> Trace {
-    let (report, mut steps) = on_own_thread(plan, true, None);
+    let (report, mut steps) =
+        on_own_thread(&plan.setup, true, None, |world| run_phases(world, plan.clone()));
     steps.drain(..steps.len().saturating_sub(steps_max.min(ringleader_trace::STEPS_MAX)));
     let property = match report.violation {
         Some(Violation { check, detail }) => format!("{check} is violated: {detail}"),
@@ -134,10 +140,11 @@ pub fn shrink(plan: &Plan, mut runs_max: u32) -> Plan {
 }
 
 /// A new thread has no state from an earlier run, and no runtime of the caller's.
-fn on_own_thread(
-    plan: &Plan,
+fn on_own_thread<F: Future<Output = ()> + 'static>(
+    setup: &Setup,
     is_drawn: bool,
     log: Option<Log>,
+    script: impl FnOnce(Rc<World>) -> F + Send,
 ) -> (Report, Vec<ringleader_trace::Step>) {
     let simulate = || {
         let runtime =
@@ -145,9 +152,9 @@ fn on_own_thread(
         let runtime = runtime.expect("a runtime without I/O needs nothing of the system");
         let _entered = runtime.enter();
         let record = Record::start(is_drawn, log);
-        let (world, tasks) = (World::new(plan.setup.clone(), Rc::clone(&record)), LocalSet::new());
+        let (world, tasks) = (World::new(setup.clone(), Rc::clone(&record)), LocalSet::new());
         let phases = async {
-            let mut running = spawn_local(run_phases(Rc::clone(&world), plan.clone()));
+            let mut running = spawn_local(script(Rc::clone(&world)));
             tokio::select! {
                 biased;
                 () = record.violated() => {}
@@ -182,10 +189,11 @@ async fn run_phases(world: Rc<World>, Plan { setup, operations, faults }: Plan) 
     for (role, count) in roles {
         (0..count).for_each(|_| supervisor::start(&world, role));
     }
-    let workload = Rc::new(Workload::default());
+    let (workload, end_ms) =
+        (Rc::new(Workload::default()), operations.last().map_or(0, |it| it.at_ms));
     let start_client = |client| {
         let own = operations.iter().filter(|it| it.client == client).copied().collect();
-        spawn_local(Rc::clone(&workload).run_client(Rc::clone(&world), client, own))
+        spawn_local(Rc::clone(&workload).run_client(Rc::clone(&world), client, (own, end_ms)))
     };
     let clients: Vec<_> = (0..CLIENTS + setup.tables + setup.kv_tables).map(start_client).collect();
     let faults: Vec<_> =
@@ -194,27 +202,41 @@ async fn run_phases(world: Rc<World>, Plan { setup, operations, faults }: Plan) 
     for fault in faults {
         let _ = fault.await;
     }
-    world.sleep_until_ms(operations.last().map_or(0, |it| it.at_ms)).await;
+    world.sleep_until_ms(end_ms).await;
     let pending = RefCell::new(("LIVENESS", "a client has not finished".to_owned()));
     let finishing = async {
+        if let Some(absent) = world.machines().into_iter().find(|it| it.stays_away.get()) {
+            workload.read_without(&world, absent.number).await;
+            absent.stays_away.set(false);
+        }
         for client in clients {
             let _ = client.await;
         }
         settle::settle(&world, |it| drop(pending.replace(it))).await;
-        settle::check_replicas(&world, &workload.table_names());
+        settle::check_log_sizes(&world);
+        settle::check_replicas(&world, &workload.index_counts());
         pending.replace(("LIVENESS", "the audit has not finished".to_owned()));
         workload.audit(&world).await;
+    };
+    let deadline = async {
+        let mut finished = None;
+        while finished.replace(workload.finished.get()) != Some(workload.finished.get()) {
+            sleep_ms(SETTLING_MS_MAX).await;
+        }
     };
     tokio::select! {
         biased;
         () = finishing => {}
-        () = sleep_ms(SETTLING_MS_MAX) => {
+        () = deadline => {
             let (check, why) = pending.take();
             return world.record.fail(check, format!("long after the last fault, {why}"));
         }
     }
-    if let Err(Violation { check, detail }) = workload.check(&world) {
-        world.record.fail(&check, detail);
+    if let Err((Violation { check, detail }, moment)) = workload.check(&world) {
+        match moment.and_then(|it| world.ms_of(it)) {
+            Some(at_ms) => world.record.fail_at(at_ms, &check, &detail),
+            None => world.record.fail(&check, detail),
+        }
     }
 }
 

@@ -21,6 +21,9 @@ const MACHINES_MAX: usize = 9;
 /// Clocks stay within the drift that leases allow.
 const DRIFT_PPM: i64 = 90_000;
 
+/// The time that a rolling restart gives each machine to stop and to start.
+const RESTART_GAP_MS: u64 = 500;
+
 const HOUR_MS: i64 = 3_600_000;
 
 struct Strike {
@@ -51,13 +54,28 @@ pub(super) async fn inject(world: Rc<World>, planned: PlannedFault) {
             | Fault::DamagedStore
             | Fault::LostDisk
             | Fault::LostNode
+            | Fault::Absence
     );
     let machines = world.machines();
     let machine = match if is_exclusive { Some(world.setup.fragile) } else { wanted } {
         Some(number) => machines.iter().find(|it| it.number == number).cloned(),
         None => Some(Rc::clone(&machines[random.index(machines.len())])),
     };
-    if let Some(machine) = machine {
+    // A router has no disk, and takes most requests, so it would get most of the faults that they trigger.
+    let suits_router = !matches!(
+        fault,
+        Fault::CrashInWrite
+            | Fault::PowerLossInWrite
+            | Fault::Overload
+            | Fault::SlowDisk
+            | Fault::FullDisk
+            | Fault::Drain
+    ) && (wanted.is_none() || random.below(2) == 0);
+    if let Some(mut machine) = machine {
+        if machine.role == Role::Router && !suits_router {
+            let nodes = world.nodes();
+            machine = Rc::clone(&nodes[random.index(nodes.len())]);
+        }
         Strike { world, machine, random, fault, duration_ms }.run().await;
     }
 }
@@ -81,12 +99,15 @@ impl Strike {
             | Fault::LostNode
             | Fault::Drain
             | Fault::DiskError
+            | Fault::Absence
                 if !self.has_formed() => {}
             Fault::DamagedLog => self.end(Ending::Kill, Sequel::DamageLog).await,
             Fault::DamagedStore => self.end(Ending::Kill, Sequel::DamageStore).await,
             Fault::LostDisk => self.end(Ending::PowerLoss, Sequel::ReplaceDisk).await,
             Fault::LostNode | Fault::Drain => self.remove(),
             Fault::DiskError => self.fail_disk().await,
+            Fault::Absence => self.end(Ending::PowerLoss, Sequel::StayAway).await,
+            Fault::RollingRestart => self.restart_each().await,
             Fault::Outage => {
                 for machine in world.machines() {
                     machine.end(
@@ -146,6 +167,7 @@ impl Strike {
             }
             Fault::ClockStep => {
                 let step_ms = self.random.pick(&[-HOUR_MS, HOUR_MS, 8_760 * HOUR_MS]);
+                world.has_clock_step.set(true);
                 machine.clock.borrow_mut().offset_ms += step_ms;
                 self.last().await;
                 machine.clock.borrow_mut().offset_ms -= step_ms;
@@ -160,8 +182,11 @@ impl Strike {
     }
 
     fn note(&self) {
-        // Damage is counted when it is done.
-        if !matches!(self.fault, Fault::DamagedLog | Fault::DamagedStore) {
+        // These are counted once they have met data or a write.
+        if !matches!(
+            self.fault,
+            Fault::DamagedLog | Fault::DamagedStore | Fault::CrashInWrite | Fault::PowerLossInWrite
+        ) {
             self.world.record.count(self.fault.name());
         }
         self.world.record.step(self.machine.number, || {
@@ -201,9 +226,20 @@ impl Strike {
             self.note();
             // An idle node writes nothing.
             sleep_ms(500).await;
+            let waits = machine.order.get().is_some_and(|it| it.awaits_write);
+            self.world.record.add(self.fault.name(), (!waits).into());
             set(false);
             machine.wake();
             sleep_ms(self.duration_ms).await;
+        }
+    }
+
+    /// Restarts one machine after the other, as an upgrade does.
+    async fn restart_each(&self) {
+        self.note();
+        for machine in self.world.machines() {
+            machine.end(Ending::Stop, self.duration_ms, Sequel::Restart);
+            sleep_ms(self.duration_ms + RESTART_GAP_MS).await;
         }
     }
 

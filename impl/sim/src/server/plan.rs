@@ -59,7 +59,7 @@ pub(super) struct Setup {
     /// The longest usual delay of the network, and of the disk.
     pub(super) network_ms: u64,
     pub(super) disk_ms: u64,
-    /// The only machine that may lose its data, and the only one whose clock may be set.
+    /// The only machine that may lose its data, stay away, or have its clock set.
     pub(super) fragile: usize,
     pub(super) tables: usize,
     pub(super) kv_tables: usize,
@@ -149,11 +149,14 @@ pub(super) enum Fault {
     LostNode,
     Join,
     Drain,
+    RollingRestart,
+    /// A machine loses power, and returns only when all other faults have ended and the cluster serves without it.
+    Absence,
 }
 
 impl Fault {
-    /// Each with the name under which it is counted when it has had an effect.
-    pub(super) const ALL: [(Self, &'static str); 25] = [
+    /// Those that a run may have many of, each with the name under which it is counted.
+    pub(super) const REPEATED: [(Self, &'static str); 25] = [
         (Self::Crash, "fault: crash"),
         (Self::PowerLoss, "fault: power loss"),
         (Self::CrashInWrite, "fault: crash during a write"),
@@ -181,8 +184,16 @@ impl Fault {
         (Self::Drain, "fault: drain"),
     ];
 
+    /// Those that a run has at most one of.
+    const SINGLE: [(Self, &'static str); 2] =
+        [(Self::RollingRestart, "fault: rolling restart"), (Self::Absence, "fault: long absence")];
+
+    pub(super) fn all() -> impl Iterator<Item = (Self, &'static str)> {
+        Self::REPEATED.into_iter().chain(Self::SINGLE)
+    }
+
     pub(super) fn name(self) -> &'static str {
-        Self::ALL.iter().find(|it| it.0 == self).expect("every fault is listed").1
+        Self::all().find(|it| it.0 == self).expect("every fault is listed").1
     }
 }
 
@@ -220,13 +231,25 @@ impl Plan {
             operations.extend(plan_changes(&mut random, &setup, end_ms));
         }
         operations.sort_by_key(|it| it.at_ms);
-        Self { setup, operations, faults: plan_faults(&mut Random::fork(seed, 2), &kinds, end_ms) }
+        let mut faults = plan_faults(&mut Random::fork(seed, 2), &kinds, end_ms);
+        faults.extend(plan_single_fault(&setup, &faults, end_ms));
+        faults.sort_by_key(|it| it.at_ms);
+        Self { setup, operations, faults }
     }
 
     /// How many operations it has.
     #[must_use]
     pub fn operations(&self) -> usize {
         self.operations.len()
+    }
+
+    /// A line for each operation.
+    #[must_use]
+    pub fn operation_lines(&self) -> Vec<String> {
+        let line = |it: &PlannedOperation| {
+            format!("{:>6} ms  client {}: {:?}", it.at_ms, it.client, it.kind)
+        };
+        self.operations.iter().map(line).collect()
     }
 
     /// A line for each fault.
@@ -327,7 +350,7 @@ fn plan_faults(random: &mut Random, operations: &[Kind], end_ms: u64) -> Vec<Pla
         (random.pick(&[12, 24]), 100, &[10, 10, 50, 1_500][..]);
     if !is_dense {
         kinds.truncate(2);
-        kinds.extend(some_of(random, &Fault::ALL.map(|it| it.0), 7));
+        kinds.extend(some_of(random, &Fault::REPEATED.map(|it| it.0), 7));
         triggers.extend(some_of(random, &TRIGGERS, 6));
         (count, triggered_percent) =
             (random.pick(&[0, 4, 7, 7, 10, 10, 16]), random.pick(&[0, 50, 90]));
@@ -341,9 +364,26 @@ fn plan_faults(random: &mut Random, operations: &[Kind], end_ms: u64) -> Vec<Pla
         duration_ms: random.pick(durations),
         seed: random.draw(),
     };
-    let mut faults: Vec<_> = (0..count).map(plan).collect();
-    faults.sort_by_key(|it| it.at_ms);
-    faults
+    (0..count).map(plan).collect()
+}
+
+/// A rolling restart or an absence, for some seeds. It begins during another fault if it can.
+fn plan_single_fault(setup: &Setup, others: &[PlannedFault], end_ms: u64) -> Option<PlannedFault> {
+    let random = &mut Random::fork(setup.seed, 6);
+    let fault = match random.below(16) {
+        0 => Fault::RollingRestart,
+        1 | 2 => Fault::Absence,
+        // A log replica matters only while a storage replica is away.
+        3..12 if setup.has_log_replica => Fault::Absence,
+        _ => return None,
+    };
+    let others: Vec<_> = others.iter().filter(|it| it.at_ms > FIRST_OPERATION_MS).collect();
+    let at_ms = match others.get(random.index(others.len().max(1))) {
+        Some(other) => other.at_ms + random.between(0, other.duration_ms),
+        None => random.between(FIRST_OPERATION_MS, end_ms.max(FIRST_OPERATION_MS)),
+    };
+    let duration_ms = random.pick(&[10, 300]);
+    Some(PlannedFault { at_ms, trigger: None, fault, duration_ms, seed: random.draw() })
 }
 
 impl Setup {

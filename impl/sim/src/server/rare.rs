@@ -4,7 +4,7 @@ use super::plan::Fault;
 use super::record::LOGGED;
 use super::workload::{DESCRIPTIONS, REQUESTS};
 
-const OTHERS: [&str; 38] = [
+const OTHERS: [&str; 41] = [
     "answer: condition failed",
     "answer: conflict",
     "answer: invalid",
@@ -13,6 +13,8 @@ const OTHERS: [&str; 38] = [
     "answer: unavailable",
     "answer: unknown outcome",
     "answer: unprocessed write",
+    "check: served by a majority",
+    "check: size of a trimmed log",
     "disk: unsynced writes lost",
     "entry: background task",
     "entry: delayed index update",
@@ -23,6 +25,7 @@ const OTHERS: [&str; 38] = [
     "exit: damage",
     "exit: disk failure",
     "kv: answer from a fallback node",
+    "kv: session read",
     "kv: siblings",
     "message: Pulled",
     "message: Rejected",
@@ -46,8 +49,8 @@ const OTHERS: [&str; 38] = [
 ];
 
 /// The names in [`Report::counts`](super::Report::counts) that a few hundred seeds with [`Preset::All`](super::Preset)
-/// must reach: every operation, every fault, and the rare paths of the server.
+/// must reach: a success of every operation, every fault, and the rare paths of the server.
 pub fn rare_events() -> impl Iterator<Item = &'static str> {
     let requests = REQUESTS.into_iter().chain(DESCRIPTIONS.map(|it| it.0));
-    requests.chain(Fault::ALL.map(|it| it.1)).chain(LOGGED).chain(OTHERS)
+    requests.chain(Fault::all().map(|it| it.1)).chain(LOGGED).chain(OTHERS)
 }

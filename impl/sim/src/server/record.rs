@@ -26,8 +26,8 @@ pub(super) struct Record {
     violated: Notify,
     counts: RefCell<BTreeMap<&'static str, u64>>,
     digest: RefCell<Digest>,
-    /// `None` unless the run is to be drawn.
-    steps: Option<RefCell<Vec<Step>>>,
+    /// Each with its time. `None` unless the run is to be drawn.
+    steps: Option<RefCell<Vec<(u64, Step)>>>,
     log: Option<Log>,
     /// Those who wait for an event, and get its machine.
     watchers: RefCell<Vec<(&'static str, oneshot::Sender<usize>)>>,
@@ -74,6 +74,12 @@ impl Record {
         self.violated.notify_one();
     }
 
+    /// The same for a violation in the past. The diagram then ends at its time.
+    pub(super) fn fail_at(&self, at_ms: u64, check: &str, detail: &str) {
+        self.steps.iter().for_each(|steps| steps.borrow_mut().retain(|it| it.0 <= at_ms));
+        self.fail(check, format!("at {at_ms} ms, {detail}"));
+    }
+
     pub(super) async fn violated(&self) {
         self.violated.notified().await;
     }
@@ -91,6 +97,11 @@ impl Record {
     /// Counts an event for which a fault may wait.
     pub(super) fn event(&self, machine: usize, name: &'static str) {
         self.count(name);
+        self.trigger(machine, name);
+    }
+
+    /// Wakes the faults that wait for an event.
+    pub(super) fn trigger(&self, machine: usize, name: &'static str) {
         for (_, watcher) in self.watchers.borrow_mut().extract_if(.., |it| it.0 == name) {
             // The fault may have stopped waiting.
             let _ = watcher.send(machine);
@@ -120,7 +131,9 @@ impl Record {
         self.log(machine, || what.clone());
         if let Some((steps, node)) = self.steps.as_ref().zip(u8::try_from(machine).ok()) {
             let what = format!("{} ms: {what}", self.now_ms());
-            steps.borrow_mut().push(Step { node, from: None, what, notes: Vec::new() });
+            steps
+                .borrow_mut()
+                .push((self.now_ms(), Step { node, from: None, what, notes: Vec::new() }));
         }
     }
 
@@ -144,7 +157,7 @@ impl Record {
     }
 
     pub(super) fn take_steps(&self) -> Vec<Step> {
-        self.steps.as_ref().map(RefCell::take).unwrap_or_default()
+        self.steps.iter().flat_map(RefCell::take).map(|it| it.1).collect()
     }
 }
 
@@ -166,7 +179,7 @@ fn catch_panics() {
 }
 
 /// The messages of the server's log that mark rare events.
-pub(super) const LOGGED: [&str; 19] = [
+pub(super) const LOGGED: [&str; 20] = [
     "log: a schema change has not reached every partition",
     "log: adding a replica",
     "log: cannot finish a transaction yet",
@@ -174,6 +187,7 @@ pub(super) const LOGGED: [&str; 19] = [
     "log: changed the ring",
     "log: cut a torn write from the log",
     "log: finished a stalled transaction",
+    "log: handing over",
     "log: joined the cluster",
     "log: leading the control plane",
     "log: removed a replica",

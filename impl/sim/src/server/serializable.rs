@@ -1,6 +1,6 @@
 //! Checks with `lincheck` that operations on several items are strictly serializable.
 
-use super::history::{Access, Key, Operation};
+use super::history::{Access, Finding, Key, Operation};
 use crate::check::UNDECIDED;
 use crate::oracle::Violation;
 use lincheck::{Budget, Model, Nature, Verdict};
@@ -67,7 +67,7 @@ impl Model for Items {
 pub(super) fn check(
     operations: &[Operation],
     expiring: &BTreeSet<(Key, u64)>,
-) -> Result<(), Violation> {
+) -> Result<(), Finding> {
     let operations = narrowed(operations, expiring);
     let accesses: BTreeSet<_> =
         operations.iter().flat_map(|it| it.accesses.iter().copied()).collect();
@@ -113,14 +113,12 @@ pub(super) fn check(
     {
         Verdict::Legal(_) => Ok(()),
         Verdict::Illegal(illegal) => {
-            let Operation { name, accesses, .. } = &operations[illegal.position];
-            Err(Violation::new(
-                "LINEARIZABLE",
-                format!("no order explains {name} with {accesses:?}"),
-            ))
+            let Operation { name, accesses, returned, .. } = &operations[illegal.position];
+            let detail = format!("no order explains {name} with {accesses:?}");
+            Err((Violation::new("LINEARIZABLE", detail), *returned))
         }
         Verdict::Undecided(undecided) => {
-            Err(Violation::new(UNDECIDED, undecided.reason.to_string()))
+            Err((Violation::new(UNDECIDED, undecided.reason.to_string()), None))
         }
     }
 }

@@ -6,6 +6,7 @@ use super::world::{World, sleep_ms};
 use crate::digest::Digest;
 use ringleader_core::host::GroupId;
 use ringleader_core::keyspace::range::KeyRange;
+use ringleader_node::system::Limit;
 use ringleader_replica::{Replica, Role, Status};
 use ringleader_state::NodeState;
 use ringleader_storage::engine::Engine;
@@ -18,6 +19,10 @@ use std::ops::Bound::Unbounded;
 const QUIET_MS: u64 = 3_500;
 
 const LOOK_INTERVAL_MS: u64 = 500;
+
+/// Beyond its first segment, a log holds at most so many checkpoint intervals. A node relocates the records of an idle
+/// group after 12, and looks for such groups every 3. The rest is for what it writes meanwhile.
+const LOG_CHECKPOINTS_MAX: u64 = 30;
 
 /// The name of a property, and why it does not hold yet.
 pub(super) type Pending = (&'static str, String);
@@ -106,8 +111,27 @@ fn is_whole(replicas: &[(usize, Status)], logs_max: usize) -> bool {
         && applied + logs >= FOUNDERS
 }
 
+/// The log that a node's groups share is bounded by the checkpoint interval, even if some of them are idle.
+pub(super) fn check_log_sizes(world: &World) {
+    let [segment, checkpoint] =
+        [Limit::Segment, Limit::Checkpoint].map(|it| world.setup.limits[&it] as u64);
+    let Some(most) = checkpoint.checked_mul(LOG_CHECKPOINTS_MAX).map(|it| it + segment) else {
+        return;
+    };
+    for machine in world.nodes() {
+        let Some(log) = machine.read_log(segment) else { continue };
+        let bytes = log.end.0 - log.start.0;
+        world.record.add("check: size of a trimmed log", log.trimmed.into());
+        if bytes > most {
+            let detail =
+                format!("machine {} keeps {bytes} bytes, not at most {most}", machine.number);
+            world.record.fail("LOG-SIZE", detail);
+        }
+    }
+}
+
 /// The storage replicas of each group are equal, and the partitions of each table and index cover each token once.
-pub(super) fn check_replicas(world: &World, tables: &[String]) {
+pub(super) fn check_replicas(world: &World, index_counts: &BTreeMap<String, usize>) {
     let mut groups = BTreeMap::<GroupId, (u64, Vec<PartitionInfo>)>::new();
     for machine in world.nodes() {
         let Some(store) = machine.node().and_then(|it| it.store().cloned()) else { continue };
@@ -141,13 +165,22 @@ pub(super) fn check_replicas(world: &World, tables: &[String]) {
         }
         for it in partitions.into_iter().filter(|it| !it.is_deleted) {
             let (name, source) = (it.name.to_string(), it.placement.source);
-            if !tables.contains(&name) {
+            if !index_counts.contains_key(&name) {
                 world.record.fail("ORPHAN", format!("group {group} holds a part of {name}"));
             }
             sources
                 .entry((name, source.index))
                 .or_default()
                 .extend(it.placement.owned.map(|it| it.range));
+        }
+    }
+    for (table, &count) in index_counts {
+        let found = sources.keys().filter(|it| it.0 == *table && it.1.is_some()).count();
+        if found > count {
+            world.record.fail(
+                "ORPHAN",
+                format!("{table} has {count} global indexes, and partitions of {found}"),
+            );
         }
     }
     for (source, mut ranges) in sources {

@@ -12,7 +12,7 @@ use ringleader::simulated::{self, Failure};
 use ringleader_node::system::{Files as _, Limit};
 use ringleader_storage::disk::{Disk as _, SimulatedDisk};
 use ringleader_storage::store::BTREE_FILE;
-use ringleader_storage::wal::{BLOCK_LENGTH, Options, Wal};
+use ringleader_storage::wal::BLOCK_LENGTH;
 use std::path::Path;
 use std::rc::Rc;
 use std::time::Duration;
@@ -22,7 +22,8 @@ pub(super) const RESERVE_BYTES: u64 = 16 << 20;
 
 const RESTART_DELAY_MS: u64 = 300;
 
-/// A repair asks only the founders, and another node may lead by now. After so many failures the node is replaced.
+/// A repair asks only the founders, and a node that has joined may lead by now. After so many failures in a
+/// cluster with such a node, the damaged one is replaced.
 const REPAIRS_MAX: u32 = 6;
 
 struct Supervisor {
@@ -69,6 +70,9 @@ impl Supervisor {
                 self.carry_out(order);
             }
             sleep_ms(order.map_or(RESTART_DELAY_MS, |it| it.down_ms)).await;
+            while machine.stays_away.get() {
+                sleep_ms(RESTART_DELAY_MS).await;
+            }
         }
     }
 
@@ -160,7 +164,8 @@ impl Supervisor {
             if text.contains(": log: ") { self.must_refuse } else { machine.may_be_damaged.get() };
         match failure {
             Failure::NoAnswer(_) if self.needs_repair => {
-                self.failed_repairs += 1;
+                let nodes = self.world.nodes();
+                self.failed_repairs += u32::from(nodes.iter().any(|it| it.role == Role::Joiner));
                 if self.failed_repairs == REPAIRS_MAX {
                     record.count("operator: node replaced instead of repaired");
                     machine.is_retired.set(true);
@@ -208,7 +213,7 @@ impl Supervisor {
             world.record.add("disk: unsynced writes lost", (loss.lost > 0).into());
         }
         match sequel {
-            Sequel::Restart => {}
+            Sequel::Restart | Sequel::StayAway => {}
             Sequel::Move => machine.moves.update(|it| it.wrapping_add(1)),
             Sequel::DamageLog | Sequel::DamageStore if self.needs_repair || self.must_refuse => {}
             Sequel::DamageLog => {
@@ -234,11 +239,8 @@ impl Supervisor {
 
     /// Flips a bit of a record before the last commit. Damage to that one looks like a torn write.
     fn damage_log(&self, disk: &SimulatedDisk) -> Option<()> {
-        let copy = FileSystem { disk: disk.copied(), configuration: String::new() };
         let segment_length = self.world.setup.limits[&Limit::Segment] as u64;
-        let owner = if self.machine.role == Role::Founder { self.machine.number as u64 } else { 0 };
-        let directory = copy.open_disk(&Path::new(DATA).join("log")).ok()?;
-        let (_, recovered) = Wal::open(&directory, Options { owner, segment_length }).ok()?;
+        let recovered = self.machine.read_log(segment_length)?;
         let mut records: Vec<_> =
             recovered.records().flatten().map(|it| (it.lsn.0, it.payload.len())).collect();
         // Each commit begins at a block. So does an occasional record within one, hence the margin.

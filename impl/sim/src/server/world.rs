@@ -19,8 +19,10 @@ pub(super) struct World {
     pub(super) network: Rc<Network>,
     pub(super) raft: RefCell<Raft>,
     machines: RefCell<Vec<Rc<Machine>>>,
-    /// Counts invocations and returns, so that each has a time of its own.
-    moment: Cell<u64>,
+    /// The virtual time of each moment. Moments number invocations and returns from 1, so that no two are equal.
+    moments: RefCell<Vec<u64>>,
+    /// Whether a clock has been set.
+    pub(super) has_clock_step: Cell<bool>,
     /// The moment at which a node first lost its data.
     pub(super) first_loss: Cell<Option<u64>>,
     /// Until when a pause or a slow disk may have held a request back.
@@ -34,14 +36,16 @@ impl World {
         let network =
             Network::new(Rc::clone(&record), Random::fork(setup.seed, 4), setup.network_ms);
         let raft = RefCell::new(Raft::new(Rc::clone(&record)));
-        let (machines, moment, first_loss, delayed_until_ms, drains) = Default::default();
+        let (machines, moments, has_clock_step, first_loss, delayed_until_ms, drains) =
+            Default::default();
         Rc::new(Self {
             setup,
             record,
             network,
             raft,
             machines,
-            moment,
+            moments,
+            has_clock_step,
             first_loss,
             delayed_until_ms,
             drains,
@@ -50,7 +54,8 @@ impl World {
 
     pub(super) fn add_machine(&self, role: Role) -> Rc<Machine> {
         let mut machines = self.machines.borrow_mut();
-        let machine = Rc::new(Machine::new(&self.setup, machines.len(), role));
+        let machine =
+            Rc::new(Machine::new(&self.setup, machines.len(), role, self.record.now_ms()));
         machines.push(Rc::clone(&machine));
         machine
     }
@@ -71,8 +76,21 @@ impl World {
     }
 
     pub(super) fn next_moment(&self) -> u64 {
-        self.moment.update(|it| it + 1);
-        self.moment.get()
+        let mut moments = self.moments.borrow_mut();
+        moments.push(self.record.now_ms());
+        moments.len() as u64
+    }
+
+    pub(super) fn ms_of(&self, moment: u64) -> Option<u64> {
+        self.moments.borrow().get(usize::try_from(moment).ok()?.checked_sub(1)?).copied()
+    }
+
+    /// What the slowest and the fastest clock show.
+    pub(super) fn clock_range(&self) -> (Duration, Duration) {
+        let times = self.machines().into_iter().map(|it| it.clock.borrow().unix_time());
+        times.fold((Duration::MAX, Duration::ZERO), |(least, most), it| {
+            (least.min(it), most.max(it))
+        })
     }
 
     /// The true time of day, in seconds since 1970.

@@ -86,7 +86,11 @@ impl Planner {
     /// # Errors
     /// When there is no such node, or too few nodes would be left.
     pub fn drain(&mut self, node: NodeId, cancel: bool) -> Result<(), Refusal> {
-        let record = self.state.nodes.get(&node).ok_or(Refusal::UnknownNode(node))?.clone();
+        // A configured node has no record if it was lost before its first report.
+        let is_member = self.node_table.get(node).is_some_and(|it| !it.groups.is_empty());
+        let unheard = || NodeRecord::new(node, NodeInfo { weight: 0, ..NodeInfo::new(0, "") });
+        let record = self.state.nodes.get(&node).cloned().or_else(|| is_member.then(unheard));
+        let record = record.ok_or(Refusal::UnknownNode(node))?;
         if cancel == (record.state == NodeState::Active) {
             return Ok(());
         }

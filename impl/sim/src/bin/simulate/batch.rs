@@ -67,7 +67,8 @@ pub(crate) fn run_seeds<R: Send>(
         reports
     };
     let mut reports = std::thread::scope(|scope| {
-        let others: Vec<_> = (1..threads.get()).map(|_| scope.spawn(work)).collect();
+        let others: Vec<_> =
+            (1..count.min(threads.get() as u64)).map(|_| scope.spawn(work)).collect();
         let mut reports = work();
         for other in others {
             reports.extend(other.join().expect("a run catches what panics in it"));

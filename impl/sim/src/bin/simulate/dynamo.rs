@@ -12,7 +12,7 @@ pub(crate) enum Command {
         #[arg(long, default_value_t = 0)]
         from: u64,
         /// The number of seeds.
-        #[arg(long, default_value_t = 100)]
+        #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u64).range(1..))]
         seeds: u64,
     },
     /// Measure the traffic with which anti-entropy repairs a node.
@@ -21,7 +21,7 @@ pub(crate) enum Command {
         #[arg(long, default_value_t = 1_000_000)]
         keys: u64,
         /// The keys that differ.
-        #[arg(long, default_value_t = 100)]
+        #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u64).range(1..))]
         differences: u64,
     },
     /// Measure the rounds until a heartbeat has reached every node.

@@ -11,13 +11,16 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::io::Write as _;
 use std::num::NonZeroUsize;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Instant;
 
 const OPERATIONS: u32 = 200;
 
 /// A batch this large must reach every rare event.
 const EVERY_EVENT_SEEDS: usize = 200;
+
+/// The story of a plan with more operations lists only its faults.
+const LISTED_OPERATIONS_MAX: usize = 30;
 
 #[derive(Debug, clap::Args)]
 #[expect(clippy::struct_excessive_bools, reason = "flags")]
@@ -44,6 +47,9 @@ pub(crate) struct Arguments {
     /// then not shrunk.
     #[arg(long)]
     log: bool,
+    /// Print that log for the shrunk run of a failing seed.
+    #[arg(long, conflicts_with = "log")]
+    log_shrunk: bool,
     /// Draw the last steps of the first seed, even if it passes.
     #[arg(long)]
     story: bool,
@@ -53,7 +59,7 @@ pub(crate) struct Arguments {
     /// The most runs to spend on shrinking a failing plan.
     #[arg(long, default_value_t = 150, value_name = "N")]
     shrink_runs: u32,
-    /// Write the whole trace of the drawn run to this file.
+    /// Write the whole trace of the drawn run to this file. That is the first seed, if none fails.
     #[arg(long, value_name = "FILE")]
     trace: Option<PathBuf>,
     /// Print one JSON document on standard output.
@@ -74,6 +80,10 @@ fn is_violated(report: &Report) -> bool {
     report.violation.is_some() && !report.is_undecided()
 }
 
+fn write_trace(path: &Path, json: &str) -> Result<()> {
+    std::fs::write(path, json).with_context(|| format!("cannot write {}", path.display()))
+}
+
 impl Arguments {
     /// Returns the exit code. `usual` is the preset of the subcommand.
     pub(crate) fn run(&self, usual: Preset) -> Result<u8> {
@@ -83,6 +93,9 @@ impl Arguments {
             first.checked_add(seeds).is_some(),
             "--seed {first} --seeds {seeds}: beyond the last seed"
         );
+        if let Some(path) = &self.trace {
+            write_trace(path, "")?;
+        }
         let (preset, start) = (self.preset.unwrap_or(usual), Instant::now());
         let plan = |seed| Plan::of_seed(seed, self.operations, preset);
         let run = |seed| server::run(&plan(seed), self.log.then_some(|line| eprintln!("{line}")));
@@ -107,7 +120,11 @@ impl Arguments {
         let failed: Vec<_> =
             (first..).zip(&reports).filter(|it| it.1.violation.is_some()).collect();
         let violated = failed.iter().find(|it| is_violated(it.1)).map(|it| it.0);
-        let drawn = violated.filter(|_| !self.log).or(self.story.then_some(first));
+        if let Some(seed) = violated.filter(|_| !self.log && self.shrink_runs > 0) {
+            eprintln!("shrinking a run that fails: {}", self.replay(seed, preset));
+        }
+        let wants_story = self.story || self.trace.is_some();
+        let drawn = violated.filter(|_| !self.log || wants_story).or(wants_story.then_some(first));
         let story = drawn.map(|seed| self.story_of(&plan(seed))).transpose()?;
         let (code, verdict) = match violated {
             Some(_) => (VIOLATED, "violated"),
@@ -176,13 +193,19 @@ impl Arguments {
 
     /// Shrinks a plan if it fails, and draws it.
     fn story_of(&self, plan: &Plan) -> Result<String> {
-        let (plan, mut story) = (server::shrink(plan, self.shrink_runs), String::new());
+        let runs_max = if self.log { 0 } else { self.shrink_runs };
+        let (plan, mut story) = (server::shrink(plan, runs_max), String::new());
         writeln!(story, "{} operations and {} faults:", plan.operations(), plan.faults().len())?;
-        plan.faults().iter().try_for_each(|line| writeln!(story, "  {line}"))?;
+        let mut lines = plan.faults();
+        if plan.operations() <= LISTED_OPERATIONS_MAX {
+            lines.extend(plan.operation_lines());
+        }
+        lines.iter().try_for_each(|line| writeln!(story, "  {line}"))?;
         if let Some(path) = &self.trace {
-            let whole = server::draw(&plan, usize::MAX).to_json();
-            std::fs::write(path, whole)
-                .with_context(|| format!("cannot write {}", path.display()))?;
+            write_trace(path, &server::draw(&plan, usize::MAX).to_json())?;
+        }
+        if self.log_shrunk {
+            drop(server::run(&plan, Some(|line| eprintln!("{line}"))));
         }
         Ok(story + "\n" + &diagram::text(&server::draw(&plan, self.story_steps)))
     }

@@ -1,8 +1,10 @@
-//! The last client of a run. It reads every item, index and stream of a cluster that has settled.
+//! The last clients of a run. One shows that a majority serves, and one reads every item, index and stream of a
+//! cluster that has settled, and writes again.
 
 use super::Client;
-use super::reads::Pages;
-use super::table::{GLOBAL_INDEX, LOCAL_INDEX, Table, number_in};
+use super::reads::{Pages, SEGMENTS, segment};
+use super::table::{CATEGORIES, GLOBAL_INDEX, LOCAL_INDEX, Life, Table, key_in, number_in};
+use super::validity::Outcome;
 use crate::server::history::Key;
 use crate::server::world::sleep_ms;
 use serde_json::{Value, json};
@@ -26,7 +28,10 @@ macro_rules! served {
             }
             attempts += 1;
             if attempts == ATTEMPTS_MAX {
-                let detail = format!("a settled cluster does not serve `{}`", stringify!($request));
+                let detail = format!(
+                    "after the faults, the cluster does not serve `{}`",
+                    stringify!($request)
+                );
                 return $client.world.record.fail("LIVENESS", detail);
             }
             sleep_ms(RETRY_MS).await;
@@ -41,6 +46,20 @@ fn values<'i>(items: impl Iterator<Item = (&'i Key, &'i Value)>) -> BTreeMap<Key
 }
 
 impl Client {
+    /// Each partition of each table answers a consistent read, unless the table is being deleted.
+    pub(super) async fn read_tables(&mut self) {
+        let tables: Vec<_> = self.shared.tables.borrow().values().cloned().collect();
+        for table in &tables {
+            let is_gone = || table.life.get() != Life::Active;
+            served!(self, (self.scan_table(table).await.is_some() || is_gone()).then_some(()));
+            let body = json!({ "TableName": table.name });
+            served!(
+                self,
+                (self.call("DescribeTable", &body).await.status == 200 || is_gone()).then_some(())
+            );
+        }
+    }
+
     pub(super) async fn audit_tables(&mut self) {
         let tables: Vec<_> = self.shared.tables.borrow().values().cloned().collect();
         for table in &tables {
@@ -63,15 +82,20 @@ impl Client {
         for (index, expected, _) in indexes.into_iter().filter(|it| it.2) {
             let entries =
                 served!(self, self.read_pages("Scan", table, json!({ "IndexName": index })).await);
-            let found = values(entries.items.iter());
-            if found != *expected || entries.rows != expected.len() {
-                let detail = format!(
-                    "{index} has {} entries, {found:?}, and the table {expected:?}",
-                    entries.rows
-                );
-                self.world.record.fail("INDEX-2", detail);
-            }
+            self.compare(("INDEX-2", index), &entries.rows, expected);
         }
+        if table.index.get().0 == Some(true) {
+            let mut rows = Vec::new();
+            for number in 0..CATEGORIES {
+                rows.extend(served!(self, self.query_category(table, number).await).rows);
+            }
+            self.compare(("INDEX-2", "the queries of all categories"), &rows, &categorized);
+        }
+        let mut rows = Vec::new();
+        for number in 0..SEGMENTS {
+            rows.extend(served!(self, self.read_pages("Scan", table, segment(number)).await).rows);
+        }
+        self.compare(("PAGE", "a parallel scan"), &rows, &all);
         served!(self, self.audit_stream(table, &all).await.then_some(()));
         let body = json!({ "TableName": table.name });
         // A count is an estimate for a moment after a split.
@@ -85,6 +109,27 @@ impl Client {
         }
         let detail = format!("{} counts {counted} items, and has {}", table.name, all.len());
         self.world.record.fail("COUNT", detail);
+    }
+
+    /// The rows are exactly the expected items.
+    fn compare(&self, (check, what): (&str, &str), rows: &[Value], expected: &BTreeMap<Key, u64>) {
+        let mut found: Vec<_> =
+            rows.iter().filter_map(|it| key_in(it).zip(number_in(it, "v"))).collect();
+        found.sort_unstable();
+        if found != Vec::from_iter(expected.clone()) {
+            self.world
+                .record
+                .fail(check, format!("{what} gives {found:?}, and the table {expected:?}"));
+        }
+    }
+
+    /// Writes and transactions succeed again.
+    pub(super) async fn audit_writes(&mut self) {
+        if !self.shared.tables.borrow().is_empty() {
+            served!(self, (self.write().await == Outcome::Done).then_some(()));
+            served!(self, (self.transact_write().await == Outcome::Done).then_some(()));
+            served!(self, (self.transact_get().await == Outcome::Done).then_some(()));
+        }
     }
 
     /// No item has outlived its time, or the table that it was written to.

@@ -88,7 +88,7 @@ impl Client {
             return;
         }
         let ((name, subject, absent), table) = (self.random.pick(&DESCRIPTIONS), self.any_table());
-        let name = name.trim_start_matches("request: ");
+        let (counted, name) = (name, name.trim_start_matches("request: "));
         let mut body = match subject {
             Nothing => json!({}),
             Table => json!({ "TableName": table.name }),
@@ -115,7 +115,10 @@ impl Client {
         }
         let premises = Premises::of(&table, IndexUse::None);
         let reply = self.call(name, &body).await;
-        if table.life.get() != Life::Active || !absent.is_empty() && reply.error() == absent {
+        if !absent.is_empty() && reply.error() == absent {
+            return self.world.record.count(counted);
+        }
+        if table.life.get() != Life::Active {
             return;
         }
         self.judge(name, &premises, &reply);

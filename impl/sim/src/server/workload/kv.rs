@@ -5,10 +5,10 @@ use super::schema::POLL_MS;
 use super::table::Life;
 use super::validity::Outcome;
 use super::{Client, Outgoing, list};
-use crate::oracle::Violation;
 use crate::server::connection::{NO_ANSWER, Reply};
-use crate::server::history::{Access, History, Key, Level};
-use crate::server::world::{World, sleep_ms};
+use crate::server::history::{Access, Key, Level};
+use crate::server::kv_history::{KvHistory, Promise, Read, Write};
+use crate::server::world::sleep_ms;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
@@ -30,74 +30,24 @@ struct Table {
     life: Cell<Life>,
 }
 
-/// The tables, and what was done with those that keep siblings.
-#[derive(Default)]
-pub(super) struct Tables {
-    latest: RefCell<BTreeMap<usize, Rc<Table>>>,
-    writes: RefCell<Vec<Write>>,
-    reads: RefCell<Vec<Read>>,
-    /// The numbers of the strong tables.
-    strong: RefCell<Vec<usize>>,
-}
-
-/// A put or a delete that was not refused.
-struct Write {
-    key: Key,
-    value: Option<u64>,
-    /// The values of the read whose context it had. `None` for a delete that replaces whatever it finds.
-    seen: Option<BTreeSet<u64>>,
-    invoked: u64,
-    /// `None` unless it was acknowledged.
-    returned: Option<u64>,
+/// The quorums that a request asks for.
+#[derive(Clone, Copy)]
+struct Quorums {
+    query: &'static str,
+    /// Whether each such read overlaps each such write.
     is_strict: bool,
 }
 
-/// A read with a strict quorum.
-struct Read {
-    key: Key,
-    values: BTreeSet<u64>,
-    invoked: u64,
-    returned: u64,
-    /// The cluster had settled, so that it shows sloppy writes too, even after a loss.
-    is_final: bool,
-}
+const USUAL: Quorums = Quorums { query: "", is_strict: true };
+const ALL: Quorums = Quorums { query: "r=3&w=3", is_strict: true };
+const SLOPPY: Quorums = Quorums { query: "sloppy=true", is_strict: false };
+const ONE: Quorums = Quorums { query: "sloppy=true&r=1&w=1", is_strict: false };
 
-impl Tables {
-    /// A read returns each write that was acknowledged before it, unless another has replaced that; and none that an
-    /// acknowledged write has replaced. A node that has lost its data voids that until the replicas have converged.
-    pub(super) fn check(&self, world: &World, history: &mut History) -> Result<(), Violation> {
-        let loss = world.first_loss.get().unwrap_or(u64::MAX);
-        self.strong
-            .borrow()
-            .iter()
-            .filter(|_| loss < u64::MAX)
-            .for_each(|&table| history.end(table, loss));
-        let writes = self.writes.borrow();
-        for read in self.reads.borrow().iter().filter(|it| it.is_final || it.returned < loss) {
-            let of_key =
-                || writes.iter().filter(|it| it.key == read.key && it.invoked < read.returned);
-            let is_binding = |it: &&Write| {
-                it.returned.is_some_and(|at| at < read.invoked)
-                    && (it.is_strict || read.is_final && loss == u64::MAX)
-            };
-            for write in of_key().filter(is_binding) {
-                let is_replaced = |value: &u64| {
-                    of_key().any(|it| it.seen.as_ref().is_none_or(|seen| seen.contains(value)))
-                };
-                let missing =
-                    write.value.filter(|it| !read.values.contains(it) && !is_replaced(it));
-                let revived = write.seen.iter().flatten().find(|it| read.values.contains(it));
-                if missing.is_some() || revived.is_some() {
-                    let detail = format!(
-                        "key {:?} has {:?}: {missing:?} is lost, or {revived:?} is back",
-                        read.key, read.values
-                    );
-                    return Err(Violation::new("KV-1", detail));
-                }
-            }
-        }
-        Ok(())
-    }
+/// The tables, and what was done with them.
+#[derive(Default)]
+pub(super) struct Tables {
+    latest: RefCell<BTreeMap<usize, Rc<Table>>>,
+    pub(super) history: RefCell<KvHistory>,
 }
 
 fn values_in(reply: &Reply) -> BTreeSet<u64> {
@@ -105,6 +55,10 @@ fn values_in(reply: &Reply) -> BTreeSet<u64> {
         serde_json::from_slice::<Value>(&STANDARD.decode(text.as_str()?).ok()?).ok()?["v"].as_u64()
     };
     list(&reply.body["values"]).iter().map(|it| value(it).unwrap_or(u64::MAX)).collect()
+}
+
+fn context_of(reply: Option<&Reply>) -> Option<(&str, &str)> {
+    Some(("x-ringleader-context", reply?.body["context"].as_str()?))
 }
 
 fn outcome_of(reply: &Reply) -> Outcome {
@@ -133,7 +87,7 @@ impl Client {
         let definition =
             json!({ "n": REPLICAS, "conflicts": conflicts, "hints": self.percent(80) }).to_string();
         self.change_kv_table("request: PUT /kv/{table}", ("PUT", &path), &definition).await;
-        self.shared.kv.strong.borrow_mut().extend((conflicts == STRONG).then_some(number));
+        self.shared.kv.history.borrow_mut().strong.extend((conflicts == STRONG).then_some(number));
         let table = Table { number, path, conflicts, life: Cell::new(Life::Active) };
         self.shared.kv.latest.borrow_mut().insert(slot, Rc::new(table));
     }
@@ -171,7 +125,8 @@ impl Client {
         let tables: Vec<_> = self.shared.kv.latest.borrow().values().cloned().collect();
         let Some(table) = tables.get(self.random.index(tables.len().max(1))) else { return };
         let key = Key { table: table.number, partition: self.random.below(KEYS), sort: 0 };
-        let is_sloppy = table.conflicts != STRONG && self.percent(25);
+        let choices = [USUAL, USUAL, USUAL, USUAL, USUAL, ALL, SLOPPY, ONE];
+        let quorums = self.random.pick(&choices[..if table.conflicts == STRONG { 6 } else { 8 }]);
         match self.random.below(20) {
             0 => {
                 drop(self.send("request: GET /kv", Outgoing::Http(("GET", "/kv"), &[], b"")).await);
@@ -184,11 +139,15 @@ impl Client {
                 )
                 .await,
             ),
-            2..8 => drop(self.get_kv(table, key, is_sloppy).await),
-            8..11 => self.write_kv(table, key, is_sloppy, None).await,
+            2..8 => drop(self.get_kv(table, key, quorums, None).await),
+            8..11 => drop(self.write_kv(table, key, quorums, None).await),
             _ => {
-                if let Some(read) = self.get_kv(table, key, is_sloppy).await {
-                    self.write_kv(table, key, is_sloppy, Some(&read)).await;
+                if let Some(read) = self.get_kv(table, key, quorums, None).await
+                    && let Some(written) = self.write_kv(table, key, quorums, Some(&read)).await
+                    && table.conflicts != STRONG
+                    && self.percent(30)
+                {
+                    self.get_kv(table, key, ONE, Some(&written)).await;
                 }
             }
         }
@@ -210,12 +169,19 @@ impl Client {
         reply
     }
 
-    async fn get_kv(&mut self, table: &Table, key: Key, is_sloppy: bool) -> Option<Reply> {
-        let (name, path) = (
-            "request: GET /kv/{table}/{key}",
-            format!("{}/{key:?}?sloppy={is_sloppy}", table.path),
-        );
-        let reply = self.ask_kv(table, name, Outgoing::Http(("GET", &path), &[], b"")).await;
+    /// Gets a key, with the context of a write as its session token if there is one.
+    async fn get_kv(
+        &mut self,
+        table: &Table,
+        key: Key,
+        quorums: Quorums,
+        write: Option<&Reply>,
+    ) -> Option<Reply> {
+        let (name, path) =
+            ("request: GET /kv/{table}/{key}", format!("{}/{key:?}?{}", table.path, quorums.query));
+        let reply = self
+            .ask_kv(table, name, Outgoing::Http(("GET", &path), context_of(write).as_slice(), b""))
+            .await;
         if outcome_of(&reply) != Outcome::Done {
             return None;
         }
@@ -230,20 +196,29 @@ impl Client {
             );
         }
         self.world.record.add("kv: siblings", (values.len() > 1).into());
-        if table.conflicts == SIBLINGS && !is_sloppy && table.life.get() == Life::Active {
-            self.shared.kv.reads.borrow_mut().push(Read {
-                key,
-                values,
-                invoked: *invoked,
-                returned: *returned,
-                is_final: false,
-            });
+        // A node whose clock is ahead takes a token for expired.
+        let session = write
+            .filter(|_| !self.world.has_clock_step.get())
+            .map(|it| Promise::Session(it.invoked));
+        if let Some(promise) = session.or(quorums.is_strict.then_some(Promise::Strict))
+            && table.conflicts == SIBLINGS
+            && table.life.get() == Life::Active
+        {
+            self.world.record.add("kv: session read", session.is_some().into());
+            let read = Read { key, values, invoked: *invoked, returned: *returned, promise };
+            self.shared.kv.history.borrow_mut().reads.push(read);
         }
         Some(reply)
     }
 
-    /// Puts or deletes, with the context of a read if there is one.
-    async fn write_kv(&mut self, table: &Table, key: Key, is_sloppy: bool, read: Option<&Reply>) {
+    /// Puts or deletes, with the context of a read if there is one. Returns the answer to a success.
+    async fn write_kv(
+        &mut self,
+        table: &Table,
+        key: Key,
+        quorums: Quorums,
+        read: Option<&Reply>,
+    ) -> Option<Reply> {
         let value = self.percent(80).then(|| self.world.next_moment());
         let (name, method) = if value.is_some() {
             ("request: PUT /kv/{table}/{key}", "PUT")
@@ -251,11 +226,10 @@ impl Client {
             ("request: DELETE /kv/{table}/{key}", "DELETE")
         };
         let (path, body) = (
-            format!("{}/{key:?}?sloppy={is_sloppy}", table.path),
+            format!("{}/{key:?}?{}", table.path, quorums.query),
             value.map(|it| json!({ "v": it }).to_string()),
         );
-        let context =
-            read.and_then(|it| Some(("x-ringleader-context", it.body["context"].as_str()?)));
+        let (context, earliest) = (context_of(read), self.world.clock_range().0);
         let request = Outgoing::Http(
             (method, &path),
             context.as_slice(),
@@ -265,7 +239,7 @@ impl Client {
         let outcome = outcome_of(&reply);
         // A write that the next table of this name refuses may have reached the deleted one before.
         if outcome == Outcome::Refused && table.life.get() == Life::Active {
-            return;
+            return None;
         }
         let (invoked, returned) =
             (reply.invoked, (outcome == Outcome::Done).then_some(reply.returned));
@@ -280,14 +254,31 @@ impl Client {
             );
         }
         let seen = read.map(values_in).or(value.map(|_| BTreeSet::new()));
-        self.shared.kv.writes.borrow_mut().push(Write {
+        self.shared.kv.history.borrow_mut().writes.push(Write {
             key,
             value,
             seen,
             invoked,
             returned,
-            is_strict: !is_sloppy,
+            is_strict: quorums.is_strict,
+            clocks: (earliest, self.world.clock_range().1),
         });
+        returned.map(|_| reply)
+    }
+
+    /// Each key answers a read with a strict quorum, unless its table is being deleted.
+    pub(super) async fn read_kv_tables(&mut self) {
+        let tables: Vec<_> = self.shared.kv.latest.borrow().values().cloned().collect();
+        for table in &tables {
+            for key in (0..KEYS).map(|partition| Key { table: table.number, partition, sort: 0 }) {
+                let is_gone = || table.life.get() != Life::Active;
+                served!(
+                    self,
+                    (self.get_kv(table, key, USUAL, None).await.is_some() || is_gone())
+                        .then_some(())
+                );
+            }
+        }
     }
 
     /// The replicas of each key converge without any read, and a last read returns what they hold.
@@ -303,7 +294,8 @@ impl Client {
                     sleep_ms(RETRY_MS).await;
                     copies = self.copies(table, key).await;
                 }
-                let values = values_in(&served!(self, self.get_kv(table, key, false).await));
+                let reply = served!(self, self.get_kv(table, key, USUAL, None).await);
+                let values = values_in(&reply);
                 if !have_converged(&copies) || copies.first().cloned().unwrap_or_default() != values
                 {
                     self.world.record.fail(
@@ -313,17 +305,27 @@ impl Client {
                         ),
                     );
                 }
-                if table.conflicts == SIBLINGS {
-                    self.shared
-                        .kv
-                        .reads
-                        .borrow_mut()
-                        .last_mut()
-                        .expect("the read was recorded")
-                        .is_final = true;
+                if table.conflicts != STRONG {
+                    let promise =
+                        if table.conflicts == SIBLINGS { Promise::Final } else { Promise::Latest };
+                    let read = Read {
+                        key,
+                        values,
+                        invoked: reply.invoked,
+                        returned: reply.returned,
+                        promise,
+                    };
+                    self.shared.kv.history.borrow_mut().reads.push(read);
                 }
             }
         }
+    }
+
+    /// A write that needs all replicas succeeds again.
+    pub(super) async fn audit_kv_writes(&mut self) {
+        let Some(table) = self.shared.kv.latest.borrow().values().next().cloned() else { return };
+        let key = Key { table: table.number, partition: KEYS, sort: 0 };
+        served!(self, self.write_kv(&table, key, ALL, None).await);
     }
 
     /// What each node holds of a key, if anything.

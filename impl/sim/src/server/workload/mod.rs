@@ -14,10 +14,9 @@ mod writes;
 pub(super) use describe::DESCRIPTIONS;
 
 use super::connection::{Connections, NO_ANSWER, Reply};
-use super::history::{Access, History, Key, Level, Operation};
-use super::plan::{CLIENTS, Kind, PlannedOperation};
+use super::history::{Access, Finding, History, Key, Level, Operation};
+use super::plan::{CLIENTS, Change, Kind, PlannedOperation};
 use super::world::{World, sleep_ms};
-use crate::oracle::Violation;
 use crate::random::Random;
 use ringleader_api::{header, streams::TARGET_PREFIX as STREAMS_PREFIX};
 use serde_json::{Value, json};
@@ -75,6 +74,8 @@ pub(super) struct Workload {
     latest: RefCell<BTreeMap<Key, Option<u64>>>,
     /// The values of the transactions whose token may have been deleted with a table before they were repeated.
     repeatable: RefCell<BTreeSet<u64>>,
+    /// How many planned operations have ended.
+    pub(super) finished: Cell<u64>,
 }
 
 struct Client {
@@ -83,19 +84,22 @@ struct Client {
     random: Random,
     connections: Connections,
     has_failed: bool,
+    /// The machine that gets all its requests, if it has one.
+    only_machine: Option<usize>,
     /// When its last change of a table ended with an unknown outcome, if it did.
     unknown_change_ms: Option<u64>,
 }
 
 impl Workload {
-    /// Runs one client's operations. Those after the first [`CLIENTS`] change the tables, one each.
+    /// Runs one client's operations. Those after the first [`CLIENTS`] change the tables, one each. The last
+    /// operation of any client is planned for `end_ms`.
     pub(super) async fn run_client(
         self: Rc<Self>,
         world: Rc<World>,
         number: usize,
-        plan: Vec<PlannedOperation>,
+        (plan, end_ms): (Vec<PlannedOperation>, u64),
     ) {
-        let mut client = Client::new(&world, self, number);
+        let mut client = Client::new(&world, Rc::clone(&self), number);
         match number
             .checked_sub(CLIENTS)
             .map(|table| (table, table.checked_sub(world.setup.tables)))
@@ -107,25 +111,49 @@ impl Workload {
         for PlannedOperation { at_ms, kind, seed, .. } in plan {
             world.sleep_until_ms(at_ms).await;
             client.random = Random::new(seed);
-            client.perform(kind).await;
+            // A deletion that has fallen so far behind would only keep the audit from seeing what the faults did.
+            let deletes = matches!(kind, Kind::Schema(Change::Recreate, _) | Kind::RecreateKv(_));
+            if !deletes || world.record.now_ms() < end_ms {
+                client.perform(kind).await;
+            }
+            self.finished.update(|it| it + 1);
         }
     }
 
-    /// Reads everything from a cluster that has settled, and compares it.
+    /// Reads from every table while one machine is away and all other faults have ended.
+    pub(super) async fn read_without(self: &Rc<Self>, world: &Rc<World>, absent: usize) {
+        let mut client = Client::new(world, Rc::clone(self), 98);
+        world.record.step(absent, || "is still away, and the others must serve".to_owned());
+        client.read_tables().await;
+        client.read_kv_tables().await;
+        world.record.count("check: served by a majority");
+    }
+
+    /// Reads everything from a cluster that has settled, and compares it. Then writes through each machine.
     pub(super) async fn audit(self: &Rc<Self>, world: &Rc<World>) {
         let mut client = Client::new(world, Rc::clone(self), 99);
         client.audit_tables().await;
         client.audit_kv().await;
+        for machine in world.machines() {
+            client.only_machine = Some(machine.number);
+            client.audit_writes().await;
+            client.audit_kv_writes().await;
+        }
     }
 
-    pub(super) fn check(&self, world: &World) -> Result<(), Violation> {
-        self.kv.check(world, &mut self.history.borrow_mut())?;
+    pub(super) fn check(&self, world: &World) -> Result<(), Finding> {
+        let (kv, loss) = (self.kv.history.borrow(), world.first_loss.get());
+        kv.check(loss, world.has_clock_step.get())?;
+        if let Some(loss) = loss {
+            kv.strong.iter().for_each(|&table| self.history.borrow_mut().end(table, loss));
+        }
         self.history.borrow().check()
     }
 
-    /// The names of the tables that exist.
-    pub(super) fn table_names(&self) -> Vec<String> {
-        self.tables.borrow().values().map(|it| it.name.clone()).collect()
+    /// The tables that exist, and how many global indexes each has.
+    pub(super) fn index_counts(&self) -> BTreeMap<String, usize> {
+        let count = |it: &Rc<Table>| (it.name.clone(), usize::from(it.index.get().0 == Some(true)));
+        self.tables.borrow().values().map(count).collect()
     }
 
     fn next_table_number(&self) -> usize {
@@ -141,6 +169,7 @@ impl Client {
             random: Random::fork(world.setup.seed, 1_000 + number as u64),
             connections: Connections::new(world, format!("client {number}")),
             has_failed: false,
+            only_machine: None,
             unknown_change_ms: None,
         }
     }
@@ -151,14 +180,14 @@ impl Client {
             Kind::RecreateKv(table) => self.recreate_kv_table(table).await,
             Kind::Schema(change, table) => self.change_table(change, table).await,
             _ if self.shared.tables.borrow().is_empty() => {}
-            Kind::Write => self.write().await,
+            Kind::Write => _ = self.write().await,
             Kind::Get => self.get().await,
             Kind::Query => self.query().await,
             Kind::Scan => self.scan().await,
             Kind::BatchWrite => self.batch_write().await,
             Kind::BatchGet => self.batch_get().await,
-            Kind::TransactWrite => self.transact_write().await,
-            Kind::TransactGet => self.transact_get().await,
+            Kind::TransactWrite => _ = self.transact_write().await,
+            Kind::TransactGet => _ = self.transact_get().await,
             Kind::Statement => self.statement().await,
             Kind::BatchStatements => self.batch_statements().await,
             Kind::TransactStatements => self.transact_statements().await,
@@ -200,11 +229,11 @@ impl Client {
         favorite.unwrap_or(&machines[self.random.index(machines.len())]).number
     }
 
-    /// Sends a request to the first machine that takes a connection.
+    /// Sends a request to the first machine that takes a connection. It is counted if it succeeds.
     async fn send(&mut self, name: &'static str, request: Outgoing<'_>) -> Reply {
         for _ in 0..6 {
-            let machine = self.choose_machine();
-            self.world.record.event(machine, name);
+            let machine = self.only_machine.unwrap_or_else(|| self.choose_machine());
+            self.world.record.trigger(machine, name);
             let reply = match request {
                 Outgoing::Http(route, headers, body) => {
                     self.connections.http(machine, route, headers, body).await
@@ -215,6 +244,7 @@ impl Client {
             };
             self.has_failed = reply.as_ref().is_none_or(|it| it.status == NO_ANSWER);
             if let Some(reply) = reply {
+                self.world.record.add(name, (reply.status == 200).into());
                 return reply;
             }
         }

@@ -1,7 +1,7 @@
 //! Reads of items: alone, in batches, in transactions, and by pages.
 
 use super::table::{
-    CATEGORIES, GLOBAL_INDEX, LOCAL_INDEX, Life, SORT_KEYS, Table, category, key_in,
+    CATEGORIES, GLOBAL_INDEX, LOCAL_INDEX, Life, SORT_KEYS, Table, category, key_in, number_in,
 };
 use super::validity::{IndexUse, Outcome, Premises};
 use super::{Client, list};
@@ -14,10 +14,17 @@ use std::rc::Rc;
 /// The items of all pages, and the moments at which the first was asked for and the last had come.
 pub(super) struct Pages {
     pub(super) items: BTreeMap<Key, Value>,
-    /// How many items they had, with those that came twice.
-    pub(super) rows: usize,
+    /// Their items in order, with those that came twice.
+    pub(super) rows: Vec<Value>,
     span: (u64, Option<u64>),
     count: usize,
+}
+
+/// The parts of a parallel scan.
+pub(super) const SEGMENTS: u64 = 3;
+
+pub(super) fn segment(number: u64) -> Value {
+    json!({ "Segment": number, "TotalSegments": SEGMENTS })
 }
 
 pub(super) fn level(is_strong: bool) -> Level {
@@ -78,7 +85,7 @@ impl Client {
         }
     }
 
-    pub(super) async fn transact_get(&mut self) {
+    pub(super) async fn transact_get(&mut self) -> Outcome {
         let (name, keys) = ("TransactGetItems", self.some_keys(5));
         let get = |(table, key): &(Rc<Table>, Key)| json!({ "Get": { "TableName": table.name, "Key": table.key(*key) } });
         let premises = premises_of(keys.iter().map(|it| &it.0), true);
@@ -86,6 +93,7 @@ impl Client {
             .call(name, &json!({ "TransactItems": keys.iter().map(get).collect::<Value>() }))
             .await;
         self.record_snapshot(name, &premises, &reply, &keys);
+        reply.outcome()
     }
 
     /// Records the answer to a read transaction.
@@ -115,30 +123,53 @@ impl Client {
             let is_strong = self.percent(80);
             return self.query_key(&table, key, is_strong).await;
         }
+        let number = self.random.below(CATEGORIES);
+        self.query_category(&table, number).await;
+    }
+
+    /// Reads the entries of the global index with one key.
+    pub(super) async fn query_category(&mut self, table: &Rc<Table>, number: u64) -> Option<Pages> {
         let body = json!({
             "IndexName": GLOBAL_INDEX,
             "KeyConditionExpression": "g = :g",
-            "ExpressionAttributeValues": { ":g": category(self.random.below(CATEGORIES)) },
+            "ExpressionAttributeValues": { ":g": category(number) },
         });
-        self.read_pages("Query", &table, body).await;
+        let pages = self.read_pages("Query", table, body).await?;
+        if let Some(item) = pages.rows.iter().find(|it| it["g"] != category(number)) {
+            self.world.record.fail("PAGE", format!("a query of category {number} returns {item}"));
+        }
+        Some(pages)
     }
 
     /// Reads the items with the partition key of this one.
     pub(super) async fn query_key(&mut self, table: &Rc<Table>, key: Key, is_strong: bool) {
+        let (is_forward, is_local) = (self.percent(50), table.has_local_index && self.percent(50));
         let mut body = json!({
             "KeyConditionExpression": format!("{} = :key", table.partition_attribute),
             "ExpressionAttributeValues": { ":key": table.key(key)[table.partition_attribute] },
             "ConsistentRead": is_strong,
-            "ScanIndexForward": self.percent(50),
+            "ScanIndexForward": is_forward,
         });
-        if table.has_local_index && self.percent(50) {
+        if is_local {
             body["IndexName"] = LOCAL_INDEX.into();
         }
         let sorts = if table.has_sort_key { 0..SORT_KEYS } else { key.sort..key.sort + 1 };
-        if let Some(pages) =
-            self.read_pages("Query", table, body).await.filter(|it| is_strong && it.count == 1)
+        let keys: Vec<_> = sorts.map(|sort| Key { sort, ..key }).collect();
+        let Some(pages) = self.read_pages("Query", table, body).await else { return };
+        let order = pages.rows.iter().map(|it| number_in(it, if is_local { "v" } else { "sk" }));
+        let is_ordered = order.is_sorted_by(|a, b| a != b && (a < b) == is_forward);
+        if table.life.get() == Life::Active
+            && !(is_ordered && pages.items.keys().all(|it| keys.contains(it)))
         {
-            self.record_pages("Query", &pages, sorts.map(|sort| Key { sort, ..key }));
+            self.world
+                .record
+                .fail("PAGE", format!("a query for {keys:?} returns {}", json!(pages.rows)));
+        }
+        // An item may move within the local index between two pages.
+        if is_strong && (pages.count == 1 || !is_local) {
+            for together in keys.chunks(if pages.count == 1 { keys.len() } else { 1 }) {
+                self.record_pages("Query", &pages, together.iter().copied());
+            }
         }
     }
 
@@ -146,7 +177,7 @@ impl Client {
         let table = self.any_table();
         let body = match self.random.below(5) {
             0 => json!({ "IndexName": GLOBAL_INDEX }),
-            1 => json!({ "Segment": self.random.below(3), "TotalSegments": 3 }),
+            1 => segment(self.random.below(SEGMENTS)),
             2 => json!({}),
             _ => return drop(self.scan_table(&table).await),
         };
@@ -177,8 +208,11 @@ impl Client {
         mut body: Value,
     ) -> Option<Pages> {
         body["TableName"] = table.name.as_str().into();
-        if self.percent(40) {
-            body["Limit"] = self.random.pick(&[3, 7]).into();
+        let limit = self
+            .percent(40)
+            .then(|| self.random.pick(if name == "Query" { &[1, 3] } else { &[3, 7] }));
+        if let Some(limit) = limit {
+            body["Limit"] = limit.into();
         }
         let (is_strong, is_global) =
             (body["ConsistentRead"] == true, body["IndexName"] == GLOBAL_INDEX);
@@ -187,7 +221,7 @@ impl Client {
         premises.is_eventual = !is_strong;
         let mut pages = Pages {
             items: BTreeMap::new(),
-            rows: 0,
+            rows: Vec::new(),
             span: (self.world.next_moment(), None),
             count: 0,
         };
@@ -196,10 +230,13 @@ impl Client {
             if self.judge(name, &premises, &reply) != Outcome::Done {
                 return None;
             }
+            if limit.is_some_and(|limit: usize| list(&reply.body["Items"]).len() > limit) {
+                self.world.record.fail("PAGE", format!("{name} returns more than {limit:?} items"));
+            }
             for item in list(&reply.body["Items"]) {
                 let key = key_in(item).expect("every item has its key");
                 self.record_read(name, Level::Eventual, &reply, (key, item));
-                pages.rows += 1;
+                pages.rows.push(item.clone());
                 let is_repeated = pages.items.insert(key, item.clone()).is_some();
                 if is_repeated
                     && body.get("IndexName").is_none()

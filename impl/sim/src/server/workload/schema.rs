@@ -135,6 +135,7 @@ impl Client {
 
     async fn enable_expiry(&mut self, table: &Table) {
         table.expires.set(true);
+        self.shared.history.borrow_mut().enable_expiry(table.number);
         let body = json!({ "TableName": table.name, "TimeToLiveSpecification": { "Enabled": true, "AttributeName": "expires" } });
         let is_enabled =
             |it: &Reply| it.body["TimeToLiveDescription"]["TimeToLiveStatus"] == "ENABLED";

@@ -149,7 +149,8 @@ impl Client {
             let writes: Vec<_> = keys.into_iter().map(|key| self.new_statement(key)).collect();
             let body =
                 json!({ "TransactStatements": writes.iter().map(statement_of).collect::<Value>() });
-            return self.transact(name, body, &writes).await;
+            self.transact(name, body, &writes).await;
+            return;
         }
         let premises = reads::premises_of(keys.iter().map(|it| &it.0), true);
         let reply = self

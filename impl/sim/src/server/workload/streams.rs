@@ -97,8 +97,17 @@ impl Client {
             unread.iter().rposition(|it| finished.contains(&name(&it["ParentShardId"])))
         {
             let shard = unread.remove(at);
-            for record in self.read_shard(stream, &shard["ShardId"]).await? {
-                self.add_record(&mut changes, &record["dynamodb"]);
+            let records = self.read_shard(stream, &shard["ShardId"]).await?;
+            let numbers = records
+                .iter()
+                .map(|it| it["dynamodb"]["SequenceNumber"].as_str().map(|it| (it.len(), it)));
+            if !numbers.is_sorted_by(|a, b| a < b) {
+                self.world
+                    .record
+                    .fail("STREAM-1", format!("the sequence numbers of {shard} do not grow"));
+            }
+            for record in records {
+                self.add_record(&mut changes, &record["eventName"], &record["dynamodb"]);
             }
             finished.insert(name(&shard["ShardId"]));
         }
@@ -139,7 +148,7 @@ impl Client {
         Some(records)
     }
 
-    fn add_record(&self, changes: &mut Changes, record: &Value) {
+    fn add_record(&self, changes: &mut Changes, event: &Value, record: &Value) {
         let key = key_in(&record["Keys"]).expect("every record has its key");
         let [old, new] = ["OldImage", "NewImage"].map(|image| self.value_of(&record[image]));
         let values = changes.entry(key).or_insert_with(|| vec![old]);
@@ -150,6 +159,19 @@ impl Client {
             );
         }
         values.push(new);
+        if event
+            != if old.is_none() {
+                "INSERT"
+            } else if new.is_none() {
+                "REMOVE"
+            } else {
+                "MODIFY"
+            }
+        {
+            self.world
+                .record
+                .fail("STREAM-1", format!("a change from {old:?} to {new:?} is called {event}"));
+        }
         let times = FIRST_SECOND - SKEW_SECONDS..self.world.unix_seconds() + SKEW_SECONDS;
         if !record["ApproximateCreationDateTime"].as_u64().is_some_and(|it| times.contains(&it)) {
             self.world

@@ -171,7 +171,7 @@ impl Client {
         self.record_read(name, Level::Strict, reply, (write.key, item));
     }
 
-    pub(super) async fn write(&mut self) {
+    pub(super) async fn write(&mut self) -> Outcome {
         let (name, form) = self.random.pick(&[
             ("PutItem", Form::Put),
             ("PutItem", Form::Put),
@@ -200,6 +200,7 @@ impl Client {
             }
         }
         self.record_writes(name, &writes, outcome, (reply.invoked, reply.returned));
+        outcome
     }
 
     pub(super) async fn batch_write(&mut self) {
@@ -242,7 +243,7 @@ impl Client {
         }
     }
 
-    pub(super) async fn transact_write(&mut self) {
+    pub(super) async fn transact_write(&mut self) -> Outcome {
         let (mut writes, mut parts) = (Vec::new(), Vec::new());
         for key in self.some_keys(4) {
             let (name, form) = self.random.pick(&[
@@ -259,11 +260,16 @@ impl Client {
             parts.push(json!({ name: write.body() }));
             writes.push(write);
         }
-        self.transact("TransactWriteItems", json!({ "TransactItems": parts }), &writes).await;
+        self.transact("TransactWriteItems", json!({ "TransactItems": parts }), &writes).await
     }
 
     /// Sends a transaction. One with a token is sent again after an unknown outcome, and sometimes after a success.
-    pub(super) async fn transact(&mut self, name: &'static str, mut body: Value, writes: &[Write]) {
+    pub(super) async fn transact(
+        &mut self,
+        name: &'static str,
+        mut body: Value,
+        writes: &[Write],
+    ) -> Outcome {
         let (premises, has_token) = (premises_of(writes), self.percent(70));
         if has_token {
             body["ClientRequestToken"] = format!("token-{}", self.world.next_moment()).into();
@@ -312,5 +318,6 @@ impl Client {
                 self.query_key(&write.table, write.key, true).await;
             }
         }
+        outcome
     }
 }

@@ -1,0 +1,77 @@
+//! Faults of the server that seeds have found, as scripts. A seed would stop reaching its fault when timing changes.
+
+use super::connection::{Connections, Reply};
+use super::machine::{Ending, Role, Sequel};
+use super::plan::{FOUNDERS, Plan, Preset};
+use super::world::{World, sleep_ms};
+use super::{on_own_thread, operator, supervisor};
+use std::rc::Rc;
+
+/// Runs a script on three founders.
+fn on_founders<F: Future<Output = ()> + 'static>(script: impl FnOnce(Rc<World>) -> F + Send) {
+    let setup = Plan::of_seed(0, 0, Preset::Kv).setup;
+    let (report, _) = on_own_thread(&setup, false, None, |world| {
+        (0..FOUNDERS).for_each(|_| supervisor::start(&world, Role::Founder));
+        script(world)
+    });
+    assert_eq!(report.violation, None);
+}
+
+/// The first answer that is not 503.
+async fn served(
+    client: &mut Connections,
+    machine: usize,
+    route: (&str, &str),
+    body: &str,
+) -> Reply {
+    for _ in 0..100 {
+        match client.http(machine, route, &[], body.as_bytes()).await {
+            Some(reply) if reply.status >= 200 && reply.status != 503 => return reply,
+            _ => sleep_ms(100).await,
+        }
+    }
+    panic!("machine {machine} does not serve {route:?}");
+}
+
+fn isolate(world: &World, machine: usize, is_cut: bool) {
+    let others = (0..FOUNDERS).filter(|&it| it != machine);
+    let ways: Vec<_> = others.flat_map(|it| [(it, machine), (machine, it)]).collect();
+    world.network.cut(&ways, is_cut);
+}
+
+#[test]
+fn a_node_does_not_refuse_by_the_definition_of_a_deleted_kv_table() {
+    on_founders(|world| async move {
+        let client = &mut Connections::new(&world, "client".to_owned());
+        let (table, sloppy_put) = ("/kv/carts", ("PUT", "/kv/carts/key?sloppy=true"));
+        sleep_ms(3_000).await;
+        assert_eq!(
+            served(client, 0, ("PUT", table), r#"{"conflicts":"strong"}"#).await.status,
+            200
+        );
+        assert_eq!(served(client, 2, sloppy_put, "value").await.body["error"], "sloppy-strong");
+
+        isolate(&world, 2, true);
+        sleep_ms(3_000).await;
+        served(client, 0, ("DELETE", table), "").await;
+        assert_eq!(served(client, 0, ("PUT", table), "").await.status, 200);
+        let reply = client.http(2, sloppy_put, &[], b"value").await.unwrap();
+        assert_eq!(reply.body["error"], "control-plane-unavailable");
+        assert!(reply.body["message"].as_str().unwrap().contains("refuses sloppy quorums"));
+
+        isolate(&world, 2, false);
+        assert_eq!(served(client, 2, sloppy_put, "value").await.status, 200);
+    });
+}
+
+#[test]
+fn a_founder_that_is_lost_before_its_first_report_can_be_drained() {
+    on_founders(|world| async move {
+        let leader = world.record.watch("log: leading the control plane").await.unwrap();
+        let lost = &world.machines()[(leader + 1) % FOUNDERS];
+        assert!(lost.end(Ending::PowerLoss, 0, Sequel::Retire));
+        operator::replace(&world, lost);
+        sleep_ms(15_000).await;
+        assert_eq!(world.drains.get(), 0);
+    });
+}

@@ -1,0 +1,156 @@
+//! What the clients have written to and read from the tables of Dynamo mode that are not strong, and the checks of that.
+
+use super::history::{Finding, Key};
+use crate::oracle::Violation;
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+#[derive(Default)]
+pub(super) struct KvHistory {
+    pub(super) writes: Vec<Write>,
+    pub(super) reads: Vec<Read>,
+    /// The numbers of the strong tables. Their operations are checked with those of the other API.
+    pub(super) strong: Vec<usize>,
+}
+
+/// A put or a delete that was not refused.
+pub(super) struct Write {
+    pub(super) key: Key,
+    pub(super) value: Option<u64>,
+    /// The values of the read whose context it had. `None` for a delete that replaces whatever it finds.
+    pub(super) seen: Option<BTreeSet<u64>>,
+    pub(super) invoked: u64,
+    /// `None` unless it was acknowledged.
+    pub(super) returned: Option<u64>,
+    pub(super) is_strict: bool,
+    /// The slowest clock when it was sent, and the fastest when it returned.
+    pub(super) clocks: (Duration, Duration),
+}
+
+pub(super) struct Read {
+    pub(super) key: Key,
+    pub(super) values: BTreeSet<u64>,
+    pub(super) invoked: u64,
+    pub(super) returned: u64,
+    pub(super) promise: Promise,
+}
+
+/// Which of the writes that were acknowledged before it a read must show.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Promise {
+    /// Those with a strict quorum.
+    Strict,
+    /// The one that was invoked at this moment.
+    Session(u64),
+    /// All, because the cluster has settled. After a loss of data, those with a strict quorum.
+    Final,
+    /// The same in a table where the last write wins.
+    Latest,
+}
+
+impl Write {
+    fn is_older_by_every_clock(&self, other: &Self) -> bool {
+        self.returned.is_some() && self.clocks.1 < other.clocks.0
+    }
+
+    fn may_replace(&self, other: &Self, value: u64) -> bool {
+        match &self.seen {
+            Some(seen) => seen.contains(&value),
+            None => self.returned.is_none_or(|at| at > other.invoked),
+        }
+    }
+}
+
+impl KvHistory {
+    /// A node that loses its data, at the moment `loss`, voids the promises of reads until the replicas have converged.
+    pub(super) fn check(&self, loss: Option<u64>, has_clock_step: bool) -> Result<(), Finding> {
+        for read in &self.reads {
+            let is_earlier = |it: &&Write| it.key == read.key && it.invoked < read.returned;
+            let writes: Vec<_> = self.writes.iter().filter(is_earlier).collect();
+            let is_intact = loss.is_none_or(|at| read.returned < at);
+            let is_binding = |it: &&&Write| {
+                it.returned.is_some_and(|at| at < read.invoked)
+                    && match read.promise {
+                        Promise::Strict => it.is_strict && is_intact,
+                        Promise::Session(invoked) => it.invoked == invoked && is_intact,
+                        Promise::Final | Promise::Latest => it.is_strict || is_intact,
+                    }
+            };
+            for write in writes.iter().filter(is_binding) {
+                let fault = if read.promise == Promise::Latest {
+                    overtaken(read, write, &writes).filter(|_| !has_clock_step)
+                } else {
+                    lost_or_revived(read, write, &writes)
+                };
+                if let Some(fault) = fault {
+                    let detail = format!("key {:?} has {:?}: {fault}", read.key, read.values);
+                    return Err((Violation::new("KV-1", detail), Some(read.returned)));
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+/// A read of siblings returns a write unless another has replaced it, and returns nothing that the write has replaced.
+fn lost_or_revived(read: &Read, write: &Write, writes: &[&Write]) -> Option<String> {
+    let is_lost = |value: &u64| {
+        !read.values.contains(value) && !writes.iter().any(|it| it.may_replace(write, *value))
+    };
+    let revived = write.seen.iter().flatten().find(|it| read.values.contains(it));
+    let lost = write.value.filter(is_lost).map(|it| format!("{it} is lost"));
+    lost.or_else(|| revived.map(|it| format!("{it} is back")))
+}
+
+/// Where the last write wins, a put that is later than every delete leaves a value, and none that is older than itself.
+fn overtaken(read: &Read, write: &Write, writes: &[&Write]) -> Option<String> {
+    let value = write.value?;
+    let may_win = |it: &&Write| {
+        !it.is_older_by_every_clock(write) && it.value.is_none_or(|it| read.values.contains(&it))
+    };
+    (!writes.iter().any(may_win)).then(|| format!("{value} is later"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const KEY: Key = Key { table: 0, partition: 0, sort: 0 };
+
+    /// Whether a read may return `values` after these writes, which follow each other and have no context.
+    fn allows(promise: Promise, writes: &[Option<u64>], values: &[u64]) -> bool {
+        let write = |(at, &value): (u64, &Option<u64>)| Write {
+            key: KEY,
+            value,
+            seen: value.map(|_| BTreeSet::new()),
+            invoked: 2 * at,
+            returned: Some(2 * at + 1),
+            is_strict: true,
+            clocks: (Duration::from_secs(2 * at), Duration::from_secs(2 * at + 1)),
+        };
+        let values = values.iter().copied().collect();
+        let reads = vec![Read { key: KEY, values, invoked: 98, returned: 99, promise }];
+        let writes = (0..).zip(writes).map(write).collect();
+        KvHistory { writes, reads, strong: Vec::new() }.check(None, false).is_ok()
+    }
+
+    #[test]
+    fn a_delete_without_a_context_replaces_only_earlier_writes() {
+        assert!(allows(Promise::Strict, &[Some(1), None], &[]));
+        assert!(!allows(Promise::Strict, &[None, Some(1)], &[]));
+    }
+
+    #[test]
+    fn a_session_read_shows_its_own_write() {
+        assert!(allows(Promise::Session(2), &[Some(1), Some(2)], &[2]));
+        assert!(!allows(Promise::Session(2), &[Some(1), Some(2)], &[1]));
+    }
+
+    #[test]
+    fn the_last_write_wins() {
+        let writes = [None, Some(1), Some(2)];
+        let allowed = [&[2][..], &[1], &[]].map(|values| allows(Promise::Latest, &writes, values));
+        assert_eq!(allowed, [true, false, false]);
+        assert!(allows(Promise::Latest, &[Some(1), None], &[]));
+    }
+}
