@@ -35,6 +35,7 @@ pub(super) async fn run(kv: Kv, local: Rc<Local>, abandon_after: Duration) {
             let (active, mut draining) = kv.wanted_nodes(&layout);
             let gone: Vec<NodeId> =
                 draining.iter().copied().filter(|it| !nodes.contains(it)).collect();
+            draining.retain(|&node| !has_lost_data(&kv, &layout, node));
             silent_since.retain(|node, _| suspects(node));
             draining.retain(|node| {
                 !suspects(node)
@@ -61,6 +62,13 @@ pub(super) async fn run(kv: Kv, local: Rc<Local>, abandon_after: Duration) {
         }
         sleep(INTERVAL).await;
     }
+}
+
+/// Whether a node has another store than the ring names. If it is being drained, nobody can copy from it.
+fn has_lost_data(kv: &Kv, layout: &Layout, node: NodeId) -> bool {
+    let named = layout.ring.member(node).map_or(0, |it| it.store);
+    let store = kv.registry.nodes().iter().find(|it| it.id == node).map_or(0, |it| it.info.store);
+    named != 0 && store != 0 && named != store && !layout.lost.contains(&node)
 }
 
 async fn publish(kv: &Kv, local: &Local, version: u64, layout: Layout) {

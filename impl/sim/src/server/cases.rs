@@ -75,3 +75,18 @@ fn a_founder_that_is_lost_before_its_first_report_can_be_drained() {
         assert_eq!(world.drains.get(), 0);
     });
 }
+
+#[test]
+fn the_drain_of_a_node_that_has_lost_its_disk_ends() {
+    on_founders(|world| async move {
+        supervisor::start(&world, Role::Joiner);
+        sleep_ms(2_000).await;
+        let client = &mut Connections::new(&world, "client".to_owned());
+        assert_eq!(served(client, 0, ("PUT", "/kv/carts"), "").await.status, 200);
+        let joined = &world.machines()[FOUNDERS];
+        assert!(joined.end(Ending::PowerLoss, 1_000, Sequel::ReplaceDisk));
+        operator::replace(&world, joined);
+        sleep_ms(20_000).await;
+        assert_eq!(world.drains.get(), 0);
+    });
+}

@@ -46,16 +46,9 @@ pub(super) async fn inject(world: Rc<World>, planned: PlannedFault) {
         let steps = random.pick(&[1, 6, 6]);
         sleep_ms(random.between(0, steps * (world.setup.network_ms + world.setup.disk_ms))).await;
     }
-    let is_exclusive = matches!(
-        fault,
-        Fault::ClockStep
-            | Fault::DiskError
-            | Fault::DamagedLog
-            | Fault::DamagedStore
-            | Fault::LostDisk
-            | Fault::LostNode
-            | Fault::Absence
-    );
+    let is_exclusive = fault.may_lose_data()
+        || fault == Fault::ClockStep
+        || fault == Fault::Absence && trigger.is_none();
     let machines = world.machines();
     let machine = match if is_exclusive { Some(world.setup.fragile) } else { wanted } {
         Some(number) => machines.iter().find(|it| it.number == number).cloned(),
@@ -106,7 +99,7 @@ impl Strike {
             Fault::LostDisk => self.end(Ending::PowerLoss, Sequel::ReplaceDisk).await,
             Fault::LostNode | Fault::Drain => self.remove(),
             Fault::DiskError => self.fail_disk().await,
-            Fault::Absence => self.end(Ending::PowerLoss, Sequel::StayAway).await,
+            Fault::Absence => self.go_away(&others).await,
             Fault::RollingRestart => self.restart_each().await,
             Fault::Outage => {
                 for machine in world.machines() {
@@ -232,6 +225,17 @@ impl Strike {
             machine.wake();
             sleep_ms(self.duration_ms).await;
         }
+    }
+
+    /// The machine leaves when another has fallen behind, so that those which remain differ.
+    async fn go_away(&mut self, others: &[usize]) {
+        let lagging = self.random.pick(&others[..self.world.machine_count() - 1]);
+        let ways: Vec<_> =
+            (0..MACHINES_MAX).filter(|&it| it != lagging).map(|it| (it, lagging)).collect();
+        self.world.network.cut(&ways, true);
+        sleep_ms(self.duration_ms).await;
+        self.end(Ending::PowerLoss, Sequel::StayAway).await;
+        self.world.network.cut(&ways, false);
     }
 
     /// Restarts one machine after the other, as an upgrade does.

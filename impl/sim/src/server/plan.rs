@@ -59,7 +59,7 @@ pub(super) struct Setup {
     /// The longest usual delay of the network, and of the disk.
     pub(super) network_ms: u64,
     pub(super) disk_ms: u64,
-    /// The only machine that may lose its data, stay away, or have its clock set.
+    /// The only machine that may lose its data, and the only one whose clock may be set.
     pub(super) fragile: usize,
     pub(super) tables: usize,
     pub(super) kv_tables: usize,
@@ -190,6 +190,17 @@ impl Fault {
 
     pub(super) fn all() -> impl Iterator<Item = (Self, &'static str)> {
         Self::REPEATED.into_iter().chain(Self::SINGLE)
+    }
+
+    pub(super) fn may_lose_data(self) -> bool {
+        matches!(
+            self,
+            Self::DiskError
+                | Self::DamagedLog
+                | Self::DamagedStore
+                | Self::LostDisk
+                | Self::LostNode
+        )
     }
 
     pub(super) fn name(self) -> &'static str {
@@ -377,13 +388,17 @@ fn plan_single_fault(setup: &Setup, others: &[PlannedFault], end_ms: u64) -> Opt
         3..12 if setup.has_log_replica => Fault::Absence,
         _ => return None,
     };
+    // An absence strikes a leader, unless the fragile machine may be out of service too.
+    let strikes_leader =
+        fault == Fault::Absence && !others.iter().any(|it| it.fault.may_lose_data());
+    let trigger = strikes_leader.then_some("entry: request");
     let others: Vec<_> = others.iter().filter(|it| it.at_ms > FIRST_OPERATION_MS).collect();
     let at_ms = match others.get(random.index(others.len().max(1))) {
         Some(other) => other.at_ms + random.between(0, other.duration_ms),
         None => random.between(FIRST_OPERATION_MS, end_ms.max(FIRST_OPERATION_MS)),
     };
-    let duration_ms = random.pick(&[10, 300]);
-    Some(PlannedFault { at_ms, trigger: None, fault, duration_ms, seed: random.draw() })
+    let duration_ms = random.pick(&[50, 200, 200]);
+    Some(PlannedFault { at_ms, trigger, fault, duration_ms, seed: random.draw() })
 }
 
 impl Setup {

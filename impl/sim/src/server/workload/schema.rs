@@ -64,6 +64,9 @@ impl Client {
     pub(super) async fn change_table(&mut self, change: Change, slot: usize) {
         self.await_pending_change().await;
         let table = Rc::clone(&self.shared.tables.borrow()[&slot]);
+        if self.percent(50) {
+            self.fill_caches(&table).await;
+        }
         let mut body = json!({ "TableName": table.name });
         match change {
             Change::Recreate => {
@@ -115,6 +118,15 @@ impl Client {
             }
             Change::EnableExpiry | Change::Capacity => {}
         }
+    }
+
+    /// Reads a table through every machine, so that each has a definition and a map that a change outdates.
+    async fn fill_caches(&mut self, table: &Rc<Table>) {
+        for machine in self.world.machines().iter().filter(|it| it.is_running.get()) {
+            self.only_machine = Some(machine.number);
+            self.read_pages("Scan", table, json!({})).await;
+        }
+        self.only_machine = None;
     }
 
     /// Waits until a repeated change can no longer undo the next one.
