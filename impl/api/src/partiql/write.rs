@@ -13,7 +13,8 @@ use ringleader_item::{
     UpdateProgram, ValueStep,
 };
 
-/// The write that a statement other than `SELECT` stands for, and the key of its item.
+/// The write that a statement other than `SELECT` stands for, and the key of its item. That key is empty if an
+/// inserted item lacks a part of it.
 pub(super) fn compile(
     bound: Bound,
     table: &TableDetails,
@@ -23,11 +24,13 @@ pub(super) fn compile(
     let definition = &table.description().definition;
     let layout = definition.layout(&table.options, None).expect("a table has a key");
     let partition = Path::attribute(&definition.key_schema.partition.name);
+    let key_length = 1 + usize::from(definition.key_schema.sort.is_some());
     let table = statement.table;
     if let Verb::Insert(value) = statement.verb {
         let item = pack(&item_of(value)?)?;
         let condition = Some(checked(vec![Step::Test(Predicate::NotExists(partition))])?);
-        let key = layout.position(&item);
+        let key =
+            Some(layout.position(&item)).filter(|it| it.len() == key_length).unwrap_or_default();
         return Ok((TransactPart::Put(Put { condition, capacity, ..Put::new(table, item) }), key));
     }
     let (key, rest) = split_key(statement.condition.as_ref(), layout)?.ok_or_else(|| {

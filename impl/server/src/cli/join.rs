@@ -33,6 +33,9 @@ const ATTEMPT: Duration = Duration::from_secs(3);
 
 const RETRY_DELAY: Duration = Duration::from_millis(200);
 
+/// Holds the token of a node's request until the node has stored the answer.
+const TOKEN_FILE: &str = "joining.txt";
+
 /// What the cluster returned to a node when it joined.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -73,9 +76,11 @@ impl Joined {
         }
         // Before the cluster hears of a node that could not start.
         files().create_directories(&config.data_dir).map_err(|error| unusable(&error))?;
-        let joined = ask(config, seed).await?;
+        let token = token(&config.data_dir).map_err(|error| unusable(&error))?;
+        let joined = ask(config, seed, token).await?;
         let text = toml::to_string(&joined).expect("numbers and names are TOML");
-        write_durably(&config.data_dir, &text).map_err(|error| unusable(&error))?;
+        write_durably(&config.data_dir, FILE, &text).map_err(|error| unusable(&error))?;
+        files().remove_file(&config.data_dir.join(TOKEN_FILE)).map_err(|error| unusable(&error))?;
         tracing::info!(id = joined.node, "joined the cluster");
         Ok(Some(joined))
     }
@@ -96,18 +101,28 @@ impl Joined {
     }
 }
 
-fn write_durably(directory: &Path, text: &str) -> io::Result<()> {
-    let unfinished = directory.join(format!("{FILE}.new"));
+/// The number that stands in for the store's id until the node's first report. A node that restarts in the middle of
+/// its request sends the same one, so the cluster does not gain a member that never runs.
+fn token(directory: &Path) -> io::Result<u64> {
+    let earlier = files().read_text(&directory.join(TOKEN_FILE)).ok();
+    if let Some(token) = earlier.and_then(|it| it.parse().ok()) {
+        return Ok(token);
+    }
+    let token = Random::seeded().next();
+    write_durably(directory, TOKEN_FILE, &token.to_string())?;
+    Ok(token)
+}
+
+fn write_durably(directory: &Path, name: &str, text: &str) -> io::Result<()> {
+    let unfinished = directory.join(format!("{name}.new"));
     files().write(&unfinished, text.as_bytes())?;
-    files().rename(&unfinished, &directory.join(FILE))?;
+    files().rename(&unfinished, &directory.join(name))?;
     files().sync_directory(directory)?;
     files().sync_directory(std::path::absolute(directory)?.parent().unwrap_or(directory))
 }
 
-async fn ask(config: &Config, seed: &str) -> Result<Joined, Failure> {
+async fn ask(config: &Config, seed: &str, token: u64) -> Result<Joined, Failure> {
     let deadline = Instant::now() + JOIN_TIMEOUT;
-    // It stands in for the store's id until the node's first report, and makes the request repeatable.
-    let token = Random::seeded().next();
     loop {
         let unknown = Identity::new(None, FeatureLevel::FIRST);
         let cluster = Cluster::new(unknown, config.peer_secret()?.as_deref());

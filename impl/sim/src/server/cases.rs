@@ -5,6 +5,7 @@ use super::machine::{Ending, Role, Sequel};
 use super::plan::{FOUNDERS, Plan, Preset};
 use super::world::{World, sleep_ms};
 use super::{on_own_thread, operator, supervisor};
+use serde_json::{Value, json};
 use std::rc::Rc;
 
 /// Runs a script on three founders.
@@ -31,6 +32,11 @@ async fn served(
         }
     }
     panic!("machine {machine} does not serve {route:?}");
+}
+
+/// Calls an operation of the `DynamoDB` API on the first machine.
+async fn call(client: &mut Connections, operation: &str, body: Value) -> Reply {
+    client.native(0, operation, body.to_string().as_bytes()).await.unwrap()
 }
 
 fn isolate(world: &World, machine: usize, is_cut: bool) {
@@ -88,5 +94,51 @@ fn the_drain_of_a_node_that_has_lost_its_disk_ends() {
         operator::replace(&world, joined);
         sleep_ms(20_000).await;
         assert_eq!(world.drains.get(), 0);
+    });
+}
+
+#[test]
+fn a_node_that_moves_while_it_joins_is_one_member() {
+    on_founders(|world| async move {
+        sleep_ms(3_000).await;
+        supervisor::start(&world, Role::Joiner);
+        world.record.watch("entry: control").await.unwrap();
+        assert!(world.machines()[FOUNDERS].end(Ending::PowerLoss, 300, Sequel::Move));
+        sleep_ms(3_000).await;
+        let client = &mut Connections::new(&world, "client".to_owned());
+        let cluster = served(client, FOUNDERS, ("GET", "/ringleader/cluster"), "").await.body;
+        assert_eq!(cluster["nodes"].as_array().unwrap().len(), FOUNDERS + 1, "{cluster}");
+    });
+}
+
+#[test]
+fn inserts_that_lack_a_part_of_their_keys_fail_one_by_one() {
+    on_founders(|world| async move {
+        sleep_ms(3_000).await;
+        let client = &mut Connections::new(&world, "client".to_owned());
+        let table = json!({
+            "TableName": "orders",
+            "BillingMode": "PAY_PER_REQUEST",
+            "AttributeDefinitions": [
+                { "AttributeName": "id", "AttributeType": "S" },
+                { "AttributeName": "line", "AttributeType": "N" },
+            ],
+            "KeySchema": [
+                { "AttributeName": "id", "KeyType": "HASH" },
+                { "AttributeName": "line", "KeyType": "RANGE" },
+            ],
+        });
+        assert_eq!(call(client, "CreateTable", table).await.status, 200);
+        let statements = ["{'line': 1}", "{'line': 1}", "{'id': 'a', 'line': 1}"]
+            .map(|item| json!({ "Statement": format!("INSERT INTO orders VALUE {item}") }));
+        let reply =
+            call(client, "BatchExecuteStatement", json!({ "Statements": statements })).await;
+        let codes = [0, 1, 2].map(|at| reply.body["Responses"][at]["Error"]["Code"].as_str());
+        assert_eq!(
+            codes,
+            [Some("ValidationError"), Some("ValidationError"), None],
+            "{}",
+            reply.body
+        );
     });
 }

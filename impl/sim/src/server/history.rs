@@ -231,6 +231,22 @@ mod tests {
     }
 
     #[test]
+    fn a_read_of_two_items_finds_them_at_one_moment() {
+        let both = [(0, Write(Some(1))), (1, Write(Some(2)))];
+        let read = (Level::Strict, 2, Some(7), &[(0, Read(None)), (1, Read(Some(2)))][..]);
+        let violated = Some("LINEARIZABLE".to_owned());
+        assert_eq!(verdict(&[(Level::Transaction, 1, None, &both), read]), violated);
+        let one_by_one = |first, second| {
+            verdict(&[
+                (Level::Strict, 3, first, &both[..1]),
+                (Level::Strict, 5, second, &both[1..]),
+                read,
+            ])
+        };
+        assert_eq!([one_by_one(Some(4), Some(6)), one_by_one(None, None)], [violated, None]);
+    }
+
+    #[test]
     fn an_item_expires_only_from_a_table_with_a_time_to_live() {
         let (mut history, key) = (History::default(), Key { table: 0, partition: 0, sort: 0 });
         for (invoked, access) in [(1, Write(Some(7))), (3, Read(None))] {

@@ -68,7 +68,7 @@ pub(super) fn check(
     operations: &[Operation],
     expiring: &BTreeSet<(Key, u64)>,
 ) -> Result<(), Finding> {
-    let operations = narrowed(operations, expiring);
+    let operations = narrowed(&separated(operations), expiring);
     let accesses: BTreeSet<_> =
         operations.iter().flat_map(|it| it.accesses.iter().copied()).collect();
     let keys: BTreeSet<_> = accesses.iter().map(|it| it.0).collect();
@@ -121,6 +121,25 @@ pub(super) fn check(
             Err((Violation::new(UNDECIDED, undecided.reason.to_string()), None))
         }
     }
+}
+
+/// Divides a read of several items into one for each, if only single writes of unknown outcome overlap it. Any of those
+/// can take effect later, so the parts find what the whole could find. The audit's reads then connect no items.
+fn separated(operations: &[Operation]) -> Vec<Operation> {
+    let separate = |(at, read): (usize, &Operation)| {
+        let interferes = |(other, it): (usize, &Operation)| {
+            other != at
+                && Some(it.invoked) < read.returned
+                && it.returned.map_or(it.accesses.len() > 1, |end| end > read.invoked)
+                && it.accesses.iter().any(|it| read.accesses.iter().any(|own| own.0 == it.0))
+        };
+        let is_read = read.accesses.iter().all(|it| matches!(it.1, Access::Read(_)));
+        if !is_read || operations.iter().enumerate().any(interferes) {
+            return vec![read.clone()];
+        }
+        read.accesses.iter().map(|&it| Operation { accesses: vec![it], ..read.clone() }).collect()
+    };
+    operations.iter().enumerate().flat_map(separate).collect()
 }
 
 /// Decides what it can about the operations of unknown outcome, because each doubles the search. One that alone has

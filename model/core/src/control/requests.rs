@@ -55,16 +55,16 @@ impl fmt::Display for Refusal {
 }
 
 impl Planner {
-    /// Gives a new node its id. A repeated request gets the same id. So does a joined node that comes
-    /// back at its address with an empty store: its old replicas are then replaced at once.
+    /// Gives a new node its id. A repeated request gets the same id, unless that node was removed meanwhile. So does a
+    /// joined node that comes back at its address with an empty store: its old replicas are then replaced at once.
     ///
     /// # Errors
     /// When another node has the address.
     pub fn join(&mut self, info: NodeInfo) -> Result<NodeId, Refusal> {
-        if let Some(same) = self.state.nodes.values().find(|it| it.info.store == info.store) {
+        let mut present = self.state.nodes.values().filter(|it| it.state != NodeState::Removed);
+        if let Some(same) = present.clone().find(|it| it.info.store == info.store) {
             return Ok(same.id);
         }
-        let mut present = self.state.nodes.values().filter(|it| it.state != NodeState::Removed);
         let record = if let Some(old) = present.find(|it| it.info.peer_address == info.peer_address)
         {
             let is_configured = old.id.configured().is_some();

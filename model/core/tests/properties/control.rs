@@ -47,6 +47,7 @@ proptest! {
                     info.peer_address = format!("node-{store}:7000");
                     let id = planner.join(info).unwrap();
                     prop_assert_eq!(planner.state().nodes[&id].info.store, store);
+                    prop_assert_ne!(planner.state().nodes[&id].state, NodeState::Removed);
                 }
                 Step::Drain(node, cancel) => {
                     let node = NodeId(NodeId::FIRST_JOINED.0 + node);

@@ -41,6 +41,7 @@ struct Quorums {
 const USUAL: Quorums = Quorums { query: "", is_strict: true };
 const ALL: Quorums = Quorums { query: "r=3&w=3", is_strict: true };
 const SLOPPY: Quorums = Quorums { query: "sloppy=true", is_strict: false };
+const SLOPPY_ALL: Quorums = Quorums { query: "sloppy=true&r=3&w=3", is_strict: false };
 const ONE: Quorums = Quorums { query: "sloppy=true&r=1&w=1", is_strict: false };
 
 /// The tables, and what was done with them.
@@ -125,8 +126,8 @@ impl Client {
         let tables: Vec<_> = self.shared.kv.latest.borrow().values().cloned().collect();
         let Some(table) = tables.get(self.random.index(tables.len().max(1))) else { return };
         let key = Key { table: table.number, partition: self.random.below(KEYS), sort: 0 };
-        let choices = [USUAL, USUAL, USUAL, USUAL, USUAL, ALL, SLOPPY, ONE];
-        let quorums = self.random.pick(&choices[..if table.conflicts == STRONG { 6 } else { 8 }]);
+        let choices = [USUAL, USUAL, USUAL, USUAL, USUAL, ALL, SLOPPY, SLOPPY_ALL, ONE];
+        let quorums = self.random.pick(&choices[..if table.conflicts == STRONG { 6 } else { 9 }]);
         match self.random.below(20) {
             0 => {
                 drop(self.send("request: GET /kv", Outgoing::Http(("GET", "/kv"), &[], b"")).await);

@@ -71,8 +71,12 @@ impl Client {
                 .collect();
             tables[&table.name] = json!({ "Keys": wanted, "ConsistentRead": is_strong });
         }
-        let premises = premises_of(keys.iter().map(|it| &it.0), is_strong);
+        let mut premises = premises_of(keys.iter().map(|it| &it.0), is_strong);
         let reply = self.call(name, &json!({ "RequestItems": tables })).await;
+        premises.retain(|table| {
+            let unprocessed = list(&reply.body["UnprocessedKeys"][&table.name]["Keys"]);
+            unprocessed.len() < list(&tables[&table.name]["Keys"]).len()
+        });
         if self.judge(name, &premises, &reply) != Outcome::Done {
             return;
         }

@@ -68,6 +68,11 @@ impl Premises {
         let (life, index) = (table.life.get(), table.index.get());
         self.tables.push(Premise { table: Rc::clone(table), index_use, life, index });
     }
+
+    /// Drops the tables of which an answer says nothing.
+    pub(super) fn retain(&mut self, is_answered: impl Fn(&Table) -> bool) {
+        self.tables.retain(|it| is_answered(&it.table));
+    }
 }
 
 /// The name of an error, without its namespace and its suffix.
