@@ -25,6 +25,8 @@ mod server;
 mod splits;
 mod switches;
 mod tables;
+#[cfg(test)]
+mod tests;
 mod usage;
 
 use crate::config::Config;
@@ -130,6 +132,10 @@ impl Admission {
     }
 
     fn now(&self) -> Tick {
+        #[cfg(test)]
+        if let Some(now) = tests::now() {
+            return now;
+        }
         Tick(u64::try_from(self.started.elapsed().as_micros()).unwrap_or(u64::MAX))
     }
 }

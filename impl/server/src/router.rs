@@ -29,6 +29,8 @@ mod routed;
 mod schema;
 pub(crate) mod size;
 mod target;
+#[cfg(test)]
+mod tests;
 mod walk;
 mod write;
 

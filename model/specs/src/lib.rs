@@ -5,7 +5,9 @@
 //! This crate does not depend on the checker and therefore compiles in seconds.
 #![forbid(unsafe_code)]
 
-mod admission;
+// For the tests that replay these models on the server. It is no part of the stable interface.
+#[doc(hidden)]
+pub mod admission;
 mod changes;
 mod cluster;
 mod control;

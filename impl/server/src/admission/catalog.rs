@@ -60,7 +60,7 @@ pub(super) struct Source {
     pub(super) partitions: Vec<Partition>,
     /// Whether a router has named a partition that is not among these.
     pub(super) is_map_stale: Cell<bool>,
-    meters: [Meter; 2],
+    pub(super) meters: [Meter; 2],
     pub(super) usage: Rc<RefCell<Usage>>,
 }
 

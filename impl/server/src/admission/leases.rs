@@ -28,7 +28,7 @@ pub(super) struct Slot {
     table: TableName,
     budget: BudgetId,
     pub(super) range: KeyRange,
-    lease: RefCell<Lease>,
+    pub(super) lease: RefCell<Lease>,
     answered: Notify,
     /// The admission server that answered last.
     server: Cell<Option<NodeId>>,
@@ -193,6 +193,10 @@ impl Admission {
         service: PeerService,
         request: bytes::Bytes,
     ) -> Option<T> {
+        #[cfg(test)]
+        if let Some(answer) = super::tests::call(service, &request) {
+            return decode(&answer.await.ok()?);
+        }
         decode(
             &timeout(CALL_TIMEOUT, self.node.call(to, service.into(), request)).await.ok()?.ok()?,
         )

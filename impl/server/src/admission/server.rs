@@ -75,11 +75,8 @@ fn serve(admission: &Rc<Admission>) {
     let (node, weak) = (&admission.node, Rc::downgrade(admission));
     let this = weak.clone();
     node.listen(PeerService::AdmissionHeartbeat.into(), move |from, message| {
-        if let Some((this, heartbeat)) = this.upgrade().zip(decode::<Heartbeat>(&message)) {
-            this.server.borrow_mut().fleet_mut().receive(this.now(), from, heartbeat);
-            if heartbeat.acknowledges.is_none() {
-                this.has_new_peer.notify_one();
-            }
+        if let Some(this) = this.upgrade() {
+            this.on_heartbeat(from, &message);
         }
     });
     let this = weak.clone();
@@ -141,7 +138,7 @@ impl Admission {
     }
 
     /// `None` if the table cannot be read now.
-    async fn grant(&self, request: LeaseRequest) -> Option<LeaseAnswer> {
+    pub(super) async fn grant(&self, request: LeaseRequest) -> Option<LeaseAnswer> {
         let LeaseRequest { table: name, budget, token, group, ask } = request;
         let mut table = self.table(&name).await;
         let source_of = |it: &super::Table| {
@@ -173,7 +170,7 @@ impl Admission {
         })
     }
 
-    fn admit_here(&self, request: NodeRequest) -> NodeAnswer {
+    pub(super) fn admit_here(&self, request: NodeRequest) -> NodeAnswer {
         let NodeRequest { group, budget, debt, mut grant } = request;
         let leader = self.node.leader(group);
         if leader == Some(self.node.id()) {
@@ -187,16 +184,25 @@ impl Admission {
         NodeAnswer { grant, leader }
     }
 
+    pub(super) fn on_heartbeat(&self, from: NodeId, message: &[u8]) {
+        let Some(heartbeat) = decode::<Heartbeat>(message) else { return };
+        self.server.borrow_mut().fleet_mut().receive(self.now(), from, heartbeat);
+        if heartbeat.acknowledges.is_none() {
+            self.has_new_peer.notify_one();
+        }
+    }
+
+    /// The heartbeats to send now, if these are the other nodes of the cluster.
+    pub(super) fn heartbeats(&self, peers: &[NodeId]) -> Vec<(NodeId, Heartbeat)> {
+        let (now, mut server) = (self.now(), self.server.borrow_mut());
+        server.fleet_mut().set_peers(now, peers);
+        server.fleet_mut().heartbeats(now)
+    }
+
     async fn send_heartbeats(self: Rc<Self>) {
         let failover = Duration::from_millis(self.settings.failover_ms);
         loop {
-            let now = self.now();
-            let heartbeats = {
-                let mut server = self.server.borrow_mut();
-                server.fleet_mut().set_peers(now, &self.node.peers());
-                server.fleet_mut().heartbeats(now)
-            };
-            for (to, heartbeat) in heartbeats {
+            for (to, heartbeat) in self.heartbeats(&self.node.peers()) {
                 self.node.send(to, PeerService::AdmissionHeartbeat.into(), encode(&heartbeat));
             }
             // Nothing is served until the peers have answered, so the first rounds follow each other fast.

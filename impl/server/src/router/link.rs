@@ -6,8 +6,9 @@
 use crate::system::Random;
 use ringleader_core::host::{GroupId, NodeId};
 use ringleader_item::TableName;
-use ringleader_node::{Handle, Node, Reader};
+use ringleader_node::{Handle, Node, Outcome, Reader};
 use ringleader_state::NodeState;
+use ringleader_wire::Command;
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
@@ -51,6 +52,15 @@ impl Link {
 
     pub(super) fn handle(&self) -> Rc<Handle> {
         Rc::clone(&self.handle.borrow())
+    }
+
+    /// Sends a command to the group, once.
+    pub(super) async fn write(&self, entry: Command) -> Outcome {
+        #[cfg(test)]
+        if let Some(outcome) = super::tests::intercept(self.group, &entry).await {
+            return outcome;
+        }
+        self.handle().write(entry).await
     }
 
     pub(super) fn has_hints(&self) -> bool {

@@ -46,7 +46,7 @@ impl Router {
         self.await_clock().await?;
         let borrowed = self.borrow_for_item(self.group_of(&item_of(&operation)));
         let sent = encode(borrowed, operation).await?;
-        let outcome = sent.handle().write(sent.entry.clone()).await;
+        let outcome = sent.guard.link.write(sent.entry.clone()).await;
         match self.settle(outcome) {
             Settled::Done(answer) => answer,
             Settled::Open(outcome) => Box::pin(self.finish_item(sent, outcome)).await,
@@ -87,7 +87,7 @@ impl Router {
             retries.redirected(self).await?;
             let operation = operation_of(&sent).await?;
             sent = self.prepare(self.group_of(&item_of(&operation)), operation).await?;
-            outcome = sent.handle().write(sent.entry.clone()).await;
+            outcome = sent.guard.link.write(sent.entry.clone()).await;
         }
     }
 
@@ -115,7 +115,7 @@ impl Router {
     ) -> Result<Option<Answer>, ApiError> {
         self.await_clock().await?;
         let mut sent = self.prepare(group, operation).await?;
-        let outcome = sent.handle().write(sent.entry.clone()).await;
+        let outcome = sent.guard.link.write(sent.entry.clone()).await;
         self.conclude(&mut sent, outcome).await
     }
 
@@ -198,7 +198,7 @@ impl Router {
                 sent.has_session || !delivery.is_unknown(),
                 "only a session makes a resend safe"
             );
-            outcome = link.handle().write(sent.entry.clone()).await;
+            outcome = link.write(sent.entry.clone()).await;
         }
     }
 

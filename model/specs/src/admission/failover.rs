@@ -14,14 +14,14 @@ use ringleader_core::host::NodeId;
 use ringleader_core::keyspace::range::{KeyRange, Token};
 use stateright::{Model, Property};
 
-const RATE: u64 = 1;
+pub const RATE: u64 = 1;
 /// More than accrues during a timeout, so that a successor with a full bucket exceeds the bound.
 const DEPTH: u64 = 4;
-const LEASE_LIMIT: u64 = 1;
+pub const LEASE_LIMIT: u64 = 1;
 const TIMEOUT_SECONDS: u64 = 2;
 /// Long enough for the servers to meet and for the bucket to fill.
 const WARM_UP_SECONDS: u64 = 6;
-const POSITION: Token = Token(0);
+pub const POSITION: Token = Token(0);
 
 pub(super) fn specs() -> Vec<Spec> {
     let spec = |name, question, limits: Limits| {
@@ -50,39 +50,39 @@ pub(super) fn specs() -> Vec<Spec> {
 }
 
 #[derive(Clone, Copy)]
-struct Limits {
-    servers: u64,
-    seconds: u64,
-    faults: u8,
-    floods: u8,
-    only_owner_crashes: bool,
+pub struct Limits {
+    pub servers: u64,
+    pub seconds: u64,
+    pub faults: u8,
+    pub floods: u8,
+    pub only_owner_crashes: bool,
 }
 
-struct Servers {
+pub struct Servers {
     limits: Limits,
-    ids: Vec<NodeId>,
-    plan: Plan,
+    pub ids: Vec<NodeId>,
+    pub plan: Plan,
     first_owner: NodeId,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-struct State {
-    second: u64,
+pub struct State {
+    pub second: u64,
     /// `None` while crashed.
-    servers: Vec<Option<Server<()>>>,
+    pub servers: Vec<Option<Server<()>>>,
     paused: Option<usize>,
-    lease: Lease,
+    pub lease: Lease,
     has_leased: bool,
     has_router_crashed: bool,
     faults: u8,
     floods: u8,
     /// Seconds since a server last stopped or started, up to the time that a failover may take.
     calm: u64,
-    excess: Excess,
+    pub excess: Excess,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Action {
+pub enum Action {
     /// The router admits requests until this server throttles it.
     Flood {
         server: usize,
@@ -119,7 +119,8 @@ impl State {
 }
 
 impl Servers {
-    fn new(limits: Limits) -> Self {
+    #[must_use]
+    pub fn new(limits: Limits) -> Self {
         let ids: Vec<NodeId> = (0..limits.servers).map(NodeId).collect();
         let mut plan = Plan::new(Mode::Global, RATE, 2 * DEPTH, vec![KeyRange::EVERYTHING]);
         (plan.burst_seconds, plan.period) = (DEPTH / RATE, u64::MAX);
@@ -127,7 +128,8 @@ impl Servers {
         Self { limits, ids, plan, first_owner }
     }
 
-    fn start(&self, server: usize, second: u64, faults: u8) -> Server<()> {
+    #[must_use]
+    pub fn start(&self, server: usize, second: u64, faults: u8) -> Server<()> {
         let (incarnation, timeout) = (u64::from(faults) * 100, TIMEOUT_SECONDS * SECOND);
         Server::new(ServerSet::new(at(second), self.ids[server], &self.ids, incarnation, timeout))
     }

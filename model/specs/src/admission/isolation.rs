@@ -10,7 +10,7 @@ use stateright::{Model, Property};
 
 const RATE: u64 = 1;
 const BURST_SECONDS: u64 = 4;
-const NODE_CAPACITY: u64 = 3;
+pub const NODE_CAPACITY: u64 = 3;
 const SECONDS: u64 = 2;
 
 pub(super) fn specs() -> Vec<Spec> {
@@ -20,7 +20,7 @@ pub(super) fn specs() -> Vec<Spec> {
          {NODE_CAPACITY}, {SECONDS} s"
     );
     vec![
-        Spec::new("admit-isolation", question, Node)
+        Spec::new("admit-isolation", question, Node { seconds: SECONDS })
             .subject(SUBJECT)
             .bounds(bounds)
             .states(4_738)
@@ -28,27 +28,29 @@ pub(super) fn specs() -> Vec<Spec> {
     ]
 }
 
-struct Node;
+pub struct Node {
+    pub seconds: u64,
+}
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-struct Tenant {
-    budget: Budget,
+pub struct Tenant {
+    pub budget: Budget,
     /// Of the offered load, for as long as that stays within the reservation.
     offered: Option<Excess>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-struct State {
+pub struct State {
     second: u64,
-    tenants: [Tenant; 2],
-    node: NodeBudget,
-    excess: Excess,
+    pub tenants: [Tenant; 2],
+    pub node: NodeBudget,
+    pub excess: Excess,
     was_burst_cut: bool,
     was_reservation_throttled: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Action {
+pub enum Action {
     Request { table: usize },
     SecondPasses,
 }
@@ -74,7 +76,7 @@ impl Model for Node {
 
     fn actions(&self, state: &State, actions: &mut Vec<Action>) {
         actions.extend([0, 1].map(|table| Action::Request { table }));
-        actions.extend((state.second < SECONDS).then_some(Action::SecondPasses));
+        actions.extend((state.second < self.seconds).then_some(Action::SecondPasses));
     }
 
     fn next_state(&self, state: &State, action: Action) -> Option<State> {

@@ -9,7 +9,7 @@ use ringleader_core::keyspace::range::{KeyRange, Token};
 use stateright::{Model, Property};
 
 const RATE: u64 = 2;
-const LEASE_LIMIT: u64 = 1;
+pub const LEASE_LIMIT: u64 = 1;
 
 pub(super) fn specs() -> Vec<Spec> {
     let spec = |name, routers: usize, asks, seconds| {
@@ -27,27 +27,27 @@ pub(super) fn specs() -> Vec<Spec> {
     ]
 }
 
-struct Routers {
-    count: usize,
-    asks: u8,
-    seconds: u64,
+pub struct Routers {
+    pub count: usize,
+    pub asks: u8,
+    pub seconds: u64,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-struct State {
+pub struct State {
     second: u64,
-    budget: Budget,
-    leases: Vec<Lease>,
+    pub budget: Budget,
+    pub leases: Vec<Lease>,
     /// The last grant sent to each router. It may arrive any number of times.
     grants: Vec<Option<Grant>>,
     asks: u8,
     has_failed: bool,
-    admitted: u64,
+    pub admitted: u64,
     excess: Excess,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Action {
+pub enum Action {
     Request { router: usize },
     ServerAnswers { router: usize },
     GrantArrives { router: usize },

@@ -1,9 +1,9 @@
 //! Models of admission control. Time advances in whole seconds, and every request costs one token.
 
 mod budget;
-mod failover;
-mod isolation;
-mod leases;
+pub mod failover;
+pub mod isolation;
+pub mod leases;
 
 use crate::Spec;
 use ringleader_core::admission::{Ask, SECOND};
@@ -15,7 +15,8 @@ pub(crate) fn specs() -> Vec<Spec> {
     [budget::specs(), leases::specs(), failover::specs(), isolation::specs()].concat()
 }
 
-fn at(second: u64) -> Tick {
+#[must_use]
+pub fn at(second: u64) -> Tick {
     Tick(second * SECOND)
 }
 
@@ -28,14 +29,14 @@ fn one_token() -> Ask {
 /// The maximum of `admitted - rate * T` over all windows of length `T` that end now. A bound on it in
 /// every state is a bound over every window.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-struct Excess(u64);
+pub struct Excess(u64);
 
 impl Excess {
-    fn admit(&mut self, tokens: u64) {
+    pub fn admit(&mut self, tokens: u64) {
         self.0 += tokens;
     }
 
-    fn pass_second(&mut self, rate: u64) {
+    pub fn pass_second(&mut self, rate: u64) {
         self.0 = self.0.saturating_sub(rate);
     }
 }
