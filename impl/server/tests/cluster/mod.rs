@@ -14,6 +14,9 @@ use std::time::{Duration, Instant};
 /// Only a failing test waits this long.
 const TIMEOUT: Duration = Duration::from_mins(1);
 
+/// The variable by which `model mutants` selects one of the mutants in a build.
+const MUTANT: &str = "RINGLEADER_MUTANT";
+
 /// Retries until `attempt` succeeds. Panics with the last error after [`TIMEOUT`].
 #[track_caller]
 pub(crate) fn eventually<T>(mut attempt: impl FnMut() -> Result<T, String>) -> T {
@@ -173,6 +176,7 @@ impl Cluster {
         ]);
         command.current_dir(self.directory.path()).env_clear().env("HOME", self.directory.path());
         command.env("RINGLEADER_LOG", "warn");
+        command.envs(std::env::var_os(MUTANT).map(|number| (MUTANT, number)));
         command
     }
 
