@@ -148,7 +148,7 @@ pub fn remove_disks(directory: &Path) -> io::Result<()> {
             fs::remove_dir_all(entry.path())?;
         }
     }
-    Ok(())
+    crate::validation::remove_recordings(directory)
 }
 
 #[cfg(test)]

@@ -31,6 +31,7 @@ pub mod nemesis;
 pub mod workload;
 
 pub mod judge;
+mod validation;
 pub mod verdict;
 
 pub mod exec;

@@ -23,6 +23,7 @@ use crate::scenario::Scenario;
 use crate::scenario::large_tables::Padding;
 use crate::scenario::partitions::{Goal, Growth};
 use crate::schedule::{self, PlannedFault};
+use crate::validation;
 use crate::verdict::{Row, Verdict, grouped, overall};
 use crate::workload::lists::Lists;
 use crate::workload::{Counts, Job, Kind, Load, Size, Target, Workload};
@@ -147,7 +148,7 @@ pub async fn run_scenario(
 
     let mut cluster = if plan.endpoints.is_empty() {
         progress(&format!("starting {} nodes", scenario.nodes()));
-        Cluster::start_with(&setup(plan), &scenario.settings(), scenario.nodes()).await?
+        Cluster::start_with(&setup(plan), &node_settings(plan, scenario), scenario.nodes()).await?
     } else {
         Cluster::attach(&plan.endpoints, setup(plan).access).await?
     };
@@ -201,6 +202,10 @@ pub async fn run_scenario(
     findings.extend(nodes_row(cluster, &surprises).await);
     if plan.endpoints.is_empty() && setup(plan).make == Make::Ringleader {
         findings.push(flight::row(&logs));
+        if scenario.validates {
+            progress("validating the flight recordings");
+            findings.push(validation::row(&plan.server, &plan.directory).await);
+        }
     }
 
     progress("checking the history");
@@ -226,6 +231,12 @@ pub async fn run_scenario(
     }
     outcome.lines.sort_by_key(Line::time);
     Ok(outcome)
+}
+
+/// The lines that a scenario adds to each node's configuration.
+fn node_settings(plan: &Plan, scenario: &Scenario) -> String {
+    let recording = scenario.validates.then(|| validation::setting(&plan.directory));
+    recording.unwrap_or_default() + &scenario.settings()
 }
 
 /// Starts list-append transactions on the table of `bank`, if that splits.
@@ -335,6 +346,8 @@ fn setup(plan: &Plan) -> Setup {
 pub(crate) fn prepare(directory: &Path) -> Result<()> {
     fs::create_dir_all(directory)
         .with_context(|| format!("cannot make {}", directory.display()))?;
+    validation::remove_recordings(directory)
+        .with_context(|| format!("cannot clear {} of flight recordings", directory.display()))?;
     for id in 0..NODES_WITH_PARTITIONS {
         let removed = [
             fs::remove_dir_all(directory.join(format!("data-{id}"))),

@@ -19,6 +19,8 @@ pub struct Scenario {
     pub partitions: usize,
     /// The size at which those partitions split. If it is given, the tables grow before the load.
     pub partition_bytes: Option<u64>,
+    /// The nodes write full flight recordings, which are joined and validated after the run.
+    pub validates: bool,
 }
 
 impl Scenario {
@@ -45,5 +47,6 @@ impl Scenario {
         let knows = |flag| help.as_ref().is_ok_and(|help| help.contains(flag));
         (!self.large_tables || knows("--memory-bytes"))
             && (self.partitions == 0 || knows("--split-bytes"))
+            && (!self.validates || knows("--flight-dir"))
     }
 }

@@ -34,8 +34,14 @@ pub fn start<S: ReplicatedState + 'static>(
     states: Vec<S>,
     listener: TcpListener,
 ) -> Result<Started<S>, NodeError> {
-    start_node((options, None, None), (wal, recovered), States::Fixed(states), listener.into())
-        .map(started)
+    start_node(
+        (options, None, None),
+        None,
+        (wal, recovered),
+        States::Fixed(states),
+        listener.into(),
+    )
+    .map(started)
 }
 
 /// Starts a node as [`start`] does, but one that knows its cluster: it refuses nodes of other clusters,

@@ -26,4 +26,7 @@ pub enum NodeError {
     /// No thread could be started.
     #[error("cannot start a thread: {0}")]
     Thread(io::Error),
+    /// The file of a full flight recording cannot be created.
+    #[error("cannot begin the flight recording: {0}")]
+    Recording(io::Error),
 }

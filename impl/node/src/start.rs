@@ -1,7 +1,7 @@
 //! Starts a node or a client: recovers the host, and spawns the driver and the tasks around it.
 
 use crate::clock::{Clock, Skew};
-use crate::driver::{Clocks, Disk, Driver};
+use crate::driver::{Clocks, Disk, Driver, FlightFile};
 use crate::error::NodeError;
 use crate::input::Input;
 use crate::limits::{INPUTS_MAX, REPAIRS_MAX, STORE_TICK};
@@ -61,13 +61,16 @@ pub struct NodeOptions {
     pub cluster: Cluster,
     /// The id of a node that has joined, and the address at which others reach it.
     pub joined: Option<(NodeId, String)>,
+    /// An existing directory, in which the node writes a
+    /// [full flight recording](ringleader_wire::full_recording).
+    pub flight_dir: Option<PathBuf>,
 }
 
 impl NodeOptions {
     /// The options of a node that the configuration lists. Its id is that of its home replicas.
     #[must_use]
     pub fn new(options: Options, cluster: Cluster) -> Self {
-        Self { options, cluster, joined: None }
+        Self { options, cluster, joined: None, flight_dir: None }
     }
 
     /// Makes these the options of a node that has joined. It starts without home replicas, and tells its
@@ -107,12 +110,12 @@ impl<S: ReplicatedState + 'static> Node<S> {
     /// [`Node::start`] on a port that may be simulated.
     #[doc(hidden)]
     pub fn start_on(
-        NodeOptions { options, cluster, joined }: NodeOptions,
+        NodeOptions { options, cluster, joined, flight_dir }: NodeOptions,
         (wal, recovered): (Wal, &Recovered),
         states: States<S>,
         listener: Listener,
     ) -> Result<(Self, Running), NodeError> {
-        start_node((options, Some(cluster), joined), (wal, recovered), states, listener)
+        start_node((options, Some(cluster), joined), flight_dir, (wal, recovered), states, listener)
     }
 
     /// Starts a client of the cluster that listens at any of `seeds`. It has no store and no listener. It
@@ -141,6 +144,7 @@ impl<S: ReplicatedState + 'static> Node<S> {
 
 pub(crate) fn start_node<S: ReplicatedState + 'static>(
     (options, cluster, joined): (Options, Option<Cluster>, Option<(NodeId, String)>),
+    flight_dir: Option<PathBuf>,
     (wal, recovered): (Wal, &Recovered),
     states: States<S>,
     listener: Listener,
@@ -164,6 +168,9 @@ pub(crate) fn start_node<S: ReplicatedState + 'static>(
     let config = HostConfig::new(id, config, tuning, seed);
     let (mut host, journal_records) =
         Host::recover(config, states, recovered, clocks.at(clocks.started))?;
+    let owner = (id, store.as_ref().map(Store::id));
+    let flight = flight_dir.map(|it| FlightFile::create(&it, owner, &host.begin_recording()));
+    let flight = flight.transpose().map_err(NodeError::Recording)?;
     // Timers count from the end of the recovery: no election is due because that took long.
     let clocks = Clocks { started: Instant::now(), ..clocks };
     if let Some(store) = &store {
@@ -195,7 +202,7 @@ pub(crate) fn start_node<S: ReplicatedState + 'static>(
     }
 
     let disk = Disk::new((log, reader, node.store().cloned()), journals, evidence, tuning.replay);
-    let running = run(&node, Some(disk), clocks, receiver, tasks);
+    let running = run(&node, Some(disk.recording(flight)), clocks, receiver, tasks);
     Ok((node, running))
 }
 

@@ -15,10 +15,12 @@ mod router;
 mod serve;
 pub mod simulated;
 mod status;
+mod validate;
 
 use crate::exit::Failure;
 use clap::{CommandFactory, Parser, Subcommand};
 use std::io::{self, IsTerminal, Write as _};
+use std::process::ExitCode;
 use tracing_subscriber::EnvFilter;
 
 #[derive(Debug, Parser)]
@@ -53,6 +55,8 @@ enum Command {
     Ring(ring::Arguments),
     /// Replay a replica's flight recording.
     Flight(flight::Arguments),
+    /// Check the full flight recordings of a cluster against the models' rules.
+    Validate(validate::Arguments),
     /// Print a completion script for a shell.
     Completions {
         /// The shell.
@@ -61,7 +65,7 @@ enum Command {
 }
 
 /// Runs the subcommand that the arguments name.
-pub(crate) fn run() -> Result<(), Failure> {
+pub(crate) fn run() -> Result<ExitCode, Failure> {
     let command = Arguments::parse().command;
     start_log(if matches!(command, Command::Serve(_) | Command::Router(_)) {
         "info"
@@ -83,6 +87,7 @@ pub(crate) fn run() -> Result<(), Failure> {
             Ok(())
         }
         Command::Flight(arguments) => flight::run(&arguments),
+        Command::Validate(arguments) => return validate::run(&arguments),
         Command::Completions { shell } => {
             let mut script = Vec::new();
             clap_complete::generate(shell, &mut Arguments::command(), "ringleader", &mut script);
@@ -91,6 +96,7 @@ pub(crate) fn run() -> Result<(), Failure> {
             Ok(())
         }
     }
+    .map(|()| ExitCode::SUCCESS)
 }
 
 /// Logs to standard error, at this level unless `RINGLEADER_LOG` names another.

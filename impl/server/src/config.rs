@@ -108,6 +108,9 @@ pub(crate) struct Config {
     /// How long global indexes lag behind their tables on purpose, to test applications.
     #[serde(default)]
     pub(crate) index_lag_ms: u64,
+    /// Where the node writes a full flight recording, for `ringleader validate`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) flight_dir: Option<PathBuf>,
     /// Which generation of admission control throttles requests. All nodes have the same.
     #[serde(default)]
     pub(crate) admission: AdmissionMode,
@@ -279,6 +282,7 @@ impl Config {
             allowed_origins: Vec::new(),
             error_wording: ErrorWording::default(),
             index_lag_ms: 0,
+            flight_dir: None,
             admission: AdmissionMode::Off,
             admission_settings: Settings::default(),
             lease: lease(),

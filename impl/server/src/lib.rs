@@ -46,11 +46,11 @@ use std::process::ExitCode;
 /// Runs the subcommand that the process's arguments name.
 ///
 /// The exit code is 0 for success or a requested stop, 2 for bad arguments or configuration, 3 if the cluster did
-/// not answer, and 4 if the storage failed.
+/// not answer, and 4 if the storage failed. `validate` exits with 1 for a violation, and with 3 if it has no verdict.
 #[must_use]
 pub fn run() -> ExitCode {
     match cli::run() {
-        Ok(()) => ExitCode::SUCCESS,
+        Ok(code) => code,
         Err(failure) => {
             eprintln!("ringleader: {failure}");
             failure.code()

@@ -51,6 +51,7 @@ pub(crate) fn start(
     let Store { wal, recovered, shared: shared_store, identity, space } = store;
     let cluster = Cluster::new(identity, config.peer_secret()?.as_deref());
     let mut options = NodeOptions::new(options, cluster.clone());
+    options.flight_dir.clone_from(&config.flight_dir);
     if let Some((id, address)) = joined {
         options = options.joined(id, address);
     }
@@ -119,6 +120,9 @@ fn opener(schedule: &WorkSchedule) -> Opener<NodeState> {
 
 /// How the program ends after this error of its node.
 pub(crate) fn failure(config: &Config, error: &NodeError) -> Failure {
+    if let (NodeError::Recording(_), Some(directory)) = (error, &config.flight_dir) {
+        return Failure::Configuration(format!("flight_dir {}: {error}", directory.display()));
+    }
     let found = format!("storage {}: {error}", config.data_dir.display());
     let is_damage = matches!(error, NodeError::Recover(_));
     Failure::Storage(if is_damage { format!("{found}; {REPAIR_ADVICE}") } else { found })

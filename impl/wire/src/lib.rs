@@ -18,6 +18,7 @@
 //! | [`peer`] | the frames of feature level 3: requests for any group, and calls |
 //! | [`machine`] | messages and writes of any other machine |
 //! | [`recording`] | the last inputs of a replica's machine, as a file |
+//! | [`full_recording`] | all that the replicas of a process wrote, sent and received, as a file |
 //! | [`exchange`] | what travels between a client and a node on the native protocol |
 
 #![forbid(unsafe_code)]
@@ -27,6 +28,7 @@ pub mod codec;
 mod command;
 pub mod exchange;
 pub mod frame;
+pub mod full_recording;
 pub mod limits;
 pub mod machine;
 pub mod packet;

@@ -11,11 +11,14 @@
 //! group can cause that wait: its replica refuses what it has no room for.
 
 mod crash_dump;
+mod flight_file;
 mod forwarding;
 mod membership;
 mod requests;
 mod serving;
 mod workers;
+
+pub(crate) use flight_file::FlightFile;
 
 use crate::clock::Clock;
 use crate::error::NodeError;
@@ -80,6 +83,7 @@ pub(crate) struct Disk {
     /// Where to write what led to a broken invariant.
     crash_dumps: Option<PathBuf>,
     replay: Replay,
+    flight: Option<FlightFile>,
     /// While the backlog is long: from when on the disk counts as stalled.
     stalls_at: Option<Instant>,
 }
@@ -113,8 +117,14 @@ impl Disk {
             workers: Workers::new(reader, store),
             crash_dumps,
             replay,
+            flight: None,
             stalls_at: None,
         }
+    }
+
+    /// Adds the file of a full flight recording.
+    pub(crate) fn recording(self, flight: Option<FlightFile>) -> Self {
+        Self { flight, ..self }
     }
 
     /// Whether the disk has stalled.
@@ -164,6 +174,7 @@ impl<S: ReplicatedState> Driver<S> {
         let ended = self.turn_until_stopped(&mut inputs).await;
         drop(inputs);
         self.requests.end_all();
+        self.write_recording();
         if self.disk.as_ref().is_some_and(|disk| disk.replay == Replay::Checked) {
             self.local.with_host(|host| {
                 host.groups().filter_map(|group| host.replica(group)).for_each(crash_dump::replay);
@@ -420,6 +431,7 @@ impl<S: ReplicatedState> Driver<S> {
     fn carry_out(&mut self) -> Result<(), NodeError> {
         let mut actions = std::mem::take(&mut self.actions);
         self.step(|host, now| host.take_actions(now, &mut actions))?;
+        self.write_recording();
         for action in actions.drain(..) {
             let disk = self.disk.as_mut().expect("a host has a disk");
             match action {
@@ -443,6 +455,17 @@ impl<S: ReplicatedState> Driver<S> {
         }
         self.actions = actions;
         Ok(())
+    }
+
+    /// Appends to the full flight recording, if there is one. A failure ends the recording, and not the node.
+    fn write_recording(&mut self) {
+        let Some(Disk { flight: flight @ Some(_), .. }) = &mut self.disk else { return };
+        let turn = self.local.change_host(Host::take_recorded).unwrap_or_default();
+        if let Some(Err(error)) = flight.as_mut().map(|file| file.append(&turn)) {
+            tracing::error!(%error, "cannot write the flight recording, which ends here");
+            *flight = None;
+            self.local.change_host(Host::end_recording);
+        }
     }
 
     fn on_halted(&self, group: GroupId, invariant: &'static str) {

@@ -15,7 +15,7 @@ use crate::state::{Fork, ReplicatedState, StateError, unless_pending};
 use ringleader_core::host::{AssignRefusal, GroupId, NodeId, PeerList, Registered, Registry};
 use ringleader_core::ids::RequestId;
 use ringleader_storage::store::Store;
-use ringleader_wire::codec;
+use ringleader_wire::{codec, full_recording};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 const PREFIX: u8 = b'g';
@@ -169,6 +169,7 @@ impl<S: ReplicatedState> Host<S> {
             hosted.queued_at.inspect(|&at| _ = self.timers.remove(&(at, group)));
         }
         self.ready.retain(|&ready| ready != group);
+        self.record(group, || full_recording::Event::Removed);
         self.actions.push(HostAction::Changed { group });
         Ok(())
     }

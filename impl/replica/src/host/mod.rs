@@ -34,6 +34,7 @@
 //! | `sleep` | beats between nodes; withholding the timers of idle groups |
 //! | `log_space` | trimming the shared log, and relocation |
 //! | `log_reads` | reading old entries for peers that lag |
+//! | `recorder` | the events of a full flight recording |
 
 mod action;
 mod hosted;
@@ -41,6 +42,7 @@ mod lifecycle;
 mod log_reads;
 mod log_space;
 mod peers;
+mod recorder;
 mod sleep;
 mod start;
 
@@ -59,12 +61,14 @@ use hosted::HostedReplica;
 use lifecycle::Lifecycle;
 use log_reads::LogReads;
 use log_space::LogSpace;
+use recorder::Recorder;
 use ringleader_core::group::Timer;
 use ringleader_core::host::sleep::Sleep;
 use ringleader_core::host::{GroupId, NodeId, PeerList};
 use ringleader_core::ids::{ReplicaId, Tick};
 use ringleader_storage::store::Store;
 use ringleader_wire::cluster::FeatureLevel;
+use ringleader_wire::full_recording;
 use sleep::Sleeping;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -106,6 +110,7 @@ pub struct Host<S: ReplicatedState> {
     actions: Vec<HostAction>,
     /// Empty between calls, and kept for its allocation.
     scratch: Vec<Action>,
+    recorder: Option<Box<Recorder>>,
 }
 
 #[expect(clippy::missing_errors_doc, reason = "the type's documentation covers all methods")]
@@ -143,6 +148,7 @@ impl<S: ReplicatedState> Host<S> {
         }
         // The records of a replica that was removed meanwhile are ignored.
         let Some(&group) = self.streams.get(&stream) else { return Ok(()) };
+        self.record(group, || full_recording::Event::Synced(written.io));
         self.feed(now, group, written.into_event()).map(drop)
     }
 
@@ -201,6 +207,7 @@ impl<S: ReplicatedState> Host<S> {
             let jobs = std::iter::from_fn(|| store.take_job());
             self.actions.extend(jobs.map(|job| HostAction::Run(Task::of_job(job))));
         }
+        self.record_turn();
         actions.append(&mut self.actions);
         Ok(())
     }
@@ -382,6 +389,9 @@ impl<S: ReplicatedState> Host<S> {
     fn collect_from(&mut self, now: Now, group: GroupId) -> Result<(), StateError> {
         let Some(hosted) = self.replicas.get_mut(&group) else { return Ok(()) };
         hosted.is_touched = false;
+        if let Some(recorder) = &mut self.recorder {
+            recorder.touched.insert(group);
+        }
         hosted.replica.take_actions(now.clock, &mut self.scratch)?;
         if let Some(released) = hosted.relocation.take() {
             hosted.replica.relocate(released, &mut self.scratch);

@@ -10,6 +10,7 @@ use ringleader_core::host::{GroupId, NodeId};
 use ringleader_core::ids::Tick;
 use ringleader_wire::Command;
 use ringleader_wire::cluster::FeatureLevel;
+use ringleader_wire::full_recording;
 use ringleader_wire::packet::{Envelope, Packet};
 
 impl<S: ReplicatedState> Host<S> {
@@ -64,6 +65,10 @@ impl<S: ReplicatedState> Host<S> {
         if is_wanted == Some(false) {
             return Ok(());
         }
+        self.record(group, || {
+            let message = message.clone().map(&mut |command| full_recording::digest(&command));
+            full_recording::Event::Received(from.slot, message)
+        });
         if lags && let Message::Append { entries, .. } = &mut message {
             // The rest is a heartbeat. The leader sends the entries again.
             entries.clear();

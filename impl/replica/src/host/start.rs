@@ -129,6 +129,7 @@ impl<S: ReplicatedState> Host<S> {
             log_reads: LogReads::default(),
             actions: Vec::new(),
             scratch: Vec::new(),
+            recorder: None,
         }
     }
 
@@ -209,6 +210,9 @@ impl<S: ReplicatedState> Host<S> {
         );
         let replica = Replica::start(&config, self.config.tuning, state, disk, since)?;
         let hosted = HostedReplica::new(replica, record, stream, self.config.seed);
+        if let Some(recorder) = &mut self.recorder {
+            recorder.start(group, &hosted);
+        }
         let before = self.replicas.insert(group, Box::new(hosted));
         assert!(before.is_none(), "REGISTRY-1: the replica of group {group} starts twice");
         let owner = self.streams.insert(stream, group);

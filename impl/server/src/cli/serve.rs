@@ -8,7 +8,7 @@ use crate::exit::Failure;
 use crate::faults::Injected;
 use crate::store::{Start, Store};
 use crate::system::task::spawn;
-use crate::system::{Listener, process};
+use crate::system::{Listener, files, process};
 use crate::{frontend, node, store};
 use ringleader_core::host::NodeId;
 use ringleader_node::{LocalBoxFuture, Node};
@@ -107,6 +107,11 @@ pub(super) async fn serve(
     // The ports first: of two processes with one configuration the second touches nothing.
     let api = bind("api_address", &config.api_address).await?;
     let peers = bind("peer_address", &config.peer_address).await?;
+    if let Some(directory) = &config.flight_dir {
+        files().create_directories(directory).map_err(|error| {
+            Failure::Configuration(format!("flight_dir {}: {error}", directory.display()))
+        })?;
+    }
     let joined = Joined::obtain(config).await?;
     let config = &match &joined {
         // Once more, because a node that has just joined has inherited settings.

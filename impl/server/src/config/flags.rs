@@ -75,6 +75,9 @@ pub(crate) struct Flags {
     /// Delay global indexes on purpose, to test an application.
     #[arg(long, value_name = "MS", env = "RINGLEADER_INDEX_LAG_MS")]
     index_lag_ms: Option<u64>,
+    /// Write a full flight recording to this directory, for `ringleader validate`.
+    #[arg(long, value_name = "DIRECTORY", env = "RINGLEADER_FLIGHT_DIR")]
+    flight_dir: Option<PathBuf>,
     /// Throttle requests that exceed the capacity of their tables.
     #[arg(long, value_name = "MODE", env = "RINGLEADER_ADMISSION")]
     admission: Option<AdmissionMode>,

@@ -20,3 +20,4 @@ mod replacement;
 mod routing;
 mod scaling;
 mod space;
+mod validation;

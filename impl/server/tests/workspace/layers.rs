@@ -65,8 +65,9 @@ const ENVIRONMENT: [&str; 12] = [
 ];
 
 /// The modules that provide those things, and those that no simulated process runs.
-const OUTSIDE_THE_SIMULATION: [&str; 19] = [
+const OUTSIDE_THE_SIMULATION: [&str; 21] = [
     "impl/node/src/driver/crash_dump.rs",
+    "impl/node/src/driver/flight_file.rs",
     "impl/node/src/driver/workers.rs",
     "impl/node/src/embed/",
     "impl/node/src/machine.rs",
@@ -80,6 +81,7 @@ const OUTSIDE_THE_SIMULATION: [&str; 19] = [
     "impl/server/src/cli/key.rs",
     "impl/server/src/cli/members.rs",
     "impl/server/src/cli/status.rs",
+    "impl/server/src/cli/validate",
     "impl/server/src/config/fuzz.rs",
     "impl/server/src/config/reference.rs",
     "impl/server/src/config/tls.rs",

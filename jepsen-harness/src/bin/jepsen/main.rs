@@ -166,6 +166,9 @@ struct RunArguments {
     #[arg(long, value_name = "BYTES", requires = "partitions")]
     #[arg(value_parser = clap::value_parser!(u64).range(1024..))]
     partition_bytes: Option<u64>,
+    /// Have the nodes write full flight recordings, and check them with `ringleader validate`.
+    #[arg(long)]
+    validate: bool,
     /// The expected result. Expect a violation when the faults exceed what the system tolerates.
     #[arg(long, value_enum, default_value_t = Expected::Holds)]
     expect: Expected,
@@ -360,6 +363,7 @@ fn words(arguments: &RunArguments, system: &System, seed: u64) -> Vec<String> {
         (arguments.serializable, "--serializable"),
         (arguments.read_index, "--read-index"),
         (arguments.large_tables, "--large-tables"),
+        (arguments.validate, "--validate"),
     ];
     words.extend(flags.iter().filter(|(given, _)| *given).map(|(_, flag)| (*flag).to_owned()));
     let numbers = [

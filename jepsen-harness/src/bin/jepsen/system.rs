@@ -167,6 +167,7 @@ fn test(arguments: &RunArguments) -> Result<Option<Test>, Failure> {
         ("--serializable", false, arguments.serializable),
         ("--read-index", false, arguments.read_index),
         ("--large-tables", false, arguments.large_tables),
+        ("--validate", false, arguments.validate),
         ("--partitions", false, arguments.partitions.is_some()),
     ];
     if let Some((option, ..)) =
@@ -254,6 +255,7 @@ fn scenario(
     scenario.large_tables = arguments.large_tables;
     scenario.partitions = arguments.partitions.unwrap_or(0).into();
     scenario.partition_bytes = arguments.partition_bytes;
+    scenario.validates = arguments.validate;
     if let Some(fault) = faults.iter().find(|it| it.needs_partitions() && scenario.partitions == 0)
     {
         return Err(Failure::unusable(format!("the fault {fault} needs --partitions")));
@@ -262,7 +264,11 @@ fn scenario(
     if scenario == Scenario::default() || (is_ours && scenario.is_supported_by(server)) {
         return Ok(scenario);
     }
-    let text = "--large-tables and --partitions need --target ringleader, and a server with the settings memory_bytes and split_bytes";
+    let text = if scenario.validates {
+        "--validate needs --target ringleader, and a server with the setting flight_dir"
+    } else {
+        "--large-tables and --partitions need --target ringleader, and a server with the settings memory_bytes and split_bytes"
+    };
     Err(Failure::unusable(text.into()))
 }
 

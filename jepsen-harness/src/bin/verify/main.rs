@@ -21,7 +21,8 @@ use jepsen_harness::nemesis::catalog;
 use jepsen_harness::output;
 use jepsen_harness::progress::Progress;
 use jepsen_harness::report::{self, Report};
-use jepsen_harness::run::{Outcome, Plan, run, run_scenario};
+use jepsen_harness::run::{Outcome, Plan, run_scenario};
+use jepsen_harness::scenario::Scenario;
 use jepsen_harness::verdict::{Row, Verdict, junit, overall, table};
 use jepsen_harness::workload::{Kind, Load, Size, Target};
 use serde_json::{Value, json};
@@ -194,7 +195,15 @@ async fn clean(
     let plan = plan(arguments, arguments.seed, server, out, (&WORKLOADS, &faults(FAULTS)));
     let log =
         |text: &str| if arguments.verbose { progress.say(text) } else { progress.status(text) };
-    let outcome = run(&plan, &log).await;
+    let mut scenario = Scenario::default();
+    scenario.validates = true;
+    if !scenario.is_supported_by(server) {
+        scenario.validates = false;
+        findings
+            .unsupported
+            .push("trace validation: the server lacks the setting flight_dir".into());
+    }
+    let outcome = run_scenario(&plan, &scenario, &log).await;
     progress.clear();
     match outcome {
         Ok(outcome) => {
@@ -204,7 +213,7 @@ async fn clean(
         }
         Err(error) => findings.void("cluster", &error),
     }
-    scenarios::run_all(arguments, &plan, &log, findings).await;
+    scenarios::run_all(arguments, (&plan, &scenario), &log, findings).await;
     progress.clear();
 }
 

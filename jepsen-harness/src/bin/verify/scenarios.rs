@@ -10,11 +10,11 @@ use jepsen_harness::verdict::{Row, Verdict, grouped, overall};
 
 use crate::{Arguments, Findings, SECONDS_PER_FAULT, faults};
 
-/// The name, the scenario and the faults of each.
-fn all() -> Vec<(&'static str, Scenario, &'static str)> {
-    let mut large_tables = Scenario::default();
+/// The name, the scenario and the faults of each. They add to the scenario of the main run.
+fn all(main: &Scenario) -> Vec<(&'static str, Scenario, &'static str)> {
+    let mut large_tables = main.clone();
     large_tables.large_tables = true;
-    let mut splits = Scenario::default();
+    let mut splits = main.clone();
     splits.partitions = 8;
     vec![
         ("large-tables", large_tables, "kill-leader,power-loss,isolate-leader+slow-disk"),
@@ -25,12 +25,12 @@ fn all() -> Vec<(&'static str, Scenario, &'static str)> {
 /// Runs the workloads of the main plan in each scenario, for half of its time.
 pub(crate) async fn run_all(
     arguments: &Arguments,
-    main: &Plan,
+    (main, main_scenario): (&Plan, &Scenario),
     log: &dyn Fn(&str),
     findings: &mut Findings,
 ) {
     let seconds = (arguments.seconds() / 2).max(SECONDS_PER_FAULT);
-    for (name, scenario, names) in all() {
+    for (name, scenario, names) in all(main_scenario) {
         if !scenario.is_supported_by(&main.server) {
             findings
                 .unsupported

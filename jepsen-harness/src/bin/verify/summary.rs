@@ -67,7 +67,7 @@ fn stateright(rows: &[Row]) -> Row {
     Row::new("stateright", overall(rows), detail)
 }
 
-/// One row per workload, one for the faults, and one for everything else about the nodes.
+/// One row per workload, one for the faults, one for the joined flight recordings, and one for everything else about the nodes.
 fn cluster(outcome: &Outcome) -> Vec<Row> {
     let mut rest = outcome.rows.clone();
     let mut take = |prefix: &str| -> Vec<Row> {
@@ -92,6 +92,10 @@ fn cluster(outcome: &Outcome) -> Vec<Row> {
         verdict,
         if verdict == Verdict::Holds { &detail } else { "see below" },
     ));
+    for Row { verdict, detail, .. } in take("traces: ") {
+        let detail = if verdict == Verdict::Holds { &detail } else { "see below" };
+        rows.push(Row::new("traces", verdict, detail));
+    }
     let verdict = overall(&rest);
     let detail = "final reads succeed, no unexpected exit, flight recordings replay";
     rows.push(Row::new(
