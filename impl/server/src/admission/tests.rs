@@ -68,7 +68,7 @@ pub(super) fn call(service: PeerService, request: &Bytes) -> Option<oneshot::Rec
     now()?;
     let (reply, answer) = oneshot::channel();
     CALLS.with_borrow_mut(|it| {
-        it.push(Call { service: service.into(), request: request.clone(), reply })
+        it.push(Call { service: service.into(), request: request.clone(), reply });
     });
     Some(answer)
 }

@@ -93,14 +93,14 @@ impl Implementation<Servers> for Served<'_> {
             }
             Action::RouterCrashes => self.restart_router(),
             Action::Crashes { server } => {
-                (self.servers[server], self.faults) = (None, self.faults + 1)
+                (self.servers[server], self.faults) = (None, self.faults + 1);
             }
             Action::Restarts { server } => {
                 self.servers[server] =
                     Some(self.start(&self.model.start(server, self.second, self.faults)));
             }
             Action::Pauses { server } => {
-                (self.paused, self.faults) = (Some(server), self.faults + 1)
+                (self.paused, self.faults) = (Some(server), self.faults + 1);
             }
             Action::Resumes => self.paused = None,
             Action::SecondPasses => self.pass_second(),

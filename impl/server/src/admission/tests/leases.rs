@@ -24,7 +24,7 @@ impl Implementation<Routers> for Served {
         let now = at(self.second);
         match *action {
             Action::Request { router } => {
-                self.admitted += u64::from(self.routers[router].0.request(now))
+                self.admitted += u64::from(self.routers[router].0.request(now));
             }
             Action::ServerAnswers { router } => {
                 let (router, on_its_way) = &mut self.routers[router];

@@ -128,10 +128,10 @@ impl Replica {
         match *message {
             Message::Vote { term } => joined.vote(self.seat, term, to, report),
             Message::RequestVote { term, .. } => {
-                joined.vote(self.seat, term, self.seat.slot, report)
+                joined.vote(self.seat, term, self.seat.slot, report);
             }
             Message::Appended { term, matched } => {
-                self.promised = self.promised.max((term, matched))
+                self.promised = self.promised.max((term, matched));
             }
             Message::RequestPreVote { .. } | Message::NewerTerm { .. } => {}
             _ => return,

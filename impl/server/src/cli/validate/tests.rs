@@ -24,7 +24,9 @@ fn entry(term: u64, command: Digest) -> Entry<Digest> {
 
 fn started(slot: u8, (term, vote): (u64, Option<u8>), entries: &[Entry<Digest>]) -> Event {
     let mut disk = Durable { term: Term(term), vote: vote.map(ReplicaId), ..Durable::default() };
-    entries.iter().for_each(|entry| disk.log.append(entry.clone()));
+    for entry in entries {
+        disk.log.append(entry.clone());
+    }
     Event::Started(PeerId::new(ReplicaId(slot), 0), Box::new(disk))
 }
 
@@ -149,7 +151,7 @@ fn an_unwritten_vote_is_a_violation() {
     assert_violated(Check::Promise, "term 1, no vote", |run| run[2].1[1] = hard_state(1, 1, None));
     assert_violated(Check::Written, "term 1, no vote", |run| run[0].1[1] = hard_state(1, 1, None));
     assert_violated(Check::Written, "does not follow", |run| {
-        run[0].1[4] = append(2, 5, entry(1, 7))
+        run[0].1[4] = append(2, 5, entry(1, 7));
     });
 }
 
@@ -189,7 +191,7 @@ fn rafts_invariants_are_checked_across_the_nodes() {
         run[2].1.insert(4, Event::Sent(ReplicaId(2), vote(1)));
     });
     assert_violated(Check::LogMatching, "other content on node 0", |run| {
-        run[2].1[4] = append(2, 0, entry(1, 8))
+        run[2].1[4] = append(2, 0, entry(1, 8));
     });
     assert_violated(Check::LogMatching, "follows another entry", |run| {
         run[2].1.push(append(4, 1, entry(2, 9)));
@@ -197,17 +199,17 @@ fn rafts_invariants_are_checked_across_the_nodes() {
     });
     assert_violated(Check::Majority, "before a majority", |run| run[0].1.swap(7, 8));
     assert_violated(Check::Majority, "truncates entry 1", |run| {
-        run[2].1.insert(7, append(3, 0, entry(1, 7)))
+        run[2].1.insert(7, append(3, 0, entry(1, 7)));
     });
     assert_violated(Check::Apply, "applies entry 1", |run| drop(run[0].1.remove(6)));
     assert_violated(Check::LeaderComplete, "without the committed entry 1", |run| {
-        run.push(leader(3))
+        run.push(leader(3));
     });
     assert_violated(Check::CommitsAgree, "node 0 one of term 1", |run| {
         run.push(third(&[append(1, 0, entry(3, 8)), leads(2, 3, end(3, 1), 1)]));
     });
     assert_verdict(Verdict::Violated, "a halt at node 1", |run| {
-        run[2].1.push(Event::Halted("LOG-1".to_owned()))
+        run[2].1.push(Event::Halted("LOG-1".to_owned()));
     });
 }
 
@@ -216,7 +218,7 @@ fn incomplete_recordings_have_no_verdict() {
     assert_verdict(Verdict::Void, "replica 1 has not recorded", |run| drop(run.pop()));
     assert_verdict(Verdict::Void, "before process 3 of node 0", |run| run[1].0.process = 3);
     assert_verdict(Verdict::Void, "not recorded", |run| {
-        run[1].1[0] = started(0, (2, None), &[entry(1, 7)])
+        run[1].1[0] = started(0, (2, None), &[entry(1, 7)]);
     });
     assert_verdict(Verdict::Void, "no leader has committed", |run| *run = vec![third(&[])]);
 }
