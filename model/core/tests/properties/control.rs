@@ -1,7 +1,7 @@
 //! Planners that take requests and replace each other, while their updates are committed, delayed and repeated.
 
 use proptest::prelude::*;
-use ringleader_core::control::{NodeInfo, Planner, Policy, Refusal, State, Update};
+use ringleader_core::control::{NodeInfo, NodeState, Planner, Policy, Refusal, State, Update};
 use ringleader_core::host::NodeId;
 use ringleader_core::ids::Tick;
 use std::collections::{BTreeMap, BTreeSet};
