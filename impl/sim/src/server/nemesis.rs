@@ -215,7 +215,9 @@ impl Strike {
             };
             set(true);
             let operations = self.random.pick(&[4, 4, 60]);
-            machine.disk.borrow().crash_after(self.random.below(operations));
+            // After an odd number of operations, the log is usually between a write and its sync.
+            let allowed = self.random.below(operations) | self.random.below(2);
+            machine.disk.borrow().crash_after(allowed);
             self.note();
             // An idle node writes nothing.
             sleep_ms(500).await;

@@ -68,7 +68,7 @@ pub(super) fn check(
     operations: &[Operation],
     expiring: &BTreeSet<(Key, u64)>,
 ) -> Result<(), Finding> {
-    let operations = narrowed(&separated(operations), expiring);
+    let operations = narrowed(operations, expiring);
     let accesses: BTreeSet<_> =
         operations.iter().flat_map(|it| it.accesses.iter().copied()).collect();
     let keys: BTreeSet<_> = accesses.iter().map(|it| it.0).collect();
@@ -109,9 +109,10 @@ pub(super) fn check(
         }
     };
     let history: Vec<_> = operations.iter().enumerate().map(convert).collect();
-    match lincheck::check(&history, &Items { count: items.len() }, &Budget::steps(SEARCH_STEPS_MAX))
-    {
+    let model = Items { count: items.len() };
+    match lincheck::check(&history, &model, &Budget::steps(SEARCH_STEPS_MAX)) {
         Verdict::Legal(_) => Ok(()),
+        Verdict::Undecided(_) if is_legal_with_few_unknowns(&history, &model) => Ok(()),
         Verdict::Illegal(illegal) => {
             let Operation { name, accesses, returned, .. } = &operations[illegal.position];
             let detail = format!("no order explains {name} with {accesses:?}");
@@ -123,23 +124,26 @@ pub(super) fn check(
     }
 }
 
-/// Divides a read of several items into one for each, if only single writes of unknown outcome overlap it. Any of those
-/// can take effect later, so the parts find what the whole could find. The audit's reads then connect no items.
-fn separated(operations: &[Operation]) -> Vec<Operation> {
-    let separate = |(at, read): (usize, &Operation)| {
-        let interferes = |(other, it): (usize, &Operation)| {
-            other != at
-                && Some(it.invoked) < read.returned
-                && it.returned.map_or(it.accesses.len() > 1, |end| end > read.invoked)
-                && it.accesses.iter().any(|it| read.accesses.iter().any(|own| own.0 == it.0))
+/// Looks for an order in which few operations of unknown outcome have had an effect. It begins with none of them, and
+/// admits those that write an item of the operation which no order explains.
+fn is_legal_with_few_unknowns(history: &[lincheck::Operation<Action>], model: &Items) -> bool {
+    let (mut admitted, mut others): (Vec<_>, Vec<_>) =
+        history.iter().cloned().partition(|it| it.returned.is_some());
+    loop {
+        let stuck = match lincheck::check(&admitted, model, &Budget::steps(SEARCH_STEPS_MAX)) {
+            Verdict::Legal(_) => return true,
+            Verdict::Illegal(illegal) => admitted[illegal.position].clone(),
+            Verdict::Undecided(_) => return false,
         };
-        let is_read = read.accesses.iter().all(|it| matches!(it.1, Access::Read(_)));
-        if !is_read || operations.iter().enumerate().any(interferes) {
-            return vec![read.clone()];
+        let is_read = |it: &(usize, Content)| stuck.action.reads.iter().any(|read| read.0 == it.0);
+        let count = admitted.len();
+        admitted.extend(others.extract_if(.., |it| {
+            Some(it.invoked) < stuck.returned && it.action.writes.iter().any(is_read)
+        }));
+        if admitted.len() == count {
+            return false;
         }
-        read.accesses.iter().map(|&it| Operation { accesses: vec![it], ..read.clone() }).collect()
-    };
-    operations.iter().enumerate().flat_map(separate).collect()
+    }
 }
 
 /// Decides what it can about the operations of unknown outcome, because each doubles the search. One that alone has
@@ -179,4 +183,29 @@ fn narrowed(operations: &[Operation], expiring: &BTreeSet<(Key, u64)>) -> Vec<Op
         matters.then(|| Operation { returned, ..operation.clone() })
     };
     operations.iter().filter_map(narrow).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_search_with_few_unknowns_admits_only_what_may_have_happened() {
+        let operation = |invoked, returned, reads, writes| lincheck::Operation {
+            process: invoked,
+            action: Action { object: 0, reads, writes, may_expire: false },
+            invoked,
+            returned,
+            index: 0,
+        };
+        let with_delete_at = |invoked| {
+            let history = [
+                operation(1, Some(2), vec![], vec![(0, UNREAD)]),
+                operation(4, Some(5), vec![(0, ABSENT)], vec![]),
+                operation(invoked, None, vec![], vec![(0, ABSENT)]),
+            ];
+            is_legal_with_few_unknowns(&history, &Items { count: 1 })
+        };
+        assert_eq!([3, 6].map(with_delete_at), [true, false]);
+    }
 }

@@ -207,9 +207,14 @@ impl Supervisor {
         let disk = machine.disk.borrow().clone();
         if ending == Ending::PowerLoss {
             let mut random = machine.random.borrow_mut();
-            let loses_all = random.below(3) == 0;
+            // The disk keeps nothing, the beginning of what was unsynced, or any part of it.
+            let (mode, mut is_first) = (random.below(3), true);
             let loss =
-                disk.lose_power(&mut |options| if loses_all { 0 } else { random.index(options) });
+                disk.lose_power(&mut |options| match (mode, std::mem::take(&mut is_first)) {
+                    (0, _) | (1, false) => 0,
+                    (1, true) => options - 1,
+                    _ => random.index(options),
+                });
             world.record.add("disk: unsynced writes lost", (loss.lost > 0).into());
         }
         match sequel {
