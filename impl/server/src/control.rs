@@ -81,7 +81,10 @@ pub(crate) fn start(registry: &Registry, config: &Config, advisor: Option<Rc<dyn
 /// Nodes hear of new nodes when they report. A router has to ask.
 async fn keep_fresh(registry: Registry) {
     loop {
-        registry.refresh().await;
+        // A node that the router has connected to meanwhile may have named older addresses.
+        if registry.refresh().await {
+            registry.restore_addresses();
+        }
         sleep(REFRESH_INTERVAL).await;
     }
 }

@@ -22,9 +22,11 @@ mod engine;
 mod marker;
 pub(crate) mod metrics;
 mod repair;
+mod reserved_id;
 mod space;
 
 pub(crate) use repair::Renewal;
+pub(crate) use reserved_id::reserve_id;
 
 use crate::config::{Config, Engine};
 use crate::exit::Failure;
@@ -102,6 +104,7 @@ impl Store {
         }
         let space = Space::of(config, faults);
         let shared = engine::open(config, engine, (&disk, &space), &recovered)?;
+        reserved_id::release(&config.data_dir)?;
         Ok(Self { wal, recovered, shared, identity, space })
     }
 }
@@ -121,6 +124,15 @@ pub(crate) fn exists(data_dir: &Path) -> bool {
 pub(crate) fn record(data_dir: &Path, identity: Identity) -> Result<(), Failure> {
     let directory = Directory(data_dir);
     directory.write_identity(&directory.read_marker()?.with_identity(identity))
+}
+
+/// Writes a whole file of the data directory, which may be new itself.
+pub(crate) fn write_durably(data_dir: &Path, name: &str, text: &str) -> io::Result<()> {
+    let unfinished = data_dir.join(format!("{name}.new"));
+    files().write(&unfinished, text.as_bytes())?;
+    files().rename(&unfinished, &data_dir.join(name))?;
+    files().sync_directory(data_dir)?;
+    files().sync_directory(std::path::absolute(data_dir)?.parent().unwrap_or(data_dir))
 }
 
 /// The disk, with faults in front of it if there are to be any.

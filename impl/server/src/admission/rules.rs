@@ -50,6 +50,7 @@ impl Admission {
             return Ok(None);
         }
         let table = self.definition(&update.table, true).await.map_err(ApiError::of_table)?;
+        self.service.router.await_clock().await?;
         check_decreases(&table, change, unix_ms())?;
         let is_provisioned = table.description().definition.billing.throughput().is_some();
         let is_switch = is_provisioned && update.billing == Some(BillingMode::PayPerRequest);

@@ -12,7 +12,7 @@ use crate::control::{self, Registry};
 use crate::exit::Failure;
 use crate::node::cluster_settings;
 use crate::store;
-use crate::system::{Random, files};
+use crate::system::files;
 use ringleader_core::control::Refusal;
 use ringleader_core::host::NodeId;
 use ringleader_node::{Cluster, Node};
@@ -21,7 +21,6 @@ use ringleader_wire::cluster::{FeatureLevel, Identity};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::io;
-use std::path::Path;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
@@ -32,9 +31,6 @@ const JOIN_TIMEOUT: Duration = Duration::from_secs(30);
 const ATTEMPT: Duration = Duration::from_secs(3);
 
 const RETRY_DELAY: Duration = Duration::from_millis(200);
-
-/// Holds the token of a node's request until the node has stored the answer.
-const TOKEN_FILE: &str = "joining.txt";
 
 /// What the cluster returned to a node when it joined.
 #[derive(Debug, Serialize, Deserialize)]
@@ -76,11 +72,9 @@ impl Joined {
         }
         // Before the cluster hears of a node that could not start.
         files().create_directories(&config.data_dir).map_err(|error| unusable(&error))?;
-        let token = token(&config.data_dir).map_err(|error| unusable(&error))?;
-        let joined = ask(config, seed, token).await?;
+        let joined = ask(config, seed).await?;
         let text = toml::to_string(&joined).expect("numbers and names are TOML");
-        write_durably(&config.data_dir, FILE, &text).map_err(|error| unusable(&error))?;
-        files().remove_file(&config.data_dir.join(TOKEN_FILE)).map_err(|error| unusable(&error))?;
+        store::write_durably(&config.data_dir, FILE, &text).map_err(|error| unusable(&error))?;
         tracing::info!(id = joined.node, "joined the cluster");
         Ok(Some(joined))
     }
@@ -101,27 +95,7 @@ impl Joined {
     }
 }
 
-/// The number that stands in for the store's id until the node's first report. A node that restarts in the middle of
-/// its request sends the same one, so the cluster does not gain a member that never runs.
-fn token(directory: &Path) -> io::Result<u64> {
-    let earlier = files().read_text(&directory.join(TOKEN_FILE)).ok();
-    if let Some(token) = earlier.and_then(|it| it.parse().ok()) {
-        return Ok(token);
-    }
-    let token = Random::seeded().next();
-    write_durably(directory, TOKEN_FILE, &token.to_string())?;
-    Ok(token)
-}
-
-fn write_durably(directory: &Path, name: &str, text: &str) -> io::Result<()> {
-    let unfinished = directory.join(format!("{name}.new"));
-    files().write(&unfinished, text.as_bytes())?;
-    files().rename(&unfinished, &directory.join(name))?;
-    files().sync_directory(directory)?;
-    files().sync_directory(std::path::absolute(directory)?.parent().unwrap_or(directory))
-}
-
-async fn ask(config: &Config, seed: &str, token: u64) -> Result<Joined, Failure> {
+async fn ask(config: &Config, seed: &str) -> Result<Joined, Failure> {
     let deadline = Instant::now() + JOIN_TIMEOUT;
     loop {
         let unknown = Identity::new(None, FeatureLevel::FIRST);
@@ -130,7 +104,7 @@ async fn ask(config: &Config, seed: &str, token: u64) -> Result<Joined, Failure>
         let failure = match peer_address(seed).await {
             Ok(address) => {
                 let client = Node::client(vec![address], cluster, tls);
-                let answer = attempt(config, &client, token).await;
+                let answer = attempt(config, &client).await;
                 client.stop().await;
                 match answer {
                     Ok(joined) => return Ok(joined),
@@ -173,7 +147,7 @@ fn with_known_peers(
     all.into_iter().map(|(id, address)| (id.0, address)).collect()
 }
 
-async fn attempt(config: &Config, client: &Node<NodeState>, token: u64) -> Result<Joined, Failure> {
+async fn attempt(config: &Config, client: &Node<NodeState>) -> Result<Joined, Failure> {
     let peer = client.connected(ATTEMPT).await.map_err(Failure::NoAnswer)?;
     let Some(shared) = cluster_settings::ask(client, peer).await else {
         return Err(Failure::NoAnswer("the node does not report its settings".to_owned()));
@@ -185,7 +159,9 @@ async fn attempt(config: &Config, client: &Node<NodeState>, token: u64) -> Resul
         ));
     }
     let registry = Registry::new(client.clone(), Vec::new());
-    let answer = registry.ask(&Request::Join(control::node_info(config, token)), ATTEMPT).await;
+    // The store's id makes the request repeatable, also after a restart.
+    let info = control::node_info(config, store::reserve_id(&config.data_dir)?);
+    let answer = registry.ask(&Request::Join(info), ATTEMPT).await;
     match (answer, client.cluster().identity().cluster) {
         (Some(Response::Joined { node, home_groups, peers }), Some(cluster)) => Ok(Joined {
             node: node.0,

@@ -65,7 +65,7 @@ impl Registry {
             leader: Cell::new(None),
             searches: Cell::new(0),
         }));
-        registry.connect(&registry.0.overview.borrow());
+        registry.restore_addresses();
         registry
     }
 
@@ -172,6 +172,11 @@ impl Registry {
                 node.forget(other.id);
             }
         }
+    }
+
+    /// Dials every node at the address that the cache has.
+    pub(super) fn restore_addresses(&self) {
+        self.connect(&self.0.overview.borrow());
     }
 
     fn connect(&self, overview: &Overview) {

@@ -75,7 +75,8 @@ pub(super) fn is_transient(because: RefusedBecause) -> bool {
 }
 
 impl Router {
-    /// Waits until the node has compared its clock with a peer's. A command carries the time of its router.
+    /// Waits until the node has compared its clock with a peer's. A command carries the time of its router, and so
+    /// does a shard iterator.
     pub(crate) async fn await_clock(&self) -> Result<(), ApiError> {
         let mut retries = Retries::default();
         while !clock::is_checked() {

@@ -189,6 +189,7 @@ impl Service {
         id: ShardId,
         start: Start,
     ) -> Result<Vec<u8>, ApiError> {
+        self.router.await_clock().await?;
         let stream = self.stream(name).await?;
         let found = shards(&self.router, &stream, id.first).await?;
         let shard =
@@ -261,6 +262,7 @@ impl Service {
     }
 
     async fn records(&self, iterator: &ShardIterator, limit: u32) -> Result<Vec<u8>, ApiError> {
+        self.router.await_clock().await?;
         iterator.check_age(unix_ms())?;
         let ShardIterator { table_id: table, shard, position, .. } = *iterator;
         let read = Read::Records { table, shard, position, limit };

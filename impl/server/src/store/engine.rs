@@ -1,7 +1,7 @@
 //! The shared store in a data directory: which engine it uses, its memory budget, and the import of the
 //! trees of earlier releases.
 
-use super::{Directory, REPAIR_ADVICE, Space, damage, tree_name};
+use super::{Directory, REPAIR_ADVICE, Space, damage, reserved_id, tree_name};
 use crate::config::{Config, Engine};
 use crate::exit::Failure;
 use crate::limits::{MEMORY_BYTES_MIN, MEMORY_PER_CHECKPOINT_BYTE};
@@ -77,7 +77,8 @@ fn options(config: &Config, space: &Space) -> StoreOptions {
     let for_changes = config.checkpoint_bytes.saturating_mul(MEMORY_PER_CHECKPOINT_BYTE);
     let derived = config.cache_bytes.saturating_add(for_changes).max(MEMORY_BYTES_MIN);
     let memory_bytes = limit(Limit::Memory, config.memory_bytes.unwrap_or(derived));
-    let mut options = StoreOptions::new(memory_bytes, Random::seeded().next());
+    let id = reserved_id::reserved(&config.data_dir).unwrap_or_else(|| Random::seeded().next());
+    let mut options = StoreOptions::new(memory_bytes, id);
     options.compaction_percent = config.compaction_percent;
     options.open_files = crate::system::process::store_files().try_into().unwrap_or(usize::MAX);
     (options.file_bytes, options.spare_bytes) = (space.file_bytes, space.spare_bytes);

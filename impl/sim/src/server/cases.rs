@@ -5,6 +5,7 @@ use super::machine::{Ending, Role, Sequel};
 use super::plan::{FOUNDERS, Plan, Preset};
 use super::world::{World, sleep_ms};
 use super::{on_own_thread, operator, supervisor};
+use ringleader_api::{header, streams};
 use serde_json::{Value, json};
 use std::rc::Rc;
 
@@ -37,6 +38,37 @@ async fn served(
 /// Calls an operation of the `DynamoDB` API on the first machine.
 async fn call(client: &mut Connections, operation: &str, body: Value) -> Reply {
     client.native(0, operation, body.to_string().as_bytes()).await.unwrap()
+}
+
+/// Creates the table `orders` with a stream, and returns its description.
+async fn create_orders(client: &mut Connections) -> Value {
+    let table = json!({
+        "TableName": "orders",
+        "BillingMode": "PAY_PER_REQUEST",
+        "AttributeDefinitions": [
+            { "AttributeName": "id", "AttributeType": "S" },
+            { "AttributeName": "line", "AttributeType": "N" },
+        ],
+        "KeySchema": [
+            { "AttributeName": "id", "KeyType": "HASH" },
+            { "AttributeName": "line", "KeyType": "RANGE" },
+        ],
+        "StreamSpecification": { "StreamEnabled": true, "StreamViewType": "KEYS_ONLY" },
+    });
+    let mut reply = call(client, "CreateTable", table).await;
+    assert_eq!(reply.status, 200);
+    reply.body["TableDescription"].take()
+}
+
+async fn call_streams(
+    client: &mut Connections,
+    machine: usize,
+    operation: &str,
+    body: &Value,
+) -> Reply {
+    let target = format!("{}{operation}", streams::TARGET_PREFIX);
+    let headers = [("x-amz-target", target.as_str()), ("content-type", header::CONTENT_TYPE)];
+    client.http(machine, ("POST", "/"), &headers, body.to_string().as_bytes()).await.unwrap()
 }
 
 fn isolate(world: &World, machine: usize, is_cut: bool) {
@@ -116,19 +148,7 @@ fn inserts_that_lack_a_part_of_their_keys_fail_one_by_one() {
     on_founders(|world| async move {
         sleep_ms(3_000).await;
         let client = &mut Connections::new(&world, "client".to_owned());
-        let table = json!({
-            "TableName": "orders",
-            "BillingMode": "PAY_PER_REQUEST",
-            "AttributeDefinitions": [
-                { "AttributeName": "id", "AttributeType": "S" },
-                { "AttributeName": "line", "AttributeType": "N" },
-            ],
-            "KeySchema": [
-                { "AttributeName": "id", "KeyType": "HASH" },
-                { "AttributeName": "line", "KeyType": "RANGE" },
-            ],
-        });
-        assert_eq!(call(client, "CreateTable", table).await.status, 200);
+        create_orders(client).await;
         let statements = ["{'line': 1}", "{'line': 1}", "{'id': 'a', 'line': 1}"]
             .map(|item| json!({ "Statement": format!("INSERT INTO orders VALUE {item}") }));
         let reply =
@@ -140,5 +160,74 @@ fn inserts_that_lack_a_part_of_their_keys_fail_one_by_one() {
             "{}",
             reply.body
         );
+    });
+}
+
+#[test]
+fn the_first_ring_does_not_take_a_new_node_for_a_wiped_one() {
+    on_founders(|world| async move {
+        sleep_ms(3_000).await;
+        supervisor::start(&world, Role::Joiner);
+        world.record.watch("log: joined the cluster").await.unwrap();
+        assert!(world.machines()[FOUNDERS].end(Ending::Kill, 2_000, Sequel::Restart));
+        sleep_ms(1_000).await;
+        let client = &mut Connections::new(&world, "client".to_owned());
+        assert_eq!(served(client, 0, ("PUT", "/kv/carts"), "").await.status, 200);
+        sleep_ms(4_000).await;
+        assert_eq!(world.record.counts().get("log: changed the ring"), None);
+    });
+}
+
+#[test]
+fn a_router_finds_a_node_whose_old_address_it_has_heard_again() {
+    on_founders(|world| async move {
+        let (router, joined) = (FOUNDERS, FOUNDERS + 1);
+        for role in [Role::Router, Role::Joiner] {
+            supervisor::start(&world, role);
+            sleep_ms(3_000).await;
+        }
+        // Founder 0 misses the move, and then meets only the router.
+        let machines = world.machines();
+        assert!(machines[0].end(Ending::Kill, 6_000, Sequel::Restart));
+        sleep_ms(100).await;
+        let ways = [(router, joined), (joined, router), (0, joined), (joined, 0)];
+        isolate(&world, 0, true);
+        world.network.cut(&ways, true);
+        assert!(machines[joined].end(Ending::Kill, 50, Sequel::Move));
+        sleep_ms(9_000).await;
+        world.network.cut(&ways, false);
+        sleep_ms(9_000).await;
+
+        for founder in &machines[..FOUNDERS] {
+            assert!(founder.end(Ending::Kill, 0, Sequel::Retire));
+        }
+        sleep_ms(200).await;
+        let client = &mut Connections::new(&world, "client".to_owned());
+        assert_eq!(client.http(router, ("GET", "/readyz"), &[], b"").await.unwrap().status, 200);
+    });
+}
+
+#[test]
+fn a_node_compares_its_clock_before_it_calls_an_iterator_expired() {
+    on_founders(|world| async move {
+        sleep_ms(3_000).await;
+        let client = &mut Connections::new(&world, "client".to_owned());
+        let mut request = json!({ "StreamArn": create_orders(client).await["LatestStreamArn"] });
+        let stream = call_streams(client, 0, "DescribeStream", &request).await.body;
+        request["ShardId"] = stream["StreamDescription"]["Shards"][0]["ShardId"].clone();
+        request["ShardIteratorType"] = "LATEST".into();
+        let iterator = call_streams(client, 0, "GetShardIterator", &request).await.body;
+
+        let ahead = &world.machines()[2];
+        ahead.clock.borrow_mut().offset_ms += 3_600_000;
+        isolate(&world, 2, true);
+        assert!(ahead.end(Ending::Kill, 50, Sequel::Restart));
+        sleep_ms(1_000).await;
+        let healing = async {
+            sleep_ms(200).await;
+            isolate(&world, 2, false);
+        };
+        let (reply, ()) = tokio::join!(call_streams(client, 2, "GetRecords", &iterator), healing);
+        assert!([200, 503].contains(&reply.status), "{}", reply.body);
     });
 }

@@ -1,0 +1,35 @@
+//! The id that a joining node gives its store before it makes it.
+//!
+//! The cluster registers a node with the id of its store, and takes another id for a loss of data. So the id of the
+//! request must outlast a restart, and must be that of exactly one store that serves.
+
+use super::{Directory, write_durably};
+use crate::exit::Failure;
+use crate::system::{Random, files};
+use std::path::Path;
+
+const FILE: &str = "joining.txt";
+
+/// The id that the next store in this directory gets.
+pub(crate) fn reserve_id(data_dir: &Path) -> Result<u64, Failure> {
+    if let Some(id) = reserved(data_dir) {
+        return Ok(id);
+    }
+    let id = Random::seeded().next();
+    let written = write_durably(data_dir, FILE, &id.to_string());
+    written.map(|()| id).map_err(|it| Directory(data_dir).failed("write joining.txt:", it))
+}
+
+pub(super) fn reserved(data_dir: &Path) -> Option<u64> {
+    files().read_text(&data_dir.join(FILE)).ok()?.parse().ok()
+}
+
+/// Ends a reservation, once its store exists and before that store serves.
+pub(super) fn release(data_dir: &Path) -> Result<(), Failure> {
+    let path = data_dir.join(FILE);
+    if !files().exists(&path) {
+        return Ok(());
+    }
+    let removed = files().remove_file(&path).and_then(|()| files().sync_directory(data_dir));
+    removed.map_err(|it| Directory(data_dir).failed("remove joining.txt:", it))
+}
