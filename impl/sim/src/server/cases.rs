@@ -189,17 +189,17 @@ fn a_router_finds_a_node_whose_old_address_it_has_heard_again() {
         // Founder 0 misses the move, and then meets only the router.
         let machines = world.machines();
         assert!(machines[0].end(Ending::Kill, 6_000, Sequel::Restart));
+        assert!(machines[joined].end(Ending::Kill, 500, Sequel::Move));
         sleep_ms(100).await;
         let ways = [(router, joined), (joined, router), (0, joined), (joined, 0)];
         isolate(&world, 0, true);
         world.network.cut(&ways, true);
-        assert!(machines[joined].end(Ending::Kill, 50, Sequel::Move));
         sleep_ms(9_000).await;
         world.network.cut(&ways, false);
         sleep_ms(9_000).await;
 
         for founder in &machines[..FOUNDERS] {
-            assert!(founder.end(Ending::Kill, 0, Sequel::Retire));
+            assert!(founder.end(Ending::Kill, 5_000, Sequel::Restart));
         }
         sleep_ms(200).await;
         let client = &mut Connections::new(&world, "client".to_owned());
