@@ -21,12 +21,13 @@
 //! | `process`, `supervisor` | a process of the server, and its restarts and repairs |
 //! | `nemesis`, `operator` | the faults, and the operator's joins and drains |
 //! | `connection`, `workload` | the clients |
-//! | `raft`, `history`, `kv_history`, `serializable`, `settle` | the checks |
+//! | `raft`, `commits`, `history`, `kv_history`, `serializable`, `settle` | the checks |
 //! | `rare` | the events that a batch of seeds must reach |
 //! | `cases` | tests with a script in place of a plan, for faults of the server that seeds have found |
 
 #[cfg(test)]
 mod cases;
+mod commits;
 mod connection;
 mod files;
 mod history;
@@ -189,6 +190,7 @@ async fn run_phases(world: Rc<World>, Plan { setup, operations, faults }: Plan) 
     for (role, count) in roles {
         (0..count).for_each(|_| supervisor::start(&world, role));
     }
+    spawn_local(commits::watch(Rc::clone(&world)));
     let (workload, end_ms) =
         (Rc::new(Workload::default()), operations.last().map_or(0, |it| it.at_ms));
     let start_client = |client| {

@@ -18,6 +18,12 @@ const FIRST_OPERATION_MS: u64 = 1_200;
 /// The mean time between two operations.
 const OPERATION_GAP_MS: u64 = 40;
 
+/// Independent choices seldom switch many features on at once, so one seed in so many does that.
+const CROWDED_ONE_IN: u64 = 8;
+
+/// The gap in such a run, which lasts long enough for the control plane to spread the leaders over all nodes.
+const CROWDED_OPERATION_GAP_MS: u64 = 120;
+
 /// Which features the seeds choose from.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
 #[non_exhaustive]
@@ -44,6 +50,8 @@ pub struct Plan {
 #[expect(clippy::struct_excessive_bools, reason = "independent switches")]
 pub(super) struct Setup {
     pub(super) seed: u64,
+    /// Whether the run has transactions, splits, streams, schema changes and frequent faults together.
+    is_crowded: bool,
     /// The nodes that join at the start.
     pub(super) joiners: usize,
     pub(super) has_router: bool,
@@ -234,15 +242,21 @@ impl Plan {
     #[must_use]
     pub fn of_seed(seed: u64, operations: u32, preset: Preset) -> Self {
         let mut random = Random::fork(seed, 0);
-        let kinds = kinds(&mut random, preset);
-        let setup = Setup::of_seed(seed, &kinds, preset);
-        let end_ms = FIRST_OPERATION_MS + u64::from(operations) * OPERATION_GAP_MS;
+        let is_crowded = preset == Preset::All && Random::fork(seed, 7).below(CROWDED_ONE_IN) == 0;
+        let mut kinds = kinds(&mut random, preset);
+        kinds.extend(is_crowded.then_some([Kind::TransactWrite; 3]).into_iter().flatten());
+        let mut setup = Setup::of_seed(seed, &kinds, preset);
+        if is_crowded {
+            setup.crowd();
+        }
+        let gap_ms = if is_crowded { CROWDED_OPERATION_GAP_MS } else { OPERATION_GAP_MS };
+        let end_ms = FIRST_OPERATION_MS + u64::from(operations) * gap_ms;
         let mut operations = plan_operations(&mut random, &kinds, operations, end_ms);
         if preset != Preset::Hosts {
             operations.extend(plan_changes(&mut random, &setup, end_ms));
         }
         operations.sort_by_key(|it| it.at_ms);
-        let mut faults = plan_faults(&mut Random::fork(seed, 2), &kinds, end_ms);
+        let mut faults = plan_faults(&setup, &kinds, end_ms);
         faults.extend(plan_single_fault(&setup, &faults, end_ms));
         faults.sort_by_key(|it| it.at_ms);
         Self { setup, operations, faults }
@@ -339,16 +353,18 @@ fn plan_changes(random: &mut Random, setup: &Setup, end_ms: u64) -> Vec<PlannedO
         let at_ms = random.between(FIRST_OPERATION_MS, end_ms);
         PlannedOperation { at_ms, client: CLIENTS + table, kind, seed: random.draw() }
     };
-    (0..Random::fork(setup.seed, 3).pick(&[0, 3, 5, 8])).map(plan).collect()
+    let counts: &[usize] = if setup.is_crowded { &[3, 5] } else { &[0, 3, 5, 8] };
+    (0..Random::fork(setup.seed, 3).pick(counts)).map(plan).collect()
 }
 
-fn plan_faults(random: &mut Random, operations: &[Kind], end_ms: u64) -> Vec<PlannedFault> {
+fn plan_faults(setup: &Setup, operations: &[Kind], end_ms: u64) -> Vec<PlannedFault> {
     use Fault::{Crash, CrashInWrite, Outage, Overload, Pause, PowerLoss, PowerLossInWrite};
+    let random = &mut Random::fork(setup.seed, 2);
     let interruptions =
         [Crash, PowerLoss, CrashInWrite, PowerLossInWrite, Pause, Outage, Overload, Overload];
     let mut kinds = some_of(random, &interruptions, 7);
     // A third of the seeds have only these, many of them, and each in the middle of a write.
-    let is_dense = random.below(3) == 0;
+    let is_dense = random.below(3) == 0 || setup.is_crowded;
     let favoured = random.pick(operations);
     let mut triggers = vec![if operations.contains(&Kind::TransactWrite) && random.below(4) > 0 {
         "request: TransactWriteItems"
@@ -402,6 +418,15 @@ fn plan_single_fault(setup: &Setup, others: &[PlannedFault], end_ms: u64) -> Opt
 }
 
 impl Setup {
+    /// The largest cluster, behind a router, with tables that split and have streams.
+    fn crowd(&mut self) {
+        (self.is_crowded, self.joiners, self.has_router) = (true, 2, true);
+        (self.favorite, self.roaming_percent) = (FOUNDERS + self.joiners, 2);
+        let [indexes, _, expiry] = self.features_percent;
+        (self.tables, self.features_percent) = (2, [indexes, 100, expiry]);
+        self.split_bytes = (2 * self.partition_keys * self.padding_bytes as u64 / 3).max(1024);
+    }
+
     fn of_seed(seed: u64, kinds: &[Kind], preset: Preset) -> Self {
         let random = &mut Random::fork(seed, 1);
         let (partition_keys, padding_bytes) = (random.pick(&[3, 6, 10]), random.pick(&[150, 500]));
@@ -421,6 +446,7 @@ impl Setup {
         let has_tables = kinds.iter().any(|&it| it != Kind::Kv);
         Self {
             seed,
+            is_crowded: false,
             joiners,
             has_router,
             // Dynamo mode needs three nodes with data.

@@ -7,14 +7,17 @@ use crate::trace::describe_message;
 use ringleader_core::group::{Entry, Group, Message, Payload, invariant};
 use ringleader_core::host::{GroupId, NodeId, PeerId};
 use ringleader_core::ids::{LogIndex, Term};
+use ringleader_core::transaction::TransactionId;
 use ringleader_node::Node;
 use ringleader_replica::Replica;
 use ringleader_state::{NodeState, codec};
 use ringleader_table::request::Operation;
+use ringleader_table::two_phase;
 use ringleader_wire::Command;
 use ringleader_wire::packet::Packet;
 use std::collections::BTreeMap;
 use std::rc::Rc;
+use tokio::sync::Notify;
 
 /// A leader proposes the same background work at most so often, with no pause between two attempts.
 const REPETITIONS_MAX: u32 = 12;
@@ -28,6 +31,9 @@ pub(super) struct Raft {
     groups: BTreeMap<GroupId, Seen>,
     /// When the last new entry was seen, and what it was.
     pub(super) last_entry: (u64, GroupId, &'static str),
+    /// The transactions whose commit record a new entry deletes, and the signal that there are some.
+    pub(super) forgotten: Vec<TransactionId>,
+    pub(super) forgets: Rc<Notify>,
 }
 
 #[derive(Default)]
@@ -61,7 +67,13 @@ impl Promises {
 
 impl Raft {
     pub(super) fn new(record: Rc<Record>) -> Self {
-        Self { record, groups: BTreeMap::new(), last_entry: (0, GroupId(0), "") }
+        let (groups, forgotten, forgets) = Default::default();
+        Self { record, groups, last_entry: (0, GroupId(0), ""), forgotten, forgets }
+    }
+
+    /// The latest term in which a leader of the group has sent a message.
+    pub(super) fn last_led_term(&self, group: GroupId) -> Option<Term> {
+        self.groups.get(&group)?.leaders.keys().next_back().copied()
     }
 
     pub(super) fn on_packet(&mut self, machine: &Machine, to: NodeId, packet: &Packet) {
@@ -191,6 +203,12 @@ impl Raft {
         });
         let now_ms = self.record.now_ms();
         self.last_entry = (now_ms, group, kind);
+        if let Some(Operation::TwoPhase(two_phase::Operation::Forget { transaction, .. })) =
+            &operation
+        {
+            self.forgotten.push(*transaction);
+            self.forgets.notify_one();
+        }
         if let Some(operation) = operation.filter(|_| is_background) {
             let (last_ms, count) = seen.background.entry(format!("{operation:?}")).or_default();
             *count =

@@ -4,7 +4,7 @@ use super::plan::Fault;
 use super::record::LOGGED;
 use super::workload::{DESCRIPTIONS, REQUESTS};
 
-const OTHERS: [&str; 41] = [
+const OTHERS: [&str; 42] = [
     "answer: condition failed",
     "answer: conflict",
     "answer: invalid",
@@ -13,6 +13,7 @@ const OTHERS: [&str; 41] = [
     "answer: unavailable",
     "answer: unknown outcome",
     "answer: unprocessed write",
+    "check: deletion of a commit record",
     "check: served by a majority",
     "check: size of a trimmed log",
     "disk: unsynced writes lost",

@@ -28,7 +28,10 @@ const LOG_CHECKPOINTS_MAX: u64 = 30;
 pub(super) type Pending = (&'static str, String);
 
 /// Looks at each replica of a machine's node.
-fn each_replica<T>(machine: &Machine, look: impl Fn(GroupId, &Replica<NodeState>) -> T) -> Vec<T> {
+pub(super) fn each_replica<T>(
+    machine: &Machine,
+    look: impl Fn(GroupId, &Replica<NodeState>) -> T,
+) -> Vec<T> {
     let all = machine.node().and_then(|node| {
         node.with_host(|host| {
             host.groups().filter_map(|it| Some(look(it, host.replica(it)?))).collect()
