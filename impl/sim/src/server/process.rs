@@ -11,6 +11,7 @@ use ringleader_node::LocalBoxFuture;
 use ringleader_node::system::{
     self, Files, Limit, SimulatedListener, SimulatedStream, System, Work,
 };
+use ringleader_storage::disk::Volume;
 use ringleader_wire::packet::Packet;
 use std::any::{Any, TypeId};
 use std::cell::RefCell;
@@ -29,6 +30,9 @@ const TURNS_MAX: u32 = 100;
 
 /// A process that uses all its turns for so many milliseconds in a row is spinning.
 const BUSY_MS_MAX: u32 = 500;
+
+/// No run has nearly so much data. A server that fills its disk without end would otherwise use up all memory.
+const DISK_BYTES_MAX: u64 = 256 << 20;
 
 /// An overloaded node refuses one in so many commands and reads.
 const OVERLOAD_ONE_IN: u64 = 8;
@@ -64,6 +68,7 @@ pub(super) async fn run(
     command: Command,
 ) -> Option<Result<(), Failure>> {
     let disk = machine.disk.borrow().clone();
+    let volume = Volume::new("/").on(disk.clone());
     let system = Rc::new(Process {
         world: Rc::clone(world),
         machine: Rc::clone(machine),
@@ -87,6 +92,9 @@ pub(super) async fn run(
         if std::mem::replace(&mut last_turn, now) != now {
             busy_ms = if turns > TURNS_MAX { busy_ms + 1 } else { 0 };
             turns = 0;
+            if volume.space().is_ok_and(|it| it.total_bytes - it.free_bytes > DISK_BYTES_MAX) {
+                world.record.fail("LOG-SIZE", format!("machine {} fills its disk", machine.number));
+            }
         }
         if busy_ms > BUSY_MS_MAX {
             world.record.fail("SPIN", format!("machine {} never waits", machine.number));
