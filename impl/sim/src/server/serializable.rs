@@ -1,5 +1,7 @@
 //! Checks with `lincheck` that operations on several items are strictly serializable.
 
+mod by_item;
+
 use super::history::{Access, Finding, Key, Operation};
 use crate::check::UNDECIDED;
 use crate::oracle::Violation;
@@ -32,6 +34,25 @@ struct Action {
     may_expire: bool,
 }
 
+impl Action {
+    fn items(&self) -> BTreeSet<usize> {
+        self.reads.iter().chain(&self.writes).map(|it| it.0).collect()
+    }
+
+    /// What one item holds afterwards, if the action can find it with this content.
+    fn on_item(&self, item: usize, content: Content) -> Option<Content> {
+        let is_of_item = |it: &&(usize, Content)| it.0 == item;
+        let is_found = self.reads.iter().filter(is_of_item).all(|it| can_find(content, it.1));
+        let last = self.reads.iter().chain(&self.writes).rfind(is_of_item);
+        is_found.then_some(last.map_or(content, |it| it.1))
+    }
+}
+
+/// Whether a read of an item with this content can return `seen`.
+fn can_find(content: Content, seen: Content) -> bool {
+    content == seen || seen == ABSENT && content & EXPIRES != 0
+}
+
 impl Model for Items {
     type Action = Action;
     type State = Box<[Content]>;
@@ -46,9 +67,7 @@ impl Model for Items {
     }
 
     fn step(&self, state: &Self::State, action: &Action) -> Option<Self::State> {
-        let finds = |&(item, seen): &(usize, Content)| {
-            state[item] == seen || seen == ABSENT && state[item] & EXPIRES != 0
-        };
+        let finds = |&(item, seen): &(usize, Content)| can_find(state[item], seen);
         let mut next = action.reads.iter().all(finds).then(|| state.clone())?;
         action.reads.iter().chain(&action.writes).for_each(|&(item, content)| next[item] = content);
         Some(next)
@@ -110,18 +129,18 @@ pub(super) fn check(
     };
     let history: Vec<_> = operations.iter().enumerate().map(convert).collect();
     let model = Items { count: items.len() };
-    match lincheck::check(&history, &model, &Budget::steps(SEARCH_STEPS_MAX)) {
+    let verdict = match lincheck::check(&history, &model, &Budget::steps(SEARCH_STEPS_MAX)) {
         Verdict::Legal(_) => Ok(()),
-        Verdict::Undecided(_) if is_legal_with_few_unknowns(&history, &model) => Ok(()),
-        Verdict::Illegal(illegal) => {
-            let Operation { name, accesses, returned, .. } = &operations[illegal.position];
-            let detail = format!("no order explains {name} with {accesses:?}");
-            Err((Violation::new("LINEARIZABLE", detail), *returned))
-        }
-        Verdict::Undecided(undecided) => {
-            Err((Violation::new(UNDECIDED, undecided.reason.to_string()), None))
-        }
-    }
+        Verdict::Illegal(illegal) => Err(illegal.position),
+        Verdict::Undecided(undecided) => by_item::decide(&history, model.count)
+            .or_else(|| is_legal_with_few_unknowns(&history, &model).then_some(Ok(())))
+            .ok_or_else(|| (Violation::new(UNDECIDED, undecided.reason.to_string()), None))?,
+    };
+    verdict.map_err(|position| {
+        let Operation { name, accesses, returned, .. } = &operations[position];
+        let detail = format!("no order explains {name} with {accesses:?}");
+        (Violation::new("LINEARIZABLE", detail), *returned)
+    })
 }
 
 /// Looks for an order in which few operations of unknown outcome have had an effect. It begins with none of them, and
