@@ -263,6 +263,13 @@ impl<S: ReplicatedState + 'static> Node<S> {
         self.0.network.witness.contradicted().await
     }
 
+    /// An epoch with which this node accepts a repaired log of a peer.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn next_epoch(&self, of: NodeId, unix_ms: u64) -> u64 {
+        self.0.network.witness.next_epoch(of, unix_ms)
+    }
+
     /// Says where a node listens, and connects to it. The store remembers the address. An address in this
     /// node's configuration stays as it is.
     pub fn set_address(&self, node: NodeId, address: String) {

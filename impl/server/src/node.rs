@@ -1,6 +1,7 @@
 //! Assembles a node from its configuration and its store, or a stand-alone router from its connection.
 
 pub(crate) mod cluster_settings;
+pub(crate) mod epoch;
 mod identity;
 
 use crate::admission::Admission;
@@ -74,6 +75,7 @@ pub(crate) fn start(
     let agreed = Agreed::read(&config.data_dir).map_err(Failure::Storage)?;
     let settings = ClusterSettings::start(&service.registry, config, agreed);
     cluster_settings::serve(&service.node, config, Rc::clone(&settings));
+    epoch::serve(&service.node);
     let kv = Kv::start(&service.node, &service.registry, config)?;
     spawn(maintenance::run(service.router.clone(), schedule));
     Ok((

@@ -30,6 +30,8 @@ pub(crate) enum PeerService {
     ClusterSettings = 30,
     /// Returns a reading of the node's clock, as JSON.
     Clock = 31,
+    /// Returns the epoch for a repaired log of the given node, as JSON.
+    NextEpoch = 32,
     /// Returns the node's readiness, free space, hints and lagging followers, as JSON.
     HealthProbe = 40,
     /// Returns the members and the leader of each group in which the node votes.

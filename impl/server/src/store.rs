@@ -481,8 +481,8 @@ mod tests {
                 other.contains(old.file_name()) && other.contains("ringleader repair"),
                 "{other}"
             );
-            Renewal::begin(&with(Some(new))).unwrap().finish().unwrap();
-            Renewal::begin(&with(None)).unwrap().finish().unwrap();
+            Renewal::begin(&with(Some(new))).unwrap().finish(1).unwrap();
+            Renewal::begin(&with(None)).unwrap().finish(1).unwrap();
             assert_eq!(Engine::of(&with(None)).unwrap(), new);
         }
     }

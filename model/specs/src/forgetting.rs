@@ -102,7 +102,10 @@ impl State {
             Source::EmptyDisk => self.disk = Disk::default(),
             // A repair makes up for the old promises, which the model `repair` checks.
             Source::Repair => {
-                self.disk = Disk { runs: Runs::default().renewed(self.restarts), log: Vec::new() };
+                // The clocks run backwards, so they do not order two repairs.
+                let unix_ms = RESTARTS_MAX + 1 - self.restarts;
+                let epoch = self.peers.iter().map(|it| it.witness.next_epoch(NODE, unix_ms)).max();
+                self.disk = Disk { runs: Runs::default().renewed(epoch?), log: Vec::new() };
                 self.peers.iter_mut().for_each(|it| it.relies_on.clear());
             }
         }

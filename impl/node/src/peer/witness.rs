@@ -67,6 +67,10 @@ impl SharedWitness {
         }
     }
 
+    pub(crate) fn next_epoch(&self, of: NodeId, unix_ms: u64) -> u64 {
+        self.with(|it| it.next_epoch(of, unix_ms)).unwrap_or(unix_ms)
+    }
+
     pub(crate) fn give_up_on(&self, peer: NodeId) {
         self.with(|it| it.give_up_on(peer));
         self.changed.notify_waiters();

@@ -5,9 +5,10 @@ use super::action::{HostAction, Task, Work};
 use super::{Host, Now};
 use crate::limits::{LOG_PER_RELOCATION, RELOCATION_BYTES_CHEAP, RELOCATION_BYTES_TINY};
 use crate::relocation::Released;
-use crate::replica::Tuning;
+use crate::replica::{Replica, Tuning};
 use crate::state::{ReplicatedState, StateError};
 use ringleader_storage::wal::{Lsn, Recovered};
+use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Which records of the log are needed.
@@ -108,15 +109,22 @@ impl<S: ReplicatedState> Host<S> {
 
     pub(super) fn relocate_lagging(&mut self, now: Now) -> Result<(), StateError> {
         let (mut complete, mut on_disk) = (BTreeMap::new(), BTreeMap::new());
-        for (stream, lag) in self.log_space.take_lagging() {
+        let lagging = self.log_space.take_lagging();
+        let all_bytes = LazyCell::new(|| {
+            let replicas = self.streams.values().filter_map(|&it| self.replica(it));
+            replicas.map(Replica::log_bytes).sum::<u64>()
+        });
+        for (stream, lag) in lagging {
             let Some(replica) = self.streams.get(&stream).and_then(|&it| self.replica(it)) else {
                 continue;
             };
             let (bytes, lag_max) = (replica.log_bytes(), self.log_space.lag_max);
             let will_be_trimmed = bytes > RELOCATION_BYTES_CHEAP && replica.leader().is_some();
             let is_early = lag <= lag_max && bytes > RELOCATION_BYTES_TINY;
-            // A copy must free more than it writes.
-            if is_early || lag < 2 * bytes || (will_be_trimmed && lag < 4 * lag_max) {
+            // Copies must free more than they write. Each one makes the other streams lag, so they count together.
+            // The limit for tiny logs already grows with their number.
+            let copied = if bytes > RELOCATION_BYTES_TINY { *all_bytes } else { bytes };
+            if is_early || lag < 2 * copied || (will_be_trimmed && lag < 4 * lag_max) {
                 continue;
             }
             let released = replica.released();

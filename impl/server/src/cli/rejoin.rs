@@ -11,6 +11,7 @@ use crate::config::Config;
 use crate::control::messages::{Request, Response};
 use crate::control::{ASK_TIMEOUT, Registry};
 use crate::exit::Failure;
+use crate::node::epoch;
 use crate::store;
 use crate::system::files;
 use ringleader_core::control::Refusal;
@@ -134,14 +135,17 @@ impl Forgotten {
     }
 
     /// Makes peers accept the store as it is, in place of step 2.
-    pub(super) fn overrule(data_dir: &Path) -> Result<(), Failure> {
-        if Self::read(data_dir)?.is_none_or(|it| it.has_joined) || !store::exists(data_dir) {
+    pub(super) async fn overrule(config: &Config) -> Result<(), Failure> {
+        let data_dir = &config.data_dir;
+        let note = Self::read(data_dir)?.filter(|it| !it.has_joined && store::exists(data_dir));
+        let Some(Self { node, seeds, .. }) = note else {
             return Err(Failure::Configuration(format!(
                 "--keep-store: {} holds no store that its peers have refused",
                 data_dir.display()
             )));
-        }
-        store::runs::renew(data_dir, data_dir)?;
+        };
+        let client = join::client(config, &[&seeds[..], &config.join].concat())?;
+        store::runs::renew(data_dir, data_dir, epoch::ask(client, NodeId(node)).await)?;
         let removed = files().remove_file(&data_dir.join(store::FORGOTTEN));
         removed.and_then(|()| files().sync_directory(data_dir)).map_err(|it| unusable(data_dir, it))
     }

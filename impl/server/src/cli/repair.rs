@@ -12,6 +12,7 @@ use crate::config::tls::NodeTls;
 use crate::control::Registry;
 use crate::exit::Failure;
 use crate::limits::SNAPSHOT_PART_BYTES;
+use crate::node::epoch;
 use crate::store::{self, Renewal, Store};
 use crate::system::process::{create_private_files, print, print_progress};
 use crate::system::{Listener, Random, files};
@@ -77,7 +78,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
             return repair(&config, Duration::from_secs(arguments.wait)).await;
         }
         let _port = hold_port(&config).await?;
-        Forgotten::overrule(&config.data_dir)?;
+        Forgotten::overrule(&config).await?;
         print("the peers will accept this store, and what it has forgotten may be lost");
         Ok(())
     })
@@ -161,7 +162,9 @@ pub(super) async fn repair(config: &Config, wait: Duration) -> Result<(), Failur
             salvaged.records
         ));
     }
-    match renewal.finish()? {
+    let cluster = config.cluster(peers.cluster.identity())?;
+    let client = Node::client(peers.seeds.clone(), cluster, peers.tls.clone());
+    match renewal.finish(epoch::ask(client, id).await)? {
         Some(kept) if salvaged.is_complete => {
             print(&format!("the old store is in {}; nothing needs it", kept.display()));
         }

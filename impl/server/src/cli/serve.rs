@@ -151,7 +151,7 @@ pub(super) async fn serve(
         if joined.is_some() { !store::exists(&config.data_dir) } else { arguments.bootstrap };
     if is_first && joined.is_some() {
         // Its replicas and dots are tied to the id of its store, so an empty one forgets nothing.
-        store::runs::renew(&config.data_dir, &config.data_dir)?;
+        store::runs::renew(&config.data_dir, &config.data_dir, crate::clock::unix_ms())?;
     }
     let start = if is_first || founds { Start::First } else { Start::Again };
     let faults = arguments.inject_faults.as_deref().map(Injected::start).transpose()?;

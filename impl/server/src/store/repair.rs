@@ -90,12 +90,12 @@ impl<'c> Renewal<'c> {
     }
 
     /// Puts the new store in the place of the old one. Says where that is now, if there was any of it.
-    pub(crate) fn finish(self) -> Result<Option<PathBuf>, Failure> {
+    pub(crate) fn finish(self, epoch: u64) -> Result<Option<PathBuf>, Failure> {
         let Self { store, config, lock: _lock, .. } = self;
         let directory = Directory(&config.data_dir);
         super::record(&directory.renewal(), store.identity)?;
         drop(store);
-        runs::renew(&config.data_dir, &directory.renewal())?;
+        runs::renew(&config.data_dir, &directory.renewal(), epoch)?;
         let aside = unused_aside(config);
         let moved = moves(config, &aside).iter().try_for_each(|(from, to)| rename(from, to));
         let done = moved.and_then(|()| files().remove_directory(&directory.renewal()));
@@ -177,7 +177,7 @@ mod tests {
             refused(&config, Start::First);
             let mut again = Renewal::begin(&config).unwrap();
             with_records(&mut again.store, 3);
-            again.finish().unwrap();
+            again.finish(1).unwrap();
             assert_eq!(records().unwrap(), 3, "after {done} moves");
         }
     }

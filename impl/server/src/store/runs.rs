@@ -1,7 +1,6 @@
 //! `runs.json`: the latest starts of a node, by which its peers tell its directory from an old copy.
 
 use super::{Directory, REPAIR_ADVICE, write_durably};
-use crate::clock::own_us;
 use crate::exit::Failure;
 use crate::system::{Random, files};
 use ringleader_core::host::witness::Runs;
@@ -38,8 +37,8 @@ pub(crate) fn begin(data_dir: &Path, end: u64) -> Result<Runs, Failure> {
 }
 
 /// Declares that the log in the directory `new` safely replaces the one in `old`, so that peers accept it.
-pub(crate) fn renew(old: &Path, new: &Path) -> Result<(), Failure> {
-    let runs = read(old).unwrap_or_default().renewed(own_us() / 1000);
+pub(crate) fn renew(old: &Path, new: &Path, epoch: u64) -> Result<(), Failure> {
+    let runs = read(old).unwrap_or_default().renewed(epoch);
     write(new, &runs).map_err(|it| Directory(new).failed("write runs.json:", it))
 }
 

@@ -7,6 +7,7 @@ use super::world::{World, sleep_ms};
 use super::{on_own_thread, operator, supervisor};
 use ringleader_api::{header, streams};
 use ringleader_core::host::GroupId;
+use ringleader_node::system::Limit;
 use serde_json::{Value, json};
 use std::rc::Rc;
 
@@ -292,4 +293,53 @@ fn every_founder_in_turn_is_wiped_and_bootstrapped_again() {
             assert_eq!(machine.id.get().map(|it| it.0), Some(id));
         }
     });
+}
+
+#[test]
+fn a_node_keeps_its_id_when_its_clock_goes_back_between_two_repairs() {
+    on_founders(|world| async move {
+        sleep_ms(3_000).await;
+        let machine = &world.machines()[1];
+        for step_ms in [3_600_000, -3_600_000] {
+            machine.clock.borrow_mut().offset_ms += step_ms;
+            assert!(machine.end(Ending::PowerLoss, 100, Sequel::ReplaceDisk));
+            sleep_ms(10_000).await;
+        }
+        assert_eq!(world.record.counts()["operator: repair"], 2);
+        assert_eq!(machine.node().unwrap().id().0, 1);
+    });
+}
+
+#[test]
+fn the_log_rests_while_a_storage_node_is_away() {
+    let mut setup = Plan::of_seed(0, 0, Preset::Kv).setup;
+    (setup.has_log_replica, setup.split_bytes, setup.home_groups) = (true, 8_000, 1);
+    setup.limits.extend([(Limit::Checkpoint, 4_000), (Limit::HeldBack, 1 << 20)]);
+    let (report, _) = on_own_thread(&setup, false, None, |world| async move {
+        (0..FOUNDERS).for_each(|_| supervisor::start(&world, Role::Founder));
+        sleep_ms(3_000).await;
+        let client = &mut Connections::new(&world, "client".to_owned());
+        create_orders(client).await;
+        let mut write = async |rounds| {
+            for id in (0..rounds).flat_map(|_| 0..4) {
+                let (id, text) = (id.to_string(), "x".repeat(5_000));
+                let item =
+                    json!({ "id": { "S": id }, "line": { "N": "1" }, "text": { "S": text } });
+                let put = json!({ "TableName": "orders", "Item": item });
+                assert_eq!(call(client, "PutItem", put).await.status, 200);
+            }
+            sleep_ms(8_000).await;
+        };
+        write(1).await;
+        let machines = world.machines();
+        assert!(machines[1].end(Ending::Kill, 60_000, Sequel::Restart));
+        sleep_ms(2_000).await;
+        write(30).await;
+        let segment = world.setup.limits[&Limit::Segment] as u64;
+        let ends = || [0, 2].map(|it| machines[it].read_log(segment).unwrap().end);
+        let before = ends();
+        sleep_ms(2_000).await;
+        assert_eq!(ends(), before);
+    });
+    assert_eq!(report.violation, None);
 }

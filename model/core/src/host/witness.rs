@@ -51,10 +51,11 @@ pub struct Mark {
 }
 
 impl Runs {
-    /// The runs of a log that safely replaces this one. The time orders the two even if these runs were lost.
+    /// The runs of a log that safely replaces this one. These runs may be lost or outdated, so `epoch` is the
+    /// highest [`Witness::next_epoch`] of the peers.
     #[must_use]
-    pub fn renewed(&self, unix_ms: u64) -> Self {
-        Self { epoch: unix_ms.max(self.epoch.saturating_add(1)), ..Self::default() }
+    pub fn renewed(&self, epoch: u64) -> Self {
+        Self { epoch: epoch.max(self.epoch.saturating_add(1)), ..Self::default() }
     }
 
     /// Adds a run that finds the log ending at `start`. The result must be durable before a peer sees it.
@@ -130,6 +131,13 @@ impl Witness {
     #[must_use]
     pub fn marks(&self) -> &BTreeMap<NodeId, Mark> {
         &self.marks
+    }
+
+    /// An epoch with which this node accepts a new log of a peer (`WITNESS-3`). The time also orders that log after
+    /// those that only other nodes have seen.
+    #[must_use]
+    pub fn next_epoch(&self, of: NodeId, unix_ms: u64) -> u64 {
+        unix_ms.max(self.marks.get(&of).map_or(0, |it| it.epoch.saturating_add(1)))
     }
 
     /// The first message for a peer.
