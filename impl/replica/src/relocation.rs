@@ -49,6 +49,13 @@ impl<'r> Copied<'r> {
     }
 }
 
+/// The size of a replica's last copy. Its log is no shorter until it is trimmed.
+#[derive(Debug, Default)]
+pub(crate) struct LastCopy {
+    start: LogIndex,
+    bytes: u64,
+}
+
 /// The entries of one replica that are on disk only, as far as they have been read.
 #[derive(Debug, Default)]
 pub(crate) struct Released {
@@ -118,10 +125,13 @@ impl<S: ReplicatedState> Replica<S> {
         Released { after, entries: Vec::new(), parts }
     }
 
-    /// An estimate of the bytes that a relocation would write.
+    /// An estimate of the bytes that a relocation would write. The average entry knows only the latest appends of this
+    /// process, so the last copy corrects it.
     pub(crate) fn log_bytes(&self) -> u64 {
         let log = self.group.log();
-        (log.last().0 - log.start().index.0) * self.applying.entry_bytes as u64
+        let copied =
+            if self.last_copy.start == log.start().index { self.last_copy.bytes } else { 0 };
+        copied.max((log.last().0 - log.start().index.0) * self.applying.entry_bytes as u64)
     }
 
     /// Adds a copy of the log to `actions`, which must hold all earlier actions of this replica. Does
@@ -158,9 +168,11 @@ impl<S: ReplicatedState> Replica<S> {
         let first = (FIRST, base(empty), Extent::CopyBegins(start.index));
         let last = (LAST, base(log.clone()), Extent::CopyEnds);
         let appends = appends.drain().map(|(record, extent)| (0, record.bytes, extent));
+        self.last_copy = LastCopy { start: start.index, bytes: 0 };
         for (flags, record, extent) in [first].into_iter().chain(appends).chain([last]) {
             self.records.push_back((io, extent));
             let bytes = [&[COPIED, flags][..], &record].concat();
+            self.last_copy.bytes += bytes.len() as u64;
             actions.push(Action::Log(LogRecord { io, bytes }));
         }
     }

@@ -12,6 +12,7 @@ use crate::limits::{
 use crate::log_batch::{Extent, LogBatch};
 use crate::outbox::Outbox;
 use crate::recovery::{FoundLog, OnDisk, RecoverError, fold};
+use crate::relocation::LastCopy;
 use crate::snapshots::Snapshots;
 use crate::state::{ReplicatedState, StateError};
 use crate::stored::{Stored, StoredRange};
@@ -107,6 +108,7 @@ pub struct Replica<S: ReplicatedState> {
     /// Reads whose entry is applied, oldest first. Any later state answers them correctly too.
     pub(crate) ready_reads: VecDeque<RequestId>,
     pub(crate) applying: Applying,
+    pub(crate) last_copy: LastCopy,
     /// The last entry that the state machine has applied, no-ops included.
     pub(crate) applied: LogIndex,
     /// The last entry that it is to apply. Invariant: at least `applied`.
@@ -180,6 +182,7 @@ impl<S: ReplicatedState> Replica<S> {
             reads: BTreeMap::new(),
             ready_reads: VecDeque::new(),
             applying: Applying::default(),
+            last_copy: LastCopy::default(),
             applied: checkpointed,
             apply_upto: checkpointed,
             // All replicas apply the same bytes. An offset keeps them from checkpointing at the

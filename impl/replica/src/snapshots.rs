@@ -297,7 +297,7 @@ impl<S: ReplicatedState> Replica<S> {
             let is_stalled =
                 self.snapshots.is_stalled(peer, position, self.tuning.held_back_bytes as u64);
             // Giving up frees no log unless there is a later checkpoint.
-            if is_stalled && holds_back {
+            if is_stalled && holds_back && !self.must_keep_log_for(peer, progress) {
                 self.snapshots.last_progress.remove(&peer);
                 self.snapshots.sending.remove(&peer);
                 self.feed(now, Input::Told(Told::Gone(peer)))?;
@@ -308,6 +308,15 @@ impl<S: ReplicatedState> Replica<S> {
             }
         }
         Ok(())
+    }
+
+    /// Whether `SNAPSHOT-8` keeps the log for this voter anyway. Giving up would only send it a needless snapshot,
+    /// with which it would skip splits and leave their children with one copy.
+    fn must_keep_log_for(&self, peer: ReplicaId, progress: Progress) -> bool {
+        let members = self.group.members();
+        members.storage_voters().contains(peer)
+            && members.log_replicas.with(peer).is_majority_of(members.voters)
+            && !matches!(progress.flow, Flow::Snapshot { .. })
     }
 
     /// Sends a part of the snapshot `mark`. If that checkpoint is gone, the machine learns of the
