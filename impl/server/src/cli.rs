@@ -21,6 +21,7 @@ mod settings;
 pub mod simulated;
 mod status;
 mod validate;
+mod waiting;
 
 use crate::exit::Failure;
 use clap::{CommandFactory, Parser, Subcommand};

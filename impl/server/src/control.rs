@@ -90,7 +90,7 @@ pub(crate) fn start(registry: &Registry, config: &Config, advisor: Option<Rc<dyn
 /// Nodes hear of new nodes when they report. A router has to ask.
 async fn keep_fresh(registry: Registry) {
     loop {
-        // A node that the router has connected to meanwhile may have named older addresses.
+        // A node that the router has connected to meanwhile may have named nodes that were removed.
         if registry.refresh().await {
             registry.restore_addresses();
         }

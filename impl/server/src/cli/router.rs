@@ -2,6 +2,7 @@
 
 use super::join;
 use super::serve::{StopRequest, bind, runtime, stop_request};
+use super::waiting::refusing_clients;
 use crate::config::address::Address;
 use crate::config::tls::{ApiTls, NodeTls};
 use crate::config::{Config, ErrorWording, seeds};
@@ -146,7 +147,7 @@ pub(super) async fn route(
 ) -> Result<(), Failure> {
     let api = bind("api_address", &config.api_address).await?;
     let node = join::client(&config, &seeds)?;
-    let shared = connect(&node, join::Wait::new(&config))
+    let shared = refusing_clients(&api, connect(&node, join::Wait::new(&config)))
         .await
         .map_err(|cause| Failure::Configuration(format!("join {}: {cause}", seeds.join(","))))?;
     shared.apply_to(&mut config)?;

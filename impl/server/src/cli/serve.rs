@@ -1,6 +1,7 @@
 //! `ringleader serve`: one node, until it is asked to stop or its storage fails.
 
 use super::rejoin::{Forgotten, contradicted};
+use super::waiting::refusing_clients;
 use super::{init, join};
 use crate::config::address::Address;
 use crate::config::flags::Flags;
@@ -139,8 +140,11 @@ pub(super) async fn serve(
         })?;
     }
     recovery::refuse_if_fenced(&config.data_dir)?;
-    let forgotten = Forgotten::rejoin(config).await?;
-    let (joined, founds) = init::join_or_found(config, &peers).await?;
+    let joining = Box::pin(async {
+        let forgotten = Forgotten::rejoin(config).await?;
+        init::join_or_found(config, &peers).await.map(|it| (forgotten, it))
+    });
+    let (forgotten, (joined, founds)) = refusing_clients(&api, joining).await?;
     let config = &match &joined {
         // Once more, because a node that has just joined has inherited settings.
         Some(joined) => Config { groups: joined.groups, ..arguments.load()? },

@@ -67,23 +67,37 @@ impl Kv {
         )
     }
 
+    /// The table may have been deleted and created again, also several times and with other settings. So a refusal
+    /// stands only if the definition was fetched during the call.
+    async fn use_key(
+        &self,
+        local: &Local,
+        (name, key): (&str, &[u8]),
+        call: &Call,
+    ) -> Result<Reply, Problem> {
+        let options = Options::parse(&call.query)?;
+        let (mut is_first, mut is_fresh) = (true, false);
+        loop {
+            let table = self.table(local, name).await?;
+            match execute(local, &table, key, (call, &options)).await {
+                // A peer has sent a later layout, which is usually the latest.
+                Err(problem) if is_first && problem.code == "no-such-table" => {}
+                Err(problem) if !is_fresh && matches!(problem.status, 400 | 404) => {
+                    if !Box::pin(self.refresh(local)).await {
+                        return Err(problem.unconfirmed());
+                    }
+                    is_fresh = true;
+                }
+                result => return result,
+            }
+            is_first = false;
+        }
+    }
+
     async fn route(&self, local: &Local, call: &Call) -> Result<Reply, Problem> {
         let described = match (&*call.method, parse::resource(&call.path)?) {
             ("GET" | "HEAD" | "PUT" | "DELETE", Resource::Key(name, key)) => {
-                let options = Options::parse(&call.query)?;
-                let table = self.table(local, name).await?;
-                // The table may have been deleted and created again, with other settings.
-                match execute(local, &table, &key, (call, &options)).await {
-                    Err(problem) if problem.code == "no-such-table" => {}
-                    Err(problem) if problem.status == 400 => {
-                        if !Box::pin(self.refresh(local)).await {
-                            return Err(problem.unconfirmed());
-                        }
-                    }
-                    result => return result,
-                }
-                let table = self.table(local, name).await?;
-                return Box::pin(execute(local, &table, &key, (call, &options))).await;
+                return self.use_key(local, (name, &key), call).await;
             }
             ("GET" | "HEAD", Resource::Tables) => {
                 self.refresh(local).await;

@@ -3,6 +3,7 @@
 
 use crate::clock::unix_ms;
 use crate::peer_service::PeerService;
+use crate::system::process::print_progress;
 use ringleader_core::host::NodeId;
 use ringleader_node::Node;
 use ringleader_state::NodeState;
@@ -37,6 +38,11 @@ pub(crate) async fn ask(client: Node<NodeState>, repaired: NodeId) -> u64 {
     }
     let highest = asking.join_all().await.into_iter().flatten().flatten().max();
     client.stop().await;
+    if highest.is_none() {
+        print_progress(
+            "no peer has confirmed the time: if a clock is or was wrong, they may refuse this store",
+        );
+    }
     highest.unwrap_or_else(unix_ms)
 }
 

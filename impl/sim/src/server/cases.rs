@@ -1,6 +1,6 @@
 //! Faults of the server that seeds have found, as scripts. A seed would stop reaching its fault when timing changes.
 
-use super::connection::{Connections, Reply};
+use super::connection::{Connections, NO_ANSWER, Reply};
 use super::machine::{Ending, Role, Sequel};
 use super::plan::{FOUNDERS, Plan, Preset};
 use super::world::{World, sleep_ms};
@@ -150,6 +150,21 @@ fn the_drain_of_a_node_that_has_lost_its_disk_ends() {
 }
 
 #[test]
+fn the_drain_of_a_founder_that_is_repaired_meanwhile_ends() {
+    on_founders(|world| async move {
+        supervisor::start(&world, Role::Joiner);
+        sleep_ms(2_000).await;
+        let client = &mut Connections::new(&world, "client".to_owned());
+        assert_eq!(served(client, 0, ("PUT", "/kv/carts"), "").await.status, 200);
+        let founder = &world.machines()[2];
+        assert!(founder.end(Ending::PowerLoss, 1_000, Sequel::ReplaceDisk));
+        operator::replace(&world, founder);
+        sleep_ms(20_000).await;
+        assert_eq!((world.record.counts()["operator: repair"], world.drains.get()), (1, 0));
+    });
+}
+
+#[test]
 fn a_node_that_moves_while_it_joins_is_one_member() {
     on_founders(|world| async move {
         sleep_ms(3_000).await;
@@ -214,14 +229,16 @@ fn a_router_finds_a_node_whose_old_address_it_has_heard_again() {
         let ways = [(router, joined), (joined, router), (0, joined), (joined, 0)];
         isolate(&world, 0, true);
         world.network.cut(&ways, true);
-        sleep_ms(9_000).await;
+        sleep_ms(5_000).await;
+        // Afterwards only the router knows the new address.
+        for founder in &machines[1..FOUNDERS] {
+            assert!(founder.end(Ending::Kill, 60_000, Sequel::Restart));
+        }
+        sleep_ms(4_000).await;
+        assert!(machines[0].end(Ending::Kill, 60_000, Sequel::Restart));
+        sleep_ms(6_000).await;
         world.network.cut(&ways, false);
         sleep_ms(9_000).await;
-
-        for founder in &machines[..FOUNDERS] {
-            assert!(founder.end(Ending::Kill, 5_000, Sequel::Restart));
-        }
-        sleep_ms(200).await;
         let client = &mut Connections::new(&world, "client".to_owned());
         let health = served(client, router, ("GET", "/ringleader/health"), "").await.body;
         let nodes = health["nodes"].as_array().unwrap();
@@ -310,6 +327,17 @@ fn a_node_keeps_its_id_when_its_clock_goes_back_between_two_repairs() {
     });
 }
 
+/// Writes four items so many times, and lets the cluster settle.
+async fn write_large_orders(client: &mut Connections, rounds: usize) {
+    for id in (0..rounds).flat_map(|_| 0..4) {
+        let (id, text) = (id.to_string(), "x".repeat(5_000));
+        let item = json!({ "id": { "S": id }, "line": { "N": "1" }, "text": { "S": text } });
+        let put = json!({ "TableName": "orders", "Item": item });
+        assert_eq!(call(client, "PutItem", put).await.status, 200);
+    }
+    sleep_ms(8_000).await;
+}
+
 #[test]
 fn the_log_rests_while_a_storage_node_is_away() {
     let mut setup = Plan::of_seed(0, 0, Preset::Kv).setup;
@@ -320,26 +348,72 @@ fn the_log_rests_while_a_storage_node_is_away() {
         sleep_ms(3_000).await;
         let client = &mut Connections::new(&world, "client".to_owned());
         create_orders(client).await;
-        let mut write = async |rounds| {
-            for id in (0..rounds).flat_map(|_| 0..4) {
-                let (id, text) = (id.to_string(), "x".repeat(5_000));
-                let item =
-                    json!({ "id": { "S": id }, "line": { "N": "1" }, "text": { "S": text } });
-                let put = json!({ "TableName": "orders", "Item": item });
-                assert_eq!(call(client, "PutItem", put).await.status, 200);
-            }
-            sleep_ms(8_000).await;
-        };
-        write(1).await;
+        write_large_orders(client, 1).await;
         let machines = world.machines();
         assert!(machines[1].end(Ending::Kill, 60_000, Sequel::Restart));
         sleep_ms(2_000).await;
-        write(30).await;
+        write_large_orders(client, 30).await;
         let segment = world.setup.limits[&Limit::Segment] as u64;
         let ends = || [0, 2].map(|it| machines[it].read_log(segment).unwrap().end);
         let before = ends();
         sleep_ms(2_000).await;
         assert_eq!(ends(), before);
+
+        // A new process has seen no large entry.
+        assert!(machines[0].end(Ending::Kill, 100, Sequel::Restart));
+        sleep_ms(10_000).await;
+        let before = ends();
+        sleep_ms(2_000).await;
+        assert_eq!(ends(), before);
     });
     assert_eq!(report.violation, None);
+}
+
+#[test]
+fn beside_a_log_replica_a_storage_node_returns_without_a_snapshot() {
+    let mut setup = Plan::of_seed(0, 0, Preset::Kv).setup;
+    (setup.has_log_replica, setup.split_bytes, setup.home_groups) = (true, 0, 1);
+    setup.limits.extend([(Limit::Checkpoint, 4_000), (Limit::HeldBack, 4_000)]);
+    let (report, _) = on_own_thread(&setup, false, None, |world| async move {
+        (0..FOUNDERS).for_each(|_| supervisor::start(&world, Role::Founder));
+        sleep_ms(3_000).await;
+        let client = &mut Connections::new(&world, "client".to_owned());
+        create_orders(client).await;
+        write_large_orders(client, 2).await;
+        let snapshots = || world.record.counts().get("message: SnapshotPart").copied();
+        let (machines, before) = (world.machines(), snapshots());
+        // The next leader does not know how far the absent node is.
+        assert!(machines[1].end(Ending::Kill, 7_000, Sequel::Restart));
+        assert!(machines[0].end(Ending::Kill, 100, Sequel::Restart));
+        sleep_ms(3_000).await;
+        write_large_orders(client, 5).await;
+        let applied =
+            |at: usize| machines[at].node()?.report(GroupId(0)).map(|it| it.status.applied);
+        assert_eq!((applied(1), snapshots()), (applied(0), before));
+    });
+    assert_eq!(report.violation, None);
+}
+
+#[test]
+fn a_request_that_was_given_up_does_not_run_once_its_node_has_joined() {
+    for role in [Role::Joiner, Role::Router] {
+        on_founders(move |world| async move {
+            sleep_ms(3_000).await;
+            isolate(&world, FOUNDERS, true);
+            supervisor::start(&world, role);
+            sleep_ms(100).await;
+            let client = &mut Connections::new(&world, "client".to_owned());
+            let table = json!({ "TableName": "orders" });
+            let target = format!("{}DeleteTable", header::TARGET_PREFIX);
+            let headers = [("x-amz-target", &*target), ("content-type", header::CONTENT_TYPE)];
+            let reply =
+                client.http(FOUNDERS, ("POST", "/"), &headers, table.to_string().as_bytes()).await;
+            assert_eq!(reply.unwrap().status, NO_ANSWER);
+            create_orders(client).await;
+            isolate(&world, FOUNDERS, false);
+            assert_eq!(served(client, FOUNDERS, ("GET", "/readyz"), "").await.status, 200);
+            sleep_ms(3_000).await;
+            assert_eq!(call(client, "DescribeTable", table).await.status, 200);
+        });
+    }
 }

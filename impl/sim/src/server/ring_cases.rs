@@ -133,3 +133,35 @@ fn the_ring_waits_for_a_dead_node_that_has_the_only_copy() {
         assert_eq!(each_key(client, 0, "GET").await, [200; KEYS]);
     });
 }
+
+#[test]
+fn the_ring_gives_up_the_only_copy_once_its_machine_is_another_node() {
+    on_founders(|world| async move {
+        let client = &mut fill(&world, r#"{"n":1,"r":1,"w":1}"#).await;
+        assert!(world.machines()[FOUNDERS].end(Ending::PowerLoss, 100, Sequel::ReplaceDisk));
+        await_ring(client, 0, |it| it["transferring"] == true).await;
+        await_ring(client, 0, |it| has_members(it, 4)).await;
+        assert_eq!(each_key(client, 0, "PUT").await, [200; KEYS]);
+    });
+}
+
+#[test]
+fn a_node_does_not_refuse_by_a_later_definition_that_is_outdated_too() {
+    on_founders(|world| async move {
+        let client = &mut fill(&world, "").await;
+        each_key(client, FOUNDERS, "GET").await;
+        for (behind, next) in [(FOUNDERS, r#"{"conflicts":"strong"}"#), (2, "")] {
+            isolate(&world, behind, true);
+            served(client, 0, ("DELETE", "/kv/carts"), "").await;
+            assert_eq!(served(client, 0, ("PUT", "/kv/carts"), next).await.status, 200);
+        }
+        // Both isolations have cut this link. The definition of the strong table comes over it during a request.
+        world.network.cut(&[(2, FOUNDERS), (FOUNDERS, 2)].repeat(2), false);
+        let mut error = json!("too-few-replicas");
+        while error == "too-few-replicas" && world.record.now_ms() < 60_000 {
+            let get = ("GET", "/kv/carts/0?sloppy=true&r=3");
+            error = client.http(FOUNDERS, get, &[], b"").await.unwrap().body["error"].take();
+        }
+        assert_eq!(error, "control-plane-unavailable");
+    });
+}

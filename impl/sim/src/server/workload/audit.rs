@@ -29,8 +29,8 @@ macro_rules! served {
             attempts += 1;
             if attempts == ATTEMPTS_MAX {
                 let detail = format!(
-                    "after the faults, the cluster does not serve `{}`",
-                    stringify!($request)
+                    "after the faults, the cluster does not serve a {}",
+                    $client.last_unserved
                 );
                 return $client.world.record.fail("LIVENESS", detail);
             }

@@ -84,6 +84,8 @@ struct Client {
     random: Random,
     connections: Connections,
     has_failed: bool,
+    /// The name of its last request that did not succeed.
+    last_unserved: &'static str,
     /// The machine that gets all its requests, if it has one.
     only_machine: Option<usize>,
     /// When its last change of a table ended with an unknown outcome, if it did.
@@ -169,6 +171,7 @@ impl Client {
             random: Random::fork(world.setup.seed, 1_000 + number as u64),
             connections: Connections::new(world, format!("client {number}")),
             has_failed: false,
+            last_unserved: "request",
             only_machine: None,
             unknown_change_ms: None,
         }
@@ -243,6 +246,9 @@ impl Client {
                 }
             };
             self.has_failed = reply.as_ref().is_none_or(|it| it.status == NO_ANSWER);
+            if reply.as_ref().is_none_or(|it| it.status != 200) {
+                self.last_unserved = name;
+            }
             if let Some(reply) = reply {
                 self.world.record.add(name, (reply.status == 200).into());
                 return reply;
