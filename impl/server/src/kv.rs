@@ -6,6 +6,7 @@ mod absence;
 mod answer;
 mod api;
 mod catalog;
+mod deleted;
 mod health;
 mod local;
 mod membership;

@@ -2,6 +2,7 @@
 
 use super::Kv;
 use super::answer::Problem;
+use super::deleted::UNCONFIRMED;
 use super::local::Local;
 use crate::control::PutError;
 use crate::control::messages::{Request, Response};
@@ -21,20 +22,25 @@ use tokio::time::{Instant, sleep, timeout};
 /// The name of the layout among the control plane's values.
 const LAYOUT: &str = "kv/layout";
 
-const TABLES_MAX: usize = 256;
+pub(super) const TABLES_MAX: usize = 256;
 
 /// How long the creation or deletion of a table waits for the control plane.
-const UPDATE_TIMEOUT: Duration = Duration::from_secs(10);
+pub(super) const UPDATE_TIMEOUT: Duration = Duration::from_secs(10);
+
+pub(super) const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// How long a node waits for another's answer, or for the control plane's when it looks for a table.
 const LOOKUP: Duration = Duration::from_secs(2);
+
+/// How far the nodes that have answered are.
+pub(super) type Reports = BTreeMap<NodeId, Progress>;
 
 /// While this value exists, the control plane does not finish draining a node.
 pub(super) fn hold(node: NodeId) -> String {
     format!("hold/{}/ring", node.0)
 }
 
-fn no_control_plane() -> Problem {
+pub(super) fn no_control_plane() -> Problem {
     let message = "the control plane does not answer; it is needed to create, delete and first look up a table";
     Problem::new(503, "control-plane-unavailable", message)
 }
@@ -85,7 +91,7 @@ impl Kv {
         local: &Local,
         version: u64,
         layout: Layout,
-    ) -> Result<(), PutError> {
+    ) -> Result<Reports, PutError> {
         let nodes = layout.nodes();
         for name in nodes.iter().map(|node| hold(*node)) {
             if self.registry.value(&name).is_none() {
@@ -95,13 +101,12 @@ impl Kv {
         let bytes = codec::encode(&layout);
         self.registry.put(LAYOUT, version, Some(bytes.clone())).await?;
         local.adopt(Arc::new(layout));
-        self.poll(&nodes, bytes.into()).await;
-        Ok(())
+        Ok(self.poll(&nodes, bytes.into()).await)
     }
 
     /// Offers an encoded layout, which may be empty, to the nodes that answer in time, and returns their
     /// progress.
-    pub(super) async fn poll(&self, nodes: &[NodeId], layout: Bytes) -> BTreeMap<NodeId, Progress> {
+    pub(super) async fn poll(&self, nodes: &[NodeId], layout: Bytes) -> Reports {
         let mut calls = Vec::new();
         for &to in nodes {
             let (node, layout) = (self.node.clone(), layout.clone());
@@ -143,7 +148,7 @@ impl Kv {
         local: &Local,
         n: u8,
         mut change: impl FnMut(&Layout) -> Result<Option<Layout>, Problem>,
-    ) -> Result<(), Problem> {
+    ) -> Result<Reports, Problem> {
         let deadline = Instant::now() + UPDATE_TIMEOUT;
         while Instant::now() < deadline {
             if self.refresh(local).await {
@@ -159,9 +164,9 @@ impl Kv {
                         ));
                     }
                 };
-                let Some(next) = change(&layout)? else { return Ok(()) };
+                let Some(next) = change(&layout)? else { return Ok(Reports::new()) };
                 match self.publish(local, version, next).await {
-                    Ok(()) => return Ok(()),
+                    Ok(reports) => return Ok(reports),
                     Err(PutError::TooLarge) => {
                         return Err(Problem::new(
                             409,
@@ -173,7 +178,7 @@ impl Kv {
                     Err(PutError::Unavailable) => {}
                 }
             }
-            sleep(Duration::from_millis(100)).await;
+            sleep(RETRY_DELAY).await;
         }
         Err(no_control_plane())
     }
@@ -197,6 +202,15 @@ impl Kv {
 
     /// Creates a table. It is no error if the same table exists.
     pub(super) async fn create(&self, local: &Local, table: &Table) -> Result<(), Problem> {
+        let mut added = self.add(local, table).await;
+        if added.as_ref().is_err_and(|it| it.code == UNCONFIRMED) {
+            self.confirm_deletions().await;
+            added = self.add(local, table).await;
+        }
+        added.map(drop)
+    }
+
+    async fn add(&self, local: &Local, table: &Table) -> Result<Reports, Problem> {
         self.update(local, table.n, |layout| {
             let nodes = layout.next.as_ref().unwrap_or(&layout.ring).members().len();
             if let Some(existing) = layout.table_named(&table.name) {
@@ -221,6 +235,7 @@ impl Kv {
                     format!("a cluster has at most {TABLES_MAX} of these tables"),
                 ))
             } else {
+                self.check_name_is_free(&table.name)?;
                 Ok(Some(layout.with_table(table.clone())))
             }
         })
@@ -229,9 +244,10 @@ impl Kv {
 
     /// Deletes a table. The nodes delete its keys in the background.
     pub(super) async fn delete(&self, local: &Local, table: &Table) -> Result<(), Problem> {
-        self.update(local, table.n, |layout| {
-            Ok(layout.table(table.id).map(|_| layout.without_table(table.id)))
-        })
-        .await
+        self.reserve_name(table, &local.layout()).await?;
+        let remove =
+            |layout: &Layout| Ok(layout.table(table.id).map(|_| layout.without_table(table.id)));
+        self.release_names(&self.update(local, table.n, remove).await?).await;
+        Ok(())
     }
 }

@@ -172,7 +172,7 @@ async fn publish(kv: &Kv, local: &Local, version: u64, layout: Layout) {
     let (epoch, nodes, lost) = (layout.epoch, layout.nodes().len(), layout.lost.len());
     let transferring = layout.next.is_some();
     match kv.publish(local, version, layout).await {
-        Ok(()) => tracing::info!(epoch, nodes, lost, transferring, "changed the ring"),
+        Ok(_) => tracing::info!(epoch, nodes, lost, transferring, "changed the ring"),
         Err(error) => tracing::debug!(%error, "could not change the ring"),
     }
 }

@@ -150,7 +150,7 @@ fn a_node_does_not_refuse_by_a_later_definition_that_is_outdated_too() {
     on_founders(|world| async move {
         let client = &mut fill(&world, "").await;
         each_key(client, FOUNDERS, "GET").await;
-        for (behind, next) in [(FOUNDERS, r#"{"conflicts":"strong"}"#), (2, "")] {
+        for (behind, next) in [(FOUNDERS, r#"{"conflicts":"strong","r":3,"w":3}"#), (2, "")] {
             isolate(&world, behind, true);
             served(client, 0, ("DELETE", "/kv/carts"), "").await;
             assert_eq!(served(client, 0, ("PUT", "/kv/carts"), next).await.status, 200);
@@ -163,5 +163,27 @@ fn a_node_does_not_refuse_by_a_later_definition_that_is_outdated_too() {
             error = client.http(FOUNDERS, get, &[], b"").await.unwrap().body["error"].take();
         }
         assert_eq!(error, "control-plane-unavailable");
+    });
+}
+
+#[test]
+fn a_name_is_not_reused_while_a_minority_serves_the_deleted_table() {
+    on_founders(|world| async move {
+        let client = &mut fill(&world, "").await;
+        let pairs = [(0, 2), (0, FOUNDERS), (1, 2), (1, FOUNDERS)];
+        let ways = [pairs, pairs.map(|(a, b)| (b, a))].concat();
+        world.network.cut(&ways, true);
+        sleep_ms(6_000).await;
+        assert_eq!(served(client, 0, ("DELETE", "/kv/carts"), "").await.status, 200);
+        assert!(each_key(client, 2, "PUT").await.contains(&200));
+        await_ring(client, 0, |it| has_members(it, 2)).await;
+        let table = r#"{"n":2}"#;
+        let refused = client.http(1, ("PUT", "/kv/carts"), &[], table.as_bytes()).await.unwrap();
+        assert_eq!((refused.status, &refused.body["error"]), (503, &json!("too-few-replicas")));
+        assert_eq!(served(client, 1, ("PUT", "/kv/other"), table).await.status, 200);
+
+        world.network.cut(&ways, false);
+        assert_eq!(served(client, 1, ("PUT", "/kv/carts"), table).await.status, 200);
+        assert!(!each_key(client, 2, "GET").await.contains(&200));
     });
 }
