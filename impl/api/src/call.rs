@@ -44,7 +44,7 @@ pub enum Call {
     Statements(Box<partiql::Statements>),
     /// An operation of `DynamoDB` Streams.
     Streams(Box<StreamRequest>),
-    /// A question about a feature that is switched off.
+    /// A request about a feature that a server may lack.
     Feature(FeatureRequest),
     /// A call on a resource name. Access is denied unless the account is the server's.
     InAccount {
@@ -121,17 +121,12 @@ const TARGET_SHOWN_MAX: usize = 256;
 /// Operations of the service that this server does not have.
 const UNSUPPORTED_OPERATIONS: &[&str] = &[
     "CancelBulkOperation",
-    "CreateBackup",
     "CreateGlobalTable",
     "DescribeBulkOperation",
     "DisableKinesisStreamingDestination",
     "EnableKinesisStreamingDestination",
-    "ExportTableToPointInTime",
-    "ImportTable",
     "ListBulkOperations",
     "PutResourcePolicy",
-    "RestoreTableFromBackup",
-    "RestoreTableToPointInTime",
     "SearchVectors",
     "StartBulkPutItems",
     "UpdateGlobalTable",
@@ -140,7 +135,7 @@ const UNSUPPORTED_OPERATIONS: &[&str] = &[
     "UpdateTableReplicaAutoScaling",
 ];
 
-fn unsupported(operation: &str) -> ApiError {
+pub(crate) fn unsupported(operation: &str) -> ApiError {
     let message = format!("The operation {operation} is not supported yet");
     ApiError::new(ErrorKind::UnknownOperation, message)
 }
@@ -212,7 +207,7 @@ pub(crate) fn translate(target: &str, body: &[u8], wording: Wording) -> Result<C
 /// Translates a request for a feature that is switched off, and refuses all others.
 fn translate_other(target: &str, operation: &str, body: &[u8]) -> Result<Call, ApiError> {
     if let Some(operation) = features::OPERATIONS.iter().find(|known| **known == operation) {
-        return features::read(operation, &mut Fields::of_input(operation, Json::parse(body)?)?);
+        return features::read(operation, body);
     }
     let of_streams = target.strip_prefix(streams::TARGET_PREFIX);
     if let Some(call) = of_streams.and_then(|operation| streams::translate(operation, body)) {

@@ -45,7 +45,7 @@ pub(crate) struct Reason {
 }
 
 /// The types of error answers.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, serde::Serialize, serde::Deserialize)]
 #[non_exhaustive]
 pub enum ErrorKind {
     /// A parameter is wrong, alone or together with others.
@@ -112,6 +112,24 @@ pub enum ErrorKind {
     ExpiredIterator,
     /// The stream record is past its retention.
     TrimmedDataAccess,
+    /// The backup is being created, restored or deleted.
+    BackupInUse,
+    /// The table cannot be backed up now.
+    ContinuousBackupsUnavailable,
+    /// The table has no point-in-time recovery.
+    PointInTimeRecoveryUnavailable,
+    /// That time cannot be restored.
+    InvalidRestoreTime,
+    /// That time cannot be exported.
+    InvalidExportTime,
+    /// The target of a restore exists.
+    TableAlreadyExists,
+    /// The table is being created or deleted, as the backup operations say it.
+    TableInUse,
+    /// Another export has the client token.
+    ExportConflict,
+    /// Another import has the client token.
+    ImportConflict,
 }
 
 impl ErrorKind {
@@ -162,6 +180,25 @@ impl ErrorKind {
             Self::TableNotFound => "com.amazonaws.dynamodb.v20120810#TableNotFoundException",
             Self::PolicyNotFound => "com.amazonaws.dynamodb.v20120810#PolicyNotFoundException",
             Self::BackupNotFound => "com.amazonaws.dynamodb.v20120810#BackupNotFoundException",
+            Self::BackupInUse => "com.amazonaws.dynamodb.v20120810#BackupInUseException",
+            Self::ContinuousBackupsUnavailable => {
+                "com.amazonaws.dynamodb.v20120810#ContinuousBackupsUnavailableException"
+            }
+            Self::PointInTimeRecoveryUnavailable => {
+                "com.amazonaws.dynamodb.v20120810#PointInTimeRecoveryUnavailableException"
+            }
+            Self::InvalidRestoreTime => {
+                "com.amazonaws.dynamodb.v20120810#InvalidRestoreTimeException"
+            }
+            Self::InvalidExportTime => {
+                "com.amazonaws.dynamodb.v20120810#InvalidExportTimeException"
+            }
+            Self::TableAlreadyExists => {
+                "com.amazonaws.dynamodb.v20120810#TableAlreadyExistsException"
+            }
+            Self::TableInUse => "com.amazonaws.dynamodb.v20120810#TableInUseException",
+            Self::ExportConflict => "com.amazonaws.dynamodb.v20120810#ExportConflictException",
+            Self::ImportConflict => "com.amazonaws.dynamodb.v20120810#ImportConflictException",
             Self::ExportNotFound => "com.amazonaws.dynamodb.v20120810#ExportNotFoundException",
             Self::ImportNotFound => "com.amazonaws.dynamodb.v20120810#ImportNotFoundException",
             Self::GlobalTableNotFound => {
@@ -205,6 +242,15 @@ impl ErrorKind {
             | Self::TableNotFound
             | Self::PolicyNotFound
             | Self::BackupNotFound
+            | Self::BackupInUse
+            | Self::ContinuousBackupsUnavailable
+            | Self::PointInTimeRecoveryUnavailable
+            | Self::InvalidRestoreTime
+            | Self::InvalidExportTime
+            | Self::TableAlreadyExists
+            | Self::TableInUse
+            | Self::ExportConflict
+            | Self::ImportConflict
             | Self::ExportNotFound
             | Self::ImportNotFound
             | Self::GlobalTableNotFound

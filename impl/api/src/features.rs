@@ -1,18 +1,20 @@
-//! Operations that ask about features this server does not have: backups, exports, imports, global
+//! Operations that ask about features that a server may lack: backups, exports, imports, global
 //! tables, Kinesis destinations, contributor insights and resource policies.
 //!
-//! Infrastructure tools call them for every table. The answers are true: the feature is off, the list is
+//! Infrastructure tools call them for every table. Without the feature the answers are true: the feature is off, the list is
 //! empty, the thing is not found. A request to switch a feature on is refused.
 
 use crate::answer::push_object;
 use crate::fields::Fields;
 use crate::insights::{InsightsAction, InsightsRequest};
+use crate::json::Json;
 use crate::request::parameters::table_name;
 use crate::request::table::on_resource;
 use crate::{ApiError, Call, ErrorKind};
 use ringleader_item::{TableDescription, TableName};
 
-pub(crate) const OPERATIONS: [&str; 19] = [
+pub(crate) const OPERATIONS: [&str; 24] = [
+    "CreateBackup",
     "DeleteBackup",
     "DeleteResourcePolicy",
     "DescribeBackup",
@@ -24,12 +26,16 @@ pub(crate) const OPERATIONS: [&str; 19] = [
     "DescribeImport",
     "DescribeKinesisStreamingDestination",
     "DescribeTableReplicaAutoScaling",
+    "ExportTableToPointInTime",
     "GetResourcePolicy",
+    "ImportTable",
     "ListBackups",
     "ListContributorInsights",
     "ListExports",
     "ListGlobalTables",
     "ListImports",
+    "RestoreTableFromBackup",
+    "RestoreTableToPointInTime",
     "UpdateContinuousBackups",
     "UpdateContributorInsights",
 ];
@@ -45,6 +51,8 @@ pub struct FeatureRequest {
     /// The answer if they do.
     answer: Result<String, ApiError>,
     insights: Option<InsightsAction>,
+    /// The body of a request about backups, exports or imports.
+    backup_body: Option<Vec<u8>>,
 }
 
 impl FeatureRequest {
@@ -65,6 +73,14 @@ impl FeatureRequest {
     pub fn insights(&self) -> Option<InsightsRequest> {
         let action = self.insights.clone()?;
         Some(InsightsRequest { table: self.table.clone(), index: self.index.clone(), action })
+    }
+
+    /// The body of the request, if it is about backups, exports or imports. It meets the constraints of its
+    /// operation. A server that has these features answers it itself.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn backup_body(&self) -> Option<&[u8]> {
+        self.backup_body.as_deref()
     }
 
     /// The body of the answer, given the result of looking up [`FeatureRequest::table`].
@@ -97,7 +113,8 @@ impl FeatureRequest {
     }
 }
 
-pub(crate) fn read(operation: &'static str, fields: &mut Fields<'_>) -> Result<Call, ApiError> {
+pub(crate) fn read(operation: &'static str, body: &[u8]) -> Result<Call, ApiError> {
+    let fields = &mut Fields::of_input(operation, Json::parse(body)?)?;
     let table = fields.text("TableName")?;
     let index = fields.owned("IndexName")?;
     let mut subject = None;
@@ -121,6 +138,11 @@ pub(crate) fn read(operation: &'static str, fields: &mut Fields<'_>) -> Result<C
         "UpdateContinuousBackups" if enables => {
             Err(ApiError::not_supported("Point-in-time recovery"))
         }
+        "CreateBackup"
+        | "ExportTableToPointInTime"
+        | "ImportTable"
+        | "RestoreTableFromBackup"
+        | "RestoreTableToPointInTime" => Err(crate::call::unsupported(operation)),
         "UpdateContributorInsights" if enables => Err(ApiError::validation(
             "Contributor Insights needs admission control: set admission = \"global\" on every \
              node, or start `ringleader dev --admission global`",
@@ -150,7 +172,12 @@ pub(crate) fn read(operation: &'static str, fields: &mut Fields<'_>) -> Result<C
         }
         _ => missing(ErrorKind::GlobalTableNotFound, "Global table"),
     };
-    let call = |table| Call::Feature(FeatureRequest { operation, table, index, answer, insights });
+    let is_backup =
+        ["Backup", "Restore", "Export", "Import"].iter().any(|it| operation.contains(it));
+    let backup_body = is_backup.then(|| body.to_vec());
+    let call = |table| {
+        Call::Feature(FeatureRequest { operation, table, index, answer, insights, backup_body })
+    };
     if operation.ends_with("ResourcePolicy") {
         return on_resource(Some(&subject), |table| Ok(call(Some(table))));
     }

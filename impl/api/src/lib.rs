@@ -22,7 +22,8 @@
 //! | `call` | which operation is read how; every supported request as one type |
 //! | [`partiql`] | statements, compiled to the operations above |
 //! | [`streams`] | the operations of `DynamoDB` Streams |
-//! | `features` | true answers about features that this server does not have |
+//! | `features` | true answers about features that a server may lack |
+//! | `lines` | items in the files of exports and imports |
 //! | [`insights`], [`throttling`] | the requests and errors of admission control |
 //! | [`answer`] | what is said in return |
 //! | [`header`] | request id and checksum of an answer |
@@ -41,6 +42,8 @@ mod fields;
 pub mod header;
 pub mod insights;
 mod json;
+#[doc(hidden)]
+pub mod lines;
 pub mod native;
 pub mod partiql;
 pub mod request;

@@ -518,6 +518,48 @@ const LIST_BACKUPS: &[Member] = &[
     optional("Limit", &Shape::Number { min: 1, max: 100 }),
     optional("BackupType", &Shape::Word(&["USER", "SYSTEM", "AWS_BACKUP", "ALL"])),
 ];
+const BUCKET: Member = required("S3Bucket", &Shape::Text { min: 1, max: 255, name: true });
+const TARGET_TABLE: Member = required("TargetTableName", &NAME);
+const BILLING_OVERRIDE: Member = optional("BillingModeOverride", &BILLING_MODE);
+const THROUGHPUT_OVERRIDE: Member = optional("ProvisionedThroughputOverride", &THROUGHPUT);
+const RESTORE_FROM_BACKUP: &[Member] =
+    &[TARGET_TABLE, required("BackupArn", &LONG_ARN), BILLING_OVERRIDE, THROUGHPUT_OVERRIDE];
+const RESTORE_TO_POINT_IN_TIME: &[Member] = &[
+    optional("SourceTableArn", &TABLE),
+    optional("SourceTableName", &NAME),
+    TARGET_TABLE,
+    BILLING_OVERRIDE,
+    THROUGHPUT_OVERRIDE,
+];
+const EXPORT_TABLE: &[Member] = &[
+    required("TableArn", &TABLE),
+    BUCKET,
+    optional("S3Prefix", &text(0, 1_024)),
+    optional("S3SseAlgorithm", &Shape::Word(&["AES256", "KMS"])),
+    optional("ExportFormat", &Shape::Word(&["DYNAMODB_JSON", "ION"])),
+    optional("ExportType", &Shape::Word(&["FULL_EXPORT", "INCREMENTAL_EXPORT"])),
+    optional(
+        "IncrementalExportSpecification",
+        &Shape::Structure(&[optional(
+            "ExportViewType",
+            &Shape::Word(&["NEW_IMAGE", "NEW_AND_OLD_IMAGES"]),
+        )]),
+    ),
+];
+const CSV_OPTIONS: Shape = Shape::Structure(&[
+    optional("Delimiter", &Shape::Word(&[",", ";", ":", "|", "\t", " "])),
+    optional("HeaderList", &list(1, 255, &text(1, 65_536))),
+]);
+const IMPORT_TABLE: &[Member] = &[
+    required(
+        "S3BucketSource",
+        &Shape::Structure(&[BUCKET, optional("S3KeyPrefix", &text(0, 1_024))]),
+    ),
+    required("InputFormat", &Shape::Word(&["DYNAMODB_JSON", "ION", "CSV"])),
+    optional("InputFormatOptions", &Shape::Structure(&[optional("Csv", &CSV_OPTIONS)])),
+    optional("InputCompressionType", &Shape::Word(&["GZIP", "ZSTD", "NONE"])),
+    required("TableCreationParameters", &Shape::Structure(CREATE_TABLE)),
+];
 const SHORT_PAGE: Shape = Shape::Number { min: 1, max: 25 };
 const LONG_ARN: Shape = text(37, 1_024);
 
@@ -597,6 +639,11 @@ pub(crate) fn input(operation: &str) -> &'static [Member] {
         "DescribeStream" => DESCRIBE_STREAM,
         "GetShardIterator" => GET_SHARD_ITERATOR,
         "GetRecords" => GET_RECORDS,
+        "CreateBackup" => const { &[TABLE_NAME, required("BackupName", &NAME)] },
+        "RestoreTableFromBackup" => RESTORE_FROM_BACKUP,
+        "RestoreTableToPointInTime" => RESTORE_TO_POINT_IN_TIME,
+        "ExportTableToPointInTime" => EXPORT_TABLE,
+        "ImportTable" => IMPORT_TABLE,
         "ListBackups" => LIST_BACKUPS,
         "ListExports" => const { &[optional("MaxResults", &SHORT_PAGE)] },
         "ListImports" => const { &[optional("PageSize", &SHORT_PAGE)] },

@@ -37,6 +37,24 @@ pub struct TableOptions {
     pub stream: Option<Stream>,
     /// The global indexes that were added after the table was partitioned.
     pub added_indexes: BTreeMap<IndexName, AddedIndex>,
+    /// Where the first items came from, if the table was restored or imported.
+    #[doc(hidden)]
+    pub origin: Option<Box<Origin>>,
+}
+
+/// The source of a restored or imported table.
+#[doc(hidden)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Origin {
+    /// Whether items are still being loaded. Clients cannot use the table meanwhile.
+    pub is_loading: bool,
+    /// The table that was restored. An import has none.
+    pub table_arn: Option<String>,
+    /// The backup that was restored.
+    pub backup_arn: Option<String>,
+    /// The time that was restored, in milliseconds since 1970.
+    pub unix_ms: u64,
 }
 
 /// The settings of a global index beside its definition.

@@ -3,6 +3,7 @@
 pub(crate) mod address;
 pub(crate) mod admission;
 pub(crate) mod agreed;
+pub(crate) mod archive;
 pub(crate) mod flags;
 mod kv;
 pub(crate) mod origin;
@@ -185,6 +186,24 @@ pub(crate) struct Config {
     /// How long a node that is being drained may be silent before the ring gives it up.
     #[serde(default = "kv::abandon_after")]
     pub(crate) kv_abandon_after: u64,
+    /// The folder or `s3://BUCKET/PREFIX` for backups. All nodes must reach the same one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) archive: Option<String>,
+    /// The buckets that exports and imports may name: `s3://NAME`, `NAME=LOCATION` or `*=FOLDER`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) buckets: Vec<String>,
+    /// The address of an S3-compatible service, in place of AWS's.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) s3_endpoint: Option<String>,
+    /// The region of the S3 buckets.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) s3_region: Option<String>,
+    /// The bytes a second that a node copies for backups and exports.
+    #[serde(default = "archive::backup_rate")]
+    pub(crate) backup_rate: u64,
+    /// The bytes of changes that a partition keeps for an archive that is behind.
+    #[serde(default = "archive::backlog_bytes")]
+    pub(crate) archive_backlog_bytes: u64,
     /// Encrypts the clients' connections: they use `https`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) api_tls: Option<ApiTls>,
@@ -315,6 +334,12 @@ impl Config {
             kv_repair_rate: kv::repair_rate(),
             kv_tombstone_grace: kv::tombstone_grace(),
             kv_abandon_after: kv::abandon_after(),
+            archive: None,
+            buckets: Vec::new(),
+            s3_endpoint: None,
+            s3_region: None,
+            backup_rate: archive::backup_rate(),
+            archive_backlog_bytes: archive::backlog_bytes(),
             api_tls: None,
             peer_tls: None,
             replicas,
@@ -392,6 +417,7 @@ impl Config {
 
     pub(crate) fn check(&self) -> Result<(), String> {
         kv::check(self)?;
+        archive::check(self)?;
         let ids: BTreeMap<u8, &str> =
             self.replicas.iter().map(|it| (it.id, it.address.as_str())).collect();
         if ids.len() != self.replicas.len() {

@@ -13,6 +13,7 @@ mod shutdown;
 mod state;
 
 use crate::admission::Admission;
+use crate::backup::Backups;
 use crate::config::Config;
 use crate::exit::Failure;
 use crate::health::Monitor;
@@ -51,6 +52,7 @@ pub(crate) struct Backend {
     /// `None` unless requests are throttled.
     pub(crate) admission: Option<Rc<Admission>>,
     pub(crate) kv: Kv,
+    pub(crate) backups: Rc<Backups>,
     pub(crate) health: Rc<Monitor>,
     pub(crate) settings: Rc<ClusterSettings>,
 }
@@ -78,7 +80,7 @@ impl Settings {
 pub(crate) async fn run(
     listener: Listener,
     Settings { keys, origins, connections }: Settings,
-    Backend { service, admission, kv, health, settings }: Backend,
+    Backend { service, admission, kv, backups, health, settings }: Backend,
     stop: impl Future<Output = ()>,
 ) {
     spawn(Rc::clone(&keys).watch(service.node.cluster().clone()));
@@ -88,6 +90,7 @@ pub(crate) async fn run(
         service,
         admission,
         kv,
+        backups,
         health,
         keys,
         settings,

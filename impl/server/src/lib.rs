@@ -7,11 +7,11 @@
 //! | `cli` | parses arguments, opens ports and handles signals |
 //! | `node` | assembles a node or a router from the layers below |
 //! | `frontend` | speaks HTTP and the native protocol, and dispatches each call |
-//! | `health` | checks the cluster, and decides whether this node is ready |
+//! | `backup`, `health` | run backups, restores, exports and imports; check the cluster and this node |
 //! | `admission`, `kv`, `recovery` | throttle requests; serve Dynamo mode; recover from the loss of a majority |
 //! | `service` | turns a request into commands and reads, and runs the leaders' background work |
 //! | `router` | finds the group that owns a key, sends to it, and retries |
-//! | `control`, `store` | run the control plane; open the data directory |
+//! | `archive`, `control`, `store` | read and write the archive; run the control plane; open the data directory |
 //! | `clock`, `config`, `metrics` | provide the checked time of day, the settings and the counters |
 //! | `auth`, `faults`, `workers` | verify signatures, inject faults, and bound the work on other threads |
 //! | `system` | reaches the operating system: clocks, randomness, sockets, files, tasks and process limits |
@@ -20,7 +20,9 @@
 #![forbid(unsafe_code)]
 
 mod admission;
+mod archive;
 mod auth;
+mod backup;
 mod cli;
 mod clock;
 mod config;

@@ -5,6 +5,7 @@ pub(crate) mod epoch;
 mod identity;
 
 use crate::admission::Admission;
+use crate::backup::Backups;
 use crate::clock;
 use crate::config::Config;
 use crate::config::agreed::Agreed;
@@ -77,9 +78,17 @@ pub(crate) fn start(
     cluster_settings::serve(&service.node, config, Rc::clone(&settings));
     epoch::serve(&service.node);
     let kv = Kv::start(&service.node, &service.registry, config)?;
+    let backups = Backups::start(config, &service, admission.clone())?;
     spawn(maintenance::run(service.router.clone(), schedule));
     Ok((
-        Backend { health: Monitor::start(&service, &kv), service, admission, kv, settings },
+        Backend {
+            health: Monitor::start(&service, &kv),
+            service,
+            admission,
+            kv,
+            settings,
+            backups,
+        },
         running,
     ))
 }
@@ -88,8 +97,9 @@ pub(crate) fn start(
 pub(crate) fn start_router(config: &Config, node: Node<NodeState>) -> Backend {
     let (service, admission) = start_service(config, node, None);
     let settings = ClusterSettings::start(&service.registry, config, Agreed::default());
+    let backups = Rc::new(Backups::forwarding(config, &service));
     let kv = Kv::forwarding(&service.node, &service.registry);
-    Backend { health: Monitor::start(&service, &kv), service, admission, kv, settings }
+    Backend { health: Monitor::start(&service, &kv), service, admission, kv, settings, backups }
 }
 
 /// Starts the layers that nodes and routers share.

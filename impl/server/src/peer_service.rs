@@ -40,6 +40,8 @@ pub(crate) enum PeerService {
     Recovery = 45,
     /// One-way: a recovery has given up the receiver.
     Fenced = 46,
+    /// Answers a request to the coordinator of backups, or uploads a file for it. Both are JSON.
+    Backup = 50,
 }
 
 impl From<PeerService> for u8 {

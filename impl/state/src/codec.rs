@@ -2,7 +2,7 @@
 //! bytes of any version.
 
 use crate::entry::{CommandAnswer, ReadAnswer};
-use ringleader_table::request::{Answer, Command, Found, Read, Version};
+use ringleader_table::request::{Answer, Command, Found, Operation, Read, Version};
 use ringleader_table::wire::{NeedsVersion, VersionedRead, v1, v2, v3};
 use ringleader_wire::Command as Bytes;
 use ringleader_wire::cluster::FeatureLevel;
@@ -68,6 +68,9 @@ pub(crate) fn no_op() -> Bytes {
 /// # Errors
 /// When the level is too low for the operation, or the entry is too long.
 pub fn encode_command(command: Command, level: FeatureLevel) -> Result<Bytes, EncodeError> {
+    if level < FeatureLevel::FOURTH && matches!(command.operation, Operation::Backup(_)) {
+        return Err(EncodeError::NeedsLevel(FeatureLevel::FOURTH));
+    }
     Ok(if level >= FeatureLevel::THIRD {
         encode(&(VERSION_3_TAG, v3::Command::from(command)))?
     } else if level == FeatureLevel::SECOND {

@@ -26,12 +26,15 @@
 //! | `background` | expiry, tasks that take many commands, and which of them is next |
 //! | `catalog` | creating, changing and deleting tables |
 //! | [`partition`] | detaching and splitting, schema changes across partitions, split advice |
+//! | `backup` | journals, copying and loading items, and the documents of the backup coordinator |
 //! | [`tables`] | the entry points: opening, executing, reading, snapshots |
 //! | `compat` | superseded interfaces |
 
 #![forbid(unsafe_code)]
 
 mod background;
+#[doc(hidden)]
+pub mod backup;
 mod catalog;
 pub mod changes;
 mod compat;

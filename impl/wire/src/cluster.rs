@@ -62,8 +62,10 @@ impl FeatureLevel {
     pub const SECOND: Self = Self(2);
     /// Adds groups and nodes that come and go at run time, and version 3 of the table commands.
     pub const THIRD: Self = Self(3);
+    /// Adds the commands of backups and restores.
+    pub const FOURTH: Self = Self(4);
     /// The highest level that this release supports.
-    pub const SUPPORTED: Self = Self::THIRD;
+    pub const SUPPORTED: Self = Self::FOURTH;
 
     /// The level with this number, supported or not.
     #[must_use]

@@ -28,6 +28,8 @@
 extern crate alloc;
 
 pub mod admission;
+#[doc(hidden)]
+pub mod backup;
 pub mod changes;
 pub mod control;
 pub mod dynamo;

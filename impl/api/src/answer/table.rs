@@ -79,6 +79,22 @@ fn push_table(members: &mut Members<'_>, table: &TableDetails, arn: &str, now_un
             push_time(members, "LastUpdateDateTime", options.class_changed_unix_ms);
         });
     }
+    if let Some(origin) = &options.origin
+        && let Some(source) = &origin.table_arn
+    {
+        push_object(members.next("RestoreSummary"), |members| {
+            if let Some(backup) = &origin.backup_arn {
+                members.text("SourceBackupArn", backup);
+            }
+            members.text("SourceTableArn", source);
+            push_time(members, "RestoreDateTime", Some(origin.unix_ms));
+            members.next("RestoreInProgress").push_str(if origin.is_loading {
+                "true"
+            } else {
+                "false"
+            });
+        });
+    }
     let protected = if definition.deletion_protection { "true" } else { "false" };
     members.next("DeletionProtectionEnabled").push_str(protected);
 }

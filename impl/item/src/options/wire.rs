@@ -1,6 +1,6 @@
 //! The serialized forms of [`TableOptions`] and [`TableChange`].
 //!
-//! Log entries of feature level 2 hold both, so what level 3 added must not change their bytes. It follows
+//! Log entries of feature level 2 hold both, so what later levels added must not change their bytes. It follows
 //! at the end only if it is used, and a bit that level 2 never sets announces it.
 
 use super::{TableChange, TableOptions};
@@ -12,6 +12,7 @@ use std::fmt;
 /// Bits of the byte that level 2 reads as `class_is_explicit`.
 const CLASS_IS_EXPLICIT: u8 = 1;
 const HAS_LEVEL_3: u8 = 2;
+const HAS_ORIGIN: u8 = 4;
 
 /// The bit of the number that level 2 reads as the length of `attributes`.
 const HAS_STREAM: u64 = 1 << 63;
@@ -24,14 +25,17 @@ impl Serialize for TableOptions {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let has_level_3 = self.needs_level_3();
         let flags = u8::from(self.class_is_explicit) * CLASS_IS_EXPLICIT
-            + u8::from(has_level_3) * HAS_LEVEL_3;
-        let mut fields = serializer.serialize_tuple(3 + usize::from(has_level_3))?;
+            + u8::from(has_level_3) * HAS_LEVEL_3
+            + u8::from(self.origin.is_some()) * HAS_ORIGIN;
+        let mut fields = serializer
+            .serialize_tuple(3 + usize::from(has_level_3) + usize::from(self.origin.is_some()))?;
         fields.serialize_element(&(&self.capacity, &self.indexes, self.on_demand_since_unix_ms))?;
         fields.serialize_element(&flags)?;
         fields.serialize_element(&(self.class_changed_unix_ms, self.creation_token))?;
         if has_level_3 {
             fields.serialize_element(&(&self.stream, &self.added_indexes))?;
         }
+        self.origin.iter().try_for_each(|origin| fields.serialize_element(origin))?;
         fields.end()
     }
 }
@@ -49,7 +53,7 @@ impl<'de> Visitor<'de> for OptionsVisitor {
         let mut options = TableOptions::default();
         (options.capacity, options.indexes, options.on_demand_since_unix_ms) = next(&mut fields)?;
         let flags: u8 = next(&mut fields)?;
-        if flags > CLASS_IS_EXPLICIT | HAS_LEVEL_3 {
+        if flags > CLASS_IS_EXPLICIT | HAS_LEVEL_3 | HAS_ORIGIN {
             return Err(A::Error::custom("the options of a table have an unknown flag"));
         }
         options.class_is_explicit = flags & CLASS_IS_EXPLICIT != 0;
@@ -57,13 +61,16 @@ impl<'de> Visitor<'de> for OptionsVisitor {
         if flags & HAS_LEVEL_3 != 0 {
             (options.stream, options.added_indexes) = next(&mut fields)?;
         }
+        if flags & HAS_ORIGIN != 0 {
+            options.origin = Some(next(&mut fields)?);
+        }
         Ok(options)
     }
 }
 
 impl<'de> Deserialize<'de> for TableOptions {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_tuple(4, OptionsVisitor)
+        deserializer.deserialize_tuple(5, OptionsVisitor)
     }
 }
 

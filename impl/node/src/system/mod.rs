@@ -109,6 +109,8 @@ pub enum Limit {
     Inline,
     /// The entries of one append.
     AppendEntries,
+    /// The bytes of one file of the archive.
+    ArchiveFile,
 }
 
 thread_local! {

@@ -148,7 +148,7 @@ impl Admission {
     }
 
     /// Tells all nodes that a table was created, changed or deleted.
-    pub(super) fn announce_change(&self, name: &TableName) {
+    pub(crate) fn announce_change(&self, name: &TableName) {
         self.invalidate(name);
         for node in self.node.peers().into_iter().chain([self.node.id()]) {
             self.node.send(node, PeerService::TableChanged.into(), encode(name));

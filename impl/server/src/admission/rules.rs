@@ -22,7 +22,7 @@ fn date(unix_ms: u64) -> String {
 }
 
 impl Admission {
-    pub(super) fn check_creation(&self, table: &TableDefinition) -> Result<(), ApiError> {
+    pub(crate) fn check_creation(&self, table: &TableDefinition) -> Result<(), ApiError> {
         check_tags(&table.tags)?;
         let indexes = table.global_indexes.iter().filter_map(|index| index.throughput);
         table

@@ -3,6 +3,7 @@
 use super::endpoint::{self, Trust};
 use crate::config::admission::{AdmissionMode, Settings};
 use crate::config::agreed::{self, Agreed};
+use crate::config::archive::{Location, NamedBucket, S3};
 use crate::config::{Config, ErrorWording, Replica, placement};
 use crate::exit::Failure;
 use crate::limits::REPLICAS_MAX;
@@ -102,6 +103,14 @@ pub(crate) struct Arguments {
     /// Change a limit of admission control, such as `burst_seconds=10`; may be given several times.
     #[arg(long, value_name = "NAME=VALUE")]
     admission_setting: Vec<String>,
+    /// The folder or `s3://BUCKET/PREFIX` for backups [default: DIR/archive].
+    #[arg(long, value_name = "LOCATION")]
+    archive: Option<Location>,
+    /// Buckets for exports and imports: `s3://NAME` or `NAME=LOCATION`. Any other is the folder DIR/buckets/NAME.
+    #[arg(long, value_name = "BUCKET,...", value_delimiter = ',')]
+    buckets: Vec<NamedBucket>,
+    #[command(flatten)]
+    s3: S3,
 }
 
 /// Where Linux has a file system without a disk.
@@ -253,6 +262,10 @@ fn configurations(data: &Path, arguments: &Arguments, nodes: u8) -> Result<Vec<C
         .take(REPLICAS_MAX)
         .map(|(id, address)| Replica { id, address: address.to_string() })
         .collect();
+    let archive =
+        arguments.archive.clone().unwrap_or_else(|| Location::Folder(data.join("archive")));
+    let mut buckets: Vec<_> = arguments.buckets.iter().map(ToString::to_string).collect();
+    buckets.push(format!("*={}", data.join("buckets").display()));
     let mut configs = Vec::new();
     for ((id, api_address), peer_address) in (0..nodes).zip(api).zip(peers) {
         let (data_dir, addresses) =
@@ -263,6 +276,10 @@ fn configurations(data: &Path, arguments: &Arguments, nodes: u8) -> Result<Vec<C
             members: (nodes > NODES).then(|| (0..NODES).collect()),
             join: joins.then(|| replicas[0].address.clone()).into_iter().collect(),
             zone: Some(ZONES[usize::from(id) % ZONES.len()].to_owned()),
+            archive: Some(archive.to_string()),
+            buckets: buckets.clone(),
+            s3_endpoint: arguments.s3.endpoint.clone(),
+            s3_region: arguments.s3.region.clone(),
             split_bytes: arguments.split_bytes,
             split_load: arguments.split_load,
             heal_after: arguments.heal_after,

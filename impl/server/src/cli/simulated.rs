@@ -3,6 +3,7 @@
 //!
 //! This module is no part of the stable interface.
 
+pub use crate::archive::bucket::{Bucket, Error as BucketError, Opener, Reply, substitute_buckets};
 pub use crate::exit::Failure;
 
 use super::{init, repair, router, serve};

@@ -46,6 +46,24 @@ pub(crate) struct Flags {
     /// The memory for all caches and unflushed changes together.
     #[arg(long, value_name = "BYTES", env = "RINGLEADER_MEMORY_BYTES")]
     memory_bytes: Option<usize>,
+    /// The folder or `s3://BUCKET/PREFIX` for backups. All nodes must reach the same one.
+    #[arg(long, value_name = "LOCATION", env = "RINGLEADER_ARCHIVE")]
+    archive: Option<String>,
+    /// The buckets that exports and imports may name: `s3://NAME`, `NAME=LOCATION` or `*=FOLDER`.
+    #[arg(long, value_name = "BUCKET,...", env = "RINGLEADER_BUCKETS", value_delimiter = ',')]
+    buckets: Option<Vec<String>>,
+    /// The address of an S3-compatible service, in place of AWS's.
+    #[arg(long, value_name = "URL", env = "RINGLEADER_S3_ENDPOINT")]
+    s3_endpoint: Option<String>,
+    /// The region of the S3 buckets.
+    #[arg(long, value_name = "NAME", env = "RINGLEADER_S3_REGION")]
+    s3_region: Option<String>,
+    /// The bytes a second that a node copies for backups and exports.
+    #[arg(long, value_name = "BYTES", env = "RINGLEADER_BACKUP_RATE")]
+    backup_rate: Option<u64>,
+    /// The bytes of changes that a partition keeps for an archive that is behind.
+    #[arg(long, value_name = "BYTES", env = "RINGLEADER_ARCHIVE_BACKLOG_BYTES")]
+    archive_backlog_bytes: Option<u64>,
     /// The storage engine of a new store.
     #[arg(long, value_name = "ENGINE", env = "RINGLEADER_ENGINE")]
     engine: Option<Engine>,

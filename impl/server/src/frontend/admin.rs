@@ -4,6 +4,7 @@
 //! recording, drains and changes of members are administrative: they are served to clients on the node's own
 //! machine, never to a web page, and with `credentials` only if they are signed.
 
+mod backups;
 mod capacity;
 mod drain;
 mod flight;
@@ -62,6 +63,7 @@ impl Server {
                     .text(&service.home_statuses(), health::has_halted_partition(service))
                     + &service.router.metrics();
                 text += &self.health.metrics(self.settings.lacks_credentials());
+                text += &self.backups.metrics();
                 text += &self.keys.metrics();
                 text += &table_metrics::text(&service.node);
                 text += &self.metrics.usage(&service.node);
@@ -71,6 +73,9 @@ impl Server {
                 let capacity = self.admission.as_ref().map(|it| it.metrics());
                 let text = text + &capacity.unwrap_or_default();
                 plain(StatusCode::OK, "text/plain; version=0.0.4", text)
+            }
+            (&Method::GET, "/ringleader/backups") => {
+                backups::answer(&self.backups, self.authorize(request, ends)).await
             }
             (&Method::GET, "/livez") => line(health::of_life(service)),
             (&Method::GET, "/ringleader/capacity") => {

@@ -71,10 +71,14 @@ impl Server {
                     None => service.update_table(&change).await,
                 }
             }
-            Call::Request(Request::DeleteTable(name)) => match admission {
-                Some(admission) => admission.delete_table(&name).await,
-                None => service.delete_table(&name).await,
-            },
+            Call::Request(Request::DeleteTable(name)) => {
+                let answer = match admission {
+                    Some(admission) => admission.delete_table(&name).await,
+                    None => service.delete_table(&name).await,
+                }?;
+                self.backups.await_deletion(&name).await;
+                Ok(answer)
+            }
             Call::Request(Request::DescribeTable(name)) => service.describe_table(&name).await,
             Call::LegacyUpdate(update) => {
                 let answer = self.answer_call(Request::UpdateItem(update).into(), invocation).await;
@@ -85,6 +89,11 @@ impl Server {
             Call::Feature(request) => {
                 if let Some((admission, request)) = admission.zip(request.insights()) {
                     return admission.insights(&request).await;
+                }
+                if let Some(body) = request.backup_body()
+                    && let Some(answer) = self.backups.answer(request.operation(), body).await
+                {
+                    return answer;
                 }
                 let table = match request.table() {
                     Some(name) => service.table(name, Consistency::Strong).await.map(Some),

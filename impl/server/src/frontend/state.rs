@@ -5,6 +5,7 @@ use super::http::body::BodyMemory;
 use super::http::origin::Origins;
 use super::pacer::Pacer;
 use crate::admission::Admission;
+use crate::backup::Backups;
 use crate::health::Monitor;
 use crate::kv::Kv;
 use crate::metrics::Metrics;
@@ -26,6 +27,7 @@ pub(super) struct Server {
     /// `None` unless requests are throttled.
     pub(super) admission: Option<Rc<Admission>>,
     pub(super) kv: Kv,
+    pub(super) backups: Rc<Backups>,
     pub(super) health: Rc<Monitor>,
     pub(super) keys: Rc<Keys>,
     pub(super) settings: Rc<ClusterSettings>,

@@ -33,6 +33,10 @@ fn table_id(random: u128) -> TableId {
 }
 
 impl Service {
+    pub(crate) fn new_table_id(&self) -> TableId {
+        table_id(u128::from_le_bytes(self.random.bytes()))
+    }
+
     /// `invocation` is what an SDK sends with every attempt of one call.
     pub(crate) async fn create_table(
         &self,
@@ -44,8 +48,7 @@ impl Service {
             let call = encoding::bytes(&(invocation, &definition, &options))?;
             options.creation_token = Some(fingerprint(&call));
         }
-        let (name, id) =
-            (definition.name.clone(), table_id(u128::from_le_bytes(self.random.bytes())));
+        let (name, id) = (definition.name.clone(), self.new_table_id());
         let table =
             TableDescription { definition, id, created_unix_ms: unix_ms(), expiry_attribute: None };
         let changed = self.change(&name, Operation::CreateTable(Box::new((table, options)))).await;

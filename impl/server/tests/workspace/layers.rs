@@ -16,11 +16,11 @@ const SERVER: Layers = Layers {
         &["cli"],
         &["node"],
         &["frontend"],
-        &["health"],
+        &["backup", "health"],
         &["admission", "kv", "recovery", "rotation", "settings"],
         &["service"],
         &["router"],
-        &["control", "store"],
+        &["archive", "control", "store"],
         &["clock", "config", "metrics"],
         &["auth", "faults", "workers"],
         &["system"],
@@ -33,7 +33,7 @@ const TABLE: Layers = Layers {
     rows: &[
         &["compat"],
         &["tables"],
-        &["partition"],
+        &["backup", "partition"],
         &["catalog"],
         &["background"],
         &["transaction"],
@@ -66,13 +66,14 @@ const ENVIRONMENT: [&str; 12] = [
 ];
 
 /// The modules that provide those things, and those that no simulated process runs.
-const OUTSIDE_THE_SIMULATION: [&str; 23] = [
+const OUTSIDE_THE_SIMULATION: [&str; 24] = [
     "impl/node/src/driver/crash_dump.rs",
     "impl/node/src/driver/flight_file.rs",
     "impl/node/src/driver/workers.rs",
     "impl/node/src/embed/",
     "impl/node/src/machine.rs",
     "impl/node/src/system/",
+    "impl/server/src/archive/object_store.rs",
     "impl/node/src/wal/writer.rs",
     "impl/server/src/cli/advise.rs",
     "impl/server/src/cli/dev.rs",

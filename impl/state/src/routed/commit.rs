@@ -20,6 +20,8 @@ pub struct Transaction {
     pub(super) coordinator: Coordinator,
     /// The group in which recovery has found the commit record.
     pub(super) holder: Option<GroupId>,
+    /// The earliest time of the commit, if a part is in a table that is archived.
+    pub(super) earliest_ms: Option<u64>,
 }
 
 fn own_answer<R: Routing>(answer: request::Answer) -> Result<Answer, R::Error> {
@@ -160,7 +162,10 @@ impl Transaction {
         proposal: Decision,
     ) -> Result<(Decision, Parts, u64), R::Error> {
         let (transaction, items, token) = (self.id, self.items.clone(), self.token.clone());
-        let decide = Operation::Decide { transaction, proposal, items, token };
+        let decide = match self.earliest_ms.filter(|_| proposal == Decision::Commit) {
+            Some(earliest_ms) => Operation::CommitAt { transaction, items, token, earliest_ms },
+            None => Operation::Decide { transaction, proposal, items, token },
+        };
         let mut answer = self.ask_primary(router, decide.clone()).await?;
         if answer == Answer::OtherTable {
             // A later table of that name may have answered. Only the home group knows about the primary's.

@@ -54,7 +54,8 @@ async fn take_over<R: Routing>(
 ) -> Result<Decision, R::Error> {
     let (coordinator, holder) =
         (Coordinator::recover(items.len(), is_committed), is_committed.then_some(group));
-    let mut transaction = Transaction { id, items, token: None, coordinator, holder };
+    let mut transaction =
+        Transaction { id, items, token: None, coordinator, holder, earliest_ms: None };
     transaction.decide_and_finish(router).await?;
     transaction.forget(router).await;
     Ok(transaction.coordinator.decision().expect("it was decided before it was finished"))

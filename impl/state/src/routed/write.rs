@@ -43,7 +43,10 @@ impl<R: Routing> Votes<R> {
     /// Returns whether the parts are locked.
     fn add(&mut self, parts: Parts, answer: Result<Answer, R::Error>) -> bool {
         match answer {
-            Ok(Answer::Prepared(consumed, collections)) => {
+            Ok(
+                Answer::Prepared(consumed, collections)
+                | Answer::PreparedAt(consumed, collections, _),
+            ) => {
                 self.consumed.extend(consumed);
                 for (table, some) in collections {
                     self.collections.entry(table).or_default().extend(some);
@@ -96,6 +99,7 @@ impl Transaction {
             token: write.token.clone().map(|token| (token, fingerprint)),
             coordinator: Coordinator::begin(write.parts.len()),
             holder: None,
+            earliest_ms: None,
         })
     }
 
@@ -123,6 +127,9 @@ impl Transaction {
                 token: self.token.clone(),
             };
             for (parts, answer) in self.send(router, all, prepare).await {
+                if let Ok(Answer::PreparedAt(.., earliest_ms)) = answer {
+                    self.earliest_ms = self.earliest_ms.max(Some(earliest_ms));
+                }
                 self.coordinator.prepared(parts, votes.add(parts, answer));
             }
         }

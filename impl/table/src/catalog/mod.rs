@@ -57,7 +57,12 @@ impl<E: Engine> Tables<E> {
         if table.definition.deletion_protection {
             return Err(Refusal::DeletionProtected(name.clone()).into());
         }
-        self.begin_deletion(batch, table);
+        if self.journals.get(table.id).is_guarded {
+            // The archive takes the table's last state first.
+            self.journals.get_mut(batch, table.id).is_deleting = true;
+        } else {
+            self.begin_deletion(batch, table);
+        }
         let mut report = self.report(table);
         report.extent.status = TableStatus::Deleting;
         Ok(TableDetails::new(report, table.options.clone()))
@@ -68,6 +73,7 @@ impl<E: Engine> Tables<E> {
         let name = &table.definition.name;
         batch.delete(layout::table_key(name));
         batch.catalog.insert(name.clone(), None);
+        self.journals.remove(batch, table.id);
         for task in self.tasks_of(table.id) {
             batch.set_task(task, None);
         }
@@ -111,6 +117,7 @@ impl<E: Engine> Tables<E> {
         batch: &mut WriteBatch,
         update: &UpdateTimeToLive,
     ) -> Result<Answer, Stop<E::Error>> {
+        self.check_not_loading(&update.table)?;
         let mut table = self.find_to_change(batch, &update.table)?.clone();
         let id = table.id;
         let task = |kind| Task { table: id, kind };
@@ -142,6 +149,14 @@ impl<E: Engine> Tables<E> {
         Ok(Answer::Done)
     }
 
+    /// Refuses to change a table that a restore or an import is filling.
+    pub(crate) fn check_not_loading(&self, name: &TableName) -> Result<(), Refusal> {
+        if self.find(name).is_ok_and(Table::is_loading) {
+            return Err(Refusal::TableBusy(name.clone()));
+        }
+        Ok(())
+    }
+
     /// The status and the size of a table and its indexes.
     pub(crate) fn report(&self, table: &TableDescription) -> TableReport {
         let mut report = TableReport::from(table.clone());
@@ -170,6 +185,10 @@ impl<E: Engine> Tables<E> {
         }
         match self.partitionings.get(&table.id) {
             Some(it) if it.is_deleted => report.extent.status = TableStatus::Deleting,
+            _ if self.journals.get(table.id).is_deleting => {
+                report.extent.status = TableStatus::Deleting;
+            }
+            _ if table.is_loading() => report.extent.status = TableStatus::Creating,
             Some(it) if it.is_unconfirmed() => report.extent.status = TableStatus::Updating,
             Some(_) | None => {}
         }
@@ -187,7 +206,7 @@ impl<E: Engine> Tables<E> {
     }
 
     /// Deletes a table in its home group: at once, or when its partitions have confirmed it.
-    fn begin_deletion(&self, batch: &mut WriteBatch, table: &Table) {
+    pub(crate) fn begin_deletion(&self, batch: &mut WriteBatch, table: &Table) {
         let Some(partitioning) = self.partitionings.get(&table.id) else {
             return self.drop_table(batch, table);
         };

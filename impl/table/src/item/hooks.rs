@@ -36,6 +36,7 @@ impl<E: Engine> Tables<E> {
         access: Access,
     ) -> Result<(), Stop<E::Error>> {
         let source = Source::table(table.id);
+        table.check_loaded()?;
         self.check_owner(table, &source, token_of(key.as_bytes()))?;
         self.samplers.record(&source, key.as_bytes(), access);
         Ok(())

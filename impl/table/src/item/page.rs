@@ -63,6 +63,7 @@ impl<E: Engine> Tables<E> {
             capacity: query.capacity,
         };
         let (source, start) = (table.source(read.index), start_of(&read.plan.range));
+        table.check_loaded()?;
         self.check_owner(table, &source, token_of(start))?;
         self.samplers.record(&source, start, Access::Read);
         let (page, consumed, _) = self.page(&read, PageProgress::default())?;
@@ -74,6 +75,7 @@ impl<E: Engine> Tables<E> {
         let read = self.plan_scan(scan)?;
         let source = read.table.source(read.index);
         for token in [KeyRange::EVERYTHING.first(), KeyRange::EVERYTHING.last()] {
+            read.table.check_loaded()?;
             self.check_owner(read.table, &source, token)?;
         }
         self.samplers.record(&source, start_of(&read.plan.range), Access::Read);
@@ -92,6 +94,7 @@ impl<E: Engine> Tables<E> {
         let mut read = self.plan_scan(scan)?;
         let source = read.table.source(read.index);
         let start = token_of(start_of(&read.plan.range));
+        read.table.check_loaded()?;
         self.check_owner(read.table, &source, from.max(start))?;
         if from > start {
             read.plan.range.0 = Bound::Included(from.0.to_be_bytes().to_vec());

@@ -1,7 +1,7 @@
 //! Hints to the engine about the items that a command or a read will look at, so that it can fetch them
 //! together and while the command replicates.
 
-use crate::request::{Operation, Read};
+use crate::request::{Operation, Read, backup};
 use crate::state::{Tables, layout};
 use ringleader_item::{BatchedWrite, Item, PackedItem, TableName, TransactPart};
 use ringleader_storage::engine::Engine;
@@ -40,7 +40,13 @@ impl<E: Engine> Tables<E> {
                     self.engine().prefetch(&[&layout::items(*table)[..], key].concat());
                 }
             }
+            Operation::Backup(backup::Operation::Load(table, _, items)) => {
+                for item in items {
+                    self.prefetch_item(table, item);
+                }
+            }
             Operation::CreateTable(_)
+            | Operation::Backup(_)
             | Operation::UpdateTable(_)
             | Operation::DeleteTable(_)
             | Operation::Tag(_)

@@ -126,6 +126,7 @@ impl<E: Engine> Tables<E> {
         let is_read = is_update
             || has_derived_records
             || table.has_stream()
+            || self.journals.is_open(table.id)
             || write.condition.is_some()
             || write.returns != ReturnValues::None;
         let (before, size_before) = if is_read {
@@ -180,6 +181,7 @@ impl<E: Engine> Tables<E> {
         } else {
             let change = Change { cause: &Cause::Client, old, new, is_for_indexes: false };
             self.record_change(batch, table, change);
+            self.journals.append(batch, (table.id, key.as_bytes()), &Cause::Client, (old, new));
         }
         written.attributes = attributes(write, before, after);
         Ok(written)
@@ -238,6 +240,7 @@ impl<E: Engine> Tables<E> {
             self.update_indexes(batch, write, price, consumed)?;
         let [old, new] = [&write.before, &write.after].map(|it| it.as_ref().map(|it| it.packed));
         self.record_change(batch, table, Change { cause: &write.cause, old, new, is_for_indexes });
+        self.journals.append(batch, (table.id, write.key.as_bytes()), &write.cause, (old, new));
         update_expiry(batch, write);
         if table.definition.local_indexes.is_empty() {
             return Ok(None);

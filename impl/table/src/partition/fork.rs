@@ -176,6 +176,9 @@ impl<E: Engine> Tables<E> {
         fork.moved.extend(prefixes.iter().map(|prefix| layout::token_range(prefix, given.range)));
         fork.initial.put(layout::table_key(name), table.encode());
         self.fork_transactions(&mut fork, source);
+        if source.index.is_none() {
+            self.journals.fork(&mut fork, table.id);
+        }
         let own = Placement { source: source.clone(), owned: Some(given), children: Vec::new() };
         let placements = BTreeMap::from([(source.index.clone(), own)]);
         let child = Partitioning { is_home: false, placements, ..parent.clone() };

@@ -1,7 +1,7 @@
 //! Commands and their answers.
 
 use super::partition::{self, Redirect};
-use super::{changes, two_phase};
+use super::{backup, changes, two_phase};
 use ringleader_item::{
     BatchWrite, BatchedWrite, Consumed, Delete, ItemCollection, PackedItem, Put, Rejection,
     TableChange, TableDescription, TableDetails, TableId, TableName, TableOptions, TagTable,
@@ -142,6 +142,9 @@ pub enum Operation {
     Changes(changes::Operation),
     /// A step of a transaction that spans groups.
     TwoPhase(two_phase::Operation),
+    /// A step of a backup or a restore. It needs feature level 4.
+    #[doc(hidden)]
+    Backup(backup::Operation),
 }
 
 impl Operation {
@@ -151,7 +154,7 @@ impl Operation {
     #[expect(clippy::wildcard_enum_match_arm, reason = "most operations add nothing")]
     pub fn adds_data(&self) -> bool {
         match self {
-            Self::Put(_) => true,
+            Self::Put(_) | Self::Backup(backup::Operation::Load(..)) => true,
             Self::Update(update) => !update.update.only_removes(),
             Self::WriteBatch(batch) => {
                 batch.tables.values().flatten().any(|write| matches!(write, BatchedWrite::Put(_)))
@@ -220,6 +223,9 @@ pub enum Answer {
     Changes(changes::Answer),
     /// The answer to an [`Operation::TwoPhase`].
     TwoPhase(two_phase::Answer),
+    /// The answer to a step of a backup or a restore.
+    #[doc(hidden)]
+    Backup(backup::Answer),
 }
 
 /// The result of writing one item.

@@ -4,6 +4,7 @@
 //! These types are the same at every feature level. They have no bytes of their own: [`wire`](crate::wire)
 //! converts them to and from the versions that logs and messages hold.
 
+pub(crate) mod backup;
 pub(crate) mod changes;
 mod command;
 pub(crate) mod partition;

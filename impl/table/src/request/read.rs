@@ -2,7 +2,7 @@
 
 use super::partition::{self, Redirect};
 use super::two_phase::{self, Location};
-use super::{Operation, changes};
+use super::{Operation, backup, changes};
 use ringleader_core::transaction::TransactionId;
 use ringleader_item::{
     BatchGet, Consumed, Get, KeysAndAttributes, ListTables, PackedItem, Page, Query, Rejection,
@@ -57,6 +57,9 @@ pub enum Read {
     Holders(Box<Read>),
     /// Do that read, unless one of these transactions still holds its lock. It is answered like the plain read.
     After(Box<Read>, Vec<TransactionId>),
+    /// A read for a backup. It needs feature level 4.
+    #[doc(hidden)]
+    Backup(backup::Read),
 }
 
 impl Read {
@@ -146,4 +149,7 @@ pub enum Found {
     Changes(changes::Found),
     /// The result of a round of a read transaction, or of [`Read::Holders`].
     TwoPhase(two_phase::Found),
+    /// The result of a read for a backup.
+    #[doc(hidden)]
+    Backup(backup::Found),
 }

@@ -69,6 +69,18 @@ pub enum Operation {
         /// Its first part.
         primary: Location,
     },
+    /// [`Operation::Decide`] with a commit, after an [`Answer::PreparedAt`]. It needs feature level 4.
+    #[doc(hidden)]
+    CommitAt {
+        /// The transaction.
+        transaction: TransactionId,
+        /// All parts, the primary first.
+        items: Vec<Location>,
+        /// The token to remember.
+        token: Option<RequestToken>,
+        /// The earliest time of the commit, in milliseconds since 1970.
+        earliest_ms: u64,
+    },
 }
 
 /// What an [`Operation`] yields.
@@ -90,6 +102,9 @@ pub enum Answer {
     Decided(Decision, Parts, u64),
     /// The parts are finished, or the record is deleted.
     Done,
+    /// [`Answer::Prepared`] for a table that is archived, with the earliest time of the commit.
+    #[doc(hidden)]
+    PreparedAt(Vec<Consumed>, BTreeMap<TableName, Vec<ItemCollection>>, u64),
 }
 
 /// What has become of an item since a read transaction has read it.

@@ -20,6 +20,7 @@
 //! | `0f` | the group that the latest fork created (8) |
 //! | `0f`, group id (8) | nothing: this group has created that empty group |
 //! | `10` to `14` | change records, shards, streams and watermarks, see [`super::changes`] |
+//! | `15` to `17` | journals and documents of backups, see [`super::journal`] |
 //! | `18` to `1b` | locks, commit records and request tokens of transactions, see [`super::locks`] |
 //! | `fd`, any key | a record of the control plane |
 //! | `fe` | the cluster id and the feature level |

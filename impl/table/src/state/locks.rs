@@ -16,7 +16,7 @@ use ringleader_core::transaction::{Access, Floor, Lock, TransactionId};
 use ringleader_item::{PackedItem, Rejection, TableId};
 use ringleader_storage::engine::{Change, Engine};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 const LOCKS: u8 = 0x18;
 const COMMITS: u8 = 0x19;
@@ -94,6 +94,13 @@ impl Open {
 
     pub(crate) fn commit_time(&self, engine_key: &[u8]) -> Option<u64> {
         self.commits.get(engine_key).map(|(committed, _)| committed.unix_ms)
+    }
+
+    /// The transactions that hold a lock in a table.
+    pub(crate) fn holders(&self, table: TableId) -> Vec<TransactionId> {
+        let parts = self.locks.values().filter(|(prepared, _)| prepared.item.id == table);
+        let all: BTreeSet<_> = parts.map(|(prepared, _)| prepared.lock.transaction).collect();
+        all.into_iter().collect()
     }
 
     /// Whether a transaction whose primary is in this table has a commit record.

@@ -9,6 +9,7 @@
 //! | `ownership` | which key hashes (tokens) the group owns |
 //! | `locks`, `watches` | locks and commit records, and the items that read transactions watch |
 //! | `changes` | the heads and the readers of change records |
+//! | `journal` | the journals of archived tables |
 //! | `sessions` | client sessions, for commands that are sent twice |
 //! | `tasks`, `floors` | background tasks, and where the live keys of a queue begin |
 //! | `samplers` | the load on each table and index |
@@ -19,6 +20,7 @@ pub(crate) mod counts;
 pub(crate) mod engine;
 mod error;
 pub(crate) mod floors;
+pub(crate) mod journal;
 pub(crate) mod layout;
 pub(crate) mod limits;
 pub(crate) mod locks;
@@ -39,6 +41,7 @@ pub(crate) use write_batch::WriteBatch;
 use self::changes::Changes;
 use self::counts::{Count, Counted};
 use self::floors::Floors;
+use self::journal::Journals;
 use self::locks::Open;
 use self::ownership::Partitioning;
 use self::samplers::Samplers;
@@ -66,6 +69,7 @@ pub struct Tables<E> {
     pub(crate) floors: Floors,
     pub(crate) turns: Turns,
     pub(crate) changes: Changes,
+    pub(crate) journals: Journals,
     /// How much each table and each index holds: as in the engine.
     counts: BTreeMap<Counted, Count>,
     /// The records of tables of which anything was detached: as in the engine.
@@ -103,6 +107,7 @@ impl<E: Engine> Tables<E> {
             floors: Floors::default(),
             turns: Turns::default(),
             changes: Changes::default(),
+            journals: Journals::default(),
             counts: BTreeMap::new(),
             partitionings: BTreeMap::new(),
             sessions: Sessions::default(),
@@ -149,6 +154,7 @@ impl<E: Engine> Tables<E> {
             }
         }
         self.changes.update(&mut batch.log_changes);
+        self.journals.update(&mut batch.journals);
         let begins_work =
             !batch.partitionings.is_empty() || !batch.tasks.is_empty() || batch.enqueued > 0;
         let due = if begins_work { Some(0) } else { batch.due_unix_ms };

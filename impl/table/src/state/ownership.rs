@@ -119,6 +119,9 @@ impl<E: Engine> Tables<E> {
         name: &TableName,
     ) -> Result<&Table, Stop<E::Error>> {
         let table = self.find(name)?;
+        if self.is_home_of(table.id) && self.journals.get(table.id).is_deleting {
+            return Err(Refusal::TableBusy(name.clone()).into());
+        }
         let Some(partitioning) = self.partitionings.get(&table.id) else { return Ok(table) };
         if !partitioning.is_home {
             return Err(self.redirect(table, &Source::table(table.id)));

@@ -3,6 +3,7 @@
 use super::changes::ChangesBatch;
 use super::counts::{Change as CountChange, Count, Counted};
 use super::floors::Queue;
+use super::journal::JournalsBatch;
 use super::ownership::Partitioning;
 use super::sessions::Stored;
 use super::tasks::{Task, Work};
@@ -57,6 +58,7 @@ pub(crate) struct WriteBatch {
     pub(crate) partitionings: Vec<(TableId, Option<Partitioning>)>,
     /// What changes about change records, beside the records themselves.
     pub(crate) log_changes: ChangesBatch,
+    pub(crate) journals: JournalsBatch,
     /// The group that this entry creates.
     pub(crate) fork: Option<Box<Fork>>,
     pub(crate) session: Option<(Session, Stored)>,
@@ -146,6 +148,7 @@ impl WriteBatch {
     /// before this entry.
     pub(crate) fn finish(&mut self, count: impl Fn(&Counted) -> Count) {
         self.store_log_changes();
+        self.store_journals();
         while let Some((key, bytes)) = self.collections.pop_first() {
             if bytes == 0 {
                 self.delete(key);

@@ -104,6 +104,7 @@ impl<E: Engine> Tables<E> {
             },
             Operation::CreateTable(it) => self.create_table(batch, &it.0, &it.1).map(of_table),
             Operation::UpdateTable(change) => {
+                self.check_not_loading(&change.update.table)?;
                 let mut table = self.update_table(batch, change)?;
                 if command.omits_options {
                     table.options = TableOptions::default();
@@ -124,6 +125,7 @@ impl<E: Engine> Tables<E> {
             Operation::Expire { table, items } => self.expire(batch, *table, items).map(done),
             Operation::Partition(it) => self.evaluate_partition(batch, it).map(Answer::Partition),
             Operation::Changes(it) => self.evaluate_changes(batch, it).map(Answer::Changes),
+            Operation::Backup(it) => self.evaluate_backup(batch, it).map(Answer::Backup),
             Operation::TwoPhase(it) => self.evaluate_two_phase(batch, it).map(Answer::TwoPhase),
         }
     }

@@ -50,6 +50,7 @@ impl<E: Engine> Tables<E> {
             tables.sessions.load(key, value)
         })?;
         self.changes = self.load_changes()?;
+        self.journals = self.load_journals()?;
         self.open = self.load_open()?;
         let last_child = self.number(&layout::last_child())?;
         self.last_child = (last_child > 0).then_some(GroupId(last_child));

@@ -41,6 +41,7 @@ impl From<v3::Answer> for Answer {
             v3::Answer::SessionExpired { floor } => Self::SessionExpired { floor },
             v3::Answer::Partition(it) => Self::Partition(it),
             v3::Answer::Changes(it) => Self::Changes(it),
+            v3::Answer::Backup(it) => Self::Backup(it),
             v3::Answer::TwoPhase(it) => Self::TwoPhase(it),
         }
     }
@@ -62,6 +63,7 @@ impl From<Answer> for v3::Answer {
             Answer::SessionExpired { floor } => Self::SessionExpired { floor },
             Answer::Partition(it) => Self::Partition(it),
             Answer::Changes(it) => Self::Changes(it),
+            Answer::Backup(it) => Self::Backup(it),
             Answer::TwoPhase(it) => Self::TwoPhase(it),
         }
     }

@@ -46,6 +46,7 @@ impl From<v3::Operation> for Operation {
             v3::Operation::Base(it) => it.into(),
             v3::Operation::Partition(it) => Self::Partition(it),
             v3::Operation::Changes(it) => Self::Changes(it),
+            v3::Operation::Backup(it) => Self::Backup(it),
             v3::Operation::TwoPhase(it) => Self::TwoPhase(it),
         }
     }
@@ -103,6 +104,7 @@ impl From<Operation> for v3::Operation {
             Operation::Expire { table, items } => v1::Command::Expire { table, items }.into(),
             Operation::Partition(it) => Self::Partition(it),
             Operation::Changes(it) => Self::Changes(it),
+            Operation::Backup(it) => Self::Backup(it),
             Operation::TwoPhase(it) => Self::TwoPhase(it),
         }
     }

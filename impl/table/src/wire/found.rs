@@ -39,6 +39,7 @@ impl From<v3::Found> for Found {
             v3::Found::Base(it) => it.into(),
             v3::Found::Partition(it) => Self::Partition(it),
             v3::Found::Changes(it) => Self::Changes(it),
+            v3::Found::Backup(it) => Self::Backup(it),
             v3::Found::TwoPhase(it) => Self::TwoPhase(it),
         }
     }
@@ -65,6 +66,7 @@ impl From<Found> for v3::Found {
             Found::Moved(redirect) => Self::Base(v2::Found::Moved(redirect)),
             Found::Partition(it) => Self::Partition(it),
             Found::Changes(it) => Self::Changes(it),
+            Found::Backup(it) => Self::Backup(it),
             Found::TwoPhase(it) => Self::TwoPhase(it),
         }
     }

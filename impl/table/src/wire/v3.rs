@@ -7,7 +7,7 @@
 pub use crate::request::Session;
 
 use super::{v1, v2};
-use crate::request::{changes, partition, two_phase};
+use crate::request::{backup, changes, partition, two_phase};
 use serde::{Deserialize, Serialize};
 
 /// A committed command.
@@ -44,6 +44,9 @@ pub enum Operation {
     Changes(changes::Operation),
     /// A step of a transaction that spans groups.
     TwoPhase(two_phase::Operation),
+    /// A step of a backup or a restore. It needs feature level 4.
+    #[doc(hidden)]
+    Backup(backup::Operation),
 }
 
 /// What applying a command yields, on every replica the same.
@@ -63,6 +66,9 @@ pub enum Answer {
     Changes(changes::Answer),
     /// The answer to an [`Operation::TwoPhase`].
     TwoPhase(two_phase::Answer),
+    /// The answer to a step of a backup or a restore.
+    #[doc(hidden)]
+    Backup(backup::Answer),
 }
 
 /// What can be read.
@@ -77,6 +83,9 @@ pub enum Read {
     Changes(changes::Read),
     /// A round of a read transaction that spans groups.
     TwoPhase(super::two_phase::Read),
+    /// A read for a backup. It needs feature level 4.
+    #[doc(hidden)]
+    Backup(backup::Read),
 }
 
 /// What a read yields.
@@ -91,6 +100,9 @@ pub enum Found {
     Changes(changes::Found),
     /// The result of a [`Read::TwoPhase`].
     TwoPhase(two_phase::Found),
+    /// The result of a read for a backup.
+    #[doc(hidden)]
+    Backup(backup::Found),
 }
 
 impl From<v2::Operation> for Operation {

@@ -7,7 +7,7 @@ use crate::request::partition::{Schema, Source};
 use ringleader_item::key::KeyError;
 use ringleader_item::{
     AttributeValue, BillingMode, GlobalIndex, IndexName, IndexProjection, Item, KeyAttribute,
-    KeyKind, KeySchema, LocalIndex, Number, PackedItem, TableClass, TableDefinition,
+    KeyKind, KeySchema, LocalIndex, Number, PackedItem, Refusal, TableClass, TableDefinition,
     TableDescription, TableId, TableName, TableOptions, Throughput,
 };
 use std::collections::BTreeMap;
@@ -80,6 +80,19 @@ impl Table {
     /// Whether a global index of a partitioned table does not show all items yet.
     pub(crate) fn is_backfilling(&self, name: &IndexName) -> bool {
         self.options.added_indexes.get(name).is_some_and(|added| added.active_since.is_none())
+    }
+
+    /// Whether a restore or an import is filling the table.
+    pub(crate) fn is_loading(&self) -> bool {
+        self.options.origin.as_ref().is_some_and(|origin| origin.is_loading)
+    }
+
+    /// Refuses a client's access to the items of such a table, as AWS does for any table that is being created.
+    pub(crate) fn check_loaded(&self) -> Result<(), Refusal> {
+        if self.is_loading() {
+            return Err(Refusal::TableNotFound(self.definition.name.clone()));
+        }
+        Ok(())
     }
 
     pub(crate) fn has_stream(&self) -> bool {

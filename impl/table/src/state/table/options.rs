@@ -1,6 +1,7 @@
 //! The attribute `options` of a table's record: a map in which whatever is unset is absent.
 
 use super::{Entry, attribute, attribute_value, global_entry, global_index, integer, text};
+use ringleader_item::options::Origin;
 use ringleader_item::{
     AddedIndex, AttributeValue, Capacity, IndexName, IndexOptions, KeyAttribute, Rates, Stream,
     StreamView, TableOptions,
@@ -25,7 +26,26 @@ pub(super) fn encode(options: &TableOptions) -> AttributeValue {
         ("creation_token", token.map(AttributeValue::B)),
         ("stream", options.stream.as_ref().map(encode_stream)),
         ("added_indexes", (!added.is_empty()).then_some(AttributeValue::M(added))),
+        ("origin", options.origin.as_deref().map(encode_origin)),
     ])
+}
+
+fn encode_origin(origin: &Origin) -> AttributeValue {
+    map([
+        ("is_loading", origin.is_loading.then_some(true.into())),
+        ("table_arn", origin.table_arn.as_deref().map(Into::into)),
+        ("backup_arn", origin.backup_arn.as_deref().map(Into::into)),
+        ("time", Some(origin.unix_ms.into())),
+    ])
+}
+
+fn decode_origin(value: &AttributeValue) -> Option<Box<Origin>> {
+    let (stored, mut origin) = (entry(value)?, Box::<Origin>::default());
+    origin.is_loading = stored.contains_key("is_loading");
+    read(&mut origin.table_arn, stored.get("table_arn"), text)?;
+    read(&mut origin.backup_arn, stored.get("backup_arn"), text)?;
+    origin.unix_ms = integer(stored.get("time")?)?;
+    Some(origin)
 }
 
 fn encode_stream(stream: &Stream) -> AttributeValue {
@@ -91,6 +111,7 @@ pub(super) fn decode(value: &AttributeValue) -> Option<TableOptions> {
     options.class_is_explicit = stored.contains_key("class_is_explicit");
     read(&mut options.on_demand_since_unix_ms, stored.get("on_demand_since"), integer)?;
     read(&mut options.class_changed_unix_ms, stored.get("class_changed"), integer)?;
+    read(&mut options.origin, stored.get("origin"), decode_origin)?;
     read(&mut options.creation_token, stored.get("creation_token"), |token| {
         let AttributeValue::B(token) = token else { return None };
         Some(u128::from_be_bytes(token.as_slice().try_into().ok()?))

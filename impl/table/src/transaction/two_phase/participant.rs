@@ -9,6 +9,7 @@ use crate::state::locks::{Committed, FLOOR, Prepared};
 use crate::state::tasks::{Task, TaskKind};
 use crate::state::write_batch::Fork;
 use crate::state::{Stop, Table, TableError, Tables, WriteBatch, record};
+use ringleader_core::backup::commit_time;
 use ringleader_core::transaction::{Decision, Lock, Parts, TransactionId};
 use ringleader_item::{CancellationReason, Cause, PackedItem, Refusal, Rejection, TransactWrite};
 use ringleader_storage::engine::{Change, Engine};
@@ -29,6 +30,10 @@ impl<E: Engine> Tables<E> {
             }
             Operation::Decide { transaction, proposal, items, token } => {
                 self.decide(batch, (*transaction, *proposal), items, token.as_ref())
+            }
+            Operation::CommitAt { transaction, items, token, earliest_ms } => {
+                batch.context.now_unix_ms = commit_time(batch.context.now_unix_ms, *earliest_ms);
+                self.decide(batch, (*transaction, Decision::Commit), items, token.as_ref())
             }
             Operation::Finish { transaction, decision, unix_ms, items } => {
                 for item in items {
@@ -60,6 +65,9 @@ impl<E: Engine> Tables<E> {
     /// The table of an item that this group owns. `None` if the name is another table's now.
     pub(crate) fn owner_of(&self, item: &Location) -> Result<Option<&Table>, Stop<E::Error>> {
         let table = self.find(&item.table)?;
+        if table.id == item.id {
+            table.check_loaded()?;
+        }
         self.check_owner(table, &Source::table(table.id), token_of(&item.key))?;
         Ok(Some(table).filter(|table| table.id == item.id))
     }
@@ -122,6 +130,13 @@ impl<E: Engine> Tables<E> {
         }
         // The leader watches the locks from now on, by its own clock.
         batch.falls_due(1);
+        if items.iter().any(|item| self.journals.is_open(item.id)) {
+            return Ok(Answer::PreparedAt(
+                consumed,
+                collections,
+                self.journals.clock.earliest_commit(),
+            ));
+        }
         Ok(Answer::Prepared(consumed, collections))
     }
 
@@ -191,6 +206,10 @@ impl<E: Engine> Tables<E> {
             "TXN-1: a part of a committed transaction is discarded"
         );
         batch.delete(key);
+        if decision == Decision::Commit && self.journals.is_open(table.id) {
+            // A later write follows the transaction, also if that has only checked the item.
+            self.journals.clock_mut(batch).finish(unix_ms);
+        }
         if decision == Decision::Commit && prepared.lock.writes {
             let id = u128::from(transaction.number) << 64 | u128::from(transaction.nonce);
             let (old, cause) = (self.stored(&item.item_key())?, Cause::Transaction { id, unix_ms });

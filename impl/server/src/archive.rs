@@ -1,0 +1,31 @@
+//! The archive of backups, and the files of exports and imports. Nothing here needs a cluster.
+//!
+//! | module | holds |
+//! |---|---|
+//! | `bucket`, `object_store` | the interface to a folder or an S3 bucket, and its real implementation |
+//! | `file` | the envelope of the archive's files: version, checksum and compression |
+//! | `manifest` | what describes backups and rounds, and where everything is |
+//! | `snapshot` | the items of a table at one time |
+//! | `export`, `import` | AWS's files |
+
+pub(crate) mod bucket;
+pub(crate) mod export;
+mod file;
+pub(crate) mod import;
+pub(crate) mod manifest;
+mod object_store;
+pub(crate) mod snapshot;
+
+pub(crate) use bucket::{Error, Objects};
+pub(crate) use file::{Archive, file_bytes};
+
+use chrono::{DateTime, SecondsFormat};
+
+/// A time in milliseconds since 1970, in the form of RFC 3339.
+pub(crate) fn time_text(unix_ms: u64) -> String {
+    let time = i64::try_from(unix_ms).ok().and_then(DateTime::from_timestamp_millis);
+    time.map_or_else(
+        || format!("{unix_ms} ms"),
+        |it| it.to_rfc3339_opts(SecondsFormat::Millis, true),
+    )
+}

@@ -1,0 +1,85 @@
+//! A place for named objects: a folder, a prefix in an S3 bucket, or a simulator's substitute.
+
+use crate::config::archive::{Location, S3};
+use crate::system::with_variable;
+use bytes::Bytes;
+use ringleader_node::LocalBoxFuture;
+use std::cell::RefCell;
+use std::ops::Range;
+use std::rc::Rc;
+
+/// Why an object cannot be used. Each text names the object.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum Error {
+    /// Another attempt may succeed.
+    #[error("{0}")]
+    Unavailable(String),
+    /// It does not exist.
+    #[error("{0} is missing")]
+    Missing(String),
+    /// Its content is damaged, or of an unknown format.
+    #[error("{0}")]
+    Unreadable(String),
+}
+
+/// The result of a call to a bucket.
+pub type Reply<T> = LocalBoxFuture<Result<T, Error>>;
+
+/// Objects whose names are paths with `/` between their parts.
+pub trait Bucket {
+    /// Creates the bucket if it is a folder. No other call does, so a folder that has vanished stays absent.
+    fn create(&self) -> Reply<()>;
+
+    /// Stores an object durably, and whole or not at all.
+    fn put(&self, name: &str, content: Bytes) -> Reply<()>;
+
+    /// An object, or a range that lies within it.
+    fn get(&self, name: &str, range: Option<Range<u64>>) -> Reply<Bytes>;
+
+    /// The names that begin with a text, in order, and the sizes of their objects.
+    fn list(&self, prefix: &str) -> Reply<Vec<(String, u64)>>;
+
+    /// The folders directly below one, in order and each by its last part.
+    fn folders(&self, folder: &str) -> Reply<Vec<String>>;
+
+    /// Deletes an object, if it exists.
+    fn delete(&self, name: &str) -> Reply<()>;
+}
+
+pub(crate) type Objects = Rc<dyn Bucket>;
+
+/// Returns the bucket of a location, given as in the configuration.
+pub type Opener = Rc<dyn Fn(&str) -> Rc<dyn Bucket>>;
+
+#[derive(Default)]
+struct Substitute(RefCell<Option<Opener>>);
+
+thread_local! {
+    static SUBSTITUTE: Substitute = Substitute::default();
+}
+
+/// Replaces all buckets of the current simulated process.
+pub fn substitute_buckets(opener: Opener) {
+    with_variable(&SUBSTITUTE, |it| it.0.replace(Some(opener)));
+}
+
+/// Prepares the use of a location, without reaching it yet.
+pub(crate) fn open(location: &Location, s3: &S3) -> Result<Objects, String> {
+    match with_variable(&SUBSTITUTE, |it| it.0.borrow().clone()) {
+        Some(opener) => Ok(opener(&location.to_string())),
+        None => super::object_store::open(location, s3).map_err(|it| format!("{location}: {it}")),
+    }
+}
+
+/// Refuses the beginning of a name that could leave its bucket, or that no folder can hold.
+pub(crate) fn check_prefix(prefix: &str) -> Result<(), &'static str> {
+    let is_bad = |part: &str| matches!(part, "" | "." | "..") || part.len() > 255;
+    if prefix.split_terminator('/').any(is_bad) || prefix.contains(char::is_control) {
+        return Err(
+            "a prefix has no control character, and no part that is empty, \".\", \"..\" or \
+            longer than 255 bytes",
+        );
+    }
+    Ok(())
+}

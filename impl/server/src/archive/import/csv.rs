@@ -1,0 +1,191 @@
+//! From the lines of a CSV file to items. As on AWS, the keys of the table and its indexes get their defined types,
+//! every other column is a string, and an empty field is left out.
+
+use super::{ROW_BYTES_MAX, Row};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use csv_core::{ReadFieldResult, Reader, ReaderBuilder};
+use encoding_rs::WINDOWS_1252;
+use ringleader_item::limits::ITEM_SIZE_MAX;
+use ringleader_item::{AttributeValue, Item, KeyAttribute, KeyKind, KeySchema, Number, PackedItem};
+use ringleader_table::partition::Schema;
+use std::collections::BTreeSet;
+use std::mem::take;
+
+/// The delimiters that are tried if the request names none.
+const DELIMITERS: [u8; 4] = *b",;\t|";
+
+/// A spreadsheet has at most this many.
+const COLUMNS_MAX: usize = 16_384;
+
+/// Divides lines into fields.
+struct Splitter {
+    reader: Reader,
+    /// The fields of the current record, and where each ends.
+    text: Vec<u8>,
+    ends: Vec<usize>,
+}
+
+impl Splitter {
+    fn new(delimiter: u8) -> Self {
+        Self {
+            reader: ReaderBuilder::new().delimiter(delimiter).build(),
+            text: Vec::new(),
+            ends: Vec::new(),
+        }
+    }
+
+    /// The fields of the record that ends with this line, if one does.
+    fn add(&mut self, line: &[u8]) -> Result<Option<Vec<String>>, String> {
+        let end: &[u8] = if matches!(line.last(), Some(b'\n' | b'\r')) { b"" } else { b"\n" };
+        let mut output = [0; 1_024];
+        for mut input in [line, end] {
+            while !input.is_empty() {
+                let (result, read, written) = self.reader.read_field(input, &mut output);
+                input = &input[read..];
+                self.text.extend_from_slice(&output[..written]);
+                if self.text.len() > ROW_BYTES_MAX || self.ends.len() > COLUMNS_MAX {
+                    return Err("the row is too long, or a quotation mark is not closed".to_owned());
+                }
+                if let ReadFieldResult::Field { record_end } = result {
+                    self.ends.push(self.text.len());
+                    if record_end {
+                        return Ok(Some(self.take_fields()));
+                    }
+                }
+            }
+        }
+        Ok(None)
+    }
+
+    /// What is not UTF-8 is read as Windows-1252, which spreadsheets write in western locales.
+    fn take_fields(&mut self) -> Vec<String> {
+        let (text, mut start) = (take(&mut self.text), 0);
+        let field = |end| {
+            let bytes = &text[std::mem::replace(&mut start, end)..end];
+            str::from_utf8(bytes).map_or_else(
+                |_| WINDOWS_1252.decode_without_bom_handling(bytes).0.into_owned(),
+                str::to_owned,
+            )
+        };
+        self.ends.drain(..).map(field).collect()
+    }
+}
+
+pub(super) struct Records {
+    delimiter: Option<u8>,
+    splitter: Option<Splitter>,
+    header: Option<Vec<String>>,
+    /// The attributes with a defined type.
+    typed: Vec<KeyAttribute>,
+    key: KeySchema,
+    /// The line on which the current record began.
+    first_line: Option<u64>,
+}
+
+impl Records {
+    pub(super) fn new(delimiter: Option<u8>, header: Option<Vec<String>>, schema: &Schema) -> Self {
+        let definition = &schema.description.definition;
+        let typed = definition.key_attributes(&schema.options).cloned().collect();
+        Self {
+            delimiter,
+            splitter: None,
+            header,
+            typed,
+            key: definition.key_schema.clone(),
+            first_line: None,
+        }
+    }
+
+    /// The row that ends with this line, if one does. An error ends the file.
+    pub(super) fn add_line(
+        &mut self,
+        number: u64,
+        line: &[u8],
+    ) -> Result<Option<Row<PackedItem>>, String> {
+        if self.first_line.is_none() && line.trim_ascii().is_empty() {
+            return Ok(None);
+        }
+        if self.splitter.is_none() {
+            if let Some([delimiter, b'\r' | b'\n', ..]) = line.strip_prefix(b"sep=") {
+                self.delimiter.get_or_insert(*delimiter);
+                return Ok(None);
+            }
+            self.delimiter = self.delimiter.or_else(|| self.find_delimiter(line));
+        }
+        let first_line = *self.first_line.get_or_insert(number);
+        let splitter =
+            self.splitter.get_or_insert_with(|| Splitter::new(self.delimiter.unwrap_or(b',')));
+        let Some(fields) = splitter.add(line)? else { return Ok(None) };
+        self.first_line = None;
+        match &self.header {
+            _ if fields.iter().all(String::is_empty) => {}
+            Some(header) => return Ok(Some((first_line, self.item(header, fields)))),
+            None => {
+                let header = fields.iter().map(|it| it.trim().to_owned()).collect();
+                check_header(self.header.insert(header), &self.key)?;
+            }
+        }
+        Ok(None)
+    }
+
+    /// The bad row that is left at the end of the file, if there is one.
+    pub(super) fn unfinished(&self) -> Option<Row> {
+        Some((
+            self.first_line?,
+            Err("a quotation mark is not closed; the rest of the file was not read".to_owned()),
+        ))
+    }
+
+    /// The delimiter with which the first line names the table's key, or fits the given header.
+    fn find_delimiter(&self, line: &[u8]) -> Option<u8> {
+        DELIMITERS.into_iter().find(|&delimiter| {
+            let Ok(Some(fields)) = Splitter::new(delimiter).add(line) else { return false };
+            match &self.header {
+                Some(header) => header.len() == 1 || header.len() == fields.len(),
+                None => fields.iter().any(|it| it.trim() == self.key.partition.name),
+            }
+        })
+    }
+
+    fn item(&self, header: &[String], fields: Vec<String>) -> Result<PackedItem, String> {
+        let named = header.iter().rposition(|it| !it.is_empty()).map_or(0, |last| last + 1);
+        if fields.len() < named {
+            return Err(format!("the row has {} of the header's {named} fields", fields.len()));
+        }
+        let mut item = Item::new();
+        for (column, field) in fields.into_iter().enumerate().filter(|it| !it.1.is_empty()) {
+            let name = header.get(column).filter(|it| !it.is_empty());
+            let name =
+                name.ok_or_else(|| format!("the header has no name for field {}", column + 1))?;
+            let value = match self.typed.iter().find(|it| it.name == *name).map(|it| it.kind) {
+                Some(KeyKind::N) => {
+                    Number::parse(field.trim()).map(AttributeValue::N).map_err(|_| "a valid number")
+                }
+                Some(KeyKind::B) => {
+                    STANDARD.decode(field.trim()).map(AttributeValue::B).map_err(|_| "base64")
+                }
+                Some(KeyKind::S) | None => Ok(AttributeValue::S(field)),
+            };
+            item.insert(
+                name.clone(),
+                value.map_err(|kind| format!("the field {name:?} is not {kind}"))?,
+            );
+        }
+        if item.size() > ITEM_SIZE_MAX {
+            return Err(format!("the item is larger than {ITEM_SIZE_MAX} bytes"));
+        }
+        Ok(PackedItem::pack(&item))
+    }
+}
+
+/// Refuses a header that lacks a key attribute or repeats a name.
+pub(crate) fn check_header(header: &[String], key: &KeySchema) -> Result<(), String> {
+    let mut keys = [&key.partition].into_iter().chain(&key.sort).map(|it| &it.name);
+    if let Some(key) = keys.find(|key| !header.contains(key)) {
+        return Err(format!("the header has no column {key:?}, which is a key of the table"));
+    }
+    let mut seen = BTreeSet::new();
+    let repeated = header.iter().find(|name| !name.is_empty() && !seen.insert(*name));
+    repeated.map_or(Ok(()), |name| Err(format!("the header has the column {name:?} twice")))
+}

@@ -1,0 +1,113 @@
+use super::*;
+use ringleader_item::{
+    BillingMode, KeyAttribute, KeyKind, KeySchema, TableDefinition, TableDescription, TableId,
+    TableName, TableOptions,
+};
+use std::io::Write;
+
+const CSV: Format = Format::Csv { delimiter: None, header: None };
+
+/// The rows of a file, which must not depend on the sizes of its parts.
+fn rows(format: &Format, file: &[u8]) -> Vec<String> {
+    let key =
+        KeySchema { partition: KeyAttribute { name: "id".into(), kind: KeyKind::N }, sort: None };
+    let definition =
+        TableDefinition::new(TableName::new("people").unwrap(), key, BillingMode::PayPerRequest);
+    let table =
+        TableDescription { definition, id: TableId(1), created_unix_ms: 0, expiry_attribute: None };
+    let schema = Schema::new(table, TableOptions::default());
+    let [small, large] = [5, 1 << 20].map(|size| {
+        let (mut parser, mut parts) = (Parser::new(format, &schema), file.chunks(size));
+        let (mut input, mut all) = (Bytes::new(), Vec::new());
+        while !parser.has_ended {
+            if input.is_empty() {
+                input = Bytes::copy_from_slice(parts.next().unwrap_or_default());
+            }
+            all.extend(parser.parse(&mut input, size));
+        }
+        all
+    });
+    assert_eq!(small, large);
+    let text = |(line, item): Row| match item {
+        Ok((_, item)) => {
+            let mut text = String::new();
+            ringleader_api::lines::push_item(&mut text, &item);
+            text
+        }
+        Err(cause) => format!("{line}: {cause}"),
+    };
+    large.into_iter().map(text).collect()
+}
+
+fn gzip(bytes: &[u8]) -> Vec<u8> {
+    let mut file = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
+    file.write_all(bytes).unwrap();
+    file.finish().unwrap()
+}
+
+fn zstd(bytes: &[u8]) -> Vec<u8> {
+    zstd::bulk::compress(bytes, 1).unwrap()
+}
+
+#[test]
+fn a_csv_file_reads_the_same_however_it_was_saved() {
+    let text = "id,name\n1,\"Zo\u{eb} \"\"Z\"\"\"\n2,\n";
+    let utf16: Vec<_> = format!("\u{feff}{}", text.replace(',', "\t"))
+        .encode_utf16()
+        .flat_map(u16::to_le_bytes)
+        .collect();
+    let (front, back) = text.as_bytes().split_at(9);
+    let files = [
+        text.into(),
+        text.trim_end().into(),
+        text.replace('\n', "\r\n").into(),
+        text.replace('\n', "\r").into(),
+        text.replace('\n', ",,\n\n,,,\n").into(),
+        text.replace(',', ";").into(),
+        text.replace("id,name", " id , name").into(),
+        format!("\u{feff}sep=:\r\n{}", text.replace(',', ":")).into(),
+        encoding_rs::WINDOWS_1252.encode(text).0.into(),
+        gzip(&utf16),
+        utf16,
+        [gzip(front), gzip(back)].concat(),
+        [zstd(front), zstd(back)].concat(),
+    ];
+    for file in files {
+        let wanted = [r#"{"id":{"N":"1"},"name":{"S":"Zoë \"Z\""}}"#, r#"{"id":{"N":"2"}}"#];
+        assert_eq!(rows(&CSV, &file), wanted, "{}", file.escape_ascii());
+    }
+}
+
+#[test]
+fn a_bad_row_is_named_by_its_line_and_the_others_are_read() {
+    assert_eq!(
+        rows(&CSV, b"id,name\n1,\"a\n\nb\"\nx,c\n3\n4,d,e\n5,\"f\n6,g\n"),
+        [
+            r#"{"id":{"N":"1"},"name":{"S":"a\n\nb"}}"#,
+            r#"5: the field "id" is not a valid number"#,
+            "6: the row has 1 of the header's 2 fields",
+            "7: the header has no name for field 3",
+            "8: a quotation mark is not closed; the rest of the file was not read",
+        ]
+    );
+    assert_eq!(
+        rows(&Format::Json, b"{\n\n{}\n{\"Item\":{\"id\":{\"N\":\"1\"}}}"),
+        [
+            "1: the line is not one JSON object",
+            "3: the line has no member Item",
+            r#"{"id":{"N":"1"}}"#
+        ]
+    );
+    assert!(rows(&CSV, b"key,name\n1,a\n")[0].starts_with("1: the header has no column \"id\""));
+}
+
+#[test]
+fn a_compressed_file_that_is_cut_off_is_reported_and_yields_no_partial_row() {
+    for file in [gzip, zstd].map(|compress| compress(b"id\n123456789\n")) {
+        for length in 5..file.len() {
+            let mut rows = rows(&CSV, &file[..length]);
+            assert!(rows.pop().unwrap().contains("damaged or cut off"));
+            assert!(rows.iter().all(|row| row.contains("123456789")));
+        }
+    }
+}

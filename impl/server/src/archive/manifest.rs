@@ -1,0 +1,146 @@
+//! What describes the content of an archive, and where everything is. The names of fields are part of the format.
+//!
+//! | file | content |
+//! |---|---|
+//! | `backups/ID/manifest` | a [`Backup`]; it is written last |
+//! | `backups/ID/data/NUMBER` | its [`Entry`]s, in the order of their keys |
+//! | `series/TABLE-NUMBER/rounds/ROUND` | a [`Round`] |
+//! | `series/TABLE-NUMBER/data/ROUND-RANDOM` | entries, or records of a journal |
+
+use super::{Archive, Error};
+use ringleader_core::backup::{Base, Timeline};
+use ringleader_core::keyspace::range::Token;
+use ringleader_item::PackedItem;
+use ringleader_table::backup::SeriesId;
+use ringleader_table::partition::Schema;
+use serde::{Deserialize, Serialize};
+
+/// An item and its key.
+pub(crate) type Entry = (Vec<u8>, PackedItem);
+
+/// A table at one time. It needs no file outside its folder.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Backup {
+    pub(crate) name: String,
+    pub(crate) table_arn: String,
+    pub(crate) schema: Schema,
+    pub(crate) unix_ms: u64,
+    /// Only the system backup of a deleted table expires.
+    pub(crate) expiry_unix_ms: Option<u64>,
+    pub(crate) files: u64,
+    pub(crate) items: u64,
+    pub(crate) bytes: u64,
+}
+
+/// What one round has added to a series.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Round {
+    pub(crate) table_arn: String,
+    pub(crate) schema: Schema,
+    /// The recovery period. A series without one only serves on-demand backups.
+    pub(crate) recovery_days: Option<u64>,
+    /// The timeline after the round.
+    pub(crate) timeline: Timeline,
+    /// What can be restored once this file exists.
+    pub(crate) window: Option<Window>,
+    pub(crate) journals: Vec<File>,
+    /// The copy to which `items` belong.
+    pub(crate) copy: Option<Base>,
+    pub(crate) items: Vec<File>,
+}
+
+/// A data file of a series.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct File {
+    /// The last part of its name.
+    pub(crate) name: String,
+    /// The lowest and the highest token in it.
+    pub(crate) tokens: (Token, Token),
+    /// Its size before compression, roughly.
+    pub(crate) bytes: u64,
+}
+
+/// The times that a series can restore, and the rounds that it needs for them. All bounds are included.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Window {
+    pub(crate) series: SeriesId,
+    pub(crate) first_round: u64,
+    pub(crate) last_round: u64,
+    pub(crate) from_ms: u64,
+    pub(crate) to_ms: u64,
+}
+
+impl Window {
+    pub(crate) fn contains(&self, unix_ms: u64) -> bool {
+        (self.from_ms..=self.to_ms).contains(&unix_ms)
+    }
+}
+
+/// Whether a text has the form of the id of a backup or a series. Such a text cannot leave its folder.
+pub(crate) fn is_id(text: &str) -> bool {
+    (1..=64).contains(&text.len()) && text.bytes().all(|it| it.is_ascii_hexdigit() || it == b'-')
+}
+
+pub(crate) fn backup_folder(id: &str) -> String {
+    format!("backups/{id}")
+}
+
+pub(crate) fn backup_manifest(id: &str) -> String {
+    format!("backups/{id}/manifest")
+}
+
+pub(crate) fn backup_data(id: &str, number: u64) -> String {
+    format!("backups/{id}/data/{number:012}")
+}
+
+pub(crate) fn series_folder(series: SeriesId) -> String {
+    format!("series/{}-{}", series.table, series.number)
+}
+
+pub(crate) fn round_manifest(series: SeriesId, round: u64) -> String {
+    format!("{}/rounds/{round:012}", series_folder(series))
+}
+
+pub(crate) fn series_data(series: SeriesId, name: &str) -> String {
+    format!("{}/data/{name}", series_folder(series))
+}
+
+/// The round of a file of a series, given the last part of its name.
+pub(crate) fn round_of(name: &str) -> Option<u64> {
+    name.get(..12)?.parse().ok()
+}
+
+impl Archive {
+    pub(crate) async fn backup(&self, id: &str) -> Result<Backup, Error> {
+        self.read_json(&backup_manifest(id)).await
+    }
+
+    pub(crate) async fn round(&self, series: SeriesId, number: u64) -> Result<Round, Error> {
+        self.read_json(&round_manifest(series, number)).await
+    }
+
+    /// The first round that reaches a time of a window, and the copy from which that time is restored.
+    pub(crate) async fn locate(
+        &self,
+        window: &Window,
+        unix_ms: u64,
+    ) -> Result<(u64, Round, Base), Error> {
+        let (mut low, mut high) = (window.first_round, window.last_round);
+        while low < high {
+            let middle = low.midpoint(high);
+            if self.round(window.series, middle).await?.timeline.reaches(unix_ms) {
+                high = middle;
+            } else {
+                low = middle + 1;
+            }
+        }
+        let round = self.round(window.series, low).await?;
+        match round.timeline.base {
+            Some(base) if base.from_ms <= unix_ms && round.timeline.reaches(unix_ms) => {
+                Ok((low, round, base))
+            }
+            _ => Err(self
+                .damaged(&round_manifest(window.series, low), "it does not cover the wanted time")),
+        }
+    }
+}

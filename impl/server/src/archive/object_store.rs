@@ -1,0 +1,222 @@
+//! Real folders and S3 buckets. Their requests run on a thread of their own.
+
+use super::bucket::{Bucket, Error, Objects, Reply};
+use crate::config::archive::{Location, S3};
+use crate::system::{Work, blocking};
+use bytes::Bytes;
+use futures_util::TryStreamExt;
+use futures_util::future::BoxFuture;
+use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey as Key};
+use object_store::local::LocalFileSystem;
+use object_store::path::Path;
+use object_store::prefix::PrefixStore;
+use object_store::{GetOptions, ObjectMeta, ObjectStore, ObjectStoreExt, RetryConfig};
+use std::ops::Range;
+use std::path::PathBuf;
+use std::rc::Rc;
+use std::sync::{Arc, LazyLock};
+use std::time::Duration;
+use tokio::runtime::{Builder, Handle};
+use tokio::time::timeout;
+
+/// How long a request for one object may take, so that a hanging file system is reported.
+const REQUEST_MAX: Duration = Duration::from_mins(1);
+const LISTING_MAX: Duration = Duration::from_mins(15);
+
+/// The names of one listing.
+const NAMES_MAX: usize = 4_000_000;
+
+/// No object that is read whole is as large as this, unless it is damaged.
+const OBJECT_BYTES_MAX: u64 = 64 << 20;
+
+const NO_CREDENTIALS: &str = "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or \
+                              AWS_WEB_IDENTITY_TOKEN_FILE and AWS_ROLE_ARN";
+
+static RUNTIME: LazyLock<std::io::Result<Handle>> = LazyLock::new(|| {
+    let runtime = Builder::new_current_thread().enable_all().max_blocking_threads(8).build()?;
+    let handle = runtime.handle().clone();
+    let thread = std::thread::Builder::new().name("archive".to_owned());
+    thread.spawn(move || runtime.block_on(std::future::pending::<()>()))?;
+    Ok(handle)
+});
+
+type Store = Arc<dyn ObjectStore>;
+
+#[derive(Clone)]
+enum Backend {
+    /// It is opened for each request, because it may come and go.
+    Folder(PathBuf),
+    S3(Store),
+}
+
+struct Real {
+    location: String,
+    backend: Backend,
+}
+
+pub(super) fn open(location: &Location, s3: &S3) -> Result<Objects, String> {
+    let backend = match location {
+        Location::Folder(path) => Backend::Folder(path.clone()),
+        Location::S3 { bucket, prefix } => Backend::S3(open_s3(bucket, prefix, s3)?),
+    };
+    Ok(Rc::new(Real { location: location.to_string(), backend }))
+}
+
+fn open_s3(bucket: &str, prefix: &str, s3: &S3) -> Result<Store, String> {
+    let mut builder = AmazonS3Builder::from_env().with_bucket_name(bucket);
+    let has = |keys: [Key; 2]| keys.iter().all(|key| builder.get_config_value(key).is_some());
+    // Without either, the library would ask the machine's metadata service.
+    if !has([Key::AccessKeyId, Key::SecretAccessKey])
+        && !has([Key::WebIdentityTokenFile, Key::RoleArn])
+    {
+        return Err(NO_CREDENTIALS.to_owned());
+    }
+    let inherited =
+        [Key::S3Endpoint, Key::Endpoint].iter().find_map(|key| builder.get_config_value(key));
+    if let Some(endpoint) = s3.endpoint.clone().or(inherited) {
+        S3::check_endpoint(&endpoint)?;
+        builder = builder
+            .with_allow_http(endpoint.starts_with("http://"))
+            .with_config(Key::S3Endpoint, endpoint);
+    }
+    if let Some(region) = &s3.region {
+        builder = builder.with_region(region);
+    }
+    // Only the first call installs it.
+    #[expect(deprecated, reason = "the other provider needs a second cryptography library")]
+    let _ = tokio_rustls::rustls::crypto::ring::default_provider().install_default();
+    // The callers retry too, and report the cause meanwhile.
+    let retry = RetryConfig {
+        max_retries: 2,
+        retry_timeout: Duration::from_secs(5),
+        ..RetryConfig::default()
+    };
+    let store = builder.with_retry(retry).build().map_err(|it| explained(&it))?;
+    Ok(Arc::new(PrefixStore::new(store, Path::parse(prefix).map_err(|it| it.to_string())?)))
+}
+
+fn failure(message: String) -> object_store::Error {
+    object_store::Error::Generic { store: "storage", source: message.into() }
+}
+
+/// An error with its innermost cause, such as a refused connection.
+fn explained(error: &dyn std::error::Error) -> String {
+    let (text, cause) =
+        (error.to_string(), std::iter::successors(error.source(), |it| it.source()).last());
+    let cause = cause.map(ToString::to_string).filter(|it| !text.contains(it));
+    cause.map_or(text.clone(), |cause| format!("{text}: {cause}"))
+}
+
+impl Backend {
+    fn store(self) -> object_store::Result<Store> {
+        Ok(match self {
+            Self::Folder(path) => Arc::new(
+                LocalFileSystem::new_with_prefix(path)?
+                    .with_fsync(true)
+                    .with_automatic_cleanup(true),
+            ),
+            Self::S3(store) => store,
+        })
+    }
+}
+
+impl Real {
+    fn request<T: Send + 'static, F: Future<Output = object_store::Result<T>> + Send>(
+        &self,
+        (name, limit): (&str, Duration),
+        work: impl FnOnce(Store, Path) -> F + Send + 'static,
+    ) -> Reply<T> {
+        let (backend, path) = (self.backend.clone(), Path::parse(name));
+        let shown = format!("{}/{name}", self.location.trim_end_matches('/'));
+        let work: BoxFuture<'static, _> =
+            Box::pin(async move { work(backend.store()?, path?).await });
+        Box::pin(async move {
+            let unavailable = |cause: &dyn std::error::Error| {
+                Error::Unavailable(format!("{shown}: {}", explained(cause)))
+            };
+            // Dropping the set cancels the request.
+            let mut task = tokio::task::JoinSet::new();
+            task.spawn_on(work, RUNTIME.as_ref().map_err(|it| unavailable(it))?);
+            let ended = timeout(limit, task.join_next()).await.map_err(|it| unavailable(&it))?;
+            match ended.expect("the set has a task").map_err(|it| unavailable(&it))? {
+                Err(object_store::Error::NotFound { .. }) => Err(Error::Missing(shown)),
+                result => result.map_err(|it| unavailable(&it)),
+            }
+        })
+    }
+}
+
+impl Bucket for Real {
+    fn create(&self) -> Reply<()> {
+        let (backend, location) = (self.backend.clone(), self.location.clone());
+        Box::pin(async move {
+            let Backend::Folder(path) = backend else { return Ok(()) };
+            let created = blocking(Work::Write, move || std::fs::create_dir_all(path)).await;
+            created.map_err(|it| Error::Unavailable(format!("{location}: {it}")))
+        })
+    }
+
+    fn put(&self, name: &str, content: Bytes) -> Reply<()> {
+        self.request((name, REQUEST_MAX), |store, path| async move {
+            match store.put(&path, content.into()).await {
+                // What is missing here is the bucket.
+                Err(object_store::Error::NotFound { source, .. }) => {
+                    Err(failure(source.to_string()))
+                }
+                result => result.map(drop),
+            }
+        })
+    }
+
+    fn get(&self, name: &str, range: Option<Range<u64>>) -> Reply<Bytes> {
+        self.request((name, REQUEST_MAX), |store, path| async move {
+            let found = store.get_opts(&path, GetOptions::new().with_range(range)).await?;
+            if found.range.end - found.range.start > OBJECT_BYTES_MAX {
+                return store.get_range(&path, 0..OBJECT_BYTES_MAX).await;
+            }
+            found.bytes().await
+        })
+    }
+
+    fn list(&self, prefix: &str) -> Reply<Vec<(String, u64)>> {
+        let (folder, wanted) = (prefix.rsplit_once('/').map_or("", |it| it.0), prefix.to_owned());
+        self.request((folder, LISTING_MAX), |store, folder| async move {
+            // The library lists only whole folders.
+            let level = store.list_with_delimiter(Some(&folder)).await?;
+            let named = |it: ObjectMeta| (String::from(it.location), it.size);
+            let mut all: Vec<_> = level.objects.into_iter().map(named).collect();
+            all.retain(|(name, _)| name.starts_with(&wanted));
+            for below in level.common_prefixes.iter().filter(|it| it.as_ref().starts_with(&wanted))
+            {
+                let mut objects = store.list(Some(below));
+                while let Some(object) = objects.try_next().await? {
+                    all.push(named(object));
+                    if all.len() > NAMES_MAX {
+                        return Err(failure(format!("there are more than {NAMES_MAX} objects")));
+                    }
+                }
+            }
+            all.sort_unstable();
+            Ok(all)
+        })
+    }
+
+    fn folders(&self, folder: &str) -> Reply<Vec<String>> {
+        self.request((folder, LISTING_MAX), |store, folder| async move {
+            let below = store.list_with_delimiter(Some(&folder)).await?.common_prefixes;
+            let mut names: Vec<_> =
+                below.iter().filter_map(Path::filename).map(str::to_owned).collect();
+            names.sort_unstable();
+            Ok(names)
+        })
+    }
+
+    fn delete(&self, name: &str) -> Reply<()> {
+        self.request((name, REQUEST_MAX), |store, path| async move {
+            match store.delete(&path).await {
+                Err(object_store::Error::NotFound { .. }) => Ok(()),
+                result => result,
+            }
+        })
+    }
+}

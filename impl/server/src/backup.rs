@@ -1,0 +1,172 @@
+//! Backups, point-in-time recovery, exports and imports. The rules are in [`ringleader_core::backup`].
+//!
+//! The leader of group 0 is the *coordinator*, and every node forwards these requests to it. It keeps a *ledger* in
+//! that group, from which the next leader resumes. One task per archived table runs its rounds, in which the leaders
+//! of the partitions upload their own journals and items. One task per *job* reads a time from the archive into a
+//! backup, an export or a new table, or reads an import.
+//!
+//! | module | holds |
+//! |---|---|
+//! | `calls` | the requests between nodes |
+//! | `groups` | commands and reads for the groups of a table |
+//! | `upload` | a partition leader's work |
+//! | `records`, `ledger` | what the coordinator stores, and how |
+//! | `coordinator` | starting and stopping its tasks |
+//! | `table`, `round` | beginning, ending and expiring the series of a table; one round |
+//! | `job`, `load` | running a job; filling a new table |
+//! | `api` | AWS's operations |
+//! | `report` | metrics and progress |
+
+mod api;
+mod calls;
+mod coordinator;
+mod groups;
+mod job;
+mod ledger;
+mod load;
+mod records;
+mod report;
+mod round;
+mod table;
+mod upload;
+
+use crate::admission::Admission;
+use crate::archive::{self, Archive, Objects, bucket};
+use crate::config::Config;
+use crate::config::archive::{NamedBucket, S3};
+use crate::exit::Failure;
+use crate::service::Service;
+use crate::system::task::spawn_until_stopped;
+use coordinator::Coordinator;
+use ringleader_api::{ApiError, ErrorKind};
+use ringleader_core::host::{GroupId, NodeId};
+use ringleader_wire::cluster::FeatureLevel;
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::time::Duration;
+use tokio::sync::Semaphore;
+use tokio::time::{Instant, sleep_until};
+
+/// The group that holds the ledger.
+const LEDGER_GROUP: GroupId = GroupId(0);
+
+/// Files that a node collects and uploads at once. This bounds their memory.
+const UPLOADS_MAX: usize = 4;
+
+/// Why background work has stopped.
+#[derive(Clone, Debug, thiserror::Error)]
+enum Error {
+    /// It is tried again.
+    #[error("{0}")]
+    Passing(String),
+    /// A job fails with this code and message.
+    #[error("{1}")]
+    Final(&'static str, String),
+}
+
+impl From<archive::Error> for Error {
+    fn from(error: archive::Error) -> Self {
+        match error {
+            archive::Error::Unavailable(cause) => Self::Passing(cause),
+            archive::Error::Missing(_) | archive::Error::Unreadable(_) => {
+                Self::Final("DamagedData", error.to_string())
+            }
+        }
+    }
+}
+
+impl From<ApiError> for Error {
+    fn from(error: ApiError) -> Self {
+        Self::Passing(error.message().to_owned())
+    }
+}
+
+fn unavailable(cause: impl std::fmt::Display) -> ApiError {
+    ApiError::new(ErrorKind::ServiceUnavailable, format!("{cause}"))
+}
+
+/// A node's or a router's part in backups.
+pub(crate) struct Backups {
+    service: Rc<Service>,
+    admission: Option<Rc<Admission>>,
+    archive: Option<Archive>,
+    buckets: Vec<NamedBucket>,
+    s3: S3,
+    backlog_bytes: u64,
+    rate: u64,
+    /// When the bytes that were copied so far are paid for at that rate.
+    paid_until: Cell<Instant>,
+    uploads: Semaphore,
+    /// The node that last answered for each group.
+    leaders: RefCell<BTreeMap<GroupId, NodeId>>,
+    /// Present while this node is the coordinator.
+    coordinator: RefCell<std::rc::Weak<Coordinator>>,
+}
+
+impl Backups {
+    /// The part of a stand-alone router, which only forwards.
+    pub(crate) fn forwarding(config: &Config, service: &Rc<Service>) -> Self {
+        Self {
+            service: Rc::clone(service),
+            admission: None,
+            archive: None,
+            buckets: Vec::new(),
+            s3: config.s3(),
+            backlog_bytes: config.archive_backlog_bytes,
+            rate: config.backup_rate,
+            paid_until: Cell::new(Instant::now()),
+            uploads: Semaphore::new(UPLOADS_MAX),
+            leaders: RefCell::default(),
+            coordinator: RefCell::default(),
+        }
+    }
+
+    /// Starts the part of a node. An archive that cannot be reached does not keep it from starting.
+    pub(crate) fn start(
+        config: &Config,
+        service: &Rc<Service>,
+        admission: Option<Rc<Admission>>,
+    ) -> Result<Rc<Self>, Failure> {
+        let (archive, buckets) = Self::locations(config).map_err(Failure::Configuration)?;
+        let backups =
+            Rc::new(Self { admission, archive, buckets, ..Self::forwarding(config, service) });
+        calls::serve(&backups);
+        spawn_until_stopped(&service.node, Box::pin(coordinator::run(Rc::clone(&backups))));
+        Ok(backups)
+    }
+
+    /// The configured archive and buckets, if the credentials for them are there.
+    pub(crate) fn locations(
+        config: &Config,
+    ) -> Result<(Option<Archive>, Vec<NamedBucket>), String> {
+        let (s3, buckets) = (config.s3(), config.named_buckets()?);
+        buckets.iter().try_for_each(|it| bucket::open(&it.location, &s3).map(drop))?;
+        Ok((config.archive_location()?.map(|it| Archive::open(&it, &s3)).transpose()?, buckets))
+    }
+
+    /// Whether every node knows the commands of backups.
+    fn is_supported(&self) -> bool {
+        self.service.node.cluster().identity().level >= FeatureLevel::FOURTH
+    }
+
+    fn archive(&self) -> Result<&Archive, archive::Error> {
+        let id = self.service.node.id().0;
+        let missing = || format!("node {id} has no archive: set `archive` on every node");
+        self.archive.as_ref().ok_or_else(|| archive::Error::Unavailable(missing()))
+    }
+
+    /// The bucket that a request names, if the operator allows it.
+    fn bucket(&self, name: &str) -> Result<Objects, String> {
+        let location = self.buckets.iter().find_map(|it| it.find(name));
+        let refused = || format!("The bucket {name} is not among the server's `buckets`");
+        bucket::open(&location.ok_or_else(refused)?, &self.s3)
+    }
+
+    /// Keeps the node's copying at its configured rate.
+    async fn pace(&self, bytes: usize) {
+        let begin = self.paid_until.get().max(Instant::now());
+        self.paid_until.set(begin + Duration::from_micros(bytes as u64 * 1_000_000 / self.rate));
+        sleep_until(begin).await;
+    }
+}

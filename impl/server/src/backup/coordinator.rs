@@ -1,0 +1,167 @@
+//! Runs a task for each archived table and each job, for as long as this node leads group 0.
+
+use super::calls::Request;
+use super::ledger::Ledger;
+use super::records::{Job, Kind, Progress, Source, Stage};
+use super::table::Task;
+use super::{Backups, Error, LEDGER_GROUP};
+use crate::clock::unix_ms;
+use crate::router::Consistency;
+use ringleader_api::ApiError;
+use ringleader_item::TableId;
+use ringleader_node::LocalBoxFuture;
+use ringleader_table::partition::Schema;
+use serde_json::Value;
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::time::Duration;
+use tokio::sync::Semaphore;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep, timeout};
+
+/// How often a node looks whether it leads.
+const INTERVAL: Duration = Duration::from_millis(250);
+
+/// How long a request waits for the work that it has begun. A call between nodes may take ten seconds.
+pub(super) const WAIT_MAX: Duration = Duration::from_secs(3);
+const WAIT_INTERVAL: Duration = Duration::from_millis(10);
+
+/// The pause after a failure.
+pub(super) const RETRY_DELAY: Duration = Duration::from_secs(1);
+
+/// Jobs that copy at once. This bounds their memory.
+const COPYING_JOBS_MAX: usize = 3;
+
+pub(super) struct Coordinator {
+    pub(super) backups: Rc<Backups>,
+    pub(super) ledger: Ledger,
+    pub(super) tables: RefCell<BTreeMap<TableId, Rc<Task>>>,
+    /// The jobs that have a task, and why the last attempt of each has stopped.
+    pub(super) jobs: RefCell<BTreeMap<String, Option<String>>>,
+    pub(super) copying: Semaphore,
+}
+
+/// Coordinates whenever this node leads, for ever.
+pub(super) async fn run(backups: Rc<Backups>) {
+    let node = &backups.service.node;
+    let leads = || node.leader(LEDGER_GROUP) == Some(node.id());
+    loop {
+        sleep(INTERVAL).await;
+        if !leads()
+            || !backups.is_supported()
+            || backups.service.router.await_clock().await.is_err()
+        {
+            continue;
+        }
+        let ledger = match Ledger::load(&backups).await {
+            Ok(ledger) => ledger,
+            Err(Error::Passing(_)) => continue,
+            Err(Error::Final(_, cause)) => {
+                tracing::error!(cause, "the ledger of backups cannot be read");
+                sleep(10 * RETRY_DELAY).await;
+                continue;
+            }
+        };
+        let coordinator = Rc::new(Coordinator {
+            backups: Rc::clone(&backups),
+            ledger,
+            tables: RefCell::default(),
+            jobs: RefCell::default(),
+            copying: Semaphore::new(COPYING_JOBS_MAX),
+        });
+        backups.coordinator.replace(Rc::downgrade(&coordinator));
+        // Dropping the set ends the tasks.
+        let (mut tasks, ledger) = (JoinSet::new(), &coordinator.ledger);
+        while leads() && !ledger.is_stale() {
+            coordinator.start_tasks(&mut tasks);
+            while tasks.try_join_next().is_some() {}
+            if timeout(INTERVAL, ledger.changed.notified()).await.is_err() {
+                ledger.compare(Consistency::Eventual).await;
+            }
+        }
+        ledger.abandon();
+    }
+}
+
+impl Coordinator {
+    fn start_tasks(self: &Rc<Self>, tasks: &mut JoinSet<()>) {
+        let (documents, now_ms) = (self.ledger.documents(), unix_ms());
+        let mut spawn = |task: LocalBoxFuture<()>| drop(tasks.spawn_local(task));
+        for &id in documents.tables.keys() {
+            self.tables.borrow_mut().entry(id).or_insert_with(|| {
+                let task = Rc::<Task>::default();
+                spawn(Box::pin(Rc::clone(self).run_table(id, Rc::clone(&task))));
+                task
+            });
+        }
+        for (id, job) in &documents.jobs {
+            let is_due = job.stage < Stage::Ended || job.expiry_ms().is_some_and(|it| it <= now_ms);
+            if is_due
+                && !job.awaits(job.table.description.id)
+                && !self.jobs.borrow().contains_key(id)
+            {
+                self.jobs.borrow_mut().insert(id.clone(), None);
+                spawn(Box::pin(Rc::clone(self).run_job(id.clone())));
+            }
+        }
+    }
+
+    pub(super) async fn respond(&self, request: Request) -> Result<String, ApiError> {
+        match request {
+            Request::Api { operation, body } => {
+                self.answer(&operation, &body).await.map(|it| it.to_string())
+            }
+            Request::Deleting(id) => {
+                self.wake(id);
+                self.until(WAIT_MAX, &|| {
+                    self.ledger.documents().tables.get(&id).is_none_or(|it| it.guard.is_none())
+                })
+                .await;
+                Ok(String::new())
+            }
+            Request::Report => Ok(self.report().to_string()),
+            Request::Upload(_) => Err(crate::router::encoding::not_understood()),
+        }
+    }
+
+    pub(super) fn task(&self, table: TableId) -> Option<Rc<Task>> {
+        self.tables.borrow().get(&table).cloned()
+    }
+
+    /// Has the task of a table look for work now.
+    pub(super) fn wake(&self, table: TableId) {
+        if let Some(task) = self.task(table) {
+            task.wake.notify_one();
+        }
+    }
+
+    /// Waits until a condition holds, but no longer than `limit` and than this node coordinates.
+    pub(super) async fn until(&self, limit: Duration, holds: &dyn Fn() -> bool) -> bool {
+        let begun = Instant::now();
+        while !holds() && begun.elapsed() < limit && !self.ledger.is_stale() {
+            sleep(WAIT_INTERVAL).await;
+        }
+        holds()
+    }
+
+    pub(super) fn new_job_id(&self) -> String {
+        format!("{:014}-{:08x}", unix_ms(), self.backups.service.random.next() >> 32)
+    }
+
+    pub(super) fn new_job(&self, kind: Kind, table: Schema, source: Source) -> Job {
+        let started_ms = unix_ms();
+        Job {
+            id: self.new_job_id(),
+            kind,
+            table,
+            request: Value::Null,
+            source,
+            stage: Stage::New,
+            progress: Progress::default(),
+            started_ms,
+            ended_ms: None,
+            failure: None,
+        }
+    }
+}

@@ -1,0 +1,251 @@
+//! The task of a job. It goes through the job's stages, and every step of a stage may be repeated.
+
+use super::Error;
+use super::coordinator::{Coordinator, RETRY_DELAY};
+use super::records::{Job, Kind, Progress, Source, Stage};
+use crate::archive::manifest::{Backup, backup_data, backup_folder, backup_manifest};
+use crate::archive::snapshot::{Point, Reader, Row};
+use crate::archive::{self, Objects};
+use crate::clock::unix_ms;
+use futures_util::future::join;
+use ringleader_item::PackedItem;
+use ringleader_table::backup::Operation;
+use std::rc::Rc;
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
+
+/// How often a job stores its progress.
+const CHECKPOINT_INTERVAL: Duration = Duration::from_millis(500);
+
+/// Failed attempts in a row after which an export gives up. No request can cancel one.
+const EXPORT_ATTEMPTS_MAX: u32 = 3_600;
+
+/// The failure of a job whose bucket cannot be used at its beginning.
+pub(super) fn no_bucket(error: &archive::Error) -> Error {
+    let cause = error.to_string();
+    let is_denied =
+        ["AccessDenied", "403 Forbidden", "Permission denied"].iter().any(|it| cause.contains(it));
+    Error::Final(if is_denied { "S3AccessDenied" } else { "S3NoSuchBucket" }, cause)
+}
+
+impl Coordinator {
+    pub(super) async fn run_job(self: Rc<Self>, id: String) {
+        let mut attempts = 0;
+        while let Some(job) = self.ledger.job(&id) {
+            if job.stage == Stage::Ended && job.expiry_ms().is_none_or(|it| it > unix_ms()) {
+                break;
+            }
+            let error = self.run_stage(&job).await.err();
+            let cause = error.as_ref().map(ToString::to_string);
+            let is_repeated =
+                self.jobs.borrow_mut().insert(id.clone(), cause.clone()).flatten().is_some();
+            attempts = if is_repeated { attempts + 1 } else { 1 };
+            let gives_up =
+                attempts > EXPORT_ATTEMPTS_MAX && matches!(job.kind, Kind::Export { .. });
+            let (code, cause) = match error {
+                None => continue,
+                Some(Error::Final(code, cause)) if job.is_running() => (code, cause),
+                Some(Error::Passing(cause)) if gives_up => ("InternalServerError", cause),
+                Some(_) => {
+                    if !is_repeated {
+                        tracing::warn!(job = id, table = %job.table_name(), cause, "the {} has to wait", job.kind.name());
+                    }
+                    sleep(RETRY_DELAY).await;
+                    continue;
+                }
+            };
+            if self.update_job(&job, &|job| job.fail(code, &cause)).await.is_err() {
+                break;
+            }
+            tracing::error!(job = id, table = %job.table_name(), cause, "the {} has failed", job.kind.name());
+        }
+        self.jobs.borrow_mut().remove(&id);
+    }
+
+    async fn update_job(&self, job: &Job, change: &dyn Fn(&mut Job)) -> Result<(), Error> {
+        let update = self.ledger.update(|documents, changes| {
+            if let Some(job) = documents.jobs.get(&job.id).filter(|it| it.stage == job.stage) {
+                change(changes.job(job));
+            }
+        });
+        Ok(update.await?)
+    }
+
+    async fn run_stage(&self, job: &Job) -> Result<(), Error> {
+        match job.stage {
+            Stage::New => {
+                self.begin(job).await?;
+                return self.update_job(job, &|job| job.stage = Stage::Copying).await;
+            }
+            Stage::Copying => {
+                let progress = Progress { percent: 100, ..self.copy(job).await? };
+                return self
+                    .update_job(job, &|job| {
+                        (job.stage, job.progress) = (Stage::Finishing, progress.clone());
+                    })
+                    .await;
+            }
+            Stage::Finishing => self.finish(job).await?,
+            Stage::Cleaning => self.clean(job).await?,
+            Stage::Ended if job.is_system_backup() && job.failure.is_none() => {
+                return self.update_job(job, &|job| job.stage = Stage::Cleaning).await;
+            }
+            Stage::Ended => {}
+        }
+        if job.stage == Stage::Ended || (job.stage == Stage::Cleaning && job.failure.is_none()) {
+            self.ledger.update(|_, changes| changes.jobs.insert(job.id.clone(), None)).await?;
+        } else {
+            self.update_job(job, &|job| {
+                (job.stage, job.ended_ms) = (Stage::Ended, Some(unix_ms()));
+            })
+            .await?;
+        }
+        // Its series may not be needed any more.
+        self.wake(job.table.description.id);
+        Ok(())
+    }
+
+    pub(super) fn bucket(&self, name: &str) -> Result<Objects, Error> {
+        self.backups.bucket(name).map_err(|cause| Error::Final("S3AccessDenied", cause))
+    }
+
+    async fn begin(&self, job: &Job) -> Result<(), Error> {
+        match &job.kind {
+            Kind::Backup { .. } => Ok(()),
+            Kind::Export { bucket, export } => {
+                export.begin(&self.bucket(bucket)?).await.map_err(|it| no_bucket(&it))
+            }
+            Kind::Restore => self.create_table(job).await,
+            Kind::Import { bucket, prefix, .. } => {
+                self.check_import(bucket, prefix).await?;
+                self.create_table(job).await
+            }
+        }
+    }
+
+    async fn copy(&self, job: &Job) -> Result<Progress, Error> {
+        let _turn = self.copying.acquire().await;
+        if matches!(job.kind, Kind::Restore | Kind::Import { .. }) {
+            self.check_table(job).await?;
+        }
+        match (&job.kind, &job.source) {
+            (Kind::Import { bucket, prefix, format }, _) => {
+                self.import(job, &self.bucket(bucket)?, prefix, format).await
+            }
+            (_, Source::Ready(point)) => self.copy_point(job, point).await,
+            _ => Err(Error::Passing("the archive has not reached its time".to_owned())),
+        }
+    }
+
+    async fn copy_point(&self, job: &Job, point: &Point) -> Result<Progress, Error> {
+        let (mut progress, mut stored) = (job.progress.clone(), Instant::now());
+        let bucket = if let Kind::Export { bucket, .. } = &job.kind {
+            Some(self.bucket(bucket)?)
+        } else {
+            None
+        };
+        let mut reader =
+            Reader::open(self.backups.archive()?, point, progress.cursor.clone()).await?;
+        let mut rows = reader.page().await?;
+        // An empty table has one empty file, as on AWS.
+        while !rows.is_empty() || progress.files == 0 {
+            let bytes: usize = rows
+                .iter()
+                .flat_map(|row| [&row.new, &row.old])
+                .flatten()
+                .map(PackedItem::size)
+                .sum();
+            (progress.items, progress.bytes) =
+                (progress.items + rows.len() as u64, progress.bytes + bytes as u64);
+            (progress.cursor, progress.percent) =
+                (reader.cursor().clone(), reader.cursor().percent());
+            if !matches!(job.kind, Kind::Restore) {
+                self.backups.pace(bytes).await;
+            }
+            let (written, next) =
+                join(self.write_page(job, bucket.as_ref(), progress.files, rows), reader.page())
+                    .await;
+            written?;
+            progress.files += 1;
+            self.checkpoint(job, &progress, &mut stored).await?;
+            rows = next?;
+        }
+        Ok(progress)
+    }
+
+    /// Stores the progress, unless that was done just before.
+    pub(super) async fn checkpoint(
+        &self,
+        job: &Job,
+        progress: &Progress,
+        stored: &mut Instant,
+    ) -> Result<(), Error> {
+        self.jobs.borrow_mut().insert(job.id.clone(), None);
+        if stored.elapsed() >= CHECKPOINT_INTERVAL {
+            self.update_job(job, &|job| job.progress = progress.clone()).await?;
+            *stored = Instant::now();
+        }
+        Ok(())
+    }
+
+    async fn write_page(
+        &self,
+        job: &Job,
+        bucket: Option<&Objects>,
+        number: u64,
+        rows: Vec<Row>,
+    ) -> Result<(), Error> {
+        if let (Kind::Export { export, .. }, Some(bucket)) = (&job.kind, bucket) {
+            return Ok(export
+                .write(bucket, number, rows, &job.table.description.definition.key_schema)
+                .await?);
+        }
+        let entries = rows.into_iter().filter_map(|row| Some((row.key, row.new?))).collect();
+        if matches!(job.kind, Kind::Restore) {
+            return self.load(job, entries).await;
+        }
+        Ok(self.backups.archive()?.write_data(&backup_data(&job.id, number), entries).await?)
+    }
+
+    async fn finish(&self, job: &Job) -> Result<(), Error> {
+        let Progress { files, items, bytes, .. } = job.progress;
+        match &job.kind {
+            Kind::Backup { name, .. } => {
+                let unix_ms = if let Source::Ready(Point::Time(_, unix_ms)) = job.source {
+                    unix_ms
+                } else {
+                    job.started_ms
+                };
+                let backup = Backup {
+                    name: name.clone(),
+                    table_arn: self.table_arn(job),
+                    schema: job.table.clone(),
+                    unix_ms,
+                    expiry_unix_ms: job.expiry_ms(),
+                    files,
+                    items,
+                    bytes,
+                };
+                Ok(self.backups.archive()?.write_json(&backup_manifest(&job.id), &backup).await?)
+            }
+            Kind::Export { bucket, export } => {
+                Ok(export.finish(&self.bucket(bucket)?, files, self.export_summary(job)).await?)
+            }
+            Kind::Restore | Kind::Import { .. } => self.open_table(job).await,
+        }
+    }
+
+    /// The files of an export belong to its bucket's owner, and stay.
+    async fn clean(&self, job: &Job) -> Result<(), Error> {
+        match job.kind {
+            Kind::Backup { .. } if matches!(job.source, Source::Ready(_)) => {
+                Ok(self.backups.archive()?.delete(&backup_folder(&job.id), &|_| true).await?)
+            }
+            Kind::Backup { .. } | Kind::Export { .. } => Ok(()),
+            Kind::Restore | Kind::Import { .. } => Ok(self
+                .backups
+                .change_table(job.table_name(), Operation::Discard(job.table.description.id))
+                .await?),
+        }
+    }
+}

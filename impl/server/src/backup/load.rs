@@ -1,0 +1,242 @@
+//! Creates, fills and opens the table of a restore or an import.
+//!
+//! Clients cannot use the table before it opens, and it takes no further load afterwards. So no client sees a part
+//! of a restore, and a late load overwrites no client's write.
+
+use super::Error;
+use super::coordinator::Coordinator;
+use super::job::no_bucket;
+use super::records::{Job, Progress};
+use crate::archive::Objects;
+use crate::archive::import::{Format, Reader, Row, holds_items};
+use crate::archive::manifest::Entry;
+use crate::archive::snapshot::weight;
+use crate::router::{Consistency, Key, Retries, Target};
+use futures_util::future::join;
+use futures_util::{StreamExt, stream};
+use ringleader_api::ErrorKind;
+use ringleader_core::host::GroupId;
+use ringleader_table::backup::{Answer, Operation};
+use ringleader_table::partition::token_of;
+use ringleader_table::request;
+use std::collections::BTreeMap;
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
+
+/// The weight of the items of one log entry. Other writes of the group wait while it is applied.
+const BATCH_BYTES_MAX: usize = 256 << 10;
+
+/// The log entries that one job has outstanding, which paces it.
+const BATCHES_AT_ONCE: usize = 4;
+
+/// How many bad rows an import names in its description, and how many in the log.
+const NAMED_ROWS_MAX: u64 = 20;
+const LOGGED_ROWS_MAX: u64 = 10_000;
+const CAUSE_BYTES_MAX: usize = 300;
+
+const INDEX_POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// The objects of an import, with their sizes.
+async fn objects_of(
+    bucket: &Objects,
+    prefix: &str,
+) -> Result<Vec<(String, u64)>, crate::archive::Error> {
+    Ok(bucket
+        .list(prefix)
+        .await?
+        .into_iter()
+        .filter(|(name, _)| name == prefix || holds_items(name))
+        .collect())
+}
+
+impl Progress {
+    /// Counts the rows of an object that follow the last one counted. Returns their items: of each key the last.
+    fn take_rows(&mut self, job: &Job, name: &str, rows: Vec<Row>) -> Vec<Entry> {
+        if self.row.0 != name {
+            self.row = (name.to_owned(), 0);
+        }
+        let (done, mut entries) = (self.row.1, BTreeMap::new());
+        for (line, entry) in rows.into_iter().filter(|(line, _)| *line > done) {
+            self.row.1 = line;
+            match entry {
+                Ok((key, item)) => {
+                    self.items += 1;
+                    entries.insert(key, item);
+                }
+                Err(cause) => {
+                    let cause = &cause[..cause.floor_char_boundary(CAUSE_BYTES_MAX)];
+                    self.bad_rows += 1;
+                    if self.bad_rows <= NAMED_ROWS_MAX {
+                        self.named_rows.push(format!("{name}, line {line}: {cause}"));
+                    }
+                    if self.bad_rows <= LOGGED_ROWS_MAX {
+                        tracing::warn!(
+                            job = job.id,
+                            object = name,
+                            line,
+                            cause,
+                            "a row is not imported"
+                        );
+                    }
+                }
+            }
+        }
+        entries.into_iter().collect()
+    }
+}
+
+impl Coordinator {
+    /// The table's creation token makes a repetition harmless.
+    pub(super) async fn create_table(&self, job: &Job) -> Result<(), Error> {
+        let (router, name) = (&self.backups.service.router, job.table_name());
+        let table = Box::new((job.table.description.clone(), job.table.options.clone()));
+        let created =
+            Box::pin(router.write_in(router.home(name), request::Operation::CreateTable(table)))
+                .await;
+        self.backups.announce_change(name);
+        match created {
+            Err(error) if error.kind() == ErrorKind::ResourceInUse => {
+                Err(Error::Final("TableAlreadyExists", format!("Table already exists: {name}")))
+            }
+            Ok(None) => Err(ringleader_api::ApiError::outcome_unknown().into()),
+            created => Ok(created.map(drop)?),
+        }
+    }
+
+    /// Deleting its table cancels a job.
+    pub(super) async fn check_table(&self, job: &Job) -> Result<(), Error> {
+        let home = self.backups.service.router.home(job.table_name());
+        let status =
+            self.backups.status(home, job.table.description.id, Consistency::Strong).await?;
+        status
+            .map(drop)
+            .ok_or_else(|| Error::Final("Cancelled", "the table was deleted".to_owned()))
+    }
+
+    /// Stores items that are in the order of their keys.
+    pub(super) async fn load(&self, job: &Job, mut left: Vec<Entry>) -> Result<(), Error> {
+        let mut retries = Retries::default();
+        loop {
+            let count = left.len();
+            let sending = stream::iter(self.batches(job, std::mem::take(&mut left)))
+                .map(|(group, batch)| async move { (self.send(job, group, &batch).await, batch) });
+            let (mut sending, mut failure) = (sending.buffered(BATCHES_AT_ONCE), None);
+            while let Some((sent, batch)) = sending.next().await {
+                if let Err(error) = sent {
+                    left.extend(batch);
+                    failure = Some(error);
+                }
+            }
+            let Some(error) = failure else { return Ok(()) };
+            if left.len() < count {
+                retries = Retries::default();
+            }
+            self.check_table(job).await?;
+            if !retries.wait().await {
+                return Err(error);
+            }
+        }
+    }
+
+    fn batches(&self, job: &Job, entries: Vec<Entry>) -> Vec<(GroupId, Vec<Entry>)> {
+        let (mut batches, mut bytes) = (Vec::<(GroupId, Vec<Entry>)>::new(), 0);
+        for entry in entries {
+            let group = self
+                .backups
+                .service
+                .router
+                .group_of(&Target::new(job.table_name(), Key::Token(token_of(&entry.0))));
+            let weight = weight(&entry.0, [Some(&entry.1), None]);
+            bytes += weight;
+            if let Some((_, batch)) =
+                batches.last_mut().filter(|it| it.0 == group && bytes <= BATCH_BYTES_MAX)
+            {
+                batch.push(entry);
+            } else {
+                batches.push((group, vec![entry]));
+                bytes = weight;
+            }
+        }
+        batches
+    }
+
+    async fn send(&self, job: &Job, group: GroupId, batch: &[Entry]) -> Result<(), Error> {
+        let (router, name) = (&self.backups.service.router, job.table_name());
+        let load = Operation::Load(
+            name.clone(),
+            job.table.description.id,
+            batch.iter().map(|it| it.1.clone()).collect(),
+        );
+        match Box::pin(router.write_in(group, request::Operation::Backup(load))).await? {
+            Some(request::Answer::Backup(Answer::Done)) => return Ok(()),
+            Some(_) => router.forget(name),
+            None => {}
+        }
+        Err(Error::Passing("no partition that owns the items was found".to_owned()))
+    }
+
+    /// Opens the table once its global indexes have all items.
+    pub(super) async fn open_table(&self, job: &Job) -> Result<(), Error> {
+        let (backups, name, id) = (&*self.backups, job.table_name(), job.table.description.id);
+        // A table that is open or gone by now needs no more waiting.
+        while backups.table(name).await?.is_some_and(|it| {
+            it.description().id == id
+                && it.report.extent.status == ringleader_item::TableStatus::Creating
+        }) {
+            let walk = backups
+                .walk(name, &|group| Box::pin(backups.status(group, id, Consistency::Strong)))
+                .await;
+            walk.failure.map_or(Ok(()), Err)?;
+            if walk.groups.values().all(|it| !it.has_index_backlog) {
+                break;
+            }
+            sleep(INDEX_POLL_INTERVAL).await;
+        }
+        Ok(backups.change_table(name, Operation::Activate(id)).await?)
+    }
+
+    pub(super) async fn check_import(&self, bucket: &str, prefix: &str) -> Result<(), Error> {
+        if objects_of(&self.bucket(bucket)?, prefix).await.map_err(|it| no_bucket(&it))?.is_empty()
+        {
+            return Err(Error::Final(
+                "S3NoSuchKey",
+                format!("the bucket {bucket} has no data file whose key begins with {prefix:?}"),
+            ));
+        }
+        Ok(())
+    }
+
+    /// A resumed import reads its current object again from the start, and skips the rows that it has.
+    pub(super) async fn import(
+        &self,
+        job: &Job,
+        bucket: &Objects,
+        prefix: &str,
+        format: &Format,
+    ) -> Result<Progress, Error> {
+        let (mut progress, mut stored) = (job.progress.clone(), Instant::now());
+        let objects = objects_of(bucket, prefix).await?;
+        let (total, mut passed) = (objects.iter().map(|it| it.1).sum::<u64>(), 0);
+        if objects.iter().all(|(name, _)| *name < progress.row.0) {
+            return Err(Error::Final(
+                "S3NoSuchKey",
+                "the data files have vanished during the import".to_owned(),
+            ));
+        }
+        for (name, size) in objects {
+            let mut reader = Reader::new(bucket.clone(), (name.clone(), size), format, &job.table);
+            let mut next = if name < progress.row.0 { None } else { reader.rows().await? };
+            while let Some(rows) = next {
+                let entries = progress.take_rows(job, &name, rows);
+                progress.bytes = progress.bytes.max(passed + reader.offset);
+                progress.percent = progress.bytes * 100 / total.max(1);
+                let (loaded, read) = join(self.load(job, entries), reader.rows()).await;
+                loaded?;
+                self.checkpoint(job, &progress, &mut stored).await?;
+                next = read?;
+            }
+            passed += size;
+        }
+        Ok(progress)
+    }
+}

@@ -1,0 +1,241 @@
+//! What the coordinator stores. Each archived table and each job is one JSON document, so the names of fields and
+//! variants are part of the storage format.
+
+use crate::archive::export::Export;
+use crate::archive::import::Format;
+use crate::archive::manifest::{Round, Window};
+use crate::archive::snapshot::{Cursor, Point};
+use ringleader_core::backup::Timeline;
+use ringleader_item::{TableDetails, TableId, TableName, TableStatus};
+use ringleader_table::backup::{SeriesId, Span};
+use ringleader_table::partition::Schema;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use std::collections::BTreeMap;
+
+pub(super) const DAY_MS: u64 = 86_400_000;
+
+/// The longest recovery period, and how long the system backup of a deleted table is kept.
+pub(super) const RECOVERY_DAYS_MAX: u64 = 35;
+
+/// How long any other job than a finished backup can be described.
+const HISTORY_DAYS: u64 = 90;
+
+/// A table that has journals or files in the archive.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct Archived {
+    pub(super) id: TableId,
+    pub(super) name: TableName,
+    /// The recovery period, while point-in-time recovery is on.
+    pub(super) recovery_days: Option<u64>,
+    /// No earlier time may be restored: recovery was off then, or its period was shorter.
+    pub(super) since_ms: u64,
+    pub(super) series: Option<Series>,
+    /// The series that have ended and still have files, oldest first.
+    pub(super) ended: Vec<(SeriesId, Option<Window>)>,
+    /// The latest series that may have made deletions of the table wait.
+    pub(super) guard: Option<SeriesId>,
+    /// When and why a series last broke off.
+    pub(super) gap: Option<(u64, String)>,
+}
+
+impl Archived {
+    pub(super) fn new(id: TableId, name: TableName) -> Self {
+        Self {
+            id,
+            name,
+            recovery_days: None,
+            since_ms: 0,
+            series: None,
+            ended: Vec::new(),
+            guard: None,
+            gap: None,
+        }
+    }
+
+    /// The earliest time that the recovery period allows.
+    pub(super) fn horizon_ms(&self, now_ms: u64) -> Option<u64> {
+        self.recovery_days.map(|days| now_ms.saturating_sub(days * DAY_MS).max(self.since_ms))
+    }
+
+    /// What clients may restore, oldest first. There is a gap between any two windows.
+    pub(super) fn windows(&self, now_ms: u64) -> Vec<Window> {
+        let Some(horizon_ms) = self.horizon_ms(now_ms) else { return Vec::new() };
+        let all = self.ended.iter().map(|it| it.1).chain(self.series.iter().map(|it| it.window));
+        let allowed = all.flatten().map(|it| Window { from_ms: it.from_ms.max(horizon_ms), ..it });
+        allowed.filter(|it| it.from_ms <= it.to_ms).collect()
+    }
+}
+
+/// The current series of a table.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct Series {
+    pub(super) id: SeriesId,
+    pub(super) timeline: Timeline,
+    /// The last round, until its manifest is in the archive. Every coordinator writes the same manifest.
+    pub(super) unpublished: Option<Box<Round>>,
+    /// What the published rounds can restore.
+    pub(super) window: Option<Window>,
+    /// For each group, the sequence number after its archived records.
+    pub(super) archived: BTreeMap<u64, u64>,
+    /// What the running copy has not read yet.
+    pub(super) uncopied: Vec<Span>,
+    /// The sizes of the latest copy, and of the journals since it began.
+    pub(super) copy_bytes: u64,
+    pub(super) journal_bytes: u64,
+    /// The files of earlier rounds than this are deleted.
+    pub(super) swept: u64,
+    /// Whether it has had its last round.
+    pub(super) is_closing: bool,
+}
+
+impl Series {
+    pub(super) fn new(id: SeriesId) -> Self {
+        Self {
+            id,
+            timeline: Timeline::default(),
+            unpublished: None,
+            window: None,
+            archived: BTreeMap::new(),
+            uncopied: Vec::new(),
+            copy_bytes: 0,
+            journal_bytes: 0,
+            swept: 0,
+            is_closing: false,
+        }
+    }
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) enum Kind {
+    Backup { name: String, is_system: bool },
+    Export { bucket: String, export: Export },
+    Restore,
+    Import { bucket: String, prefix: String, format: Format },
+}
+
+impl Kind {
+    pub(super) fn name(&self) -> &'static str {
+        match self {
+            Self::Backup { .. } => "backup",
+            Self::Export { .. } => "export",
+            Self::Restore => "restore",
+            Self::Import { .. } => "import",
+        }
+    }
+}
+
+/// What a job reads from the archive.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) enum Source {
+    /// Its table, at a time that the next complete round fixes.
+    NextRound,
+    /// Its table at this time, once the current series can restore it.
+    Time(u64),
+    Ready(Point),
+    /// It is an import.
+    Nothing,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(super) enum Stage {
+    /// Its table or its first file may not exist yet.
+    New,
+    Copying,
+    /// All items are written. The manifests follow, or the table opens.
+    Finishing,
+    /// It has failed, or it is a backup that was deleted. Its files or its table are being removed.
+    Cleaning,
+    Ended,
+}
+
+/// From where a job resumes.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(super) struct Progress {
+    pub(super) cursor: Cursor,
+    pub(super) files: u64,
+    pub(super) items: u64,
+    pub(super) bytes: u64,
+    pub(super) percent: u64,
+    /// The object and the line of the last row of an import.
+    pub(super) row: (String, u64),
+    pub(super) bad_rows: u64,
+    /// The first of those.
+    pub(super) named_rows: Vec<String>,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct Job {
+    /// It begins with the time, so the order of ids is that of the jobs.
+    pub(super) id: String,
+    pub(super) kind: Kind,
+    /// The source of a backup or an export, and the target of a restore or an import.
+    pub(super) table: Schema,
+    /// The members of the request that its description repeats.
+    pub(super) request: Value,
+    pub(super) source: Source,
+    pub(super) stage: Stage,
+    pub(super) progress: Progress,
+    pub(super) started_ms: u64,
+    pub(super) ended_ms: Option<u64>,
+    /// A code and a message.
+    pub(super) failure: Option<(String, String)>,
+}
+
+impl Job {
+    pub(super) fn table_name(&self) -> &TableName {
+        &self.table.description.definition.name
+    }
+
+    pub(super) fn is_system_backup(&self) -> bool {
+        matches!(self.kind, Kind::Backup { is_system: true, .. })
+    }
+
+    pub(super) fn is_running(&self) -> bool {
+        self.stage < Stage::Cleaning
+    }
+
+    /// Whether it waits for further rounds of a table.
+    pub(super) fn awaits(&self, table: TableId) -> bool {
+        self.is_running()
+            && self.table.description.id == table
+            && matches!(self.source, Source::NextRound | Source::Time(_))
+    }
+
+    /// Whether it needs a round of a series that is earlier than `round`. A system backup that has failed keeps its
+    /// series, which is all that is left of the table.
+    pub(super) fn needs(&self, series: SeriesId, round: u64) -> bool {
+        let Source::Ready(Point::Time(window, _) | Point::Changes(window, ..)) = &self.source
+        else {
+            return false;
+        };
+        let reads = self.is_running() || (self.is_system_backup() && self.failure.is_some());
+        reads && window.series == series && window.first_round < round
+    }
+
+    pub(super) fn fail(&mut self, code: &str, message: &str) {
+        (self.stage, self.failure) = (Stage::Cleaning, Some((code.to_owned(), message.to_owned())));
+    }
+
+    /// When it is deleted.
+    pub(super) fn expiry_ms(&self) -> Option<u64> {
+        let is_backup = matches!(self.kind, Kind::Backup { .. }) && self.failure.is_none();
+        let days = if self.is_system_backup() {
+            Some(RECOVERY_DAYS_MAX)
+        } else {
+            (!is_backup).then_some(HISTORY_DAYS)
+        };
+        days.map(|days| self.started_ms + days * DAY_MS)
+    }
+}
+
+/// The schema of a table, without the indexes that are being deleted.
+pub(super) fn schema_of(table: TableDetails) -> Schema {
+    let (mut report, mut options) = (table.report, table.options);
+    let indexes = &mut report.description.definition.global_indexes;
+    indexes.retain(|index| {
+        report.indexes.get(&index.name).is_none_or(|it| it.status != TableStatus::Deleting)
+    });
+    options.indexes.retain(|name, _| indexes.iter().any(|index| index.name == *name));
+    Schema::new(report.description, options)
+}

@@ -1,0 +1,322 @@
+//! The task of an archived table: it begins a series, runs its rounds, ends it, and deletes what has expired.
+
+use super::Error;
+use super::coordinator::{Coordinator, RETRY_DELAY, WAIT_MAX};
+use super::groups::Walk;
+use super::ledger::{Changes, Documents};
+use super::records::{Archived, Kind, Series, Source, schema_of};
+use crate::archive::manifest::{round_of, series_folder};
+use crate::clock::unix_ms;
+use crate::router::Consistency;
+use ringleader_item::TableId;
+use ringleader_table::backup::{Operation, Phase, SeriesId};
+use ringleader_table::partition::Schema;
+use std::cell::{Cell, RefCell};
+use std::rc::Rc;
+use std::time::Duration;
+use tokio::sync::Notify;
+use tokio::time::{Instant, timeout};
+
+/// The pause between the rounds of a table that is written to.
+const INTERVAL: Duration = Duration::from_secs(3);
+
+/// That for an idle table. A round wakes its groups.
+const IDLE_INTERVAL_MS: u64 = 600_000;
+
+/// The windows before gaps that are kept.
+const ENDED_MAX: usize = 256;
+
+/// What the task of a table shares with requests and reports.
+#[derive(Default)]
+pub(super) struct Task {
+    pub(super) wake: Notify,
+    /// Counts the attempts at a round: those that have begun, the last that succeeded, and the last that is wanted.
+    begun: Cell<u64>,
+    succeeded: Cell<u64>,
+    wanted: Cell<u64>,
+    /// Why the last step has failed.
+    pub(super) error: RefCell<Option<String>>,
+    pub(super) backlog_bytes: Cell<u64>,
+    /// When the archive was last seen to have every write.
+    pub(super) idle_ms: Cell<u64>,
+    /// The schema and the recovery period in the last round.
+    pub(super) described: RefCell<Option<(Schema, Option<u64>)>>,
+}
+
+/// Why a series cannot go on, if a journal has broken off.
+pub(super) fn cause_of_gap(walk: &Walk, series: SeriesId) -> Option<String> {
+    walk.groups.iter().filter(|(_, it)| it.journal.series == series.number).find_map(
+        |(group, it)| {
+            let group = group.0;
+            match it.journal.phase {
+                Phase::Overflowed => Some(format!(
+                    "the archive fell behind group {group} by more than archive_backlog_bytes"
+                )),
+                Phase::RolledBack => {
+                    Some(format!("group {group} was recovered to an earlier state"))
+                }
+                Phase::Open | Phase::Closed | _ => None,
+            }
+        },
+    )
+}
+
+fn wants_rounds(documents: &Documents, table: &Archived) -> bool {
+    table.recovery_days.is_some() || documents.jobs.values().any(|job| job.awaits(table.id))
+}
+
+impl Coordinator {
+    pub(super) async fn run_table(self: Rc<Self>, id: TableId, task: Rc<Task>) {
+        while let Some(table) = self.ledger.table(id) {
+            let begun = Instant::now();
+            let stepped = self.step(&table, &task).await;
+            let cause = stepped.as_ref().err().map(ToString::to_string);
+            if task.error.replace(cause.clone()).is_none() && cause.is_some() {
+                tracing::warn!(table = %table.name, cause, "the archive is falling behind");
+            }
+            let pause = match stepped {
+                Ok(true) => continue,
+                Ok(false) => INTERVAL.saturating_sub(begun.elapsed()),
+                Err(_) => RETRY_DELAY,
+            };
+            let _ = timeout(pause, task.wake.notified()).await;
+        }
+        self.tables.borrow_mut().remove(&id);
+    }
+
+    /// Waits briefly until every acknowledged write of a table can be restored. One round finds the latest clock, and
+    /// the next seals it.
+    pub(super) async fn catch_up(&self, id: TableId) {
+        self.until(WAIT_MAX, &|| self.task(id).is_some() || self.ledger.table(id).is_none()).await;
+        let Some(task) = self.task(id) else { return };
+        let wanted = task.begun.get() + 2;
+        task.wanted.set(wanted);
+        task.wake.notify_one();
+        let has_window =
+            || self.ledger.table(id).is_none_or(|it| !it.windows(unix_ms()).is_empty());
+        self.until(WAIT_MAX, &|| task.succeeded.get() >= wanted && has_window()).await;
+    }
+
+    /// Changes the document of a table, which only its task deletes.
+    pub(super) async fn update_table(
+        &self,
+        id: TableId,
+        change: &dyn Fn(&Documents, &mut Changes, &Archived),
+    ) -> Result<(), Error> {
+        Ok(self
+            .ledger
+            .update(|documents, changes| change(documents, changes, &documents.tables[&id]))
+            .await?)
+    }
+
+    /// Does what is next. Returns whether there is more to do at once.
+    async fn step(&self, table: &Archived, task: &Task) -> Result<bool, Error> {
+        let is_wanted = wants_rounds(&self.ledger.documents(), table);
+        match (&table.series, table.guard) {
+            (Some(series), _) if series.is_closing => self.close(table, series.id).await?,
+            _ if is_wanted => return self.advance(table, task).await,
+            (Some(_), _) => {
+                self.update_table(table.id, &|documents, changes, table| {
+                    if let Some(series) = &mut changes.table(table).series {
+                        series.is_closing = !wants_rounds(documents, table);
+                    }
+                })
+                .await?;
+            }
+            (None, Some(guard)) => {
+                self.backups.change_table(&table.name, Operation::Unguard(guard)).await?;
+                self.update_table(table.id, &|_, changes, table| changes.table(table).guard = None)
+                    .await?;
+            }
+            (None, None) => return self.sweep(table.id).await,
+        }
+        Ok(true)
+    }
+
+    /// Looks at any replica of each group, which wakes none, and runs a round if one is needed.
+    async fn advance(&self, table: &Archived, task: &Task) -> Result<bool, Error> {
+        let (backups, now_ms) = (&*self.backups, unix_ms());
+        let walk = backups
+            .walk(&table.name, &|group| {
+                Box::pin(backups.status(group, table.id, Consistency::Eventual))
+            })
+            .await;
+        task.backlog_bytes.set(walk.groups.values().map(|it| it.journal.bytes).sum());
+        match walk.groups.get(&backups.service.router.home(&table.name)) {
+            None if self.is_gone(table).await? => {
+                return self.give_up(table.id, "the table was deleted").await.map(|()| true);
+            }
+            Some(home) if home.journal.is_deleting && table.recovery_days.is_some() => {
+                return self.begin_system_backup(table).await.map(|()| true);
+            }
+            Some(_) | None => {}
+        }
+        let Some(series) = &table.series else {
+            return self.begin_series(table.id).await.map(|()| true);
+        };
+        if let Some(cause) = cause_of_gap(&walk, series.id) {
+            return self.break_off(table, &cause).await.map(|()| true);
+        }
+        if series.unpublished.is_some() {
+            return self.publish(series).await.map(|()| true);
+        }
+        let is_idle = walk.failure.is_none()
+            && walk.groups.values().all(|it| it.journal.bytes == 0)
+            && now_ms < series.timeline.sealed_ms + IDLE_INTERVAL_MS
+            && !self.is_urgent(table.id, task)
+            && self.is_described(table, task).await?;
+        if is_idle {
+            task.idle_ms.set(now_ms);
+        } else {
+            task.begun.set(task.begun.get() + 1);
+            self.round(table, series.clone(), task).await?;
+            task.succeeded.set(task.begun.get());
+        }
+        Ok(self.sweep(table.id).await? || self.is_urgent(table.id, task))
+    }
+
+    /// Whether a request, a job or a copy waits for the next step.
+    fn is_urgent(&self, id: TableId, task: &Task) -> bool {
+        let documents = self.ledger.documents();
+        let table = documents.tables.get(&id).filter(|it| it.recovery_days.is_some());
+        let timeline = table.and_then(|it| it.series.as_ref()).map(|it| it.timeline);
+        task.succeeded.get() < task.wanted.get()
+            || timeline.is_none_or(|it| it.base.is_none() || it.next_base.is_some())
+            || documents.jobs.values().any(|job| job.awaits(id))
+    }
+
+    /// Whether the last round has the table's schema and recovery period.
+    async fn is_described(&self, table: &Archived, task: &Task) -> Result<bool, Error> {
+        let details =
+            Box::pin(self.backups.service.table(&table.name, Consistency::Eventual)).await?;
+        Ok(*task.described.borrow() == Some((schema_of(details), table.recovery_days)))
+    }
+
+    async fn is_gone(&self, table: &Archived) -> Result<bool, Error> {
+        let home = self.backups.service.router.home(&table.name);
+        Ok(self.backups.status(home, table.id, Consistency::Strong).await?.is_none())
+    }
+
+    pub(super) async fn schema(&self, table: &Archived) -> Result<Schema, Error> {
+        let details =
+            self.backups.table(&table.name).await?.filter(|it| it.description().id == table.id);
+        details.map(schema_of).ok_or_else(|| Error::Passing("the table was deleted".to_owned()))
+    }
+
+    /// Ends point-in-time recovery, and fails the backups that wait for the table.
+    pub(super) async fn give_up(&self, id: TableId, cause: &str) -> Result<(), Error> {
+        let update = self.ledger.update(|documents, changes| {
+            if let Some(table) = documents.tables.get(&id) {
+                changes.table(table).recovery_days = None;
+            }
+            for job in documents.jobs.values().filter(|job| job.awaits(id)) {
+                changes.job(job).fail("TableNotFound", cause);
+            }
+        });
+        Ok(update.await?)
+    }
+
+    async fn begin_system_backup(&self, table: &Archived) -> Result<(), Error> {
+        let kind =
+            Kind::Backup { name: format!("{}$DeletedTableBackup", table.name), is_system: true };
+        let job = self.new_job(kind, self.schema(table).await?, Source::NextRound);
+        self.update_table(table.id, &|_, changes, table| {
+            if changes.table(table).recovery_days.take().is_some() {
+                changes.job(&job);
+            }
+        })
+        .await
+    }
+
+    async fn begin_series(&self, id: TableId) -> Result<(), Error> {
+        self.backups.archive()?.prepare().await?;
+        self.update_table(id, &|documents, changes, table| {
+            let series = SeriesId { table: id, number: documents.revision + 1 };
+            let table = changes.table(table);
+            (table.series, table.guard) = (Some(Series::new(series)), Some(series));
+        })
+        .await
+    }
+
+    /// Ends a series that lacks writes. A backup whose time it cannot restore fails, unless any later time will do.
+    pub(super) async fn break_off(&self, table: &Archived, cause: &str) -> Result<(), Error> {
+        self.update_table(table.id, &|documents, changes, table| {
+            for job in documents.jobs.values().filter(|job| job.awaits(table.id)) {
+                if job.is_system_backup() {
+                    changes.job(job).source = Source::NextRound;
+                } else if matches!(job.source, Source::Time(_)) {
+                    changes.job(job).fail("Gap", cause);
+                }
+            }
+            let table = changes.table(table);
+            table.gap = Some((unix_ms(), cause.to_owned()));
+            if let Some(series) = &mut table.series {
+                series.is_closing = true;
+            }
+        })
+        .await?;
+        tracing::error!(table = %table.name, cause, "the recovery window has a gap");
+        Ok(())
+    }
+
+    /// Ends and empties the journals of all groups.
+    async fn close(&self, table: &Archived, series: SeriesId) -> Result<(), Error> {
+        let backups = &*self.backups;
+        let walk = backups
+            .walk(&table.name, &|group| {
+                Box::pin(backups.drain(group, Operation::Close(series), (series.number, u64::MAX)))
+            })
+            .await;
+        if let Some(error) = walk.failure
+            && !self.is_gone(table).await?
+        {
+            return Err(error);
+        }
+        self.update_table(table.id, &|_, changes, table| {
+            let table = changes.table(table);
+            table.ended.extend(table.series.take().map(|it| (it.id, it.window)));
+        })
+        .await
+    }
+
+    /// Deletes some files that no client and no job can need, and at last the table's document. Returns whether it did.
+    async fn sweep(&self, id: TableId) -> Result<bool, Error> {
+        // As an update, this comes after every job that was made from an earlier window.
+        let expired = self.ledger.update(|documents, changes| {
+            let table = &documents.tables[&id];
+            let is_free =
+                |series, round| !documents.jobs.values().any(|job| job.needs(series, round));
+            let windows = table.windows(unix_ms());
+            let is_kept =
+                |series| windows.iter().rev().take(ENDED_MAX).any(|it| it.series == series);
+            if let Some(at) =
+                table.ended.iter().position(|it| !is_kept(it.0) && is_free(it.0, u64::MAX))
+            {
+                if table.ended[at].1.is_some() {
+                    changes.table(table).ended[at].1 = None;
+                }
+                return Some((table.ended[at].0, u64::MAX));
+            }
+            if table.guard.is_none() && table.ended.is_empty() && !wants_rounds(documents, table) {
+                changes.tables.insert(id, None);
+            }
+            let series = table.series.as_ref()?;
+            let first = series.window?.first_round;
+            (series.swept < first && is_free(series.id, first)).then_some((series.id, first))
+        });
+        let Some((series, below)) = expired.await? else {
+            return Ok(self.ledger.table(id).is_none());
+        };
+        let is_expired = |name: &str| round_of(name).is_some_and(|round| round < below);
+        self.backups.archive()?.delete(&series_folder(series), &is_expired).await?;
+        self.update_table(id, &|_, changes, table| {
+            let table = changes.table(table);
+            table.ended.retain(|it| it.0 != series);
+            if let Some(current) = table.series.as_mut().filter(|it| it.id == series) {
+                current.swept = below;
+            }
+        })
+        .await?;
+        Ok(true)
+    }
+}

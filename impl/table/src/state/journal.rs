@@ -1,0 +1,152 @@
+//! The journals of archived tables, and the part of them that is kept in memory.
+//!
+//! | key | value |
+//! |---|---|
+//! | `15` | the group's [`Clock`] |
+//! | `15`, table id | [`Journal`] |
+//! | `16`, table id, sequence number (8) | a [record](crate::request::backup::Record) |
+//! | `17` | the revision of the coordinator's documents (8) |
+//! | `17`, name | one of those documents |
+//!
+//! Records stay in the group that wrote them.
+
+use super::changes::{damaged, decode};
+use super::locks::key;
+use super::write_batch::Fork;
+use super::{TableError, Tables, WriteBatch, layout, record};
+use crate::request::backup::{Journal, Phase};
+use ringleader_core::backup::Clock;
+use ringleader_item::{Cause, PackedItem, TableId};
+use ringleader_storage::engine::{Change, Engine};
+use std::collections::BTreeMap;
+
+const JOURNALS: u8 = 0x15;
+const RECORDS: u8 = 0x16;
+pub(crate) const DOCUMENTS: u8 = 0x17;
+
+pub(crate) fn record_key(table: TableId, sequence: u64) -> Vec<u8> {
+    key(RECORDS, table, &sequence.to_be_bytes())
+}
+
+/// The clock and the journals of a group, as in the engine.
+#[derive(Debug, Default)]
+pub(crate) struct Journals {
+    pub(crate) clock: Clock,
+    tables: BTreeMap<TableId, Journal>,
+}
+
+/// What one log entry changes in [`Journals`]. `None` removes a journal.
+#[derive(Debug, Default)]
+pub(crate) struct JournalsBatch {
+    pub(crate) clock: Option<Clock>,
+    tables: BTreeMap<TableId, Option<Journal>>,
+}
+
+impl Journals {
+    pub(crate) fn get(&self, table: TableId) -> Journal {
+        self.tables.get(&table).copied().unwrap_or_default()
+    }
+
+    pub(crate) fn is_open(&self, table: TableId) -> bool {
+        self.tables.get(&table).is_some_and(|journal| journal.phase == Phase::Open)
+    }
+
+    /// A journal as a log entry has left it so far, to be stored with the entry.
+    pub(crate) fn get_mut<'b>(&self, batch: &'b mut WriteBatch, table: TableId) -> &'b mut Journal {
+        batch.journals.tables.entry(table).or_default().get_or_insert_with(|| self.get(table))
+    }
+
+    /// The same for the clock.
+    pub(crate) fn clock_mut<'b>(&self, batch: &'b mut WriteBatch) -> &'b mut Clock {
+        batch.journals.clock.get_or_insert(self.clock)
+    }
+
+    pub(crate) fn remove(&self, batch: &mut WriteBatch, table: TableId) {
+        if self.tables.contains_key(&table) {
+            batch.journals.tables.insert(table, None);
+        }
+    }
+
+    /// Records a write, if the table has a journal. A full journal breaks off, and the write goes on.
+    pub(crate) fn append(
+        &self,
+        batch: &mut WriteBatch,
+        (table, key): (TableId, &[u8]),
+        cause: &Cause,
+        (old, new): (Option<&PackedItem>, Option<&PackedItem>),
+    ) {
+        if !self.is_open(table) || old == new {
+            return;
+        }
+        let (now_unix_ms, clock) = (batch.context.now_unix_ms, self.clock_mut(batch));
+        let unix_ms = if let Cause::Transaction { unix_ms, .. } = cause {
+            clock.finish(*unix_ms)
+        } else {
+            clock.stamp(now_unix_ms)
+        };
+        let journal = self.get_mut(batch, table);
+        if journal.bytes >= journal.bytes_max {
+            journal.phase = Phase::Overflowed;
+            return;
+        }
+        let sequence = journal.next;
+        let bytes = record::encode(&(sequence, unix_ms, key, old, new));
+        journal.next += 1;
+        journal.bytes += bytes.len() as u64;
+        batch.put(record_key(table, sequence), bytes);
+    }
+
+    /// Lets the new group of a fork continue a table's journal.
+    pub(crate) fn fork(&self, fork: &mut Fork, table: TableId) {
+        let Some(&parent) = self.tables.get(&table) else { return };
+        let (begin, first) = (parent.next, parent.next);
+        let child = Journal { begin, first, bytes: 0, ..parent };
+        fork.initial.journals.tables.insert(table, Some(child));
+        fork.initial.journals.clock = Some(self.clock);
+    }
+
+    /// Keeps in memory what the engine now holds.
+    pub(crate) fn update(&mut self, batch: &mut JournalsBatch) {
+        if let Some(clock) = batch.clock.take() {
+            assert!(clock.0 >= self.clock.0, "BACKUP-2: a group's clock goes back");
+            self.clock = clock;
+        }
+        while let Some((table, journal)) = batch.tables.pop_first() {
+            match journal {
+                Some(journal) => self.tables.insert(table, journal),
+                None => self.tables.remove(&table),
+            };
+        }
+    }
+}
+
+impl WriteBatch {
+    /// Adds the engine's form of [`JournalsBatch`] to the changes.
+    pub(crate) fn store_journals(&mut self) {
+        if let Some(clock) = self.journals.clock {
+            self.put(vec![JOURNALS], record::encode(&clock.0));
+        }
+        for (table, journal) in &self.journals.tables {
+            let key = key(JOURNALS, *table, &[]);
+            self.changes.push(match journal {
+                Some(journal) => Change::Put { key, value: record::encode(journal) },
+                None => Change::Delete { key },
+            });
+        }
+    }
+}
+
+impl<E: Engine> Tables<E> {
+    pub(crate) fn load_journals(&self) -> Result<Journals, TableError<E::Error>> {
+        let mut journals = Journals::default();
+        for (key, value) in self.records(&layout::under(&[JOURNALS]))? {
+            if key == [JOURNALS] {
+                journals.clock = Clock(decode(&key, &value)?);
+            } else {
+                let id = key[1..].try_into().map_err(|_| damaged(&key))?;
+                journals.tables.insert(TableId(u128::from_be_bytes(id)), decode(&key, &value)?);
+            }
+        }
+        Ok(journals)
+    }
+}
