@@ -8,6 +8,7 @@
 // For the tests that replay these models on the server. It is no part of the stable interface.
 #[doc(hidden)]
 pub mod admission;
+mod backup;
 mod changes;
 mod cluster;
 mod control;
@@ -39,6 +40,7 @@ pub fn all() -> Vec<Spec> {
         resend::specs,
         recovery::specs,
         forgetting::specs,
+        backup::specs,
         partition::specs,
         sleep::specs,
         transaction::specs,
