@@ -312,6 +312,13 @@ impl<S: ReplicatedState + 'static> Node<S> {
         node == self.id() || self.0.network.is_up(node)
     }
 
+    /// The connected peers and clients, each with the highest feature level that it supports.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn supported_levels(&self) -> Vec<(NodeId, ringleader_wire::cluster::FeatureLevel)> {
+        self.0.network.supported_levels()
+    }
+
     /// Waits until some peer is reachable, and returns it. A client then knows the cluster's identity.
     ///
     /// # Errors

@@ -131,6 +131,7 @@ impl<S: ReplicatedState + 'static> Node<S> {
         let clocks = Clocks { leases: Clock::start(None), started: Instant::now() };
         let node = Self(Rc::new(parts(peers, Local::new(None, 0), inputs, &tasks, &clocks)));
         tasks.spawner().spawn(discover(Rc::clone(&node.0.network), seeds));
+        tasks.spawner().spawn(Rc::clone(&node.0.network).compare());
         // Without a disk nothing can fail.
         tokio::task::spawn_local(run(&node, None, clocks, receiver, tasks));
         node

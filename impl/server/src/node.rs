@@ -54,7 +54,7 @@ pub(crate) fn start(
         evidence: Some(config.data_dir.clone()),
     };
     let Store { wal, recovered, shared: shared_store, identity, space } = store;
-    let cluster = config.cluster(identity)?;
+    let cluster = config.cluster(identity::at_start(identity, joined.is_some()))?;
     let mut options = NodeOptions::new(options, cluster.clone());
     options.flight_dir.clone_from(&config.flight_dir);
     if let Some((id, address)) = joined {
@@ -70,9 +70,9 @@ pub(crate) fn start(
     spawn_until_stopped(&node, node.start_witness(runs, log_end));
     node.watch_disks(space.reserves);
     spawn(identity::store_changes(cluster, identity, config.data_dir.clone()));
-    spawn(identity::settle(node.clone(), homes(config, &node)));
     // The driver has not run yet, so the peer services that start below miss no call.
     let (service, admission) = start_service(config, node, faults);
+    spawn(identity::settle(service.registry.clone(), homes(config, &service.node)));
     let agreed = Agreed::read(&config.data_dir).map_err(Failure::Storage)?;
     let settings = ClusterSettings::start(&service.registry, config, agreed);
     cluster_settings::serve(&service.node, config, Rc::clone(&settings));

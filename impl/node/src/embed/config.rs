@@ -211,7 +211,7 @@ impl Config {
         };
         let id = ClusterId::from_bytes(self.cluster_id());
         let identity = Identity::new(Some(id), FeatureLevel::THIRD);
-        NodeOptions::new(options, Cluster::new(identity, self.secret.as_deref()))
+        NodeOptions::new(options, Cluster::fixed(identity, self.secret.as_deref()))
     }
 }
 

@@ -32,6 +32,8 @@ struct Shared {
     supported: RefCell<BTreeMap<ReplicaId, FeatureLevel>>,
     /// Open connections with peers of feature level 1.
     old_connections: Cell<usize>,
+    /// The level that the cluster is expected to reach.
+    final_level: Cell<FeatureLevel>,
 }
 
 impl Cluster {
@@ -45,7 +47,15 @@ impl Cluster {
             tls: RefCell::default(),
             supported: RefCell::default(),
             old_connections: Cell::new(0),
+            final_level: Cell::new(FeatureLevel::SUPPORTED),
         }))
+    }
+
+    /// The view of a cluster whose level never rises.
+    pub(crate) fn fixed(identity: Identity, secret: Option<&[u8]>) -> Self {
+        let cluster = Self::new(identity, secret);
+        cluster.0.final_level.set(identity.level);
+        cluster
     }
 
     /// Replaces the secret for new connections. Peers may also have one of the `accepted` secrets.
@@ -75,7 +85,7 @@ impl Cluster {
     #[must_use]
     pub fn is_settled(&self) -> bool {
         let identity = self.identity();
-        identity.cluster.is_some() && identity.level >= FeatureLevel::SUPPORTED
+        identity.cluster.is_some() && identity.level >= self.0.final_level.get()
     }
 
     /// Reports each change of the identity.

@@ -171,8 +171,8 @@ impl Peers {
         Ok(timeout(PROBE_TIMEOUT, greeting).await??.1)
     }
 
-    /// Asks the peers for the cluster's identity until it is settled. A log replica learns it in no other
-    /// way, because it applies nothing.
+    /// Asks the peers for the cluster's identity until it is settled. Without a storage replica of group 0,
+    /// a node or a client learns in no other way that the level has risen.
     pub(crate) async fn compare(&self) {
         let Some(cluster) = &self.cluster else { return };
         let mut delay = COMPARE_DELAY_MAX / 16;
@@ -181,7 +181,14 @@ impl Peers {
             delay = (delay * 2).min(COMPARE_DELAY_MAX);
             for peer in self.others().into_iter().take_while(|_| !cluster.is_settled()) {
                 // The link to that peer reports what is wrong.
-                let _ = self.dial(peer, Purpose::Compare).await;
+                if self.id < FIRST_CLIENT {
+                    let _ = self.dial(peer, Purpose::Compare).await;
+                } else if let Ok(address) = self.address(peer) {
+                    // Under its own id, the connection would replace the client's link.
+                    let _ = Self::client(cluster.clone(), self.tls())
+                        .dial_seed(cluster, &address)
+                        .await;
+                }
             }
         }
     }

@@ -41,6 +41,11 @@ impl Link {
         self.0.supported.get().is_some()
     }
 
+    /// The highest feature level that the peer supports, if a connection is open.
+    pub(super) fn supported(&self) -> Option<FeatureLevel> {
+        self.0.supported.get()
+    }
+
     /// Whether a connection is open to a peer that knows the frames of feature level 3.
     pub(crate) fn has_third_level(&self) -> bool {
         self.0.supported.get() >= Some(FeatureLevel::THIRD)

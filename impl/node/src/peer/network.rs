@@ -118,6 +118,12 @@ impl Network {
         self.link(to).is_some_and(|link| link.is_up())
     }
 
+    pub(crate) fn supported_levels(&self) -> Vec<(NodeId, ringleader_wire::cluster::FeatureLevel)> {
+        let mut all = self.peers();
+        all.extend(self.clients.borrow().keys());
+        all.into_iter().filter_map(|id| Some((id, self.link(id)?.supported()?))).collect()
+    }
+
     /// Sends a packet, which may be lost. The first part of a snapshot opens a second connection to its
     /// receiver; parts use the main one until that is up.
     pub(crate) fn send_packet(self: &Rc<Self>, to: NodeId, packet: Packet) {

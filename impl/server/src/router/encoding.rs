@@ -93,7 +93,8 @@ fn not_encodable(error: EncodeError) -> ApiError {
     match error {
         EncodeError::TooLong(error) => too_long(error),
         EncodeError::NeedsLevel(FeatureLevel::SECOND) => needs_upgrade(),
-        EncodeError::NeedsLevel(_) | _ => needs_level_3(),
+        EncodeError::NeedsLevel(level) => needs_level(level),
+        _ => needs_level(FeatureLevel::SUPPORTED),
     }
 }
 
@@ -105,10 +106,12 @@ fn needs_upgrade() -> ApiError {
     )
 }
 
-fn needs_level_3() -> ApiError {
+fn needs_level(level: FeatureLevel) -> ApiError {
     ApiError::new(
         ErrorKind::Validation,
-        "The request needs feature level 3. The cluster reaches it once every node runs this release.",
+        format!(
+            "The request needs feature level {level}. The cluster reaches it once every node runs this release."
+        ),
     )
 }
 

@@ -62,6 +62,13 @@ fn opens_with_everything(engine: &str) {
             });
         }
     }
+
+    for id in NODES {
+        eventually(|| {
+            let status = cluster.status(id);
+            (status["feature_level"] == 4).then_some(()).ok_or(status.to_string())
+        });
+    }
 }
 
 #[test]
