@@ -5,9 +5,9 @@ COPY . .
 RUN cargo build --release --locked -p ringleader --bin ringleader
 
 FROM debian:bookworm-slim
-# curl serves health checks. With jq, it reads the zone of a Kubernetes node.
+# curl serves health checks. With jq, it reads the zone of a Kubernetes node. S3 needs the certificates.
 RUN apt-get update \
-    && apt-get install -y --no-install-recommends curl jq tini \
+    && apt-get install -y --no-install-recommends ca-certificates curl jq tini \
     && rm -rf /var/lib/apt/lists/* \
     && groupadd --gid 10001 ringleader \
     && useradd --uid 10001 --gid 10001 --no-create-home --shell /usr/sbin/nologin ringleader \

@@ -92,8 +92,8 @@ impl Export {
         }
         summary["manifestFilesS3Key"] = self.name(&self.id, "manifest-files.json").into();
         for (stem, text) in [("manifest-files", list), ("manifest-summary", summary.to_string())] {
-            let checksum = format!("{:x}", Md5::digest(&text));
-            for (extension, content) in [("checksum", checksum), ("json", text)] {
+            let checksum = STANDARD.encode(Md5::digest(&text));
+            for (extension, content) in [("md5", checksum), ("json", text)] {
                 objects
                     .put(&self.name(&self.id, &format!("{stem}.{extension}")), content.into())
                     .await?;

@@ -18,12 +18,18 @@ const DELIMITERS: [u8; 4] = *b",;\t|";
 /// A spreadsheet has at most this many.
 const COLUMNS_MAX: usize = 16_384;
 
+/// The fields of a record, or what is wrong with it.
+type Fields = Result<Vec<String>, &'static str>;
+
 /// Divides lines into fields.
 struct Splitter {
     reader: Reader,
     /// The fields of the current record, and where each ends.
     text: Vec<u8>,
     ends: Vec<usize>,
+    /// The current field as the file has it.
+    written: Vec<u8>,
+    is_misquoted: bool,
 }
 
 impl Splitter {
@@ -32,23 +38,26 @@ impl Splitter {
             reader: ReaderBuilder::new().delimiter(delimiter).build(),
             text: Vec::new(),
             ends: Vec::new(),
+            written: Vec::new(),
+            is_misquoted: false,
         }
     }
 
     /// The fields of the record that ends with this line, if one does.
-    fn add(&mut self, line: &[u8]) -> Result<Option<Vec<String>>, String> {
+    fn add(&mut self, line: &[u8]) -> Result<Option<Fields>, String> {
         let end: &[u8] = if matches!(line.last(), Some(b'\n' | b'\r')) { b"" } else { b"\n" };
         let mut output = [0; 1_024];
         for mut input in [line, end] {
             while !input.is_empty() {
                 let (result, read, written) = self.reader.read_field(input, &mut output);
+                self.written.extend_from_slice(&input[..read]);
                 input = &input[read..];
                 self.text.extend_from_slice(&output[..written]);
                 if self.text.len() > ROW_BYTES_MAX || self.ends.len() > COLUMNS_MAX {
                     return Err("the row is too long, or a quotation mark is not closed".to_owned());
                 }
                 if let ReadFieldResult::Field { record_end } = result {
-                    self.ends.push(self.text.len());
+                    self.end_field();
                     if record_end {
                         return Ok(Some(self.take_fields()));
                     }
@@ -58,17 +67,36 @@ impl Splitter {
         Ok(None)
     }
 
-    /// What is not UTF-8 is read as Windows-1252, which spreadsheets write in western locales.
-    fn take_fields(&mut self) -> Vec<String> {
-        let (text, mut start) = (take(&mut self.text), 0);
-        let field = |end| {
-            let bytes = &text[std::mem::replace(&mut start, end)..end];
-            str::from_utf8(bytes).map_or_else(
-                |_| WINDOWS_1252.decode_without_bom_handling(bytes).0.into_owned(),
-                str::to_owned,
-            )
-        };
-        self.ends.drain(..).map(field).collect()
+    fn end_field(&mut self) {
+        let text = &self.text[self.ends.last().copied().unwrap_or(0)..];
+        // The library takes text after a closing mark, so one missing mark would swallow the rows up to the next.
+        if let [b'"', rest @ .., _] = &self.written[..] {
+            let marks = |bytes: &[u8]| bytes.split(|byte| *byte == b'"').count() - 1;
+            let inner = rest.trim_ascii_end().strip_suffix(b"\"");
+            self.is_misquoted |= inner.is_none_or(|inner| marks(inner) != 2 * marks(text));
+        }
+        self.written.clear();
+        self.ends.push(self.text.len());
+    }
+
+    fn take_fields(&mut self) -> Fields {
+        let (text, ends, mut start) = (take(&mut self.text), take(&mut self.ends), 0);
+        if take(&mut self.is_misquoted) {
+            return Err("a quotation mark is not closed, or text follows the closing one");
+        }
+        ends.into_iter().map(|end| decode(&text[std::mem::replace(&mut start, end)..end])).collect()
+    }
+}
+
+/// What is not UTF-8 is read as Windows-1252, which spreadsheets write in western locales. A run of four bytes beyond
+/// ASCII suggests another code page.
+fn decode(field: &[u8]) -> Result<String, &'static str> {
+    match str::from_utf8(field) {
+        Ok(text) => Ok(text.to_owned()),
+        Err(_) if field.split(u8::is_ascii).any(|run| run.len() >= 4) => {
+            Err("the encoding is unknown; save the file as UTF-8")
+        }
+        Err(_) => Ok(WINDOWS_1252.decode_without_bom_handling(field).0.into_owned()),
     }
 }
 
@@ -118,6 +146,17 @@ impl Records {
             self.splitter.get_or_insert_with(|| Splitter::new(self.delimiter.unwrap_or(b',')));
         let Some(fields) = splitter.add(line)? else { return Ok(None) };
         self.first_line = None;
+        let fields = match fields {
+            Ok(fields) => fields,
+            Err(cause) if self.header.is_none() => return Err(cause.to_owned()),
+            Err(cause) if number == first_line => return Ok(Some((number, Err(cause.to_owned())))),
+            Err(cause) => {
+                return Ok(Some((
+                    first_line,
+                    Err(format!("{cause}; the lines up to {number} were skipped")),
+                )));
+            }
+        };
         match &self.header {
             _ if fields.iter().all(String::is_empty) => {}
             Some(header) => return Ok(Some((first_line, self.item(header, fields)))),
@@ -140,7 +179,7 @@ impl Records {
     /// The delimiter with which the first line names the table's key, or fits the given header.
     fn find_delimiter(&self, line: &[u8]) -> Option<u8> {
         DELIMITERS.into_iter().find(|&delimiter| {
-            let Ok(Some(fields)) = Splitter::new(delimiter).add(line) else { return false };
+            let Ok(Some(Ok(fields))) = Splitter::new(delimiter).add(line) else { return false };
             match &self.header {
                 Some(header) => header.len() == 1 || header.len() == fields.len(),
                 None => fields.iter().any(|it| it.trim() == self.key.partition.name),
@@ -183,7 +222,10 @@ impl Records {
 pub(crate) fn check_header(header: &[String], key: &KeySchema) -> Result<(), String> {
     let mut keys = [&key.partition].into_iter().chain(&key.sort).map(|it| &it.name);
     if let Some(key) = keys.find(|key| !header.contains(key)) {
-        return Err(format!("the header has no column {key:?}, which is a key of the table"));
+        let found = &header[..header.len().min(8)];
+        return Err(format!(
+            "the header has no column {key:?}, which is a key of the table; it begins {found:?}"
+        ));
     }
     let mut seen = BTreeSet::new();
     let repeated = header.iter().find(|name| !name.is_empty() && !seen.insert(*name));

@@ -98,6 +98,14 @@ fn a_bad_row_is_named_by_its_line_and_the_others_are_read() {
             r#"{"id":{"N":"1"}}"#
         ]
     );
+    assert_eq!(
+        rows(&CSV, b"id,name\n1,\"open\n2,x\n3,\"y\"\n4,\xcf\xf0\xe8\xe2\n\"5\",\"\"\r\n"),
+        [
+            "2: a quotation mark is not closed, or text follows the closing one; the lines up to 4 were skipped",
+            "5: the encoding is unknown; save the file as UTF-8",
+            r#"{"id":{"N":"5"}}"#,
+        ]
+    );
     assert!(rows(&CSV, b"key,name\n1,a\n")[0].starts_with("1: the header has no column \"id\""));
 }
 
