@@ -10,6 +10,16 @@ x-cluster: &cluster
   RINGLEADER_JOIN: db0:7000,db1:7000,db2:7000
   RINGLEADER_PEER_SECRET_FILE: /etc/ringleader/peer.secret
 
+# For backups, set these variables in the shell or with --env-file. The archive is s3://BUCKET/PREFIX.
+# The key has variables of its own, so that the nodes never get your personal AWS key by accident.
+x-backups: &backups
+  RINGLEADER_ARCHIVE:
+  RINGLEADER_BUCKETS:
+  RINGLEADER_S3_ENDPOINT:
+  RINGLEADER_S3_REGION:
+  AWS_ACCESS_KEY_ID: ${S3_ACCESS_KEY_ID:-}
+  AWS_SECRET_ACCESS_KEY: ${S3_SECRET_ACCESS_KEY:-}
+
 x-after-secret: &after-secret
   secret:
     condition: service_completed_successfully
@@ -54,7 +64,7 @@ services:
   db0:
     <<: *node
     environment:
-      <<: *cluster
+      <<: [*cluster, *backups]
       RINGLEADER_ADVERTISE_ADDRESS: db0:7000
     ports: ["127.0.0.1:8000:8000"]
     volumes: ["db0:/var/lib/ringleader", "secret:/etc/ringleader:ro"]
@@ -62,7 +72,7 @@ services:
   db1:
     <<: *node
     environment:
-      <<: *cluster
+      <<: [*cluster, *backups]
       RINGLEADER_ADVERTISE_ADDRESS: db1:7000
     ports: ["127.0.0.1:8001:8000"]
     volumes: ["db1:/var/lib/ringleader", "secret:/etc/ringleader:ro"]
@@ -70,7 +80,7 @@ services:
   db2:
     <<: *node
     environment:
-      <<: *cluster
+      <<: [*cluster, *backups]
       RINGLEADER_ADVERTISE_ADDRESS: db2:7000
     ports: ["127.0.0.1:8002:8000"]
     volumes: ["db2:/var/lib/ringleader", "secret:/etc/ringleader:ro"]

@@ -129,6 +129,29 @@ groups:
         annotations:
           summary: "Less than 10 % of the disk of {{ $labels.instance }} is left for data."
 
+      - alert: RingleaderArchiveFailing
+        expr: max by (job, table) (ringleader_archive_failing) > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Table {{ $labels.table }} of {{ $labels.job }} cannot be archived."
+
+      - alert: RingleaderArchiveBehind
+        expr: max by (job, table) (ringleader_archive_lag_seconds) > 60
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The archive of table {{ $labels.table }} of {{ $labels.job }} is more than a minute behind."
+
+      - alert: RingleaderArchiveGap
+        expr: max by (job, table) (ringleader_archive_gap) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: "Some times in the recovery period of table {{ $labels.table }} of {{ $labels.job }} cannot be restored."
+
       - alert: RingleaderSlowRequests
         expr: histogram_quantile(0.99, sum by (job, le) (rate(ringleader_request_seconds_bucket{operation=~"(Get|Put|Update|Delete)Item|Kv.*"}[5m]))) > 1
         for: 10m

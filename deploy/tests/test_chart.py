@@ -21,6 +21,7 @@ class Values(unittest.TestCase):
             ("replicas=2", "copies is 3"),
             ("replica=5", "'replica' not allowed"),
             ("zones.source=rack", "must be one of"),
+            ("backups.archive=/backups", "does not match pattern"),
             ("tls.existingSecret=mine", "without tls.enabled"),
         ]:
             with self.assertRaisesRegex(RuntimeError, cause):
@@ -32,6 +33,13 @@ class Values(unittest.TestCase):
         self.assertNotIn("kind: Secret", text)
         self.assertIn('secretName: "keys"', text)
         self.assertIn('secretName: "certificates"', text)
+
+    def test_the_nodes_get_the_archive_and_its_credentials(self):
+        values = "backups.archive=s3://vault/db,backups.buckets={s3://lake},backups.existingSecret=s3"
+        text = run("helm", "template", "db", CHART, "--set", values)
+        self.assertIn('\n    archive = "s3://vault/db"\n    buckets = ["s3://lake"]\n', text)
+        self.assertEqual(text.count('secretRef: {name: "s3"}'), 1)
+        self.assertNotIn("s3_endpoint", text)
 
 
 class Installation(unittest.TestCase):

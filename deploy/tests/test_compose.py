@@ -24,7 +24,9 @@ class Compose(unittest.TestCase):
         self.host.publish({address: [it] for it, address in self.addresses.items()})
         mounts = {it["target"]: self.host.directory(it["source"]) for it in service["volumes"]}
         command = (service.get("entrypoint") or [RINGLEADER]) + (service.get("command") or [])
-        return self.host.start_in(Sandbox(self.addresses[name], mounts), name, command, service.get("environment", {}))
+        # Compose leaves a variable without a value unset.
+        environment = {key: it for key, it in service.get("environment", {}).items() if it is not None}
+        return self.host.start_in(Sandbox(self.addresses[name], mounts), name, command, environment)
 
     def is_healthy(self, name):
         return succeeds(*(it.replace("localhost", name) for it in self.services[name]["healthcheck"]["test"][1:]))
@@ -36,6 +38,13 @@ class Compose(unittest.TestCase):
             self.start(name)
         self.assertEqual(init.wait(), 0, self.host.log("init"))
         self.host.until("all nodes are healthy", lambda: all(map(self.is_healthy, NODES)))
+
+    def test_the_nodes_get_the_archive_and_its_credentials(self):
+        shell = ["env", "RINGLEADER_ARCHIVE=s3://vault", "S3_ACCESS_KEY_ID=vault", "AWS_ACCESS_KEY_ID=personal"]
+        text = run(*shell, "docker-compose", "-f", str(DEPLOY / "compose.yaml"), "config", "--format=json")
+        for name in NODES:
+            found = json.loads(text)["services"][name]["environment"]
+            self.assertEqual((found["RINGLEADER_ARCHIVE"], found["AWS_ACCESS_KEY_ID"]), ("s3://vault", "vault"))
 
     def test_the_cluster_is_founded_once(self):
         client = Client(self.host, "http://db0:8000")

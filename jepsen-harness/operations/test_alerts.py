@@ -23,6 +23,8 @@ ALERTS_OF_FAULT = {
     "too little capacity": {"Throttling"},
     "old certificate": {"CertificateExpiring"},
     "damaged certificate": {"ReloadFailed"},
+    "lost archive": {"ArchiveFailing", "ArchiveBehind"},
+    "archive backlog overflows": {"ArchiveGap"},
     "no targets": {"NotScraped"},
 }
 INJECT = "--inject-faults=faults.toml"
@@ -139,6 +141,32 @@ def test_usage_counts_each_operation_once_and_a_ring_change_waits(tmp_path):
         with fault(prometheus, "join while a node is down"):
             cluster.nodes[2].stop()
             cluster.join()
+
+
+def test_an_archive_that_is_lost_until_its_backlog_overflows(tmp_path):
+    archive = tmp_path / "archive"
+    with three_nodes(tmp_path, f'archive = "{archive}"\narchive_backlog_bytes = 1000000') as (cluster, prometheus):
+        node = cluster.nodes[0]
+
+        def put(size=0):
+            node.dynamodb("PutItem", TableName="songs", Item={"id": {"S": str(time.time())}, "text": {"S": "x" * size}})
+
+        def firing():
+            return {it for it in prometheus.firing() if it.startswith("Archive")}
+
+        node.create_table("songs")
+        recovery = {"TableName": "songs", "PointInTimeRecoverySpecification": {"PointInTimeRecoveryEnabled": True}}
+        wait_for("recovery is on", lambda: node.dynamodb("UpdateContinuousBackups", **recovery)[0] == 200)
+        prometheus.wait_for_data("ringleader_archive_failing == 0")
+        with fault(prometheus, "lost archive", put):
+            archive.rename(tmp_path / "unmounted")
+            archive.touch()
+        with fault(prometheus, "archive backlog overflows"):
+            for _ in range(8):
+                put(300_000)
+        archive.unlink()
+        (tmp_path / "unmounted").rename(archive)
+        wait_for("only the gap remains", firing, lambda it: it == {"ArchiveGap"})
 
 
 def test_faults_of_one_node_with_tls_and_admission_control(tmp_path):

@@ -20,6 +20,17 @@ storage:
   # Empty means the default class.
   className: ""
 
+backups:
+  # s3://BUCKET/PREFIX. Without it, backups and point-in-time recovery are off.
+  archive: ""
+  # The buckets that exports and imports may name: s3://NAME or NAME=s3://BUCKET/PREFIX.
+  buckets: []
+  # The URL of an S3-compatible service. Empty means AWS.
+  s3Endpoint: ""
+  s3Region: ""
+  # A Secret with the keys `AWS_ACCESS_KEY_ID` and `AWS_SECRET_ACCESS_KEY`. Restart the nodes after you change it.
+  existingSecret: ""
+
 auth:
   # A Secret with the keys `peer.secret` and `credentials`. Without one, the chart generates it.
   existingSecret: ""

@@ -17,6 +17,13 @@ data:
     peer_address = {{ print .Values.listenHost ":7000" | quote }}
     data_dir = "/var/lib/ringleader/data"
     copies = {{ int .Values.copies }}
+    {{- with .Values.backups }}
+    {{- range $name, $value := dict "archive" .archive "buckets" .buckets "s3_endpoint" .s3Endpoint "s3_region" .s3Region }}
+    {{- if $value }}
+    {{ $name }} = {{ toJson $value }}
+    {{- end }}
+    {{- end }}
+    {{- end }}
     {{- .Values.config | nindent 4 }}
   router.toml: |
     {{- include "ringleader.settings" . | nindent 4 }}

@@ -83,6 +83,10 @@ spec:
             - name: RINGLEADER_ZONE
               valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}
             {{- end }}
+          {{- with (.Values.backups).existingSecret }}
+          envFrom:
+            - secretRef: {name: {{ quote . }}}
+          {{- end }}
           ports:
             - {name: api, containerPort: 8000}
             - {name: peer, containerPort: 7000}
