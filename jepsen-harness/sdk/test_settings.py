@@ -135,7 +135,6 @@ def test_features_that_are_off_say_so_and_cannot_be_switched_on(db, wire, make, 
 
     db.update_continuous_backups(**recovery(False))
     for operation, body in [
-        ("UpdateContinuousBackups", recovery(True)),
         ("UpdateTable", {"TableName": table, "SSESpecification": {"Enabled": True}}),
         (
             "CreateTable",

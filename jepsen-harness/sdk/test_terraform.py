@@ -54,6 +54,9 @@ def test_apply_plan_and_destroy(cluster, tmp_path, request):
         ]
         == "until"
     )
+    backups = wire.DescribeContinuousBackups(TableName="terraform-orders")
+    recovery = backups["ContinuousBackupsDescription"]["PointInTimeRecoveryDescription"]
+    assert (recovery["PointInTimeRecoveryStatus"], recovery["RecoveryPeriodInDays"]) == ("ENABLED", 7)
 
     # Each command spends some 15 s of CPU on starting the provider.
     if request.config.getoption("--thorough"):

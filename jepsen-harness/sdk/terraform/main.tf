@@ -73,6 +73,11 @@ resource "aws_dynamodb_table" "orders" {
     attribute_name = "until"
   }
 
+  point_in_time_recovery {
+    enabled                 = true
+    recovery_period_in_days = var.revised ? 14 : 7
+  }
+
   on_demand_throughput {
     max_read_request_units  = var.revised ? 200 : 100
     max_write_request_units = 50
