@@ -79,6 +79,17 @@ impl Connections {
         .await
     }
 
+    /// The answer to `GET /metrics`, with its head.
+    #[cfg(test)]
+    pub(super) async fn metrics(&mut self, machine: usize) -> String {
+        let request = b"GET /metrics HTTP/1.1\r\nhost: localhost\r\n\r\n";
+        let parse =
+            |it: &mut BytesMut| Some((parse_http(it)?.0, String::from_utf8_lossy(it).into()));
+        let reply =
+            self.exchange((machine, false), request, &parse, &|| "GET /metrics".into()).await;
+        reply.unwrap().body.as_str().unwrap().to_owned()
+    }
+
     /// Sends an operation in the native protocol, in its binary form if it has one.
     pub(super) async fn native(
         &mut self,

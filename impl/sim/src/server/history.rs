@@ -2,6 +2,10 @@
 //!
 //! Every write has a value of its own, and a refused write is not recorded. So a read of its value is a violation.
 
+mod prefix;
+
+pub(super) use prefix::Snapshot;
+
 use super::serializable;
 use crate::oracle::Violation;
 use std::collections::{BTreeMap, BTreeSet};

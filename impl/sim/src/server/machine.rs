@@ -20,6 +20,9 @@ use tokio::time::Instant;
 /// The true time of day at which every run begins, in seconds since 1970.
 pub(super) const FIRST_SECOND: u64 = 1_800_000_000;
 
+/// A fault sets a clock by a multiple of this.
+pub(super) const HOUR_MS: i64 = 3_600_000;
+
 /// What a machine runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Role {
@@ -96,7 +99,8 @@ impl Machine {
     pub(super) fn new(setup: &Setup, number: usize, role: Role, now_ms: u64) -> Self {
         assert_eq!(role == Role::Founder, number < FOUNDERS, "a founder's id is its number");
         let (mut random, now) = (Random::fork(setup.seed, 100 + number as u64), Instant::now());
-        let offset_ms = (now_ms + random.below(400)).cast_signed() - 200;
+        let offset_ms =
+            (now_ms + random.below(2 * setup.skew_ms)).cast_signed() - setup.skew_ms.cast_signed();
         Self {
             number,
             role,
@@ -182,6 +186,13 @@ impl Clock {
     pub(super) fn unix_time(&self) -> Duration {
         Duration::from_millis((FIRST_SECOND * 1_000).saturating_add_signed(self.offset_ms))
             + self.since_boot()
+    }
+
+    /// How far it is ahead of the run's time, apart from any steps.
+    pub(super) fn skew_ms(&self, now_ms: u64) -> i64 {
+        let shown_ms = i64::try_from(self.since_boot().as_millis()).expect("a run is short");
+        let ahead_ms = self.offset_ms + shown_ms - now_ms.cast_signed();
+        (ahead_ms + HOUR_MS / 2).rem_euclid(HOUR_MS) - HOUR_MS / 2
     }
 
     pub(super) fn set_rate(&mut self, rate_ppm: i64) {

@@ -17,15 +17,19 @@
 //! |---|---|
 //! | `plan` | the cluster, the operations and the faults of a seed |
 //! | `record` | the violation, the counts, the digest and the steps of a run |
-//! | `network`, `files`, `machine`, `world` | TCP, file systems, clocks, and what holds them |
+//! | `network`, `files`, `bucket`, `machine`, `world` | TCP, file systems, the object store, clocks, and what holds them |
 //! | `process`, `supervisor` | a process of the server, and its restarts and repairs |
 //! | `nemesis`, `operator` | the faults, and the operator's joins and drains |
 //! | `connection`, `workload` | the clients |
 //! | `raft`, `commits`, `history`, `kv_history`, `serializable`, `settle`, `health` | the checks |
 //! | `rare` | the events that a batch of seeds must reach |
 //! | `cases` | tests with a script in place of a plan, for faults of the server that seeds have found |
+//! | `backup_cases` | scripted tests of gaps in the archive, of expiry, and of jobs that resume |
 //! | `join_cases` | scripted tests of `init`, and of nodes that change their addresses |
 
+#[cfg(test)]
+mod backup_cases;
+mod bucket;
 #[cfg(test)]
 mod cases;
 mod commits;
@@ -64,7 +68,7 @@ use crate::check::UNDECIDED;
 use crate::oracle::Violation;
 use crate::run::drop_parts;
 use machine::Role;
-use plan::{CLIENTS, FOUNDERS, Setup};
+use plan::{FOUNDERS, Setup};
 use record::{Log, Record, ServerLog};
 use ringleader_trace::{Trace, VERSION};
 use std::cell::RefCell;
@@ -208,7 +212,7 @@ async fn run_phases(world: Rc<World>, Plan { setup, operations, faults }: Plan) 
         let own = operations.iter().filter(|it| it.client == client).copied().collect();
         spawn_local(Rc::clone(&workload).run_client(Rc::clone(&world), client, (own, end_ms)))
     };
-    let clients: Vec<_> = (0..CLIENTS + setup.tables + setup.kv_tables).map(start_client).collect();
+    let clients: Vec<_> = (0..setup.clients()).map(start_client).collect();
     let faults: Vec<_> =
         faults.into_iter().map(|it| spawn_local(nemesis::inject(Rc::clone(&world), it))).collect();
     // A task that has panicked has ended the run.
@@ -224,6 +228,9 @@ async fn run_phases(world: Rc<World>, Plan { setup, operations, faults }: Plan) 
         }
         for client in clients {
             let _ = client.await;
+        }
+        if setup.has_archive() {
+            workload.finish_backups(&world, &|it| drop(pending.replace(it))).await;
         }
         settle::settle(&world, |it| drop(pending.replace(it))).await;
         settle::check_log_sizes(&world);

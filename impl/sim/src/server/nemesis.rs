@@ -1,7 +1,7 @@
 //! Injects the faults of a plan, and begins joins and drains. Faults overlap freely, except that only one
 //! machine ever loses data.
 
-use super::machine::{Ending, Machine, Order, Role, Sequel};
+use super::machine::{Ending, HOUR_MS, Machine, Order, Role, Sequel};
 use super::operator;
 use super::plan::{FOUNDERS, Fault, PlannedFault};
 use super::supervisor::{self, RESERVE_BYTES};
@@ -23,8 +23,6 @@ const DRIFT_PPM: i64 = 90_000;
 
 /// The time that a rolling restart gives each machine to stop and to start.
 const RESTART_GAP_MS: u64 = 500;
-
-const HOUR_MS: i64 = 3_600_000;
 
 struct Strike {
     world: Rc<World>,
@@ -149,9 +147,9 @@ impl Strike {
                 self.last().await;
             }
             Fault::Drift => {
-                machine.clock.borrow_mut().set_rate(self.random.pick(&[-DRIFT_PPM, DRIFT_PPM]));
+                world.set_clock_rate(&machine, self.random.pick(&[-DRIFT_PPM, DRIFT_PPM]));
                 self.last().await;
-                machine.clock.borrow_mut().set_rate(0);
+                world.set_clock_rate(&machine, 0);
             }
             Fault::ClockStep => {
                 let step_ms = self.random.pick(&[-HOUR_MS, HOUR_MS, 8_760 * HOUR_MS]);
@@ -166,6 +164,10 @@ impl Strike {
                 self.note();
             }
             Fault::Join => {}
+            Fault::BucketOutage | Fault::FullBucket | Fault::SlowBucket | Fault::DoubtfulPuts => {
+                world.objects.inject(self.fault, duration_ms);
+                self.last().await;
+            }
         }
     }
 

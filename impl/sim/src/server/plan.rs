@@ -4,6 +4,10 @@
 //! Groce et al. 2012). Names and keys are few and limits are tiny, so that short runs reach splits, flushes, trims
 //! and evictions.
 
+mod backups;
+
+pub(super) use backups::{AMPLE_BACKLOG_BYTES, Job};
+
 use crate::random::Random;
 use ringleader_node::system::Limit;
 use std::collections::BTreeMap;
@@ -35,6 +39,8 @@ pub enum Preset {
     Hosts,
     /// Dynamo mode.
     Kv,
+    /// Backups, restores, exports and imports of tables that take transactions.
+    Backups,
 }
 
 /// A run: its settings, operations and faults.
@@ -67,6 +73,10 @@ pub(super) struct Setup {
     /// The longest usual delay of the network, and of the disk.
     pub(super) network_ms: u64,
     pub(super) disk_ms: u64,
+    /// How far a clock may be from the true time at the start.
+    pub(super) skew_ms: u64,
+    /// The bound of a journal, if the cluster has an archive.
+    pub(super) backlog_bytes: Option<u64>,
     /// The only machine that may lose its data, and the only one whose clock may be set.
     pub(super) fragile: usize,
     pub(super) tables: usize,
@@ -107,6 +117,7 @@ pub(super) enum Kind {
     Schema(Change, usize),
     /// Deletes the table of Dynamo mode with this number, and creates it again.
     RecreateKv(usize),
+    Job(Job),
 }
 
 /// The changes of a table.
@@ -117,6 +128,7 @@ pub(super) enum Change {
     ToggleStream,
     EnableExpiry,
     Capacity,
+    ToggleRecovery,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -162,6 +174,11 @@ pub(super) enum Fault {
     Absence,
     /// A machine restarts from an old copy of its disk, or a founder from an empty one with `--bootstrap`.
     OldDisk,
+    BucketOutage,
+    FullBucket,
+    SlowBucket,
+    /// Some puts report a failure, and take effect at once or much later.
+    DoubtfulPuts,
 }
 
 impl Fault {
@@ -201,8 +218,16 @@ impl Fault {
         (Self::OldDisk, "fault: old disk"),
     ];
 
+    /// Those of the object store.
+    const OF_BUCKETS: [(Self, &'static str); 4] = [
+        (Self::BucketOutage, "fault: outage of the object store"),
+        (Self::FullBucket, "fault: full object store"),
+        (Self::SlowBucket, "fault: slow object store"),
+        (Self::DoubtfulPuts, "fault: puts of unknown outcome"),
+    ];
+
     pub(super) fn all() -> impl Iterator<Item = (Self, &'static str)> {
-        Self::REPEATED.into_iter().chain(Self::SINGLE)
+        Self::REPEATED.into_iter().chain(Self::SINGLE).chain(Self::OF_BUCKETS)
     }
 
     pub(super) fn may_lose_data(self) -> bool {
@@ -261,14 +286,17 @@ impl Plan {
         if preset != Preset::Hosts {
             operations.extend(plan_changes(&mut random, &setup, end_ms));
         }
-        operations.sort_by_key(|it| it.at_ms);
-        let mut faults = plan_faults(&setup, &kinds, end_ms);
-        match plan_single_fault(&setup, &faults, end_ms) {
-            Some(single) => faults.push(single),
-            None => plan_old_disk(&setup, &mut faults),
+        let faults = plan_faults(&setup, &kinds, end_ms);
+        let single = plan_single_fault(&setup, &faults, end_ms);
+        let mut plan = Self { setup, operations, faults };
+        plan.add_backups(preset, end_ms);
+        match single {
+            Some(single) => plan.faults.push(single),
+            None => plan_old_disk(&plan.setup, &mut plan.faults),
         }
-        faults.sort_by_key(|it| it.at_ms);
-        Self { setup, operations, faults }
+        plan.operations.sort_by_key(|it| it.at_ms);
+        plan.faults.sort_by_key(|it| it.at_ms);
+        plan
     }
 
     /// How many operations it has.
@@ -318,6 +346,7 @@ fn kinds(random: &mut Random, preset: Preset) -> Vec<Kind> {
     match preset {
         Preset::Hosts => vec![Write, Get, TransactWrite, TransactGet],
         Preset::Kv => vec![Kv],
+        Preset::Backups => [some_of(random, &writes, 2), vec![Write, TransactWrite, Get]].concat(),
         Preset::All if random.below(8) == 0 => vec![Kv],
         Preset::All => {
             let mut kinds = some_of(random, &writes, 2);
@@ -442,6 +471,16 @@ fn plan_old_disk(setup: &Setup, faults: &mut Vec<PlannedFault>) {
 }
 
 impl Setup {
+    pub(super) fn has_archive(&self) -> bool {
+        self.backlog_bytes.is_some()
+    }
+
+    /// The clients of items, then one for each table, and then those of backups.
+    pub(super) fn clients(&self) -> usize {
+        let of_backups = if self.has_archive() { backups::BACKUP_CLIENTS } else { 0 };
+        CLIENTS + self.tables + self.kv_tables + of_backups
+    }
+
     /// The largest cluster, behind a router, with tables that split and have streams.
     fn crowd(&mut self) {
         (self.is_crowded, self.joiners, self.has_router) = (true, 2, true);
@@ -487,6 +526,8 @@ impl Setup {
             limits: limits.into(),
             network_ms: random.pick(&[1, 2, 6]),
             disk_ms: random.pick(&[1, 2, 8]),
+            skew_ms: 200,
+            backlog_bytes: None,
             fragile: random.index(FOUNDERS + joiners),
             tables: if preset == Preset::Hosts {
                 1

@@ -5,7 +5,7 @@
 use super::files::FileSystem;
 use super::machine::{Ending, Machine, Order};
 use super::world::World;
-use ringleader::simulated::{Command, Failure};
+use ringleader::simulated::{Command, Failure, substitute_buckets};
 use ringleader_core::host::NodeId;
 use ringleader_node::LocalBoxFuture;
 use ringleader_node::system::{
@@ -75,6 +75,7 @@ pub(super) async fn run(
         files: Rc::new(FileSystem { disk: disk.clone(), configuration }),
         variables: RefCell::default(),
     });
+    system::enter(Rc::clone(&system) as _, || substitute_buckets(world.objects.opener()));
     let main = Box::pin(async move { LocalSet::new().run_until(command).await });
     let mut tasks = Tasks { system, main: Some(main) };
     machine.is_running.set(true);

@@ -12,7 +12,7 @@ use ringleader_node::Node;
 use ringleader_replica::Replica;
 use ringleader_state::{NodeState, codec};
 use ringleader_table::request::Operation;
-use ringleader_table::two_phase;
+use ringleader_table::{backup, two_phase};
 use ringleader_wire::Command;
 use ringleader_wire::packet::Packet;
 use std::collections::BTreeMap;
@@ -337,6 +337,9 @@ fn kind_of(payload: &Payload<Command>, operation: Option<&Operation>) -> (&'stat
             Operation::Partition(_) => ("entry: partition", false),
             Operation::Changes(_) => ("entry: index feed", false),
             Operation::TwoPhase(_) => ("entry: two-phase commit", false),
+            Operation::Backup(backup::Operation::Seal { .. }) => ("entry: seal", false),
+            Operation::Backup(backup::Operation::Load(..)) => ("entry: load", false),
+            Operation::Backup(_) => ("entry: backup", false),
             _ => ("entry: request", false),
         },
     }

@@ -52,9 +52,23 @@ const OTHERS: [&str; 45] = [
     "stream: shards with a parent",
 ];
 
+const OF_BACKUPS: [&str; 11] = [
+    "backup: system backup",
+    "bucket: a failed put takes effect",
+    "bucket: deletion",
+    "check: a backup against the history",
+    "check: a restored index",
+    "check: a time against the history",
+    "check: a time that is read again",
+    "check: an emptied table",
+    "check: an import",
+    "check: an incremental export",
+    "check: the first read of a new table",
+];
+
 /// The names in [`Report::counts`](super::Report::counts) that a few hundred seeds with [`Preset::All`](super::Preset)
 /// must reach: a success of every operation, every fault, and the rare paths of the server.
 pub fn rare_events() -> impl Iterator<Item = &'static str> {
     let requests = REQUESTS.into_iter().chain(DESCRIPTIONS.map(|it| it.0));
-    requests.chain(Fault::all().map(|it| it.1)).chain(LOGGED).chain(OTHERS)
+    requests.chain(Fault::all().map(|it| it.1)).chain(LOGGED).chain(OTHERS).chain(OF_BACKUPS)
 }

@@ -178,8 +178,10 @@ fn catch_panics() {
     });
 }
 
+pub(super) const GAP: &str = "log: the recovery window has a gap";
+
 /// The messages of the server's log that mark rare events.
-pub(super) const LOGGED: [&str; 20] = [
+pub(super) const LOGGED: [&str; 22] = [
     "log: a schema change has not reached every partition",
     "log: adding a replica",
     "log: cannot finish a transaction yet",
@@ -194,6 +196,8 @@ pub(super) const LOGGED: [&str; 20] = [
     "log: removing a replica",
     "log: sent a copy for a repair",
     "log: splitting",
+    "log: the archive is falling behind",
+    GAP,
     "log: the disk has room again",
     "log: the disk is full: writes that add data are refused",
     "log: this node's clock agrees with its peers' again",

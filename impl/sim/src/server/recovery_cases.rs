@@ -3,7 +3,7 @@
 
 use super::connection::{Connections, Reply};
 use super::machine::{Ending, Machine, Role, Sequel};
-use super::plan::{FOUNDERS, Plan, Preset};
+use super::plan::{FOUNDERS, Plan, Preset, Setup};
 use super::raft::Raft;
 use super::settle::{self, each_replica};
 use super::world::{World, sleep_ms};
@@ -25,12 +25,12 @@ const NEW: Range<usize> = 24..36;
 /// The first byte of the key of a change record.
 const CHANGE_RECORD: u8 = 0x10;
 
-struct Case {
-    world: Rc<World>,
-    machines: Vec<Rc<Machine>>,
-    client: Connections,
+pub(super) struct Case {
+    pub(super) world: Rc<World>,
+    pub(super) machines: Vec<Rc<Machine>>,
+    pub(super) client: Connections,
     /// The machine that gets the requests.
-    at: usize,
+    pub(super) at: usize,
     /// The query that names the lost nodes.
     lost: String,
 }
@@ -41,10 +41,19 @@ fn run<F: Future<Output = ()> + 'static>(
     has_log_replica: bool,
     script: fn(Case) -> F,
 ) {
+    run_with(others, script, |setup| setup.has_log_replica = has_log_replica);
+}
+
+/// The same with other settings.
+pub(super) fn run_with<F: Future<Output = ()> + 'static>(
+    others: &'static [Role],
+    script: fn(Case) -> F,
+    adjust: impl Fn(&mut Setup),
+) {
     for seed in 0..std::env::var("RECOVERY_SEEDS").map_or(1, |it| it.parse().unwrap()) {
         let mut setup = Plan::of_seed(seed, 0, Preset::Kv).setup;
-        (setup.split_bytes, setup.has_log_replica, setup.has_zones) =
-            (2048, has_log_replica, false);
+        (setup.split_bytes, setup.has_log_replica, setup.has_zones) = (2048, false, false);
+        adjust(&mut setup);
         let log: fn(&str) = |line| eprintln!("{line}");
         let log = std::env::var_os("RECOVERY_LOG").map(|_| log);
         let (report, _) = on_own_thread(&setup, false, log, |world| async move {
@@ -75,7 +84,7 @@ fn put_request(table: &str, number: usize) -> Value {
 }
 
 /// Waits until a condition holds.
-async fn until(what: &str, holds: impl Fn() -> bool) {
+pub(super) async fn until(what: &str, holds: impl Fn() -> bool) {
     for _ in 0..60_000 {
         if holds() {
             return;
@@ -87,7 +96,7 @@ async fn until(what: &str, holds: impl Fn() -> bool) {
 
 impl Case {
     /// Repeats a request until it succeeds.
-    async fn call(&mut self, operation: &str, request: &Value) -> Value {
+    pub(super) async fn call(&mut self, operation: &str, request: &Value) -> Value {
         let mut last = None;
         for _ in 0..30 {
             match self.client.native(self.at, operation, request.to_string().as_bytes()).await {
@@ -130,13 +139,13 @@ impl Case {
         self.call("CreateTable", &request).await;
     }
 
-    async fn put(&mut self, table: &str, numbers: Range<usize>) {
+    pub(super) async fn put(&mut self, table: &str, numbers: Range<usize>) {
         for number in numbers {
             self.call("PutItem", &put_request(table, number)).await;
         }
     }
 
-    async fn scan(&mut self, table: &str, index: Option<&str>) -> BTreeSet<usize> {
+    pub(super) async fn scan(&mut self, table: &str, index: Option<&str>) -> BTreeSet<usize> {
         let request =
             json!({ "TableName": table, "IndexName": index, "ConsistentRead": index.is_none() });
         let items = self.call("Scan", &request).await["Items"].take();
@@ -175,7 +184,7 @@ impl Case {
         found.take()
     }
 
-    async fn lose(&mut self, machines: &[usize], sequel: Sequel) {
+    pub(super) async fn lose(&mut self, machines: &[usize], sequel: Sequel) {
         let lost = machines.iter().map(|&it| &self.machines[it]);
         assert!(lost.clone().all(|it| it.end(Ending::PowerLoss, 0, sequel)));
         self.lost =
@@ -191,7 +200,7 @@ impl Case {
     }
 
     /// Runs a recovery to its end, and returns its plan.
-    async fn recover(&mut self, options: &str) -> Value {
+    pub(super) async fn recover(&mut self, options: &str) -> Value {
         let mut begun = self.ask(&format!("&confirm{options}")).await;
         assert_eq!(begun["outcome"], "begun", "{begun}");
         loop {
@@ -233,7 +242,7 @@ impl Case {
 }
 
 #[track_caller]
-fn assert_says(value: &Value, words: &str) {
+pub(super) fn assert_says(value: &Value, words: &str) {
     assert!(value.to_string().contains(words), "{value}");
 }
 

@@ -24,6 +24,9 @@ const LOOK_INTERVAL_MS: u64 = 500;
 /// group after 12, and looks for such groups every 3. The rest is for what it writes meanwhile.
 const LOG_CHECKPOINTS_MAX: u64 = 30;
 
+/// The first byte of the key of a journal's record.
+const JOURNAL_RECORD: u8 = 0x16;
+
 /// The name of a property, and why it does not hold yet.
 pub(super) type Pending = (&'static str, String);
 
@@ -142,6 +145,11 @@ pub(super) fn check_replicas(world: &World, index_counts: &BTreeMap<String, usiz
             let (tables, mut digest, status) =
                 (replica.state().tables(), Digest::new(), replica.status());
             let add = &mut |key: &[u8], value: &[u8]| {
+                if key.first() == Some(&JOURNAL_RECORD) && status.applied == status.last {
+                    world
+                        .record
+                        .fail("ARCHIVE", format!("group {group} has not emptied a journal"));
+                }
                 digest.write(key);
                 digest.write(value);
                 true

@@ -1,6 +1,7 @@
 //! Keeps a machine's process running, as an init system and an operator would: it restarts the process, repairs a
 //! damaged node or a founder without a disk, and lets any other empty node join.
 
+use super::bucket::{ARCHIVE, EXPORTS};
 use super::files::{CONFIGURATION, DATA, FileSystem};
 use super::machine::{Ending, Machine, Order, Role, Sequel};
 use super::network::{API_PORT, PEER_PORT, host_name};
@@ -130,6 +131,11 @@ impl Supervisor {
              kv_timeout_ms = 1000\nkv_tombstone_grace = 8\nkv_abandon_after = 8"
         ));
         lines.extend(setup.has_zones.then(|| format!("zone = \"zone{}\"", number % FOUNDERS)));
+        lines.extend(setup.backlog_bytes.map(|bytes| {
+            format!(
+                "archive = \"s3://{ARCHIVE}\"\nbuckets = [\"s3://{EXPORTS}\"]\narchive_backlog_bytes = {bytes}"
+            )
+        }));
         if self.joins {
             let keeps_logs = setup.has_log_replica && number == FOUNDERS - 1;
             lines.extend(keeps_logs.then(|| "weight = 0".to_owned()));

@@ -1,5 +1,6 @@
 //! What all tasks of a run share.
 
+use super::bucket::ObjectStore;
 use super::machine::{FIRST_SECOND, Machine, Role};
 use super::network::Network;
 use super::plan::Setup;
@@ -12,15 +13,21 @@ use std::rc::Rc;
 use std::time::Duration;
 use tokio::time::sleep;
 
+/// The error with which a node reads a peer's clock: half of the longest round trip that it accepts.
+const READING_ERROR_MS: i64 = 500;
+
 /// The machines and the network of a run.
 pub(super) struct World {
     pub(super) setup: Setup,
     pub(super) record: Rc<Record>,
     pub(super) network: Rc<Network>,
+    pub(super) objects: Rc<ObjectStore>,
     pub(super) raft: RefCell<Raft>,
     machines: RefCell<Vec<Rc<Machine>>>,
     /// The virtual time of each moment. Moments number invocations and returns from 1, so that no two are equal.
     moments: RefCell<Vec<u64>>,
+    /// The least and the most by which any clock has been ahead, apart from steps.
+    skews_ms: Cell<(i64, i64)>,
     /// Whether a clock has been set.
     pub(super) has_clock_step: Cell<bool>,
     /// The moment at which a node first lost its data.
@@ -35,6 +42,9 @@ impl World {
     pub(super) fn new(setup: Setup, record: Rc<Record>) -> Rc<Self> {
         let network =
             Network::new(Rc::clone(&record), Random::fork(setup.seed, 4), setup.network_ms);
+        let objects =
+            ObjectStore::new(Rc::clone(&record), Random::fork(setup.seed, 10), setup.network_ms);
+        let skews_ms = Cell::new((-setup.skew_ms.cast_signed(), setup.skew_ms.cast_signed()));
         let raft = RefCell::new(Raft::new(Rc::clone(&record)));
         let (machines, moments, has_clock_step, first_loss, delayed_until_ms, drains) =
             Default::default();
@@ -42,9 +52,11 @@ impl World {
             setup,
             record,
             network,
+            objects,
             raft,
             machines,
             moments,
+            skews_ms,
             has_clock_step,
             first_loss,
             delayed_until_ms,
@@ -83,6 +95,24 @@ impl World {
 
     pub(super) fn ms_of(&self, moment: u64) -> Option<u64> {
         self.moments.borrow().get(usize::try_from(moment).ok()?.checked_sub(1)?).copied()
+    }
+
+    pub(super) fn set_clock_rate(&self, machine: &Machine, rate_ppm: i64) {
+        let skew_ms = machine.clock.borrow().skew_ms(self.record.now_ms());
+        self.skews_ms.update(|(least, most)| (least.min(skew_ms), most.max(skew_ms)));
+        machine.clock.borrow_mut().set_rate(rate_ppm);
+    }
+
+    /// Before the first moment no node's checked clock had reached a time of day, and after the second all had passed it.
+    pub(super) fn moments_around(&self, unix_ms: u64) -> (u64, u64) {
+        let (least, most) = self.skews_ms.get();
+        // A node whose clock is set reads those of its peers, and drifts on from there. Any clock is rounded.
+        let error = if self.has_clock_step.get() { READING_ERROR_MS + most - least } else { 1 };
+        let until = |skew_ms| {
+            let at_ms = unix_ms.saturating_sub_signed(skew_ms).saturating_sub(FIRST_SECOND * 1_000);
+            self.moments.borrow().partition_point(|&it| it <= at_ms) as u64
+        };
+        (until(most + error), until(least - error))
     }
 
     /// What the slowest and the fastest clock show.

@@ -53,6 +53,8 @@ impl<E: Engine> Tables<E> {
         if table.id != id || !table.is_loading() {
             return Ok(Answer::Stale);
         }
+        // The table opens with complete indexes, also where their updates are delayed on purpose.
+        batch.context.index_lag_ms = 0;
         let mut distinct = BTreeMap::new();
         for item in items {
             let key = table.definition.key_schema.key_of_item(item).map_err(Refusal::Key)?;

@@ -102,6 +102,8 @@ impl Client {
                     json!([{ "Key": "team", "Value": self.random.below(9).to_string() }]);
             }
             "UntagResource" => body["TagKeys"] = json!(["team"]),
+            // That is up to the client that changes the table.
+            "UpdateContinuousBackups" if self.world.setup.has_archive() => return,
             "UpdateContinuousBackups" => {
                 body["PointInTimeRecoverySpecification"] =
                     json!({ "PointInTimeRecoveryEnabled": false });

@@ -1,6 +1,7 @@
 //! The clients. They use the whole API through any node, check each answer, and record the history.
 
 mod audit;
+mod backups;
 mod describe;
 mod kv;
 mod reads;
@@ -26,10 +27,11 @@ use std::rc::Rc;
 use table::{SORT_KEYS, Table};
 
 /// The operations of the workload beside [`DESCRIPTIONS`], by the names under which they are counted.
-pub(super) const REQUESTS: [&str; 30] = [
+pub(super) const REQUESTS: [&str; 35] = [
     "request: BatchExecuteStatement",
     "request: BatchGetItem",
     "request: BatchWriteItem",
+    "request: CreateBackup",
     "request: CreateTable",
     "request: DeleteItem",
     "request: DeleteTable",
@@ -38,12 +40,16 @@ pub(super) const REQUESTS: [&str; 30] = [
     "request: DescribeTimeToLive",
     "request: ExecuteStatement",
     "request: ExecuteTransaction",
+    "request: ExportTableToPointInTime",
     "request: GetItem",
     "request: GetRecords",
     "request: GetShardIterator",
+    "request: ImportTable",
     "request: ListStreams",
     "request: PutItem",
     "request: Query",
+    "request: RestoreTableFromBackup",
+    "request: RestoreTableToPointInTime",
     "request: Scan",
     "request: TransactGetItems",
     "request: TransactWriteItems",
@@ -66,6 +72,7 @@ pub(super) struct Workload {
     /// The latest table of each name that was created.
     tables: RefCell<BTreeMap<usize, Rc<Table>>>,
     kv: kv::Tables,
+    archive: backups::Archive,
     /// How many tables of either kind there have been.
     table_count: Cell<usize>,
     /// Each item that was sent, by its value.
@@ -93,7 +100,7 @@ struct Client {
 }
 
 impl Workload {
-    /// Runs one client's operations. Those after the first [`CLIENTS`] change the tables, one each. The last
+    /// Runs one client's operations. After the first [`CLIENTS`] comes one that changes each table. The last
     /// operation of any client is planned for `end_ms`.
     pub(super) async fn run_client(
         self: Rc<Self>,
@@ -106,9 +113,11 @@ impl Workload {
             .checked_sub(CLIENTS)
             .map(|table| (table, table.checked_sub(world.setup.tables)))
         {
-            None => {}
             Some((table, None)) => client.create_table(table).await,
-            Some((_, Some(table))) => client.create_kv_table(table).await,
+            Some((_, Some(table))) if table < world.setup.kv_tables => {
+                client.create_kv_table(table).await;
+            }
+            Some(_) | None => {}
         }
         for PlannedOperation { at_ms, kind, seed, .. } in plan {
             world.sleep_until_ms(at_ms).await;
@@ -149,7 +158,8 @@ impl Workload {
         if let Some(loss) = loss {
             kv.strong.iter().for_each(|&table| self.history.borrow_mut().end(table, loss));
         }
-        self.history.borrow().check()
+        self.history.borrow().check()?;
+        self.archive.check(world, &self.history.borrow())
     }
 
     /// The tables that exist, and how many global indexes each has.
@@ -196,6 +206,7 @@ impl Client {
             Kind::TransactStatements => self.transact_statements().await,
             Kind::ReadStream => self.read_stream().await,
             Kind::Describe => self.describe().await,
+            Kind::Job(job) => Box::pin(self.run_job(job)).await,
         }
     }
 

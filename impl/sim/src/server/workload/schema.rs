@@ -44,6 +44,7 @@ impl Client {
         let body = table.definition(with_index, with_stream);
         let described =
             self.converge(("CreateTable", &body), "DescribeTable", &|it| it.status == 200).await;
+        table.id.replace(described.body["Table"]["TableId"].clone());
         table.set_index(Some(with_index));
         self.note_stream(&table, &described);
         self.shared.tables.borrow_mut().insert(slot, Rc::clone(&table));
@@ -59,6 +60,9 @@ impl Client {
         if expires {
             self.enable_expiry(&table).await;
         }
+        if self.world.setup.has_archive() && self.percent(85) {
+            self.toggle_recovery(&table).await;
+        }
     }
 
     pub(super) async fn change_table(&mut self, change: Change, slot: usize) {
@@ -71,7 +75,11 @@ impl Client {
         match change {
             Change::Recreate => {
                 table.life.set(Life::Deleting);
-                self.shared.history.borrow_mut().end(table.number, self.world.next_moment());
+                let now = self.world.next_moment();
+                self.shared.history.borrow_mut().end(table.number, now);
+                if table.recovery.get().0 == Some(true) {
+                    self.shared.archive.deleted.borrow_mut().push((Rc::clone(&table), now));
+                }
                 self.converge(("DeleteTable", &body), "DescribeTable", &|it| {
                     it.error() == "ResourceNotFound"
                 })
@@ -100,6 +108,7 @@ impl Client {
                 let described = self.update(&body, &|it| has_stream(it) == enables).await;
                 self.note_stream(&table, &described);
             }
+            Change::ToggleRecovery => self.toggle_recovery(&table).await,
             Change::EnableExpiry if !table.expires.get() => self.enable_expiry(&table).await,
             Change::Capacity if table.is_provisioned.get() && self.percent(70) => {
                 let units = 41 + self.world.next_moment();

@@ -32,6 +32,8 @@ pub(super) enum Life {
 pub(super) struct Table {
     pub(super) number: usize,
     pub(super) name: String,
+    /// Its `TableId`.
+    pub(super) id: RefCell<Value>,
     /// The moment at which its creation began.
     pub(super) since: u64,
     /// The tables of one name differ in their keys.
@@ -41,6 +43,8 @@ pub(super) struct Table {
     pub(super) life: Cell<Life>,
     /// Whether it has the global index, or `None` while that changes; and how often that has changed.
     pub(super) index: Cell<(Option<bool>, u32)>,
+    /// The same for point-in-time recovery.
+    pub(super) recovery: Cell<(Option<bool>, u32)>,
     /// The name of its stream and the moment from which it has had it, unless that is changing.
     pub(super) stream: RefCell<Option<(String, u64)>>,
     /// Whether a client has begun to enable its time to live.
@@ -88,6 +92,7 @@ impl Table {
         Self {
             number,
             name,
+            id: RefCell::default(),
             since,
             partition_attribute: PARTITION_ATTRIBUTES
                 [2 * usize::from(has_sort_key) + random.index(2)],
@@ -95,6 +100,7 @@ impl Table {
             has_local_index: has_sort_key && random.below(4) == 0,
             life: Cell::new(Life::Active),
             index: Cell::new((Some(false), 0)),
+            recovery: Cell::new((Some(false), 0)),
             stream: RefCell::default(),
             expires: Cell::new(false),
             is_provisioned: Cell::new(random.below(3) == 0),

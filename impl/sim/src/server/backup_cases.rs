@@ -1,0 +1,206 @@
+//! Scripts for what seeds do not reach or cannot judge: gaps, expiry, and jobs that resume.
+
+use super::bucket::{ARCHIVE, EXPORTS};
+use super::connection::Connections;
+use super::machine::{Ending, HOUR_MS, Sequel};
+use super::plan::{AMPLE_BACKLOG_BYTES, FOUNDERS, Fault};
+use super::recovery_cases::{Case, assert_says, run_with, until};
+use super::world::sleep_ms;
+use ringleader_core::host::GroupId;
+use ringleader_node::system::Limit;
+use serde_json::{Value, json};
+use std::ops::Range;
+
+const EARLIEST: &str = "EarliestRestorableDateTime";
+const LATEST: &str = "LatestRestorableDateTime";
+
+/// Runs a script on three founders with an archive. Each file holds one item, and no table splits.
+fn run<F: Future<Output = ()> + 'static>(backlog_bytes: u64, script: fn(Case) -> F) {
+    run_with(&[], script, |setup| {
+        (setup.backlog_bytes, setup.split_bytes, setup.home_groups) = (Some(backlog_bytes), 0, 1);
+        setup.limits.insert(Limit::ArchiveFile, 128);
+    });
+}
+
+fn restoring(target: &str, time: &Value) -> Value {
+    json!({ "SourceTableName": "small", "TargetTableName": target, "RestoreDateTime": time })
+}
+
+impl Case {
+    async fn enable_recovery(&mut self, table: &str, days: u64) {
+        let wanted = json!({ "PointInTimeRecoveryEnabled": true, "RecoveryPeriodInDays": days });
+        let request = json!({ "TableName": table, "PointInTimeRecoverySpecification": wanted });
+        self.call("UpdateContinuousBackups", &request).await;
+    }
+
+    /// The point-in-time recovery of `small`.
+    async fn recovery(&mut self) -> Value {
+        let mut body =
+            self.call("DescribeContinuousBackups", &json!({ "TableName": "small" })).await;
+        body["ContinuousBackupsDescription"]["PointInTimeRecoveryDescription"].take()
+    }
+
+    /// Waits until a table is open. It must have exactly these items.
+    async fn assert_holds(&mut self, table: &str, items: Range<usize>) {
+        assert_eq!(self.scan(table, None).await, items.collect());
+    }
+
+    async fn assert_restores(&mut self, time: &Value, items: Range<usize>) {
+        let target = format!("copy{}", self.world.next_moment());
+        self.call("RestoreTableToPointInTime", &restoring(&target, time)).await;
+        self.assert_holds(&target, items).await;
+    }
+
+    async fn assert_not_restorable(&mut self, time: &Value) {
+        let request = restoring("never", time).to_string();
+        let reply = self.client.native(self.at, "RestoreTableToPointInTime", request.as_bytes());
+        assert_says(&reply.await.unwrap().body, "InvalidRestoreTime");
+    }
+
+    fn coordinator(&self) -> usize {
+        self.machines[self.at].node().unwrap().leader(GroupId(0)).unwrap().0.try_into().unwrap()
+    }
+
+    async fn assert_metric(&mut self, name: &str, value: u64) {
+        let text = self.client.metrics(self.coordinator()).await;
+        assert!(text.contains(&format!("{name}{{table=\"small\"}} {value}\n")), "{text}");
+    }
+
+    async fn skip_days(&self, days: i64) {
+        self.machines.iter().for_each(|it| it.clock.borrow_mut().offset_ms += days * 24 * HOUR_MS);
+        sleep_ms(5_000).await;
+    }
+
+    fn files(&self, folder: &str) -> Vec<(String, u64)> {
+        self.world.objects.list(&format!("{ARCHIVE}/{folder}"))
+    }
+
+    /// Kills the coordinator when a job has loaded half of its 12 items. The next one must not begin again.
+    async fn interrupt(&mut self, operation: &'static str, request: &Value, table: &str) {
+        let (world, coordinator) = (self.world.clone(), self.coordinator());
+        let loads = || world.record.counts().get("entry: load").copied().unwrap_or(0);
+        let (before, request) = (loads(), request.to_string());
+        let mut client = Connections::new(&world, "client".to_owned());
+        tokio::task::spawn_local(async move {
+            client.native(coordinator, operation, request.as_bytes()).await
+        });
+        until("the job begins", || loads() > before).await;
+        until("half is loaded", || {
+            world.objects.inject(Fault::SlowBucket, 2);
+            loads() >= before + 6
+        })
+        .await;
+        assert!(self.machines[coordinator].end(Ending::PowerLoss, 2_000, Sequel::Restart));
+        self.at = (coordinator + 1) % FOUNDERS;
+        self.assert_holds(table, 0..12).await;
+        assert!(loads() < before + 18);
+        sleep_ms(3_000).await;
+    }
+}
+
+#[test]
+fn a_full_journal_leaves_a_gap_and_stops_no_write() {
+    run(2_000, |mut case| async move {
+        case.enable_recovery("small", 35).await;
+        let before = case.recovery().await;
+        case.assert_metric("ringleader_archive_gap", 0).await;
+        case.world.objects.inject(Fault::FullBucket, 8_000);
+        case.put("small", 2..12).await;
+        sleep_ms(4_000).await;
+        let inside = json!(case.world.unix_seconds());
+        case.assert_metric("ringleader_archive_failing", 1).await;
+        case.assert_metric("ringleader_archive_gap", 1).await;
+        sleep_ms(5_000).await;
+
+        let after = case.recovery().await;
+        assert_says(&after["GapMessage"], "archive_backlog_bytes");
+        assert_eq!(after["EarlierWindows"][0]["From"], before[EARLIEST]);
+        case.assert_metric("ringleader_archive_failing", 0).await;
+        case.assert_not_restorable(&inside).await;
+        case.assert_restores(&before[LATEST], 0..2).await;
+        case.assert_restores(&after[EARLIEST], 0..12).await;
+    });
+}
+
+#[test]
+fn expired_files_and_system_backups_are_deleted() {
+    run(AMPLE_BACKLOG_BYTES, |mut case| async move {
+        case.enable_recovery("large", 1).await;
+        case.call("DeleteTable", &json!({ "TableName": "large" })).await;
+        case.enable_recovery("small", 2).await;
+        let (first, old) = (case.recovery().await, case.files("series"));
+        case.put("small", 2..4).await;
+        case.skip_days(33).await;
+        case.put("small", 4..6).await;
+        let second = case.recovery().await;
+        case.skip_days(1).await;
+        assert!(case.files("series").iter().all(|it| !old.contains(it)));
+        case.assert_not_restorable(&first[LATEST]).await;
+        let earliest = case.recovery().await[EARLIEST].as_f64().unwrap();
+        case.assert_restores(&json!(earliest + 10.0), 0..4).await;
+        case.assert_restores(&second[LATEST], 0..6).await;
+
+        let system = json!({ "BackupType": "SYSTEM" });
+        assert_says(&case.call("ListBackups", &system).await, "large$DeletedTableBackup");
+        assert_ne!(case.files("backups"), []);
+        case.skip_days(1).await;
+        assert_eq!(case.call("ListBackups", &system).await["BackupSummaries"], json!([]));
+        assert_eq!(case.files("backups"), []);
+    });
+}
+
+#[test]
+fn the_next_coordinator_resumes_a_restore_and_an_import() {
+    run(AMPLE_BACKLOG_BYTES, |mut case| async move {
+        case.put("small", 2..12).await;
+        case.enable_recovery("small", 35).await;
+        let restore = restoring("restored", &case.recovery().await[LATEST]);
+        case.interrupt("RestoreTableToPointInTime", &restore, "restored").await;
+        assert_eq!(case.scan("restored", Some("tags")).await, (0..12).collect());
+
+        let table =
+            case.call("DescribeTable", &json!({ "TableName": "small" })).await["Table"].take();
+        let export = json!({ "TableArn": table["TableArn"], "S3Bucket": EXPORTS });
+        case.call("ExportTableToPointInTime", &export).await;
+        let import = json!({
+            "ClientToken": "once",
+            "S3BucketSource": { "S3Bucket": EXPORTS },
+            "InputFormat": "DYNAMODB_JSON",
+            "InputCompressionType": "GZIP",
+            "TableCreationParameters": {
+                "TableName": "imported",
+                "BillingMode": "PAY_PER_REQUEST",
+                "KeySchema": table["KeySchema"],
+                "AttributeDefinitions": [{ "AttributeName": "id", "AttributeType": "N" }],
+            },
+        });
+        case.interrupt("ImportTable", &import, "imported").await;
+        let described = case.call("ImportTable", &import).await["ImportTableDescription"].take();
+        assert_eq!(described["ImportStatus"], "COMPLETED");
+        assert_eq!(described["ImportedItemCount"], 12);
+    });
+}
+
+#[test]
+fn a_recovery_that_loses_archived_writes_leaves_a_gap() {
+    run(AMPLE_BACKLOG_BYTES, |mut case| async move {
+        case.enable_recovery("small", 35).await;
+        sleep_ms(1_000).await;
+        assert!(case.machines[0].end(Ending::Kill, 0, Sequel::StayAway));
+        case.at = 1;
+        case.put("small", 10..12).await;
+        let before = case.recovery().await;
+        case.lose(&[1, 2], Sequel::Retire).await;
+        case.machines[0].stays_away.set(false);
+        case.at = 0;
+        sleep_ms(2_000).await;
+        case.recover("").await;
+        case.put("small", 2..3).await;
+        sleep_ms(4_000).await;
+        let after = case.recovery().await;
+        assert_says(&after["GapMessage"], "the archive has a later round");
+        assert!(after[EARLIEST].as_f64() > before[LATEST].as_f64());
+        case.assert_restores(&after["EarlierWindows"][0]["To"], 0..2).await;
+        case.assert_restores(&after[LATEST], 0..3).await;
+    });
+}

@@ -1,0 +1,176 @@
+//! The object store that all nodes share: it holds the archive, and the bucket of exports and imports.
+
+use super::plan::Fault;
+use super::record::Record;
+use super::world::sleep_ms;
+use crate::random::Random;
+use bytes::Bytes;
+use ringleader::simulated::{Bucket, BucketError, Opener, Reply};
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+use std::rc::Rc;
+
+/// The names of the two buckets.
+pub(super) const ARCHIVE: &str = "archive";
+pub(super) const EXPORTS: &str = "exports";
+
+/// The longest delay of a request or an answer while the store is slow, and that of a put which lands late.
+const SLOW_MS_MAX: u64 = 700;
+const LATE_MS_MAX: u64 = 5_000;
+
+pub(super) struct ObjectStore {
+    record: Rc<Record>,
+    random: RefCell<Random>,
+    usual_ms: u64,
+    /// By `BUCKET/NAME`.
+    objects: RefCell<BTreeMap<String, Bytes>>,
+    /// The puts that are under way, and when each lands. They outlive their process.
+    puts: RefCell<Vec<(u64, String, Bytes)>>,
+    /// Each fault so far, and when it ends.
+    faults: RefCell<Vec<(Fault, u64)>>,
+}
+
+/// One bucket of the store.
+struct View {
+    store: Rc<ObjectStore>,
+    prefix: String,
+}
+
+impl ObjectStore {
+    pub(super) fn new(record: Rc<Record>, random: Random, usual_ms: u64) -> Rc<Self> {
+        let (objects, puts, faults) = Default::default();
+        Rc::new(Self { record, random: RefCell::new(random), usual_ms, objects, puts, faults })
+    }
+
+    pub(super) fn opener(self: &Rc<Self>) -> Opener {
+        let store = Rc::clone(self);
+        Rc::new(move |location| {
+            let prefix = format!("{}/", location.trim_start_matches("s3://"));
+            Rc::new(View { store: Rc::clone(&store), prefix })
+        })
+    }
+
+    pub(super) fn inject(&self, fault: Fault, duration_ms: u64) {
+        self.faults.borrow_mut().push((fault, self.record.now_ms() + duration_ms));
+    }
+
+    pub(super) fn has_had_fault(&self) -> bool {
+        !self.faults.borrow().is_empty()
+    }
+
+    pub(super) fn get(&self, name: &str) -> Option<Bytes> {
+        self.objects.borrow().get(name).cloned()
+    }
+
+    /// The names that begin with a text, and the sizes of their objects.
+    pub(super) fn list(&self, prefix: &str) -> Vec<(String, u64)> {
+        let objects = self.objects.borrow();
+        let found = objects.range(prefix.to_owned()..).take_while(|it| it.0.starts_with(prefix));
+        found.map(|(name, content)| (name.clone(), content.len() as u64)).collect()
+    }
+
+    fn suffers(&self, fault: Fault) -> bool {
+        self.faults.borrow().iter().any(|it| it.0 == fault && self.record.now_ms() < it.1)
+    }
+
+    fn delay_ms(&self) -> u64 {
+        let most_ms = if self.suffers(Fault::SlowBucket) { SLOW_MS_MAX } else { self.usual_ms };
+        self.random.borrow_mut().between(0, most_ms)
+    }
+
+    /// A put can land at any later time, so all puts of one file of the archive must have the same content.
+    fn land_puts(&self) {
+        let now_ms = self.record.now_ms();
+        for (_, name, content) in self.puts.borrow_mut().extract_if(.., |it| it.0 <= now_ms) {
+            let old = self.objects.borrow_mut().insert(name.clone(), content.clone());
+            if name.starts_with(ARCHIVE) && old.is_some_and(|old| old != content) {
+                self.record.fail("ARCHIVE", format!("{name} is replaced with other content"));
+            }
+        }
+    }
+
+    async fn put(self: Rc<Self>, name: String, content: Bytes) -> Result<(), BucketError> {
+        let is_refused = self.suffers(Fault::BucketOutage) || self.suffers(Fault::FullBucket);
+        let is_doubtful =
+            self.suffers(Fault::DoubtfulPuts) && self.random.borrow_mut().below(3) == 0;
+        let (machine, delay_ms) = (self.record.running.get(), self.delay_ms());
+        if !is_refused {
+            let mut random = self.random.borrow_mut();
+            let is_late = is_doubtful && random.below(2) == 0;
+            let lands_ms = if is_late { random.below(LATE_MS_MAX) } else { delay_ms };
+            self.puts.borrow_mut().push((self.record.now_ms() + lands_ms, name.clone(), content));
+            self.record.add("bucket: a failed put takes effect", is_doubtful.into());
+            self.record.event(machine, "bucket: put");
+            self.record.log(machine, || format!("puts {name}, which lands in {lands_ms} ms"));
+        }
+        sleep_ms(delay_ms + self.delay_ms()).await;
+        self.land_puts();
+        if is_refused || is_doubtful {
+            return Err(BucketError::Unavailable(format!("the put of {name} has failed")));
+        }
+        Ok(())
+    }
+}
+
+impl View {
+    /// Any request but a put. `serve` gets the name with its bucket.
+    fn request<T: 'static>(
+        &self,
+        name: &str,
+        serve: impl FnOnce(&ObjectStore, String) -> Result<T, BucketError> + 'static,
+    ) -> Reply<T> {
+        let (store, name) = (Rc::clone(&self.store), self.prefix.clone() + name);
+        Box::pin(async move {
+            sleep_ms(store.delay_ms()).await;
+            if store.suffers(Fault::BucketOutage) {
+                return Err(BucketError::Unavailable(format!("{name} cannot be reached")));
+            }
+            store.land_puts();
+            let result = serve(&store, name);
+            sleep_ms(store.delay_ms()).await;
+            result
+        })
+    }
+}
+
+impl Bucket for View {
+    fn create(&self) -> Reply<()> {
+        Box::pin(async { Ok(()) })
+    }
+
+    fn put(&self, name: &str, content: Bytes) -> Reply<()> {
+        Box::pin(Rc::clone(&self.store).put(self.prefix.clone() + name, content))
+    }
+
+    fn get(&self, name: &str, range: Option<Range<u64>>) -> Reply<Bytes> {
+        self.request(name, |store, name| {
+            let content = store.get(&name).ok_or(BucketError::Missing(name))?;
+            let at = |offset| usize::try_from(offset).expect("a range lies within its object");
+            Ok(content.slice(range.map_or(0..content.len(), |it| at(it.start)..at(it.end))))
+        })
+    }
+
+    fn list(&self, prefix: &str) -> Reply<Vec<(String, u64)>> {
+        let start = self.prefix.len();
+        self.request(prefix, move |store, prefix| {
+            Ok(store.list(&prefix).iter().map(|it| (it.0[start..].to_owned(), it.1)).collect())
+        })
+    }
+
+    fn folders(&self, folder: &str) -> Reply<Vec<String>> {
+        self.request(&format!("{folder}/"), |store, prefix| {
+            let below = store.list(&prefix).into_iter();
+            let all = below.filter_map(|it| Some(it.0[prefix.len()..].split_once('/')?.0.into()));
+            Ok(all.collect::<BTreeSet<_>>().into_iter().collect())
+        })
+    }
+
+    fn delete(&self, name: &str) -> Reply<()> {
+        self.request(name, |store, name| {
+            store.record.count("bucket: deletion");
+            store.objects.borrow_mut().remove(&name);
+            Ok(())
+        })
+    }
+}

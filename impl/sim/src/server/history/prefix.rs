@@ -1,0 +1,169 @@
+//! Checks that a restore or an export shows a prefix of a serial order of the writes.
+//!
+//! Writes of different items are dated by different clocks, so that order need not be the one of real time, and the
+//! snapshot is no linearizable read. The check collects the operations that the prefix must hold: those that were
+//! acknowledged in time, those whose values it shows, and all that precede one of these on some item. None of them may
+//! have replaced a value that it shows.
+
+use super::{Access, History, Key, Level};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The items of a table, as the archive has given them back.
+pub(in crate::server) struct Snapshot {
+    pub(in crate::server) table: usize,
+    pub(in crate::server) values: BTreeMap<Key, u64>,
+    /// It holds every write that returned before the first moment, and none that was invoked after the second.
+    pub(in crate::server) span: (u64, u64),
+}
+
+/// What an operation that writes has done with one item.
+struct Touch {
+    /// The operation's position in the history.
+    operation: usize,
+    access: Access,
+    /// It had taken effect at this moment, which is `u64::MAX` if it may never have.
+    done_by: u64,
+    /// No other write had followed it at this moment.
+    last_until: u64,
+    /// The operations that have read its value, if no other has written that.
+    readers: Vec<usize>,
+}
+
+impl Touch {
+    fn writes(&self) -> bool {
+        matches!(self.access, Access::Write(_))
+    }
+
+    /// Whether it has come first, given that the other has taken effect.
+    fn precedes(&self, other: &Self, history: &History) -> bool {
+        let is_earlier = match (self.writes(), other.writes()) {
+            (true, _) => self.done_by < other.last_until || self.readers.contains(&other.operation),
+            (false, true) => self.done_by < history.operations[other.operation].invoked,
+            (false, false) => false,
+        };
+        is_earlier && self.operation != other.operation
+    }
+}
+
+impl History {
+    /// Says what is wrong with a snapshot, if anything is.
+    pub(in crate::server) fn check_prefix(&self, snapshot: &Snapshot) -> Result<(), String> {
+        let (mut items, expiring) = (self.touches(snapshot.table), self.expiring());
+        for key in snapshot.values.keys().filter(|it| it.table == snapshot.table) {
+            items.entry(*key).or_default();
+        }
+        let is_due =
+            |it: &&Touch| self.acknowledged(it.operation, snapshot.table) < snapshot.span.0;
+        let mut held: BTreeSet<_> =
+            items.values().flatten().filter(is_due).map(|it| it.operation).collect();
+        loop {
+            let count = held.len();
+            for (&key, touches) in &items {
+                let shown = snapshot.values.get(&key).copied();
+                let inside: Vec<_> =
+                    touches.iter().filter(|it| held.contains(&it.operation)).collect();
+                let earlier = touches.iter().filter(|a| inside.iter().any(|b| a.precedes(b, self)));
+                held.extend(earlier.map(|it| it.operation));
+
+                let differs = |it: &&Touch| it.writes() && it.access != Access::Write(shown);
+                let others: Vec<_> = inside.into_iter().filter(differs).collect();
+                let explains = |it: &&Touch| {
+                    let Access::Write(value) = it.access else { return false };
+                    let expires = value.is_some_and(|value| expiring.contains(&(key, value)));
+                    (value == shown || shown.is_none() && expires)
+                        && self.operations[it.operation].invoked <= snapshot.span.1
+                        && !others.iter().any(|other| it.precedes(other, self))
+                };
+                match touches.iter().filter(explains).collect::<Vec<_>>()[..] {
+                    _ if shown.is_none() && others.is_empty() => {}
+                    [] => {
+                        let last = others.last().map(|it| &self.operations[it.operation]);
+                        return Err(format!(
+                            "has {shown:?} in item {key:?}, which is too old or too new. The last \
+                             other write that it must hold is {:?}",
+                            last.map(|it| (it.name, &it.accesses))
+                        ));
+                    }
+                    [only] => _ = held.insert(only.operation),
+                    _ => {}
+                }
+            }
+            if held.len() == count {
+                return Ok(());
+            }
+        }
+    }
+
+    /// When an operation returned, or `u64::MAX` if it is not known to have reached this table.
+    fn acknowledged(&self, operation: usize, table: usize) -> u64 {
+        let end = self.ends.get(&table).copied().unwrap_or(u64::MAX);
+        self.operations[operation].returned.filter(|&it| it < end).unwrap_or(u64::MAX)
+    }
+
+    fn touches(&self, table: usize) -> BTreeMap<Key, Vec<Touch>> {
+        let (mut items, mut reads) = (BTreeMap::<_, Vec<_>>::new(), Vec::new());
+        for (operation, it) in self.operations.iter().enumerate() {
+            let writes = it.accesses.iter().any(|it| matches!(it.1, Access::Write(_)));
+            let (done_by, last_until) = (self.acknowledged(operation, table), it.invoked);
+            for &(key, access) in it.accesses.iter().filter(|it| it.0.table == table) {
+                let touch =
+                    || Touch { operation, access, done_by, last_until, readers: Vec::new() };
+                items.entry(key).or_default().extend(writes.then(touch));
+                if let Access::Read(Some(value)) = access
+                    && matches!(it.level, Level::Strict | Level::Transaction)
+                    && done_by < u64::MAX
+                {
+                    reads.push((key, Access::Write(Some(value)), touch()));
+                }
+            }
+        }
+        // Reads order the writes that overlap, and those of unknown outcome.
+        for (key, write, read) in reads {
+            let mut sources =
+                items.entry(key).or_default().iter_mut().filter(|it| it.access == write);
+            if let (Some(source), None) = (sources.next(), sources.next()) {
+                source.done_by = source.done_by.min(read.done_by);
+                source.last_until = source.last_until.max(read.last_until);
+                source.readers.push(read.operation);
+            }
+        }
+        items
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::Operation;
+    use super::*;
+
+    /// The states of two items that pass. Each operation writes its number, from 1, and takes the moments from ten
+    /// times that to the next one. 0 is an absent item.
+    fn allowed(operations: &[&[u64]], span: (u64, u64)) -> Vec<[u64; 2]> {
+        let (mut history, key) = (History::default(), |sort| Key { table: 0, partition: 0, sort });
+        for (number, items) in (1..).zip(operations) {
+            history.record(Operation {
+                name: "",
+                level: Level::Transaction,
+                invoked: 10 * number,
+                returned: Some(10 * number + 1),
+                accesses: items.iter().map(|&it| (key(it), Access::Write(Some(number)))).collect(),
+            });
+        }
+        let passes = |state: &[u64; 2]| {
+            let values = (0..).map(key).zip(*state).filter(|it| it.1 > 0).collect();
+            history.check_prefix(&Snapshot { table: 0, values, span }).is_ok()
+        };
+        (0..16).map(|it| [it / 4, it % 4]).filter(passes).collect()
+    }
+
+    #[test]
+    fn a_transaction_is_whole_even_if_one_of_its_items_was_written_again() {
+        assert_eq!(allowed(&[&[0, 1], &[0]], (0, 99)), [[0, 0], [1, 1], [2, 1]]);
+    }
+
+    #[test]
+    fn only_the_span_orders_the_writes_of_different_items() {
+        assert_eq!(allowed(&[&[0], &[1]], (0, 99)), [[0, 0], [0, 2], [1, 0], [1, 2]]);
+        assert_eq!(allowed(&[&[0], &[1]], (15, 15)), [[1, 0]]);
+    }
+}

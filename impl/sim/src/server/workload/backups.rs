@@ -1,0 +1,297 @@
+//! Backups and point-in-time recovery. Whatever comes back from the archive is compared with the history.
+//!
+//! | module | holds |
+//! |---|---|
+//! | `copies` | the tables that restores and imports make |
+//! | `exports` | exports, their files, and imports |
+//! | `finish` | the checks after the faults |
+
+mod copies;
+mod exports;
+mod finish;
+
+use super::schema::POLL_MS;
+use super::table::{Life, Table, key_in};
+use super::validity::Outcome;
+use super::{Client, list};
+use crate::oracle::Violation;
+use crate::server::connection::Reply;
+use crate::server::history::{Finding, History, Key, Snapshot};
+use crate::server::plan::{AMPLE_BACKLOG_BYTES, Job};
+use crate::server::world::{World, sleep_ms};
+use serde_json::{Value, json};
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+use std::time::Duration;
+
+/// The items of a table, each by its value.
+type Values = BTreeMap<Key, u64>;
+
+/// The first and the last time that can be restored, in milliseconds since 1970.
+type Window = (u64, u64);
+
+/// What the clients have learned from the archive.
+#[derive(Default)]
+pub(super) struct Archive {
+    /// By table and time.
+    times: RefCell<BTreeMap<(usize, u64), Values>>,
+    /// By the backup's resource name.
+    backups: RefCell<BTreeMap<String, Snapshot>>,
+    /// The tables that must have a system backup, and the moments at which their deletions began.
+    pub(super) deleted: RefCell<Vec<(Rc<Table>, u64)>>,
+    /// The ids of the restored and imported tables from which a client has deleted all items.
+    emptied: RefCell<BTreeSet<String>>,
+    /// When a request last ended with an unknown outcome.
+    unknown_ms: Cell<Option<u64>>,
+}
+
+impl Archive {
+    pub(super) fn check(&self, world: &World, history: &History) -> Result<(), Finding> {
+        let check = |what: &str, snapshot: &Snapshot| {
+            let violation = |why| (Violation::new("RESTORE", format!("{what} {why}")), None);
+            history.check_prefix(snapshot).map_err(violation)
+        };
+        for (&(table, unix_ms), values) in self.times.borrow().iter() {
+            let (values, span) = (values.clone(), world.moments_around(unix_ms));
+            check(&format!("the time {unix_ms}"), &Snapshot { table, values, span })?;
+        }
+        self.backups.borrow().iter().try_for_each(|(arn, snapshot)| check(arn, snapshot))
+    }
+}
+
+/// A table, and what was known of its point-in-time recovery when an operation began.
+struct Source {
+    table: Rc<Table>,
+    recovery: (Option<bool>, u32),
+}
+
+impl Source {
+    fn of(table: &Rc<Table>) -> Self {
+        Self { table: Rc::clone(table), recovery: table.recovery.get() }
+    }
+
+    /// Whether recovery has been on ever since.
+    fn is_recoverable(&self) -> bool {
+        self.table.life.get() == Life::Active
+            && self.recovery.0 == Some(true)
+            && self.recovery == self.table.recovery.get()
+    }
+}
+
+fn seconds(unix_ms: u64) -> Value {
+    Duration::from_millis(unix_ms).as_secs_f64().into()
+}
+
+fn unix_ms(seconds: &Value) -> Option<u64> {
+    Duration::from_secs_f64(seconds.as_f64()? + 0.000_5).as_millis().try_into().ok()
+}
+
+impl Client {
+    pub(super) async fn run_job(&mut self, job: Job) {
+        let source = Source::of(&self.any_table());
+        if job == Job::OnDemand {
+            return self.back_up(&source.table).await;
+        }
+        let windows = self.windows(&source).await;
+        let Some(&window) = windows.get(self.random.index(windows.len().max(1))) else { return };
+        let times = [(); 2].map(|()| self.some_time(&source.table, window));
+        if job == Job::Restore {
+            let time = self.percent(80).then_some(times[0]);
+            self.restore_time(&source, time).await;
+        } else if job == Job::Import {
+            self.export_and_import(&source, times[0]).await;
+        } else {
+            self.export_period(&source, (times[0].min(times[1]), times[0].max(times[1]))).await;
+        }
+    }
+
+    /// Repeats a request until it succeeds or is refused for a reason.
+    async fn insist(&mut self, operation: &str, body: &Value) -> Reply {
+        loop {
+            let reply = self.call(operation, body).await;
+            if reply.outcome() == Outcome::Unknown && !operation.starts_with("Describe") {
+                self.shared.archive.unknown_ms.set(Some(self.world.record.now_ms()));
+            }
+            if !self.is_passing(&reply) {
+                return reply;
+            }
+            sleep_ms(POLL_MS).await;
+        }
+    }
+
+    fn is_passing(&self, reply: &Reply) -> bool {
+        match reply.error() {
+            // A pause makes the store seem slow.
+            "ContinuousBackupsUnavailable" => {
+                self.world.objects.has_had_fault() || self.world.delayed_until_ms.get() > 0
+            }
+            "ProvisionedThroughputExceeded" | "Throttling" => self.world.setup.admission.is_some(),
+            _ => reply.is_unavailable(),
+        }
+    }
+
+    /// The body of a success. A refusal without an excuse is a violation.
+    fn accepted(&self, operation: &str, reply: Reply, is_excused: bool) -> Option<Value> {
+        if reply.status != 200 && !is_excused {
+            let detail = format!("a valid {operation} is refused: {}", reply.body);
+            self.world.record.fail("VALID-1", detail);
+        }
+        (reply.status == 200).then_some(reply.body)
+    }
+
+    /// The answer to a request that must succeed.
+    async fn demand(&mut self, operation: &str, body: &Value) -> Value {
+        let reply = self.insist(operation, body).await;
+        self.accepted(operation, reply, false).unwrap_or_default()
+    }
+
+    fn may_have_gaps(&self) -> bool {
+        self.world.setup.backlog_bytes != Some(AMPLE_BACKLOG_BYTES)
+    }
+
+    pub(super) async fn toggle_recovery(&mut self, table: &Table) {
+        let (state, changes) = table.recovery.get();
+        let (name, enables) = ("UpdateContinuousBackups", state == Some(false));
+        table.recovery.set((None, changes + 1));
+        let body = json!({
+            "TableName": table.name,
+            "PointInTimeRecoverySpecification": { "PointInTimeRecoveryEnabled": enables },
+        });
+        loop {
+            let reply = self.call(name, &body).await;
+            if reply.outcome() == Outcome::Unknown {
+                self.unknown_change_ms = Some(self.world.record.now_ms());
+            } else if !self.is_passing(&reply) {
+                self.accepted(name, reply, false);
+                return table.recovery.set((Some(enables), changes + 1));
+            }
+            sleep_ms(POLL_MS).await;
+        }
+    }
+
+    /// What can be restored, oldest first.
+    async fn windows(&mut self, source: &Source) -> Vec<Window> {
+        let body = json!({ "TableName": source.table.name });
+        let body = self.insist("DescribeContinuousBackups", &body).await.body;
+        let it = &body["ContinuousBackupsDescription"]["PointInTimeRecoveryDescription"];
+        if source.is_recoverable() && it["PointInTimeRecoveryStatus"] != "ENABLED" {
+            self.world.record.fail("STALE", format!("recovery is on, and is described as {body}"));
+        }
+        let earlier = list(&it["EarlierWindows"]).iter().map(|it| (&it["From"], &it["To"]));
+        let latest = (&it["EarliestRestorableDateTime"], &it["LatestRestorableDateTime"]);
+        earlier.chain([latest]).filter_map(|(from, to)| unix_ms(from).zip(unix_ms(to))).collect()
+    }
+
+    /// An end of a window, a time that was read before, or any.
+    fn some_time(&mut self, table: &Table, (from, to): Window) -> u64 {
+        let times = self.shared.archive.times.borrow();
+        let known: Vec<_> =
+            times.range((table.number, from)..=(table.number, to)).map(|it| it.0.1).collect();
+        match self.random.below(8) {
+            0 => from,
+            1 | 2 => to,
+            3 | 4 if !known.is_empty() => self.random.pick(&known),
+            _ => self.random.between(from, to),
+        }
+    }
+
+    /// Each item must be as it was written, and come once.
+    fn values_of<'i>(&self, items: impl IntoIterator<Item = &'i Value>) -> Values {
+        let mut values = Values::new();
+        for (key, value) in items.into_iter().filter_map(|it| key_in(it).zip(self.value_of(it))) {
+            if values.insert(key, value).is_some() {
+                self.world.record.fail("RESTORE", format!("item {key:?} comes twice"));
+            }
+        }
+        values
+    }
+
+    /// Counts a comparison, which must find no difference.
+    fn compare_values(&self, name: &'static str, found: &Values, expected: &Values) {
+        self.world.record.count(name);
+        if found != expected {
+            self.world.record.fail("RESTORE", format!("{name}: {found:?} is not {expected:?}"));
+        }
+    }
+
+    fn record_time(&self, table: &Table, unix_ms: u64, values: &Values) {
+        self.world.record.count("check: a time against the history");
+        let mut times = self.shared.archive.times.borrow_mut();
+        if let Some(earlier) = times.insert((table.number, unix_ms), values.clone()) {
+            self.compare_values("check: a time that is read again", values, &earlier);
+        }
+    }
+
+    /// Restores a time, or else the latest.
+    async fn restore_time(&mut self, source: &Source, time: Option<u64>) -> Option<()> {
+        let mut body = json!({ "SourceTableName": source.table.name });
+        match time {
+            Some(time) => body["RestoreDateTime"] = seconds(time),
+            None => body["UseLatestRestorableTime"] = true.into(),
+        }
+        let is_excused = || !source.is_recoverable();
+        let (table, values) = self.restore("RestoreTableToPointInTime", body, &is_excused).await?;
+        // The request may have reached the next table of that name.
+        if source.table.life.get() != Life::Replaced {
+            let restored = unix_ms(&table["RestoreSummary"]["RestoreDateTime"]);
+            let time = time.filter(|_| source.is_recoverable()).or(restored);
+            self.record_time(&source.table, time.expect("a restore has a time"), &values);
+        }
+        Some(())
+    }
+
+    async fn back_up(&mut self, table: &Table) {
+        let body = json!({ "TableName": table.name, "BackupName": "nightly" });
+        let reply = self.insist("CreateBackup", &body).await;
+        let (invoked, is_deleted) = (reply.invoked, || table.life.get() != Life::Active);
+        let Some(created) = self.accepted("CreateBackup", reply, is_deleted()) else { return };
+        let backup = json!({ "BackupArn": created["BackupDetails"]["BackupArn"] });
+        let described = loop {
+            let it = self.demand("DescribeBackup", &backup).await["BackupDescription"].take();
+            if it["BackupDetails"]["BackupStatus"] != "CREATING" {
+                break it;
+            }
+            sleep_ms(POLL_MS).await;
+        };
+        if described["BackupDetails"]["BackupStatus"] != "AVAILABLE" {
+            if !is_deleted() && !self.may_have_gaps() {
+                self.world.record.fail("JOB", format!("a backup has failed: {described}"));
+            }
+            return;
+        }
+        self.check_listed("ListBackups", &backup["BackupArn"], true).await;
+        if described["SourceTableDetails"]["TableId"] == *table.id.borrow() {
+            self.restore_backup(table, &backup["BackupArn"], invoked).await;
+        }
+        if self.percent(60) {
+            // A repeated restore may still use it.
+            while self.insist("DeleteBackup", &backup).await.error() == "BackupInUse" {
+                sleep_ms(POLL_MS).await;
+            }
+            self.check_listed("ListBackups", &backup["BackupArn"], false).await;
+        }
+    }
+
+    /// Restores a backup that must hold every write from before a moment.
+    async fn restore_backup(&mut self, table: &Table, arn: &Value, since: u64) {
+        let (span, body) = ((since, self.world.next_moment()), json!({ "BackupArn": arn }));
+        if let Some((_, values)) = self.restore("RestoreTableFromBackup", body, &|| false).await {
+            self.world.record.count("check: a backup against the history");
+            let snapshot = Snapshot { table: table.number, values, span };
+            self.shared.archive.backups.borrow_mut().insert(arn.to_string(), snapshot);
+        }
+    }
+
+    async fn check_listed(&mut self, operation: &str, arn: &Value, exists: bool) {
+        let mut page = self.demand(operation, &json!({})).await;
+        let mut listed = page.to_string();
+        while let Some(token) = page.get("NextToken") {
+            page = self.demand(operation, &json!({ "NextToken": token })).await;
+            listed += &page.to_string();
+        }
+        if listed.contains(&arn.to_string()) != exists {
+            self.world.record.fail("STALE", format!("{operation} is wrong about {arn}: {listed}"));
+        }
+    }
+}

@@ -1,0 +1,108 @@
+//! After the faults, every job ends, each deleted table has its system backup, and the archive catches up.
+
+use super::Source;
+use super::copies::COPY;
+use crate::server::record::GAP;
+use crate::server::settle::Pending;
+use crate::server::workload::audit::RETRY_MS;
+use crate::server::workload::{Client, Outgoing, Workload, list};
+use crate::server::world::{World, sleep_ms};
+use serde_json::{Value, json};
+use std::rc::Rc;
+
+impl Workload {
+    /// Leaves no job and no restored table behind, and says meanwhile what it waits for.
+    pub(in crate::server) async fn finish_backups(
+        self: &Rc<Self>,
+        world: &Rc<World>,
+        report: &dyn Fn(Pending),
+    ) {
+        let mut client = Client::new(world, Rc::clone(self), 96);
+        client.await_jobs(report).await;
+        client.check_system_backups().await;
+        let sources: Vec<_> = self.tables.borrow().values().map(Source::of).collect();
+        for source in sources.iter().filter(|it| it.is_recoverable()) {
+            report(("JOB", format!("the archive of {} has not caught up", source.table.name)));
+            client.check_recovery(source).await;
+        }
+        client.unknown_change_ms = self.archive.unknown_ms.take();
+        client.await_pending_change().await;
+        client.await_jobs(report).await;
+        client.delete_copies().await;
+        if world.record.counts().contains_key(GAP) && !client.may_have_gaps() {
+            world.record.fail("ARCHIVE", "a series has broken off without a cause".to_owned());
+        }
+    }
+}
+
+impl Client {
+    async fn await_jobs(&mut self, report: &dyn Fn(Pending)) {
+        loop {
+            let request = Outgoing::Http(("GET", "/ringleader/backups"), &[], b"");
+            let reply = self.send("request: a route for operators", request).await;
+            let is_open = |it: &&Value| it["state"] != "done" && it["state"] != "failed";
+            let job = list(&reply.body["jobs"]).iter().find(is_open);
+            let table = list(&reply.body["tables"]).iter().find(|it| !it["error"].is_null());
+            let Some(open) = job.or(table).or((reply.status != 200).then_some(&reply.body)) else {
+                return report(("JOB", "a restore or a deletion has not ended".to_owned()));
+            };
+            report(("JOB", format!("the coordinator reports {open}")));
+            sleep_ms(RETRY_MS).await;
+        }
+    }
+
+    /// Restores one of them.
+    async fn check_system_backups(&mut self) {
+        let listed = self.demand("ListBackups", &json!({ "BackupType": "SYSTEM" })).await;
+        let deleted = self.shared.archive.deleted.take();
+        let chosen = self.random.index(deleted.len().max(1));
+        for (at, (table, since)) in deleted.into_iter().enumerate() {
+            let is_its = |it: &&Value| it["TableId"] == *table.id.borrow();
+            let Some(backup) = list(&listed["BackupSummaries"]).iter().find(is_its) else {
+                let detail = format!("table {} is deleted without a system backup", table.number);
+                return self.world.record.fail("ARCHIVE", detail);
+            };
+            self.world.record.count("backup: system backup");
+            if at == chosen {
+                self.restore_backup(&table, &backup["BackupArn"], since).await;
+            }
+        }
+    }
+
+    /// The present becomes restorable, and the times of the faults still are.
+    async fn check_recovery(&mut self, source: &Source) {
+        let now = self.world.next_moment();
+        let mut windows = self.windows(source).await;
+        while windows.last().is_none_or(|it| self.world.moments_around(it.1).0 < now) {
+            sleep_ms(RETRY_MS).await;
+            windows = self.windows(source).await;
+        }
+        self.export_time(source, None).await;
+        for _ in 0..3 {
+            let window = self.random.pick(&windows);
+            let time = self.some_time(&source.table, window);
+            self.export_time(source, Some(time)).await;
+        }
+    }
+
+    async fn delete_copies(&mut self) {
+        let listed = self.demand("ListTables", &json!({})).await;
+        let names = list(&listed["TableNames"]).iter().filter_map(Value::as_str);
+        for name in names.filter(|it| it.starts_with(COPY)) {
+            let body = json!({ "TableName": name });
+            let table = self.insist("DescribeTable", &body).await.body["Table"].take();
+            if table["TableStatus"] == "CREATING" {
+                self.world.record.fail("ORPHAN", format!("no job fills the new table {name}"));
+            }
+            if self.shared.archive.emptied.borrow().contains(&table["TableId"].to_string()) {
+                let left =
+                    self.scan_copy(json!({ "TableName": name, "ConsistentRead": true })).await;
+                self.compare_values("check: an emptied table", &self.values_of(&left), &[].into());
+            }
+            self.insist("DeleteTable", &body).await;
+            while self.insist("DescribeTable", &body).await.status == 200 {
+                sleep_ms(RETRY_MS).await;
+            }
+        }
+    }
+}
