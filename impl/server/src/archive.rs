@@ -5,15 +5,22 @@
 //! | `bucket`, `object_store` | the interface to a folder or an S3 bucket, and its real implementation |
 //! | `file` | the envelope of the archive's files: version, checksum and compression |
 //! | `manifest` | what describes backups and rounds, and where everything is |
+//! | `kv` | the same for the backups of `/kv` tables |
+//! | `inventory`, `selection` | what an archive holds, and from which of it a table is restored |
+//! | `audit` | verifying and copying |
 //! | `snapshot` | the items of a table at one time |
 //! | `export`, `import` | AWS's files |
 
+pub(crate) mod audit;
 pub(crate) mod bucket;
 pub(crate) mod export;
 mod file;
 pub(crate) mod import;
+pub(crate) mod inventory;
+pub(crate) mod kv;
 pub(crate) mod manifest;
 mod object_store;
+pub(crate) mod selection;
 pub(crate) mod snapshot;
 
 pub(crate) use bucket::{Error, Objects};

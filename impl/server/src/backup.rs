@@ -15,6 +15,8 @@
 //! | `table`, `round` | beginning, ending and expiring the series of a table; one round |
 //! | `job`, `load` | running a job; filling a new table |
 //! | `api` | AWS's operations |
+//! | `kv` | backups and restores of `/kv` tables, which need no coordinator |
+//! | `refusal` | why an operator's request has failed |
 //! | `report` | metrics and progress |
 
 mod api;
@@ -22,13 +24,18 @@ mod calls;
 mod coordinator;
 mod groups;
 mod job;
+mod kv;
 mod ledger;
 mod load;
 mod records;
+mod refusal;
 mod report;
 mod round;
 mod table;
 mod upload;
+
+pub(crate) use api::Revival;
+pub(crate) use refusal::Refusal;
 
 use crate::admission::Admission;
 use crate::archive::{self, Archive, Objects, bucket};
@@ -154,6 +161,11 @@ impl Backups {
         let id = self.service.node.id().0;
         let missing = || format!("node {id} has no archive: set `archive` on every node");
         self.archive.as_ref().ok_or_else(|| archive::Error::Unavailable(missing()))
+    }
+
+    /// The id of a job or a backup. It begins with the time.
+    fn new_id(&self) -> String {
+        format!("{:014}-{:08x}", crate::clock::unix_ms(), self.service.random.next() >> 32)
     }
 
     /// The bucket that a request names, if the operator allows it.

@@ -1,6 +1,7 @@
 //! The command line: one module for each subcommand.
 
 mod advise;
+mod backup;
 mod config;
 mod dev;
 mod drain;
@@ -65,6 +66,8 @@ enum Command {
     Repair(repair::Arguments),
     /// Bring back the groups that have lost their majority for good.
     Recover(recover::Arguments),
+    /// Create, list, verify, copy and restore backups, also those of a lost cluster.
+    Backup(backup::Arguments),
     /// Show how evenly keys are spread, and how many move when a node joins.
     Ring(ring::Arguments),
     /// Replay a replica's flight recording.
@@ -100,6 +103,7 @@ pub(crate) fn run() -> Result<ExitCode, Failure> {
         Command::Drain(arguments) => drain::run(&arguments),
         Command::Repair(arguments) => repair::run(&arguments),
         Command::Recover(arguments) => recover::run(&arguments),
+        Command::Backup(arguments) => return backup::run(&arguments),
         Command::Ring(arguments) => {
             ring::run(&arguments);
             Ok(())

@@ -11,9 +11,11 @@ mod health;
 mod local;
 mod membership;
 mod parse;
+mod restore;
+mod scan;
 mod status;
 
-pub(crate) use answer::Reply;
+pub(crate) use answer::{Problem, Reply};
 pub(crate) use api::Call;
 
 use crate::config::Config;
@@ -62,6 +64,7 @@ impl Kv {
                 codec::encode(&kv.answer(call).await).into()
             })
         });
+        scan::serve(node, &local);
         let absences = absence::Absences::new(config);
         spawn_until_stopped(node, Box::pin(membership::run(kv.clone(), local, absences)));
         Ok(kv)

@@ -16,6 +16,8 @@ pub(crate) enum PeerService {
     KvProgress = 11,
     /// Answers a `/kv` call that a router forwards.
     KvForward = 12,
+    /// Returns some of the node's replicas of a `/kv` table, for a backup.
+    KvScan = 13,
     /// One-way: heartbeats between admission servers.
     AdmissionHeartbeat = 20,
     /// Grants a capacity lease.

@@ -62,6 +62,14 @@ fn unwrap(name: &str, file: &[u8]) -> Result<Vec<u8>, String> {
     Ok(content)
 }
 
+/// Says what is wrong with the content of a file.
+pub(super) type Check = fn(&[u8]) -> Result<(), String>;
+
+/// The check of a data file.
+pub(super) fn holds_rows<T: DeserializeOwned>(content: &[u8]) -> Result<(), String> {
+    codec::decode::<Vec<T>>(content, CONTENT_BYTES_MAX).map(drop).map_err(|it| it.to_string())
+}
+
 /// An archive. Clones are the same one.
 #[derive(Clone)]
 pub(crate) struct Archive {
@@ -132,6 +140,13 @@ impl Archive {
             codec::decode(content, CONTENT_BYTES_MAX).map_err(|it| it.to_string())
         })
         .await
+    }
+
+    /// A file as it is stored, if it is intact and its content passes a check.
+    pub(super) async fn fetch_checked(&self, name: &str, check: Check) -> Result<Bytes, Error> {
+        let (file, own) = (self.fetch(name).await?, name.to_owned());
+        let checked = workers::run(usize::MAX, move || check(&unwrap(&own, &file)?).map(|()| file));
+        checked.await.map_err(|cause| self.damaged(name, &cause))
     }
 
     async fn read<T: Send + 'static>(

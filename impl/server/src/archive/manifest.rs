@@ -10,7 +10,7 @@
 use super::{Archive, Error};
 use ringleader_core::backup::{Base, Timeline};
 use ringleader_core::keyspace::range::Token;
-use ringleader_item::PackedItem;
+use ringleader_item::{PackedItem, TableId};
 use ringleader_table::backup::SeriesId;
 use ringleader_table::partition::Schema;
 use serde::{Deserialize, Serialize};
@@ -95,6 +95,14 @@ pub(crate) fn backup_data(id: &str, number: u64) -> String {
 
 pub(crate) fn series_folder(series: SeriesId) -> String {
     format!("series/{}-{}", series.table, series.number)
+}
+
+/// The series whose folder has this last part.
+pub(crate) fn series_of(id: &str) -> Option<SeriesId> {
+    let (table, number) = id.rsplit_once('-')?;
+    let table = TableId(u128::from_str_radix(&table.replace('-', ""), 16).ok()?);
+    let series = SeriesId { table, number: number.parse().ok()? };
+    (series_folder(series) == format!("series/{id}")).then_some(series)
 }
 
 pub(crate) fn round_manifest(series: SeriesId, round: u64) -> String {

@@ -29,8 +29,8 @@ const NAMES_MAX: usize = 4_000_000;
 /// No object that is read whole is as large as this, unless it is damaged.
 const OBJECT_BYTES_MAX: u64 = 64 << 20;
 
-const NO_CREDENTIALS: &str = "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or \
-                              AWS_WEB_IDENTITY_TOKEN_FILE and AWS_ROLE_ARN";
+const NO_CREDENTIALS: &str = "S3 needs credentials: set AWS_ACCESS_KEY_ID and \
+                              AWS_SECRET_ACCESS_KEY, or AWS_WEB_IDENTITY_TOKEN_FILE and AWS_ROLE_ARN";
 
 static RUNTIME: LazyLock<std::io::Result<Handle>> = LazyLock::new(|| {
     let runtime = Builder::new_current_thread().enable_all().max_blocking_threads(8).build()?;

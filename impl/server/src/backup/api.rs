@@ -6,6 +6,7 @@
 //! | `backups` | on-demand backups |
 //! | `recovery` | point-in-time recovery, and which times it covers |
 //! | `restore` | both restores, with their overrides |
+//! | `revival` | the restore of `ringleader backup`, which is not AWS's |
 //! | `export`, `import` | exports and imports |
 
 mod backups;
@@ -14,6 +15,9 @@ mod import;
 mod input;
 mod recovery;
 mod restore;
+mod revival;
+
+pub(crate) use revival::Revival;
 
 use super::coordinator::{Coordinator, WAIT_MAX};
 use super::ledger::{Changes, Documents};

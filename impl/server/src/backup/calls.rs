@@ -1,7 +1,7 @@
 //! The requests that nodes send to the coordinator, and that it sends to the leaders of partitions. They are JSON.
 
 use super::upload::Upload;
-use super::{Backups, LEDGER_GROUP, unavailable};
+use super::{Backups, LEDGER_GROUP, Revival, unavailable};
 use crate::peer_service::PeerService;
 use crate::router::{Consistency, Retries};
 use bytes::Bytes;
@@ -36,6 +36,7 @@ pub(super) enum Request {
     Deleting(TableId),
     /// Asks for the state of all archived tables and jobs.
     Report,
+    Revive(Revival),
     Upload(Upload),
 }
 
@@ -91,6 +92,11 @@ impl Backups {
     /// The state of all archived tables and jobs, as JSON.
     pub(crate) async fn report(&self) -> Result<String, ApiError> {
         self.ask_coordinator(&Request::Report).await
+    }
+
+    /// Begins or finds the restore of a source in the archive, and describes its job in JSON.
+    pub(crate) async fn revive(&self, request: Revival) -> Result<String, ApiError> {
+        self.ask_coordinator(&Request::Revive(request)).await
     }
 
     /// Waits briefly for a deletion that waits for the archive. The coordinator would find it later by itself.

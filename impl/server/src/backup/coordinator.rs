@@ -97,12 +97,16 @@ impl Coordinator {
         }
         for (id, job) in &documents.jobs {
             let is_due = job.stage < Stage::Ended || job.expiry_ms().is_some_and(|it| it <= now_ms);
-            if is_due
+            if (is_due || job.owes_settings())
                 && !job.awaits(job.table.description.id)
                 && !self.jobs.borrow().contains_key(id)
             {
                 self.jobs.borrow_mut().insert(id.clone(), None);
-                spawn(Box::pin(Rc::clone(self).run_job(id.clone())));
+                if is_due {
+                    spawn(Box::pin(Rc::clone(self).run_job(id.clone())));
+                } else {
+                    spawn(Box::pin(Rc::clone(self).run_settings(job.clone())));
+                }
             }
         }
     }
@@ -121,6 +125,7 @@ impl Coordinator {
                 Ok(String::new())
             }
             Request::Report => Ok(self.report().to_string()),
+            Request::Revive(request) => self.revive(&request).await.map(|it| it.to_string()),
             Request::Upload(_) => Err(crate::router::encoding::not_understood()),
         }
     }
@@ -146,7 +151,7 @@ impl Coordinator {
     }
 
     pub(super) fn new_job_id(&self) -> String {
-        format!("{:014}-{:08x}", unix_ms(), self.backups.service.random.next() >> 32)
+        self.backups.new_id()
     }
 
     pub(super) fn new_job(&self, kind: Kind, table: Schema, source: Source) -> Job {

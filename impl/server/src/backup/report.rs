@@ -15,7 +15,7 @@ impl Job {
     fn state(&self) -> &'static str {
         match (self.stage, &self.failure) {
             (_, Some(_)) => "failed",
-            (Stage::Ended, _) => "done",
+            (Stage::Ended, _) if !self.owes_settings() => "done",
             (Stage::Cleaning, _) => "deleting",
             _ => "running",
         }
@@ -51,20 +51,22 @@ impl Coordinator {
         let mut jobs: Vec<_> = documents.jobs.values().collect();
         jobs.sort_by_key(|job| std::cmp::Reverse(job.ended_ms.unwrap_or(u64::MAX)));
         jobs.truncate(jobs.partition_point(|job| job.ended_ms.is_none()) + ENDED_JOBS_MAX);
-        let jobs = jobs.into_iter().map(|job| {
-            json!({
-                "id": job.id,
-                "kind": job.kind.name(),
-                "table": job.table_name(),
-                "state": job.state(),
-                "started": time_text(job.started_ms),
-                "percent": job.progress.percent,
-                "items": job.progress.items,
-                "bytes": job.progress.bytes,
-                "error": self.error_of(job),
-            })
-        });
+        let jobs = jobs.into_iter().map(|job| self.report_job(job));
         json!({ "version": 1, "tables": tables.collect::<Value>(), "jobs": jobs.collect::<Value>() })
+    }
+
+    pub(super) fn report_job(&self, job: &Job) -> Value {
+        json!({
+            "id": job.id,
+            "kind": job.kind.name(),
+            "table": job.table_name(),
+            "state": job.state(),
+            "started": time_text(job.started_ms),
+            "percent": job.progress.percent,
+            "items": job.progress.items,
+            "bytes": job.progress.bytes,
+            "error": self.error_of(job),
+        })
     }
 
     /// Why a job has failed, or has to wait.

@@ -1,5 +1,6 @@
 //! `ringleader config`: checks a node's configuration and prints it.
 
+use crate::backup::Backups;
 use crate::config::flags::Flags;
 use crate::config::placement::{JOINED, has_joined};
 use crate::config::{Config, tls};
@@ -31,6 +32,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let config = Config::load_optional(arguments.config.as_deref(), &arguments.flags)?;
     config.api_address.resolve("api_address")?;
     config.peer_address.resolve("peer_address")?;
+    Backups::locations(&config).map_err(Failure::Configuration)?;
     let problems = tls::problems(&config)?;
     if !problems.is_empty() {
         return Err(Failure::Configuration(problems.join("; ")));

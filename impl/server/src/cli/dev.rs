@@ -1,6 +1,7 @@
 //! `ringleader dev`: a cluster on this machine, each node a process of this very binary.
 
 use super::endpoint::{self, Trust};
+use crate::backup::Backups;
 use crate::config::admission::{AdmissionMode, Settings};
 use crate::config::agreed::{self, Agreed};
 use crate::config::archive::{Location, NamedBucket, S3};
@@ -144,6 +145,7 @@ async fn dev(arguments: &Arguments) -> Result<(), Failure> {
     let configs = configurations(&data, arguments, nodes)?;
     // Once, instead of once by each node that then does not start.
     configs[0].verifier()?;
+    Backups::locations(&configs[0]).map_err(Failure::Configuration)?;
     replace_settings(&configs)?;
     let mut running = JoinSet::new();
     // Dropping a node's standard input tells it to stop; so does our own end, however it comes.

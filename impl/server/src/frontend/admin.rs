@@ -1,7 +1,7 @@
 //! The routes for operators and their tools.
 //!
 //! Health, status, partitions and metrics are open to every client: they name tables and show no item. The flight
-//! recording, drains and changes of members are administrative: they are served to clients on the node's own
+//! recording, backups, drains and changes of members are administrative: they are served to clients on the node's own
 //! machine, never to a web page, and with `credentials` only if they are signed.
 
 mod backups;
@@ -74,8 +74,8 @@ impl Server {
                 let text = text + &capacity.unwrap_or_default();
                 plain(StatusCode::OK, "text/plain; version=0.0.4", text)
             }
-            (&Method::GET, "/ringleader/backups") => {
-                backups::answer(&self.backups, self.authorize(request, ends)).await
+            (method, path) if let Some(route) = backups::Route::of(method, path) => {
+                Box::pin(self.answer_backups(route, request, (ends, activity))).await
             }
             (&Method::GET, "/livez") => line(health::of_life(service)),
             (&Method::GET, "/ringleader/capacity") => {

@@ -35,10 +35,10 @@ impl Reply {
 }
 
 #[derive(Debug)]
-pub(super) struct Problem {
-    pub(super) status: u16,
+pub(crate) struct Problem {
+    pub(crate) status: u16,
     pub(super) code: &'static str,
-    message: String,
+    pub(crate) message: String,
     /// The guarantee of the settings with which the request failed.
     pub(super) guarantee: Option<&'static str>,
 }

@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod admission;
+mod backups;
 mod clocks;
 #[path = "../cluster/mod.rs"]
 mod cluster;

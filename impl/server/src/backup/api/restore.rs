@@ -120,6 +120,12 @@ impl Coordinator {
         Ok(parameters)
     }
 
+    /// The request for a table like this one under another name.
+    pub(super) fn renamed(&self, source: &Schema, name: &TableName) -> Answer {
+        let request = json!({ "TargetTableName": name });
+        self.overridden(source, Input::new(&request, &self.backups.service.place))
+    }
+
     /// The schema of a new table that a job is to fill, from the members of a `CreateTable` request.
     pub(super) fn new_table(
         &self,

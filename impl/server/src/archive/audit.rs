@@ -1,0 +1,173 @@
+//! Reads and checks every file that a restore of a source could need, and may copy it to another archive.
+
+use super::file::{Check, holds_rows};
+use super::inventory::{Kind, Source};
+use super::manifest::{Entry, Window, backup_data, backup_manifest, round_manifest, series_data};
+use super::{Archive, Error, kv};
+use futures_util::future::try_join_all;
+use futures_util::{StreamExt, TryStreamExt, stream};
+use ringleader_table::backup::Record;
+use std::cell::{Cell, RefCell};
+use std::time::Duration;
+use tokio::time::sleep;
+
+const ROUNDS_AT_ONCE: usize = 4;
+const FILES_AT_ONCE: usize = 4;
+
+/// The time in which a cluster that is deleting a source removes another manifest.
+const DELETION_DELAY: Duration = Duration::from_millis(500);
+
+/// A manifest has been decoded before it is checked as a file.
+const DECODED: Check = |_| Ok(());
+
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Counts {
+    /// The intact files, and their stored size.
+    pub(crate) files: u64,
+    pub(crate) bytes: u64,
+    /// Those of them that the target lacked.
+    pub(crate) copied: u64,
+}
+
+pub(crate) struct Audit<'a> {
+    archive: &'a Archive,
+    target: Option<&'a Archive>,
+    progress: &'a dyn Fn(Counts),
+    counts: Cell<Counts>,
+    problems: RefCell<Vec<Error>>,
+}
+
+impl<'a> Audit<'a> {
+    pub(crate) fn new(
+        archive: &'a Archive,
+        target: Option<&'a Archive>,
+        progress: &'a dyn Fn(Counts),
+    ) -> Self {
+        Self { archive, target, progress, counts: Cell::default(), problems: RefCell::default() }
+    }
+
+    pub(crate) fn counts(&self) -> Counts {
+        self.counts.get()
+    }
+
+    /// Names the damaged and missing files of a source. `None` if its cluster has deleted it meanwhile.
+    pub(crate) async fn run(&self, mut source: Source) -> Result<Option<Vec<String>>, Error> {
+        loop {
+            self.read(&source).await?;
+            let problems = self.problems.take();
+            if problems.iter().any(|it| matches!(it, Error::Missing(_))) {
+                sleep(DELETION_DELAY).await;
+                let now = self.archive.source(source.kind, &source.id).await?;
+                let windows = source.window.zip(now.window);
+                let has_shrunk = windows.is_some_and(|(old, new)| new.last_round < old.last_round);
+                if now.damage.is_empty() && (now.times.is_none() || has_shrunk) {
+                    return Ok(None);
+                }
+                // Its oldest rounds have expired.
+                if windows.is_some_and(|(old, new)| new.first_round > old.first_round) {
+                    source = now;
+                    continue;
+                }
+            }
+            source.damage.extend(problems.iter().map(ToString::to_string));
+            source.damage.sort_unstable();
+            return Ok(Some(source.damage));
+        }
+    }
+
+    async fn read(&self, source: &Source) -> Result<(), Error> {
+        let (id, numbers) = (&source.id, 0..source.files);
+        let manifest = match (source.kind, &source.window) {
+            _ if source.times.is_none() => return Ok(()),
+            (_, Some(window)) => return self.series(window).await,
+            (Kind::Kv, _) => {
+                self.files(&mut numbers.map(|it| kv::data(id, it)), holds_rows::<kv::Row>).await?;
+                kv::manifest(id)
+            }
+            _ => {
+                self.files(&mut numbers.map(|it| backup_data(id, it)), holds_rows::<Entry>).await?;
+                backup_manifest(id)
+            }
+        };
+        if self.problems.borrow().is_empty() {
+            self.file(manifest, DECODED).await?;
+        }
+        Ok(())
+    }
+
+    /// The rounds after a damaged one are copied too. They may not need it, and without them the copy would look
+    /// like an intact series that ends earlier.
+    async fn series(&self, window: &Window) -> Result<(), Error> {
+        let series = window.series;
+        let read = |number| async move {
+            let Some(round) = self.note(self.archive.round(series, number).await)? else {
+                return Ok(None);
+            };
+            let kinds: [(_, Check); 2] =
+                [(round.journals, holds_rows::<Record>), (round.items, holds_rows::<Entry>)];
+            for (files, check) in kinds {
+                self.files(&mut files.iter().map(|it| series_data(series, &it.name)), check)
+                    .await?;
+            }
+            Ok::<_, Error>(Some(round_manifest(series, number)))
+        };
+        let mut batches =
+            stream::iter(window.first_round..=window.last_round).chunks(ROUNDS_AT_ONCE);
+        while let Some(batch) = batches.next().await {
+            for manifest in try_join_all(batch.into_iter().map(read)).await?.into_iter().flatten() {
+                self.file(manifest, DECODED).await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn files(
+        &self,
+        names: &mut dyn Iterator<Item = String>,
+        check: Check,
+    ) -> Result<(), Error> {
+        stream::iter(names)
+            .map(|it| self.file(it, check))
+            .buffered(FILES_AT_ONCE)
+            .try_collect()
+            .await
+    }
+
+    async fn file(&self, name: String, check: Check) -> Result<(), Error> {
+        if let Some((bytes, is_copied)) = self.note(self.transfer(&name, check).await)? {
+            self.counts.update(|it| Counts {
+                files: it.files + 1,
+                bytes: it.bytes + bytes as u64,
+                copied: it.copied + u64::from(is_copied),
+            });
+            (self.progress)(self.counts());
+        }
+        Ok(())
+    }
+
+    /// Returns the size of a file, and whether it had to be copied.
+    async fn transfer(&self, name: &str, check: Check) -> Result<(usize, bool), Error> {
+        match self.target.unwrap_or(self.archive).fetch_checked(name, check).await {
+            Err(Error::Missing(_) | Error::Unreadable(_)) if let Some(target) = self.target => {
+                let file = self.archive.fetch_checked(name, check).await?;
+                target.objects.put(name, file.clone()).await?;
+                if target.fetch(name).await? != file {
+                    return Err(target.damaged(name, "it differs from what was just written"));
+                }
+                Ok((file.len(), true))
+            }
+            found => Ok((found?.len(), false)),
+        }
+    }
+
+    /// Records damage. Only an archive that does not answer ends the audit.
+    fn note<T>(&self, result: Result<T, Error>) -> Result<Option<T>, Error> {
+        match result {
+            Err(error @ (Error::Missing(_) | Error::Unreadable(_))) => {
+                self.problems.borrow_mut().push(error);
+                Ok(None)
+            }
+            result => result.map(Some),
+        }
+    }
+}

@@ -1,0 +1,100 @@
+//! Requests to the routes of a node for backups.
+
+use super::output::{Output, text};
+use crate::cli::endpoint::{self, Signer, Trust};
+use crate::cli::key::Key;
+use crate::exit::Failure;
+use hyper::Method;
+use serde_json::{Value, json};
+use std::io;
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
+
+/// Longer than a node takes to move one file of a `/kv` table.
+const TIMEOUT: Duration = Duration::from_mins(5);
+
+/// How long a cluster may stay unable to serve a request.
+const UNAVAILABLE_MAX: Duration = Duration::from_mins(1);
+
+const INTERVAL: Duration = Duration::from_millis(250);
+
+#[derive(Debug, clap::Args)]
+pub(super) struct Address {
+    /// The API address of a node.
+    #[arg(long, value_name = "URL", default_value = "http://127.0.0.1:8000")]
+    endpoint: String,
+    #[command(flatten)]
+    key: Key,
+    #[command(flatten)]
+    trust: Trust,
+}
+
+impl Address {
+    fn silent(&self, error: &io::Error) -> Failure {
+        Failure::NoAnswer(format!("{}: {error}", self.endpoint))
+    }
+
+    pub(super) fn connect<'a>(&'a self, output: &'a Output) -> Result<Cluster<'a>, Failure> {
+        let status =
+            endpoint::status(&self.endpoint, &self.trust).map_err(|it| self.silent(&it))?;
+        Ok(Cluster { address: self, signer: self.key.signer_for(&status)?, output })
+    }
+}
+
+pub(super) struct Cluster<'a> {
+    address: &'a Address,
+    signer: Option<Signer>,
+    pub(super) output: &'a Output,
+}
+
+/// What stands for a job that did not begin.
+pub(super) fn failed(error: &str) -> Value {
+    json!({ "state": "failed", "error": error })
+}
+
+pub(super) fn list(value: &Value) -> &[Value] {
+    value.as_array().map_or(&[], Vec::as_slice)
+}
+
+impl Cluster<'_> {
+    pub(super) fn send(&self, method: Method, route: &str) -> Result<(u16, Value), Failure> {
+        let (Address { endpoint: at, trust, .. }, path) =
+            (self.address, format!("/ringleader/backups{route}"));
+        match endpoint::exchange(at, (method, &path), TIMEOUT, trust, self.signer.as_ref()) {
+            Ok((403, refusal)) => Err(Failure::Configuration(text(&refusal["reason"]))),
+            answer => answer.map_err(|it| self.address.silent(&it)),
+        }
+    }
+
+    /// Repeats a request while the node says that it may succeed later. A refusal is returned as a failed job.
+    pub(super) async fn ask(&self, method: Method, route: &str) -> Result<Value, Failure> {
+        let begun = Instant::now();
+        loop {
+            let (status, document) = self.send(method.clone(), route)?;
+            let reason = text(&document["reason"]);
+            match status {
+                200 => return Ok(document),
+                503 if begun.elapsed() > UNAVAILABLE_MAX => return Err(Failure::NoAnswer(reason)),
+                503 => self.output.progress(&format!("waiting: {reason}")),
+                _ => return Ok(failed(&reason)),
+            }
+            sleep(INTERVAL).await;
+        }
+    }
+
+    /// Waits for the end of one of the coordinator's jobs.
+    pub(super) async fn follow(&self, table: &str, mut job: Value) -> Result<Value, Failure> {
+        while job["state"] == "running" {
+            sleep(INTERVAL).await;
+            let report = self.ask(Method::GET, "").await?;
+            let Some(now) = list(&report["jobs"]).iter().find(|it| it["id"] == job["id"]) else {
+                return Ok(failed("the cluster no longer reports its job"));
+            };
+            for member in ["state", "percent", "items", "bytes", "error"] {
+                job[member] = now[member].clone();
+            }
+            self.output.job(table, &job);
+        }
+        Ok(job)
+    }
+}

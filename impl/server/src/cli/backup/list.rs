@@ -1,0 +1,33 @@
+//! `ringleader backup list`.
+
+use super::output::Output;
+use super::sources::{Sources, describe};
+use crate::exit::Failure;
+use serde_json::json;
+
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Examples:
+  ringleader backup list --archive ringleader-data/archive
+  ringleader backup list --archive s3://backups/prod --table orders --json
+
+A series restores any time from FROM to TO. Only manifests are read; `verify` reads the data too.
+
+Exit codes: 0 done, 1 a manifest is damaged, 2 bad arguments, 4 the archive cannot be used.")]
+pub(super) struct Arguments {
+    #[command(flatten)]
+    sources: Sources,
+}
+
+pub(super) async fn run(
+    Arguments { sources }: &Arguments,
+    output: &Output,
+) -> Result<bool, Failure> {
+    let (_, mut all) = sources.read().await?;
+    all.retain(|it| sources.includes(it));
+    let rows: Vec<_> = all.iter().map(describe).collect();
+    let columns = ["table", "kind", "state", "from", "to", "items", "id", "name"];
+    output.table(&rows, &columns, "the archive has no backups");
+    all.iter().flat_map(|it| &it.damage).for_each(|it| output.line(it));
+    output.document(&json!({ "version": 1, "sources": rows }));
+    Ok(all.iter().all(|it| it.damage.is_empty()))
+}

@@ -1,0 +1,80 @@
+//! Results on standard output, as text or JSON, and progress on standard error.
+
+use crate::system::process::{print, print_progress};
+use serde_json::Value;
+use std::cell::Cell;
+use std::time::Duration;
+use tokio::time::Instant;
+
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
+
+/// Names and errors come from files and requests, and must not control the terminal.
+pub(super) fn printable(text: &str) -> String {
+    let escape =
+        |it: char| if it.is_control() { it.escape_default().to_string() } else { it.to_string() };
+    text.chars().map(escape).collect()
+}
+
+/// A member of a document, for people.
+pub(super) fn text(value: &Value) -> String {
+    let absent = value.is_null().then_some("-");
+    value.as_str().or(absent).map_or_else(|| value.to_string(), printable)
+}
+
+pub(super) fn warn(line: &str) {
+    print_progress(&format!("ringleader: warning: {}", printable(line)));
+}
+
+pub(super) struct Output {
+    is_json: bool,
+    last_progress: Cell<Instant>,
+}
+
+impl Output {
+    pub(super) fn new(is_json: bool) -> Self {
+        Self { is_json, last_progress: Cell::new(Instant::now()) }
+    }
+
+    pub(super) fn line(&self, line: &str) {
+        if !self.is_json {
+            print(&printable(line));
+        }
+    }
+
+    pub(super) fn document(&self, document: &Value) {
+        if self.is_json {
+            print(&document.to_string());
+        }
+    }
+
+    /// Some members of each object in columns, or the line `empty`.
+    pub(super) fn table(&self, objects: &[Value], members: &[&str], empty: &str) {
+        if objects.is_empty() {
+            return self.line(empty);
+        }
+        let mut rows: Vec<Vec<_>> = vec![members.iter().map(|it| it.to_uppercase()).collect()];
+        rows.extend(objects.iter().map(|row| members.iter().map(|it| text(&row[it])).collect()));
+        let width = |column: usize| rows.iter().map(|row| row[column].len()).max().unwrap_or(0);
+        let widths: Vec<_> = (0..members.len()).map(width).collect();
+        for row in &rows {
+            let cells = row
+                .iter()
+                .zip(&widths)
+                .map(|(cell, width)| cell.clone() + &" ".repeat(width + 2 - cell.len()));
+            self.line(cells.collect::<String>().trim_end());
+        }
+    }
+
+    /// Prints a line, unless another was printed just before.
+    pub(super) fn progress(&self, line: &str) {
+        if self.last_progress.get().elapsed() >= PROGRESS_INTERVAL {
+            self.last_progress.set(Instant::now());
+            print_progress(&printable(line));
+        }
+    }
+
+    pub(super) fn job(&self, table: &str, job: &Value) {
+        let error = job["error"].as_str().map(|it| format!("; {it}")).unwrap_or_default();
+        self.progress(&format!("{table}: {}%, {} items{error}", job["percent"], job["items"]));
+    }
+}

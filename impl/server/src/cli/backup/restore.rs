@@ -1,0 +1,197 @@
+//! `ringleader backup restore`: chooses a source for each table, has the cluster load it, and follows the work.
+
+use super::cluster::{Address, Cluster, failed};
+use super::create::DEGRADED;
+use super::output::{Output, text, warn};
+use super::sources::{Sources, label, unusable};
+use crate::archive::audit::{Audit, Counts};
+use crate::archive::inventory::Source;
+use crate::archive::selection::{Selection, Wanted, select};
+use crate::archive::{Archive, time_text};
+use crate::exit::Failure;
+use chrono::DateTime;
+use futures_util::{StreamExt, TryStreamExt, stream};
+use hyper::Method;
+use serde_json::{Value, json};
+use std::collections::BTreeSet;
+
+/// As many as the coordinator copies at once.
+const TABLES_AT_ONCE: usize = 3;
+
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Examples:
+  ringleader backup restore --archive s3://backups/prod
+  ringleader backup restore --archive /mnt/backups --table orders --time 2026-03-01T12:00:00Z --as orders-noon
+  ringleader backup restore --archive /mnt/backups --backup before-migration
+
+Each table gets its newest state. The cluster reads the data from its own `archive`, which must be this
+one or a copy. Run the command again to resume; it never overwrites a table.
+
+Exit codes: 0 done, 1 damage or a table was not restored, 2 refused or bad arguments, 3 no answer,
+4 the archive cannot be used.")]
+pub(super) struct Arguments {
+    #[command(flatten)]
+    sources: Sources,
+    /// Restore the state at this time: RFC 3339, or seconds since 1970.
+    #[arg(long, value_parser = time)]
+    time: Option<u64>,
+    /// Give the one restored table this name.
+    #[arg(long = "as", value_name = "NAME", value_parser = super::name)]
+    target: Option<String>,
+    /// Also restore deleted tables from their system backups. `--table` and `--backup` imply it.
+    #[arg(long)]
+    deleted: bool,
+    /// Accept an earlier state if `--time` is not restorable, or a later manifest is damaged.
+    #[arg(long)]
+    allow_older: bool,
+    /// Leave out tags, TTL, the stream, deletion protection and point-in-time recovery.
+    #[arg(long)]
+    no_settings: bool,
+    #[command(flatten)]
+    address: Address,
+}
+
+fn time(text: &str) -> Result<u64, &'static str> {
+    let time =
+        DateTime::parse_from_rfc3339(text).or_else(|_| DateTime::parse_from_str(text, "%s%.f"));
+    let unix_ms = time.ok().and_then(|it| it.timestamp_millis().try_into().ok());
+    unix_ms
+        .ok_or("expected a time with its zone, such as 2026-03-01T12:00:00Z, or seconds since 1970")
+}
+
+struct Restore<'a> {
+    arguments: &'a Arguments,
+    cluster: Cluster<'a>,
+    archive: Archive,
+    all: &'a [Source],
+    included: &'a [Source],
+}
+
+pub(super) async fn run(arguments: &Arguments, output: &Output) -> Result<bool, Failure> {
+    let sources = &arguments.sources;
+    let (archive, all) = sources.read().await?;
+    let included: Vec<_> = all.iter().filter(|it| sources.includes(it)).cloned().collect();
+    let tables: BTreeSet<_> =
+        included.iter().filter_map(|it| Some((it.is_kv(), it.table.as_deref()?))).collect();
+    let damage: Vec<_> = included.iter().flat_map(|it| &it.damage).collect();
+    for source in &included {
+        source.damage.iter().for_each(|it| warn(it));
+        if source.times.is_none() && source.damage.is_empty() {
+            warn(&format!("{} is unfinished or has lost its manifest, and is left out", source.id));
+        }
+    }
+    let refused = |reason: &str| Err(Failure::Configuration(reason.to_owned()));
+    if tables.is_empty() && damage.is_empty() {
+        return refused("there is nothing to restore; see `ringleader backup list`");
+    } else if sources.backup.is_some() && included.len() > tables.len().max(1) {
+        return refused("several backups of a table have that name: give --backup an id");
+    } else if arguments.target.is_some() && tables.len() > 1 {
+        return refused("--as needs one table: choose it with --table, --backup, --kv or --no-kv");
+    }
+    let cluster = arguments.address.connect(output)?;
+    let restore = Restore { arguments, cluster, archive, all: &all, included: &included };
+    let mut rows = Vec::new();
+    // The requests for a `/kv` table take long, and block this thread.
+    for (is_kv, at_once) in [(false, TABLES_AT_ONCE), (true, 1)] {
+        let work =
+            stream::iter(tables.iter().filter(|it| it.0 == is_kv)).map(|it| restore.table(*it));
+        rows.extend(work.buffer_unordered(at_once).try_collect::<Vec<_>>().await?);
+    }
+    rows.sort_by_key(|it| (it["kv"] == true, text(&it["table"])));
+    let count = |state: &str| rows.iter().filter(|it| it["state"] == state).count();
+    output.line(&format!(
+        "{} restored, {} skipped, {} failed",
+        count("done"),
+        count("skipped"),
+        count("failed")
+    ));
+    output.document(&json!({ "version": 1, "tables": rows, "problems": damage }));
+    Ok(count("failed") == 0 && damage.is_empty())
+}
+
+impl Restore<'_> {
+    async fn table(&self, (is_kv, name): (bool, &str)) -> Result<Value, Failure> {
+        let Arguments { sources, time, target, deleted, allow_older, .. } = self.arguments;
+        let includes_deleted = *deleted || !sources.table.is_empty() || sources.backup.is_some();
+        let wanted = Wanted { unix_ms: *time, allows_older: *allow_older, includes_deleted };
+        let target = target.as_deref().unwrap_or(name);
+        let job = match select(self.included, (is_kv, name), wanted) {
+            _ if let Err(rule) = super::name(target) => failed(rule),
+            Selection::From(source, unix_ms) if is_kv => {
+                self.load_kv(source, unix_ms, target).await?
+            }
+            Selection::From(source, unix_ms) => self.load(source, unix_ms, target).await?,
+            Selection::Skipped(reason) => json!({ "state": "skipped", "note": reason }),
+            Selection::Refused(reason) => failed(&reason),
+        };
+        let mut parts = vec![label(is_kv, target), text(&job["state"])];
+        if job["state"] == "done" {
+            let [id, time] = ["id", "time"].map(|it| text(&job["source"][it]));
+            let earlier = if job["earlier"] == true { " (begun by an earlier run)" } else { "" };
+            parts[1] = format!("{} items as of {time}, from {id}{earlier}", job["items"]);
+        }
+        parts.extend(["error", "note"].iter().filter_map(|it| job[it].as_str().map(str::to_owned)));
+        self.cluster.output.line(&parts.join(": "));
+        let mut row = json!({ "table": target, "kv": is_kv });
+        for member in ["state", "source", "items", "earlier", "error", "note"] {
+            row[member] = job[member].clone();
+        }
+        Ok(row)
+    }
+
+    /// Refuses the job of an earlier run that restores something else. A newer source alone is no reason, because the
+    /// restored table adds its own to the archive.
+    fn accept(&self, job: Value, source: &Source, unix_ms: u64) -> Value {
+        let [table, id, time] = ["table", "id", "time"].map(|it| text(&job["source"][it]));
+        let is_same = Some(&table) == source.table.as_ref()
+            && (self.arguments.sources.backup.is_none() || id == source.id)
+            && (self.arguments.time.is_none() || time == time_text(unix_ms));
+        if is_same || job["state"] == "failed" {
+            return job;
+        }
+        failed(&format!(
+            "the table exists as a restore of {table} at {time}, and a restore never overwrites one"
+        ))
+    }
+
+    async fn load(&self, source: &Source, unix_ms: u64, target: &str) -> Result<Value, Failure> {
+        let settings = !self.arguments.no_settings;
+        let mut route = format!("/restore?source={}&table={target}&settings={settings}", source.id);
+        route.extend(source.window.map(|it| format!("&round={}&time={unix_ms}", it.last_round)));
+        let mut related = self.all.iter().rev().filter(|it| it.table_id == source.table_id);
+        route.extend(
+            related.find_map(|it| it.recovery_days).map(|it| format!("&recovery_days={it}")),
+        );
+        let job = self.cluster.ask(Method::POST, &route).await?;
+        self.cluster.follow(target, self.accept(job, source, unix_ms)).await
+    }
+
+    /// Clients can see a `/kv` table while it is filled, so its backup is verified first.
+    async fn load_kv(&self, source: &Source, unix_ms: u64, target: &str) -> Result<Value, Failure> {
+        let (output, label) = (self.cluster.output, label(true, target));
+        let progress =
+            |it: Counts| output.progress(&format!("{label}: {} files verified", it.files));
+        let audit = Audit::new(&self.archive, None, &progress);
+        let problems = audit.run(source.clone()).await.map_err(|it| unusable(&it))?;
+        if let Some(problems) = problems.filter(|it| !it.is_empty()) {
+            return Ok(failed(&problems.join("; ")));
+        }
+        if source.is_degraded {
+            warn(&format!("{label}: {DEGRADED}"));
+        }
+        let step = async |id: &str| {
+            self.cluster.ask(Method::POST, &format!("/kv/restore?source={id}&table={target}")).await
+        };
+        let mut job = self.accept(step(&source.id).await?, source, unix_ms);
+        let earlier = job["earlier"].take();
+        while job["state"] == "running" {
+            output.job(&label, &job);
+            job = step(&text(&job["source"]["id"])).await?;
+            if job["state"] == "failed" {
+                job["note"] = "the table is incomplete".into();
+            }
+        }
+        job["earlier"] = earlier;
+        Ok(job)
+    }
+}

@@ -1,0 +1,93 @@
+//! The flags that name an archive, and some of its backups and series.
+
+use super::output::printable;
+use crate::archive::inventory::Source;
+use crate::archive::{self, Archive, time_text};
+use crate::config::archive::{Location, S3};
+use crate::exit::Failure;
+use serde_json::{Value, json};
+
+#[derive(Debug, clap::Args)]
+pub(super) struct Sources {
+    /// The archive: a folder or `s3://BUCKET/PREFIX`.
+    #[arg(long, value_name = "LOCATION", env = "RINGLEADER_ARCHIVE")]
+    pub(super) archive: Location,
+    #[command(flatten)]
+    pub(super) s3: S3,
+    /// Only this table. May be repeated.
+    #[arg(long, value_name = "NAME", value_parser = super::name)]
+    pub(super) table: Vec<String>,
+    /// Only `/kv` tables.
+    #[arg(long)]
+    kv: bool,
+    /// No `/kv` tables.
+    #[arg(long, conflicts_with = "kv")]
+    no_kv: bool,
+    /// Only the backup or series with this id, ARN or name.
+    #[arg(long, value_name = "ID")]
+    pub(super) backup: Option<String>,
+}
+
+pub(super) fn unusable(error: &archive::Error) -> Failure {
+    Failure::Storage(printable(&error.to_string()))
+}
+
+/// The two kinds of tables have separate names.
+pub(super) fn label(is_kv: bool, table: &str) -> String {
+    format!("{}{table}", if is_kv { "/kv/" } else { "" })
+}
+
+pub(super) fn describe(source: &Source) -> Value {
+    let state = match source.times {
+        _ if !source.damage.is_empty() => "damaged",
+        None => "unfinished",
+        Some(_) if source.is_degraded => "degraded",
+        Some(_) => "available",
+    };
+    json!({
+        "table": source.table,
+        "kind": if source.is_system { "system" } else { source.kind.name() },
+        "id": source.id,
+        "name": source.name,
+        "state": state,
+        "from": source.times.map(|it| time_text(it.0)),
+        "to": source.times.map(|it| time_text(it.1)),
+        "items": source.items,
+        "bytes": source.bytes,
+        "recovery_days": source.recovery_days,
+        "problems": source.damage,
+    })
+}
+
+impl Sources {
+    /// A source whose table is unknown may belong to any.
+    pub(super) fn includes(&self, source: &Source) -> bool {
+        let is_named = |it: &String| {
+            it.rsplit('/').next() == Some(&source.id) || source.name.as_ref() == Some(it)
+        };
+        let is_excluded = if source.is_kv() { self.no_kv } else { self.kv };
+        !is_excluded
+            && (self.table.is_empty()
+                || source.table.as_ref().is_none_or(|it| self.table.contains(it)))
+            && self.backup.as_ref().is_none_or(is_named)
+    }
+
+    /// The archive and all that it holds. Whatever the flags name must be there, unless damage may hide it.
+    pub(super) async fn read(&self) -> Result<(Archive, Vec<Source>), Failure> {
+        let archive = Archive::open(&self.archive, &self.s3).map_err(Failure::Configuration)?;
+        let all = archive.inventory().await.map_err(|it| unusable(&it))?;
+        let included = || all.iter().filter(|it| self.includes(it));
+        let may_hold =
+            |it: &Source, name| it.table.as_ref().map_or(!it.damage.is_empty(), |it| it == name);
+        let table = self.table.iter().find(|name| !included().any(|it| may_hold(it, *name)));
+        let missing = match (&self.backup, table) {
+            (Some(backup), _) if included().next().is_none() => format!("backup {backup:?}"),
+            (_, Some(table)) => format!("table {table}"),
+            _ => return Ok((archive, all)),
+        };
+        Err(Failure::Configuration(format!(
+            "{} has no {missing}; see `ringleader backup list`",
+            self.archive
+        )))
+    }
+}

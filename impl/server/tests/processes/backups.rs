@@ -1,0 +1,243 @@
+//! `ringleader backup`: the loss of a cluster, damage, and copies. `make_archive_fixture.py` describes the fixture.
+
+use crate::cluster::{Cluster, eventually};
+use crate::members::KEYS;
+use serde_json::{Value, json};
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+const ARCHIVE: &str = "archive = \"archive\"\n";
+
+/// One node, with an archive of format version 1 beside it.
+fn with_fixture(settings: &str) -> Cluster {
+    let cluster = Cluster::new(1, settings);
+    let fixture =
+        Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/processes/fixtures/archive-v1.tar.gz");
+    let tar = Command::new("tar").arg("-xzmf").arg(fixture).current_dir(cluster.path("")).status();
+    assert!(tar.unwrap().success());
+    cluster
+}
+
+fn backup(cluster: &Cluster, action: &str, code: i32, words: &str) {
+    cluster.expect(&format!("backup {action} --endpoint {}", cluster.endpoint(0)), code, words);
+}
+
+fn restore(cluster: &Cluster, flags: &str, code: i32, words: &str) {
+    backup(cluster, format!("restore --archive archive {flags}").trim_end(), code, words);
+}
+
+fn sorted<'a>(texts: impl Iterator<Item = &'a Value>) -> String {
+    let mut texts: Vec<_> = texts.map(|it| it.as_str().unwrap()).collect();
+    texts.sort_unstable();
+    texts.join(" ")
+}
+
+fn ids(cluster: &Cluster, table: &str, index: Option<&str>) -> String {
+    let scan = json!({"TableName": table, "IndexName": index, "ConsistentRead": index.is_none()});
+    sorted(
+        cluster.call(0, "Scan", &scan)["Items"].as_array().unwrap().iter().map(|it| &it["id"]["S"]),
+    )
+}
+
+fn values(cluster: &Cluster, path: &str) -> String {
+    sorted(
+        cluster.route(0, &format!("GET /kv/{path}")).unwrap()["values"].as_array().unwrap().iter(),
+    )
+}
+
+/// The last file in a folder of a table's backup or series.
+fn last_file(cluster: &Cluster, table: &str, kind: &str, part: &str) -> PathBuf {
+    let list = cluster.run(&format!("backup list --archive archive --table {table} --json")).1;
+    let list: Value = serde_json::from_str(&list).unwrap();
+    let source = list["sources"].as_array().unwrap().iter().find(|it| it["kind"] == kind).unwrap();
+    let top = kind.replace("backup", "backups");
+    let folder = cluster.path(format!("archive/{top}/{}/{part}", source["id"].as_str().unwrap()));
+    fs::read_dir(folder).unwrap().map(|it| it.unwrap().path()).max().unwrap()
+}
+
+/// Damages a file, or undoes that.
+fn flip(path: &Path) {
+    let mut bytes = fs::read(path).unwrap();
+    *bytes.last_mut().unwrap() ^= 1;
+    fs::write(path, bytes).unwrap();
+}
+
+fn create_orders(cluster: &Cluster) {
+    let change = |operation, mut request: Value| {
+        request["TableName"] = "orders".into();
+        cluster.call(0, operation, &request)
+    };
+    change(
+        "CreateTable",
+        json!({
+            "BillingMode": "PAY_PER_REQUEST",
+            "AttributeDefinitions": [{"AttributeName": "id", "AttributeType": "S"}],
+            "KeySchema": [{"AttributeName": "id", "KeyType": "HASH"}],
+            "Tags": [{"Key": "k", "Value": "v"}],
+        }),
+    );
+    change("PutItem", json!({"Item": {"id": {"S": "misfit"}, "shop": {"N": "1"}}}));
+    change(
+        "UpdateTable",
+        json!({
+            "AttributeDefinitions": [{"AttributeName": "shop", "AttributeType": "S"}],
+            "GlobalSecondaryIndexUpdates": [{"Create": {
+                "IndexName": "by-shop",
+                "KeySchema": [{"AttributeName": "shop", "KeyType": "HASH"}],
+                "Projection": {"ProjectionType": "ALL"},
+            }}],
+        }),
+    );
+    let stream = json!({"StreamEnabled": true, "StreamViewType": "NEW_IMAGE"});
+    change("UpdateTable", json!({"StreamSpecification": stream}));
+    change("UpdateTable", json!({"DeletionProtectionEnabled": true}));
+    let expiry = json!({"Enabled": true, "AttributeName": "until"});
+    change("UpdateTimeToLive", json!({"TimeToLiveSpecification": expiry}));
+    let recovery = json!({"PointInTimeRecoveryEnabled": true, "RecoveryPeriodInDays": 7});
+    change("UpdateContinuousBackups", json!({"PointInTimeRecoverySpecification": recovery}));
+    change("PutItem", json!({"Item": {"id": {"S": "a"}, "shop": {"S": "north"}}}));
+    backup(cluster, "create orders", 0, "has 2 items");
+}
+
+#[test]
+fn a_smaller_cluster_in_another_region_restores_a_lost_one() {
+    let lost = Cluster::new(3, ARCHIVE);
+    let [first, second, third] = [0, 1, 2].map(|id| lost.start(id, &["--bootstrap"]));
+    create_orders(&lost);
+    let put = |path: &str, body: &str| {
+        eventually(|| lost.route_with(0, &format!("PUT /kv/{path}"), body))
+    };
+    put("carts", r#"{"hints": false}"#);
+    put("users", r#"{"conflicts": "last-write-wins-per-attribute"}"#);
+    put("users/ann", r#"{"age": 30, "town": "Oslo"}"#);
+    put("carts/deleted?w=3", "old");
+    // The third node misses these writes, and then is one of the two that the backup reads.
+    drop(third);
+    lost.route(0, "DELETE /kv/carts/deleted").unwrap();
+    for value in ["milk", "eggs"] {
+        put("carts/ann", value);
+    }
+    for key in 0..5 {
+        put(&format!("carts/{key}"), &"x".repeat(300_000));
+    }
+    let paths = ["carts/ann", "carts/0", "carts/4", "users/ann"];
+    let before = paths.map(|it| values(&lost, it));
+    drop(second);
+    let third = lost.start(2, &[]);
+    backup(&lost, "create --kv carts", 0, "has 6 items");
+    backup(&lost, "create --kv users", 0, "has 1 items");
+    drop((first, third));
+
+    let new = Cluster::new(1, &format!("{ARCHIVE}region = \"eu-north-1\""));
+    fs::rename(lost.path("archive"), new.path("archive")).unwrap();
+    let _node = new.start(0, &["--bootstrap"]);
+    restore(&new, "", 0, "n=1, r=1, w=1 in place of n=3, r=2, w=2");
+    assert_eq!([None, Some("by-shop")].map(|it| ids(&new, "orders", it)), ["a misfit", "a"]);
+    assert!(paths.map(|it| values(&new, it)) == before);
+    assert!(new.text(0, "GET /kv/carts/deleted").contains("no-such-key"));
+    assert_eq!(new.route(0, "GET /kv/carts").unwrap()["hints"], false);
+
+    let describe = |operation| new.call(0, operation, &json!({"TableName": "orders"}));
+    let table = &describe("DescribeTable")["Table"];
+    assert!(table["TableArn"].to_string().contains("eu-north-1"));
+    assert_eq!(table["DeletionProtectionEnabled"], true);
+    assert_eq!(table["StreamSpecification"]["StreamViewType"], "NEW_IMAGE");
+    assert!(new.stream_records(0, &table["LatestStreamArn"]).is_empty());
+    let tags = new.call(0, "ListTagsOfResource", &json!({"ResourceArn": table["TableArn"]}));
+    assert_eq!(tags["Tags"][0]["Value"], "v");
+    assert!(describe("DescribeTimeToLive").to_string().contains("until"));
+    assert!(describe("DescribeContinuousBackups").to_string().contains(r#"InDays":7"#));
+
+    new.call(0, "DeleteItem", &json!({"TableName": "orders", "Key": {"id": {"S": "a"}}}));
+    new.route(0, "DELETE /kv/carts/ann").unwrap();
+    restore(&new, "", 0, "begun by an earlier run");
+    assert_eq!(ids(&new, "orders", None), "misfit");
+    assert!(new.text(0, "GET /kv/carts/ann").contains("no-such-key"));
+    backup(&new, "status", 0, "restore");
+}
+
+#[test]
+fn an_archive_of_version_1_is_restored_and_overwrites_nothing() {
+    let cluster = &with_fixture(ARCHIVE);
+    let _node = cluster.start(0, &["--bootstrap"]);
+    restore(cluster, "--no-settings", 0, "3 restored, 1 skipped, 0 failed");
+    let time = fs::read_to_string(cluster.path("time")).unwrap();
+    restore(cluster, &format!("--table orders --time {time} --as middle"), 0, "3 items");
+    restore(cluster, "--backup early --as early", 0, "2 items");
+    restore(cluster, "--table gone", 0, "1 restored");
+    let found =
+        ["orders", "middle", "early", "plain", "gone"].map(|it| ids(cluster, it, Some("by-shop")));
+    assert_eq!(found, ["b c d", "a b c", "a b", "a", "a"]);
+    assert_eq!(values(cluster, "carts/ann"), "ZWdncw== bWlsaw==");
+
+    cluster.create_table("taken");
+    cluster.route_with(0, "PUT /kv/taken", r#"{"n": 1}"#).unwrap();
+    cluster.route_with(0, "PUT /kv/taken/key", "value").unwrap();
+    for flags in [
+        "--table plain --as taken",
+        "--kv --as taken",
+        "--table plain --as orders",
+        "--backup early",
+    ] {
+        restore(cluster, flags, 1, "never overwrites");
+    }
+    restore(cluster, &format!("--table plain --time {time} --as late"), 1, "is not restorable");
+    restore(cluster, "--as one", 2, "--as needs one table");
+    restore(cluster, "--table absent", 2, "has no table absent");
+}
+
+#[test]
+fn damage_is_named_and_never_restored() {
+    let cluster = &with_fixture(ARCHIVE);
+    let _node = cluster.start(0, &["--bootstrap"]);
+    let [journal, round, keys, items] = [
+        ("orders", "series", "data"),
+        ("orders", "series", "rounds"),
+        ("carts", "kv", "data"),
+        ("plain", "backup", "data"),
+    ]
+    .map(|(table, kind, part)| last_file(cluster, table, kind, part));
+    flip(&journal);
+    flip(&keys);
+    fs::remove_file(&items).unwrap();
+    let restoring = format!("restore --endpoint {}", cluster.endpoint(0));
+    for action in ["verify", "copy --to copy", &restoring] {
+        let (code, said) = cluster.run(&format!("backup {action} --archive archive"));
+        let is_named = |path: &&PathBuf| said.contains(path.to_str().unwrap());
+        assert!(code == 1 && [&journal, &keys, &items].iter().all(is_named), "{said}");
+    }
+    assert!(cluster.ask(0, "Scan", &json!({"TableName": "orders"})).is_err());
+    assert_eq!(cluster.route(0, "GET /kv").unwrap()["tables"], json!([]));
+
+    flip(&journal);
+    flip(&round);
+    restore(cluster, "--table orders", 1, "--allow-older accepts");
+    restore(cluster, "--table orders --allow-older --as older", 1, "1 restored");
+    flip(&round);
+    restore(cluster, "--table orders", 0, "1 restored");
+    assert_eq!(ids(cluster, "orders", None), "b c d");
+}
+
+#[test]
+fn a_copy_resumes_and_serves_a_cluster_that_demands_signatures() {
+    let cluster = &with_fixture("archive = \"copy\"\ncredentials = \"keys\"");
+    fs::write(cluster.path("keys"), KEYS).unwrap();
+    let _node = cluster.start(0, &["--bootstrap"]);
+    for route in ["create", "restore", "kv/create", "kv/restore"] {
+        let answer = cluster.text(0, &format!("POST /ringleader/backups/{route}?table=carts"));
+        assert!(answer.contains("needs a signature"), "{answer}");
+    }
+    let copy = "backup copy --archive archive --to copy";
+    cluster.expect(&format!("{copy} --table plain"), 0, " 2 of them copied");
+    restore(cluster, "--table orders --credentials keys", 1, "ringleader backup copy");
+
+    fs::remove_file(last_file(cluster, "orders", "backup", "")).unwrap();
+    cluster.expect(copy, 0, "unfinished");
+    let file = last_file(cluster, "orders", "series", "data");
+    flip(&cluster.path("copy").join(file.strip_prefix(cluster.path("archive")).unwrap()));
+    cluster.expect("backup verify --archive copy", 1, "1 damaged or missing");
+    cluster.expect(copy, 0, " 1 of them copied");
+    fs::remove_dir_all(cluster.path("archive")).unwrap();
+    backup(cluster, "restore --archive copy --deleted --credentials keys", 0, "4 restored");
+}
