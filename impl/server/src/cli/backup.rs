@@ -27,8 +27,8 @@ use std::process::ExitCode;
   ringleader backup list --archive s3://backups/prod
   ringleader backup restore --archive s3://backups/prod
 
-`list`, `verify` and `copy` need no cluster. A node takes the other actions only from its own machine,
-and with `credentials` only if they are signed.
+`list`, `verify` and `copy` need no cluster. A node takes the other actions only from its own
+machine, and with `credentials` only if they are signed.
 
 Exit codes: 0 done, 1 damage or a table has failed, 2 refused or bad arguments, 3 no answer,
 4 an archive cannot be used.")]

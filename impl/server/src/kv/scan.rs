@@ -154,9 +154,16 @@ impl Kv {
         let last_slot = ends.min().unwrap_or(u16::MAX);
         let range = &Bytes::from(codec::encode(&Range { epoch: layout.epoch, from, last_slot }));
         let owners = layout.ring.preference_list(last_slot, table.n.into());
-        let asked =
-            owners.iter().filter(|it| !layout.lost.contains(it) && !page.silent.contains(it));
-        let answers = join_all(asked.map(|&owner| async move {
+        let overlapping = owners.len().saturating_sub(table.w.into()) + 1;
+        let mut asked = owners.clone();
+        asked.retain(|it| !layout.lost.contains(it) && !page.silent.contains(it));
+        // An owner that hangs would delay every page.
+        let driver = &self.own_replicas()?.driver;
+        let is_trusted = |owner: &NodeId| !driver.borrow().peer().suspects(*owner);
+        if asked.iter().filter(|it| is_trusted(it)).count() >= overlapping {
+            asked.retain(is_trusted);
+        }
+        let answers = join_all(asked.iter().map(|&owner| async move {
             let call = self.node.call(owner, PeerService::KvScan.into(), range.clone());
             let answer = timeout(OWNER_TIMEOUT, call).await.ok().and_then(Result::ok);
             codec::decode::<Batch>(&answer.unwrap_or_default()).ok_or(owner)
@@ -164,7 +171,6 @@ impl Kv {
         .await;
         page.silent.extend(answers.iter().filter_map(|it| it.as_ref().err()));
         let batches: Vec<_> = answers.into_iter().flatten().collect();
-        let overlapping = owners.len().saturating_sub(table.w.into()) + 1;
         let (replied, needed) = (batches.len(), overlapping.min(owners.len().div_ceil(2)));
         if replied < needed {
             let message =

@@ -62,6 +62,10 @@ impl Cluster<'_> {
             (self.address, format!("/ringleader/backups{route}"));
         match endpoint::exchange(at, (method, &path), TIMEOUT, trust, self.signer.as_ref()) {
             Ok((403, refusal)) => Err(Failure::Configuration(text(&refusal["reason"]))),
+            Err(error) if error.kind() == io::ErrorKind::Other => {
+                let cause = "the node gave no answer; it has stopped, or runs an earlier release";
+                Err(self.address.silent(&io::Error::other(cause)))
+            }
             answer => answer.map_err(|it| self.address.silent(&it)),
         }
     }

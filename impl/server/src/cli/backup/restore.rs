@@ -21,11 +21,11 @@ const TABLES_AT_ONCE: usize = 3;
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   ringleader backup restore --archive s3://backups/prod
-  ringleader backup restore --archive /mnt/backups --table orders --time 2026-03-01T12:00:00Z --as orders-noon
-  ringleader backup restore --archive /mnt/backups --backup before-migration
+  ringleader backup restore --archive backups --table orders --time 2026-03-01T12:00:00Z --as noon
+  ringleader backup restore --archive backups --backup before-migration
 
-Each table gets its newest state. The cluster reads the data from its own `archive`, which must be this
-one or a copy. Run the command again to resume; it never overwrites a table.
+Each table gets its newest state. The cluster reads the data from its own `archive`, which must be
+this one or a copy. Run the command again to resume; it never overwrites a table.
 
 Exit codes: 0 done, 1 damage or a table was not restored, 2 refused or bad arguments, 3 no answer,
 4 the archive cannot be used.")]

@@ -74,6 +74,11 @@ impl Sources {
 
     /// The archive and all that it holds. Whatever the flags name must be there, unless damage may hide it.
     pub(super) async fn read(&self) -> Result<(Archive, Vec<Source>), Failure> {
+        if let Location::Folder(path) = &self.archive
+            && matches!(path.try_exists(), Ok(false))
+        {
+            return Err(Failure::Storage(format!("the folder {} does not exist", self.archive)));
+        }
         let archive = Archive::open(&self.archive, &self.s3).map_err(Failure::Configuration)?;
         let all = archive.inventory().await.map_err(|it| unusable(&it))?;
         let included = || all.iter().filter(|it| self.includes(it));
