@@ -8,7 +8,7 @@ use super::records::{Archived, Kind, Series, Source, schema_of};
 use crate::archive::manifest::{round_of, series_folder};
 use crate::clock::unix_ms;
 use crate::router::Consistency;
-use ringleader_item::TableId;
+use ringleader_item::{TableId, TableName};
 use ringleader_table::backup::{Operation, Phase, SeriesId};
 use ringleader_table::partition::Schema;
 use std::cell::{Cell, RefCell};
@@ -59,6 +59,13 @@ pub(super) fn cause_of_gap(walk: &Walk, series: SeriesId) -> Option<String> {
             }
         },
     )
+}
+
+/// After a recovery, groups may know higher numbers than the ledger's revision.
+fn next_series(documents: &Documents, table: TableId, walk: &Walk) -> SeriesId {
+    let last = documents.tables.get(&table).and_then(|it| it.ended.last()).map(|it| it.0.number);
+    let known = walk.groups.values().map(|it| it.journal.series).chain(last);
+    SeriesId { table, number: known.fold(documents.revision, u64::max) + 1 }
 }
 
 fn wants_rounds(documents: &Documents, table: &Archived) -> bool {
@@ -152,7 +159,7 @@ impl Coordinator {
             Some(_) | None => {}
         }
         let Some(series) = &table.series else {
-            return self.begin_series(table.id).await.map(|()| true);
+            return self.begin_series(table.id, &walk).await.map(|()| true);
         };
         if let Some(cause) = cause_of_gap(&walk, series.id) {
             return self.break_off(table, &cause).await.map(|()| true);
@@ -228,10 +235,39 @@ impl Coordinator {
         .await
     }
 
-    async fn begin_series(&self, id: TableId) -> Result<(), Error> {
+    /// Ends the journals of a table that the ledger has lost in a recovery. They would only grow, and make a deletion
+    /// wait for ever.
+    pub(super) async fn close_forgotten(&self, id: TableId, name: &TableName) -> Result<(), Error> {
+        let backups = &*self.backups;
+        if backups.archive.is_none() || self.ledger.table(id).is_some() {
+            return Ok(());
+        }
+        let walk = backups
+            .walk(name, &|group| Box::pin(backups.status(group, id, Consistency::Eventual)))
+            .await;
+        if walk
+            .groups
+            .values()
+            .all(|it| it.journal.phase == Phase::Closed && !it.journal.is_deleting)
+        {
+            return Ok(());
+        }
+        // A new number, so that the files of the forgotten series stay in the archive.
+        let update = self.ledger.update(|documents, changes| {
+            if !documents.tables.contains_key(&id) {
+                let series = next_series(documents, id, &walk);
+                let table = changes.table(&Archived::new(id, name.clone()));
+                table.series = Some(Series { is_closing: true, ..Series::new(series) });
+                table.guard = Some(series);
+            }
+        });
+        Ok(update.await?)
+    }
+
+    async fn begin_series(&self, id: TableId, walk: &Walk) -> Result<(), Error> {
         self.backups.archive()?.prepare().await?;
         self.update_table(id, &|documents, changes, table| {
-            let series = SeriesId { table: id, number: documents.revision + 1 };
+            let series = next_series(documents, id, walk);
             let table = changes.table(table);
             (table.series, table.guard) = (Some(Series::new(series)), Some(series));
         })

@@ -2,7 +2,7 @@
 
 use super::bucket::{ARCHIVE, EXPORTS};
 use super::connection::Connections;
-use super::machine::{Ending, HOUR_MS, Sequel};
+use super::machine::{Ending, HOUR_MS, Role, Sequel};
 use super::plan::{AMPLE_BACKLOG_BYTES, FOUNDERS, Fault};
 use super::recovery_cases::{Case, assert_says, run_with, until};
 use super::world::sleep_ms;
@@ -19,6 +19,13 @@ fn run<F: Future<Output = ()> + 'static>(backlog_bytes: u64, script: fn(Case) ->
     run_with(&[], script, |setup| {
         (setup.backlog_bytes, setup.split_bytes, setup.home_groups) = (Some(backlog_bytes), 0, 1);
         setup.limits.insert(Limit::ArchiveFile, 128);
+    });
+}
+
+/// The same on five nodes, with tables that split.
+fn run_on_five<F: Future<Output = ()> + 'static>(script: fn(Case) -> F) {
+    run_with(&[Role::Joiner; 2], script, |setup| {
+        (setup.backlog_bytes, setup.home_groups) = (Some(AMPLE_BACKLOG_BYTES), 1);
     });
 }
 
@@ -128,8 +135,10 @@ fn expired_files_and_system_backups_are_deleted() {
         case.enable_recovery("large", 1).await;
         case.call("DeleteTable", &json!({ "TableName": "large" })).await;
         case.enable_recovery("small", 2).await;
-        let (first, old) = (case.recovery().await, case.files("series"));
+        let (old, first) = (case.files("series"), case.recovery().await);
         case.put("small", 2..4).await;
+        // With files so small, these rounds complete a new copy.
+        case.recovery().await;
         case.skip_days(33).await;
         case.put("small", 4..6).await;
         let second = case.recovery().await;
@@ -202,5 +211,46 @@ fn a_recovery_that_loses_archived_writes_leaves_a_gap() {
         assert!(after[EARLIEST].as_f64() > before[LATEST].as_f64());
         case.assert_restores(&after["EarlierWindows"][0]["To"], 0..2).await;
         case.assert_restores(&after[LATEST], 0..3).await;
+    });
+}
+
+#[test]
+fn a_partition_that_starts_empty_leaves_a_gap() {
+    run_on_five(|mut case| async move {
+        case.put("small", 2..24).await;
+        case.enable_recovery("small", 35).await;
+        sleep_ms(10_000).await;
+        case.lose(&[1, 2, 3, 4], Sequel::Retire).await;
+        assert_says(&case.recover("&create_empty").await["no_survivor"], "% of table small");
+        sleep_ms(4_000).await;
+        let after = case.recovery().await;
+        assert_says(&after["GapMessage"], "was recovered to an earlier state");
+        case.assert_restores(&after["EarlierWindows"][0]["To"], 0..24).await;
+    });
+}
+
+#[test]
+fn the_journals_of_a_lost_ledger_can_be_replaced_and_closed() {
+    run_on_five(|mut case| async move {
+        for table in ["large", "small"] {
+            case.put(table, 2..16).await;
+            case.enable_recovery(table, 35).await;
+        }
+        sleep_ms(10_000).await;
+        case.lose(&[0, 1, 2], Sequel::Retire).await;
+        case.at = 3;
+        case.recover("&create_empty").await;
+        case.put("small", 0..16).await;
+        case.enable_recovery("small", 35).await;
+        let after = case.recovery().await;
+        assert_eq!(after["GapMessage"], Value::Null);
+
+        case.put("large", 16..24).await;
+        let off = json!({ "PointInTimeRecoveryEnabled": false });
+        let request = json!({ "TableName": "large", "PointInTimeRecoverySpecification": off });
+        case.call("UpdateContinuousBackups", &request).await;
+        // This also checks that no journal has a record.
+        case.regrow().await;
+        case.assert_restores(&after[LATEST], 0..16).await;
     });
 }

@@ -7,7 +7,7 @@ use crate::trace::describe_message;
 use ringleader_core::group::{Entry, Group, Message, Payload, invariant};
 use ringleader_core::host::{GroupId, NodeId, PeerId};
 use ringleader_core::ids::{LogIndex, Term};
-use ringleader_core::transaction::TransactionId;
+use ringleader_core::transaction::{Decision, TransactionId};
 use ringleader_node::Node;
 use ringleader_replica::Replica;
 use ringleader_state::{NodeState, codec};
@@ -15,7 +15,7 @@ use ringleader_table::request::Operation;
 use ringleader_table::{backup, two_phase};
 use ringleader_wire::Command;
 use ringleader_wire::packet::Packet;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use tokio::sync::Notify;
 
@@ -34,6 +34,11 @@ pub(super) struct Raft {
     /// The transactions whose commit record a new entry deletes, and the signal that there are some.
     pub(super) forgotten: Vec<TransactionId>,
     pub(super) forgets: Rc<Notify>,
+    /// The times of the transactions that a group has finished after it had seen a later time. A restore is most
+    /// likely to tear one of those.
+    pub(super) overtaken_ms: BTreeSet<u64>,
+    /// By the name of a restored or imported table, its last load and the group of that.
+    pub(super) loads: BTreeMap<String, (GroupId, Operation)>,
     /// The machines that a recovery has given up. Their logs are not compared with the others.
     pub(super) given_up: Vec<usize>,
     /// The machine that has an old disk, and whether that lacks a vote or an entry that it has reported.
@@ -47,6 +52,8 @@ struct Seen {
     entries: BTreeMap<(LogIndex, Term), (Term, u64)>,
     /// For each committed entry, its term and that of the replica at which it was first seen committed.
     committed: BTreeMap<LogIndex, (Term, Term)>,
+    /// The latest time of a seal or a commit.
+    latest_ms: u64,
     /// By machine.
     replicas: BTreeMap<usize, Promises>,
     /// For each operation of background work, when it was last proposed and how often without a pause.
@@ -78,6 +85,8 @@ impl Raft {
             last_entry: (0, GroupId(0), ""),
             forgotten,
             forgets,
+            overtaken_ms: BTreeSet::new(),
+            loads: BTreeMap::new(),
             given_up,
             restored: None,
         }
@@ -230,6 +239,10 @@ impl Raft {
             self.forgotten.push(*transaction);
             self.forgets.notify_one();
         }
+        if let Some(load @ Operation::Backup(backup::Operation::Load(table, ..))) = &operation {
+            self.loads.insert(table.to_string(), (group, load.clone()));
+        }
+        self.overtaken_ms.extend(operation.as_ref().and_then(|it| seen.note_time(it)));
         if let Some(operation) = operation.filter(|_| is_background) {
             let (last_ms, count) = seen.background.entry(format!("{operation:?}")).or_default();
             *count =
@@ -280,6 +293,23 @@ impl Raft {
 }
 
 impl Seen {
+    /// Returns the time of a commit that a later time has overtaken.
+    fn note_time(&mut self, operation: &Operation) -> Option<u64> {
+        if let Operation::Backup(backup::Operation::Seal { until_ms, .. }) = *operation {
+            self.latest_ms = self.latest_ms.max(until_ms);
+        }
+        let Operation::TwoPhase(two_phase::Operation::Finish {
+            decision: Decision::Commit,
+            unix_ms,
+            ..
+        }) = *operation
+        else {
+            return None;
+        };
+        self.latest_ms = self.latest_ms.max(unix_ms);
+        (unix_ms < self.latest_ms).then_some(unix_ms)
+    }
+
     fn check_replica(&mut self, machine: usize, raft: &Group<Command>) -> Checked {
         invariant::replica_is_sound(raft)
             .map_err(|name| (name, "the replica is not sound".to_owned()))?;

@@ -227,7 +227,7 @@ impl Case {
     }
 
     /// With empty nodes every group gets three equal copies again, and every token has one owner.
-    async fn regrow(&mut self) {
+    pub(super) async fn regrow(&mut self) {
         (self.world.nodes().len()..FOUNDERS)
             .for_each(|_| supervisor::start(&self.world, Role::Joiner));
         let pending = RefCell::new(None);

@@ -58,6 +58,10 @@ impl Coordinator {
                 self.give_up(*id, "recovery was switched off during the table's deletion").await;
             given_up.map_err(|_| ApiError::outcome_unknown())?;
         }
+        if !enables {
+            let closed = self.close_forgotten(*id, &definition.name).await;
+            closed.map_err(|_| ApiError::outcome_unknown())?;
+        }
         let update = self.ledger.update(|documents, changes| {
             let new = enables.then(|| Archived::new(*id, definition.name.clone()));
             let Some(table) = documents.tables.get(id).or(new.as_ref()) else { return };

@@ -48,6 +48,15 @@ impl Plan {
             let at_ms = random.between(FIRST_OPERATION_MS, end_ms);
             self.operations.push(PlannedOperation { at_ms, client, kind, seed: random.draw() });
         }
+        // The coordinator sleeps through the end of a job that it has begun.
+        let loading = self
+            .operations
+            .iter()
+            .filter(|it| matches!(it.kind, Kind::Job(OnDemand | Restore | Import)));
+        if let Some(at_ms) = loading.map(|it| it.at_ms).min().filter(|_| random.below(3) == 0) {
+            let (trigger, fault, seed) = (Some("entry: load"), Fault::Pause, random.draw());
+            self.faults.push(PlannedFault { at_ms, trigger, fault, duration_ms: 2_500, seed });
+        }
         for _ in 0..random.pick(&[0, 2, 4]) {
             let (fault, trigger) = if random.below(3) == 0 {
                 let fault = random.pick(&[Fault::Crash, Fault::Pause, Fault::Partition]);

@@ -7,8 +7,14 @@ use crate::server::settle::Pending;
 use crate::server::workload::audit::RETRY_MS;
 use crate::server::workload::{Client, Outgoing, Workload, list};
 use crate::server::world::{World, sleep_ms};
+use ringleader_state::codec::encode_command;
+use ringleader_table::request::Command;
+use ringleader_wire::cluster::FeatureLevel;
 use serde_json::{Value, json};
 use std::rc::Rc;
+
+/// How many times of overtaken commits are exported from each table.
+const OVERTAKEN_TIMES_MAX: usize = 8;
 
 impl Workload {
     /// Leaves no job and no restored table behind, and says meanwhile what it waits for.
@@ -78,10 +84,27 @@ impl Client {
             windows = self.windows(source).await;
         }
         self.export_time(source, None).await;
-        for _ in 0..3 {
-            let window = self.random.pick(&windows);
-            let time = self.some_time(&source.table, window);
+        let overtaken = self.world.raft.borrow().overtaken_ms.clone();
+        let mut times: Vec<_> =
+            windows.iter().flat_map(|it| overtaken.range(it.0..=it.1)).copied().collect();
+        while times.len() > OVERTAKEN_TIMES_MAX {
+            times.swap_remove(self.random.index(times.len()));
+        }
+        let window = self.random.pick(&windows);
+        times.push(self.some_time(&source.table, window));
+        for time in times {
             self.export_time(source, Some(time)).await;
+        }
+    }
+
+    /// Proposes a table's last load again, as a deposed coordinator may. Faults seldom hold one back for long enough.
+    async fn repeat_load(&self, name: &str) {
+        let Some((group, load)) = self.world.raft.borrow_mut().loads.remove(name) else { return };
+        let mut nodes = self.world.nodes().into_iter().filter_map(|it| it.node());
+        if let Some(leader) = nodes.find(|it| it.leader(group) == Some(it.id())) {
+            let command = Command::new(load, self.world.unix_seconds() * 1_000);
+            let command = encode_command(command, FeatureLevel::SUPPORTED);
+            drop(leader.write_here(group, command.expect("it has been in a log")).await);
         }
     }
 
@@ -95,6 +118,7 @@ impl Client {
                 self.world.record.fail("ORPHAN", format!("no job fills the new table {name}"));
             }
             if self.shared.archive.emptied.borrow().contains(&table["TableId"].to_string()) {
+                self.repeat_load(name).await;
                 let left =
                     self.scan_copy(json!({ "TableName": name, "ConsistentRead": true })).await;
                 self.compare_values("check: an emptied table", &self.values_of(&left), &[].into());
