@@ -44,6 +44,9 @@ pub(super) async fn inject(world: Rc<World>, planned: PlannedFault) {
         let steps = random.pick(&[1, 6, 6]);
         sleep_ms(random.between(0, steps * (world.setup.network_ms + world.setup.disk_ms))).await;
     }
+    if world.setup.spares_nodes && fault == Fault::Crash {
+        wanted = Some(world.setup.favorite);
+    }
     let is_exclusive = fault.may_lose_data()
         || fault == Fault::ClockStep
         || fault == Fault::Absence && trigger.is_none();
@@ -61,7 +64,7 @@ pub(super) async fn inject(world: Rc<World>, planned: PlannedFault) {
             | Fault::SlowDisk
             | Fault::FullDisk
             | Fault::Drain
-    ) && (wanted.is_none() || random.below(2) == 0);
+    ) && (wanted.is_none() || world.setup.spares_nodes || random.below(2) == 0);
     if let Some(mut machine) = machine {
         if machine.role == Role::Router && !suits_router {
             let nodes = world.nodes();

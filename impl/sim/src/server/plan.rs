@@ -58,6 +58,9 @@ pub(super) struct Setup {
     pub(super) seed: u64,
     /// Whether the run has transactions, splits, streams, schema changes and frequent faults together.
     is_crowded: bool,
+    /// Whether such a run sends all requests and faults to the router. The nodes then keep their stale caches, and
+    /// finish what the router has begun.
+    pub(super) spares_nodes: bool,
     /// The nodes that join at the start.
     pub(super) joiners: usize,
     pub(super) has_router: bool,
@@ -381,7 +384,11 @@ fn plan_operations(
 fn plan_changes(random: &mut Random, setup: &Setup, end_ms: u64) -> Vec<PlannedOperation> {
     use Change::{Capacity, EnableExpiry, Recreate, ToggleIndex, ToggleStream};
     let all = [Recreate, Recreate, ToggleIndex, ToggleIndex, ToggleStream, EnableExpiry, Capacity];
-    let changes = if random.below(3) == 0 { vec![Recreate] } else { some_of(random, &all, 4) };
+    let changes = if random.below(3) == 0 || setup.spares_nodes {
+        vec![Recreate]
+    } else {
+        some_of(random, &all, 4)
+    };
     let plan = |_| {
         let table = random.index(setup.tables + setup.kv_tables);
         let kind = match table.checked_sub(setup.tables) {
@@ -421,6 +428,9 @@ fn plan_faults(setup: &Setup, operations: &[Kind], end_ms: u64) -> Vec<PlannedFa
             (random.pick(&[0, 4, 7, 7, 10, 10, 16]), random.pick(&[0, 50, 90]));
         // The longest is enough for the control plane to replace a node's replicas.
         durations = &[50, 50, 300, 300, 900, 900, 2_000, 5_000];
+    }
+    if setup.spares_nodes {
+        (kinds, count, durations) = (vec![Crash], 64, &[1]);
     }
     let plan = |_| PlannedFault {
         at_ms: random.between(FIRST_OPERATION_MS / 4, end_ms.max(FIRST_OPERATION_MS)),
@@ -485,6 +495,9 @@ impl Setup {
     fn crowd(&mut self) {
         (self.is_crowded, self.joiners, self.has_router) = (true, 2, true);
         (self.favorite, self.roaming_percent) = (FOUNDERS + self.joiners, 2);
+        if Random::fork(self.seed, 20).below(2) == 0 {
+            (self.spares_nodes, self.roaming_percent, self.admission) = (true, 0, None);
+        }
         let [indexes, _, expiry] = self.features_percent;
         (self.tables, self.features_percent) = (2, [indexes, 100, expiry]);
         self.split_bytes = (2 * self.partition_keys * self.padding_bytes as u64 / 3).max(1024);
@@ -510,6 +523,7 @@ impl Setup {
         Self {
             seed,
             is_crowded: false,
+            spares_nodes: false,
             joiners,
             has_router,
             // Dynamo mode needs three nodes with data.

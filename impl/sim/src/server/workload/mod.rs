@@ -239,6 +239,7 @@ impl Client {
         let (machines, setup) = (self.world.machines(), &self.world.setup);
         let roams =
             std::mem::take(&mut self.has_failed) || self.random.below(100) < setup.roaming_percent;
+        let roams = roams && !setup.spares_nodes;
         let favorite = machines.iter().find(|it| !roams && it.number == setup.favorite);
         favorite.unwrap_or(&machines[self.random.index(machines.len())]).number
     }

@@ -68,7 +68,7 @@ impl Client {
     pub(super) async fn change_table(&mut self, change: Change, slot: usize) {
         self.await_pending_change().await;
         let table = Rc::clone(&self.shared.tables.borrow()[&slot]);
-        if self.percent(50) {
+        if self.percent(50) || self.world.setup.spares_nodes {
             self.fill_caches(&table).await;
         }
         let mut body = json!({ "TableName": table.name });
