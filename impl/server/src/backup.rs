@@ -61,6 +61,9 @@ const LEDGER_GROUP: GroupId = GroupId(0);
 /// Files that a node collects and uploads at once. This bounds their memory.
 const UPLOADS_MAX: usize = 4;
 
+/// The failure code for a file that is damaged or missing.
+const DAMAGED: &str = "DamagedData";
+
 /// Why background work has stopped.
 #[derive(Clone, Debug, thiserror::Error)]
 enum Error {
@@ -77,7 +80,7 @@ impl From<archive::Error> for Error {
         match error {
             archive::Error::Unavailable(cause) => Self::Passing(cause),
             archive::Error::Missing(_) | archive::Error::Unreadable(_) => {
-                Self::Final("DamagedData", error.to_string())
+                Self::Final(DAMAGED, error.to_string())
             }
         }
     }

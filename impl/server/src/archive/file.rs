@@ -107,7 +107,7 @@ impl Archive {
     /// Stores a manifest.
     pub(crate) async fn write_json(&self, name: &str, value: &impl Serialize) -> Result<(), Error> {
         let content = serde_json::to_vec(value).expect("a manifest is JSON");
-        self.objects.put(name, wrap(name, &content).map_err(Error::Unavailable)?).await
+        self.put(name, wrap(name, &content).map_err(Error::Unavailable)?).await
     }
 
     /// Stores a data file.
@@ -121,7 +121,13 @@ impl Archive {
             wrap(&own, &codec::encode(&rows, CONTENT_BYTES_MAX).map_err(|it| it.to_string())?)
         };
         let file = workers::run(usize::MAX, encode).await.map_err(Error::Unavailable)?;
-        self.objects.put(name, file).await
+        self.put(name, file).await
+    }
+
+    /// A file that went to an empty mount point is not stored.
+    async fn put(&self, name: &str, file: Bytes) -> Result<(), Error> {
+        self.objects.put(name, file).await?;
+        self.check().await
     }
 
     pub(crate) async fn read_json<T: DeserializeOwned + Send + 'static>(
@@ -190,6 +196,16 @@ impl Archive {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn a_folder_without_the_marker_takes_no_file() {
+        let folder = tempfile::tempdir().unwrap();
+        let archive =
+            Archive::open(&Location::Folder(folder.path().into()), &S3::default()).unwrap();
+        assert!(matches!(archive.write_data("a", vec![1_u8]).await, Err(Error::Unavailable(_))));
+        archive.prepare().await.unwrap();
+        assert_eq!(archive.write_data("a", vec![1_u8]).await, Ok(()));
+    }
 
     #[test]
     fn every_flipped_bit_every_cut_and_another_name_are_noticed() {

@@ -29,13 +29,13 @@ pub(crate) enum Format {
 /// The line on which a row begins, and its item or what is wrong with it.
 pub(crate) type Row<T = Entry> = (u64, Result<T, String>);
 
-/// Whether an object under the prefix of an import holds items. The manifests of an export and the hidden files of
-/// a file manager do not.
-pub(crate) fn holds_items(name: &str) -> bool {
+/// Whether an object under the prefix of an import holds items. The manifests of an export do not, nor do hidden files
+/// and folders that the prefix does not name.
+pub(crate) fn holds_items(name: &str, prefix: &str) -> bool {
     let file = name.rsplit('/').next().unwrap_or(name);
-    !["manifest-summary.", "manifest-files.", "_started", "_SUCCESS", "."]
-        .iter()
-        .any(|it| file.starts_with(it))
+    let is_hidden = format!("/{name}").rfind("/.").is_some_and(|at| at >= prefix.len());
+    let markers = ["manifest-summary.", "manifest-files.", "_started", "_SUCCESS"];
+    !is_hidden && !markers.iter().any(|it| file.starts_with(it))
 }
 
 /// Turns the bytes of an object into rows.

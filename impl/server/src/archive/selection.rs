@@ -9,6 +9,8 @@ pub(crate) struct Wanted {
     pub(crate) unix_ms: Option<u64>,
     pub(crate) allows_older: bool,
     pub(crate) includes_deleted: bool,
+    /// Whether the table was asked for, so that leaving it out is a failure.
+    pub(crate) is_named: bool,
 }
 
 pub(crate) enum Selection<'a> {
@@ -20,14 +22,16 @@ pub(crate) enum Selection<'a> {
 }
 
 impl Source {
-    /// Whether it is a series that only served a backup which is finished. Its cluster is about to delete it.
+    /// Whether it is a series that only served a finished backup, or whose table has a system backup. Its cluster is
+    /// about to delete it.
     pub(crate) fn is_spent(&self, all: &[Source]) -> bool {
         let is_its_backup = |it: &Source| {
             it.kind == Kind::Backup
                 && it.table_id == self.table_id
+                && (it.is_system || self.recovery_days.is_none())
                 && it.times.zip(self.times).is_some_and(|(backup, own)| backup.0 >= own.0)
         };
-        self.kind == Kind::Series && self.recovery_days.is_none() && all.iter().any(is_its_backup)
+        self.kind == Kind::Series && all.iter().any(is_its_backup)
     }
 
     /// Whether a manifest that cannot be read may describe a later state than the chosen one.
@@ -53,7 +57,7 @@ pub(crate) fn select<'a>(
     let Some((source, unix_ms)) =
         candidates.max_by_key(|(it, unix_ms)| (*unix_ms, it.is_system, it.kind))
     else {
-        if own().all(|it| it.table_created_ms > limit_ms) {
+        if !wanted.is_named && own().all(|it| it.table_created_ms > limit_ms) {
             return Selection::Skipped("it was created later".to_owned());
         }
         let when = wanted.unix_ms.map(|it| format!(" from {} or earlier", time_text(it)));

@@ -42,6 +42,9 @@ const TOKEN_MS: u64 = 8 * 3_600_000;
 /// How long a request waits for its job to end, so that a small one is done when the client first asks.
 const SMALL_JOB_MAX: Duration = Duration::from_secs(1);
 
+/// The ledger keeps parts of a request, and its parser limits their nesting.
+const DEPTH_MAX: usize = 32;
+
 type Answer = Result<Value, ApiError>;
 
 /// Whether a request does more than to ask, or to switch recovery off.
@@ -74,6 +77,11 @@ fn merged(mut object: Value, more: Value) -> Value {
         object.extend(more.into_iter().filter(|(_, value)| !value.is_null()));
     }
     object
+}
+
+fn depth(value: &Value) -> usize {
+    let members = value.as_object().into_iter().flat_map(|it| it.values());
+    1 + members.chain(value.as_array().into_iter().flatten()).map(depth).max().unwrap_or(0)
 }
 
 fn remove_nulls(value: &mut Value) {
@@ -146,6 +154,11 @@ impl Coordinator {
     pub(super) async fn answer(&self, operation: &str, body: &str) -> Answer {
         let mut body: Value = serde_json::from_str(body)
             .map_err(|it| ApiError::new(ErrorKind::Serialization, it.to_string()))?;
+        if depth(&body) > DEPTH_MAX {
+            return Err(invalid(format!(
+                "The request is nested more than {DEPTH_MAX} levels deep"
+            )));
+        }
         remove_nulls(&mut body);
         let input = Input::new(&body, &self.backups.service.place);
         let mut answer = match operation {
@@ -249,12 +262,10 @@ impl Coordinator {
             return Err(ApiError::new(busy, format!("Table is being created or deleted: {name}")));
         }
         // Tools retry the other error for many minutes.
-        let archive = self
-            .backups
-            .archive()
-            .map_err(|it| invalid(format!("Backups are off, because {it}")))?;
-        let prepared =
-            timeout(WAIT_MAX, archive.prepare()).await.map_err(|_| "it does not answer".to_owned());
+        self.backups.archive().map_err(|it| invalid(format!("Backups are off, because {it}")))?;
+        let prepared = timeout(WAIT_MAX, self.prepare_archive())
+            .await
+            .map_err(|_| "it does not answer".to_owned());
         prepared.and_then(|it| it.map_err(|it| it.to_string())).map_err(|cause| {
             ApiError::new(
                 ErrorKind::ContinuousBackupsUnavailable,

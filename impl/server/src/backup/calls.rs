@@ -33,7 +33,9 @@ pub(super) enum Request {
         body: String,
     },
     /// A table waits to be deleted. The answer comes once it is, or after a while.
-    Deleting(TableId),
+    Deleting(TableId, TableName),
+    /// Asks for an archive that takes files.
+    Prepare,
     /// Asks for the state of all archived tables and jobs.
     Report,
     Revive(Revival),
@@ -106,14 +108,14 @@ impl Backups {
             let status =
                 self.status(self.service.router.home(name), table, Consistency::Strong).await;
             status.ok()?.filter(|it| it.journal.is_deleting)?;
-            self.ask_coordinator(&Request::Deleting(table)).await.ok()
+            self.ask_coordinator(&Request::Deleting(table, name.clone())).await.ok()
         };
         if self.is_supported() {
             let _ = timeout(DELETION_MAX, wait).await;
         }
     }
 
-    async fn ask_coordinator(&self, request: &Request) -> Result<String, ApiError> {
+    pub(super) async fn ask_coordinator(&self, request: &Request) -> Result<String, ApiError> {
         if !self.is_supported() {
             return Err(ApiError::new(ErrorKind::Validation, NEEDS_LEVEL_4));
         }

@@ -7,7 +7,7 @@ use super::table::Task;
 use super::{Backups, Error, LEDGER_GROUP};
 use crate::clock::unix_ms;
 use crate::router::Consistency;
-use ringleader_api::ApiError;
+use ringleader_api::{ApiError, ErrorKind};
 use ringleader_item::TableId;
 use ringleader_node::LocalBoxFuture;
 use ringleader_table::partition::Schema;
@@ -30,8 +30,8 @@ const WAIT_INTERVAL: Duration = Duration::from_millis(10);
 /// The pause after a failure.
 pub(super) const RETRY_DELAY: Duration = Duration::from_secs(1);
 
-/// Jobs that copy at once. This bounds their memory.
-const COPYING_JOBS_MAX: usize = 3;
+/// Restores that copy at once, and other jobs that do. This bounds their memory.
+const COPYING_JOBS_MAX: usize = 2;
 
 pub(super) struct Coordinator {
     pub(super) backups: Rc<Backups>,
@@ -40,6 +40,8 @@ pub(super) struct Coordinator {
     /// The jobs that have a task, and why the last attempt of each has stopped.
     pub(super) jobs: RefCell<BTreeMap<String, Option<String>>>,
     pub(super) copying: Semaphore,
+    /// Restores do not wait for paced jobs.
+    pub(super) restoring: Semaphore,
 }
 
 /// Coordinates whenever this node leads, for ever.
@@ -69,6 +71,7 @@ pub(super) async fn run(backups: Rc<Backups>) {
             tables: RefCell::default(),
             jobs: RefCell::default(),
             copying: Semaphore::new(COPYING_JOBS_MAX),
+            restoring: Semaphore::new(COPYING_JOBS_MAX),
         });
         backups.coordinator.replace(Rc::downgrade(&coordinator));
         // Dropping the set ends the tasks.
@@ -116,7 +119,13 @@ impl Coordinator {
             Request::Api { operation, body } => {
                 self.answer(&operation, &body).await.map(|it| it.to_string())
             }
-            Request::Deleting(id) => {
+            Request::Prepare => {
+                self.prepare_archive().await.map(|()| String::new()).map_err(|it| {
+                    ApiError::new(ErrorKind::ContinuousBackupsUnavailable, it.to_string())
+                })
+            }
+            Request::Deleting(id, name) => {
+                self.close_forgotten(id, &name).await.map_err(super::unavailable)?;
                 self.wake(id);
                 self.until(WAIT_MAX, &|| {
                     self.ledger.documents().tables.get(&id).is_none_or(|it| it.guard.is_none())
@@ -128,6 +137,16 @@ impl Coordinator {
             Request::Revive(request) => self.revive(&request).await.map(|it| it.to_string()),
             Request::Upload(_) => Err(crate::router::encoding::not_understood()),
         }
+    }
+
+    /// Shows that the archive takes files. It is created only while the ledger refers to no file, because otherwise
+    /// the right one is not mounted.
+    pub(super) async fn prepare_archive(&self) -> Result<(), crate::archive::Error> {
+        let archive = self.backups.archive()?;
+        if self.ledger.documents().refers_to_files() {
+            archive.check().await?;
+        }
+        archive.prepare().await
     }
 
     pub(super) fn task(&self, table: TableId) -> Option<Rc<Task>> {

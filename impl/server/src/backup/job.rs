@@ -1,8 +1,8 @@
 //! The task of a job. It goes through the job's stages, and every step of a stage may be repeated.
 
-use super::Error;
 use super::coordinator::{Coordinator, RETRY_DELAY};
 use super::records::{Job, Kind, Progress, Source, Stage};
+use super::{DAMAGED, Error};
 use crate::archive::manifest::{Backup, backup_data, backup_folder, backup_manifest};
 use crate::archive::snapshot::{Point, Reader, Row};
 use crate::archive::{self, Objects};
@@ -32,7 +32,9 @@ impl Coordinator {
     pub(super) async fn run_job(self: Rc<Self>, id: String) {
         let mut attempts = 0;
         while let Some(job) = self.ledger.job(&id) {
-            if job.stage == Stage::Ended && job.expiry_ms().is_none_or(|it| it > unix_ms()) {
+            let is_over =
+                job.stage == Stage::Ended && job.expiry_ms().is_none_or(|it| it > unix_ms());
+            if is_over || job.awaits(job.table.description.id) {
                 break;
             }
             let error = self.run_stage(&job).await.err();
@@ -54,12 +56,43 @@ impl Coordinator {
                     continue;
                 }
             };
-            if self.update_job(&job, &|job| job.fail(code, &cause)).await.is_err() {
+            if self.fail_job(&job, code, &cause).await.is_err() {
                 break;
             }
             tracing::error!(job = id, table = %job.table_name(), cause, "the {} has failed", job.kind.name());
         }
         self.jobs.borrow_mut().remove(&id);
+    }
+
+    /// Damage in a series also ends that series, so that a new copy protects the table.
+    async fn fail_job(&self, job: &Job, code: &str, cause: &str) -> Result<(), Error> {
+        let (
+            Source::Ready(Point::Time(window, _) | Point::Changes(window, ..)),
+            Stage::Copying,
+            DAMAGED,
+        ) = (&job.source, job.stage, code)
+        else {
+            return self.update_job(job, &|job| job.fail(code, cause)).await;
+        };
+        let update = self.ledger.update(|documents, changes| {
+            let table = documents.tables.get(&window.series.table);
+            if let Some(table) = table {
+                changes.table(table).damage = Some((window.series, cause.to_owned()));
+            }
+            let Some(job) = documents.jobs.get(&job.id).filter(|it| it.is_running()) else {
+                return;
+            };
+            let job = changes.job(job);
+            if job.is_system_backup() && table.is_some() {
+                (job.source, job.stage, job.progress) =
+                    (Source::NextRound, Stage::New, Progress::default());
+            } else {
+                job.fail(code, cause);
+            }
+        });
+        update.await?;
+        self.wake(window.series.table);
+        Ok(())
     }
 
     async fn update_job(&self, job: &Job, change: &dyn Fn(&mut Job)) -> Result<(), Error> {
@@ -77,6 +110,7 @@ impl Coordinator {
                 self.begin(job).await?;
                 return self.update_job(job, &|job| job.stage = Stage::Copying).await;
             }
+            Stage::Copying if self.adopt(job).await? => return Ok(()),
             Stage::Copying => {
                 let progress = Progress { percent: 100, ..self.copy(job).await? };
                 return self
@@ -105,6 +139,26 @@ impl Coordinator {
         Ok(())
     }
 
+    /// Takes a backup as complete if its manifest exists. A recovery can set the ledger back to before that, and the
+    /// series is gone by then.
+    async fn adopt(&self, job: &Job) -> Result<bool, Error> {
+        if !matches!(job.kind, Kind::Backup { .. }) {
+            return Ok(false);
+        }
+        let Backup { files, items, bytes, .. } = match self.backups.archive()?.backup(&job.id).await
+        {
+            Ok(backup) => backup,
+            Err(archive::Error::Unavailable(cause)) => return Err(Error::Passing(cause)),
+            Err(_) => return Ok(false),
+        };
+        self.update_job(job, &|job| {
+            job.progress = Progress { files, items, bytes, percent: 100, ..Progress::default() };
+            (job.stage, job.ended_ms) = (Stage::Ended, Some(unix_ms()));
+        })
+        .await?;
+        Ok(true)
+    }
+
     pub(super) fn bucket(&self, name: &str) -> Result<Objects, Error> {
         self.backups.bucket(name).map_err(|cause| Error::Final("S3AccessDenied", cause))
     }
@@ -124,7 +178,8 @@ impl Coordinator {
     }
 
     async fn copy(&self, job: &Job) -> Result<Progress, Error> {
-        let _turn = self.copying.acquire().await;
+        let turns = if matches!(job.kind, Kind::Restore) { &self.restoring } else { &self.copying };
+        let _turn = turns.acquire().await;
         if matches!(job.kind, Kind::Restore | Kind::Import { .. }) {
             self.check_table(job).await?;
         }

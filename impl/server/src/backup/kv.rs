@@ -56,7 +56,10 @@ impl Backups {
         let Cursor { id, mut backup, next } = if let Some(text) = cursor {
             Cursor::decode(text).ok_or_else(|| Refusal::invalid("the cursor is damaged"))?
         } else {
-            archive.prepare().await.map_err(Refusal::invalid)?;
+            let prepared = self.ask_coordinator(&super::calls::Request::Prepare).await;
+            prepared.map_err(|it| {
+                Refusal(if it.status() < 500 { 400 } else { 503 }, it.message().to_owned())
+            })?;
             let (id, name, unix_ms) = (self.new_id(), name.to_owned(), unix_ms());
             let backup =
                 Backup { name, table, unix_ms, is_degraded: false, files: 0, items: 0, bytes: 0 };

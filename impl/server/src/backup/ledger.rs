@@ -4,7 +4,7 @@
 //! successor's back. After a change that was refused or whose outcome is unknown, the ledger is loaded again.
 
 use super::calls::json;
-use super::records::{Archived, Job};
+use super::records::{Archived, Job, Kind, Source};
 use super::{Backups, Error, LEDGER_GROUP, unavailable};
 use crate::router::Consistency;
 use ringleader_api::ApiError;
@@ -20,6 +20,15 @@ pub(super) struct Documents {
     pub(super) revision: u64,
     pub(super) tables: BTreeMap<TableId, Archived>,
     pub(super) jobs: BTreeMap<String, Job>,
+}
+
+impl Documents {
+    pub(super) fn refers_to_files(&self) -> bool {
+        let is_backup =
+            |job: &Job| matches!((&job.kind, &job.source), (Kind::Backup { .. }, Source::Ready(_)));
+        self.tables.values().any(|table| table.series.is_some() || !table.ended.is_empty())
+            || self.jobs.values().any(|job| is_backup(job) && job.failure.is_none())
+    }
 }
 
 /// Changes that take effect together. `None` deletes a document.
@@ -86,7 +95,7 @@ impl Ledger {
                 });
             }
             for (name, text) in page {
-                let unreadable = |error| Error::Final("DamagedData", format!("{name}: {error}"));
+                let unreadable = |error| Error::Final(super::DAMAGED, format!("{name}: {error}"));
                 if name.starts_with("table/") {
                     let table: Archived = serde_json::from_str(&text).map_err(unreadable)?;
                     documents.tables.insert(table.id, table);

@@ -45,7 +45,7 @@ async fn objects_of(
         .list(prefix)
         .await?
         .into_iter()
-        .filter(|(name, _)| name == prefix || holds_items(name))
+        .filter(|(name, _)| name == prefix || holds_items(name, prefix))
         .collect())
 }
 

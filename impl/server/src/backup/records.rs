@@ -37,6 +37,8 @@ pub(super) struct Archived {
     pub(super) guard: Option<SeriesId>,
     /// When and why a series last broke off.
     pub(super) gap: Option<(u64, String)>,
+    /// The last series in which a job has met damage, and what it was.
+    pub(super) damage: Option<(SeriesId, String)>,
 }
 
 impl Archived {
@@ -50,6 +52,7 @@ impl Archived {
             ended: Vec::new(),
             guard: None,
             gap: None,
+            damage: None,
         }
     }
 
@@ -200,6 +203,12 @@ impl Job {
         self.is_running()
             && self.table.description.id == table
             && matches!(self.source, Source::NextRound | Source::Time(_))
+    }
+
+    /// Whether a table must not be deleted yet. A system backup begins again if it meets damage.
+    pub(super) fn holds(&self, table: TableId) -> bool {
+        self.awaits(table)
+            || (self.is_running() && self.is_system_backup() && self.table.description.id == table)
     }
 
     /// Whether it needs a round of a series that is earlier than `round`. A system backup that has failed keeps its

@@ -6,7 +6,7 @@
 use super::Error;
 use super::coordinator::Coordinator;
 use super::groups::{Visited, Walk};
-use super::records::{Archived, Series, Source};
+use super::records::{Archived, RECOVERY_DAYS_MAX, Series, Source};
 use super::table::{Task, cause_of_gap};
 use super::upload::{Part, Upload};
 use crate::archive::manifest::{File, Round, Window, round_manifest};
@@ -137,7 +137,7 @@ impl Coordinator {
         series.unpublished = Some(Box::new(Round {
             table_arn: self.backups.service.place.table(&table.name),
             schema: schema.clone(),
-            recovery_days: table.recovery_days,
+            recovery_days: self.recovery_days(table),
             timeline: series.timeline,
             window: self.next_window(table, &series, now_ms).await,
             journals,
@@ -158,6 +158,14 @@ impl Coordinator {
         task.described.replace(Some((schema, table.recovery_days)));
         self.release(&series, &walk).await;
         walk.failure.map_or(Ok(()), Err)
+    }
+
+    /// Until a system backup is complete, the series is the latest state of a table with point-in-time recovery.
+    fn recovery_days(&self, table: &Archived) -> Option<u64> {
+        let documents = self.ledger.documents();
+        let is_deleting =
+            documents.jobs.values().any(|job| job.is_system_backup() && job.holds(table.id));
+        table.recovery_days.or(is_deleting.then_some(RECOVERY_DAYS_MAX))
     }
 
     /// Why the archive is not where the ledger has left it, if it is not.

@@ -130,6 +130,11 @@ impl Coordinator {
                 })
                 .await?;
             }
+            (None, Some(_))
+                if self.ledger.documents().jobs.values().any(|it| it.holds(table.id)) =>
+            {
+                return Ok(false);
+            }
             (None, Some(guard)) => {
                 self.backups.change_table(&table.name, Operation::Unguard(guard)).await?;
                 self.update_table(table.id, &|_, changes, table| changes.table(table).guard = None)
@@ -161,7 +166,8 @@ impl Coordinator {
         let Some(series) = &table.series else {
             return self.begin_series(table.id, &walk).await.map(|()| true);
         };
-        if let Some(cause) = cause_of_gap(&walk, series.id) {
+        let damage = table.damage.clone().filter(|it| it.0 == series.id).map(|it| it.1);
+        if let Some(cause) = damage.or_else(|| cause_of_gap(&walk, series.id)) {
             return self.break_off(table, &cause).await.map(|()| true);
         }
         if series.unpublished.is_some() {
@@ -216,7 +222,7 @@ impl Coordinator {
             if let Some(table) = documents.tables.get(&id) {
                 changes.table(table).recovery_days = None;
             }
-            for job in documents.jobs.values().filter(|job| job.awaits(id)) {
+            for job in documents.jobs.values().filter(|job| job.holds(id)) {
                 changes.job(job).fail("TableNotFound", cause);
             }
         });
@@ -265,7 +271,7 @@ impl Coordinator {
     }
 
     async fn begin_series(&self, id: TableId, walk: &Walk) -> Result<(), Error> {
-        self.backups.archive()?.prepare().await?;
+        self.prepare_archive().await?;
         self.update_table(id, &|documents, changes, table| {
             let series = next_series(documents, id, walk);
             let table = changes.table(table);

@@ -241,3 +241,94 @@ fn a_copy_resumes_and_serves_a_cluster_that_demands_signatures() {
     fs::remove_dir_all(cluster.path("archive")).unwrap();
     backup(cluster, "restore --archive copy --deleted --credentials keys", 0, "4 restored");
 }
+
+#[test]
+fn an_archive_that_is_not_mounted_is_not_created_again() {
+    let cluster = Cluster::new(1, ARCHIVE);
+    let _node = cluster.start(0, &["--bootstrap"]);
+    create_orders(&cluster);
+    fs::rename(cluster.path("archive"), cluster.path("away")).unwrap();
+    fs::create_dir_all(cluster.path("archive")).unwrap();
+    let refused =
+        cluster.ask(0, "CreateBackup", &json!({"TableName": "orders", "BackupName": "second"}));
+    assert!(refused.unwrap_err().contains("ringleader-archive is missing"));
+    // The operator gives the old archive up.
+    fs::write(cluster.path("archive/ringleader-archive"), "").unwrap();
+    backup(&cluster, "create orders", 0, "has 2 items");
+}
+
+#[test]
+fn a_table_whose_history_is_damaged_is_copied_again_before_its_deletion() {
+    let cluster = Cluster::new(1, ARCHIVE);
+    let _node = cluster.start(0, &["--bootstrap"]);
+    create_orders(&cluster);
+    let data = last_file(&cluster, "orders", "series", "data");
+    fs::remove_dir_all(data.parent().unwrap()).unwrap();
+    cluster.call(
+        0,
+        "UpdateTable",
+        &json!({"TableName": "orders", "DeletionProtectionEnabled": false}),
+    );
+    cluster.call(0, "DeleteTable", &json!({"TableName": "orders"}));
+    eventually(|| {
+        let listed = cluster.call(0, "ListBackups", &json!({"BackupType": "SYSTEM"}));
+        let arn = &listed["BackupSummaries"][0]["BackupArn"];
+        cluster.ask(
+            0,
+            "RestoreTableFromBackup",
+            &json!({"BackupArn": arn, "TargetTableName": "again"}),
+        )
+    });
+    eventually(|| cluster.ask(0, "Scan", &json!({"TableName": "again"})));
+    assert_eq!(ids(&cluster, "again", None), "a misfit");
+}
+
+#[test]
+fn a_request_that_the_ledger_could_not_read_back_is_refused() {
+    let cluster = Cluster::new(1, "buckets = [\"files=files\"]\n");
+    let _node = cluster.start(0, &["--bootstrap"]);
+    let deep = (0..125).fold(json!(1), |inner, _| json!([inner]));
+    let request = json!({
+        "S3BucketSource": {"S3Bucket": "files", "Unknown": deep},
+        "InputFormat": "CSV",
+        "TableCreationParameters": {"TableName": "rows"},
+    });
+    eventually(|| cluster.ask(0, "ListImports", &json!({})));
+    assert!(cluster.ask(0, "ImportTable", &request).unwrap_err().contains("levels deep"));
+}
+
+#[test]
+fn a_finished_backup_survives_a_ledger_that_was_set_back() {
+    let cluster = Cluster::new(1, &format!("{ARCHIVE}backup_rate = 1048576\n"));
+    let node = cluster.start(0, &["--bootstrap"]);
+    create_orders(&cluster);
+    for id in 0..18 {
+        let item = json!({"id": {"S": id.to_string()}, "text": {"S": "x".repeat(380_000)}});
+        cluster.call(0, "PutItem", &json!({"TableName": "orders", "Item": item}));
+    }
+    let created =
+        cluster.call(0, "CreateBackup", &json!({"TableName": "orders", "BackupName": "large"}));
+    let arn = json!({"BackupArn": created["BackupDetails"]["BackupArn"]});
+    let await_details = |holds: fn(&Value) -> bool| {
+        eventually(|| {
+            let described = cluster.ask(0, "DescribeBackup", &arn)?;
+            holds(&described["BackupDescription"]["BackupDetails"])
+                .then_some(())
+                .ok_or(described.to_string())
+        });
+    };
+    await_details(|it| it["BackupSizeBytes"] != 0);
+    drop(node);
+    let copy =
+        Command::new("cp").args(["-a", "data-0", "old"]).current_dir(cluster.path("")).status();
+    assert!(copy.unwrap().success());
+    let node = cluster.start(0, &[]);
+    await_details(|it| it["BackupStatus"] == "AVAILABLE");
+    drop(node);
+    for folder in ["data-0", "archive/series"] {
+        fs::remove_dir_all(cluster.path(folder)).unwrap();
+    }
+    fs::rename(cluster.path("old"), cluster.path("data-0")).unwrap();
+    let _node = cluster.start(0, &[]);
+    await_details(|it| it["BackupStatus"] == "AVAILABLE");
+}

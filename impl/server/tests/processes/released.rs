@@ -3,6 +3,7 @@
 //! `make_fixtures.py` describes the archives in `fixtures/`. `v1` was written by commit 099a685, `v2` at
 //! feature level 2, and `v3` with the shared store on the LSM engine.
 
+mod backups;
 mod partitioned;
 
 use crate::cluster::{Cluster, Node, eventually};

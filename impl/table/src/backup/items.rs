@@ -61,11 +61,17 @@ impl<E: Engine> Tables<E> {
             self.check_owner(table, &Source::table(id), token_of(key.as_bytes()))?;
             let engine_key = layout::item(id, &key);
             self.engine().prefetch(&engine_key);
-            distinct.insert(engine_key, item);
+            self.prefetch_derived(table, &key, item);
+            distinct.insert(engine_key, (key, item));
         }
         // All reads come first, because a pending one makes the entry begin again.
         let olds: Vec<_> = distinct.keys().map(|key| self.stored(key)).collect::<Result<_, _>>()?;
-        for (old, new) in olds.iter().zip(distinct.into_values()) {
+        for (old, (key, _)) in olds.iter().zip(distinct.values()) {
+            if let Some(old) = old {
+                self.prefetch_derived(table, key, old);
+            }
+        }
+        for (old, (_, new)) in olds.iter().zip(distinct.into_values()) {
             self.commit_item(batch, table, Cause::Client, (old.as_ref(), Some(new)))?;
         }
         Ok(Answer::Done)

@@ -1,9 +1,10 @@
 //! Hints to the engine about the items that a command or a read will look at, so that it can fetch them
 //! together and while the command replicates.
 
+use crate::index::entry::Version;
 use crate::request::{Operation, Read, backup};
-use crate::state::{Tables, layout};
-use ringleader_item::{BatchedWrite, Item, PackedItem, TableName, TransactPart};
+use crate::state::{Table, Tables, layout};
+use ringleader_item::{BatchedWrite, Item, Key, PackedItem, SourceKind, TableName, TransactPart};
 use ringleader_storage::engine::Engine;
 
 impl<E: Engine> Tables<E> {
@@ -68,6 +69,24 @@ impl<E: Engine> Tables<E> {
             }
         } else if let Read::Moment(all) | Read::Observe(all) = read {
             all.gets.iter().for_each(|get| self.prefetch_key(&get.table, &get.key));
+        }
+    }
+
+    /// Asks for what the maintenance of indexes reads when it adds or removes an item.
+    pub(crate) fn prefetch_derived(&self, table: &Table, key: &Key, item: &PackedItem) {
+        if !table.definition.local_indexes.is_empty() {
+            self.engine().prefetch(&layout::collection(table.id, key));
+        }
+        if table.definition.global_indexes.is_empty() || self.is_partitioned(table.id) {
+            return;
+        }
+        let version = Version::new(table, item);
+        for (name, index) in table.definition.index_layouts(&table.options) {
+            if index.kind() == SourceKind::Global
+                && let Some(entry) = version.entry(index, key)
+            {
+                self.engine().prefetch(&[layout::index(table.id, name), entry.place].concat());
+            }
         }
     }
 

@@ -3,6 +3,7 @@
 #![allow(clippy::wildcard_enum_match_arm, reason = "a test panics at what it does not expect")]
 
 mod groups;
+mod load;
 mod rules;
 #[path = "../shop/mod.rs"]
 mod shop;

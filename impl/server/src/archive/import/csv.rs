@@ -15,6 +15,9 @@ use std::mem::take;
 /// The delimiters that are tried if the request names none.
 const DELIMITERS: [u8; 4] = *b",;\t|";
 
+/// The longest name of an attribute.
+const NAME_BYTES_MAX: usize = 65_535;
+
 /// A spreadsheet has at most this many.
 const COLUMNS_MAX: usize = 16_384;
 
@@ -226,6 +229,9 @@ pub(crate) fn check_header(header: &[String], key: &KeySchema) -> Result<(), Str
         return Err(format!(
             "the header has no column {key:?}, which is a key of the table; it begins {found:?}"
         ));
+    }
+    if header.iter().any(|name| name.len() > NAME_BYTES_MAX) {
+        return Err(format!("the header has a name of more than {NAME_BYTES_MAX} bytes"));
     }
     let mut seen = BTreeSet::new();
     let repeated = header.iter().find(|name| !name.is_empty() && !seen.insert(*name));

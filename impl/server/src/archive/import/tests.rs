@@ -1,3 +1,5 @@
+//! Files as people save them, and files with bad rows.
+
 use super::*;
 use ringleader_item::{
     BillingMode, KeyAttribute, KeyKind, KeySchema, TableDefinition, TableDescription, TableId,
@@ -118,4 +120,10 @@ fn a_compressed_file_that_is_cut_off_is_reported_and_yields_no_partial_row() {
             assert!(rows.iter().all(|row| row.contains("123456789")));
         }
     }
+}
+
+#[test]
+fn hidden_files_and_folders_are_read_only_if_the_prefix_names_them() {
+    assert!(holds_items("in/a.csv", "in") && holds_items("in/.old/a.csv", "in/.old"));
+    assert!(!holds_items("in/.old/a.csv", "in/") && !holds_items(".DS_Store", ""));
 }

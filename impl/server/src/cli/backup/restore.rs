@@ -112,8 +112,10 @@ pub(super) async fn run(arguments: &Arguments, output: &Output) -> Result<bool, 
 impl Restore<'_> {
     async fn table(&self, (is_kv, name): (bool, &str)) -> Result<Value, Failure> {
         let Arguments { sources, time, target, deleted, allow_older, .. } = self.arguments;
-        let includes_deleted = *deleted || !sources.table.is_empty() || sources.backup.is_some();
-        let wanted = Wanted { unix_ms: *time, allows_older: *allow_older, includes_deleted };
+        let is_named = !sources.table.is_empty() || sources.backup.is_some();
+        let includes_deleted = *deleted || is_named;
+        let wanted =
+            Wanted { unix_ms: *time, allows_older: *allow_older, includes_deleted, is_named };
         let target = target.as_deref().unwrap_or(name);
         let job = match select(self.included, (is_kv, name), wanted) {
             _ if let Err(rule) = super::name(target) => failed(rule),
