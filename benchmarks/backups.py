@@ -36,6 +36,8 @@ from clusters import FOUNDERS, BenchmarkError, Json, Ringleader, Tools, fetch
 from large_tables import MEMORY_OVERHEAD, MIB, RELEASE, Run, note, show
 
 # With its key and the attribute names, an item has 1,000 bytes.
+# The default of memory_bytes. The metric of the store leaves out the share of backups.
+DEFAULT_MEMORY_MIB = 320
 VALUE_BYTES = 987
 ITEMS_PER_MEGABYTE = 1_000
 BATCH_ITEMS = 25
@@ -260,7 +262,7 @@ class Benchmark:
         self.run.check(max(ages) < 10, f"the latest restorable time is at most {max(ages):.1f} s old, under 10")
 
     def check_memory(self) -> None:
-        budget, overhead = self.cluster.metric("ringleader_store_memory_budget_bytes") / MIB, MEMORY_OVERHEAD / MIB
+        budget, overhead = DEFAULT_MEMORY_MIB, MEMORY_OVERHEAD / MIB
         for name in ("backup", "restore", "import", "recovery"):
             peak = max(it for label, it in self.phases[name].items() if label.startswith("peak"))
             limit = f"{budget:.0f} of memory_bytes and {overhead:.0f} beside it"

@@ -73,10 +73,15 @@ impl Engine {
     }
 }
 
+/// The most memory that the store leaves to the buffers of backups and restores.
+const BACKUP_BYTES_MAX: usize = 256 << 20;
+
 fn options(config: &Config, space: &Space) -> StoreOptions {
     let for_changes = config.checkpoint_bytes.saturating_mul(MEMORY_PER_CHECKPOINT_BYTE);
     let derived = config.cache_bytes.saturating_add(for_changes).max(MEMORY_BYTES_MIN);
-    let memory_bytes = limit(Limit::Memory, config.memory_bytes.unwrap_or(derived));
+    let budget = config.memory_bytes.unwrap_or(derived);
+    let for_backups = if config.archive.is_some() { (budget / 5).min(BACKUP_BYTES_MAX) } else { 0 };
+    let memory_bytes = limit(Limit::Memory, (budget - for_backups).max(MEMORY_BYTES_MIN));
     let id = reserved_id::reserved(&config.data_dir).unwrap_or_else(|| Random::seeded().next());
     let mut options = StoreOptions::new(memory_bytes, id);
     options.compaction_percent = config.compaction_percent;
