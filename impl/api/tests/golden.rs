@@ -589,8 +589,8 @@ fn constraints_are_told_all_at_once_and_before_rules() {
 #[test]
 fn unknown_operations_are_named() {
     assert_eq!(
-        error("CreateBackup", "{}"),
-        "UnknownOperationException: The operation CreateBackup is not supported yet"
+        error("CreateGlobalTable", "{}"),
+        "UnknownOperationException: The operation CreateGlobalTable is not supported yet"
     );
     let unknown = |target| parse(target, b"{}").unwrap_err();
     for target in ["", "PutItem", "DynamoDB_20120810.", "DynamoDB_20120810.putitem", "X.PutItem"] {

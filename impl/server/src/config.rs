@@ -690,7 +690,9 @@ mod tests {
         check(
             "id = 1\n        data",
             "id = 1\n        dat = 3\n        data",
-            "dat: unknown field: found `dat`, expected `one of `id`, `data_dir`, `api_address`, `peer_address`, `election_timeout_ms`, `heartbeat_interval_ms`, `checkpoint_bytes`, `cache_bytes`, `memory_bytes`, `engine`, `compaction_percent`, `disk_reserve_bytes`, `scrub_rate`, `region`, `credentials`, `peer_secret_file`, `allowed_origins`, `error_wording`, `index_lag_ms`, `flight_dir`, `admission`, `admission_settings`, `lease`, `members`, `log_replicas`, `groups`, `copies`, `join`, `join_timeout`, `advertise_address`, `zone`, `weight`, `split_bytes`, `split_load`, `heal_after`, `rebalance`, `kv_timeout_ms`, `kv_hint_bytes`, `kv_repair_rate`, `kv_tombstone_grace`, `kv_abandon_after`, `api_tls`, `peer_tls`, `replicas``",
+            "dat: unknown field: found `dat`, expected `one of `id`, `data_dir`, `api_address`, `peer_address`, `election_timeout_ms`, `heartbeat_interval_ms`, `checkpoint_bytes`, `cache_bytes`, `memory_bytes`, `engine`, `compaction_percent`, `disk_reserve_bytes`, `scrub_rate`, `region`, `credentials`, `peer_secret_file`, `allowed_origins`, `error_wording`, `index_lag_ms`, `flight_dir`, `admission`, `admission_settings`, `lease`, `members`, `log_replicas`, `groups`, `copies`, `join`, `join_timeout`, `advertise_address`, `zone`, `weight`, `split_bytes`, `split_load`, `heal_after`, `rebalance`, `kv_timeout_ms`, `kv_hint_bytes`, `kv_repair_rate`, `kv_tombstone_grace`, `kv_abandon_after`, `archive`, `buckets`, \
+             `s3_endpoint`, `s3_region`, `backup_rate`, `archive_backlog_bytes`, \
+             `api_tls`, `peer_tls`, `replicas``",
         );
         let with = |line: &str| load(&format!("{line}\n{GOOD}")).unwrap_err();
         assert!(with("memory_bytes = 512").starts_with("memory_bytes: 512 is below"));

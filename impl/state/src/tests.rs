@@ -38,8 +38,8 @@ fn a_replica_stops_at_an_entry_that_it_cannot_decode() {
 
 #[test]
 fn a_replica_stops_at_a_level_that_it_does_not_support() {
-    let error = state().apply(LogIndex(1), &raise(identity(1, 4))).unwrap_err();
-    assert!(error.to_string().contains("it raises the level to 4"), "{error}");
+    let error = state().apply(LogIndex(1), &raise(identity(1, 99))).unwrap_err();
+    assert!(error.to_string().contains("it raises the level to 99"), "{error}");
 }
 
 #[test]
