@@ -36,7 +36,7 @@ pub fn start<S: ReplicatedState + 'static>(
 ) -> Result<Started<S>, NodeError> {
     start_node(
         (options, None, None),
-        None,
+        (None, None),
         (wal, recovered),
         States::Fixed(states),
         listener.into(),

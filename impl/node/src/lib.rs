@@ -73,6 +73,8 @@ pub use client::{Handle, Hosted, Pipe, Reader};
 pub use clock::Skew;
 #[doc(hidden)]
 pub use compat::{Started, start, start_in_cluster};
+#[doc(hidden)]
+pub use driver::CRASH_DUMP_LABEL;
 pub use error::NodeError;
 pub use node::{Node, ReplicaReport};
 pub use outcome::{CallError, ChangeOutcome, Outcome, RefusedBecause};

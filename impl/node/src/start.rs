@@ -18,6 +18,7 @@ use ringleader_core::host::{GroupId, NodeId};
 use ringleader_core::ids::ReplicaId;
 use ringleader_replica::host::{Host, HostConfig, States};
 use ringleader_replica::{ReplicatedState, Tuning};
+use ringleader_storage::encryption::Key;
 use ringleader_storage::store::Store;
 use ringleader_storage::wal::{Recovered, Wal};
 use ringleader_wire::frame::Incarnation;
@@ -64,13 +65,16 @@ pub struct NodeOptions {
     /// An existing directory, in which the node writes a
     /// [full flight recording](ringleader_wire::full_recording).
     pub flight_dir: Option<PathBuf>,
+    /// Encrypts crash dumps.
+    #[doc(hidden)]
+    pub crash_dump_key: Option<Key>,
 }
 
 impl NodeOptions {
     /// The options of a node that the configuration lists. Its id is that of its home replicas.
     #[must_use]
     pub fn new(options: Options, cluster: Cluster) -> Self {
-        Self { options, cluster, joined: None, flight_dir: None }
+        Self { options, cluster, joined: None, flight_dir: None, crash_dump_key: None }
     }
 
     /// Makes these the options of a node that has joined. It starts without home replicas, and tells its
@@ -110,12 +114,18 @@ impl<S: ReplicatedState + 'static> Node<S> {
     /// [`Node::start`] on a port that may be simulated.
     #[doc(hidden)]
     pub fn start_on(
-        NodeOptions { options, cluster, joined, flight_dir }: NodeOptions,
+        NodeOptions { options, cluster, joined, flight_dir, crash_dump_key }: NodeOptions,
         (wal, recovered): (Wal, &Recovered),
         states: States<S>,
         listener: Listener,
     ) -> Result<(Self, Running), NodeError> {
-        start_node((options, Some(cluster), joined), flight_dir, (wal, recovered), states, listener)
+        start_node(
+            (options, Some(cluster), joined),
+            (flight_dir, crash_dump_key),
+            (wal, recovered),
+            states,
+            listener,
+        )
     }
 
     /// Starts a client of the cluster that listens at any of `seeds`. It has no store and no listener. It
@@ -140,7 +150,7 @@ impl<S: ReplicatedState + 'static> Node<S> {
 
 pub(crate) fn start_node<S: ReplicatedState + 'static>(
     (options, cluster, joined): (Options, Option<Cluster>, Option<(NodeId, String)>),
-    flight_dir: Option<PathBuf>,
+    (flight_dir, crash_dump_key): (Option<PathBuf>, Option<Key>),
     (wal, recovered): (Wal, &Recovered),
     states: States<S>,
     listener: Listener,
@@ -197,6 +207,7 @@ pub(crate) fn start_node<S: ReplicatedState + 'static>(
         spawner.spawn(tick_store(store.clone(), Rc::clone(&node.0.local)));
     }
 
+    let evidence = evidence.map(|directory| (directory, crash_dump_key));
     let disk = Disk::new((log, reader, node.store().cloned()), journals, evidence, tuning.replay);
     let running = run(&node, Some(disk.recording(flight)), clocks, receiver, tasks);
     Ok((node, running))

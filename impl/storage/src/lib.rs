@@ -13,6 +13,8 @@
 
 mod compat;
 pub mod disk;
+#[doc(hidden)]
+pub mod encryption;
 pub mod engine;
 pub mod store;
 pub mod wal;

@@ -18,6 +18,7 @@ mod requests;
 mod serving;
 mod workers;
 
+pub use crash_dump::CRASH_DUMP_LABEL;
 pub(crate) use flight_file::FlightFile;
 
 use crate::clock::Clock;
@@ -41,6 +42,7 @@ use ringleader_core::ids::Tick;
 use ringleader_replica::flight::Replay;
 use ringleader_replica::host::{Done, Host, HostAction, Now};
 use ringleader_replica::{Replica, ReplicatedState, StateError};
+use ringleader_storage::encryption::Key;
 use ringleader_storage::store::Store;
 use ringleader_storage::wal::WalReader;
 use ringleader_wire::frame::{Frame, Incarnation};
@@ -80,8 +82,8 @@ pub(crate) struct Disk {
     log: LogWriter,
     journals: Rc<Journals>,
     workers: Workers,
-    /// Where to write what led to a broken invariant.
-    crash_dumps: Option<PathBuf>,
+    /// Where to write what led to a broken invariant, and the key that encrypts it.
+    crash_dumps: Option<(PathBuf, Option<Key>)>,
     replay: Replay,
     flight: Option<FlightFile>,
     /// While the backlog is long: from when on the disk counts as stalled.
@@ -108,7 +110,7 @@ impl Disk {
     pub(crate) fn new(
         (log, reader, store): (LogWriter, WalReader, Option<Store>),
         journals: Rc<Journals>,
-        crash_dumps: Option<PathBuf>,
+        crash_dumps: Option<(PathBuf, Option<Key>)>,
         replay: Replay,
     ) -> Self {
         Self {
@@ -489,12 +491,13 @@ impl<S: ReplicatedState> Driver<S> {
             invariant,
             "this replica has stopped: an invariant is broken"
         );
-        if let Some(directory) = self.disk.as_ref().and_then(|disk| disk.crash_dumps.as_ref())
+        if let Some((directory, key)) =
+            self.disk.as_ref().and_then(|disk| disk.crash_dumps.as_ref())
             && system::simulated().is_none()
             && let Some(recording) = self.local.with_replica(group, Replica::recording)
         {
             let name = format!("group-{group}-{:016x}.flight", self.network.incarnation().0);
-            crash_dump::keep(&directory.join(name), recording);
+            crash_dump::keep(&directory.join(name), recording, key.clone());
         }
     }
 

@@ -28,6 +28,9 @@ pub trait Files {
     /// Whether the path is a symbolic link.
     fn is_link(&self, path: &Path) -> bool;
 
+    /// The names of the files and directories in a directory, in any order.
+    fn list(&self, path: &Path) -> io::Result<Vec<String>>;
+
     /// The content of a file.
     fn read(&self, path: &Path) -> io::Result<Vec<u8>>;
 
@@ -84,6 +87,10 @@ impl Files for Real {
 
     fn is_link(&self, path: &Path) -> bool {
         path.is_symlink()
+    }
+
+    fn list(&self, path: &Path) -> io::Result<Vec<String>> {
+        fs::read_dir(path)?.map(|it| Ok(it?.file_name().to_string_lossy().into_owned())).collect()
     }
 
     fn read(&self, path: &Path) -> io::Result<Vec<u8>> {

@@ -55,6 +55,14 @@ impl Files for FileSystem {
         false
     }
 
+    fn list(&self, path: &Path) -> io::Result<Vec<String>> {
+        let (all, prefix) = (self.names_at(path)?, directory_name(path));
+        let below = all.iter().filter_map(|it| it.strip_prefix(&prefix)?.split('/').next());
+        let mut names: Vec<_> = below.filter(|it| !it.is_empty()).map(str::to_owned).collect();
+        names.dedup();
+        Ok(names)
+    }
+
     fn read(&self, path: &Path) -> io::Result<Vec<u8>> {
         if path == Path::new(CONFIGURATION) {
             let extra = self.read(Path::new(EXTRA_SETTINGS)).unwrap_or_default();

@@ -11,6 +11,7 @@
 
 mod directory;
 mod faulty;
+mod keyed;
 mod names;
 mod simulated;
 mod volume;
@@ -19,8 +20,12 @@ use std::fmt::Debug;
 use std::io;
 use std::sync::Arc;
 
+use crate::encryption::Key;
+
 pub use directory::DirectoryDisk;
 pub use faulty::{DiskFaults, DiskSetting, DiskToll, FaultyDisk};
+#[doc(hidden)]
+pub use keyed::with_key;
 pub use simulated::{Fault, Image, Loss, SECTOR_LENGTH, SimulatedDisk};
 pub(crate) use volume::is_out_of_space;
 pub use volume::{DiskSpace, Volume};
@@ -62,6 +67,12 @@ pub trait Disk: Debug + Send + Sync {
     /// # Errors
     /// What the file system reports; the names are then in doubt.
     fn sync_directory(&self) -> io::Result<()>;
+
+    /// The data key with which a log or a store encrypts its files here.
+    #[doc(hidden)]
+    fn key(&self) -> Option<&Key> {
+        None
+    }
 }
 
 /// An open file of a [`Disk`].

@@ -87,7 +87,7 @@ pub(super) struct Catalog {
     pub(super) records: BTreeMap<Vec<u8>, Vec<u8>>,
     pub(super) garbage: BTreeMap<u64, Garbage>,
     next_view: u64,
-    next_space: Space,
+    pub(super) next_space: Space,
     changed_views: BTreeSet<u64>,
     /// Encoded changes to everything else.
     changed: BTreeMap<Vec<u8>, Option<Vec<u8>>>,

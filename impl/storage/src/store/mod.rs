@@ -35,6 +35,7 @@
 
 mod backend;
 mod catalog;
+mod copy;
 mod error;
 mod fetch;
 mod flush;
@@ -83,6 +84,10 @@ pub const FORMAT_VERSION: u64 = 3;
 
 /// The name of the file of a store on a [`Disk`].
 pub const BTREE_FILE: &str = btree::FILE;
+
+/// The same on a disk with a key.
+#[doc(hidden)]
+pub const ENCRYPTED_FILE: &str = btree::ENCRYPTED_FILE;
 
 /// The name of the directory of an LSM store.
 pub const LSM_DIRECTORY: &str = lsm::DIRECTORY;

@@ -17,6 +17,7 @@ use super::error::{Damage, OpenError};
 use super::reader::in_memory;
 use super::{BLOCK_LENGTH, Lsn, Options};
 use crate::disk::{Disk, DiskFile};
+use crate::encryption::Key;
 
 pub(super) const IDENTITY_NAME: &str = "identity";
 pub(super) const CREATING_NAME: &str = "creating";
@@ -27,6 +28,14 @@ const NUMBER_DIGITS: usize = 12;
 
 /// Version of the identity file, the segment header and the records.
 pub(super) const FORMAT_VERSION: u32 = 1;
+const ENCRYPTED_VERSION: u32 = 2;
+
+/// The format version of a log with this key, and the start of the key's id.
+fn form(key: Option<&Key>) -> (u32, u32) {
+    key.map_or((FORMAT_VERSION, 0), |key| {
+        (ENCRYPTED_VERSION, super::record::u32_at(&key.id().bytes(), 0))
+    })
+}
 
 /// Each segment starts with a block of its own for its header.
 pub(super) const SEGMENT_HEADER_LENGTH: u64 = BLOCK_LENGTH;
@@ -39,7 +48,7 @@ const HEADER_BYTES: usize = 44;
 /// offset  bytes  field (integers little endian)
 ///      0      8  magic: "RLWALID1" or "RLWALSEG"
 ///      8      4  format version
-///     12      4  zero
+///     12      4  zero; in an encrypted log the start of the data key's id
 ///     16      8  owner
 ///     24      8  segment length
 ///     32      8  segment number; in the identity file the first segment of the log
@@ -68,10 +77,12 @@ impl Magic {
 }
 
 impl Header {
-    pub(super) fn encode(&self) -> [u8; HEADER_BYTES] {
+    pub(super) fn encode(&self, key: Option<&Key>) -> [u8; HEADER_BYTES] {
+        let (version, key_id) = form(key);
         let mut bytes = [0; HEADER_BYTES];
         bytes[0..8].copy_from_slice(self.magic.bytes());
-        bytes[8..12].copy_from_slice(&FORMAT_VERSION.to_le_bytes());
+        bytes[8..12].copy_from_slice(&version.to_le_bytes());
+        bytes[12..16].copy_from_slice(&key_id.to_le_bytes());
         bytes[16..24].copy_from_slice(&self.options.owner.to_le_bytes());
         bytes[24..32].copy_from_slice(&self.options.segment_length.to_le_bytes());
         bytes[32..40].copy_from_slice(&self.number.to_le_bytes());
@@ -85,6 +96,7 @@ impl Header {
         magic: Magic,
         name: &str,
         file: &Arc<dyn DiskFile>,
+        key: Option<&Key>,
     ) -> Result<Self, OpenError> {
         let damaged = |expected: &str, found: String| {
             let (file, expected) = (name.to_owned(), expected.to_owned());
@@ -110,10 +122,16 @@ impl Header {
             let found = format!("{found:08x}");
             return Err(damaged(&format!("header checksum {computed:08x}"), found));
         }
-        let version = u32_at(8);
-        if version != FORMAT_VERSION {
-            let (file, supported) = (name.to_owned(), FORMAT_VERSION);
-            return Err(OpenError::Version { file, found: version, supported });
+        let (version, (supported, key_id)) = (u32_at(8), form(key));
+        if key.is_some() && version == FORMAT_VERSION {
+            return Err(damaged("an encrypted file", "an unencrypted one".to_owned()));
+        }
+        if version != supported {
+            return Err(OpenError::Version { file: name.to_owned(), found: version, supported });
+        }
+        // With another key, recovery would take all records for a torn write and erase them.
+        if key.is_some() && u32_at(12) != key_id {
+            return Err(damaged("a file of this data key", "one of another key".to_owned()));
         }
         let options = Options { owner: u64_at(16), segment_length: u64_at(24) };
         Ok(Self { magic, options, number: u64_at(32) })
@@ -210,14 +228,14 @@ pub(super) fn recycle_segment(
 }
 
 /// Writes the header of a segment that is complete but for it, and gives it its name.
-fn finish_segment(
+pub(super) fn finish_segment(
     disk: &Arc<dyn Disk>,
     options: &Options,
     number: u64,
     file: &Arc<dyn DiskFile>,
 ) -> Result<Arc<dyn DiskFile>, (&'static str, io::Error)> {
     let header = Header { magic: Magic::Segment, options: *options, number };
-    file.write_at(0, &header.encode()).map_err(|error| ("prepare", error))?;
+    file.write_at(0, &header.encode(disk.key())).map_err(|error| ("prepare", error))?;
     file.sync().map_err(|error| ("sync", error))?;
     let name = segment_name(number);
     disk.rename(&unfinished_name(number), &name).map_err(|error| ("name", error))?;
@@ -237,7 +255,7 @@ pub(super) fn begin_with(
     }
     let file = disk.create(NEXT_IDENTITY_NAME).map_err(|error| ("create the next", error))?;
     let header = Header { magic: Magic::Identity, options: *options, number };
-    file.write_at(0, &header.encode()).map_err(|error| ("write the next", error))?;
+    file.write_at(0, &header.encode(disk.key())).map_err(|error| ("write the next", error))?;
     file.sync().map_err(|error| ("sync the next", error))?;
     disk.rename(NEXT_IDENTITY_NAME, IDENTITY_NAME).map_err(|error| ("replace", error))?;
     disk.sync_directory().map_err(|error| ("sync the directory of", error))
@@ -270,7 +288,7 @@ pub(super) fn create_log(disk: &Arc<dyn Disk>, options: &Options) -> Result<(), 
         disk.create(IDENTITY_NAME).map_err(|error| failed("create", IDENTITY_NAME, error))?;
     let header = Header { magic: Magic::Identity, options: *options, number: 0 };
     identity
-        .write_at(0, &header.encode())
+        .write_at(0, &header.encode(disk.key()))
         .map_err(|error| failed("write", IDENTITY_NAME, error))?;
     identity.sync().map_err(|error| failed("sync", IDENTITY_NAME, error))?;
     // Not every file system keeps the order of names; ours asks only for this one.

@@ -51,6 +51,8 @@
 //! A damaged log is not patched in place: the node replaces its whole store from a peer.
 
 mod blocks;
+mod conversion;
+mod encrypted;
 mod error;
 mod files;
 mod reader;
@@ -61,6 +63,8 @@ mod writer;
 
 use std::fmt;
 
+#[doc(hidden)]
+pub use conversion::encrypt_log;
 pub use error::{Damage, OpenError, ReadError, WriteError};
 pub use reader::{Record, Records, WalReader};
 pub use recovery::{Cut, Recovered};

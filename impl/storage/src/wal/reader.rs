@@ -9,6 +9,7 @@ use std::sync::{Mutex, MutexGuard};
 #[cfg(loom)]
 use loom::sync::{Mutex, MutexGuard};
 
+use super::encrypted::Decoder;
 use super::error::{Damage, ReadError};
 use super::record::{self, Kind, View};
 use super::trimmer::Spares;
@@ -177,7 +178,7 @@ impl WalReader {
                 file.read_at(offset + have as u64, &mut bytes[have..]).map_err(io)?;
             }
         }
-        match record::decode(lsn, &bytes) {
+        match Decoder::new(self.shared.disk.key()).decode(lsn, &bytes) {
             Ok(View { kind: Kind::Payload, stream, payload, .. }) => {
                 Ok(Record { lsn, stream, payload: payload.to_vec() })
             }
@@ -192,7 +193,8 @@ impl WalReader {
     #[must_use]
     pub fn records(&self, from: Lsn) -> Records {
         let (end, loaded) = (self.end(), None);
-        Records { reader: self.clone(), next: from, end, loaded, failed: false }
+        let decoder = Decoder::new(self.shared.disk.key());
+        Records { reader: self.clone(), decoder, next: from, end, loaded, failed: false }
     }
 
     fn damaged(&self, lsn: Lsn, found: &str) -> ReadError {
@@ -207,6 +209,7 @@ impl WalReader {
 #[derive(Debug)]
 pub struct Records {
     reader: WalReader,
+    decoder: Decoder,
     next: Lsn,
     end: Lsn,
     loaded: Option<Loaded>,
@@ -246,7 +249,7 @@ impl Records {
             }
             self.load(number, offset)?;
             let Loaded { from, bytes, .. } = self.loaded.as_ref().expect("loaded above");
-            match record::decode(self.next, &bytes[in_memory(offset - from)..]) {
+            match self.decoder.decode(self.next, &bytes[in_memory(offset - from)..]) {
                 Ok(view) => {
                     let after = self.next.0 + view.span();
                     self.next = match (view.kind, view.last) {

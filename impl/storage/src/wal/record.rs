@@ -18,7 +18,7 @@
 
 use super::Lsn;
 
-const HEADER: usize = 40;
+pub(super) const HEADER: usize = 40;
 pub(super) const HEADER_LENGTH: u64 = HEADER as u64;
 /// Records start at multiples of this.
 pub(super) const ALIGNMENT: u64 = 8;
@@ -65,6 +65,8 @@ pub(super) enum Bad {
     Position(Lsn),
     #[error("a header with unknown or contradictory fields")]
     Header,
+    #[error("a record that fails authentication")]
+    Tag,
 }
 
 /// Bytes that a record with this payload takes, alignment included.
@@ -159,11 +161,11 @@ pub(super) fn decode(at: Lsn, bytes: &[u8]) -> Result<View<'_>, Bad> {
     })
 }
 
-fn u32_at(bytes: &[u8], at: usize) -> u32 {
+pub(super) fn u32_at(bytes: &[u8], at: usize) -> u32 {
     u32::from_le_bytes(*bytes[at..].first_chunk().expect("offsets lie in the header"))
 }
 
-fn u64_at(bytes: &[u8], at: usize) -> u64 {
+pub(super) fn u64_at(bytes: &[u8], at: usize) -> u64 {
     u64::from_le_bytes(*bytes[at..].first_chunk().expect("offsets lie in the header"))
 }
 

@@ -12,6 +12,7 @@
 use std::ops::{Range, RangeInclusive};
 use std::sync::Arc;
 
+use super::encrypted::Decoder;
 use super::error::{Damage, OpenError};
 use super::files::{self, Header, Magic, open_io};
 use super::reader::{Records, Shared, WalReader, in_memory};
@@ -91,7 +92,7 @@ pub(super) fn check_files(
     let identity = disk
         .open(files::IDENTITY_NAME)
         .map_err(|error| open_io("open", files::IDENTITY_NAME, error))?;
-    let header = Header::read(Magic::Identity, files::IDENTITY_NAME, &identity)?;
+    let header = Header::read(Magic::Identity, files::IDENTITY_NAME, &identity, disk.key())?;
     let found = header.options;
     if found.owner != options.owner {
         return Err(OpenError::OtherOwner { expected: options.owner, found: found.owner });
@@ -122,12 +123,12 @@ pub(super) fn recover(
     numbers: RangeInclusive<u64>,
 ) -> Result<Recovered, OpenError> {
     let (first, last) = numbers.into_inner();
-    let mut count = 0;
+    let (mut count, decoder) = (0, &mut Decoder::new(disk.key()));
     // The last whole group so far, and its bytes.
     let mut last_group: Option<(Lsn, Vec<u8>)> = None;
     for number in first..=last {
         let bytes = load(disk, options, number)?;
-        let scan = scan_segment(options, number, &bytes);
+        let scan = scan_segment(decoder, options, number, &bytes);
         count += scan.count;
         if let Some(Range { start, end }) = scan.last_group {
             let from = in_memory(files::locate(options, start).1);
@@ -149,7 +150,7 @@ pub(super) fn recover(
         erase_above(disk, options, first..=number, last, &bytes, at)?;
         let shared = Arc::new(Shared::new(Arc::clone(disk), *options, first, at));
         let (_, offset) = files::locate(options, bad_at);
-        let begun = record::claims(bad_at, &bytes[in_memory(offset)..]);
+        let begun = decoder.claims(bad_at, &bytes[in_memory(offset)..]);
         let cut = (begun || bad_at != at).then(|| Cut { at, bad: bad_at, found: bad.to_string() });
         let start = files::segment_first(options, first);
         let reader = WalReader { shared };
@@ -166,7 +167,11 @@ pub(super) fn recover(
 }
 
 /// Reads a whole segment after checking its header and length.
-fn load(disk: &Arc<dyn Disk>, options: &Options, number: u64) -> Result<Vec<u8>, OpenError> {
+pub(super) fn load(
+    disk: &Arc<dyn Disk>,
+    options: &Options,
+    number: u64,
+) -> Result<Vec<u8>, OpenError> {
     let name = files::segment_name(number);
     let file = disk.open(&name).map_err(|error| open_io("open", &name, error))?;
     let damaged = |expected: String, found: String| {
@@ -178,7 +183,7 @@ fn load(disk: &Arc<dyn Disk>, options: &Options, number: u64) -> Result<Vec<u8>,
         return Err(damaged(expected, format!("{length} bytes")));
     }
     let expected = Header { magic: Magic::Segment, options: *options, number };
-    let found = Header::read(Magic::Segment, &name, &file)?;
+    let found = Header::read(Magic::Segment, &name, &file, disk.key())?;
     if found != expected {
         return Err(damaged(format!("{expected:?}"), format!("{found:?}")));
     }
@@ -187,7 +192,7 @@ fn load(disk: &Arc<dyn Disk>, options: &Options, number: u64) -> Result<Vec<u8>,
     Ok(bytes)
 }
 
-fn scan_segment(options: &Options, number: u64, bytes: &[u8]) -> Scan {
+fn scan_segment(decoder: &mut Decoder, options: &Options, number: u64, bytes: &[u8]) -> Scan {
     let mut count = 0;
     let mut group_count = 0;
     // Invariant: `group` is the start of the group that `at` lies in.
@@ -200,7 +205,7 @@ fn scan_segment(options: &Options, number: u64, bytes: &[u8]) -> Scan {
     };
     loop {
         let (_, offset) = files::locate(options, at);
-        let view = match record::decode(at, &bytes[in_memory(offset)..]) {
+        let view = match decoder.decode(at, &bytes[in_memory(offset)..]) {
             Ok(view) => view,
             Err(bad) => return open(count, last_group, group, at, bad),
         };
@@ -244,13 +249,14 @@ fn refuse_damage(
     bad: &Bad,
 ) -> Result<(), OpenError> {
     let (_, from) = files::locate(options, at);
-    let mut witness = find_witness(options, number, bytes, from, at);
+    let decoder = &mut Decoder::new(disk.key());
+    let mut witness = find_witness(decoder, options, number, bytes, from, at);
     for later in number + 1..=last {
         if witness.is_some() {
             break;
         }
         let bytes = load(disk, options, later)?;
-        witness = find_witness(options, later, &bytes, files::SEGMENT_HEADER_LENGTH, at);
+        witness = find_witness(decoder, options, later, &bytes, files::SEGMENT_HEADER_LENGTH, at);
     }
     let Some(witness) = witness else {
         return Ok(());
@@ -268,14 +274,20 @@ fn refuse_damage(
 }
 
 /// The first record at a block boundary from `from` on that knew more than `at` to be durable.
-fn find_witness(options: &Options, number: u64, bytes: &[u8], from: u64, at: Lsn) -> Option<Lsn> {
+fn find_witness(
+    decoder: &mut Decoder,
+    options: &Options,
+    number: u64,
+    bytes: &[u8],
+    from: u64,
+    at: Lsn,
+) -> Option<Lsn> {
     let start = files::segment_start(options, number);
     (from..options.segment_length)
         .step_by(in_memory(BLOCK_LENGTH))
         .map(|offset| (Lsn(start.0 + offset), &bytes[in_memory(offset)..]))
-        .filter_map(|(position, bytes)| record::decode(position, bytes).ok())
-        .find(|view| view.durable > at)
-        .map(|view| view.lsn)
+        .find(|&(position, bytes)| decoder.decode(position, bytes).is_ok_and(|it| it.durable > at))
+        .map(|(position, _)| position)
 }
 
 /// Writes the last whole group once more: the process that wrote it may have ended because its sync

@@ -7,6 +7,7 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use super::blocks::Blocks;
+use super::encrypted::encrypt_group;
 use super::error::{OpenError, WriteError};
 use super::reader::{Shared, WalReader, in_memory};
 use super::record::{self, Kind, View};
@@ -306,11 +307,13 @@ impl Wal {
         let next = if group.sealed { Some(self.next_segment(number + 1)?) } else { None };
         record::mark_last(&mut group.blocks.bytes_mut()[group.last_at..]);
         group.blocks.pad();
-        self.file.write_durable(offset, group.blocks.bytes()).map_err(|source| WriteError::Io {
-            action: "write",
-            file: files::segment_name(number),
-            source,
-        })?;
+        let failed =
+            |action, source| WriteError::Io { action, file: files::segment_name(number), source };
+        if let Some(key) = self.shared.disk.key() {
+            encrypt_group(key, group.start, group.blocks.bytes_mut())
+                .map_err(|it| failed("encrypt", it))?;
+        }
+        self.file.write_durable(offset, group.blocks.bytes()).map_err(|it| failed("write", it))?;
         let end = offset + group.blocks.bytes().len() as u64;
         assert!(end <= self.shared.options.segment_length, "WAL-2: a group lies in one segment");
         if let Some(next) = next {

@@ -4,6 +4,7 @@
 mod both_layers;
 mod crash_matrix;
 mod directory;
+mod encryption;
 mod engines;
 mod log_damage;
 mod snapshots;

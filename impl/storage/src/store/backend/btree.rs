@@ -14,6 +14,7 @@ use super::{
     stored_range,
 };
 use crate::disk::{Disk, DiskFile};
+use crate::encryption::Key;
 use crate::engine::on_disk::{OnDisk, Paced};
 use crate::engine::{caught, checksum};
 use crate::store::error::{Result, StoreError};
@@ -22,7 +23,7 @@ use crate::store::span::{Direction, Span};
 
 /// The name of the file.
 pub(in crate::store) const FILE: &str = "store.btree";
-const UNFINISHED: &str = "store.btree.unfinished";
+pub(in crate::store) const ENCRYPTED_FILE: &str = "store.encrypted";
 
 /// Keys, and values that end in a checksum.
 const ROWS: TableDefinition<&[u8], &[u8]> = TableDefinition::new("rows");
@@ -31,26 +32,37 @@ const ROWS: TableDefinition<&[u8], &[u8]> = TableDefinition::new("rows");
 /// but opening after a crash walks the whole tree.
 const LARGE_BYTES: u64 = 16 << 20;
 
-fn damaged(found: impl fmt::Display) -> StoreError {
-    StoreError::damaged(format!("in its file `{FILE}`, {found}"))
+fn file_name(key: Option<&Key>) -> &'static str {
+    if key.is_some() { ENCRYPTED_FILE } else { FILE }
 }
 
 /// Converts redb's errors, and remembers the first damage.
-#[derive(Clone, Debug, Default)]
-struct Errors(Arc<OnceLock<String>>);
+#[derive(Clone, Debug)]
+struct Errors {
+    file: &'static str,
+    damage: Arc<OnceLock<String>>,
+}
 
 impl Errors {
+    fn damaged(&self, found: impl fmt::Display) -> StoreError {
+        StoreError::damaged(format!("in its file `{}`, {found}", self.file))
+    }
+
+    fn verify<'v>(&self, key: &[u8], stored: &'v [u8]) -> Result<&'v [u8]> {
+        checksum::verify(key, stored).ok_or_else(|| self.damaged("a value fails its checksum"))
+    }
+
     fn convert(&self, error: impl Into<redb::Error>) -> StoreError {
         let error = error.into();
-        if let Some(found) = self.0.get() {
-            return damaged(found);
+        if let Some(found) = self.damage.get() {
+            return self.damaged(found);
         }
         let is_of_disk = if let redb::Error::Io(error) = &error {
             !matches!(error.kind(), io::ErrorKind::UnexpectedEof | io::ErrorKind::InvalidData)
         } else {
             matches!(error, redb::Error::PreviousIo | redb::Error::DatabaseAlreadyOpen)
         };
-        if is_of_disk { StoreError::disk(error) } else { damaged(error) }
+        if is_of_disk { StoreError::disk(error) } else { self.damaged(error) }
     }
 }
 
@@ -90,26 +102,34 @@ impl BTree {
         initial: &mut dyn Iterator<Item = Write<'_>>,
     ) -> Result<Self> {
         let names = disk.list().map_err(StoreError::disk)?;
-        if names.iter().any(|name| name == FILE) {
-            return Self::in_file(disk.open(FILE).map_err(StoreError::disk)?, cache_bytes);
+        let (key, file) = (disk.key(), file_name(disk.key()));
+        if names.iter().any(|name| name == file) {
+            return Self::in_file(disk.open(file).map_err(StoreError::disk)?, key, cache_bytes);
         }
-        if names.iter().any(|name| name == UNFINISHED) {
-            disk.remove(UNFINISHED).map_err(StoreError::disk)?;
+        let unfinished = &format!("{file}.unfinished");
+        if names.contains(unfinished) {
+            disk.remove(unfinished).map_err(StoreError::disk)?;
         }
-        let tree = Self::in_file(disk.create(UNFINISHED).map_err(StoreError::disk)?, cache_bytes)?;
+        let tree =
+            Self::in_file(disk.create(unfinished).map_err(StoreError::disk)?, key, cache_bytes)?;
         tree.write(initial)?;
-        let renamed = disk.rename(UNFINISHED, FILE).and_then(|()| disk.sync_directory());
+        let renamed = disk.rename(unfinished, file).and_then(|()| disk.sync_directory());
         renamed.map_err(StoreError::disk)?;
         Ok(tree)
     }
 
-    fn in_file(file: Arc<dyn DiskFile>, cache_bytes: usize) -> Result<Self> {
-        let errors = Errors::default();
-        let backend = Checksummed::new(OnDisk::new(Arc::clone(&file)), Arc::clone(&errors.0));
+    pub(in crate::store) fn in_file(
+        file: Arc<dyn DiskFile>,
+        key: Option<&Key>,
+        cache_bytes: usize,
+    ) -> Result<Self> {
+        let errors = Errors { file: file_name(key), damage: Arc::default() };
+        let backend =
+            Checksummed::new(OnDisk::new(Arc::clone(&file)), key, Arc::clone(&errors.damage));
         // The header has no checksum of ours, and redb reports some damage to it only by panicking.
         let database =
             caught(|| Database::builder().set_cache_size(cache_bytes).create_with_backend(backend))
-                .map_err(damaged)?;
+                .map_err(|it| errors.damaged(it))?;
         let database = database.map_err(|error| errors.convert(error))?;
         Ok(Self {
             open: Arc::new(Open(Some(database))),
@@ -129,7 +149,8 @@ impl BTree {
         let rest = rows.range::<&[u8]>((start.as_deref().map_or(Unbounded, Excluded), Unbounded));
         for entry in rest.map_err(|error| self.errors.convert(error))? {
             let (key, stored) = entry.map_err(|error| self.errors.convert(error))?;
-            bytes += (key.value().len() + verify(key.value(), stored.value())?.len()) as u64;
+            bytes +=
+                (key.value().len() + self.errors.verify(key.value(), stored.value())?.len()) as u64;
             if bytes >= bytes_max {
                 *after = Some(key.value().to_vec());
                 break;
@@ -226,15 +247,11 @@ impl fmt::Debug for Commit {
     }
 }
 
-fn verify<'v>(key: &[u8], stored: &'v [u8]) -> Result<&'v [u8]> {
-    checksum::verify(key, stored).ok_or_else(|| damaged("a value fails its checksum"))
-}
-
 impl Checkpoint for Commit {
     fn get(&self, space: Space, key: &[u8]) -> Result<Option<Vec<u8>>> {
         let key = &stored_key(space, key)[..];
         let stored = self.rows.get(key).map_err(|error| self.errors.convert(error))?;
-        stored.map(|stored| verify(key, stored.value()).map(<[u8]>::to_vec)).transpose()
+        stored.map(|stored| self.errors.verify(key, stored.value()).map(<[u8]>::to_vec)).transpose()
     }
 
     fn scan(
@@ -249,7 +266,7 @@ impl Checkpoint for Commit {
         let mut entries = entries.map_err(|error| self.errors.convert(error))?;
         while let Some(entry) = direction.next(&mut entries) {
             let (key, stored) = entry.map_err(|error| self.errors.convert(error))?;
-            let value = verify(key.value(), stored.value())?;
+            let value = self.errors.verify(key.value(), stored.value())?;
             let key = &key.value()[SPACE_LENGTH..];
             if !visit(Visited { key, value: Some(value), hidden_bytes: 0 }) {
                 break;

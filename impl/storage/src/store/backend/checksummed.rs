@@ -10,6 +10,9 @@
 //! Checksums are written just before a sync. A crash may leave a block and its checksum out of step, but
 //! only for a page that no durable commit uses: redb copies on write, and commits in two phases. Block 0
 //! is exempt. It is redb's header, which is updated in place and has checksums of its own.
+//!
+//! In an encrypted file a salt and a tag stand for each checksum, so a group has 128 blocks. The header is encrypted
+//! too. Its salt and tag are in its own sector, which is written atomically.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,110 +22,152 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 
 use redb::StorageBackend;
 
+use super::protection::{CHECK_LENGTH_MAX, Protection};
+use crate::disk::SECTOR_LENGTH;
+use crate::encryption::Key;
+
 /// redb's page size. It reads and writes whole pages, except for the header.
 const BLOCK: usize = 4096;
 const BLOCK_BYTES: u64 = BLOCK as u64;
 
-/// The number of blocks whose checksums fill one block.
-const GROUP: usize = BLOCK / size_of::<u32>();
-const GROUP_BYTES: u64 = (GROUP * BLOCK) as u64;
+/// The room for redb's header in an encrypted file.
+const HEADER: usize = SECTOR_LENGTH - CHECK_LENGTH_MAX;
 
-/// The checksum blocks that have been used since the file was opened, by group: 1 MiB per GiB at most.
+/// Unchanged checksum blocks are evicted beyond this number, which is 32 MiB.
+const CACHED_BLOCKS_MAX: usize = if cfg!(test) { 1 } else { 8192 };
+
+/// The cached checksum blocks, by group.
 #[derive(Debug, Default)]
 struct Checksums {
     blocks: BTreeMap<u64, Vec<u8>>,
     changed: BTreeSet<u64>,
+    /// Those that the file holds as they are here. A block that is being written is in neither set.
+    clean: BTreeSet<u64>,
 }
 
 #[derive(Debug)]
 pub(super) struct Checksummed<B> {
     file: B,
+    protection: Protection,
+    /// The size of the blocks whose checksums fill one block.
+    group_bytes: u64,
     checksums: Mutex<Checksums>,
     /// The first damage found. redb reports to later callers only that there was an earlier error.
     damage: Arc<OnceLock<String>>,
 }
 
-fn group_start(group: u64) -> u64 {
-    group * (GROUP_BYTES + BLOCK_BYTES)
-}
-
-fn physical(offset: u64) -> u64 {
-    group_start(offset / GROUP_BYTES) + BLOCK_BYTES + offset % GROUP_BYTES
-}
-
-/// An access, cut at the ends of groups: each piece's offset, and its place in the buffer.
-fn pieces(offset: u64, length: usize) -> impl Iterator<Item = (u64, Range<usize>)> {
-    let mut done = 0;
-    std::iter::from_fn(move || {
-        let at = offset + done as u64;
-        let room = usize::try_from(GROUP_BYTES - at % GROUP_BYTES).expect("a group is 4 MiB");
-        let range = done..length.min(done + room);
-        done = range.end;
-        (!range.is_empty()).then_some((at, range))
-    })
-}
-
-/// The blocks of an access that have checksums: each one's offset and checksum.
-fn blocks(offset: u64, bytes: &[u8]) -> impl Iterator<Item = (u64, [u8; 4])> {
+/// The blocks of an access that have checksums, each with its offset.
+fn blocks(offset: u64, bytes: &mut [u8]) -> impl Iterator<Item = (u64, &mut [u8])> {
     let is_header = offset + bytes.len() as u64 <= BLOCK_BYTES;
     let is_aligned = offset.is_multiple_of(BLOCK_BYTES) && bytes.len().is_multiple_of(BLOCK);
     assert!(is_header || is_aligned, "redb accesses whole pages");
-    let blocks = (offset..).step_by(BLOCK).zip(bytes.chunks(BLOCK));
-    blocks.filter(|it| it.0 >= BLOCK_BYTES).map(|(at, it)| (at, crc32fast::hash(it).to_le_bytes()))
+    (offset..).step_by(BLOCK).zip(bytes.chunks_mut(BLOCK)).filter(|it| it.0 >= BLOCK_BYTES)
 }
 
 impl<B: StorageBackend> Checksummed<B> {
-    pub(super) fn new(file: B, damage: Arc<OnceLock<String>>) -> Self {
-        Self { file, checksums: Mutex::default(), damage }
+    pub(super) fn new(file: B, key: Option<&Key>, damage: Arc<OnceLock<String>>) -> Self {
+        let protection = Protection(key.cloned());
+        let group_bytes = (BLOCK / protection.check_length() * BLOCK) as u64;
+        Self { file, protection, group_bytes, checksums: Mutex::default(), damage }
+    }
+
+    fn group_start(&self, group: u64) -> u64 {
+        group * (self.group_bytes + BLOCK_BYTES)
+    }
+
+    fn physical(&self, offset: u64) -> u64 {
+        self.group_start(offset / self.group_bytes) + BLOCK_BYTES + offset % self.group_bytes
+    }
+
+    /// An access, cut at the ends of groups: each piece's place in the file, and in the buffer.
+    fn pieces(&self, offset: u64, length: usize) -> impl Iterator<Item = (u64, Range<usize>)> {
+        let mut done = 0;
+        std::iter::from_fn(move || {
+            let at = offset + done as u64;
+            let room = usize::try_from(self.group_bytes - at % self.group_bytes);
+            let range = done..length.min(done + room.expect("a group is at most 4 MiB"));
+            done = range.end;
+            (!range.is_empty()).then_some((self.physical(at), range))
+        })
     }
 
     fn checksums(&self) -> MutexGuard<'_, Checksums> {
         self.checksums.lock().expect("nothing panics under this lock")
     }
 
-    /// Passes the stored checksum of the block at an offset to `access`.
-    fn with_checksum<T>(&self, at: u64, access: impl FnOnce(&mut [u8]) -> T) -> io::Result<T> {
-        let group = at / GROUP_BYTES;
-        let mut checksums = self.checksums();
-        let block = match checksums.blocks.entry(group) {
+    /// The stored checksum of the block at an offset.
+    fn checksum<'c>(&self, checksums: &'c mut Checksums, at: u64) -> io::Result<&'c mut [u8]> {
+        let (group, Checksums { blocks, clean, .. }) = (at / self.group_bytes, checksums);
+        while blocks.len() >= CACHED_BLOCKS_MAX
+            && !blocks.contains_key(&group)
+            && let Some(evicted) = clean.pop_last()
+        {
+            blocks.remove(&evicted);
+        }
+        let block = match blocks.entry(group) {
             Entry::Occupied(known) => known.into_mut(),
             Entry::Vacant(unknown) => {
                 let mut block = vec![0; BLOCK];
-                self.file.read(group_start(group), &mut block)?;
+                self.file.read(self.group_start(group), &mut block)?;
+                clean.insert(group);
                 unknown.insert(block)
             }
         };
-        let nth = usize::try_from(at % GROUP_BYTES / BLOCK_BYTES).expect("it is below 1,024");
-        Ok(access(&mut block[4 * nth..][..4]))
+        let nth = usize::try_from(at % self.group_bytes / BLOCK_BYTES).expect("it is below 1,024");
+        let length = self.protection.check_length();
+        Ok(&mut block[length * nth..][..length])
+    }
+
+    fn verify(&self, at: u64, block: &mut [u8], check: &[u8]) -> io::Result<()> {
+        self.protection.verify(at, block, check).map_err(|test| {
+            let describe = || format!("the block at byte {} fails {test}", self.physical(at));
+            io::Error::new(io::ErrorKind::InvalidData, self.damage.get_or_init(describe).clone())
+        })
+    }
+
+    fn is_encrypted_header(&self, offset: u64, length: usize) -> bool {
+        let is_header = self.protection.is_encrypted() && offset < BLOCK_BYTES;
+        assert!(!is_header || (offset == 0 && length <= HEADER), "redb's header has 320 bytes");
+        is_header
     }
 }
 
 impl<B: StorageBackend> StorageBackend for Checksummed<B> {
     fn len(&self) -> io::Result<u64> {
         let length = self.file.len()?;
-        let (groups, rest) = (length / group_start(1), length % group_start(1));
-        Ok(groups * GROUP_BYTES + rest.saturating_sub(BLOCK_BYTES))
+        let (groups, rest) = (length / self.group_start(1), length % self.group_start(1));
+        Ok(groups * self.group_bytes + rest.saturating_sub(BLOCK_BYTES))
     }
 
     fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
-        for (at, range) in pieces(offset, out.len()) {
-            self.file.read(physical(at), &mut out[range])?;
-        }
-        for (at, found) in blocks(offset, out) {
-            if !self.with_checksum(at, |stored| *stored == found)? {
-                let describe = || format!("the block at byte {} fails its checksum", physical(at));
-                let found = self.damage.get_or_init(describe).clone();
-                return Err(io::Error::new(io::ErrorKind::InvalidData, found));
+        if self.is_encrypted_header(offset, out.len()) {
+            let mut sector = [0; SECTOR_LENGTH];
+            self.file.read(self.physical(0), &mut sector)?;
+            // redb reads the header of a new file before it writes one.
+            if sector != [0; SECTOR_LENGTH] {
+                let (header, check) = sector.split_at_mut(HEADER);
+                self.verify(0, header, check)?;
             }
+            out.copy_from_slice(&sector[..out.len()]);
+            return Ok(());
+        }
+        for (at, range) in self.pieces(offset, out.len()) {
+            self.file.read(at, &mut out[range])?;
+        }
+        let check = &mut [0; CHECK_LENGTH_MAX][..self.protection.check_length()];
+        for (at, block) in blocks(offset, out) {
+            check.copy_from_slice(self.checksum(&mut self.checksums(), at)?);
+            self.verify(at, block, check)?;
         }
         Ok(())
     }
 
     fn set_len(&self, length: u64) -> io::Result<()> {
-        let groups = length.div_ceil(GROUP_BYTES);
+        let groups = length.div_ceil(self.group_bytes);
         let mut checksums = self.checksums();
         checksums.blocks.retain(|&group, _| group < groups);
         checksums.changed.retain(|&group| group < groups);
+        checksums.clean.retain(|&group| group < groups);
         self.file.set_len(length + groups * BLOCK_BYTES)
     }
 
@@ -130,19 +175,39 @@ impl<B: StorageBackend> StorageBackend for Checksummed<B> {
         let changed = std::mem::take(&mut self.checksums().changed);
         for group in changed {
             // A copy, so that readers do not wait for the write.
-            let block = self.checksums().blocks.get(&group).cloned();
-            block.map_or(Ok(()), |block| self.file.write(group_start(group), &block))?;
+            let Some(block) = self.checksums().blocks.get(&group).cloned() else { continue };
+            self.file.write(self.group_start(group), &block)?;
+            let mut checksums = self.checksums();
+            if !checksums.changed.contains(&group) {
+                checksums.clean.insert(group);
+            }
         }
         self.file.sync_data()
     }
 
     fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
-        for (at, range) in pieces(offset, data.len()) {
-            self.file.write(physical(at), &data[range])?;
+        if self.is_encrypted_header(offset, data.len()) {
+            let mut sector = [0; SECTOR_LENGTH];
+            sector[..data.len()].copy_from_slice(data);
+            let (header, check) = sector.split_at_mut(HEADER);
+            self.protection.protect(0, header, check)?;
+            return self.file.write(self.physical(0), &sector);
         }
-        for (at, checksum) in blocks(offset, data) {
-            self.with_checksum(at, |stored| stored.copy_from_slice(&checksum))?;
-            self.checksums().changed.insert(at / GROUP_BYTES);
+        let (mut stored, mut checks) = (data.to_vec(), Vec::new());
+        let length = self.protection.check_length();
+        for (at, block) in blocks(offset, &mut stored) {
+            let mut check = [0; CHECK_LENGTH_MAX];
+            self.protection.protect(at, block, &mut check[..length])?;
+            checks.push((at, check));
+        }
+        for (at, range) in self.pieces(offset, stored.len()) {
+            self.file.write(at, &stored[range])?;
+        }
+        for (at, check) in checks {
+            let (mut checksums, group) = (self.checksums(), at / self.group_bytes);
+            self.checksum(&mut checksums, at)?.copy_from_slice(&check[..length]);
+            checksums.clean.remove(&group);
+            checksums.changed.insert(group);
         }
         Ok(())
     }
@@ -158,20 +223,24 @@ mod tests {
     use redb::backends::InMemoryBackend;
 
     #[test]
-    fn checksums_survive_reopening_and_span_groups() {
-        let file = Checksummed::new(InMemoryBackend::new(), Arc::default());
-        for length in [BLOCK_BYTES, GROUP_BYTES, GROUP_BYTES + BLOCK_BYTES] {
-            file.set_len(length).unwrap();
-            assert_eq!(file.len().unwrap(), length);
+    fn checksums_survive_eviction_and_reopening_and_span_groups() {
+        for key in [None, Some(&Key::new(&[7; 32], |_| Ok(())))] {
+            let file = Checksummed::new(InMemoryBackend::new(), key, Arc::default());
+            let group_bytes = file.group_bytes;
+            for length in [BLOCK_BYTES, group_bytes, group_bytes + BLOCK_BYTES] {
+                file.set_len(length).unwrap();
+                assert_eq!(file.len().unwrap(), length);
+            }
+            let (at, data) = (group_bytes - BLOCK_BYTES, [[1; BLOCK], [2; BLOCK]].concat());
+            file.write(at, &data).unwrap();
+            file.sync_data().unwrap();
+            let file = Checksummed::new(file.file, key, Arc::default());
+            let mut found = vec![0; 2 * BLOCK];
+            file.read(at, &mut found).unwrap();
+            assert_eq!(found, data);
+            assert_eq!(file.checksums().blocks.len(), CACHED_BLOCKS_MAX);
+            file.file.write(file.physical(group_bytes) + 7, &[9]).unwrap();
+            assert_eq!(file.read(at, &mut found).unwrap_err().kind(), io::ErrorKind::InvalidData);
         }
-        let (at, data) = (GROUP_BYTES - BLOCK_BYTES, [[1; BLOCK], [2; BLOCK]].concat());
-        file.write(at, &data).unwrap();
-        file.sync_data().unwrap();
-        let file = Checksummed::new(file.file, Arc::default());
-        let mut found = vec![0; 2 * BLOCK];
-        file.read(at, &mut found).unwrap();
-        assert_eq!(found, data);
-        file.file.write(physical(GROUP_BYTES) + 7, &[9]).unwrap();
-        assert_eq!(file.read(at, &mut found).unwrap_err().kind(), io::ErrorKind::InvalidData);
     }
 }

@@ -3,6 +3,7 @@
 pub(super) mod btree;
 mod checksummed;
 pub(super) mod lsm;
+mod protection;
 
 use std::fmt::Debug;
 use std::sync::Arc;

@@ -1,0 +1,50 @@
+//! A disk with a data key. It passes bytes on unchanged: the log and the B-tree encrypt them, because only they
+//! know where a tag can go without making a torn write worse.
+
+use std::io;
+use std::sync::Arc;
+
+use super::{Disk, DiskFile};
+use crate::encryption::Key;
+
+/// The same files, for a log or a store that is encrypted if there is a key. It must be the outermost wrapper.
+#[must_use]
+pub fn with_key(disk: Arc<dyn Disk>, key: Option<&Key>) -> Arc<dyn Disk> {
+    match key {
+        Some(key) => Arc::new(Keyed(disk, key.clone())),
+        None => disk,
+    }
+}
+
+#[derive(Debug)]
+struct Keyed(Arc<dyn Disk>, Key);
+
+impl Disk for Keyed {
+    fn list(&self) -> io::Result<Vec<String>> {
+        self.0.list()
+    }
+
+    fn create(&self, name: &str) -> io::Result<Arc<dyn DiskFile>> {
+        self.0.create(name)
+    }
+
+    fn open(&self, name: &str) -> io::Result<Arc<dyn DiskFile>> {
+        self.0.open(name)
+    }
+
+    fn rename(&self, from: &str, to: &str) -> io::Result<()> {
+        self.0.rename(from, to)
+    }
+
+    fn remove(&self, name: &str) -> io::Result<()> {
+        self.0.remove(name)
+    }
+
+    fn sync_directory(&self) -> io::Result<()> {
+        self.0.sync_directory()
+    }
+
+    fn key(&self) -> Option<&Key> {
+        Some(&self.1)
+    }
+}
