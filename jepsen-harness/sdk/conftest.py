@@ -95,6 +95,23 @@ def cluster(server, tmp_path_factory, request):
         cluster.stop()
 
 
+@pytest.fixture(scope="session")
+def secured(server, tmp_path_factory):
+    """A second cluster, which checks signatures."""
+    # That module imports this one.
+    from securing import SPLIT_BYTES, SecuredCluster
+
+    flags = ["--split-bytes", str(SPLIT_BYTES)]
+    cluster = SecuredCluster(server, tmp_path_factory.mktemp("secured"), *flags)
+    yield cluster
+    cluster.stop()
+
+
+@pytest.fixture(scope="session")
+def root(secured):
+    return secured.root
+
+
 def client_of(endpoint, service="dynamodb", **options):
     """A client with the retries that an application would have."""
     client = boto3.client(

@@ -152,7 +152,7 @@ def test_a_restore_has_all_indexes_unless_it_overrides_them(db, wire, books, sou
         {"GlobalSecondaryIndexOverride": [index("global", "price")]},
         {"BillingModeOverride": "PROVISIONED"},
         {"ProvisionedThroughputOverride": UNITS},
-        {"SSESpecificationOverride": {"Enabled": True}},
+        {"SSESpecificationOverride": {"Enabled": True, "KMSMasterKeyId": "alias/mine"}},
         {"TargetTableName": "no spaces"},
     ]:
         fails(INVALID, restore, db, **source, **wrong)

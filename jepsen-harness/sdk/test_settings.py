@@ -135,12 +135,11 @@ def test_features_that_are_off_say_so_and_cannot_be_switched_on(db, wire, make, 
 
     db.update_continuous_backups(**recovery(False))
     for operation, body in [
-        ("UpdateTable", {"TableName": table, "SSESpecification": {"Enabled": True}}),
+        ("UpdateTable", {"TableName": table, "SSESpecification": {"SSEType": "AES256"}}),
         (
             "CreateTable",
             {**plain_table("promise"), "SSESpecification": {"KMSMasterKeyId": "alias/mine"}},
         ),
-        ("CreateTable", {**plain_table("promise"), "ResourcePolicy": "{}"}),
     ]:
         assert "not supported" in wire.refusal(operation, body).message
     insights = {"TableName": table, "ContributorInsightsAction": "ENABLE"}

@@ -24,6 +24,7 @@ def test_apply_plan_and_destroy(cluster, tmp_path, request):
         "PATH": os.environ["PATH"],
         "HOME": str(tmp_path),
         "AWS_EC2_METADATA_DISABLED": "true",
+        "AWS_ENDPOINT_URL": follower,
         "CHECKPOINT_DISABLE": "1",
         "TF_CLI_CONFIG_FILE": str(settings),
         "TF_INPUT": "0",
@@ -46,7 +47,7 @@ def test_apply_plan_and_destroy(cluster, tmp_path, request):
 
     wire = Wire(follower)
     terraform("init")
-    assert "2 added" in terraform("apply", "-auto-approve")
+    assert "3 added" in terraform("apply", "-auto-approve")
     assert "No changes" in terraform("plan", "-detailed-exitcode")
     assert (
         wire.DescribeTimeToLive(TableName="terraform-orders")["TimeToLiveDescription"][
@@ -57,18 +58,20 @@ def test_apply_plan_and_destroy(cluster, tmp_path, request):
     backups = wire.DescribeContinuousBackups(TableName="terraform-orders")
     recovery = backups["ContinuousBackupsDescription"]["PointInTimeRecoveryDescription"]
     assert (recovery["PointInTimeRecoveryStatus"], recovery["RecoveryPeriodInDays"]) == ("ENABLED", 7)
+    assert wire.settle("terraform-stock")["SSEDescription"]["Status"] == "ENABLED"
+    assert wire.refusal("Scan", {"TableName": "terraform-stock"}).code == "AccessDeniedException"
 
     # Each command spends some 15 s of CPU on starting the provider.
     if request.config.getoption("--thorough"):
         environment["TF_VAR_revised"] = "true"
-        assert "0 added, 2 changed, 0 destroyed" in terraform("apply", "-auto-approve")
+        assert "0 added, 3 changed, 0 destroyed" in terraform("apply", "-auto-approve")
         orders = wire.settle("terraform-orders")
         assert orders["OnDemandThroughput"]["MaxReadRequestUnits"] == 200
         assert wire.ListTagsOfResource(ResourceArn=orders["TableArn"])["Tags"] == [
             {"Key": "team", "Value": "sales"}
         ]
 
-    assert "2 destroyed" in terraform("destroy", "-auto-approve", "-refresh=false")
+    assert "3 destroyed" in terraform("destroy", "-auto-approve", "-refresh=false")
     assert (
         wire.refusal("DescribeTable", {"TableName": "terraform-orders"}).code
         == "ResourceNotFoundException"

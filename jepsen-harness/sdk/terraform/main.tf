@@ -100,4 +100,21 @@ resource "aws_dynamodb_table" "stock" {
     name = "sku"
     type = "S"
   }
+
+  server_side_encryption {
+    enabled = true
+  }
+}
+
+resource "aws_dynamodb_resource_policy" "stock" {
+  resource_arn = aws_dynamodb_table.stock.arn
+  policy = jsonencode({
+    Version = "2012-10-17"
+    Statement = [{
+      Effect    = "Deny"
+      Principal = "*"
+      Action    = var.revised ? "dynamodb:Query" : "dynamodb:Scan"
+      Resource  = aws_dynamodb_table.stock.arn
+    }]
+  })
 }
