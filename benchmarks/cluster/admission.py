@@ -123,7 +123,7 @@ def free_ports() -> int:
 async def started(server: str, mode: str, *settings: str) -> AsyncIterator[Cluster]:
     with tempfile.TemporaryDirectory() as directory:
         cluster = Cluster(server, directory, free_ports())
-        flags = ["--port", str(cluster.port), "--data", directory, "--admission", mode]
+        flags = ["--port", str(cluster.port), "--data", directory, "--admission", mode, "--no-encryption"]
         flags += [f"--admission-setting={it}" for it in settings]
         dev = await asyncio.create_subprocess_exec(server, "dev", *flags, stdout=subprocess.PIPE)
         try:

@@ -98,7 +98,8 @@ class Ringleader(Cluster):
         port = next(it for it in range(18000, 60000, 10) if all(is_free(it + node) for node in range(3)))
         self.out = directory / "output"
         with open(self.out, "w") as out:
-            command = [arguments.server, "dev", "--port", str(port), "--data", directory / "data", *options]
+            command = [arguments.server, "dev", "--no-encryption", "--port", str(port)]
+            command += ["--data", directory / "data", *options]
             self.process = subprocess.Popen(command, stdout=out, stderr=out)
         nodes = wait_for("ringleader", self.nodes)
         self.servers = [process for _, process in nodes]

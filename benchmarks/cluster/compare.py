@@ -170,7 +170,7 @@ def main():
     os.close(handle)
     credentials = pathlib.Path(path)
     credentials.write_text(CREDENTIALS)
-    dev = f"{shlex.quote(str(ringleader))} dev --port {{port}} --data {{data}}/nodes"
+    dev = f"{shlex.quote(str(ringleader))} dev --no-encryption --port {{port}} --data {{data}}/nodes"
     signed = f"{dev} --credentials {shlex.quote(str(credentials))}"
     running = []
 

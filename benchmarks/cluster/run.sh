@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Loads the leader of a cluster that `cargo ringleader dev` started, and prints rates, latencies and
-# the CPU time of all three nodes per request. Needs wrk, curl and python3.
+# Loads the leader of a cluster that `cargo ringleader dev --no-encryption` started, and prints rates,
+# latencies and the CPU time of all three nodes per request. Needs wrk, curl and python3.
 #
 #   benchmarks/cluster/run.sh [port of node 0, 8000] [its data directory, ringleader-data] [seconds per line, 10]
 set -euo pipefail

@@ -84,6 +84,8 @@ pub struct Plan {
     pub faults: Vec<Fault>,
     /// How long one node stays down. The default outlasts its suspicion and the tombstones' grace period.
     pub outage: Duration,
+    /// Whether the nodes encrypt their data.
+    pub encrypted: bool,
 }
 
 impl Plan {
@@ -98,6 +100,7 @@ impl Plan {
             workloads,
             faults: Vec::new(),
             outage: Duration::from_secs(8),
+            encrypted: false,
         }
     }
 
@@ -121,8 +124,11 @@ impl Plan {
             injection: if any(Fault::is_injected) { Injection::On } else { Injection::Off },
             reads: Reads::Lease,
         };
-        let settings =
+        let mut settings =
             format!("kv_tombstone_grace = {}\nkv_timeout_ms = 1500\n", TOMBSTONE_GRACE.as_secs());
+        if self.encrypted {
+            settings += &crate::encryption::setting(&self.directory)?;
+        }
         let cluster =
             Cluster::start_with(&setup, &settings, crate::cluster::NODES, any(Fault::changes_ids))
                 .await?;
@@ -230,6 +236,7 @@ pub async fn run(plan: &Plan, progress: &dyn Fn(&str)) -> Result<Vec<Row>> {
         rows.push(Row::new("strong: history is linearizable", verdict, detail));
     }
     rows.extend(crate::run::nodes_row(cluster, &[]).await);
+    rows.extend(plan.encrypted.then(|| crate::encryption::row(&plan.directory)));
     Ok(rows)
 }
 

@@ -30,6 +30,7 @@ pub mod proxy;
 pub mod nemesis;
 pub mod workload;
 
+mod encryption;
 pub mod judge;
 mod validation;
 pub mod verdict;

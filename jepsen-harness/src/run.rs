@@ -23,10 +23,10 @@ use crate::scenario::Scenario;
 use crate::scenario::large_tables::Padding;
 use crate::scenario::partitions::{Goal, Growth};
 use crate::schedule::{self, PlannedFault};
-use crate::validation;
 use crate::verdict::{Row, Verdict, grouped, overall};
 use crate::workload::lists::Lists;
 use crate::workload::{Counts, Job, Kind, Load, Size, Target, Workload};
+use crate::{encryption, validation};
 
 /// Everything that decides a run; the same plan with the same seed does the same.
 #[derive(Clone, Debug)]
@@ -149,12 +149,12 @@ pub async fn run_scenario(
     let mut cluster = if plan.endpoints.is_empty() {
         progress(&format!("starting {} nodes", scenario.nodes()));
         let (settings, ids_change) =
-            (node_settings(plan, scenario), plan.faults.iter().any(Fault::changes_ids));
+            (node_settings(plan, scenario)?, plan.faults.iter().any(Fault::changes_ids));
         Cluster::start_with(&setup(plan), &settings, scenario.nodes(), ids_change).await?
     } else {
         Cluster::attach(&plan.endpoints, setup(plan).access).await?
     };
-    let prefix = prefix(plan);
+    let prefix = prefix(plan) + if scenario.encrypted { encryption::PLANTED } else { "" };
     let apis = cluster.apis();
     let leader = cluster.leader(RECOVERY_MAX).await?;
     for kind in &plan.workloads {
@@ -204,6 +204,7 @@ pub async fn run_scenario(
     findings.extend(nodes_row(cluster, &surprises).await);
     if plan.endpoints.is_empty() && setup(plan).make == Make::Ringleader {
         findings.push(flight::row(&logs));
+        findings.extend(scenario.encrypted.then(|| encryption::row(&plan.directory)));
         if scenario.validates {
             progress("validating the flight recordings");
             findings.push(validation::row(&plan.server, &plan.directory).await);
@@ -236,9 +237,10 @@ pub async fn run_scenario(
 }
 
 /// The lines that a scenario adds to each node's configuration.
-fn node_settings(plan: &Plan, scenario: &Scenario) -> String {
+fn node_settings(plan: &Plan, scenario: &Scenario) -> Result<String> {
     let recording = scenario.validates.then(|| validation::setting(&plan.directory));
-    recording.unwrap_or_default() + &scenario.settings()
+    let key = scenario.encrypted.then(|| encryption::setting(&plan.directory)).transpose()?;
+    Ok(recording.into_iter().chain(key).chain([scenario.settings()]).collect())
 }
 
 /// Starts list-append transactions on the table of `bank`, if that splits.

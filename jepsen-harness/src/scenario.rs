@@ -21,6 +21,8 @@ pub struct Scenario {
     pub partition_bytes: Option<u64>,
     /// The nodes write full flight recordings, which are joined and validated after the run.
     pub validates: bool,
+    /// The nodes encrypt their data, and their files are searched for the clients' keys after the run.
+    pub encrypted: bool,
 }
 
 impl Scenario {
@@ -48,5 +50,6 @@ impl Scenario {
         (!self.large_tables || knows("--memory-bytes"))
             && (self.partitions == 0 || knows("--split-bytes"))
             && (!self.validates || knows("--flight-dir"))
+            && (!self.encrypted || knows("--encryption-key-file"))
     }
 }

@@ -14,7 +14,7 @@ use crate::verdict::{Row, Verdict, grouped};
 const PART: &str = "traces: the joined recordings obey the models";
 
 /// Beside the data directories and not in them, so that no disk fault reaches it.
-const DIRECTORY: &str = "flights";
+pub(crate) const DIRECTORY: &str = "flights";
 
 /// What `ringleader validate --json` says.
 #[derive(Deserialize)]

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `bucket`, `object_store` | the interface to a folder or an S3 bucket, and its real implementation |
 //! | `file` | the envelope of the archive's files: version, checksum and compression |
+//! | `keys` | the data keys of an encrypted archive |
 //! | `manifest` | what describes backups and rounds, and where everything is |
 //! | `kv` | the same for the backups of `/kv` tables |
 //! | `inventory`, `selection` | what an archive holds, and from which of it a table is restored |
@@ -17,6 +18,7 @@ pub(crate) mod export;
 mod file;
 pub(crate) mod import;
 pub(crate) mod inventory;
+pub(crate) mod keys;
 pub(crate) mod kv;
 pub(crate) mod manifest;
 mod object_store;
@@ -24,7 +26,7 @@ pub(crate) mod selection;
 pub(crate) mod snapshot;
 
 pub(crate) use bucket::{Error, Objects};
-pub(crate) use file::{Archive, file_bytes};
+pub(crate) use file::{Archive, AskPeers, file_bytes};
 
 use chrono::{DateTime, SecondsFormat};
 

@@ -16,6 +16,7 @@
 //! | `job`, `load` | running a job; filling a new table |
 //! | `api` | AWS's operations |
 //! | `kv` | backups and restores of `/kv` tables, which need no coordinator |
+//! | `keys` | using the archive while the nodes have different master keys |
 //! | `refusal` | why an operator's request has failed |
 //! | `report` | metrics and progress |
 
@@ -24,6 +25,7 @@ mod calls;
 mod coordinator;
 mod groups;
 mod job;
+mod keys;
 mod kv;
 mod ledger;
 mod load;
@@ -43,6 +45,7 @@ use crate::config::Config;
 use crate::config::archive::{NamedBucket, S3};
 use crate::exit::Failure;
 use crate::service::Service;
+use crate::store::encryption::master_keys;
 use crate::system::task::spawn_until_stopped;
 use coordinator::Coordinator;
 use ringleader_api::{ApiError, ErrorKind};
@@ -139,6 +142,8 @@ impl Backups {
         admission: Option<Rc<Admission>>,
     ) -> Result<Rc<Self>, Failure> {
         let (archive, buckets) = Self::locations(config).map_err(Failure::Configuration)?;
+        let master = master_keys(config)?;
+        let archive = archive.map(|it| keys::start(it.with_keys(master), &service.node));
         let backups =
             Rc::new(Self { admission, archive, buckets, ..Self::forwarding(config, service) });
         calls::serve(&backups);

@@ -1,5 +1,6 @@
 //! The command line: one module for each subcommand.
 
+mod access;
 mod advise;
 mod backup;
 mod config;
@@ -56,6 +57,8 @@ enum Command {
     SafeToStop(safe_to_stop::Arguments),
     /// Show or change the settings that belong to the cluster.
     Settings(settings::Arguments),
+    /// Manage users, keys and policies, and explain why a request is allowed or denied.
+    Access(access::Arguments),
     /// Name problems in the design of tables, and compare the cost of the two billing modes.
     Advise(advise::Arguments),
     /// Add a replica to the cluster, or remove one.
@@ -71,7 +74,7 @@ enum Command {
     /// Show how evenly keys are spread, and how many move when a node joins.
     Ring(ring::Arguments),
     /// Replay a replica's flight recording.
-    Flight(flight::Arguments),
+    Flight(flight::Command),
     /// Check the full flight recordings of a cluster against the models' rules.
     Validate(validate::Arguments),
     /// Print a completion script for a shell.
@@ -98,6 +101,7 @@ pub(crate) fn run() -> Result<ExitCode, Failure> {
         Command::Status(arguments) => return status::run(&arguments),
         Command::SafeToStop(arguments) => return safe_to_stop::run(&arguments),
         Command::Settings(arguments) => settings::run(&arguments),
+        Command::Access(arguments) => return access::run(&arguments),
         Command::Advise(arguments) => advise::run(&arguments),
         Command::Members(arguments) => members::run(&arguments),
         Command::Drain(arguments) => drain::run(&arguments),

@@ -1,5 +1,6 @@
 //! The configuration of one node: a TOML file, overridden by [`Flags`].
 
+pub(crate) mod access;
 pub(crate) mod address;
 pub(crate) mod admission;
 pub(crate) mod agreed;
@@ -22,6 +23,7 @@ use crate::limits::{
     CACHE_BYTES, GROUPS_MAX, MEMORY_BYTES_MIN, PEER_SECRET_LENGTH_MIN, REPLICAS_MAX,
 };
 use crate::system::{Limit, files, limit};
+use access::WhenFull;
 use address::Address;
 use figment::Figment;
 use figment::providers::{Format, Toml};
@@ -100,6 +102,27 @@ pub(crate) struct Config {
     /// everything.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) credentials: Option<PathBuf>,
+    /// A file with the secret from which the users' keys are derived.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) access_secret_file: Option<PathBuf>,
+    /// For how long users are served by keys and policies that cannot be confirmed.
+    #[serde(default = "access::grace")]
+    pub(crate) access_grace: u64,
+    /// The directory of the audit log. A node's default is `audit` in its data directory.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) audit_dir: Option<PathBuf>,
+    /// The bound on the audit log.
+    #[serde(default = "access::audit_bytes")]
+    pub(crate) audit_bytes: u64,
+    /// What a full audit log does.
+    #[serde(default = "WhenFull::default")]
+    pub(crate) audit_when_full: WhenFull,
+    /// Whether the node serves clients itself, or only through routers.
+    #[serde(default = "access::client_api")]
+    pub(crate) client_api: bool,
+    /// A file with the master key of encryption at rest: 64 hexadecimal digits.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) encryption_key_file: Option<PathBuf>,
     /// A file with a secret that all nodes of the cluster share. A peer or a repair must prove that it has
     /// the secret.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -308,6 +331,13 @@ impl Config {
             scrub_rate: scrub_rate(),
             region: region(),
             credentials: None,
+            access_secret_file: None,
+            access_grace: access::grace(),
+            audit_dir: None,
+            audit_bytes: access::audit_bytes(),
+            audit_when_full: WhenFull::default(),
+            client_api: access::client_api(),
+            encryption_key_file: None,
             peer_secret_file: None,
             allowed_origins: Vec::new(),
             error_wording: ErrorWording::default(),
@@ -386,7 +416,7 @@ impl Config {
         };
         let text = files().read_text(path).map_err(|error| unusable(error.to_string()))?;
         let credentials = Credentials::parse(&text).map_err(unusable)?;
-        Ok(Some(Verifier::new(credentials, self.region.clone())))
+        Ok(Some(Verifier::new(credentials, self.region.clone()).with_issuer(self.issuer()?)))
     }
 
     /// The secret that the nodes share, without the white space around it.
@@ -406,7 +436,7 @@ impl Config {
     /// Says so if clients must sign, but the peer port takes any connection.
     pub(crate) fn open_peer_port(&self) -> Option<String> {
         let is_open = self.peer_secret_file.is_none() && self.peer_tls.is_none();
-        (is_open && self.credentials.is_some()).then(|| {
+        (is_open && !self.is_open()).then(|| {
             format!(
                 "THE PEER PORT IS NOT PROTECTED: whoever reaches {} can read and change all data without \
                  credentials; set peer_secret_file or peer_tls on every node",
@@ -416,6 +446,7 @@ impl Config {
     }
 
     pub(crate) fn check(&self) -> Result<(), String> {
+        self.check_access()?;
         kv::check(self)?;
         archive::check(self)?;
         let ids: BTreeMap<u8, &str> =

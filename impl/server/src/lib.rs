@@ -7,6 +7,8 @@
 //! | `cli` | parses arguments, opens ports and handles signals |
 //! | `node` | assembles a node or a router from the layers below |
 //! | `frontend` | speaks HTTP and the native protocol, and dispatches each call |
+//! | `access` | decides whether a caller may make a request, and what is audited |
+//! | `audit`, `policy` | write the audit log; parse and evaluate policies |
 //! | `backup`, `health` | run backups, restores, exports and imports; check the cluster and this node |
 //! | `admission`, `kv`, `recovery` | throttle requests; serve Dynamo mode; recover from the loss of a majority |
 //! | `service` | turns a request into commands and reads, and runs the leaders' background work |
@@ -19,8 +21,10 @@
 
 #![forbid(unsafe_code)]
 
+mod access;
 mod admission;
 mod archive;
+mod audit;
 mod auth;
 mod backup;
 mod cli;
@@ -36,6 +40,7 @@ mod limits;
 mod metrics;
 mod node;
 mod peer_service;
+mod policy;
 mod recovery;
 mod rotation;
 mod router;

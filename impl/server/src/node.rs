@@ -20,7 +20,7 @@ use crate::limits::SNAPSHOT_PART_BYTES;
 use crate::router::Router;
 use crate::service::{Service, maintenance};
 use crate::settings::ClusterSettings;
-use crate::store::{REPAIR_ADVICE, Store, runs};
+use crate::store::{REPAIR_ADVICE, Store, encryption, runs};
 use crate::system::task::{spawn, spawn_until_stopped};
 use crate::system::{Limit, Listener, Random, limit};
 use ringleader_api::Place;
@@ -56,6 +56,7 @@ pub(crate) fn start(
     let Store { wal, recovered, shared: shared_store, identity, space } = store;
     let cluster = config.cluster(identity::at_start(identity, joined.is_some()))?;
     let mut options = NodeOptions::new(options, cluster.clone());
+    options.crash_dump_key = encryption::master_keys(config)?.map(|it| it.current().clone());
     options.flight_dir.clone_from(&config.flight_dir);
     if let Some((id, address)) = joined {
         options = options.joined(id, address);

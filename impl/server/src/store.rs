@@ -6,6 +6,7 @@
 //! DATA_DIR/forgotten.toml a peer has shown that the store is outdated
 //! DATA_DIR/log/           the write-ahead log
 //! DATA_DIR/store.lsm/     the state of all replicas; store.btree with the other engine
+//! DATA_DIR/data.key       the wrapped data key of an encrypted node, whose state is in store.encrypted
 //! DATA_DIR/tree.redb      an earlier release's first group, until it is imported; tree-1.redb its second
 //! DATA_DIR/damage.txt     the damage that stopped the node, until the store is intact again
 //! DATA_DIR/repair/        a store that is being copied from peers; damaged-N/ one that it replaced
@@ -19,7 +20,9 @@
 //! it. Without it, a log in which nothing was ever written, and no tables, are what an interrupted
 //! first start leaves. It promised nothing, and `--bootstrap` goes on with it.
 
+mod conversion;
 pub(crate) mod damage;
+pub(crate) mod encryption;
 mod engine;
 mod marker;
 pub(crate) mod metrics;
@@ -34,10 +37,11 @@ pub(crate) use reserved_id::reserve_id;
 use crate::config::{Config, Engine};
 use crate::exit::Failure;
 use crate::faults::Injected;
-use crate::system::{Limit, files, limit};
+use crate::system::{Limit, MasterKeys, files, limit, new_secret};
 use marker::Marker;
-use ringleader_storage::disk::{Disk, FaultyDisk};
-use ringleader_storage::store::{self as shared, FORMAT_VERSION};
+use ringleader_storage::disk::{Disk, FaultyDisk, with_key};
+use ringleader_storage::encryption::Key;
+use ringleader_storage::store::{self as shared, ENCRYPTED_FILE, FORMAT_VERSION};
 use ringleader_storage::wal::{self, OpenError, Recovered, Wal};
 use ringleader_wire::cluster::{FeatureLevel, Identity};
 use space::Space;
@@ -93,21 +97,23 @@ impl Store {
     ) -> Result<Self, Failure> {
         let directory = Directory(&config.data_dir);
         let expected = Marker::of(config);
+        let master = encryption::master_keys(config)?;
+        let key = directory.read_key(master.as_ref())?;
         if start == Start::First {
-            directory.make(&expected)?;
+            directory.make(&expected, master.as_ref(), key.clone())?;
         }
-        let identity = directory.check_identity(&expected)?;
+        let identity = directory.check_identity(&expected, key.as_ref())?;
+        let key = master.map(|master| conversion::run(config, &master)).transpose()?;
         let engine = Engine::of(config)?;
-        let (wal, recovered) = directory.open_log(config.id, faults)?;
+        let (wal, recovered) = directory.open_log(config.id, faults, key.as_ref())?;
         if let Some(cut) = &recovered.cut {
             tracing::info!(at = cut.at.0, found = %cut.found, "cut a torn write from the log");
         }
-        let disk = directory.tree_disk(faults)?;
-        // Before any tree is removed: an earlier release would take a missing tree for an empty one.
-        let marker = directory.read_marker()?;
-        if marker.format.is_none() {
-            directory.write_identity(&marker.with_current_format())?;
+        let disk = with_key(directory.tree_disk(faults)?, key.as_ref());
+        if key.is_none() {
+            conversion::abandon(&directory)?;
         }
+        directory.mark_format()?;
         let space = Space::of(config, faults);
         let shared = engine::open(config, engine, (&disk, &space), &recovered)?;
         reserved_id::release(&config.data_dir)?;
@@ -140,8 +146,12 @@ pub(crate) fn record(data_dir: &Path, identity: Identity) -> Result<(), Failure>
 
 /// Writes a whole file of the data directory, which may be new itself.
 pub(crate) fn write_durably(data_dir: &Path, name: &str, text: &str) -> io::Result<()> {
+    replace_durably(data_dir, name, text.as_bytes())
+}
+
+fn replace_durably(data_dir: &Path, name: &str, bytes: &[u8]) -> io::Result<()> {
     let unfinished = data_dir.join(format!("{name}.new"));
-    files().write(&unfinished, text.as_bytes())?;
+    files().write(&unfinished, bytes)?;
     files().rename(&unfinished, &data_dir.join(name))?;
     files().sync_directory(data_dir)?;
     files().sync_directory(std::path::absolute(data_dir)?.parent().unwrap_or(data_dir))
@@ -171,6 +181,10 @@ impl Directory<'_> {
     }
 
     fn has_tables(&self) -> bool {
+        self.has_plain_tables() || self.has(ENCRYPTED_FILE)
+    }
+
+    fn has_plain_tables(&self) -> bool {
         files().exists(&self.0.join(tree_name(0)))
             || Engine::ALL.iter().any(|it| it.exists_in(self.0))
     }
@@ -181,6 +195,15 @@ impl Directory<'_> {
         toml::from_str(&text).map_err(|it| self.damaged(it.message()))
     }
 
+    /// Comes before any tree is removed: an earlier release would take a missing tree for an empty one.
+    fn mark_format(&self) -> Result<(), Failure> {
+        let marker = self.read_marker()?;
+        if marker.format.is_none() {
+            self.write_identity(&marker.with_current_format())?;
+        }
+        Ok(())
+    }
+
     fn failed(&self, action: &str, error: impl Display) -> Failure {
         Failure::Storage(format!("storage {}: {action} {error}", self.0.display()))
     }
@@ -189,15 +212,22 @@ impl Directory<'_> {
         files().open_disk(&self.log()).map_err(|it| self.failed("open log:", it))
     }
 
-    fn open_log(&self, owner: u8, faults: Option<&Injected>) -> Result<(Wal, Recovered), Failure> {
+    fn open_log(
+        &self,
+        owner: u8,
+        faults: Option<&Injected>,
+        key: Option<&Key>,
+    ) -> Result<(Wal, Recovered), Failure> {
         let disk = with_faults(self.disk()?, faults).map_err(|it| self.failed("open:", it))?;
-        Wal::open(&disk, wal_options(owner)).map_err(|error| {
-            if matches!(error, OpenError::Damaged(_) | OpenError::NotFound) {
-                self.failed("log:", format!("{error}; {REPAIR_ADVICE}"))
-            } else {
-                self.failed("log:", error)
-            }
-        })
+        Wal::open(&with_key(disk, key), wal_options(owner)).map_err(|it| self.log_failure(&it))
+    }
+
+    fn log_failure(&self, error: &OpenError) -> Failure {
+        if matches!(error, OpenError::Damaged(_) | OpenError::NotFound) {
+            self.failed("log:", format!("{error}; {REPAIR_ADVICE}"))
+        } else {
+            self.failed("log:", error)
+        }
     }
 
     /// The data directory itself. The process that has it open locks it.
@@ -209,22 +239,38 @@ impl Directory<'_> {
     }
 
     /// Makes a store, or goes on with one whose making was interrupted.
-    fn make(&self, identity: &Marker) -> Result<(), Failure> {
+    fn make(
+        &self,
+        identity: &Marker,
+        master: Option<&MasterKeys>,
+        mut key: Option<Key>,
+    ) -> Result<(), Failure> {
         if files().exists(&self.identity()) {
             return Err(Failure::Configuration(format!(
                 "{} holds a store already: start without --bootstrap, which is for the first start",
                 self.0.display()
             )));
         }
-        self.refuse_wiped(identity.id)?;
+        self.refuse_wiped(identity.id, key.as_ref())?;
+        // The log of an interrupted start without a key is converted like any other.
+        let needs_key = key.is_none() && !files().exists(&self.log());
         self.create().map_err(|it| self.failed("create", it))?;
-        let opened = Wal::open_or_create(&self.disk()?, wal_options(identity.id));
+        let disk = self.disk()?;
+        if let Some(master) = master {
+            let stored = if needs_key {
+                new_secret().and_then(|it| self.write_key(master, &it)).map(|it| key = Some(it))
+            } else {
+                files().sync_directory(self.0)
+            };
+            stored.map_err(|it| self.failed("write data.key:", it))?;
+        }
+        let opened = Wal::open_or_create(&with_key(disk, key.as_ref()), wal_options(identity.id));
         drop(opened.map_err(|it| self.failed("log:", it))?);
         self.write_identity(identity)
     }
 
     /// Without `node.toml`: refuses what is more than the beginning of a store.
-    fn refuse_wiped(&self, owner: u8) -> Result<(), Failure> {
+    fn refuse_wiped(&self, owner: u8, key: Option<&Key>) -> Result<(), Failure> {
         let wiped = |left| {
             let lost = format!("but there is {left}: the node was wiped in part; {REPAIR_ADVICE}");
             self.failed("node.toml is missing,", lost)
@@ -238,7 +284,7 @@ impl Directory<'_> {
         if !files().exists(&self.log()) {
             return Ok(());
         }
-        match Wal::open(&self.disk()?, wal_options(owner)) {
+        match Wal::open(&with_key(self.disk()?, key), wal_options(owner)) {
             Ok((_, log)) if log.count > 0 || log.cut.is_some() => Err(wiped("a log with records")),
             Ok(_) | Err(OpenError::NotFound) => Ok(()),
             Err(error) => Err(self.failed("node.toml is missing, and the log:", error)),
@@ -268,7 +314,7 @@ impl Directory<'_> {
         written.map_err(|it| self.failed("write node.toml:", it))
     }
 
-    fn check_identity(&self, expected: &Marker) -> Result<Identity, Failure> {
+    fn check_identity(&self, expected: &Marker, key: Option<&Key>) -> Result<Identity, Failure> {
         let text = match files().read_text(&self.identity()) {
             Ok(text) if files().exists(&self.log()) => text,
             Ok(_) => {
@@ -276,7 +322,7 @@ impl Directory<'_> {
                 return Err(self.failed("the log is missing:", lost));
             }
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                self.refuse_wiped(expected.id)?;
+                self.refuse_wiped(expected.id, key)?;
                 return Err(self.unmade());
             }
             Err(error) => return Err(self.failed("read node.toml:", error)),

@@ -3,10 +3,12 @@
 //! The layers above get clocks, random numbers, sockets, files and other threads only from here. All of these rest on
 //! [`ringleader_node::system`], which the simulator replaces.
 
+mod master_keys;
 pub(crate) mod process;
 mod random;
 pub(crate) mod task;
 
+pub(crate) use master_keys::{MasterKeys, OpenError, data_key, new_secret};
 pub(crate) use random::Random;
 pub(crate) use ringleader_node::system::{
     Limit, Listener, Stream, Work, blocking, files, limit, with_variable,

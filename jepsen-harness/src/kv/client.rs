@@ -75,7 +75,11 @@ impl Client {
 
     pub(super) async fn run(mut self, stop: watch::Receiver<bool>) {
         while !*stop.borrow() {
-            let key = format!("k{}", self.ledger().writes() / WRITES_PER_KEY);
+            let key = format!(
+                "{}{}",
+                crate::encryption::PLANTED,
+                self.ledger().writes() / WRITES_PER_KEY
+            );
             // A session token expires with the grace period of tombstones.
             self.session.take_if(|it| it.key != key || it.renewed.elapsed() > TOMBSTONE_GRACE / 4);
             match (self.workload, self.random.below(10)) {

@@ -18,7 +18,7 @@ use crate::cluster::node::Node;
 /// (`impl/storage/docs/format.md`).
 const BLOCK_LENGTH: usize = 4096;
 
-const BTREE: &str = "store.btree";
+const BTREES: [&str; 2] = ["store.btree", "store.encrypted"];
 
 const LSM_TABLES: &str = "store.lsm/tables";
 
@@ -59,12 +59,11 @@ pub(super) async fn begin(damage: Damage, node: &mut Node, victim: usize) -> Res
 fn change(damage: Damage, path: PathBuf) -> Result<Change> {
     let content = read(&path)?;
     let end = content.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1);
+    let is_btree = BTREES.iter().any(|name| path.ends_with(name));
     let (offset, count) = match damage {
         Damage::FlipLog => (used(&content, BLOCK_LENGTH, end)?, 1),
         // Behind the first block of checksums and the header, which is written twice.
-        Damage::FlipTree if path.ends_with(BTREE) => {
-            (2 * BLOCK_LENGTH, end.saturating_sub(2 * BLOCK_LENGTH))
-        }
+        Damage::FlipTree if is_btree => (2 * BLOCK_LENGTH, end.saturating_sub(2 * BLOCK_LENGTH)),
         Damage::FlipTree => (content.len() / 2, 1),
         Damage::CutLog => {
             let offset = (end / 2).next_multiple_of(BLOCK_LENGTH);
@@ -81,7 +80,7 @@ fn change(damage: Damage, path: PathBuf) -> Result<Change> {
     let bytes = content[offset..offset + count].to_vec();
     let mut length = None;
     match damage {
-        Damage::FlipTree if path.ends_with(BTREE) => write(&path, offset, &flipped(&bytes))?,
+        Damage::FlipTree if is_btree => write(&path, offset, &flipped(&bytes))?,
         Damage::FlipLog | Damage::FlipTree => write(&path, offset, &[bytes[0] ^ 4])?,
         Damage::TearLog => write(&path, offset, &vec![0; count])?,
         Damage::CutLog => {
@@ -145,8 +144,8 @@ pub(super) async fn end(damaged: Damaged, cluster: &mut Cluster) -> Result<Effec
 
 /// The B-tree, or all tables of the LSM tree: from outside it is unknown which of them are in use.
 fn store_files(data: &Path) -> Result<Vec<PathBuf>> {
-    if data.join(BTREE).exists() {
-        return Ok(vec![data.join(BTREE)]);
+    if let Some(tree) = BTREES.iter().map(|name| data.join(name)).find(|it| it.exists()) {
+        return Ok(vec![tree]);
     }
     let directory = data.join(LSM_TABLES);
     let entries = fs::read_dir(&directory);

@@ -149,14 +149,14 @@ impl<'a> Audit<'a> {
     async fn transfer(&self, name: &str, check: Check) -> Result<(usize, bool), Error> {
         match self.target.unwrap_or(self.archive).fetch_checked(name, check).await {
             Err(Error::Missing(_) | Error::Unreadable(_)) if let Some(target) = self.target => {
-                let file = self.archive.fetch_checked(name, check).await?;
-                target.objects.put(name, file.clone()).await?;
+                let (size, frame) = self.archive.fetch_checked(name, check).await?;
+                let file = target.write(name, size, move || Ok(frame)).await?;
                 if target.fetch(name).await? != file {
                     return Err(target.damaged(name, "it differs from what was just written"));
                 }
                 Ok((file.len(), true))
             }
-            found => Ok((found?.len(), false)),
+            found => Ok((found?.0, false)),
         }
     }
 

@@ -1,20 +1,27 @@
 //! The files of an archive. Each is `RLBK`, the format's version (4 bytes, little-endian), a SHA-256 checksum, and
 //! a zstd frame. The checksum covers the file's name too, so that one file cannot stand in for another.
+//! In version 2 the frame is encrypted with one of the archive's [data keys](super::keys).
 
 use super::bucket::{self, Error, Objects};
+use super::keys::{DataKey, Keys};
 use crate::config::archive::{Location, S3};
-use crate::system::{Limit, limit};
+use crate::system::{Limit, MasterKeys, limit};
 use crate::workers;
 use bytes::Bytes;
-use futures_util::{StreamExt, TryStreamExt, stream};
+use futures_util::{FutureExt, StreamExt, TryStreamExt, stream};
 use ring::digest::{Context, Digest, SHA256};
+use ringleader_node::LocalBoxFuture;
+use ringleader_storage::encryption::{Key, KeyId};
 use ringleader_wire::codec;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::io::Read;
+use std::ops::ControlFlow::{Break, Continue};
+use std::rc::Rc;
 
 const MAGIC: &[u8; 4] = b"RLBK";
 const VERSION: u32 = 1;
+const ENCRYPTED_VERSION: u32 = 2;
 
 /// The file that shows that a location is an archive, and not the place where one should be mounted.
 const MARKER: &str = "ringleader-archive";
@@ -37,23 +44,11 @@ fn checksum(name: &str, frame: &[u8]) -> Digest {
     context.finish()
 }
 
-fn wrap(name: &str, content: &[u8]) -> Result<Bytes, String> {
-    let frame = zstd::bulk::compress(content, 1).map_err(|it| it.to_string())?;
-    Ok([MAGIC, &VERSION.to_le_bytes(), checksum(name, &frame).as_ref(), &frame].concat().into())
+fn compress(content: &[u8]) -> Result<Bytes, String> {
+    zstd::bulk::compress(content, 1).map(Bytes::from).map_err(|it| it.to_string())
 }
 
-fn unwrap(name: &str, file: &[u8]) -> Result<Vec<u8>, String> {
-    let header = file.strip_prefix(MAGIC).and_then(<[u8]>::split_first_chunk);
-    let (version, rest) = header.ok_or("it has no header")?;
-    let version = u32::from_le_bytes(*version);
-    if version != VERSION {
-        return Err(format!(
-            "it names format version {version}, and this release reads version {VERSION}"
-        ));
-    }
-    let checked =
-        rest.split_at_checked(32).filter(|(sum, frame)| checksum(name, frame).as_ref() == *sum);
-    let (_, frame) = checked.ok_or("its checksum does not match")?;
+fn decompress(frame: &[u8]) -> Result<Vec<u8>, String> {
     let mut content = Vec::new();
     let decoder = zstd::Decoder::with_buffer(frame);
     decoder
@@ -61,6 +56,39 @@ fn unwrap(name: &str, file: &[u8]) -> Result<Vec<u8>, String> {
         .map_err(|it| it.to_string())?;
     Ok(content)
 }
+
+fn wrap(name: &str, frame: &[u8], key: Option<&Key>) -> Bytes {
+    let sealed = key.map(|key| key.seal(name, frame));
+    let (version, body) = sealed.as_deref().map_or((VERSION, frame), |it| (ENCRYPTED_VERSION, it));
+    [MAGIC, &version.to_le_bytes(), checksum(name, body).as_ref(), body].concat().into()
+}
+
+/// What follows the header of an intact file.
+enum Body {
+    Frame(Bytes),
+    Encrypted(KeyId, Bytes),
+}
+
+fn unwrap(name: &str, file: &Bytes) -> Result<Body, String> {
+    let header = file.strip_prefix(MAGIC).and_then(<[u8]>::split_first_chunk);
+    let (version, rest) = header.ok_or("it has no header")?;
+    let version = u32::from_le_bytes(*version);
+    if !(VERSION..=ENCRYPTED_VERSION).contains(&version) {
+        return Err(format!(
+            "it names format version {version}, and this release reads versions {VERSION} and {ENCRYPTED_VERSION}"
+        ));
+    }
+    let checked =
+        rest.split_at_checked(32).filter(|(sum, body)| checksum(name, body).as_ref() == *sum);
+    let body = file.slice_ref(checked.ok_or("its checksum does not match")?.1);
+    if version == VERSION {
+        return Ok(Body::Frame(body));
+    }
+    Ok(Body::Encrypted(KeyId::of_envelope(&body).ok_or("it names no key")?, body))
+}
+
+/// Gets the frame of a file from a node that has its key.
+pub(crate) type AskPeers = Rc<dyn Fn(&str) -> LocalBoxFuture<Option<Bytes>>>;
 
 /// Says what is wrong with the content of a file.
 pub(super) type Check = fn(&[u8]) -> Result<(), String>;
@@ -74,18 +102,35 @@ pub(super) fn holds_rows<T: DeserializeOwned>(content: &[u8]) -> Result<(), Stri
 #[derive(Clone)]
 pub(crate) struct Archive {
     pub(crate) objects: Objects,
-    location: String,
+    pub(super) location: String,
+    pub(super) keys: Rc<Keys>,
+    peers: Option<AskPeers>,
 }
 
 impl Archive {
     pub(crate) fn open(location: &Location, s3: &S3) -> Result<Self, String> {
-        Ok(Self { objects: bucket::open(location, s3)?, location: location.to_string() })
+        Ok(Self {
+            objects: bucket::open(location, s3)?,
+            location: location.to_string(),
+            keys: Rc::default(),
+            peers: None,
+        })
+    }
+
+    /// With master keys, it encrypts the files that it writes.
+    pub(crate) fn with_keys(self, master: Option<MasterKeys>) -> Self {
+        Self { keys: Rc::new(Keys::new(master)), ..self }
+    }
+
+    /// With peers, it also reads files whose master key it lacks.
+    pub(crate) fn with_peers(self, peers: Option<AskPeers>) -> Self {
+        Self { peers, ..self }
     }
 
     /// Makes the location an archive, which also shows that it takes files.
     pub(crate) async fn prepare(&self) -> Result<(), Error> {
         self.objects.create().await?;
-        self.write_json(MARKER, &()).await
+        self.put(MARKER, wrap(MARKER, &compress(b"null").map_err(Error::Unavailable)?, None)).await
     }
 
     /// Fails unless the location is an archive.
@@ -107,7 +152,7 @@ impl Archive {
     /// Stores a manifest.
     pub(crate) async fn write_json(&self, name: &str, value: &impl Serialize) -> Result<(), Error> {
         let content = serde_json::to_vec(value).expect("a manifest is JSON");
-        self.put(name, wrap(name, &content).map_err(Error::Unavailable)?).await
+        self.write(name, 0, move || compress(&content)).await.map(drop)
     }
 
     /// Stores a data file.
@@ -116,16 +161,32 @@ impl Archive {
         name: &str,
         rows: Vec<T>,
     ) -> Result<(), Error> {
-        let own = name.to_owned();
-        let encode = move || {
-            wrap(&own, &codec::encode(&rows, CONTENT_BYTES_MAX).map_err(|it| it.to_string())?)
+        let frame = move || {
+            compress(&codec::encode(&rows, CONTENT_BYTES_MAX).map_err(|it| it.to_string())?)
         };
-        let file = workers::run(usize::MAX, encode).await.map_err(Error::Unavailable)?;
-        self.put(name, file).await
+        self.write(name, usize::MAX, frame).await.map(drop)
+    }
+
+    /// Stores a frame whose making is work on so many bytes, and returns the file.
+    pub(super) async fn write(
+        &self,
+        name: &str,
+        bytes: usize,
+        frame: impl FnOnce() -> Result<Bytes, String> + Send + 'static,
+    ) -> Result<Bytes, Error> {
+        let key = self.key_for_writing().boxed_local().await?;
+        if let Some(key) = key {
+            // Each time, because the archive may have been lost and begun again.
+            self.keep_key(key).boxed_local().await?;
+        }
+        let (own, key) = (name.to_owned(), key.map(DataKey::key));
+        let encode = move || frame().map(|frame| wrap(&own, &frame, key.as_ref()));
+        let file = workers::run(bytes, encode).await.map_err(Error::Unavailable)?;
+        self.put(name, file.clone()).await.map(|()| file)
     }
 
     /// A file that went to an empty mount point is not stored.
-    async fn put(&self, name: &str, file: Bytes) -> Result<(), Error> {
+    pub(super) async fn put(&self, name: &str, file: Bytes) -> Result<(), Error> {
         self.objects.put(name, file).await?;
         self.check().await
     }
@@ -148,11 +209,16 @@ impl Archive {
         .await
     }
 
-    /// A file as it is stored, if it is intact and its content passes a check.
-    pub(super) async fn fetch_checked(&self, name: &str, check: Check) -> Result<Bytes, Error> {
-        let (file, own) = (self.fetch(name).await?, name.to_owned());
-        let checked = workers::run(usize::MAX, move || check(&unwrap(&own, &file)?).map(|()| file));
-        checked.await.map_err(|cause| self.damaged(name, &cause))
+    /// The stored size and the frame of a file, if it is intact and its content passes a check.
+    pub(super) async fn fetch_checked(
+        &self,
+        name: &str,
+        check: Check,
+    ) -> Result<(usize, Bytes), Error> {
+        self.with_frame(name, move |size, frame| {
+            check(&decompress(&frame)?).map(|()| (size, frame))
+        })
+        .await
     }
 
     async fn read<T: Send + 'static>(
@@ -160,9 +226,43 @@ impl Archive {
         name: &str,
         decode: fn(&[u8]) -> Result<T, String>,
     ) -> Result<T, Error> {
+        self.with_frame(name, move |_, frame| decode(&decompress(&frame)?)).await
+    }
+
+    /// The frame of a file, for a node that lacks its key.
+    pub(crate) async fn frame_for_peer(&self, name: &str) -> Result<Bytes, Error> {
+        self.clone().with_peers(None).with_frame(name, |_, frame| Ok(frame)).await
+    }
+
+    /// Passes the stored size and the frame of a file to `decode`, on another thread.
+    async fn with_frame<T: Send + 'static>(
+        &self,
+        name: &str,
+        decode: impl Fn(usize, Bytes) -> Result<T, String> + Copy + Send + 'static,
+    ) -> Result<T, Error> {
         let (file, own) = (self.fetch(name).await?, name.to_owned());
-        let decoded = workers::run(usize::MAX, move || decode(&unwrap(&own, &file)?)).await;
-        decoded.map_err(|cause| self.damaged(name, &cause))
+        let (size, damaged) = (file.len(), |cause: String| self.damaged(name, &cause));
+        let unwrapped = workers::run(usize::MAX, move || match unwrap(&own, &file)? {
+            Body::Frame(frame) => decode(size, frame).map(Break),
+            Body::Encrypted(id, envelope) => Ok(Continue((id, envelope))),
+        });
+        let frame = match unwrapped.await.map_err(damaged)? {
+            Break(decoded) => return Ok(decoded),
+            Continue((id, envelope)) => self.decrypt(name, id, envelope).boxed_local().await?,
+        };
+        workers::run(usize::MAX, move || decode(size, frame)).await.map_err(damaged)
+    }
+
+    async fn decrypt(&self, name: &str, id: KeyId, envelope: Bytes) -> Result<Bytes, Error> {
+        match (self.key_for_reading(id).await?, &self.peers) {
+            (Ok(key), _) => {
+                let own = name.to_owned();
+                let frame = workers::run(envelope.len(), move || key.open(&own, &envelope)).await;
+                frame.map(Bytes::from).ok_or_else(|| self.damaged(name, "it fails authentication"))
+            }
+            (Err(lacking), Some(ask)) => ask(name).await.ok_or(lacking),
+            (Err(lacking), None) => Err(lacking),
+        }
     }
 
     /// A file as it is stored. It counts as missing only while the archive itself is there.
@@ -209,14 +309,14 @@ mod tests {
 
     #[test]
     fn every_flipped_bit_every_cut_and_another_name_are_noticed() {
-        let file = wrap("a/1", b"some content").unwrap();
-        assert_eq!(unwrap("a/1", &file).unwrap(), b"some content");
+        let file = wrap("a/1", b"some content", None);
+        assert!(matches!(unwrap("a/1", &file), Ok(Body::Frame(it)) if it == "some content"));
         assert!(unwrap("a/2", &file).is_err());
         for bit in 0..file.len() * 8 {
             let mut flipped = file.to_vec();
             flipped[bit / 8] ^= 1 << (bit % 8);
-            assert!(unwrap("a/1", &flipped).is_err());
-            assert!(unwrap("a/1", &file[..bit / 8]).is_err());
+            assert!(unwrap("a/1", &flipped.into()).is_err());
+            assert!(unwrap("a/1", &file.slice(..bit / 8)).is_err());
         }
     }
 }

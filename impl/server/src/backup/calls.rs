@@ -1,7 +1,7 @@
 //! The requests that nodes send to the coordinator, and that it sends to the leaders of partitions. They are JSON.
 
 use super::upload::Upload;
-use super::{Backups, LEDGER_GROUP, Revival, unavailable};
+use super::{Backups, LEDGER_GROUP, Revival, keys, unavailable};
 use crate::peer_service::PeerService;
 use crate::router::{Consistency, Retries};
 use bytes::Bytes;
@@ -64,6 +64,10 @@ pub(super) fn serve(backups: &Rc<Backups>) {
     backups.service.node.serve(PeerService::Backup.into(), move |_, request| {
         let backups = own.upgrade();
         Box::pin(async move {
+            if let Some(name) = request.strip_prefix(keys::READ) {
+                return keys::answer(backups.as_ref().and_then(|it| it.archive.as_ref()), name)
+                    .await;
+            }
             let response = match backups.zip(serde_json::from_slice(&request).ok()) {
                 Some((backups, request)) => backups.respond(request).await,
                 None => Response::NotLeader(None),

@@ -11,6 +11,7 @@ mod create;
 mod list;
 mod output;
 mod restore;
+mod rotate_key;
 mod sources;
 mod status;
 mod verify;
@@ -27,8 +28,8 @@ use std::process::ExitCode;
   ringleader backup list --archive s3://backups/prod
   ringleader backup restore --archive s3://backups/prod
 
-`list`, `verify` and `copy` need no cluster. A node takes the other actions only from its own
-machine, and with `credentials` only if they are signed.
+`list`, `verify`, `copy` and `rotate-key` need no cluster. A node takes the other actions only from
+its own machine, and with `credentials` only if they are signed.
 
 Exit codes: 0 done, 1 damage or a table has failed, 2 refused or bad arguments, 3 no answer,
 4 an archive cannot be used.")]
@@ -54,6 +55,8 @@ enum Action {
     Copy(verify::CopyArguments),
     /// Restore all tables in an archive, or some of them.
     Restore(restore::Arguments),
+    /// Move an encrypted archive to a new master key.
+    RotateKey(rotate_key::Arguments),
 }
 
 /// Accepts the name of a table or a backup, which then needs no escaping in a URL.
@@ -72,6 +75,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<ExitCode, Failure> {
             Action::List(arguments) => list::run(arguments, output).await,
             Action::Verify(arguments) => verify::run(arguments, output).await,
             Action::Copy(arguments) => verify::copy(arguments, output).await,
+            Action::RotateKey(arguments) => rotate_key::run(arguments, output).await,
             Action::Restore(arguments) => restore::run(arguments, output).await,
         }
     })?;

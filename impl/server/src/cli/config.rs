@@ -32,6 +32,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let config = Config::load_optional(arguments.config.as_deref(), &arguments.flags)?;
     config.api_address.resolve("api_address")?;
     config.peer_address.resolve("peer_address")?;
+    crate::store::encryption::check_key(&config)?;
     Backups::locations(&config).map_err(Failure::Configuration)?;
     let problems = tls::problems(&config)?;
     if !problems.is_empty() {

@@ -1,5 +1,7 @@
 //! `ringleader dev`: a cluster on this machine, each node a process of this very binary.
 
+mod encryption;
+
 use super::endpoint::{self, Trust};
 use crate::backup::Backups;
 use crate::config::admission::{AdmissionMode, Settings};
@@ -112,6 +114,8 @@ pub(crate) struct Arguments {
     buckets: Vec<NamedBucket>,
     #[command(flatten)]
     s3: S3,
+    #[command(flatten)]
+    encryption: encryption::Encryption,
 }
 
 /// Where Linux has a file system without a disk.
@@ -258,7 +262,9 @@ fn configurations(data: &Path, arguments: &Arguments, nodes: u8) -> Result<Vec<C
     // Held until the peer ports are chosen, so that all differ.
     let _api_ports = api.iter().map(|it| reserve(it.port())).collect::<Result<Vec<_>, _>>()?;
     let peers = peer_addresses(arguments, nodes)?;
-    let peer_secret_file = credentials.as_ref().map(|_| peer_secret(data)).transpose()?;
+    let peer_secret_file = credentials.as_ref().map(|_| secret(data, "peer.secret")).transpose()?;
+    let access_secret_file =
+        credentials.as_ref().map(|_| secret(data, "access.secret")).transpose()?;
     let replicas: Vec<Replica> = (0..nodes)
         .zip(&peers)
         .take(REPLICAS_MAX)
@@ -268,6 +274,7 @@ fn configurations(data: &Path, arguments: &Arguments, nodes: u8) -> Result<Vec<C
         arguments.archive.clone().unwrap_or_else(|| Location::Folder(data.join("archive")));
     let mut buckets: Vec<_> = arguments.buckets.iter().map(ToString::to_string).collect();
     buckets.push(format!("*={}", data.join("buckets").display()));
+    let key_file = arguments.encryption.key_file(data, arguments.archive.as_ref())?;
     let mut configs = Vec::new();
     for ((id, api_address), peer_address) in (0..nodes).zip(api).zip(peers) {
         let (data_dir, addresses) =
@@ -287,6 +294,7 @@ fn configurations(data: &Path, arguments: &Arguments, nodes: u8) -> Result<Vec<C
             heal_after: arguments.heal_after,
             region: arguments.region.clone(),
             credentials: credentials.clone(),
+            access_secret_file: access_secret_file.clone(),
             peer_secret_file: peer_secret_file.clone(),
             allowed_origins: arguments.allowed_origins.clone(),
             error_wording: arguments.error_wording,
@@ -294,10 +302,12 @@ fn configurations(data: &Path, arguments: &Arguments, nodes: u8) -> Result<Vec<C
             admission: arguments.admission,
             admission_settings: Settings::of_flags(&arguments.admission_setting)
                 .map_err(Failure::Configuration)?,
+            encryption_key_file: key_file.clone(),
             groups: arguments.groups,
             ..Config::new(if joins { 0 } else { id }, data_dir, addresses, replicas.clone())
         };
         config.check().map_err(Failure::Configuration)?;
+        store::encryption::check_key(&config)?;
         let path = config_path(data, id);
         let text = toml::to_string(&config).expect("a configuration is TOML");
         fs::write(&path, text).map_err(|error| in_data(&path, "write", error))?;
@@ -314,6 +324,7 @@ fn replace_settings(configs: &[Config]) -> Result<(), Failure> {
         // The control plane may be one change ahead of every copy.
         generation: latest.unwrap_or(0) + 2,
         signatures: configs[0].credentials.is_some().then_some(true),
+        encryption: directories().any(|it| Agreed::read(it).is_ok_and(|it| it.encryption)),
         values: configs[0].agreed_values(),
     };
     directories().try_for_each(|it| {
@@ -358,8 +369,8 @@ fn peer_addresses(arguments: &Arguments, nodes: u8) -> Result<Vec<SocketAddr>, F
 }
 
 /// The file with the cluster's shared secret, which is made at the first start with credentials.
-fn peer_secret(data: &Path) -> Result<PathBuf, Failure> {
-    let path = data.join("peer.secret");
+fn secret(data: &Path, name: &str) -> Result<PathBuf, Failure> {
+    let path = data.join(name);
     if fs::metadata(&path).map_or(true, |it| it.len() == 0) {
         let secret = format!("{:032x}\n", u128::from_be_bytes(Random::secret()));
         fs::write(&path, secret).map_err(|error| in_data(&path, "write", error))?;
@@ -439,6 +450,9 @@ async fn wait(id: u8, mut child: Child) -> (u8, io::Result<ExitStatus>) {
 fn greet(data: &Path, configs: &[Config]) {
     let (endpoint, region) = (format!("http://{}", configs[0].api_address), &configs[0].region);
     say(format_args!("data in {}", data.display()));
+    if let Some(file) = &configs[0].encryption_key_file {
+        say(format_args!("encrypted with the key in {}", file.display()));
+    }
     say(format_args!("nodes and partitions: {endpoint}/ringleader/"));
     say(format_args!("ready; ctrl-C stops. Try:"));
     say(format_args!(

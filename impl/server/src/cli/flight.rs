@@ -1,8 +1,11 @@
 //! `ringleader flight`: replays the inputs that a replica's state machine recorded, in another process.
 
 use crate::exit::Failure;
+use crate::system::MasterKeys;
 use ringleader_core::machine::{Effect, Input};
+use ringleader_node::CRASH_DUMP_LABEL;
 use ringleader_replica::flight::retell;
+use ringleader_storage::encryption::KeyId;
 use ringleader_wire::recording::{self, Recording, Replicated};
 use std::fs::File;
 use std::io::{self, BufWriter, Read, Write};
@@ -22,6 +25,15 @@ Examples:
 The inputs are replayed on the protocol's own code. Times are microseconds since the node's start.
 Exit codes: 0 the replay ended in the recorded state, 2 the file cannot be read, 4 the replay diverged."
 )]
+pub(crate) struct Command {
+    #[command(flatten)]
+    arguments: Arguments,
+    /// The master key, for the crash dump of an encrypted node.
+    #[arg(long, value_name = "FILE", env = "RINGLEADER_ENCRYPTION_KEY_FILE")]
+    encryption_key_file: Option<PathBuf>,
+}
+
+#[derive(Debug, clap::Args)]
 pub(crate) struct Arguments {
     /// The file; without one, standard input.
     #[arg(value_name = "FILE")]
@@ -34,8 +46,9 @@ pub(crate) struct Arguments {
     pub(crate) state: bool,
 }
 
-pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
+pub(crate) fn run(Command { arguments, encryption_key_file }: &Command) -> Result<(), Failure> {
     let bytes = read(arguments.file.as_deref())?;
+    let bytes = decrypt(bytes, encryption_key_file.as_deref()).map_err(Failure::Configuration)?;
     let recording =
         recording::decode(&bytes).map_err(|it| Failure::Configuration(it.to_string()))?;
     let mut out = BufWriter::new(io::stdout().lock());
@@ -45,6 +58,15 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         Err(error) => Err(Failure::Configuration(format!("cannot write: {error}"))),
         Ok(ended) => ended,
     }
+}
+
+fn decrypt(bytes: Vec<u8>, key_file: Option<&Path>) -> Result<Vec<u8>, String> {
+    if KeyId::of_envelope(&bytes).is_none() {
+        return Ok(bytes);
+    }
+    let keys = MasterKeys::read(key_file)?
+        .ok_or("the recording is encrypted: name its key with --encryption-key-file")?;
+    keys.open(CRASH_DUMP_LABEL, &bytes).map_err(|it| format!("the recording {it}"))
 }
 
 fn read(file: Option<&Path>) -> Result<Vec<u8>, Failure> {

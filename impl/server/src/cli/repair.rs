@@ -87,6 +87,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
 /// The configuration of a node that can be repaired.
 pub(super) fn load(path: &Path, flags: &Flags) -> Result<Config, Failure> {
     let config = Config::load(path, flags)?;
+    store::encryption::check_key(&config)?;
     crate::recovery::refuse_if_fenced(&config.data_dir)?;
     match Joined::read(&config)? {
         Some(joined) => Ok(Config { groups: joined.groups, ..config }),

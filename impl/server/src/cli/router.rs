@@ -3,6 +3,7 @@
 use super::join;
 use super::serve::{StopRequest, bind, runtime, stop_request};
 use super::waiting::refusing_clients;
+use crate::config::access::{self, WhenFull};
 use crate::config::address::Address;
 use crate::config::tls::{ApiTls, NodeTls};
 use crate::config::{Config, ErrorWording, seeds};
@@ -67,6 +68,21 @@ struct Settings {
     /// A file of access keys, in the form that AWS's tools read.
     #[arg(long, value_name = "FILE", env = "RINGLEADER_CREDENTIALS")]
     credentials: Option<PathBuf>,
+    /// A file with the secret from which the users' keys are derived.
+    #[arg(long, value_name = "FILE", env = "RINGLEADER_ACCESS_SECRET_FILE")]
+    access_secret_file: Option<PathBuf>,
+    /// For how long users are served by keys and policies that cannot be confirmed.
+    #[arg(long, value_name = "SECONDS", env = "RINGLEADER_ACCESS_GRACE")]
+    access_grace: Option<u64>,
+    /// The directory of the audit log. Without it the records go to standard error.
+    #[arg(long, value_name = "DIRECTORY", env = "RINGLEADER_AUDIT_DIR")]
+    audit_dir: Option<PathBuf>,
+    /// The bound on the audit log.
+    #[arg(long, value_name = "BYTES", env = "RINGLEADER_AUDIT_BYTES")]
+    audit_bytes: Option<u64>,
+    /// What a full audit log does.
+    #[arg(long, value_name = "ACTION", env = "RINGLEADER_AUDIT_WHEN_FULL")]
+    audit_when_full: Option<WhenFull>,
     /// A file with the secret that all nodes share.
     #[arg(long, value_name = "FILE", env = "RINGLEADER_PEER_SECRET_FILE")]
     peer_secret_file: Option<PathBuf>,
@@ -125,6 +141,11 @@ pub(super) fn configuration(arguments: &Arguments) -> Result<(Config, Vec<String
     let api = settings.api_address.ok_or_else(|| unusable(&"api_address: it is missing"))?;
     let config = Config {
         credentials: settings.credentials,
+        access_secret_file: settings.access_secret_file,
+        access_grace: settings.access_grace.unwrap_or_else(access::grace),
+        audit_dir: settings.audit_dir,
+        audit_bytes: settings.audit_bytes.unwrap_or_else(access::audit_bytes),
+        audit_when_full: settings.audit_when_full.unwrap_or_default(),
         peer_secret_file: settings.peer_secret_file,
         allowed_origins: settings.allowed_origins.unwrap_or_default(),
         error_wording: settings.error_wording.unwrap_or_default(),
@@ -133,7 +154,7 @@ pub(super) fn configuration(arguments: &Arguments) -> Result<(Config, Vec<String
         peer_tls: settings.peer_tls,
         ..Config::new(0, PathBuf::new(), (api.clone(), api), Vec::new())
     };
-    config.check_origins().map_err(|error| unusable(&error))?;
+    config.check_origins().and(config.check_access()).map_err(|error| unusable(&error))?;
     config.verifier()?;
     Ok((config, seeds))
 }

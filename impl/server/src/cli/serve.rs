@@ -131,6 +131,7 @@ pub(super) async fn serve(
     for warning in config.open_peer_port().into_iter().chain(tls::problems(config)?) {
         tracing::warn!("{warning}");
     }
+    store::encryption::check_key(config)?;
     // The ports first: of two processes with one configuration the second touches nothing.
     let api = bind("api_address", &config.api_address).await?;
     let peers = bind("peer_address", &config.peer_address).await?;

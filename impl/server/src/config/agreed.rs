@@ -28,6 +28,9 @@ pub(crate) struct Agreed {
     /// Whether requests must be signed. `None` turns into true once every node has credentials.
     pub(crate) signatures: Option<bool>,
     pub(crate) values: Values,
+    /// Whether every node must encrypt its files, because a table has asked for that.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) encryption: bool,
 }
 
 fn admission_entry(name: &str) -> Option<&str> {
@@ -53,6 +56,13 @@ impl Agreed {
 
     pub(crate) fn requires_signatures(&self) -> bool {
         self.signatures == Some(true)
+    }
+
+    pub(crate) fn check_encryption(&self, config: &Config) -> Result<(), String> {
+        if self.encryption && config.encryption_key_file.is_none() {
+            return Err("encryption_key_file: a table of the cluster has asked for encryption, so every node needs the setting".to_owned());
+        }
+        Ok(())
     }
 
     /// The settings in which `own` differs from the cluster.
@@ -111,7 +121,8 @@ impl Config {
     /// Takes the cluster's values from the data directory, and warns of each one that overrides a given setting.
     pub(super) fn in_cluster(self, is_given: impl Fn(&str) -> bool) -> Result<Self, String> {
         let agreed = Agreed::read(&self.data_dir)?;
-        if agreed.requires_signatures() && self.credentials.is_none() {
+        agreed.check_encryption(&self)?;
+        if agreed.requires_signatures() && self.is_open() {
             return Err("credentials: the cluster requires signed requests, so this node needs the setting; \
                  to open the cluster, first run `ringleader settings --set signatures=false`".to_owned());
         }

@@ -1,6 +1,7 @@
 //! The settings of a node that its command line can give. What is not there is taken from the
 //! environment, and then from the file. Members, replicas and TLS are in the file only.
 
+use super::access::WhenFull;
 use super::address::Address;
 use super::{Engine, ErrorWording};
 use crate::config::admission::AdmissionMode;
@@ -82,6 +83,27 @@ pub(crate) struct Flags {
     /// A file of access keys, in the form that AWS's tools read.
     #[arg(long, value_name = "FILE", env = "RINGLEADER_CREDENTIALS")]
     credentials: Option<PathBuf>,
+    /// A file with the secret from which the users' keys are derived.
+    #[arg(long, value_name = "FILE", env = "RINGLEADER_ACCESS_SECRET_FILE")]
+    access_secret_file: Option<PathBuf>,
+    /// For how long users are served by keys and policies that cannot be confirmed.
+    #[arg(long, value_name = "SECONDS", env = "RINGLEADER_ACCESS_GRACE")]
+    access_grace: Option<u64>,
+    /// The directory of the audit log. A node's default is `audit` in its data directory.
+    #[arg(long, value_name = "DIRECTORY", env = "RINGLEADER_AUDIT_DIR")]
+    audit_dir: Option<PathBuf>,
+    /// The bound on the audit log.
+    #[arg(long, value_name = "BYTES", env = "RINGLEADER_AUDIT_BYTES")]
+    audit_bytes: Option<u64>,
+    /// What a full audit log does.
+    #[arg(long, value_name = "ACTION", env = "RINGLEADER_AUDIT_WHEN_FULL")]
+    audit_when_full: Option<WhenFull>,
+    /// Whether the node serves clients itself, or only through routers.
+    #[arg(long, value_name = "true|false", env = "RINGLEADER_CLIENT_API")]
+    client_api: Option<bool>,
+    /// A file with the master key of encryption at rest: 64 hexadecimal digits.
+    #[arg(long, value_name = "FILE", env = "RINGLEADER_ENCRYPTION_KEY_FILE")]
+    encryption_key_file: Option<PathBuf>,
     /// A file with the secret that all nodes share.
     #[arg(long, value_name = "FILE", env = "RINGLEADER_PEER_SECRET_FILE")]
     peer_secret_file: Option<PathBuf>,

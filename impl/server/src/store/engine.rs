@@ -8,7 +8,9 @@ use crate::limits::{MEMORY_BYTES_MIN, MEMORY_PER_CHECKPOINT_BYTE};
 use crate::system::{Limit, Random, files, limit};
 use ringleader_replica::FoundLog;
 use ringleader_storage::disk::Disk;
-use ringleader_storage::store::{BTREE_FILE, LSM_DIRECTORY, Store, StoreError, StoreOptions};
+use ringleader_storage::store::{
+    BTREE_FILE, ENCRYPTED_FILE, LSM_DIRECTORY, Store, StoreError, StoreOptions,
+};
 use ringleader_storage::wal::Recovered;
 use std::path::Path;
 use std::sync::Arc;
@@ -18,8 +20,8 @@ use tokio::time::Instant;
 /// The engine of a new store, unless the configuration names one.
 const DEFAULT_ENGINE: Engine = Engine::Lsm;
 
-/// How often an import reports its progress.
-const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
+/// How often an import or a conversion reports its progress.
+pub(super) const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
 
 /// What to do about a damaged store if the log can replace it.
 const REBUILD_ADVICE: &str = "the log is whole: move it away and start again to rebuild it, except \
@@ -60,15 +62,17 @@ impl Engine {
         files().exists(&data_dir.join(self.file_name()))
     }
 
-    /// Opens or creates the store of this engine in a data directory.
+    /// Opens or creates the store of this engine in a data directory. An encrypted store is always a B-tree.
     pub(super) fn open(
         self,
         config: &Config,
         (disk, space): (&Arc<dyn Disk>, &Space),
     ) -> Result<Store, StoreError> {
         match self {
-            Self::Lsm => Store::open_lsm_on(space.volume.clone(), options(config, space)),
-            Self::Btree => Store::open_on(disk, options(config, space)),
+            Self::Lsm if disk.key().is_none() => {
+                Store::open_lsm_on(space.volume.clone(), options(config, space))
+            }
+            Self::Lsm | Self::Btree => Store::open_on(disk, options(config, space)),
         }
     }
 }
@@ -100,8 +104,8 @@ pub(super) fn open(
 ) -> Result<Store, Failure> {
     let opened = engine.open(config, (disk, space));
     let opened = opened.and_then(|store| damage::check(config, &store).map(|()| store));
-    let store =
-        opened.map_err(|it| failure(config, engine.file_name(), it, (log, 0..config.groups)))?;
+    let name = if disk.key().is_some() { ENCRYPTED_FILE } else { engine.file_name() };
+    let store = opened.map_err(|it| failure(config, name, it, (log, 0..config.groups)))?;
     for group in 0..config.groups {
         let tree = tree_name(group);
         let file_bytes = files().length(&config.data_dir.join(&tree));
@@ -125,7 +129,7 @@ pub(super) fn open(
 }
 
 /// Describes an error in the file `name`, which holds the state of `groups`.
-fn failure(
+pub(super) fn failure(
     config: &Config,
     name: &str,
     error: StoreError,

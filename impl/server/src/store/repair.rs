@@ -5,12 +5,13 @@
 //! one, all of the other, or not at all; and then the next repair begins anew.
 
 use super::{Directory, Engine, IDENTITY, LOG, Marker, Space, Start, Store, damage, tree_name};
-use super::{FORGOTTEN, KV_STREAM, KV_VIEW, runs};
+use super::{FORGOTTEN, KV_STREAM, KV_VIEW, conversion, encryption, runs};
 use crate::config::Config;
 use crate::exit::Failure;
 use crate::system::files;
 use ringleader_dynamo::Salvaged;
-use ringleader_storage::disk::Disk;
+use ringleader_storage::disk::{Disk, with_key};
+use ringleader_storage::store::ENCRYPTED_FILE;
 use ringleader_wire::cluster::Identity;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -30,9 +31,10 @@ pub(crate) struct Renewal<'c> {
 impl<'c> Renewal<'c> {
     pub(crate) fn begin(config: &'c Config) -> Result<Self, Failure> {
         let directory = Directory(&config.data_dir);
+        encryption::check_key(config)?;
         let lock = directory.tree_disk(None)?;
         // Anything may be wrong with the old store, but it must not be that of another node.
-        let old_identity = match directory.check_identity(&Marker::of(config)) {
+        let old_identity = match directory.check_identity(&Marker::of(config), None) {
             Err(foreign @ Failure::Configuration(_)) => return Err(foreign),
             checked => checked.ok(),
         };
@@ -55,6 +57,7 @@ impl<'c> Renewal<'c> {
                 .map_err(|it| directory.failed("remove repair:", it))?;
         }
         let engine = config.engine.or_else(|| Engine::of(config).ok());
+        let engine = engine.filter(|_| config.encryption_key_file.is_none());
         let store =
             Store::open(&Config { data_dir, engine, ..config.clone() }, Start::First, None)?;
         Ok(Self { store, old_identity, config, lock })
@@ -63,12 +66,21 @@ impl<'c> Renewal<'c> {
     /// Copies what can be read of the old store's keys and hints of Dynamo mode. Peers may have no copy.
     pub(crate) fn salvage(&self) -> Result<Salvaged, Failure> {
         let (config, directory) = (self.config, Directory(&self.config.data_dir));
+        let key = directory.read_key(encryption::master_keys(config)?.as_ref()).ok().flatten();
+        if let Some(Err(error)) = key.as_ref().map(|key| conversion::finish(config, key)) {
+            tracing::warn!(%error, "the old store is only partly encrypted");
+        }
+        let disk = with_key(
+            Arc::clone(&self.lock),
+            key.as_ref().filter(|_| directory.has(ENCRYPTED_FILE)),
+        );
+        let plain = Engine::ALL.into_iter().find(|it| it.exists_in(directory.0));
         let (space, engine) =
-            (Space::of(config, None), Engine::ALL.into_iter().find(|it| it.exists_in(directory.0)));
-        let open = || Some(engine?.open(config, (&self.lock, &space)).ok()?.view(KV_VIEW));
+            (Space::of(config, None), disk.key().map(|_| Engine::Btree).or(plain));
+        let open = || Some(engine?.open(config, (&disk, &space)).ok()?.view(KV_VIEW));
         let log = files()
             .is_directory(&directory.log())
-            .then(|| directory.open_log(config.id, None).ok())
+            .then(|| directory.open_log(config.id, None, key.as_ref()).ok())
             .flatten();
         let mut is_log_complete = log.is_some();
         let records = log.iter().flat_map(|(_, recovered)| recovered.records());
@@ -124,6 +136,7 @@ fn unused_aside(config: &Config) -> PathBuf {
 fn names(config: &Config) -> impl DoubleEndedIterator<Item = String> + Clone {
     let trees = (0..config.groups).map(tree_name).flat_map(|it| [format!("{it}.staged"), it]);
     let names = [IDENTITY, LOG, runs::FILE, damage::NOTE].into_iter();
+    let names = names.chain([ENCRYPTED_FILE, conversion::COPY, encryption::KEY_FILE]);
     names.chain(Engine::ALL.map(Engine::file_name)).map(str::to_owned).chain(trees)
 }
 

@@ -207,3 +207,17 @@ fn the_peer_port_is_the_same_at_each_start_and_credentials_bring_a_secret() {
     let (_, config) = configured(&["--peer-port", &peer]);
     assert_eq!(config["peer_address"].as_str(), Some(&*format!("127.0.0.1:{peer}")));
 }
+
+#[test]
+fn only_a_new_cluster_with_its_own_archive_generates_a_key() {
+    for (flag, store) in [
+        ("--groups=1", "store.encrypted"),
+        ("--no-encryption", "store.lsm"),
+        ("--archive=elsewhere", "store.lsm"),
+    ] {
+        let directory = tempfile::tempdir().unwrap();
+        Dev::start_with(directory.path(), &["--data", DATA, flag]).stop();
+        Dev::start(directory.path()).stop();
+        assert!(directory.path().join(DATA).join("node-0").join(store).exists(), "{flag}");
+    }
+}

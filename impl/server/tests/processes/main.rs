@@ -11,6 +11,7 @@ mod counting;
 mod damage;
 mod dev;
 mod encrypted;
+mod encryption_at_rest;
 mod forgetting;
 mod health;
 mod identity;

@@ -1,5 +1,6 @@
 //! The object store that all nodes share: it holds the archive, and the bucket of exports and imports.
 
+use super::encryption::has_same_content;
 use super::plan::Fault;
 use super::record::Record;
 use super::world::sleep_ms;
@@ -84,7 +85,9 @@ impl ObjectStore {
         let now_ms = self.record.now_ms();
         for (_, name, content) in self.puts.borrow_mut().extract_if(.., |it| it.0 <= now_ms) {
             let old = self.objects.borrow_mut().insert(name.clone(), content.clone());
-            if name.starts_with(ARCHIVE) && old.is_some_and(|old| old != content) {
+            if name.starts_with(ARCHIVE)
+                && old.is_some_and(|old| !has_same_content(self, &name, &old, &content))
+            {
                 self.record.fail("ARCHIVE", format!("{name} is replaced with other content"));
             }
         }

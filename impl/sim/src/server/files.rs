@@ -64,6 +64,9 @@ impl Files for FileSystem {
     }
 
     fn read(&self, path: &Path) -> io::Result<Vec<u8>> {
+        if let Some(keys) = super::encryption::key_file(path) {
+            return Ok(keys);
+        }
         if path == Path::new(CONFIGURATION) {
             let extra = self.read(Path::new(EXTRA_SETTINGS)).unwrap_or_default();
             return Ok([&extra, self.configuration.as_bytes()].concat());

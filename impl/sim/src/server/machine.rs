@@ -7,7 +7,7 @@ use ringleader_core::host::NodeId;
 use ringleader_node::Node;
 use ringleader_node::system::Files as _;
 use ringleader_state::NodeState;
-use ringleader_storage::disk::SimulatedDisk;
+use ringleader_storage::disk::{SimulatedDisk, with_key};
 use ringleader_storage::wal::{Options, Recovered, Wal};
 use std::cell::{Cell, RefCell};
 use std::net::{IpAddr, Ipv4Addr};
@@ -88,6 +88,8 @@ pub(super) struct Machine {
     pub(super) node: RefCell<Option<Node<NodeState>>>,
     /// The id with which it has run last.
     pub(super) id: Cell<Option<NodeId>>,
+    /// The number of the master key with which it has run last.
+    pub(super) key: Cell<u8>,
     pub(super) order: Cell<Option<Order>>,
     /// Stands for SIGTERM.
     pub(super) terminate: Notify,
@@ -126,6 +128,7 @@ impl Machine {
             is_retired: Cell::new(false),
             node: RefCell::default(),
             id: Cell::new(None),
+            key: Cell::new(0),
             order: Cell::new(None),
             terminate: Notify::new(),
             waker: RefCell::default(),
@@ -147,6 +150,8 @@ impl Machine {
         let has_joined = copy.exists(&Path::new(DATA).join("joined.toml"));
         let owner = if has_joined { 0 } else { self.number as u64 };
         let directory = copy.open_disk(&Path::new(DATA).join("log")).ok()?;
+        let directory =
+            with_key(directory, super::encryption::data_key(&copy).map(|it| it.1).as_ref());
         Wal::open(&directory, Options { owner, segment_length }).ok().map(|it| it.1)
     }
 

@@ -22,6 +22,7 @@
 //! | `nemesis`, `operator` | the faults, and the operator's joins and drains |
 //! | `connection`, `workload` | the clients |
 //! | `raft`, `commits`, `history`, `kv_history`, `serializable`, `settle`, `health` | the checks |
+//! | `encryption` | master keys, and the search for readable data |
 //! | `rare` | the events that a batch of seeds must reach |
 //! | `cases` | tests with a script in place of a plan, for faults of the server that seeds have found |
 //! | `backup_cases` | scripted tests of gaps in the archive, of expiry, and of jobs that resume |
@@ -34,6 +35,7 @@ mod bucket;
 mod cases;
 mod commits;
 mod connection;
+mod encryption;
 mod files;
 mod health;
 mod history;
@@ -226,6 +228,7 @@ async fn run_phases(world: Rc<World>, Plan { setup, operations, faults }: Plan) 
             workload.read_without(&world, absent.number).await;
             absent.stays_away.set(false);
         }
+        encryption::finish_change(&world).await;
         for client in clients {
             let _ = client.await;
         }
@@ -253,6 +256,7 @@ async fn run_phases(world: Rc<World>, Plan { setup, operations, faults }: Plan) 
             return world.record.fail(check, format!("long after the last fault, {why}"));
         }
     }
+    encryption::check_all(&world);
     if let Err((Violation { check, detail }, moment)) = workload.check(&world) {
         match moment.and_then(|it| world.ms_of(it)) {
             Some(at_ms) => world.record.fail_at(at_ms, &check, &detail),

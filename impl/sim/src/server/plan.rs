@@ -8,6 +8,7 @@ mod backups;
 
 pub(super) use backups::{AMPLE_BACKLOG_BYTES, Job};
 
+use super::encryption::Keys;
 use crate::random::Random;
 use ringleader_node::system::Limit;
 use std::collections::BTreeMap;
@@ -80,6 +81,7 @@ pub(super) struct Setup {
     pub(super) skew_ms: u64,
     /// The bound of a journal, if the cluster has an archive.
     pub(super) backlog_bytes: Option<u64>,
+    pub(super) keys: Keys,
     /// The only machine that may lose its data, and the only one whose clock may be set.
     pub(super) fragile: usize,
     pub(super) tables: usize,
@@ -299,7 +301,19 @@ impl Plan {
         }
         plan.operations.sort_by_key(|it| it.at_ms);
         plan.faults.sort_by_key(|it| it.at_ms);
-        plan
+        plan.with_keys(false)
+    }
+
+    /// The same plan with encryption at rest: from the start, after a conversion, or with a rotation of the key.
+    #[must_use]
+    pub fn encrypted(self) -> Self {
+        self.with_keys(true)
+    }
+
+    fn with_keys(mut self, is_forced: bool) -> Self {
+        let end_ms = self.operations.last().map_or(0, |it| it.at_ms);
+        self.setup.keys = Keys::of_seed(self.setup.seed, end_ms, is_forced);
+        self
     }
 
     /// How many operations it has.
@@ -542,6 +556,7 @@ impl Setup {
             disk_ms: random.pick(&[1, 2, 8]),
             skew_ms: 200,
             backlog_bytes: None,
+            keys: Keys::default(),
             fragile: random.index(FOUNDERS + joiners),
             tables: if preset == Preset::Hosts {
                 1

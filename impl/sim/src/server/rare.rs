@@ -70,5 +70,10 @@ const OF_BACKUPS: [&str; 11] = [
 /// must reach: a success of every operation, every fault, and the rare paths of the server.
 pub fn rare_events() -> impl Iterator<Item = &'static str> {
     let requests = REQUESTS.into_iter().chain(DESCRIPTIONS.map(|it| it.0));
-    requests.chain(Fault::all().map(|it| it.1)).chain(LOGGED).chain(OTHERS).chain(OF_BACKUPS)
+    requests
+        .chain(Fault::all().map(|it| it.1))
+        .chain(LOGGED)
+        .chain(OTHERS)
+        .chain(OF_BACKUPS)
+        .chain(super::encryption::EVENTS)
 }

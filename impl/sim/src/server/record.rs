@@ -181,13 +181,16 @@ fn catch_panics() {
 pub(super) const GAP: &str = "log: the recovery window has a gap";
 
 /// The messages of the server's log that mark rare events.
-pub(super) const LOGGED: [&str; 22] = [
+pub(super) const LOGGED: [&str; 25] = [
+    "log: a peer has decrypted a file of the archive",
     "log: a schema change has not reached every partition",
     "log: adding a replica",
     "log: cannot finish a transaction yet",
     "log: change records have to wait",
+    "log: changed the master key",
     "log: changed the ring",
     "log: cut a torn write from the log",
+    "log: encrypted the data directory",
     "log: finished a stalled transaction",
     "log: handing over",
     "log: joined the cluster",

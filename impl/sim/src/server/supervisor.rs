@@ -6,12 +6,12 @@ use super::files::{CONFIGURATION, DATA, FileSystem};
 use super::machine::{Ending, Machine, Order, Role, Sequel};
 use super::network::{API_PORT, PEER_PORT, host_name};
 use super::plan::{FOUNDERS, Fault};
-use super::process;
 use super::world::{World, sleep_ms};
+use super::{encryption, process};
 use ringleader::simulated::{self, Failure};
 use ringleader_node::system::{Files as _, Limit};
 use ringleader_storage::disk::{Disk as _, SimulatedDisk};
-use ringleader_storage::store::BTREE_FILE;
+use ringleader_storage::store::{BTREE_FILE, ENCRYPTED_FILE};
 use ringleader_storage::wal::BLOCK_LENGTH;
 use std::path::Path;
 use std::rc::Rc;
@@ -53,10 +53,16 @@ impl Supervisor {
         while !machine.is_retired.get() {
             world.network.power_on(machine.number, machine.address());
             machine.may_stop.set(machine.fillers.get() > 0);
+            let may_convert = machine.role != Role::Router && !self.needs_repair;
+            let is_doomed = may_convert && encryption::before_start(&world, &machine, self.key());
             let result =
-                process::run((&world, &machine), self.configuration(), self.command()).await;
+                process::run((&world, &machine), self.configuration(), self.command(is_doomed))
+                    .await;
             let order = machine.order.take();
             match result {
+                None if is_doomed && machine.key.get() != self.key() => {
+                    world.record.count(encryption::EVENTS[3])
+                }
                 None => {}
                 Some(Ok(())) if self.needs_repair => {
                     world.record.count("operator: repair");
@@ -83,7 +89,12 @@ impl Supervisor {
         FileSystem { disk: self.machine.disk.borrow().clone(), configuration: String::new() }
     }
 
-    fn command(&self) -> simulated::Command {
+    fn key(&self) -> u8 {
+        self.world.setup.keys.at(self.world.record.now_ms())
+    }
+
+    /// With `is_doomed` a crash is arranged, which is called off if the node gets through its start.
+    fn command(&self, is_doomed: bool) -> simulated::Command {
         let (world, machine) = (Rc::clone(&self.world), Rc::clone(&self.machine));
         let stopped = Rc::clone(&machine);
         let stop = Box::pin(async move {
@@ -100,7 +111,7 @@ impl Supervisor {
         }
         let has_store = self.files().exists(&Path::new(DATA).join("node.toml"));
         let is_first = machine.role == Role::Founder && machine.id.get().is_none() && !has_store;
-        let must_refuse = self.must_refuse;
+        let (must_refuse, key) = (self.must_refuse, self.key());
         let started = Box::new(move |node: &ringleader_node::Node<_>| {
             world.record.step(machine.number, || format!("starts as node {}", node.id()));
             if must_refuse {
@@ -109,6 +120,13 @@ impl Supervisor {
                     .fail("WAL-5", format!("machine {} starts with a damaged log", machine.number));
             }
             world.raft.borrow_mut().on_start(machine.number, node);
+            if is_doomed && !machine.disk.borrow().has_crashed() {
+                machine.disk.borrow().restart();
+                machine.order.take();
+            }
+            if machine.key.replace(key) != key {
+                encryption::check_disk(&world, &machine);
+            }
             machine.id.set(Some(node.id()));
             machine.node.replace(Some(node.clone()));
         });
@@ -130,6 +148,7 @@ impl Supervisor {
              disk_reserve_bytes = {RESERVE_BYTES}\nscrub_rate = 20000\n\
              kv_timeout_ms = 1000\nkv_tombstone_grace = 8\nkv_abandon_after = 8"
         ));
+        lines.extend(encryption::setting(self.key()));
         lines.extend(setup.has_zones.then(|| format!("zone = \"zone{}\"", number % FOUNDERS)));
         lines.extend(setup.backlog_bytes.map(|bytes| {
             format!(
@@ -194,6 +213,14 @@ impl Supervisor {
                 }
                 record.count("exit: forgotten data");
                 self.world.raft.borrow_mut().forget(machine.number);
+            }
+            Failure::Configuration(_)
+                if let Some((path, _)) = text.split_once(" holds an earlier store that is not")
+                    && !path.ends_with(BTREE_FILE) =>
+            {
+                record.count("operator: deletion of an unencrypted store");
+                // If the disk fails, the node refuses again.
+                let _ = self.files().remove_directory(Path::new(path));
             }
             // A router, a repair or a new node may not reach the cluster in time.
             Failure::NoAnswer(_) => {}
@@ -290,8 +317,8 @@ impl Supervisor {
 
     /// Flips bits of the store. Most of its file is unused, so they are bits of bytes that are not zero.
     fn damage_store(&self, disk: &SimulatedDisk) -> Option<()> {
-        let name = format!("{DATA}/{BTREE_FILE}");
-        disk.open(&name).ok()?;
+        let names = [BTREE_FILE, ENCRYPTED_FILE].map(|it| format!("{DATA}/{it}"));
+        let name = names.into_iter().find(|it| disk.open(it).is_ok())?;
         let bytes = self.files().read(Path::new(&name)).ok()?;
         let used: Vec<_> = (0_u64..).zip(bytes).filter(|it| it.1 != 0).map(|it| it.0).collect();
         let mut random = self.machine.random.borrow_mut();

@@ -52,3 +52,12 @@ fn every_served_operation_is_in_the_workload() {
     served.retain(|operation| !used.contains(&operation.as_str()));
     assert_eq!(served, BTreeSet::new(), "the workload lacks these operations");
 }
+
+#[test]
+fn an_encrypted_run_is_searched_and_repeats_exactly() {
+    let plan = Plan::of_seed(1, 40, Preset::Hosts).encrypted();
+    let report = run(&plan, None);
+    assert_eq!(report.violation, None);
+    assert!(report.counts["check: no planted text on a disk"] >= 3);
+    assert_eq!(report, run(&plan, None));
+}

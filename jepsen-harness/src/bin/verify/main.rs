@@ -36,6 +36,7 @@ use serde_json::{Value, json};
     after_help = "Examples:
   verify
   verify --verbose
+  verify --encrypted
   verify --json --junit verify.xml
   verify --mutant ack-before-fsync
 
@@ -58,6 +59,9 @@ struct Arguments {
     /// The server binary to test [default: the `ringleader` built or installed with this program].
     #[arg(long)]
     server: Option<PathBuf>,
+    /// Run the simulator and every cluster with encryption at rest, and search the nodes' files for readable keys.
+    #[arg(long, conflicts_with = "mutant")]
+    encrypted: bool,
     /// List every model with its bounds, and log each fault as it is injected.
     #[arg(long, short)]
     verbose: bool,
@@ -146,7 +150,8 @@ async fn verify(arguments: Arguments) -> Result<u8, Failure> {
             progress = Progress::start();
             if let Some(simulator) = simulator.first() {
                 progress.say("simulating whole servers");
-                simulation::run(simulator, arguments.seed, &mut findings).await;
+                simulation::run(simulator, arguments.seed, arguments.encrypted, &mut findings)
+                    .await;
             }
             clean(&arguments, &found[0], &server, &out, progress, &mut findings).await;
             overall(&findings.rows).exit_code()
@@ -203,6 +208,7 @@ async fn clean(
             .unsupported
             .push("trace validation: the server lacks the setting flight_dir".into());
     }
+    scenario.encrypted = arguments.encrypted;
     let outcome = run_scenario(&plan, &scenario, &log).await;
     progress.clear();
     match outcome {
@@ -321,6 +327,7 @@ fn conclude(
         arguments.seconds(),
         arguments.seed
     );
+    command.extend(arguments.encrypted.then_some(" --encrypted"));
     let mut title = invocation("verify");
     if let Some(name) = &arguments.mutant {
         command = format!("{command} --mutant {name}");

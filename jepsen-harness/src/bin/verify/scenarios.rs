@@ -60,16 +60,17 @@ pub(crate) async fn run_all(
         };
         findings.scenarios.push(Row::new(name, verdict, detail));
     }
-    dynamo_mode(main, log, findings).await;
+    dynamo_mode(main, main_scenario.encrypted, log, findings).await;
 }
 
 /// Every workload of Dynamo mode, through a network partition and an outage.
-async fn dynamo_mode(main: &Plan, log: &dyn Fn(&str), findings: &mut Findings) {
+async fn dynamo_mode(main: &Plan, encrypted: bool, log: &dyn Fn(&str), findings: &mut Findings) {
     const NAME: &str = "dynamo-mode";
     let mut plan = kv::Plan::new(main.server.clone(), main.directory.join(NAME), main.seed);
     if !plan.is_supported() {
         return findings.unsupported.push(format!("the scenario {NAME}: the server lacks it"));
     }
+    plan.encrypted = encrypted;
     plan.outage = plan.outage.min(main.load_time / 3);
     match kv::run(&plan, log).await {
         Ok(rows) => {

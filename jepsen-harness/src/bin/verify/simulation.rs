@@ -33,8 +33,8 @@ struct Violation {
 }
 
 /// Runs some seeds from `first` on, and adds their verdict to the findings.
-pub(crate) async fn run(simulator: &Path, first: u64, findings: &mut Findings) {
-    let row = match simulate(simulator, first.min(u64::MAX - SEEDS)).await {
+pub(crate) async fn run(simulator: &Path, first: u64, encrypted: bool, findings: &mut Findings) {
+    let row = match simulate(simulator, first.min(u64::MAX - SEEDS), encrypted).await {
         Ok(document) => {
             let headline = "The failing run of the simulator".to_owned();
             findings.diagrams.extend(document.diagram.clone().map(|it| (headline, it)));
@@ -46,10 +46,11 @@ pub(crate) async fn run(simulator: &Path, first: u64, findings: &mut Findings) {
     findings.simulation = Some(row);
 }
 
-async fn simulate(simulator: &Path, first: u64) -> Result<Document> {
+async fn simulate(simulator: &Path, first: u64, encrypted: bool) -> Result<Document> {
     let mut command = Command::new(simulator);
     command.args(["server", "--json", "--threads", "2", "--shrink-runs", "30"]);
     command.args(["--seed", &first.to_string(), "--seeds", &SEEDS.to_string()]);
+    command.args(encrypted.then_some("--encrypted"));
     let output = command.stdin(Stdio::null()).kill_on_drop(true).output().await;
     let output = output.with_context(|| format!("cannot start {}", simulator.display()))?;
     serde_json::from_slice(&output.stdout).with_context(|| {

@@ -92,9 +92,11 @@ fn cluster(outcome: &Outcome) -> Vec<Row> {
         verdict,
         if verdict == Verdict::Holds { &detail } else { "see below" },
     ));
-    for Row { verdict, detail, .. } in take("traces: ") {
-        let detail = if verdict == Verdict::Holds { &detail } else { "see below" };
-        rows.push(Row::new("traces", verdict, detail));
+    for name in ["traces", "encryption"] {
+        for Row { verdict, detail, .. } in take(&format!("{name}: ")) {
+            let detail = if verdict == Verdict::Holds { &detail } else { "see below" };
+            rows.push(Row::new(name, verdict, detail));
+        }
     }
     let verdict = overall(&rest);
     let detail = "final reads succeed, no unexpected exit, flight recordings replay";

@@ -2,10 +2,13 @@
 
 use super::output::printable;
 use crate::archive::inventory::Source;
+use crate::archive::keys::dev_key_file;
 use crate::archive::{self, Archive, time_text};
 use crate::config::archive::{Location, S3};
 use crate::exit::Failure;
+use crate::system::MasterKeys;
 use serde_json::{Value, json};
+use std::path::PathBuf;
 
 #[derive(Debug, clap::Args)]
 pub(super) struct Sources {
@@ -14,6 +17,9 @@ pub(super) struct Sources {
     pub(super) archive: Location,
     #[command(flatten)]
     pub(super) s3: S3,
+    /// The master key of an encrypted archive. That of a `dev` cluster is found beside its archive.
+    #[arg(long, value_name = "FILE", env = "RINGLEADER_ENCRYPTION_KEY_FILE")]
+    encryption_key_file: Option<PathBuf>,
     /// Only this table. May be repeated.
     #[arg(long, value_name = "NAME", value_parser = super::name)]
     pub(super) table: Vec<String>,
@@ -60,6 +66,14 @@ pub(super) fn describe(source: &Source) -> Value {
 }
 
 impl Sources {
+    /// Opens this archive or another one, with the master keys.
+    pub(super) fn open(&self, location: &Location, s3: &S3) -> Result<Archive, Failure> {
+        let file = self.encryption_key_file.clone().or_else(|| dev_key_file(&self.archive));
+        let opened = MasterKeys::read(file.as_deref())
+            .and_then(|keys| Ok(Archive::open(location, s3)?.with_keys(keys)));
+        opened.map_err(Failure::Configuration)
+    }
+
     /// A source whose table is unknown may belong to any.
     pub(super) fn includes(&self, source: &Source) -> bool {
         let is_named = |it: &String| {
@@ -79,7 +93,7 @@ impl Sources {
         {
             return Err(Failure::Storage(format!("the folder {} does not exist", self.archive)));
         }
-        let archive = Archive::open(&self.archive, &self.s3).map_err(Failure::Configuration)?;
+        let archive = self.open(&self.archive, &self.s3)?;
         let all = archive.inventory().await.map_err(|it| unusable(&it))?;
         let included = || all.iter().filter(|it| self.includes(it));
         let may_hold =

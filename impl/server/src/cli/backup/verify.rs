@@ -26,6 +26,7 @@ pub(super) struct Arguments {
   ringleader backup copy --archive s3://backups/prod --to orders-archive --table orders
 
 Run it again to resume, to bring the copy up to date, or to repair it. It deletes nothing.
+With a master key, every file that it writes is encrypted.
 
 Exit codes: 0 done, 1 a file is damaged or missing, 2 bad arguments, 4 an archive cannot be used.")]
 pub(super) struct CopyArguments {
@@ -55,7 +56,7 @@ pub(super) async fn copy(arguments: &CopyArguments, output: &Output) -> Result<b
     if *to == sources.archive && s3.endpoint == sources.s3.endpoint {
         return Err(Failure::Configuration("--to names the archive itself".to_owned()));
     }
-    audit(sources, Some(&Archive::open(to, &s3).map_err(Failure::Configuration)?), output).await
+    audit(sources, Some(&sources.open(to, &s3)?), output).await
 }
 
 async fn audit(

@@ -37,6 +37,9 @@ pub(crate) struct Arguments {
     /// Which features the seeds choose from.
     #[arg(long, value_enum)]
     preset: Option<Preset>,
+    /// Encrypt the data at rest in every seed, and not only in a quarter of them.
+    #[arg(long)]
+    encrypted: bool,
     /// How many threads to use. The result does not depend on it.
     #[arg(long, default_value = "1", value_name = "N")]
     threads: NonZeroUsize,
@@ -97,7 +100,10 @@ impl Arguments {
             write_trace(path, "")?;
         }
         let (preset, start) = (self.preset.unwrap_or(usual), Instant::now());
-        let plan = |seed| Plan::of_seed(seed, self.operations, preset);
+        let plan = |seed| {
+            let plan = Plan::of_seed(seed, self.operations, preset);
+            if self.encrypted { plan.encrypted() } else { plan }
+        };
         let run = |seed| server::run(&plan(seed), self.log.then_some(|line| eprintln!("{line}")));
         let reports = run_seeds(first..first + seeds, self.threads, run, |it| {
             is_violated(it) && !self.keep_going
@@ -188,6 +194,7 @@ impl Arguments {
         );
         let name = preset.to_possible_value().filter(|_| preset != Preset::All);
         words.extend(name.map(|it| format!("--preset {}", it.get_name())));
+        words.extend(self.encrypted.then(|| "--encrypted".to_owned()));
         words.join(" ")
     }
 
