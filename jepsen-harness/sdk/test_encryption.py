@@ -25,6 +25,12 @@ def files_with_an_item(cluster, caller, table):
     return backup, found
 
 
+def encryption_of_files(cluster, backup):
+    """Whether each file of a backup has an envelope. Compression alone can hide a text from a search."""
+    folder = cluster.directory / "archive/backups" / backup.rpartition("/")[2]
+    return {b"RLCRYPT1" in it.read_bytes() for it in folder.rglob("*") if it.is_file()}
+
+
 def test_a_plain_dev_cluster_encrypts(cluster):
     caller, copy = Caller(cluster.endpoint(1)), new_name()
     table, _ = caller.table(SSESpecification=ON)
@@ -32,6 +38,7 @@ def test_a_plain_dev_cluster_encrypts(cluster):
     assert_contains(caller.settle(table), enabled)
     backup, readable = files_with_an_item(cluster, caller, table)
     assert readable == []
+    assert encryption_of_files(cluster, backup) == {True}
     caller.db.restore_table_from_backup(BackupArn=backup, TargetTableName=copy)
     assert_contains(caller.settle(copy), enabled)
     for specification, expected in [(OFF, {"SSEDescription": None}), (ON, enabled)]:
@@ -46,6 +53,7 @@ def test_a_server_without_a_key_names_the_setting(server, tmp_path, request):
     table, _ = caller.table(SSESpecification=OFF)
     backup, readable = files_with_an_item(cluster, caller, table)
     assert readable
+    assert encryption_of_files(cluster, backup) == {False}
     encrypted = definition("never", SSESpecification=ON)
     source = {"S3BucketSource": {"S3Bucket": "files"}, "InputFormat": "CSV"}
     for answer in [
