@@ -35,6 +35,9 @@ pub(super) struct Keys {
     first: u8,
     last: u8,
     change_ms: u64,
+    /// A bit for each machine that has the last key from the start. One that restarts seldom leads, and so seldom
+    /// writes a file that the others cannot read.
+    early: u64,
 }
 
 impl Keys {
@@ -45,11 +48,16 @@ impl Keys {
             return Self::default();
         }
         let (first, last) = random.pick(&[(1, 1), (0, 1), (1, 2)]);
-        Self { first, last, change_ms: random.between(end_ms / 4, end_ms / 2) }
+        let change_ms = random.between(end_ms / 4, end_ms / 2);
+        Self { first, last, change_ms, early: random.below(7) }
     }
 
-    pub(super) fn at(self, now_ms: u64) -> u8 {
-        if now_ms < self.change_ms { self.first } else { self.last }
+    pub(super) fn at(self, machine: usize, now_ms: u64) -> u8 {
+        if now_ms < self.change_ms && self.early & (1 << machine) == 0 {
+            self.first
+        } else {
+            self.last
+        }
     }
 }
 

@@ -287,6 +287,8 @@ impl Plan {
         }
         let gap_ms = if is_crowded { CROWDED_OPERATION_GAP_MS } else { OPERATION_GAP_MS };
         let end_ms = FIRST_OPERATION_MS + u64::from(operations) * gap_ms;
+        // A script takes only the cluster of a plan without operations, and does not expect keys.
+        let is_scripted = operations == 0;
         let mut operations = plan_operations(&mut random, &kinds, operations, end_ms);
         if preset != Preset::Hosts {
             operations.extend(plan_changes(&mut random, &setup, end_ms));
@@ -301,7 +303,7 @@ impl Plan {
         }
         plan.operations.sort_by_key(|it| it.at_ms);
         plan.faults.sort_by_key(|it| it.at_ms);
-        plan.with_keys(false)
+        if is_scripted { plan } else { plan.with_keys(false) }
     }
 
     /// The same plan with encryption at rest: from the start, after a conversion, or with a rotation of the key.

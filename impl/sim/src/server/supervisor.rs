@@ -90,7 +90,7 @@ impl Supervisor {
     }
 
     fn key(&self) -> u8 {
-        self.world.setup.keys.at(self.world.record.now_ms())
+        self.world.setup.keys.at(self.machine.number, self.world.record.now_ms())
     }
 
     /// With `is_doomed` a crash is arranged, which is called off if the node gets through its start.
