@@ -61,7 +61,7 @@ impl Supervisor {
             let order = machine.order.take();
             match result {
                 None if is_doomed && machine.key.get() != self.key() => {
-                    world.record.count(encryption::EVENTS[3])
+                    world.record.count(encryption::EVENTS[3]);
                 }
                 None => {}
                 Some(Ok(())) if self.needs_repair => {
