@@ -4,7 +4,7 @@ use crate::counter::{Counter, Stuck, add, fork};
 use crate::list::number;
 use crate::{Clock, Group, asking, on_one_thread};
 use bytes::Bytes;
-use ringleader_core::group::{Change, Trim};
+use ringleader_core::group::{Change, ChangeRefusal, Trim};
 use ringleader_core::host::{Birth, GroupId, Member, NodeId, PeerList};
 use ringleader_core::ids::ReplicaId;
 use ringleader_node::limits::{CALL_BYTES_MAX, CLIENT_REQUESTS_MAX};
@@ -12,6 +12,7 @@ use ringleader_node::{
     CallError, ChangeOutcome, Cluster, JournalError, Node, NodeError, NodeOptions, Options,
     Outcome, Pipe, RefusedBecause,
 };
+use ringleader_replica::Refusal;
 use ringleader_replica::host::{Opener, States};
 use ringleader_storage::disk::{Disk, SimulatedDisk};
 use ringleader_storage::store::{Store, StoreOptions};
@@ -157,7 +158,16 @@ impl Hosts {
     }
 
     async fn change(&self, group: GroupId, change: Change) {
-        while self.leader(group).await.change(group, change).await != ChangeOutcome::Done {
+        let (mut was_unknown, no_change) = (false, Refusal::Change(ChangeRefusal::NoChange));
+        loop {
+            let outcome = self.leader(group).await.change(group, change).await;
+            // An attempt of unknown outcome may have made the change.
+            if outcome == ChangeOutcome::Done
+                || (was_unknown && outcome == ChangeOutcome::Refused(no_change))
+            {
+                return;
+            }
+            was_unknown |= outcome == ChangeOutcome::Unknown;
             sleep(Duration::from_millis(20)).await;
         }
     }
