@@ -39,7 +39,7 @@ def test_a_rolling_upgrade_fails_no_request(tmp_path, order):
                 print(f"upgraded {node.directory.name}; {len(load.failures())} failed requests so far")
                 # Every mix of releases must serve every table.
                 load.wait_for_writes(20)
-            wait_for("the level rises", lambda: levels(cluster.nodes) == {4})
+            wait_for("the level rises", lambda: levels(cluster.nodes) == {5})
             load.wait_for_writes(20)
             assert load.finish() == []
             assert load.failures() == []

@@ -97,6 +97,19 @@ impl Call {
             Self::Request(request) => Ok(request),
             Self::CreateTable(table) if table.1.stream.is_some() => Err(no_stream()),
             Self::UpdateTable(change) if change.stream.is_some() => Err(no_stream()),
+            Self::CreateTable(table) if table.1.security.is_encrypted => {
+                Err(ApiError::unsupported("SSESpecification"))
+            }
+            Self::CreateTable(table) if !table.1.security.is_unset() => {
+                Err(ApiError::unsupported("ResourcePolicy"))
+            }
+            Self::UpdateTable(mut change) if change.security.is_some() => {
+                crate::security::skip_disabling(&mut change)?;
+                if change.security.is_some() {
+                    return Err(ApiError::unsupported("SSESpecification"));
+                }
+                Self::UpdateTable(change).into_request()
+            }
             Self::CreateTable(table) => {
                 let (definition, options) = *table;
                 let is_plain =
@@ -126,7 +139,6 @@ const UNSUPPORTED_OPERATIONS: &[&str] = &[
     "DisableKinesisStreamingDestination",
     "EnableKinesisStreamingDestination",
     "ListBulkOperations",
-    "PutResourcePolicy",
     "SearchVectors",
     "StartBulkPutItems",
     "UpdateGlobalTable",

@@ -354,7 +354,8 @@ impl ApiError {
 
     /// The error as that of one statement of a batch.
     pub(crate) fn into_reason(self) -> Reason {
-        const CODES: [(ErrorKind, &str); 10] = [
+        const CODES: [(ErrorKind, &str); 11] = [
+            (ErrorKind::AccessDenied, "AccessDenied"),
             (ErrorKind::Validation, "ValidationError"),
             (ErrorKind::ConditionalCheckFailed, "ConditionalCheckFailed"),
             (ErrorKind::DuplicateItem, "DuplicateItem"),

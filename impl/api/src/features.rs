@@ -10,10 +10,11 @@ use crate::insights::{InsightsAction, InsightsRequest};
 use crate::json::Json;
 use crate::request::parameters::table_name;
 use crate::request::table::on_resource;
+use crate::security::PolicyRequest;
 use crate::{ApiError, Call, ErrorKind};
 use ringleader_item::{TableDescription, TableName};
 
-pub(crate) const OPERATIONS: [&str; 24] = [
+pub(crate) const OPERATIONS: [&str; 25] = [
     "CreateBackup",
     "DeleteBackup",
     "DeleteResourcePolicy",
@@ -34,6 +35,7 @@ pub(crate) const OPERATIONS: [&str; 24] = [
     "ListExports",
     "ListGlobalTables",
     "ListImports",
+    "PutResourcePolicy",
     "RestoreTableFromBackup",
     "RestoreTableToPointInTime",
     "UpdateContinuousBackups",
@@ -53,6 +55,7 @@ pub struct FeatureRequest {
     insights: Option<InsightsAction>,
     /// The body of a request about backups, exports or imports.
     backup_body: Option<Vec<u8>>,
+    policy: Option<Box<PolicyRequest>>,
 }
 
 impl FeatureRequest {
@@ -81,6 +84,20 @@ impl FeatureRequest {
     #[must_use]
     pub fn backup_body(&self) -> Option<&[u8]> {
         self.backup_body.as_deref()
+    }
+
+    /// The request, if it is about a resource policy. A server that has the feature answers it itself.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn policy(&self) -> Option<&PolicyRequest> {
+        self.policy.as_deref()
+    }
+
+    /// The index that the request names.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn index(&self) -> Option<&str> {
+        self.index.as_deref()
     }
 
     /// The body of the answer, given the result of looking up [`FeatureRequest::table`].
@@ -121,7 +138,8 @@ pub(crate) fn read(operation: &'static str, body: &[u8]) -> Result<Call, ApiErro
     for member in ["ResourceArn", "BackupArn", "ExportArn", "ImportArn", "GlobalTableName"] {
         subject = subject.or(fields.owned(member)?);
     }
-    let expects_policy = fields.text("ExpectedRevisionId")?.is_some();
+    let subject = subject.unwrap_or_default();
+    let (policy, table_arn) = PolicyRequest::read(operation, &subject, fields)?;
     let mut enables = fields.text("ContributorInsightsAction")?.as_deref() == Some("ENABLE");
     if let Some(mut recovery) = fields.structure(RECOVERY, RECOVERY)? {
         enables |= recovery.boolean("PointInTimeRecoveryEnabled")? == Some(true);
@@ -131,7 +149,6 @@ pub(crate) fn read(operation: &'static str, body: &[u8]) -> Result<Call, ApiErro
 
     let table = table.as_deref().map(table_name).transpose()?;
     let name = table.as_ref().map_or("", TableName::as_str);
-    let subject = subject.unwrap_or_default();
     let missing =
         |kind, what: &str| Err(ApiError::new(kind, format!("{what} not found: {subject}")));
     let answer = match operation {
@@ -141,6 +158,7 @@ pub(crate) fn read(operation: &'static str, body: &[u8]) -> Result<Call, ApiErro
         "CreateBackup"
         | "ExportTableToPointInTime"
         | "ImportTable"
+        | "PutResourcePolicy"
         | "RestoreTableFromBackup"
         | "RestoreTableToPointInTime" => Err(crate::call::unsupported(operation)),
         "UpdateContributorInsights" if enables => Err(ApiError::validation(
@@ -166,7 +184,7 @@ pub(crate) fn read(operation: &'static str, body: &[u8]) -> Result<Call, ApiErro
         "DescribeBackup" | "DeleteBackup" => missing(ErrorKind::BackupNotFound, "Backup"),
         "DescribeExport" => missing(ErrorKind::ExportNotFound, "Export"),
         "DescribeImport" => missing(ErrorKind::ImportNotFound, "Import"),
-        "DeleteResourcePolicy" if !expects_policy => Ok("{}".to_owned()),
+        "DeleteResourcePolicy" if policy.expected.is_none() => Ok("{}".to_owned()),
         "GetResourcePolicy" | "DeleteResourcePolicy" => {
             missing(ErrorKind::PolicyNotFound, "Resource-based policy")
         }
@@ -175,11 +193,20 @@ pub(crate) fn read(operation: &'static str, body: &[u8]) -> Result<Call, ApiErro
     let is_backup =
         ["Backup", "Restore", "Export", "Import"].iter().any(|it| operation.contains(it));
     let backup_body = is_backup.then(|| body.to_vec());
+    let policy = operation.ends_with("ResourcePolicy").then(|| Box::new(policy));
     let call = |table| {
-        Call::Feature(FeatureRequest { operation, table, index, answer, insights, backup_body })
+        Call::Feature(FeatureRequest {
+            operation,
+            table,
+            index,
+            answer,
+            insights,
+            backup_body,
+            policy,
+        })
     };
     if operation.ends_with("ResourcePolicy") {
-        return on_resource(Some(&subject), |table| Ok(call(Some(table))));
+        return on_resource(Some(table_arn), |table| Ok(call(Some(table))));
     }
     // A table's backups outlive it, so listing them does not look it up.
     Ok(call(table.filter(|_| operation != "ListBackups")))

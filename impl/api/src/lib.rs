@@ -23,6 +23,7 @@
 //! | [`partiql`] | statements, compiled to the operations above |
 //! | [`streams`] | the operations of `DynamoDB` Streams |
 //! | `features` | true answers about features that a server may lack |
+//! | `security` | resource policies and `SSESpecification` |
 //! | `lines` | items in the files of exports and imports |
 //! | [`insights`], [`throttling`] | the requests and errors of admission control |
 //! | [`answer`] | what is said in return |
@@ -47,6 +48,8 @@ pub mod lines;
 pub mod native;
 pub mod partiql;
 pub mod request;
+#[doc(hidden)]
+pub mod security;
 mod shape;
 pub mod streams;
 pub mod throttling;

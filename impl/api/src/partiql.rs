@@ -26,8 +26,8 @@ mod syntax;
 mod write;
 
 use crate::{Answer, ApiError, Request};
-use ringleader_item::{ReturnCapacity, ReturnOld, TableDetails, TableName};
-use syntax::Statement;
+use ringleader_item::{IndexName, ReturnCapacity, ReturnOld, TableDetails, TableName};
+use syntax::{Statement, Verb};
 
 /// What statements are executed on.
 pub trait Backend {
@@ -41,12 +41,33 @@ pub trait Backend {
     /// Answers an operation on items.
     fn execute(&self, request: Request) -> impl Future<Output = Result<Answer, ApiError>>;
 
+    /// Answers the read of `SELECT` statements. It asks for whole items, so `named` says what each statement uses.
+    #[doc(hidden)]
+    fn select(
+        &self,
+        request: Request,
+        _named: &[Named],
+    ) -> impl Future<Output = Result<Answer, ApiError>> {
+        self.execute(request)
+    }
+
     /// Runs a computation over about so many bytes, on another thread if they are many.
     fn compute<T: Send + 'static>(
         &self,
         bytes: usize,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> impl Future<Output = T>;
+}
+
+/// The top-level attributes that a `SELECT` names.
+#[doc(hidden)]
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Named {
+    /// Those of its columns and its `WHERE` clause.
+    pub attributes: Vec<String>,
+    /// Whether it has columns instead of `*`.
+    pub has_columns: bool,
 }
 
 /// The statements of one request.
@@ -84,6 +105,27 @@ struct Bound {
 }
 
 impl Statements {
+    /// The name in policies of each statement's action, with its table and its index.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn actions(&self) -> Vec<(&'static str, TableName, Option<IndexName>)> {
+        let action = |Bound { statement, .. }: &Bound| {
+            let (action, index) = match &statement.verb {
+                Verb::Select(selection) => ("PartiQLSelect", selection.index.clone()),
+                Verb::Exists => ("ConditionCheckItem", None),
+                Verb::Insert(_) => ("PartiQLInsert", None),
+                Verb::Update(_) => ("PartiQLUpdate", None),
+                Verb::Delete => ("PartiQLDelete", None),
+            };
+            (action, statement.table.clone(), index)
+        };
+        match &self.kind {
+            Kind::Single { statement, .. } => vec![action(statement)],
+            Kind::Batch(statements) => statements.iter().flatten().map(action).collect(),
+            Kind::Transaction { statements, .. } => statements.iter().map(action).collect(),
+        }
+    }
+
     /// The operation's name.
     #[must_use]
     pub fn operation(&self) -> &'static str {

@@ -627,6 +627,7 @@ pub(crate) fn input(operation: &str) -> &'static [Member] {
         "TagResource" => TAG_RESOURCE,
         "UntagResource" => UNTAG_RESOURCE,
         "ListTagsOfResource" | "GetResourcePolicy" | "DeleteResourcePolicy" => &[RESOURCE],
+        "PutResourcePolicy" => const { &[RESOURCE, required("Policy", &Shape::Any)] },
         "UpdateTimeToLive" => UPDATE_TIME_TO_LIVE,
         "ExecuteStatement" => EXECUTE_STATEMENT,
         "BatchExecuteStatement" => BATCH_EXECUTE_STATEMENT,

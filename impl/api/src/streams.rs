@@ -21,6 +21,11 @@ use ringleader_item::TableName;
 /// What stands before the name of such an operation in `X-Amz-Target`.
 pub const TARGET_PREFIX: &str = "DynamoDBStreams_20120810.";
 
+/// The stream that an ARN names.
+pub(crate) fn stream_named(arn: &str) -> Option<StreamName> {
+    StreamName::parse(arn).ok().map(|(_, name)| name)
+}
+
 /// A request about streams.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]

@@ -3,7 +3,11 @@
 //!
 //! Throughput is only recorded here. The server's admission control enforces it.
 
+mod security;
 mod wire;
+
+#[doc(hidden)]
+pub use security::{Security, SecurityChange};
 
 use crate::{
     AddedIndex, BillingMode, GlobalIndex, IndexName, KeyAttribute, Stream, StreamChange,
@@ -40,6 +44,9 @@ pub struct TableOptions {
     /// Where the first items came from, if the table was restored or imported.
     #[doc(hidden)]
     pub origin: Option<Box<Origin>>,
+    /// Its resource policies and its encryption.
+    #[doc(hidden)]
+    pub security: Security,
 }
 
 /// The source of a restored or imported table.
@@ -216,20 +223,48 @@ pub struct TableChange {
     pub attributes: Vec<KeyAttribute>,
     /// What becomes of the stream.
     pub stream: Option<StreamChange>,
+    /// What becomes of its encryption or of a resource policy.
+    #[doc(hidden)]
+    pub security: Option<SecurityChange>,
 }
 
 impl From<UpdateTable> for TableChange {
     fn from(update: UpdateTable) -> Self {
         let capacity = Capacity::default();
-        Self { update, capacity, indexes: BTreeMap::new(), attributes: Vec::new(), stream: None }
+        Self {
+            update,
+            capacity,
+            indexes: BTreeMap::new(),
+            attributes: Vec::new(),
+            stream: None,
+            security: None,
+        }
     }
 }
 
 impl TableChange {
+    /// A request that changes nothing yet.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn of(table: crate::TableName) -> Self {
+        UpdateTable {
+            table,
+            billing: None,
+            keeps_mode: false,
+            class: None,
+            deletion_protection: None,
+            indexes: Vec::new(),
+        }
+        .into()
+    }
+
     /// Whether [`TableChange::update`] alone does not express it.
     #[must_use]
     pub fn has_options(&self) -> bool {
-        self.capacity != Capacity::default() || !self.indexes.is_empty() || self.stream.is_some()
+        self.capacity != Capacity::default()
+            || !self.indexes.is_empty()
+            || self.stream.is_some()
+            || self.security.is_some()
     }
 }
 

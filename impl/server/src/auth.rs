@@ -3,5 +3,6 @@
 mod authorization;
 pub(crate) mod credentials;
 pub(crate) mod expiry;
+pub(crate) mod issuer;
 pub(crate) mod signature;
 mod time;

@@ -45,6 +45,7 @@ use crate::config::Config;
 use crate::config::archive::{NamedBucket, S3};
 use crate::exit::Failure;
 use crate::service::Service;
+use crate::settings::ClusterSettings;
 use crate::store::encryption::master_keys;
 use crate::system::task::spawn_until_stopped;
 use coordinator::Coordinator;
@@ -103,6 +104,7 @@ fn unavailable(cause: impl std::fmt::Display) -> ApiError {
 pub(crate) struct Backups {
     service: Rc<Service>,
     admission: Option<Rc<Admission>>,
+    settings: Rc<ClusterSettings>,
     archive: Option<Archive>,
     buckets: Vec<NamedBucket>,
     s3: S3,
@@ -119,10 +121,15 @@ pub(crate) struct Backups {
 
 impl Backups {
     /// The part of a stand-alone router, which only forwards.
-    pub(crate) fn forwarding(config: &Config, service: &Rc<Service>) -> Self {
+    pub(crate) fn forwarding(
+        config: &Config,
+        service: &Rc<Service>,
+        settings: &Rc<ClusterSettings>,
+    ) -> Self {
         Self {
             service: Rc::clone(service),
             admission: None,
+            settings: Rc::clone(settings),
             archive: None,
             buckets: Vec::new(),
             s3: config.s3(),
@@ -139,13 +146,18 @@ impl Backups {
     pub(crate) fn start(
         config: &Config,
         service: &Rc<Service>,
+        settings: &Rc<ClusterSettings>,
         admission: Option<Rc<Admission>>,
     ) -> Result<Rc<Self>, Failure> {
         let (archive, buckets) = Self::locations(config).map_err(Failure::Configuration)?;
         let master = master_keys(config)?;
         let archive = archive.map(|it| keys::start(it.with_keys(master), &service.node));
-        let backups =
-            Rc::new(Self { admission, archive, buckets, ..Self::forwarding(config, service) });
+        let backups = Rc::new(Self {
+            admission,
+            archive,
+            buckets,
+            ..Self::forwarding(config, service, settings)
+        });
         calls::serve(&backups);
         spawn_until_stopped(&service.node, Box::pin(coordinator::run(Rc::clone(&backups))));
         Ok(backups)

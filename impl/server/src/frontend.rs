@@ -5,14 +5,18 @@ mod admin;
 mod answers;
 mod connections;
 mod dispatch;
+mod guard;
 mod http;
 mod native;
 mod pacer;
 mod response;
 mod shutdown;
 mod state;
+mod statements;
 
+use crate::access::Access;
 use crate::admission::Admission;
+use crate::audit::AuditLog;
 use crate::backup::Backups;
 use crate::config::Config;
 use crate::exit::Failure;
@@ -66,27 +70,40 @@ impl<T: AsyncRead + AsyncWrite + Unpin> Stream for T {}
 pub(crate) struct Settings {
     keys: Rc<Keys>,
     origins: Origins,
+    audit: Rc<AuditLog>,
+    access_grace: Duration,
+    serves_clients: bool,
     /// Connections that may be open at once.
     connections: usize,
 }
 
 impl Settings {
     pub(crate) fn of(config: &Config, connections: usize) -> Result<Self, Failure> {
-        Ok(Self { keys: Rc::new(Keys::load(config)?), origins: Origins::of(config), connections })
+        Ok(Self {
+            keys: Rc::new(Keys::load(config)?),
+            origins: Origins::of(config),
+            audit: AuditLog::start(config)?,
+            access_grace: Duration::from_secs(config.access_grace),
+            serves_clients: config.client_api,
+            connections,
+        })
     }
 }
 
 /// Serves clients until `stop`; then finishes the requests that it has, for at most [`DRAIN_MAX`].
 pub(crate) async fn run(
     listener: Listener,
-    Settings { keys, origins, connections }: Settings,
+    Settings { keys, origins, audit, access_grace, serves_clients, connections }: Settings,
     Backend { service, admission, kv, backups, health, settings }: Backend,
     stop: impl Future<Output = ()>,
 ) {
     spawn(Rc::clone(&keys).watch(service.node.cluster().clone()));
     let metrics = Metrics::new(service.homes.len());
     spawn(sum_up(metrics.handle()));
+    let access = Access::new(&service, audit, access_grace, keys.tls.borrow().is_some());
     let server = Rc::new(Server {
+        access,
+        serves_clients,
         service,
         admission,
         kv,
@@ -102,6 +119,7 @@ pub(crate) async fn run(
         pacer: Pacer::default(),
         metrics,
     });
+    spawn(Rc::clone(&server.access).keep_confirmed());
     let paced = Rc::clone(&server);
     spawn(async move { paced.pacer.run().await });
     let (open, shutdown) = (Rc::new(Connections::default()), Shutdown::default());
@@ -115,6 +133,7 @@ pub(crate) async fn run(
     if timeout(DRAIN_MAX, shutdown.finish()).await.is_err() {
         tracing::warn!("requests of clients are left without an answer");
     }
+    server.access.log.flush().await;
 }
 
 async fn accept(

@@ -79,7 +79,7 @@ pub(crate) fn start(
     cluster_settings::serve(&service.node, config, Rc::clone(&settings));
     epoch::serve(&service.node);
     let kv = Kv::start(&service.node, &service.registry, config)?;
-    let backups = Backups::start(config, &service, admission.clone())?;
+    let backups = Backups::start(config, &service, &settings, admission.clone())?;
     spawn(maintenance::run(service.router.clone(), schedule));
     Ok((
         Backend {
@@ -98,7 +98,7 @@ pub(crate) fn start(
 pub(crate) fn start_router(config: &Config, node: Node<NodeState>) -> Backend {
     let (service, admission) = start_service(config, node, None);
     let settings = ClusterSettings::start(&service.registry, config, Agreed::default());
-    let backups = Rc::new(Backups::forwarding(config, &service));
+    let backups = Rc::new(Backups::forwarding(config, &service, &settings));
     let kv = Kv::forwarding(&service.node, &service.registry);
     Backend { health: Monitor::start(&service, &kv), service, admission, kv, settings, backups }
 }

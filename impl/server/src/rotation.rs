@@ -76,7 +76,7 @@ impl Keys {
         let mut all = vec![
             watch(
                 "credentials",
-                config.credentials.iter().cloned().collect(),
+                config.credentials.iter().chain(&config.access_secret_file).cloned().collect(),
                 Self::load_credentials,
             ),
             watch("peer_secret_file", secrets.collect(), |keys, it| keys.config.load_secrets(it)),

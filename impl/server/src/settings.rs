@@ -4,8 +4,10 @@
 //! the control plane is down. The highest generation wins.
 
 mod changes;
+mod encryption;
 
 pub(crate) use changes::ChangeError;
+pub(crate) use encryption::requires_encryption;
 
 use crate::config::Config;
 use crate::config::agreed::{Agreed, FILE, Values};
@@ -43,7 +45,10 @@ const WARNING_INTERVAL: Duration = Duration::from_mins(1);
 pub(crate) struct Report {
     pub(crate) requires_signatures: bool,
     pub(crate) agreed: Agreed,
+    /// Also true if it serves no clients.
     credentials: Option<bool>,
+    /// The ids of its master keys, the current one first.
+    master_keys: Vec<String>,
     /// The generation in its data directory.
     stored_generation: u64,
     kv_timeout_ms: u64,
@@ -62,6 +67,7 @@ pub(crate) struct ClusterSettings {
     /// What this process runs with.
     config: Config,
     running: Values,
+    master_keys: Vec<String>,
     agreed: RefCell<Agreed>,
     stored_generation: Cell<u64>,
     /// Whether a peer or the control plane has answered since the start.
@@ -75,6 +81,7 @@ impl ClusterSettings {
             registry: registry.clone(),
             config: config.clone(),
             running: config.agreed_values(),
+            master_keys: encryption::key_ids(config),
             agreed: agreed.clone().into(),
             stored_generation: agreed.generation.into(),
             has_heard: Cell::new(registry.node().is_client()),
@@ -91,13 +98,13 @@ impl ClusterSettings {
     }
 
     pub(crate) fn report(&self) -> Report {
-        let (agreed, lacks_credentials) =
-            (self.agreed.borrow().clone(), self.config.credentials.is_none());
+        let (agreed, lacks_credentials) = (self.agreed.borrow().clone(), self.config.is_open());
         Report {
             requires_signatures: agreed.requires_signatures()
                 || agreed.generation == 0 && !lacks_credentials,
             agreed,
             credentials: Some(!lacks_credentials),
+            master_keys: self.master_keys.clone(),
             stored_generation: self.stored_generation.get(),
             kv_timeout_ms: self.config.kv_timeout_ms,
             running: Some(self.running.clone()),
@@ -106,7 +113,7 @@ impl ClusterSettings {
 
     /// Whether the cluster requires signatures and this process cannot check them.
     pub(crate) fn lacks_credentials(&self) -> bool {
-        self.config.credentials.is_none() && self.agreed.borrow().requires_signatures()
+        self.config.is_open() && self.agreed.borrow().requires_signatures()
     }
 
     /// Whether this process has reason to believe that it knows if signatures are required. Without a peer, it goes
@@ -163,6 +170,7 @@ impl ClusterSettings {
             peers.retain(|it| *it != node.id() && node.is_reachable(*it) && !asked.contains(it));
             for (peer, report) in self.ask(&peers).await {
                 asked.push(peer);
+                self.compare_keys(peer, &report);
                 self.learn(report.agreed);
                 if report.requires_signatures && self.agreed.borrow().generation == 0 {
                     self.agreed.borrow_mut().signatures = Some(true);

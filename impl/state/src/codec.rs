@@ -63,6 +63,11 @@ pub(crate) fn no_op() -> Bytes {
     encode(&NO_OP).expect("it is a few bytes long")
 }
 
+fn needs_level_5(operation: &Operation) -> bool {
+    matches!(operation, Operation::CreateTable(table) if !table.1.security.is_unset())
+        || matches!(operation, Operation::UpdateTable(change) if change.security.is_some())
+}
+
 /// The log entry of a command for a cluster at `level`. Below level 3 it has no session.
 ///
 /// # Errors
@@ -70,6 +75,9 @@ pub(crate) fn no_op() -> Bytes {
 pub fn encode_command(command: Command, level: FeatureLevel) -> Result<Bytes, EncodeError> {
     if level < FeatureLevel::FOURTH && matches!(command.operation, Operation::Backup(_)) {
         return Err(EncodeError::NeedsLevel(FeatureLevel::FOURTH));
+    }
+    if level < FeatureLevel::FIFTH && needs_level_5(&command.operation) {
+        return Err(EncodeError::NeedsLevel(FeatureLevel::FIFTH));
     }
     Ok(if level >= FeatureLevel::THIRD {
         encode(&(VERSION_3_TAG, v3::Command::from(command)))?

@@ -64,8 +64,10 @@ impl FeatureLevel {
     pub const THIRD: Self = Self(3);
     /// Adds the commands of backups and restores.
     pub const FOURTH: Self = Self(4);
+    /// Adds the resource policies and the encryption setting of tables.
+    pub const FIFTH: Self = Self(5);
     /// The highest level that this release supports.
-    pub const SUPPORTED: Self = Self::FOURTH;
+    pub const SUPPORTED: Self = Self::FIFTH;
 
     /// The level with this number, supported or not.
     #[must_use]

@@ -66,6 +66,15 @@ impl Rows {
         roots
     }
 
+    pub(super) fn named(&self) -> super::Named {
+        let mut roots = self.column_roots();
+        roots.extend(self.filter.iter().flat_map(Condition::roots));
+        super::Named {
+            attributes: roots.into_iter().map(str::to_owned).collect(),
+            has_columns: self.columns.is_some(),
+        }
+    }
+
     /// The rows of those items that pass the filter.
     pub(super) fn of(&self, items: impl IntoIterator<Item = PackedItem>) -> Vec<PackedItem> {
         let is_wanted =

@@ -131,10 +131,10 @@ async fn page(
     let position = next_token.map(|token| Position::decode(&token, checksum, plan.len()));
     let mut position = position.transpose()?.unwrap_or_default();
     let (mut items, mut sums, mut bytes) = (Vec::new(), Vec::new(), 0);
-    let first_read = position.read;
+    let (first_read, named) = (position.read, [rows.named()]);
     while position.read < plan.len() && limit != Some(0) && bytes < PAGE_SIZE_MAX {
         let request = plan.request(position.read, position.start.take(), limit);
-        let answer = match backend.execute(request).await {
+        let answer = match backend.select(request, &named).await {
             // This read is not the first of the page, so it began at its start.
             Err(error) if error.is_throttling() && position.read > first_read => break,
             answer => answer?,
@@ -191,7 +191,10 @@ async fn run(backend: &impl Backend, single: Single) -> Outcome {
             unreachable!("EXISTS is parsed only in a transaction")
         }
     };
-    let answer = backend.execute(request).await.map_err(|error| error.of_inserts(|_| is_insert))?;
+    let answer = match &rows {
+        Some(rows) => backend.select(request, &[rows.named()]).await?,
+        None => backend.execute(request).await.map_err(|error| error.of_inserts(|_| is_insert))?,
+    };
     match (answer, rows) {
         (Answer::GetItem { item, consumed }, Some(rows)) => {
             Ok((backend.compute(bytes_of(&item), move || rows.of(item).pop()).await, consumed))
@@ -366,7 +369,11 @@ async fn transaction(
         })
     };
     let is_insert = |at: usize| inserted.get(at).is_some_and(Option::is_some);
-    let answer = backend.execute(request).await.map_err(|error| error.of_inserts(is_insert))?;
+    let answer = if inserted.is_empty() {
+        backend.select(request, &all_rows.iter().map(Rows::named).collect::<Vec<_>>()).await?
+    } else {
+        backend.execute(request).await.map_err(|error| error.of_inserts(is_insert))?
+    };
     let (items, consumed) = if let Answer::TransactGetItems { items, consumed } = answer {
         (items, consumed)
     } else if let Answer::TransactWriteItems { consumed, .. } = answer {

@@ -9,6 +9,7 @@ use super::table_parts::{
 use crate::ApiError;
 use crate::fields::Fields;
 use ringleader_item::limits::{GLOBAL_INDEXES_MAX, INCLUDED_ATTRIBUTES_MAX, LOCAL_INDEXES_MAX};
+use ringleader_item::options::Security;
 use ringleader_item::{
     IndexName, IndexOptions, IndexProjection, Stream, StreamChange, TableDefinition, TableOptions,
 };
@@ -22,14 +23,10 @@ pub(crate) fn create(fields: &mut Fields<'_>) -> Result<(TableDefinition, TableO
     let mode = fields.text("BillingMode")?;
     let throughput = ThroughputText::take(fields)?;
     let tags = tags(fields.list("Tags")?.unwrap_or_default())?;
+    let policy = fields.owned("ResourcePolicy")?;
     let options = Options::take(
         fields,
-        &[
-            "ResourcePolicy",
-            "GlobalTableSourceArn",
-            "GlobalTableSettingsReplicationMode",
-            "VectorIndexes",
-        ],
+        &["GlobalTableSourceArn", "GlobalTableSettingsReplicationMode", "VectorIndexes"],
     )?;
     fields.check_constraints()?;
 
@@ -47,6 +44,8 @@ pub(crate) fn create(fields: &mut Fields<'_>) -> Result<(TableDefinition, TableO
         global_indexes.collect::<Result<_, _>>()?;
     let mut settings = TableOptions::default();
     settings.capacity = initial_capacity(options.capacity.check()?, billing.throughput())?;
+    settings.security.is_encrypted = options.encryption == Some(true);
+    settings.security.policies.extend(policy.map(|text| (Security::TABLE, (0, text))));
     settings.class_is_explicit = options.class.is_some();
     if let Some(StreamChange::Enable(view)) = options.stream {
         settings.stream = Some(Stream::new(view));

@@ -402,8 +402,8 @@ pub(super) struct Options {
     pub(super) deletion_protection: Option<bool>,
     pub(super) capacity: CapacityText,
     pub(super) stream: Option<StreamChange>,
-    /// Whether the request switches off encryption with a key of its own.
-    pub(super) disables_encryption: bool,
+    /// Whether the request switches encryption on or off.
+    pub(super) encryption: Option<bool>,
     /// Why the options are refused: they contradict each other, or ask for what this server lacks.
     refusal: Option<ApiError>,
 }
@@ -439,12 +439,10 @@ impl Options {
                 )),
             }
         }
-        if let Some(encryption) = &mut encryption {
-            let (kind, key) = (encryption.text("SSEType")?, encryption.text("KMSMasterKeyId")?);
-            if encryption.boolean("Enabled")?.unwrap_or(kind.is_some() || key.is_some()) {
-                refusals.push(ApiError::unsupported(ENCRYPTION));
-            }
-        }
+        let encryption = encryption
+            .as_mut()
+            .map(|it| crate::security::encryption(it, &mut refusals))
+            .transpose()?;
         let given = lacking.iter().filter(|name| fields.take(name).is_some());
         refusals.extend(given.map(|name| ApiError::unsupported(name)));
         Ok(Self {
@@ -452,7 +450,7 @@ impl Options {
             deletion_protection,
             capacity: CapacityText::take(fields)?,
             stream: stream_change,
-            disables_encryption: encryption.is_some(),
+            encryption,
             refusal: refusals.into_iter().next(),
         })
     }

@@ -5,6 +5,7 @@ use super::table_parts::{Definitions, IndexText, Options, ThroughputText, billin
 use crate::ApiError;
 use crate::fields::Fields;
 use crate::json::Json;
+use ringleader_item::options::SecurityChange;
 use ringleader_item::{Capacity, IndexName, IndexOptions, IndexUpdate, TableChange, UpdateTable};
 
 #[derive(Clone, Copy)]
@@ -134,6 +135,7 @@ pub(crate) fn update(fields: &mut Fields<'_>) -> Result<TableChange, ApiError> {
     actions.iter().try_for_each(|action| add_action(&mut change, action, &definitions))?;
     change.attributes = definitions.all;
     change.stream = options.stream;
+    change.security = options.encryption.map(SecurityChange::Encryption);
     if keeps_mode {
         check_alone_with_throughput(&change)?;
     }
@@ -144,13 +146,8 @@ pub(crate) fn update(fields: &mut Fields<'_>) -> Result<TableChange, ApiError> {
     if changes_description || change.has_options() {
         return Ok(change);
     }
-    Err(if options.disables_encryption {
-        let error = ApiError::invalid("The table has no KMS encryption to disable");
-        error.if_exists(&change.update.table)
-    } else {
-        ApiError::validation(
-            "At least one of ProvisionedThroughput, BillingMode, UpdateStreamEnabled, \
-             GlobalSecondaryIndexUpdates or SSESpecification or ReplicaUpdates is required",
-        )
-    })
+    Err(ApiError::validation(
+        "At least one of ProvisionedThroughput, BillingMode, UpdateStreamEnabled, \
+         GlobalSecondaryIndexUpdates or SSESpecification or ReplicaUpdates is required",
+    ))
 }

@@ -13,9 +13,11 @@ use std::fmt;
 const CLASS_IS_EXPLICIT: u8 = 1;
 const HAS_LEVEL_3: u8 = 2;
 const HAS_ORIGIN: u8 = 4;
+const HAS_SECURITY: u8 = 8;
 
-/// The bit of the number that level 2 reads as the length of `attributes`.
+/// Bits of the number that level 2 reads as the length of `attributes`.
 const HAS_STREAM: u64 = 1 << 63;
+const CHANGES_SECURITY: u64 = 1 << 62;
 
 fn next<'de, T: Deserialize<'de>, A: SeqAccess<'de>>(fields: &mut A) -> Result<T, A::Error> {
     fields.next_element()?.ok_or_else(|| A::Error::custom("a field is missing"))
@@ -26,9 +28,10 @@ impl Serialize for TableOptions {
         let has_level_3 = self.needs_level_3();
         let flags = u8::from(self.class_is_explicit) * CLASS_IS_EXPLICIT
             + u8::from(has_level_3) * HAS_LEVEL_3
-            + u8::from(self.origin.is_some()) * HAS_ORIGIN;
-        let mut fields = serializer
-            .serialize_tuple(3 + usize::from(has_level_3) + usize::from(self.origin.is_some()))?;
+            + u8::from(self.origin.is_some()) * HAS_ORIGIN
+            + u8::from(!self.security.is_unset()) * HAS_SECURITY;
+        let mut fields =
+            serializer.serialize_tuple(3 + (flags & !CLASS_IS_EXPLICIT).count_ones() as usize)?;
         fields.serialize_element(&(&self.capacity, &self.indexes, self.on_demand_since_unix_ms))?;
         fields.serialize_element(&flags)?;
         fields.serialize_element(&(self.class_changed_unix_ms, self.creation_token))?;
@@ -36,6 +39,9 @@ impl Serialize for TableOptions {
             fields.serialize_element(&(&self.stream, &self.added_indexes))?;
         }
         self.origin.iter().try_for_each(|origin| fields.serialize_element(origin))?;
+        if flags & HAS_SECURITY != 0 {
+            fields.serialize_element(&self.security)?;
+        }
         fields.end()
     }
 }
@@ -53,7 +59,7 @@ impl<'de> Visitor<'de> for OptionsVisitor {
         let mut options = TableOptions::default();
         (options.capacity, options.indexes, options.on_demand_since_unix_ms) = next(&mut fields)?;
         let flags: u8 = next(&mut fields)?;
-        if flags > CLASS_IS_EXPLICIT | HAS_LEVEL_3 | HAS_ORIGIN {
+        if flags > CLASS_IS_EXPLICIT | HAS_LEVEL_3 | HAS_ORIGIN | HAS_SECURITY {
             return Err(A::Error::custom("the options of a table have an unknown flag"));
         }
         options.class_is_explicit = flags & CLASS_IS_EXPLICIT != 0;
@@ -64,24 +70,30 @@ impl<'de> Visitor<'de> for OptionsVisitor {
         if flags & HAS_ORIGIN != 0 {
             options.origin = Some(next(&mut fields)?);
         }
+        if flags & HAS_SECURITY != 0 {
+            options.security = next(&mut fields)?;
+        }
         Ok(options)
     }
 }
 
 impl<'de> Deserialize<'de> for TableOptions {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_tuple(5, OptionsVisitor)
+        deserializer.deserialize_tuple(6, OptionsVisitor)
     }
 }
 
 impl Serialize for TableChange {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let (count, has_stream) = (self.attributes.len(), self.stream.is_some());
-        let mut fields = serializer.serialize_tuple(2 + count + usize::from(has_stream))?;
+        let count = self.attributes.len();
+        let flags = u64::from(self.stream.is_some()) * HAS_STREAM
+            + u64::from(self.security.is_some()) * CHANGES_SECURITY;
+        let mut fields = serializer.serialize_tuple(2 + count + flags.count_ones() as usize)?;
         fields.serialize_element(&(&self.update, &self.capacity, &self.indexes))?;
-        fields.serialize_element(&(count as u64 + u64::from(has_stream) * HAS_STREAM))?;
+        fields.serialize_element(&(count as u64 + flags))?;
         self.attributes.iter().try_for_each(|attribute| fields.serialize_element(attribute))?;
         self.stream.iter().try_for_each(|stream| fields.serialize_element(stream))?;
+        self.security.iter().try_for_each(|security| fields.serialize_element(security))?;
         fields.end()
     }
 }
@@ -98,10 +110,11 @@ impl<'de> Visitor<'de> for ChangeVisitor {
     fn visit_seq<A: SeqAccess<'de>>(self, mut fields: A) -> Result<TableChange, A::Error> {
         let (update, capacity, indexes) = next(&mut fields)?;
         let count: u64 = next(&mut fields)?;
-        let attributes = (0..count & !HAS_STREAM).map(|_| next(&mut fields));
+        let attributes = (0..count & !(HAS_STREAM | CHANGES_SECURITY)).map(|_| next(&mut fields));
         let attributes = attributes.collect::<Result<_, _>>()?;
         let stream = (count & HAS_STREAM != 0).then(|| next(&mut fields)).transpose()?;
-        Ok(TableChange { update, capacity, indexes, attributes, stream })
+        let security = (count & CHANGES_SECURITY != 0).then(|| next(&mut fields)).transpose()?;
+        Ok(TableChange { update, capacity, indexes, attributes, stream, security })
     }
 }
 
@@ -140,6 +153,8 @@ mod tests {
         assert_eq!(bytes(&options), bytes(&fields));
         assert_round_trip(options.clone());
         options.stream = Some(Stream::new(StreamView::OldImage));
+        assert_round_trip(options.clone());
+        options.security.policies.insert(0, (1, "{}".into()));
         assert_round_trip(options);
     }
 
@@ -158,6 +173,8 @@ mod tests {
         assert_eq!(bytes(&change), bytes(&fields));
         assert_round_trip(change.clone());
         change.stream = Some(StreamChange::Disable);
+        assert_round_trip(change.clone());
+        change.security = Some(crate::options::SecurityChange::Encryption(true));
         assert_round_trip(change);
     }
 }

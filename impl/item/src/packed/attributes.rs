@@ -67,7 +67,13 @@ impl PackedItem {
     }
 }
 
-impl PackedAttributes<'_> {
+impl<'p> PackedAttributes<'p> {
+    /// Their names.
+    #[doc(hidden)]
+    pub fn into_names(self) -> impl Iterator<Item = &'p str> {
+        self.attributes.into_iter().map(|it| it.name)
+    }
+
     /// The item that has only those of the attributes that are named.
     #[must_use]
     pub fn select<'n>(&self, names: impl Iterator<Item = &'n str>) -> PackedItem {

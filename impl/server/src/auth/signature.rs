@@ -16,6 +16,7 @@ use super::authorization::{
     ALGORITHM, Authorization, SIGNATURE_PARAMETER, Scope, incomplete, pairs,
 };
 use super::credentials::{Credentials, Secret};
+use super::issuer::{Issuer, is_issued};
 use super::time::{basic_format, unix_seconds};
 use hyper::header::{AUTHORIZATION, HOST, HeaderName, HeaderValue, InvalidHeaderValue};
 use hyper::http::request::Parts;
@@ -23,7 +24,9 @@ use ring::digest::{SHA256, digest};
 use ring::hmac;
 use ringleader_api::native::{Challenge, proof};
 use ringleader_api::{ApiError, ErrorKind};
+use std::borrow::Cow;
 use std::cell::RefCell;
+use std::collections::BTreeMap;
 use subtle::ConstantTimeEq;
 
 /// How far a client's clock may be off, in seconds.
@@ -35,20 +38,20 @@ const EXPIRES_SECONDS_MAX: u64 = 7 * 24 * 3_600;
 const SERVICE: &str = "dynamodb";
 const TERMINATOR: &str = "aws4_request";
 
-/// Signing keys that are kept: one per access key and day, so a few clients around midnight.
-const SIGNING_KEYS_MAX: usize = 64;
+/// Signing keys that are kept: one per secret.
+const SIGNING_KEYS_MAX: usize = 16_384;
 
 /// Checks signatures.
 pub(crate) struct Verifier {
     credentials: Credentials,
+    pub(crate) issuer: Issuer,
     region: String,
-    /// Derived keys: four HMACs less per request.
-    signing_keys: RefCell<Vec<SigningKey>>,
+    /// Derived keys by secret: four HMACs less per request.
+    signing_keys: RefCell<BTreeMap<String, SigningKey>>,
 }
 
 /// What is derived from a secret for one day.
 struct SigningKey {
-    secret_key: String,
     date: String,
     key: hmac::Key,
 }
@@ -57,7 +60,7 @@ fn invalid(message: String) -> ApiError {
     ApiError::new(ErrorKind::InvalidSignature, message)
 }
 
-fn unknown_key() -> ApiError {
+pub(crate) fn unknown_key() -> ApiError {
     let message = "The security token included in the request is invalid.";
     ApiError::new(ErrorKind::UnrecognizedClient, message)
 }
@@ -73,6 +76,7 @@ fn mismatch() -> ApiError {
 
 /// A signature of which everything was checked that does not depend on the body.
 pub(crate) struct Claim {
+    access_key: String,
     /// One for each secret of the access key.
     keys: Vec<hmac::Key>,
     /// The canonical request up to the body's hash.
@@ -83,14 +87,14 @@ pub(crate) struct Claim {
 }
 
 impl Claim {
-    /// Checks the signature against the body as it was sent.
+    /// Checks the signature against the body as it was sent, and returns the access key.
     ///
     /// # Errors
     /// The answer to give if it does not match.
-    pub(crate) fn verify(mut self, body: &[u8]) -> Result<(), ApiError> {
+    pub(crate) fn verify(mut self, body: &[u8]) -> Result<String, ApiError> {
         let signature = std::mem::take(&mut self.signature);
         let is_same = |expected: [u8; 64]| bool::from(expected.ct_eq(signature.as_bytes()));
-        if self.expected(body).any(is_same) { Ok(()) } else { Err(mismatch()) }
+        if self.expected(body).any(is_same) { Ok(self.access_key) } else { Err(mismatch()) }
     }
 
     fn expected(&mut self, body: &[u8]) -> impl Iterator<Item = [u8; 64]> {
@@ -100,12 +104,18 @@ impl Claim {
     }
 }
 
-/// Signs a request that has a `Host` header and no body, at this time in seconds since 1970.
+/// The access key that a request names, whether or not its signature is right.
+pub(crate) fn claimed_key(request: &Parts) -> Option<String> {
+    let of = Authorization::read(&request.headers, request.uri.query().unwrap_or_default()).ok()?;
+    Some(of.scope().ok()?.access_key.to_owned())
+}
+
+/// Signs a request that has a `Host` header, at this time in seconds since 1970.
 ///
 /// # Errors
 /// When the access key or the token cannot stand in a header.
 pub(crate) fn sign(
-    request: &mut Parts,
+    (request, body): (&mut Parts, &[u8]),
     (access_key, secret): (&str, &Secret),
     region: &str,
     now_unix: u64,
@@ -118,8 +128,12 @@ pub(crate) fn sign(
         request.headers.insert("x-amz-security-token", HeaderValue::try_from(token)?);
         names.push_str(";x-amz-security-token");
     }
+    if request.headers.contains_key("x-amz-target") {
+        names.push_str(";x-amz-target");
+    }
     let scope = Scope { access_key, date, region, service: SERVICE, terminator: TERMINATOR };
     let mut claim = Claim {
+        access_key: String::new(),
         keys: vec![signing_key(&secret.secret_key, &scope)],
         canonical: canonical_request(request, &names).expect("the signed headers were just set"),
         to_sign: string_to_sign(&sent_at, &scope),
@@ -128,7 +142,7 @@ pub(crate) fn sign(
     let header = format!(
         "{ALGORITHM} Credential={access_key}/{date}/{region}/{SERVICE}/{TERMINATOR}, \
          SignedHeaders={names}, Signature={}",
-        String::from_utf8_lossy(&claim.expected(b"").next().expect("there is one key"))
+        String::from_utf8_lossy(&claim.expected(body).next().expect("there is one key"))
     );
     request.headers.insert(AUTHORIZATION, HeaderValue::try_from(header)?);
     Ok(())
@@ -136,7 +150,11 @@ pub(crate) fn sign(
 
 impl Verifier {
     pub(crate) fn new(credentials: Credentials, region: String) -> Self {
-        Self { credentials, region, signing_keys: RefCell::default() }
+        Self { credentials, region, signing_keys: RefCell::default(), issuer: Issuer::default() }
+    }
+
+    pub(crate) fn with_issuer(self, issuer: Issuer) -> Self {
+        Self { issuer, ..self }
     }
 
     /// Checks the key, the scope and the date of a request, with the current time in seconds since 1970.
@@ -150,11 +168,17 @@ impl Verifier {
         let secrets = self.secrets(scope.access_key, of.session_token.as_deref())?;
         self.check_scope(&scope, &of.sent_at)?;
         Ok(Claim {
-            keys: secrets.map(|secret| self.key(&scope, secret)).collect(),
+            access_key: scope.access_key.to_owned(),
+            keys: secrets.map(|secret| self.key(&scope, &secret)).collect(),
             canonical: canonical_request(request, &of.signed_headers)?,
             to_sign: string_to_sign(&of.sent_at, &scope),
             signature: of.signature.to_string(),
         })
+    }
+
+    /// Whether a text is an access key, and therefore no secret that a client has sent by mistake.
+    pub(crate) fn knows(&self, access_key: &str) -> bool {
+        is_issued(access_key) || !self.credentials.find(access_key).is_empty()
     }
 
     /// Checks the proof of a client that signs in on a native connection.
@@ -167,7 +191,8 @@ impl Verifier {
         session_token: Option<&str>,
         (challenge, shown): (&Challenge, &[u8; 32]),
     ) -> Result<(), ApiError> {
-        let is_same = |it: &Secret| bool::from(proof(&it.secret_key, challenge).ct_eq(shown));
+        let is_same =
+            |it: Cow<'_, Secret>| bool::from(proof(&it.secret_key, challenge).ct_eq(shown));
         if self.secrets(access_key, session_token)?.any(is_same) { Ok(()) } else { Err(mismatch()) }
     }
 
@@ -176,8 +201,20 @@ impl Verifier {
         &self,
         access_key: &str,
         token: Option<&str>,
-    ) -> Result<impl Iterator<Item = &Secret>, ApiError> {
-        let all = self.credentials.find(access_key).iter();
+    ) -> Result<impl Iterator<Item = Cow<'_, Secret>>, ApiError> {
+        let (derived, listed) = if is_issued(access_key) {
+            (self.issuer.secret(access_key), &[][..])
+        } else {
+            (None, self.credentials.find(access_key))
+        };
+        if is_issued(access_key) && derived.is_none() {
+            let message = format!(
+                "{} This server's access_secret_file has not issued the key.",
+                unknown_key().message()
+            );
+            return Err(ApiError::new(ErrorKind::UnrecognizedClient, message));
+        }
+        let all = listed.iter().map(Cow::Borrowed).chain(derived.map(Cow::Owned));
         let mut found = all.filter(move |it| it.session_token.as_deref() == token).peekable();
         if found.peek().is_some() { Ok(found) } else { Err(unknown_key()) }
     }
@@ -213,7 +250,7 @@ impl Verifier {
     /// The signing key of that day, which is derived once.
     fn key(&self, of: &Scope<'_>, secret: &Secret) -> hmac::Key {
         let mut keys = self.signing_keys.borrow_mut();
-        let known = keys.iter().find(|it| it.secret_key == secret.secret_key && it.date == of.date);
+        let known = keys.get(&secret.secret_key).filter(|it| it.date == of.date);
         if let Some(known) = known {
             return known.key.clone();
         }
@@ -221,8 +258,10 @@ impl Verifier {
             keys.clear();
         }
         let key = signing_key(&secret.secret_key, of);
-        let (secret_key, date) = (secret.secret_key.clone(), of.date.into());
-        keys.push(SigningKey { secret_key, date, key: key.clone() });
+        keys.insert(
+            secret.secret_key.clone(),
+            SigningKey { date: of.date.into(), key: key.clone() },
+        );
         key
     }
 }

@@ -32,7 +32,7 @@ const ANSWER_LENGTH_MAX: u64 = 256 << 20;
 #[derive(Debug, Default, clap::Args)]
 pub(super) struct Trust {
     /// For https endpoints: the authority that signed the nodes' certificates, in PEM.
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, value_name = "FILE", global = true)]
     authority: Option<PathBuf>,
 }
 
@@ -54,7 +54,7 @@ pub(super) fn status(endpoint: &str, trust: &Trust) -> io::Result<Value> {
 /// The same over plain HTTP, without blocking the thread.
 pub(super) async fn plain_status(endpoint: &str) -> io::Result<Value> {
     let authority = endpoint.strip_prefix("http://").unwrap_or(endpoint).trim_end_matches('/');
-    let request = encode(authority, (Method::GET, STATUS), None)?;
+    let request = encode(authority, (Method::GET, STATUS, b""), None)?;
     let asking = async {
         let (mut stream, mut answer) = (Stream::connect(authority, None).await?, String::new());
         stream.write_all(&request).await?;
@@ -101,9 +101,20 @@ pub(super) fn exchange(
     trust: &Trust,
     signer: Option<&Signer>,
 ) -> io::Result<(u16, Value)> {
+    exchange_body(endpoint, (method, path, b""), timeout, trust, signer)
+}
+
+/// The same with a body.
+pub(super) fn exchange_body(
+    endpoint: &str,
+    request: (Method, &str, &[u8]),
+    timeout: Duration,
+    trust: &Trust,
+    signer: Option<&Signer>,
+) -> io::Result<(u16, Value)> {
     let (scheme, authority) = endpoint.split_once("://").unwrap_or(("http", endpoint));
     let authority = authority.trim_end_matches('/');
-    let bytes = encode(authority, (method, path), signer)?;
+    let bytes = encode(authority, request, signer)?;
     let stream = connect(authority)?;
     stream.set_read_timeout(Some(timeout))?;
     stream.set_write_timeout(Some(TIMEOUT))?;
@@ -120,20 +131,21 @@ pub(super) fn exchange(
 
 fn encode(
     authority: &str,
-    (method, path): (Method, &str),
+    (method, path, body): (Method, &str, &[u8]),
     signer: Option<&Signer>,
 ) -> io::Result<Vec<u8>> {
     let request = Request::builder().method(method).uri(path).header(HOST, authority).body(());
     let (mut request, ()) = request.map_err(io::Error::other)?.into_parts();
     if let Some(Signer { access_key, secret, region }) = signer {
-        signature::sign(&mut request, (access_key, secret), region, unix_ms() / 1_000)
+        signature::sign((&mut request, body), (access_key, secret), region, unix_ms() / 1_000)
             .map_err(io::Error::other)?;
     }
     let mut bytes = format!("{} {path} HTTP/1.1\r\n", request.method).into_bytes();
     for (name, value) in &request.headers {
         bytes.extend([name.as_ref(), b": ".as_slice(), value.as_bytes(), b"\r\n"].concat());
     }
-    bytes.extend(b"content-length: 0\r\nconnection: close\r\n\r\n");
+    bytes.extend(format!("content-length: {}\r\nconnection: close\r\n\r\n", body.len()).bytes());
+    bytes.extend(body);
     Ok(bytes)
 }
 

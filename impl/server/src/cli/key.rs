@@ -11,10 +11,10 @@ use std::path::PathBuf;
 #[derive(Debug, clap::Args)]
 pub(super) struct Key {
     /// Sign with a key of this credentials file.
-    #[arg(long, value_name = "FILE", env = "RINGLEADER_CREDENTIALS")]
+    #[arg(long, value_name = "FILE", env = "RINGLEADER_CREDENTIALS", global = true)]
     credentials: Option<PathBuf>,
     /// The profile of the credentials file; by default `default`, or else any.
-    #[arg(long, value_name = "NAME", env = "AWS_PROFILE")]
+    #[arg(long, value_name = "NAME", env = "AWS_PROFILE", global = true)]
     profile: Option<String>,
 }
 

@@ -6,6 +6,7 @@
 use super::join::{self, Joined};
 use super::rejoin::Forgotten;
 use crate::config::Config;
+use crate::config::agreed::Agreed;
 use crate::config::flags::Flags;
 use crate::config::origin::FOUNDED;
 use crate::config::tls::NodeTls;
@@ -242,6 +243,11 @@ impl Peers<'_> {
         if timeout(CONTROL_TIMEOUT, registry.refresh()).await != Ok(true) {
             return Ok(false);
         }
+        let agreed = Agreed {
+            encryption: crate::settings::requires_encryption(registry),
+            ..Agreed::default()
+        };
+        agreed.check_encryption(self.config).map_err(Failure::Configuration)?;
         // A store that has lost its cluster id takes that of a cluster which lists this node at its address.
         let address = self.config.advertised();
         let is_own = self.cluster.identity().cluster.is_some()

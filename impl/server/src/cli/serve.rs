@@ -183,6 +183,7 @@ pub(super) async fn serve(
         let draining = forgotten.drain(backend.service.registry.clone(), config.data_dir.clone());
         spawn_until_stopped(&node, Box::pin(draining));
     }
+    let cluster_settings = std::rc::Rc::clone(&backend.settings);
     let health = std::rc::Rc::clone(&backend.health);
     let settings = frontend::Settings::of(config, connections)?;
     let (stop_serving, stopped_serving) = oneshot::channel::<Infallible>();
@@ -209,6 +210,7 @@ pub(super) async fn serve(
         biased;
         ended = running => ended.map(|()| Ended::Stopped).map_err(|it| node::failure(config, &it)),
         by = contradicted(config, &node) => Forgotten::note(config, &node, by).map(|()| Ended::Outdated),
+        cause = cluster_settings.lacks_key() => Err(Failure::Configuration(cause)),
         never = serving => never,
     };
     store::damage::note(config, &shared_store);

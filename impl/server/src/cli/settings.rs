@@ -85,6 +85,9 @@ fn show(document: &Value) {
         if !names.is_empty() {
             print(&format!("node {id} needs a restart for {}", names.join(", ")));
         }
+        if let Some(key) = node["master_keys"][0].as_str() {
+            print(&format!("node {id} is encrypted with the master key {key}"));
+        }
         if node["credentials"] == true && document["signatures"] == false {
             print(&format!("node {id} checks signatures until it restarts without credentials"));
         } else if node["credentials"] != document["signatures"] {

@@ -7,6 +7,8 @@ pub use crate::archive::bucket::{Bucket, Error as BucketError, Opener, Reply, su
 pub use crate::exit::Failure;
 
 use super::{init, repair, router, serve};
+use crate::auth::credentials::Secret;
+use crate::auth::signature;
 use crate::config::flags::Flags;
 use crate::limits::CONNECTIONS_MAX;
 use ringleader_node::{LocalBoxFuture, Node};
@@ -64,4 +66,27 @@ pub fn router(config: PathBuf, stop: LocalBoxFuture<&'static str>) -> Command {
 #[must_use]
 pub fn repair(config: PathBuf, wait: Duration) -> Command {
     Box::pin(async move { repair::repair(&repair::load(&config, &Flags::default())?, wait).await })
+}
+
+/// The headers that sign a request to `localhost` with an access key and its secret.
+#[must_use]
+pub fn signed_headers(
+    (method, path): (&str, &str),
+    headers: &[(&str, &str)],
+    body: &[u8],
+    (key, secret): (&str, &str),
+    unix_s: u64,
+) -> Option<Vec<(String, String)>> {
+    let request = hyper::Request::builder().method(method).uri(path).header("host", "localhost");
+    let (mut request, ()) = headers
+        .iter()
+        .fold(request, |it, header| it.header(header.0, header.1))
+        .body(())
+        .ok()?
+        .into_parts();
+    let secret = Secret { secret_key: secret.to_owned(), session_token: None };
+    signature::sign((&mut request, body), (key, &secret), &crate::config::region(), unix_s).ok()?;
+    let text =
+        |name: &str| Some((name.to_owned(), request.headers[name].to_str().ok()?.to_owned()));
+    ["x-amz-date", "authorization"].into_iter().map(text).collect()
 }

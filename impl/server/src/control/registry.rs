@@ -126,6 +126,17 @@ impl Registry {
         Some((value.version, value.bytes.clone()?))
     }
 
+    /// The version of a value, or 0 if it is absent.
+    pub(crate) fn version(&self, key: &str) -> u64 {
+        self.0
+            .overview
+            .borrow()
+            .values
+            .get(key)
+            .filter(|it| it.bytes.is_some())
+            .map_or(0, |it| it.version)
+    }
+
     /// Brings the cache up to date with everything that was committed before. Returns false if the control
     /// plane does not answer.
     pub(crate) async fn refresh(&self) -> bool {

@@ -1,7 +1,9 @@
 //! Whether requests must be signed, which the cluster decides as well as the node.
 
 use super::state::Server;
-use crate::auth::signature::Verifier;
+use crate::access::Caller;
+use crate::auth::signature::{Verifier, claimed_key};
+use hyper::http::request::Parts;
 use ringleader_api::native::Challenge;
 use ringleader_api::{ApiError, ErrorKind};
 use std::cell::RefCell;
@@ -12,7 +14,7 @@ pub(super) const NO_CREDENTIALS: &str =
 
 /// How a native connection signed in. It is checked again after the credentials file has changed.
 pub(super) struct SignIn {
-    access_key: String,
+    pub(super) access_key: Rc<str>,
     session_token: Option<String>,
     proof: (Challenge, [u8; 32]),
     accepted_by: RefCell<Weak<Verifier>>,
@@ -21,7 +23,7 @@ pub(super) struct SignIn {
 impl SignIn {
     pub(super) fn new(key: &str, token: Option<&str>, proof: (Challenge, [u8; 32])) -> Self {
         Self {
-            access_key: key.to_owned(),
+            access_key: key.into(),
             session_token: token.map(str::to_owned),
             proof,
             accepted_by: RefCell::default(),
@@ -54,9 +56,37 @@ impl Server {
         }
     }
 
+    pub(super) fn check_serves_clients(&self) -> Result<(), ApiError> {
+        let message =
+            "This storage node serves no clients, because client_api is false; use a router";
+        self.serves_clients
+            .then_some(())
+            .ok_or_else(|| ApiError::new(ErrorKind::AccessDenied, message))
+    }
+
+    /// Records an HTTP request that failed its authentication.
+    pub(super) fn note_refusal(
+        &self,
+        caller: &Caller,
+        request: &Parts,
+        operation: &str,
+        error: &ApiError,
+    ) {
+        caller.refused(
+            error,
+            operation,
+            claimed_key(request).as_deref().filter(|it| self.knows_key(it)),
+        );
+    }
+
+    pub(super) fn knows_key(&self, access_key: &str) -> bool {
+        self.keys.verifier.borrow().as_ref().is_some_and(|it| it.knows(access_key))
+    }
+
     /// What checks signatures, or `None` if requests need none.
     pub(super) fn verifier(&self) -> Result<Option<Rc<Verifier>>, ApiError> {
         let why = match self.keys.verifier.borrow().clone() {
+            None if !self.serves_clients => "this storage node has no credentials to check it with",
             None if self.settings.lacks_credentials() => NO_CREDENTIALS,
             None if !self.settings.is_known() => "this node has not reached its cluster yet",
             verifier => return Ok(verifier),

@@ -2,7 +2,7 @@
 //!
 //! Health, status, partitions and metrics are open to every client: they name tables and show no item. The flight
 //! recording, backups, drains and changes of members are administrative: they are served to clients on the node's own
-//! machine, never to a web page, and with `credentials` only if they are signed.
+//! machine, never to a web page, and with `credentials` only if they are signed with a key that has their action.
 
 mod backups;
 mod capacity;
@@ -13,25 +13,28 @@ mod members;
 mod page;
 mod partitions;
 mod recover;
+mod routes;
 mod settings;
 mod status;
 mod table_metrics;
 
 use super::connections::Activity;
 use super::response::{HttpResponse, line, plain};
-use super::state::{Ends, Server};
+use super::state::Server;
 use crate::service::Service;
-use hyper::header::{HOST, ORIGIN};
 use hyper::http::request::Parts;
 use hyper::{Method, StatusCode};
 use ringleader_core::host::GroupId;
 
+/// The route of `ringleader access`, the only one with a body.
+pub(super) const ACCESS: &str = "/ringleader/access";
+
 impl Server {
-    /// Answers a request for one of these routes; `None` for any other.
-    pub(super) async fn answer_admin(
+    async fn answer_route(
         &self,
         request: &Parts,
-        (ends, activity): (Ends, &Activity),
+        authorized: Result<(), String>,
+        activity: &Activity,
     ) -> Option<HttpResponse> {
         let service = &self.service;
         Some(match (&request.method, request.uri.path()) {
@@ -49,7 +52,6 @@ impl Server {
                 self.settings.document().await.to_string(),
             ),
             (&Method::POST, "/ringleader/settings") => {
-                let authorized = self.authorize(request, ends);
                 let (status, text) =
                     settings::answer(&self.settings, request.uri.query(), authorized).await;
                 plain(status, "application/json", text)
@@ -65,6 +67,7 @@ impl Server {
                 text += &self.health.metrics(self.settings.lacks_credentials());
                 text += &self.backups.metrics();
                 text += &self.keys.metrics();
+                text += &self.access.metrics();
                 text += &table_metrics::text(&service.node);
                 text += &self.metrics.usage(&service.node);
                 text.extend(self.service.node.store().map(|it| {
@@ -75,11 +78,11 @@ impl Server {
                 plain(StatusCode::OK, "text/plain; version=0.0.4", text)
             }
             (method, path) if let Some(route) = backups::Route::of(method, path) => {
-                Box::pin(self.answer_backups(route, request, (ends, activity))).await
+                Box::pin(self.answer_backups(route, request, authorized, activity)).await
             }
             (&Method::GET, "/livez") => line(health::of_life(service)),
             (&Method::GET, "/ringleader/capacity") => {
-                let shows_keys = self.authorize(request, ends).is_ok();
+                let shows_keys = authorized.is_ok();
                 plain(
                     StatusCode::OK,
                     "application/json",
@@ -94,12 +97,11 @@ impl Server {
             (&Method::GET, "/ringleader/safe-to-stop") => {
                 health::safe_to_stop(service, &self.health, request.uri.query()).await
             }
-            (&Method::GET, "/ringleader/flight") => match self.authorize(request, ends) {
+            (&Method::GET, "/ringleader/flight") => match authorized {
                 Ok(()) => flight::answer(service, request.uri.query()).await,
                 Err(reason) => line((StatusCode::FORBIDDEN, &reason)),
             },
             (&Method::POST, "/ringleader/members") => {
-                let authorized = self.authorize(request, ends);
                 activity.set_busy(authorized.is_ok());
                 let (status, text) =
                     members::answer(service, request.uri.query(), authorized).await;
@@ -107,7 +109,6 @@ impl Server {
                 plain(status, "application/json", text)
             }
             (&Method::GET | &Method::POST, "/ringleader/recover") => {
-                let authorized = self.authorize(request, ends);
                 activity.set_busy(authorized.is_ok());
                 let (status, text) =
                     Box::pin(recover::answer(&service.registry, request, authorized)).await;
@@ -115,7 +116,6 @@ impl Server {
                 plain(status, "application/json", text)
             }
             (&Method::POST, "/ringleader/drain") => {
-                let authorized = self.authorize(request, ends);
                 let (status, text) =
                     drain::answer(&service.registry, request.uri.query(), authorized).await;
                 plain(status, "application/json", text)
@@ -125,27 +125,8 @@ impl Server {
                     partitions::answer(&service.registry, path.ends_with("cluster")).await;
                 plain(status, "application/json", text)
             }
-            (&Method::GET, path) => return page::file(path),
             _ => return None,
         })
-    }
-
-    /// Whether an administrative request may be served, and why not.
-    fn authorize(&self, request: &Parts, ends: Ends) -> Result<(), String> {
-        if !ends.is_local() {
-            return Err("this route serves only clients on the node's own machine".to_owned());
-        }
-        let signed =
-            self.claim(request).and_then(|it| it.map(|claim| claim.verify(b"")).transpose());
-        let signed = signed.map_err(|error| format!("this route needs a signature: {error}"))?;
-        let host = request.headers.get(HOST).and_then(|it| it.to_str().ok());
-        if request.headers.contains_key(ORIGIN) {
-            return Err("this route serves no web page".to_owned());
-        }
-        if signed.is_none() && host.is_some_and(|it| !self.origins.is_own_host(it)) {
-            return Err("this route needs an IP address or localhost as its host".to_owned());
-        }
-        Ok(())
     }
 }
 

@@ -1,11 +1,11 @@
 //! Which layer answers a call: admission control if it is on, and otherwise the service itself.
 
-use super::state::Server;
+use super::state::{Context, Server};
 use crate::router::{Consistency, size};
 use crate::service::Stored;
 use crate::workers;
-use ringleader_api::{Answer, ApiError, Call, ErrorKind, Place, Request, partiql};
-use ringleader_item::{Get, ReturnCapacity, TableDetails, TableName};
+use ringleader_api::{Answer, ApiError, Call, ErrorKind, Place, Request};
+use ringleader_item::{Get, ReturnCapacity};
 
 impl Server {
     /// The answer to a read of a whole item that the local replica can give alone, printed from its stored bytes.
@@ -26,18 +26,17 @@ impl Server {
         }
     }
 
-    /// Answers a call. `invocation` is the id that an SDK sends with every attempt of one call.
     pub(super) async fn answer_call(
         &self,
         call: Call,
-        invocation: Option<&str>,
+        context: Context<'_>,
     ) -> Result<Vec<u8>, ApiError> {
         let Call::Request(request) = call else {
             // On the heap, so that the future of a request on items stays small.
-            return Box::pin(self.answer_uncommon(call, invocation)).await;
+            return Box::pin(self.answer_uncommon(call, context)).await;
         };
         if matches!(request, Request::DescribeTable(_) | Request::DeleteTable(_)) {
-            return Box::pin(self.answer_uncommon(Call::Request(request), invocation)).await;
+            return Box::pin(self.answer_uncommon(Call::Request(request), context)).await;
         }
         let answer = self.execute(request).await?;
         // Only the descriptions of tables name the region.
@@ -53,16 +52,12 @@ impl Server {
         }
     }
 
-    async fn answer_uncommon(
-        &self,
-        call: Call,
-        invocation: Option<&str>,
-    ) -> Result<Vec<u8>, ApiError> {
+    async fn answer_uncommon(&self, call: Call, context: Context<'_>) -> Result<Vec<u8>, ApiError> {
         let (service, admission) = (&*self.service, self.admission.as_ref());
         match call {
             Call::CreateTable(table) => match admission {
-                Some(admission) => admission.create_table(*table, invocation).await,
-                None => service.create_table(*table, invocation).await,
+                Some(admission) => admission.create_table(*table, context.invocation).await,
+                None => service.create_table(*table, context.invocation).await,
             },
             Call::UpdateTable(change) => {
                 service.check_billing_mode(&change).await?;
@@ -81,12 +76,19 @@ impl Server {
             }
             Call::Request(Request::DescribeTable(name)) => service.describe_table(&name).await,
             Call::LegacyUpdate(update) => {
-                let answer = self.answer_call(Request::UpdateItem(update).into(), invocation).await;
+                let answer = self.answer_call(Request::UpdateItem(update).into(), context).await;
                 answer.map_err(ApiError::of_legacy_update)
             }
-            Call::Statements(statements) => statements.execute(self).await,
+            Call::Statements(statements) => {
+                self.answer_statements(*statements, context.caller).await
+            }
             Call::Streams(request) => service.answer_streams(*request).await,
             Call::Feature(request) => {
+                if let Some((name, policy)) = request.table().zip(request.policy()) {
+                    let answer =
+                        context.caller.answer_resource_policy(&request, name, policy).await?;
+                    return Ok(answer.to_string().into_bytes());
+                }
                 if let Some((admission, request)) = admission.zip(request.insights()) {
                     return admission.insights(&request).await;
                 }
@@ -103,7 +105,7 @@ impl Server {
                 request.answer(table.as_ref().map(Option::as_ref).map_err(Clone::clone))
             }
             Call::InAccount { account, call } if account == service.place.account => {
-                self.answer_call(*call, invocation).await
+                self.answer_call(*call, context).await
             }
             Call::InAccount { account, .. } => {
                 let ours = &service.place.account;
@@ -120,27 +122,5 @@ impl Server {
             }
             Call::Request(_) | _ => Err(ApiError::not_supported(call.operation())),
         }
-    }
-}
-
-impl partiql::Backend for Server {
-    async fn table(&self, name: &TableName, consistent: bool) -> Result<TableDetails, ApiError> {
-        // A follower may not know yet of an index that the client has seen.
-        let consistency = if consistent { Consistency::Strong } else { Consistency::Fresh };
-        self.service.table_from_any_group(name, consistency).await
-    }
-
-    async fn execute(&self, request: Request) -> Result<Answer, ApiError> {
-        // One request may run dozens of reads, which must not keep the thread together.
-        tokio::task::yield_now().await;
-        Server::execute(self, request).await
-    }
-
-    async fn compute<T: Send + 'static>(
-        &self,
-        bytes: usize,
-        work: impl FnOnce() -> T + Send + 'static,
-    ) -> T {
-        workers::run(bytes, work).await
     }
 }

@@ -11,13 +11,14 @@ use super::connections::Activity;
 use super::response::{CHECKSUM, HttpResponse, plain};
 use super::shutdown::Stopping;
 use super::state::{Ends, Server};
+use crate::access::Caller;
 use crate::kv::Reply;
 use crate::limits::{HEAD_BYTES_MAX, HEADER_BYTES_MAX};
 use hyper::body::Incoming;
 use hyper::header::{
     ACCESS_CONTROL_ALLOW_HEADERS, ACCESS_CONTROL_ALLOW_METHODS, ACCESS_CONTROL_ALLOW_ORIGIN,
     ACCESS_CONTROL_EXPOSE_HEADERS, ACCESS_CONTROL_MAX_AGE, ACCESS_CONTROL_REQUEST_HEADERS,
-    ACCESS_CONTROL_REQUEST_METHOD, HOST, HeaderName, HeaderValue, ORIGIN,
+    ACCESS_CONTROL_REQUEST_METHOD, HOST, HeaderName, HeaderValue, ORIGIN, USER_AGENT,
 };
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
@@ -28,6 +29,7 @@ use std::convert::Infallible;
 use std::pin::pin;
 use std::rc::Rc;
 use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::time::Instant;
 
 /// Names the request, in its answer.
 static REQUEST_ID: HeaderName = HeaderName::from_static("x-amzn-requestid");
@@ -70,6 +72,8 @@ pub(super) async fn serve(
 impl Server {
     async fn answer(&self, request: Request<Incoming>, client: (Ends, &Activity)) -> HttpResponse {
         client.1.touch();
+        let user_agent = request.headers().get(USER_AGENT).cloned();
+        let caller = &Caller::new(&self.access, client.0.client.ip(), user_agent, Instant::now());
         let is_api = request.uri().path() == "/";
         if request.method() == Method::POST || kv::is_route(request.uri().path()) {
             self.await_settings().await;
@@ -83,19 +87,19 @@ impl Server {
         let content_type = api::content_type(request.headers());
         let mut response = match content_type {
             Some(of) if refusal.is_none() && is_api && request.method() == Method::POST => {
-                self.answer_api(request, of, client).await
+                self.answer_api(request, of, caller, client).await
             }
             _ if refusal.is_none() && kv::is_route(request.uri().path()) => {
                 if request.method() == Method::OPTIONS && is_allowed.is_some() {
                     preflight(request.headers())
                 } else {
-                    Box::pin(self.answer_kv(request, client.1)).await
+                    Box::pin(self.answer_kv(request, caller, client.1)).await
                 }
             }
             // On the heap, so that the future of every request is not as large as the largest.
-            _ => Box::pin(self.answer_other(request, refusal, client)).await,
+            _ => Box::pin(self.answer_other(request, refusal, caller, client)).await,
         };
-        let id = header::request_id(self.service.random.numbers());
+        let id = caller.request_id();
         let id = HeaderValue::from_bytes(&id).expect("a request id is letters and digits");
         let headers = response.headers_mut();
         headers.insert(&REQUEST_ID, id);
@@ -111,10 +115,17 @@ impl Server {
         &self,
         request: Request<Incoming>,
         refusal: Option<Refusal>,
+        caller: &Caller,
         (ends, activity): (Ends, &Activity),
     ) -> HttpResponse {
-        let (parts, body) = request.into_parts();
-        // No such route has a body. One that does not arrive closes the connection after the answer.
+        let (parts, mut body) = request.into_parts();
+        let mut share = self.bodies.share();
+        let mut sent = bytes::Bytes::new();
+        if parts.uri.path() == super::admin::ACCESS && ends.is_local() {
+            sent =
+                api::in_time(body::read(&mut body, &mut share)).await.flatten().unwrap_or_default();
+        }
+        // No other route has a body. One that does not arrive closes the connection after the answer.
         let _ = api::in_time(body::discard(body)).await;
         let (status, content_type, body) = match (&parts.method, parts.uri.path()) {
             (_, path) if let Some(refusal) = refusal => refusal.worded_for(path),
@@ -127,7 +138,7 @@ impl Server {
                 let text = format!("healthy: {} ", host.unwrap_or(&self.service.endpoint));
                 (StatusCode::OK, "text/plain", text.into())
             }
-            _ => match self.answer_admin(&parts, (ends, activity)).await {
+            _ => match self.answer_admin((&parts, &sent), caller, (ends, activity)).await {
                 Some(response) => return response,
                 // A monitoring system may sign its requests to our own routes for any service.
                 None if let Some(response) = other_service::refusal(&parts) => return response,

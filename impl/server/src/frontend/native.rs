@@ -8,6 +8,8 @@ use super::access::SignIn;
 use super::connections::{Activity, Unsent};
 use super::shutdown::Stopping;
 use super::state::{Context, Ends, NO_OPERATION, Server, Target};
+use crate::access::Caller;
+use crate::access::need::{self, Need};
 use crate::limits::{
     BODY_TIMEOUT, BODY_UNIT_LENGTH, CLIENT_SLICE, NATIVE_ANSWERS_BYTES_MAX, NATIVE_READ_BYTES,
     NATIVE_REQUESTS_MAX, NATIVE_TASKS_MAX,
@@ -230,8 +232,12 @@ impl<'a> Conversation<'a> {
             let operation = request.as_ref().map_or(NO_OPERATION, operation_of);
             self.open.insert(self.last, Open { id, operation, begun, _units: units, sent: None });
             match request {
-                Ok(request) => self.begin(self.last, request).await,
-                Err(error) => self.reply(self.last, &NativeAnswer::<PackedItem>::from(&error)),
+                Ok(request) => self.begin(self.last, request, begun).await,
+                Err(error) => {
+                    let claimed = self.signed_in_with.as_ref().map(|it| &*it.access_key);
+                    self.stranger(begun).refused(&error, "Unknown", claimed);
+                    self.reply(self.last, &NativeAnswer::<PackedItem>::from(&error));
+                }
             }
             if begun - start > CLIENT_SLICE {
                 yield_now().await;
@@ -247,6 +253,7 @@ impl<'a> Conversation<'a> {
 
     /// Decodes a request within bounded memory; of strangers only those that sign in.
     async fn decode(&self, content: Bytes) -> Result<NativeRequest, ApiError> {
+        self.server.check_serves_clients()?;
         let signs_in = codec::variant(&content)
             .is_some_and(|it| NativeRequest::SIGN_IN_VARIANTS.contains(&it));
         if let (Some(verifier), Some(sign_in)) = (self.server.verifier()?, &self.signed_in_with)
@@ -268,11 +275,22 @@ impl<'a> Conversation<'a> {
         Ok(request)
     }
 
-    async fn begin(&mut self, number: u64, request: NativeRequest) {
+    /// The caller of a request before its authentication.
+    fn stranger(&self, begun: Instant) -> Caller {
+        Caller::new(&self.server.access, self.ends.client.ip(), None, begun)
+    }
+
+    async fn begin(&mut self, number: u64, request: NativeRequest, begun: Instant) {
+        let caller = self.stranger(begun);
+        if self.is_signed_in {
+            caller.signed_by(self.signed_in_with.as_ref().map(|it| Rc::clone(&it.access_key)));
+        }
         let may_wait = self.server.admission.is_some() || !crate::clock::is_checked();
         let command = match request {
-            NativeRequest::Get(get) => return self.get(number, get),
-            NativeRequest::Json { operation, body } => return self.json(number, operation, body),
+            NativeRequest::Get(get) => return self.get(number, get, caller, begun),
+            NativeRequest::Json { operation, body } => {
+                return self.json(number, operation, body, caller);
+            }
             NativeRequest::Leads => {
                 let leads = self.server.service.homes[0].status().role == Role::Leader;
                 return self.reply(number, &NativeAnswer::<PackedItem>::Leads(leads));
@@ -281,15 +299,26 @@ impl<'a> Conversation<'a> {
             NativeRequest::SignIn { access_key, session_token, proof } => {
                 let answer = match self.sign_in(&access_key, session_token.as_deref(), &proof) {
                     Ok(()) => NativeAnswer::<PackedItem>::SignedIn,
-                    Err(error) => NativeAnswer::from(&error),
+                    Err(error) => {
+                        caller.refused(
+                            &error,
+                            "SignIn",
+                            Some(&*access_key).filter(|it| self.server.knows_key(it)),
+                        );
+                        NativeAnswer::from(&error)
+                    }
                 };
                 return self.reply(number, &answer);
             }
-            NativeRequest::Put(put) if may_wait => {
-                return self.execute(number, Request::PutItem(put));
+            NativeRequest::Put(put)
+                if may_wait || !caller.passes_at_once(&Need::of_put(&put), begun) =>
+            {
+                return self.execute(number, Request::PutItem(put), caller);
             }
-            NativeRequest::Delete(delete) if may_wait => {
-                return self.execute(number, Request::DeleteItem(delete));
+            NativeRequest::Delete(delete)
+                if may_wait || !caller.passes_at_once(&Need::of_delete(&delete), begun) =>
+            {
+                return self.execute(number, Request::DeleteItem(delete), caller);
             }
             NativeRequest::Put(put) => Operation::Put(put),
             NativeRequest::Delete(delete) => Operation::Delete(delete),
@@ -330,18 +359,27 @@ impl<'a> Conversation<'a> {
         Ok(())
     }
 
-    fn get(&mut self, number: u64, get: Get) {
-        if let Some(Stored(stored)) = self.server.stored(&get) {
+    fn get(&mut self, number: u64, get: Get, caller: Caller, begun: Instant) {
+        if caller.passes_at_once(&Need::of_get(&get), begun)
+            && let Some(Stored(stored)) = self.server.stored(&get)
+        {
             return self.reply(number, &NativeAnswer::Item(stored.as_deref().map(StoredItem)));
         }
-        self.execute(number, Request::GetItem(get));
+        self.execute(number, Request::GetItem(get), caller);
     }
 
-    /// Answers a request on one item by the general path, which includes admission control.
-    fn execute(&mut self, number: u64, request: Request) {
+    /// Answers a request on one item by the general path, which includes access and admission control.
+    fn execute(&mut self, number: u64, request: Request, caller: Caller) {
         let server = Rc::clone(self.server);
         self.spawn(number, async move {
-            match server.execute(request).await {
+            caller.operation.set(request.operation());
+            let authorized = caller.authorize(&need::of_request(&request)).await;
+            let answer = match authorized {
+                Ok(()) => server.execute(request).await,
+                Err(error) => Err(error),
+            };
+            caller.finish(answer.as_ref().err()).await;
+            match answer {
                 Ok(Answer::GetItem { item, .. }) => NativeAnswer::Item(item),
                 Ok(Answer::PutItem(it) | Answer::DeleteItem(it)) => {
                     NativeAnswer::Item(it.attributes)
@@ -352,12 +390,12 @@ impl<'a> Conversation<'a> {
         });
     }
 
-    fn json(&mut self, number: u64, operation: String, body: Vec<u8>) {
-        let (server, context) =
-            (Rc::clone(self.server), Context { ends: self.ends, host: None, invocation: None });
+    fn json(&mut self, number: u64, operation: String, body: Vec<u8>, caller: Caller) {
+        let (server, ends) = (Rc::clone(self.server), self.ends);
         self.spawn(number, async move {
+            let context = Context { ends, caller: &caller, host: None, invocation: None };
             let answered = match server.parse(Target::Native(operation), body.into()).await {
-                Ok(request) => server.call(request, context).await,
+                Ok(request) => Box::pin(server.guarded(request, context)).await,
                 Err(error) => Err(error),
             };
             answered.map_or_else(|it| NativeAnswer::from(&it), NativeAnswer::Json)

@@ -27,3 +27,8 @@ pub(super) fn plain(
     response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
     response
 }
+
+/// What an audit record calls a status that is an error, such as `NotFound`.
+pub(super) fn error_code(status: StatusCode) -> Option<String> {
+    (status.as_u16() >= 400).then(|| status.canonical_reason().unwrap_or("Error").replace(' ', ""))
+}

@@ -4,6 +4,7 @@ use super::answers::AnswerMemory;
 use super::http::body::BodyMemory;
 use super::http::origin::Origins;
 use super::pacer::Pacer;
+use crate::access::{Access, Caller};
 use crate::admission::Admission;
 use crate::backup::Backups;
 use crate::health::Monitor;
@@ -24,6 +25,9 @@ pub(super) const NO_OPERATION: &str = "none";
 
 pub(super) struct Server {
     pub(super) service: Rc<Service>,
+    pub(super) access: Rc<Access>,
+    /// False on a storage node behind routers.
+    pub(super) serves_clients: bool,
     /// `None` unless requests are throttled.
     pub(super) admission: Option<Rc<Admission>>,
     pub(super) kv: Kv,
@@ -64,6 +68,7 @@ impl Ends {
 #[derive(Clone, Copy)]
 pub(super) struct Context<'a> {
     pub(super) ends: Ends,
+    pub(super) caller: &'a Caller,
     /// The `Host` header.
     pub(super) host: Option<&'a str>,
     /// The id that an SDK sends with every attempt of one call.
@@ -91,7 +96,7 @@ impl Server {
         .await
     }
 
-    /// Executes a request once there is memory for its answer.
+    /// Executes an authorized request once there is memory for its answer.
     pub(super) async fn call(
         &self,
         request: Call,
@@ -106,7 +111,7 @@ impl Server {
             return Ok(Answer::DescribeEndpoints(endpoint).encode(&self.service.place));
         }
         let _memory = self.answers.reserve(&request).await?;
-        self.answer_call(request, context.invocation).await
+        self.answer_call(request, context).await
     }
 }
 

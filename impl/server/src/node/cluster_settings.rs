@@ -73,8 +73,9 @@ impl SharedSettings {
     /// Checks that a node which joins can run with the cluster's settings, and stores them in its data directory.
     pub(crate) fn admit(&self, config: &Config) -> Result<(), Failure> {
         let mut agreed = self.report.agreed.clone();
+        agreed.check_encryption(config).map_err(Failure::Configuration)?;
         if self.report.requires_signatures {
-            if config.credentials.is_none() {
+            if config.is_open() {
                 return Err(Failure::Configuration(
             "credentials: the cluster requires signed requests, so this node needs the setting too"
                 .to_owned(),

@@ -110,6 +110,15 @@ impl Router {
         }
     }
 
+    /// What `look` finds in the local replica of a group, which may lag.
+    pub(crate) fn read_replica<T>(
+        &self,
+        group: GroupId,
+        look: impl FnOnce(&NodeState) -> T,
+    ) -> Option<T> {
+        self.link(group).reader.read_eventual(look)
+    }
+
     /// What a group finds, which may be a rejection or a redirect.
     pub(super) async fn find(
         &self,

@@ -141,7 +141,7 @@ impl Service {
         Ok(encode_streams(&names, limit, &self.place))
     }
 
-    async fn stream(&self, name: &StreamName) -> Result<StreamDetails, ApiError> {
+    pub(crate) async fn stream(&self, name: &StreamName) -> Result<StreamDetails, ApiError> {
         let from = Some((name.table.clone(), name.label));
         let first = self.streams_in(self.router.home(&name.table), from, 1).await?.pop();
         first.filter(|it| StreamName::from(it) == *name).ok_or_else(|| name.not_found(&self.place))
@@ -269,8 +269,9 @@ impl Service {
         let found =
             read_log(&self.router, (&iterator.stream.table, table), shard.first, read).await?;
         let page = match found {
-            Found::Records(page) => page,
-            Found::NoShard => return Err(ApiError::shard_not_found()),
+            // Access was granted by the name in the iterator, and the records were found by the id.
+            Found::Records(page) if StreamName::from(&page.stream) == iterator.stream => page,
+            Found::Records(_) | Found::NoShard => return Err(ApiError::shard_not_found()),
             Found::Trimmed => return Err(ApiError::trimmed()),
             Found::Streams(_)
             | Found::Shards(_)

@@ -144,7 +144,7 @@ impl Service {
     }
 
     /// Applies an operation that is answered with the table's description.
-    async fn change(
+    pub(crate) async fn change(
         &self,
         name: &TableName,
         operation: Operation,
@@ -226,6 +226,13 @@ impl Service {
             Some(Found::Table(table)) => Ok(*table),
             Some(_) | None => Err(not_understood()),
         }
+    }
+
+    /// The same from this node's replica, if that has the table and can answer at once.
+    pub(crate) fn table_here(&self, name: &TableName) -> Option<TableDetails> {
+        let (home, read) = (self.router.home(name), Read::Table(name.clone()));
+        let found = self.router.read_replica(home, |state| state.tables().lookup(&read))?;
+        if let Ok(Found::Table(table)) = found { Some(*table) } else { None }
     }
 
     /// The same, or the schema of a partition if the home group does not answer soon. The partitions of a table

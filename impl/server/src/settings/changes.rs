@@ -38,12 +38,12 @@ fn first(reports: &BTreeMap<NodeId, Report>) -> Option<Agreed> {
         values.insert(name.clone(), chosen?.clone());
     }
     let signatures = reports.values().any(|it| it.requires_signatures).then_some(true);
-    (!all.is_empty()).then_some(Agreed { generation: 1, signatures, values })
+    (!all.is_empty()).then_some(Agreed { generation: 1, signatures, values, encryption: false })
 }
 
 impl ClusterSettings {
     /// Asks the nodes that are not removed.
-    async fn ask_all(&self) -> (Vec<NodeId>, BTreeMap<NodeId, Report>) {
+    pub(super) async fn ask_all(&self) -> (Vec<NodeId>, BTreeMap<NodeId, Report>) {
         let nodes = self.registry.nodes().into_iter().filter(|it| it.state != NodeState::Removed);
         let nodes: Vec<_> = nodes.map(|it| it.id).collect();
         let reports = self.ask(&nodes).await;
@@ -60,7 +60,7 @@ impl ClusterSettings {
         Some(nodes.into_iter().map(|it| it.record.id).collect())
     }
 
-    async fn record(&self, version: u64, agreed: Agreed) -> Result<(), PutError> {
+    pub(super) async fn record(&self, version: u64, agreed: Agreed) -> Result<(), PutError> {
         self.registry.put(KEY, version, Some(agreed.to_json().into())).await?;
         let (generation, signatures) = (agreed.generation, agreed.requires_signatures());
         tracing::info!(generation, signatures, "recorded the cluster's settings");
@@ -99,7 +99,7 @@ impl ClusterSettings {
         }
         // Signatures become required when the last node gets credentials. An operator's `false` suspends that rule
         // until the last node has dropped them.
-        let lacks = self.config.credentials.is_none();
+        let lacks = self.config.is_open();
         let signatures = match recorded.signatures {
             None if !lacks => Some(true),
             Some(false) if lacks => None,
@@ -164,6 +164,8 @@ impl ClusterSettings {
             json!({
                 "id": node.0,
                 "credentials": report.map(Report::has_credentials),
+                "encrypted": report.map(|it| !it.master_keys.is_empty()),
+                "master_keys": report.map(|it| &it.master_keys),
                 "generation": report.map(|it| it.stored_generation),
                 "needs_restart_for": report.and_then(|it| it.running.as_ref()).map(|it| agreed.differences(it)),
             })
@@ -172,6 +174,7 @@ impl ClusterSettings {
             "version": 1,
             "generation": agreed.generation,
             "signatures": agreed.requires_signatures(),
+            "encryption": agreed.encryption,
             "settings": agreed.values,
             "nodes": nodes.iter().map(describe).collect::<Value>(),
         })

@@ -192,3 +192,21 @@ fn the_stored_format_opens_and_its_master_key_rotates() {
     backup(&new, 0, &format!("restore --archive archive {WITH_KEY}"), "");
     assert_planted(&new, 1);
 }
+
+#[test]
+fn a_lost_disk_is_not_replaced_without_the_key_that_a_table_was_promised() {
+    let cluster = Cluster::new(3, SETTINGS);
+    set_keys(&cluster, "1");
+    let [_first, _second, third] =
+        [0, 1, 2].map(|id| cluster.start(id, &["--bootstrap", WITH_KEY]));
+    cluster.create_table("orders");
+    cluster.call(
+        0,
+        "UpdateTable",
+        &json!({"TableName": "orders", "SSESpecification": {"Enabled": true}}),
+    );
+    third.stop();
+    fs::remove_dir_all(cluster.path("data-2")).unwrap();
+    eventually(|| cluster.route(0, "GET /ringleader/cluster"));
+    cluster.expect("repair --config 2.toml", 2, "encryption_key_file");
+}

@@ -1,8 +1,10 @@
 //! A client's connections: HTTP/1.1 and the native protocol, one request at a time.
 
+use super::keys::ROOT;
 use super::network::{API_PORT, CLIENT_MACHINE, host_name};
 use super::world::World;
 use bytes::BytesMut;
+use ringleader::simulated::signed_headers;
 use ringleader_api::native::{self, NativeAnswer, NativeRequest};
 use ringleader_api::{Answer, Place, Request};
 use ringleader_node::system::SimulatedStream;
@@ -40,13 +42,16 @@ pub(super) struct Connections {
     world: Rc<World>,
     /// The client's name in the log.
     name: String,
+    /// The access key and the secret with which it signs.
+    pub(super) key: Option<(String, String)>,
     /// By machine, and by whether they are native.
     open: BTreeMap<(usize, bool), Box<dyn SimulatedStream>>,
 }
 
 impl Connections {
     pub(super) fn new(world: &Rc<World>, name: String) -> Self {
-        Self { world: Rc::clone(world), name, open: BTreeMap::new() }
+        let key = (world.setup.users > 0).then(|| (ROOT.0.to_owned(), ROOT.1.to_owned()));
+        Self { world: Rc::clone(world), name, key, open: BTreeMap::new() }
     }
 
     /// Sends an HTTP request. `None` if the machine takes no connection, so that nothing was sent.
@@ -61,7 +66,19 @@ impl Connections {
             "{method} {path} HTTP/1.1\r\nhost: localhost\r\ncontent-length: {}\r\n",
             body.len()
         );
-        for (name, value) in headers {
+        let sign = |key: &(String, String)| {
+            signed_headers(
+                (method, path),
+                headers,
+                body,
+                (&key.0, &key.1),
+                self.world.unix_seconds(),
+            )
+        };
+        let signature = self.key.as_ref().and_then(sign).unwrap_or_default();
+        for (name, value) in
+            headers.iter().copied().chain(signature.iter().map(|it| (&*it.0, &*it.1)))
+        {
             write!(head, "{name}: {value}\r\n").expect("a String takes every text");
         }
         let what = || {
@@ -156,8 +173,36 @@ impl Connections {
         let address = format!("{}:{API_PORT}", host_name(to.0));
         let connecting =
             Rc::clone(&self.world.network).connect(CLIENT_MACHINE, address, Some(CONNECT_TIMEOUT));
-        timeout(CONNECT_TIMEOUT, connecting).await.ok()?.ok()
+        let mut stream = timeout(CONNECT_TIMEOUT, connecting).await.ok()?.ok()?;
+        if let Some(key) = self.key.as_ref().filter(|_| to.1) {
+            timeout(CONNECT_TIMEOUT, sign_in(&mut stream, key)).await.ok()??;
+        }
+        Some(stream)
     }
+}
+
+async fn sign_in(
+    stream: &mut Box<dyn SimulatedStream>,
+    (key, secret): &(String, String),
+) -> Option<()> {
+    let mut ask = async |request: NativeRequest| -> Option<NativeAnswer> {
+        let (mut sent, mut received) = (Vec::new(), BytesMut::new());
+        exchange::request_into(1, &request, &mut sent).ok()?;
+        stream.write_all(&sent).await.ok()?;
+        while stream.read_buf(&mut received).await.ok()? > 0 {
+            if let Some(answer) = exchange::take_answer(&mut received).ok()? {
+                return codec::decode(&answer.content, answer.content.len()).ok();
+            }
+        }
+        None
+    };
+    let NativeAnswer::Challenge(challenge) = ask(NativeRequest::Challenge).await? else {
+        return None;
+    };
+    let proof = native::proof(secret, &challenge);
+    let answer =
+        ask(NativeRequest::SignIn { access_key: key.clone(), session_token: None, proof }).await?;
+    matches!(answer, NativeAnswer::SignedIn).then_some(())
 }
 
 fn parse_http(bytes: &mut BytesMut) -> Option<(u16, Value)> {

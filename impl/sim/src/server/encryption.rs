@@ -52,6 +52,11 @@ impl Keys {
         Self { first, last, change_ms, early: random.below(7) }
     }
 
+    /// Whether the nodes have keys, unless that changes during the run.
+    pub(super) fn throughout(self) -> Option<bool> {
+        ((self.first > 0) == (self.last > 0)).then_some(self.last > 0)
+    }
+
     pub(super) fn at(self, machine: usize, now_ms: u64) -> u8 {
         if now_ms < self.change_ms && self.early & (1 << machine) == 0 {
             self.first

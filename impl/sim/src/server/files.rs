@@ -64,7 +64,7 @@ impl Files for FileSystem {
     }
 
     fn read(&self, path: &Path) -> io::Result<Vec<u8>> {
-        if let Some(keys) = super::encryption::key_file(path) {
+        if let Some(keys) = super::encryption::key_file(path).or_else(|| super::keys::file(path)) {
             return Ok(keys);
         }
         if path == Path::new(CONFIGURATION) {

@@ -23,6 +23,7 @@
 //! | `connection`, `workload` | the clients |
 //! | `raft`, `commits`, `history`, `kv_history`, `serializable`, `settle`, `health` | the checks |
 //! | `encryption` | master keys, and the search for readable data |
+//! | `keys` | the access keys of a cluster that checks signatures |
 //! | `rare` | the events that a batch of seeds must reach |
 //! | `cases` | tests with a script in place of a plan, for faults of the server that seeds have found |
 //! | `backup_cases` | scripted tests of gaps in the archive, of expiry, and of jobs that resume |
@@ -41,6 +42,7 @@ mod health;
 mod history;
 #[cfg(test)]
 mod join_cases;
+mod keys;
 mod kv_history;
 mod machine;
 mod nemesis;
@@ -214,7 +216,10 @@ async fn run_phases(world: Rc<World>, Plan { setup, operations, faults }: Plan) 
         let own = operations.iter().filter(|it| it.client == client).copied().collect();
         spawn_local(Rc::clone(&workload).run_client(Rc::clone(&world), client, (own, end_ms)))
     };
-    let clients: Vec<_> = (0..setup.clients()).map(start_client).collect();
+    let mut clients: Vec<_> = (0..setup.clients()).map(start_client).collect();
+    let start_user =
+        |number| spawn_local(Rc::clone(&workload).run_user(Rc::clone(&world), number, end_ms));
+    clients.extend((0..setup.users).map(start_user));
     let faults: Vec<_> =
         faults.into_iter().map(|it| spawn_local(nemesis::inject(Rc::clone(&world), it))).collect();
     // A task that has panicked has ended the run.

@@ -82,6 +82,8 @@ pub(super) struct Setup {
     /// The bound of a journal, if the cluster has an archive.
     pub(super) backlog_bytes: Option<u64>,
     pub(super) keys: Keys,
+    /// The users that are given a right and lose it again. If there are any, all requests are signed.
+    pub(super) users: usize,
     /// The only machine that may lose its data, and the only one whose clock may be set.
     pub(super) fragile: usize,
     pub(super) tables: usize,
@@ -303,6 +305,16 @@ impl Plan {
         }
         plan.operations.sort_by_key(|it| it.at_ms);
         plan.faults.sort_by_key(|it| it.at_ms);
+        // A node whose clock is set may refuse a signature for its date.
+        let may_sign =
+            preset == Preset::All && plan.faults.iter().all(|it| it.fault != Fault::ClockStep);
+        if may_sign
+            && plan.setup.tables > 0
+            && !plan.setup.spares_nodes
+            && Random::fork(seed, 40).below(5) == 0
+        {
+            plan.setup.users = 4;
+        }
         if is_scripted { plan } else { plan.with_keys(false) }
     }
 
@@ -559,6 +571,7 @@ impl Setup {
             skew_ms: 200,
             backlog_bytes: None,
             keys: Keys::default(),
+            users: 0,
             fragile: random.index(FOUNDERS + joiners),
             tables: if preset == Preset::Hosts {
                 1

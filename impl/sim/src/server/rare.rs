@@ -2,7 +2,7 @@
 
 use super::plan::Fault;
 use super::record::LOGGED;
-use super::workload::{DESCRIPTIONS, REQUESTS};
+use super::workload::{ACCESS_EVENTS, DESCRIPTIONS, REQUESTS};
 
 const OTHERS: [&str; 45] = [
     "answer: condition failed",
@@ -74,6 +74,7 @@ pub fn rare_events() -> impl Iterator<Item = &'static str> {
         .chain(Fault::all().map(|it| it.1))
         .chain(LOGGED)
         .chain(OTHERS)
+        .chain(ACCESS_EVENTS)
         .chain(OF_BACKUPS)
         .chain(super::encryption::EVENTS)
 }

@@ -138,6 +138,7 @@ impl Supervisor {
         let (number, ip) = (machine.number, machine.address());
         let peer = |machine| format!("\"{}:{PEER_PORT}\"", host_name(machine));
         let mut lines = vec![format!("api_address = \"{ip}:{API_PORT}\"")];
+        lines.extend((setup.users > 0).then(|| super::keys::SETTINGS.to_owned()));
         if machine.role == Role::Router {
             let seeds: Vec<_> = self.world.nodes().iter().map(|it| peer(it.number)).collect();
             lines.push(format!("join = [{}]", seeds.join(", ")));

@@ -43,6 +43,10 @@ impl<E: Engine> Tables<E> {
         }
         let mut table = Table { description: table.clone(), options: options.clone() };
         table.options.stream = options.stream.map(|stream| self.labelled(batch, name, stream));
+        for (revision, _) in table.options.security.policies.values_mut() {
+            *revision = table.description.created_unix_ms;
+            table.options.security.revision = *revision;
+        }
         let details = created(&table);
         set_table(batch, table);
         Ok(details)

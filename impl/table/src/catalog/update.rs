@@ -6,12 +6,16 @@ use crate::state::tasks::{Task, TaskKind};
 use crate::state::write_batch::set_table;
 use crate::state::{Stop, Table, Tables, WriteBatch, layout};
 use ringleader_item::limits::{GLOBAL_INDEXES_MAX, INCLUDED_ATTRIBUTES_MAX};
+use ringleader_item::options::Security;
 use ringleader_item::{
     AddedIndex, BillingMode, Capacity, GlobalIndex, IndexName, IndexProjection, IndexUpdate,
     KeyAttribute, Rates, Refusal, Rejection, TableChange, TableChangeError, TableDefinition,
     TableDescription, TableDetails, TableStatus, Throughput,
 };
 use ringleader_storage::engine::Engine;
+
+/// The policies are a part of the table's schema, which every partition and backup copies.
+const STREAM_POLICIES_MAX: usize = 4;
 
 impl<E: Engine> Tables<E> {
     pub(crate) fn update_table(
@@ -39,6 +43,17 @@ impl<E: Engine> Tables<E> {
         }
         if let Some(stream) = change.stream {
             self.change_stream(batch, &mut table, stream)?;
+        }
+        if let Some(change) = &change.security {
+            let security = &mut table.options.security;
+            security.apply(change, batch.context.now_unix_ms).map_err(Stop::invalid)?;
+            let exists = |label| self.streams_of(old.id).any(|it| it.stream.label == label);
+            security.policies.retain(|label, _| *label == Security::TABLE || exists(*label));
+            if security.policies.range(Security::TABLE + 1..).count() > STREAM_POLICIES_MAX {
+                return Err(Stop::invalid(format!(
+                    "At most {STREAM_POLICIES_MAX} streams of a table have a policy. Delete that of an earlier one"
+                )));
+            }
         }
         let begin_or_end = |update: &&IndexUpdate| !matches!(update, IndexUpdate::Update { .. });
         if update.indexes.iter().filter(begin_or_end).count() > 1 {

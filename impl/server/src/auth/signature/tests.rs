@@ -47,7 +47,7 @@ fn verify(change: impl FnOnce(&mut HeaderMap), body: &[u8], now: &str) -> Result
     let verifier = Verifier::new(Credentials::parse(&credentials).unwrap(), "eu-west-3".into());
     let now = unix_seconds(now).unwrap();
     let request = request("/", all);
-    let verify = || verifier.claim(&request, now)?.verify(body);
+    let verify = || verifier.claim(&request, now)?.verify(body).map(drop);
     let first = verify();
     assert_eq!(verify(), first, "also with the key it remembers");
     first.map_err(|it| it.to_string())
@@ -68,6 +68,7 @@ fn the_published_examples_come_out() {
         let claim = Claim {
             keys: vec![signing_key(SECRET, &scope)],
             canonical: canonical_request(&request("/", all.clone()), signed).unwrap(),
+            access_key: String::new(),
             to_sign: string_to_sign(sent_at, &scope),
             signature: signature.to_owned(),
         };
@@ -93,7 +94,7 @@ fn unusual_requests_that_botocore_signs_are_accepted() {
             serde_json::from_str(line).unwrap();
         let all: Vec<_> = all.iter().map(|(name, value)| (&**name, &**value)).collect();
         let request = request(&uri, headers(&all));
-        let verify = |body, now| verifier.claim(&request, now)?.verify(body);
+        let verify = |body, now| verifier.claim(&request, now)?.verify(body).map(drop);
         assert_eq!(verify(b"", now + 60), Ok(()), "{name}");
         assert_eq!(verify(b" ", now), Err(mismatch()), "{name}");
         let late = verify(b"", now + 901).unwrap_err().to_string();

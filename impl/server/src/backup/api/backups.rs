@@ -146,6 +146,7 @@ impl Coordinator {
                 "LocalSecondaryIndexes": parameters["LocalSecondaryIndexes"],
                 "GlobalSecondaryIndexes": parameters["GlobalSecondaryIndexes"],
                 "StreamDescription": self.described(&job.table)["StreamSpecification"],
+                "SSEDescription": self.described(&job.table)["SSEDescription"],
                 "TimeToLiveDescription": table.expiry_attribute.as_ref().map(expiry),
             },
         }})

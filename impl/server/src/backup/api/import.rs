@@ -59,6 +59,8 @@ impl Coordinator {
             "LocalSecondaryIndexes",
             "StreamSpecification",
             "DeletionProtectionEnabled",
+            "ResourcePolicy",
+            "Tags",
         ])?;
         input.text("ClientToken").and(input.text("InputCompressionType"))?;
         let table = self.new_table(parameters.json, Origin::default())?;

@@ -90,6 +90,11 @@ impl Coordinator {
     /// The request for the target of a restore. As on AWS, it may leave out indexes and cannot add any.
     fn overridden(&self, source: &Schema, input: Input<'_>) -> Answer {
         let mut parameters = self.parameters_in_mode(source, input.text("BillingModeOverride")?);
+        if source.options.security.is_encrypted
+            && crate::settings::requires_encryption(&self.backups.service.registry)
+        {
+            parameters["SSESpecification"] = json!({ "Enabled": true });
+        }
         for (member, name) in INDEXES {
             let is_known = |index: &&Value| {
                 elements(&parameters[member]).any(|it| identity(it) == identity(index))
@@ -149,6 +154,18 @@ impl Coordinator {
             TableDescription { definition, id, created_unix_ms: unix_ms(), expiry_attribute: None },
             options,
         ))
+    }
+
+    /// Lets a table from another cluster keep its `SSESpecification`, if all nodes of this one are encrypted.
+    pub(super) async fn keep_encryption(&self, source: &Schema) -> Result<(), ApiError> {
+        if !source.options.security.is_encrypted {
+            return Ok(());
+        }
+        self.backups
+            .settings
+            .require_encryption()
+            .await
+            .or_else(|it| if it.status() < 500 { Ok(()) } else { Err(it) })
     }
 
     /// Refuses a target whose name is taken.
@@ -246,6 +263,7 @@ impl Coordinator {
         origin: Origin,
         point: Point,
     ) -> Answer {
+        self.keep_encryption(source).await?;
         let target = self.new_table(&self.overridden(source, input)?, origin)?;
         let job = self.new_job(Kind::Restore, target, Source::Ready(point.clone()));
         let added = self.ledger.update(|documents, changes| {

@@ -13,7 +13,7 @@ use crate::backup::records::{Job, Kind, RECOVERY_DAYS_MAX, Source, Stage};
 use crate::backup::unavailable;
 use ringleader_api::header::TARGET_PREFIX;
 use ringleader_api::{ApiError, Call, parse_call};
-use ringleader_item::options::Origin;
+use ringleader_item::options::{Origin, Security};
 use ringleader_item::{Stream, TableName, TableStatus};
 use ringleader_table::partition::Schema;
 use serde::{Deserialize, Serialize};
@@ -97,6 +97,7 @@ impl Coordinator {
             return Err(invalid(format!("recovery_days must be from 1 to {RECOVERY_DAYS_MAX}")));
         }
         let (schema, origin, point, days) = self.read_source(request).await?;
+        self.keep_encryption(&schema).await?;
         let old = &schema.description;
         let source = json!({ "id": request.source, "table": old.definition.name, "time": time_text(origin.unix_ms) });
         let parameters = self.renamed(&schema, &request.target)?;
@@ -105,6 +106,11 @@ impl Coordinator {
         job.request = json!({ SOURCE: source });
         if request.has_settings {
             job.table.description.definition.tags.clone_from(&old.definition.tags);
+            // A policy names its table, so it holds only under the same name.
+            if old.definition.name == request.target {
+                let policy = schema.options.security.policies.get(&Security::TABLE).cloned();
+                job.table.options.security.policies.extend(policy.map(|it| (Security::TABLE, it)));
+            }
             job.request[SETTINGS] = json!({
                 "stream": schema.options.stream.filter(Stream::is_enabled).map(|it| it.view.name()),
                 "protection": old.definition.deletion_protection,

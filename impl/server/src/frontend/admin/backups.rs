@@ -4,7 +4,7 @@
 use crate::backup::{Refusal, Revival};
 use crate::frontend::connections::Activity;
 use crate::frontend::response::{HttpResponse, plain};
-use crate::frontend::state::{Ends, Server};
+use crate::frontend::state::Server;
 use hyper::http::request::Parts;
 use hyper::{Method, StatusCode};
 use ringleader_item::TableName;
@@ -67,9 +67,9 @@ impl Server {
         &self,
         route: Route,
         request: &Parts,
-        (ends, activity): (Ends, &Activity),
+        authorized: Result<(), String>,
+        activity: &Activity,
     ) -> HttpResponse {
-        let authorized = self.authorize(request, ends);
         activity.set_busy(authorized.is_ok());
         let answer = match authorized {
             Ok(()) => self.run_backups(route, Query(request.uri.query().unwrap_or_default())).await,

@@ -1,14 +1,16 @@
 //! `POST /`: one request of the `DynamoDB` API.
 //!
 //! Nothing costly is done for a client that has not signed. The steps are: check the key, the scope and the
-//! date; read the body, bounded in bytes and in time; check the signature; inflate; parse; execute.
+//! date; read the body, bounded in bytes and in time; check the signature; inflate; parse; authorize; execute.
 
 use super::body::{self, Share};
 use super::coding::{self, COMPRESSED_LENGTH_MIN, Coding};
 use super::other_service;
+use crate::access::Caller;
 use crate::auth::signature::Claim;
 use crate::clock::unix_ms;
 use crate::frontend::connections::{Activity, Unsent};
+use crate::frontend::guard;
 use crate::frontend::response::{CHECKSUM, HttpResponse, plain};
 use crate::frontend::state::{Context, Ends, NO_OPERATION, Server, Target};
 use crate::limits::{BODY_TIMEOUT, BODY_UNIT_LENGTH};
@@ -57,27 +59,35 @@ impl Server {
         &self,
         request: Request<Incoming>,
         content_type: &'static str,
+        caller: &Caller,
         (ends, activity): (Ends, &Activity),
     ) -> HttpResponse {
         let begun = Instant::now();
         let (parts, body) = request.into_parts();
         let mut share = self.bodies.share();
-        let parsed = self.receive(&parts, body, &mut share, activity).await;
+        let parsed = self.receive(&parts, body, &mut share, caller, activity).await;
         let operation = parsed.as_ref().map_or(NO_OPERATION, |it| it.operation());
         let answered = match parsed {
             Ok(request) => {
-                if let Some(body) = self.answer_at_once(&request) {
+                let invocation = text(&parts.headers, &INVOCATION);
+                let context =
+                    Context { ends, caller, host: text(&parts.headers, &HOST), invocation };
+                if !guard::passes_at_once(&request, context) {
+                    Box::pin(self.guarded(request, context)).await
+                } else if let Some(body) = self.answer_at_once(&request) {
                     // First the other requests that have arrived are read. Their answers then go out back
                     // to back, and wake a client that waits for them once instead of each time.
                     yield_now().await;
                     Ok(body)
                 } else {
-                    let invocation = text(&parts.headers, &INVOCATION);
-                    let context = Context { ends, host: text(&parts.headers, &HOST), invocation };
                     Box::pin(self.call(request, context)).await
                 }
             }
-            Err(error) => Err(error),
+            Err(error) => {
+                let name = text(&parts.headers, &TARGET).and_then(|it| it.rsplit('.').next());
+                self.note_refusal(caller, &parts, name.unwrap_or("Unknown"), &error);
+                Err(error)
+            }
         };
         drop(share);
         let (status, body) = match answered {
@@ -102,11 +112,13 @@ impl Server {
         parts: &Parts,
         body: Incoming,
         share: &mut Share<'_>,
+        caller: &Caller,
         activity: &Activity,
     ) -> Result<ringleader_api::Call, ApiError> {
         let target = text(&parts.headers, &TARGET).unwrap_or_default();
         let mut body = Some(body);
         let admitted = async {
+            self.check_serves_clients()?;
             let claim = self.claim(parts)?;
             let coding = Coding::of(&parts.headers).ok_or_else(|| {
                 let message = "The body has a Content-Encoding other than gzip or deflate";
@@ -122,10 +134,12 @@ impl Server {
                 return Err(self.refusal(target, error).await);
             }
         };
+        let mut key = None;
         if let Some(claim) = claim {
             let signed = sent.clone();
-            workers::run(sent.len(), move || claim.verify(&signed)).await?;
+            key = Some(workers::run(sent.len(), move || claim.verify(&signed)).await?);
         }
+        caller.signed_by(key);
         activity.set_busy(true);
         let content = body::inflate(sent, coding, share).await?;
         self.parse(Target::Http(target.to_owned()), content).await

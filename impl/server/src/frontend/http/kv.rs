@@ -2,6 +2,8 @@
 
 use super::api::in_time;
 use super::body::{self, Share};
+use crate::access::Caller;
+use crate::access::need::Need;
 use crate::frontend::connections::Activity;
 use crate::frontend::response::{HttpResponse, plain};
 use crate::frontend::state::Server;
@@ -42,19 +44,42 @@ fn refused(error: &ApiError) -> Reply {
     Reply::error(403, "access-denied", error.to_string())
 }
 
+/// A call has the action of `DynamoDB` that does the same.
+async fn authorize(call: &Call, caller: &Caller) -> Result<(), Reply> {
+    let rest = call.path.strip_prefix("/kv/").filter(|it| !it.is_empty()).unwrap_or("*");
+    let (table, key) = rest.split_once('/').map_or((rest, None), |it| {
+        (it.0, Some(percent_encoding::percent_decode_str(it.1).collect::<Vec<_>>()))
+    });
+    let action = match (&*call.method, &key) {
+        _ if table == "*" => "ListTables",
+        ("PUT", Some(_)) => "PutItem",
+        ("DELETE", Some(_)) => "DeleteItem",
+        (_, Some(_)) => "GetItem",
+        ("PUT", None) => "CreateTable",
+        ("DELETE", None) => "DeleteTable",
+        (_, None) => "DescribeTable",
+    };
+    caller.operation.set(action);
+    caller.authorize(&[Need::on_kv(action, table, key.as_deref())]).await.map_err(|it| refused(&it))
+}
+
 impl Server {
     pub(super) async fn answer_kv(
         &self,
         request: Request<Incoming>,
+        caller: &Caller,
         activity: &Activity,
     ) -> HttpResponse {
         let begun = Instant::now();
         let (parts, mut body) = request.into_parts();
         let mut share = self.bodies.share();
-        let reply = match self.receive_kv(&parts, &mut body, &mut share).await {
+        let reply = match self.receive_kv(&parts, &mut body, &mut share, caller).await {
             Ok(call) => {
                 activity.set_busy(true);
-                let reply = self.kv.answer(call).await;
+                let reply = match authorize(&call, caller).await {
+                    Ok(()) => self.kv.answer(call).await,
+                    Err(reply) => reply,
+                };
                 activity.set_busy(false);
                 reply
             }
@@ -66,6 +91,7 @@ impl Server {
         };
         let status =
             StatusCode::from_u16(reply.status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
+        caller.finish_with(crate::frontend::response::error_code(status).as_deref()).await;
         let operation = match parts.method {
             Method::PUT => "KvPut",
             Method::DELETE => "KvDelete",
@@ -98,8 +124,14 @@ impl Server {
         parts: &Parts,
         body: &mut Incoming,
         share: &mut Share<'_>,
+        caller: &Caller,
     ) -> Result<Call, Reply> {
-        let claim = self.claim(parts).map_err(|error| refused(&error))?;
+        let unsigned = |error| {
+            self.note_refusal(caller, parts, "Kv", &error);
+            refused(&error)
+        };
+        let claim =
+            self.check_serves_clients().and_then(|()| self.claim(parts)).map_err(unsigned)?;
         if body.size_hint().lower() > Call::BODY_BYTES_MAX as u64 {
             return Err(too_large());
         }
@@ -109,11 +141,10 @@ impl Server {
         if sent.len() > Call::BODY_BYTES_MAX {
             return Err(too_large());
         }
-        if let Some(Err(error)) = claim.map(|claim| claim.verify(&sent))
-            && !self.is_signed_with_escaped_path(parts, &sent)
-        {
-            return Err(refused(&error));
-        }
+        let key = claim.map(|it| {
+            it.verify(&sent).or_else(|error| self.signer_of_escaped_path(parts, &sent).ok_or(error))
+        });
+        caller.signed_by(key.transpose().map_err(unsigned)?);
         if parts.headers.get(CONTENT_ENCODING).is_some_and(|coding| coding != "identity") {
             return Err(Reply::error(
                 415,
@@ -134,13 +165,13 @@ impl Server {
     }
 
     /// AWS's libraries escape a path a second time before they sign it. Other signers do not.
-    fn is_signed_with_escaped_path(&self, parts: &Parts, body: &Bytes) -> bool {
+    fn signer_of_escaped_path(&self, parts: &Parts, body: &Bytes) -> Option<String> {
         let path = utf8_percent_encode(parts.uri.path(), ESCAPED);
         let Ok(uri) = format!("{path}?{}", parts.uri.query().unwrap_or_default()).parse() else {
-            return false;
+            return None;
         };
         let mut escaped = parts.clone();
         escaped.uri = uri;
-        self.claim(&escaped).is_ok_and(|claim| claim.is_some_and(|it| it.verify(body).is_ok()))
+        self.claim(&escaped).ok()??.verify(body).ok()
     }
 }

@@ -162,7 +162,7 @@ fn the_signature_is_checked_before_the_body_is_inflated_or_parsed() {
         let secret = credentials::Secret { secret_key: "wrong".to_owned(), session_token: None };
         let (mut parts, ()) = std::mem::take(&mut request).into_parts();
         let now = crate::clock::unix_ms() / 1_000;
-        crate::auth::signature::sign(&mut parts, ("A", &secret), "local", now).unwrap();
+        crate::auth::signature::sign((&mut parts, b""), ("A", &secret), "local", now).unwrap();
         let [date, forged] = ["x-amz-date", "authorization"].map(|it| parts.headers[it].to_str());
         let forged = forged.unwrap().replace("x-amz-date", "x-amz-date;x-amz-target");
         let forged = format!("x-amz-date: {}\r\nauthorization: {forged}\r\n", date.unwrap());

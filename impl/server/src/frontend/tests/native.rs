@@ -318,3 +318,25 @@ fn connections_on_which_nothing_is_open_do_not_hold_up_the_end() {
         assert!(matches!(node.get(get("a")).await, Outcome::Refused(_) | Outcome::Unknown(_)));
     });
 }
+
+#[test]
+fn a_policy_holds_for_every_kind_of_request_on_an_open_connection() {
+    with_node(|address| async move {
+        let node = prepared(address).await;
+        assert_eq!(node.put(Put::new(table(), item("b", "la"))).await, Outcome::Ok(None));
+        let condition = json!({"ForAnyValue:StringEquals": {"dynamodb:LeadingKeys": "b"}});
+        let policy = json!({"Statement": {"Effect": "Deny", "Principal": "*", "Action": "*", "Resource": "*", "Condition": condition}});
+        let body = json!({"ResourceArn": "arn:aws:dynamodb:local:000000000000:table/songs", "Policy": policy.to_string()});
+        assert!(matches!(node.call("PutResourcePolicy", &body).await, Outcome::Ok(_)));
+        assert_eq!(node.put(Put::new(table(), item("a", "la"))).await, Outcome::Ok(None));
+        let errors = [
+            refused(node.get(get("b")).await),
+            refused(node.put(Put::new(table(), item("b", "lo"))).await),
+            refused(node.delete(Delete::new(table(), get("b").key)).await),
+            refused(node.call("Scan", &json!({"TableName": "songs"})).await),
+        ];
+        assert_eq!(errors, ["AccessDeniedException"; 4]);
+        assert!(matches!(node.call("DeleteResourcePolicy", &body).await, Outcome::Ok(_)));
+        assert_eq!(node.get(get("b")).await, Outcome::Ok(Some(item("b", "la"))));
+    });
+}

@@ -1,5 +1,6 @@
 //! The clients. They use the whole API through any node, check each answer, and record the history.
 
+mod access;
 mod audit;
 mod backups;
 mod describe;
@@ -12,6 +13,7 @@ mod table;
 mod validity;
 mod writes;
 
+pub(super) use access::ACCESS_EVENTS;
 pub(super) use describe::DESCRIPTIONS;
 
 use super::connection::{Connections, NO_ANSWER, Reply};
@@ -27,7 +29,7 @@ use std::rc::Rc;
 use table::{SORT_KEYS, Table};
 
 /// The operations of the workload beside [`DESCRIPTIONS`], by the names under which they are counted.
-pub(super) const REQUESTS: [&str; 35] = [
+pub(super) const REQUESTS: [&str; 36] = [
     "request: BatchExecuteStatement",
     "request: BatchGetItem",
     "request: BatchWriteItem",
@@ -47,6 +49,7 @@ pub(super) const REQUESTS: [&str; 35] = [
     "request: ImportTable",
     "request: ListStreams",
     "request: PutItem",
+    "request: PutResourcePolicy",
     "request: Query",
     "request: RestoreTableFromBackup",
     "request: RestoreTableToPointInTime",

@@ -1,7 +1,7 @@
 //! The attribute `options` of a table's record: a map in which whatever is unset is absent.
 
 use super::{Entry, attribute, attribute_value, global_entry, global_index, integer, text};
-use ringleader_item::options::Origin;
+use ringleader_item::options::{Origin, Security};
 use ringleader_item::{
     AddedIndex, AttributeValue, Capacity, IndexName, IndexOptions, KeyAttribute, Rates, Stream,
     StreamView, TableOptions,
@@ -27,7 +27,36 @@ pub(super) fn encode(options: &TableOptions) -> AttributeValue {
         ("stream", options.stream.as_ref().map(encode_stream)),
         ("added_indexes", (!added.is_empty()).then_some(AttributeValue::M(added))),
         ("origin", options.origin.as_deref().map(encode_origin)),
+        ("security", Some(&options.security).filter(|it| !it.is_unset()).map(encode_security)),
     ])
+}
+
+fn encode_security(security: &Security) -> AttributeValue {
+    let policy = |(label, (revision, text)): (&u64, &(u64, String))| {
+        (
+            label.to_string(),
+            map([("revision", Some((*revision).into())), ("text", Some(text.as_str().into()))]),
+        )
+    };
+    map([
+        ("is_encrypted", security.is_encrypted.then_some(true.into())),
+        ("policies", Some(AttributeValue::M(security.policies.iter().map(policy).collect()))),
+        ("revision", Some(security.revision.into())),
+    ])
+}
+
+fn decode_security(value: &AttributeValue) -> Option<Security> {
+    let (stored, mut security) = (entry(value)?, Security::default());
+    security.is_encrypted = stored.contains_key("is_encrypted");
+    security.revision = integer(stored.get("revision")?)?;
+    for (label, policy) in entry(stored.get("policies")?)? {
+        let policy = entry(policy)?;
+        security.policies.insert(
+            label.parse().ok()?,
+            (integer(policy.get("revision")?)?, text(policy.get("text")?)?),
+        );
+    }
+    Some(security)
 }
 
 fn encode_origin(origin: &Origin) -> AttributeValue {
@@ -112,6 +141,8 @@ pub(super) fn decode(value: &AttributeValue) -> Option<TableOptions> {
     read(&mut options.on_demand_since_unix_ms, stored.get("on_demand_since"), integer)?;
     read(&mut options.class_changed_unix_ms, stored.get("class_changed"), integer)?;
     read(&mut options.origin, stored.get("origin"), decode_origin)?;
+    options.security =
+        stored.get("security").map_or_else(|| Some(Security::default()), decode_security)?;
     read(&mut options.creation_token, stored.get("creation_token"), |token| {
         let AttributeValue::B(token) = token else { return None };
         Some(u128::from_be_bytes(token.as_slice().try_into().ok()?))
@@ -177,6 +208,8 @@ mod tests {
         (options.capacity.decreased_unix_ms, options.capacity.decreases) = (Some(6), 7);
         (options.on_demand_since_unix_ms, options.class_changed_unix_ms) = (Some(8), Some(9));
         (options.class_is_explicit, options.creation_token) = (true, Some(u128::MAX));
+        (options.security.is_encrypted, options.security.revision) = (true, 14);
+        options.security.policies.insert(15, (16, "{}".into()));
         let stream = options.stream.insert(Stream::new(StreamView::OldImage));
         (stream.label, stream.disabled_unix_ms) = (11, Some(12));
         options.added_indexes.insert(name.clone(), AddedIndex::new(13));

@@ -1,0 +1,104 @@
+//! Resource policies and `SSESpecification`. This module is no part of the stable interface.
+
+use crate::ApiError;
+use crate::answer::{Members, push_object};
+use crate::fields::Fields;
+use crate::streams::{label_text, stream_named};
+use ringleader_item::options::{Security, SecurityChange};
+use ringleader_item::{TableChange, TableName};
+
+/// How the ARN ends that stands for the nodes' master keys.
+const MASTER_KEY: &str = ":key/ringleader-master-key";
+
+/// `GetResourcePolicy`, `PutResourcePolicy` or `DeleteResourcePolicy`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct PolicyRequest {
+    /// The label of the stream, unless the policy is the table's.
+    pub label: Option<u64>,
+    /// The policy to put.
+    pub text: Option<String>,
+    /// `ExpectedRevisionId`, with 0 for `NO_POLICY`.
+    pub expected: Option<u64>,
+    /// `ConfirmRemoveSelfResourceAccess`.
+    pub may_lock_out: bool,
+}
+
+impl PolicyRequest {
+    /// Also returns the ARN of the table.
+    pub(crate) fn read<'a>(
+        operation: &str,
+        arn: &'a str,
+        fields: &mut Fields<'_>,
+    ) -> Result<(Self, &'a str), ApiError> {
+        let revision = |text: &str| match text {
+            "NO_POLICY" => 0,
+            _ => text.parse().ok().filter(|it| *it > 0).unwrap_or(u64::MAX),
+        };
+        let label = stream_named(arn).map(|it| it.label).filter(|it| *it != Security::TABLE);
+        let request = Self {
+            label,
+            text: fields.owned("Policy")?.filter(|_| operation == "PutResourcePolicy"),
+            expected: fields.text("ExpectedRevisionId")?.as_deref().map(revision),
+            may_lock_out: fields.boolean("ConfirmRemoveSelfResourceAccess")? == Some(true),
+        };
+        Ok((request, label.and(arn.rsplit_once("/stream/")).map_or(arn, |it| it.0)))
+    }
+}
+
+/// The ARN of a stream.
+#[must_use]
+pub fn stream_arn(table_arn: &str, label: u64) -> String {
+    format!("{table_arn}/stream/{}", label_text(label))
+}
+
+/// The table and the label in such an ARN.
+#[must_use]
+pub fn stream_of(arn: &str) -> Option<(TableName, u64)> {
+    stream_named(arn).map(|it| (it.table, it.label))
+}
+
+/// For a table without encryption: removes the disabling of it from a change.
+///
+/// # Errors
+/// When nothing else is left.
+pub fn skip_disabling(change: &mut TableChange) -> Result<(), ApiError> {
+    let is_removed =
+        change.security.take_if(|it| *it == SecurityChange::Encryption(false)).is_some();
+    if is_removed
+        && !change.has_options()
+        && change.update == TableChange::of(change.update.table.clone()).update
+    {
+        return Err(ApiError::invalid("The table has no KMS encryption to disable"));
+    }
+    Ok(())
+}
+
+/// Whether an `SSESpecification` switches encryption on.
+pub(crate) fn encryption(
+    fields: &mut Fields<'_>,
+    refusals: &mut Vec<ApiError>,
+) -> Result<bool, ApiError> {
+    let (kind, key) = (fields.text("SSEType")?, fields.text("KMSMasterKeyId")?);
+    let is_enabled = fields.boolean("Enabled")?.unwrap_or(kind.is_some() || key.is_some());
+    if is_enabled && kind.as_deref() == Some("AES256") {
+        refusals.push(ApiError::invalid("SSEType AES256 is not supported"));
+    }
+    if is_enabled
+        && key.is_some_and(|it| !it.ends_with("alias/aws/dynamodb") && !it.ends_with(MASTER_KEY))
+    {
+        refusals.push(ApiError::invalid(
+            "KMSMasterKeyId is not supported: all tables are encrypted under the key in encryption_key_file",
+        ));
+    }
+    Ok(is_enabled)
+}
+
+pub(crate) fn push_description(members: &mut Members<'_>, table_arn: &str) {
+    let place = table_arn.rsplit_once(':').map_or(table_arn, |it| it.0);
+    push_object(members.next("SSEDescription"), |members| {
+        members.text("Status", "ENABLED");
+        members.text("SSEType", "KMS");
+        members.text("KMSMasterKeyArn", &(place.replacen("dynamodb", "kms", 1) + MASTER_KEY));
+    });
+}

@@ -1,0 +1,70 @@
+//! A table's resource policies and its request for encryption. They need feature level 5.
+
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+/// The security settings of a table. The server enforces them.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Security {
+    /// Whether `SSESpecification` is enabled.
+    pub is_encrypted: bool,
+    /// The revision and the text of each policy, by the label of its stream or [`Security::TABLE`].
+    pub policies: BTreeMap<u64, (u64, String)>,
+    /// The latest revision of any policy.
+    pub revision: u64,
+}
+
+/// A change of those settings. The order of the variants is the wire form.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum SecurityChange {
+    /// Enable or disable `SSESpecification`.
+    Encryption(bool),
+    /// Put or delete a policy.
+    Policy {
+        /// The label of its stream, or [`Security::TABLE`].
+        label: u64,
+        /// Its text.
+        text: Option<String>,
+        /// The revision that it must have now, which is 0 for none.
+        expected: Option<u64>,
+    },
+}
+
+impl Security {
+    /// Stands for the table itself among the labels of its streams.
+    pub const TABLE: u64 = 0;
+
+    /// The error of a change that expects another revision.
+    pub const OTHER_REVISION: &str =
+        "Resource-based policy not found for the provided ExpectedRevisionId";
+
+    /// Whether nothing was ever set.
+    #[must_use]
+    pub fn is_unset(&self) -> bool {
+        *self == Self::default()
+    }
+
+    /// Makes a change. A policy that is put again keeps its revision.
+    ///
+    /// # Errors
+    /// The message for the client.
+    pub fn apply(&mut self, change: &SecurityChange, now_unix_ms: u64) -> Result<(), &'static str> {
+        match change {
+            SecurityChange::Encryption(is_encrypted) => self.is_encrypted = *is_encrypted,
+            SecurityChange::Policy { label, text, expected } => {
+                let old = self.policies.get(label);
+                if expected.is_some_and(|it| it != old.map_or(0, |old| old.0)) {
+                    return Err(Self::OTHER_REVISION);
+                }
+                if old.map(|old| &old.1) != text.as_ref() {
+                    self.revision = now_unix_ms.max(self.revision + 1);
+                    self.policies.remove(label);
+                    self.policies.extend(text.clone().map(|text| (*label, (self.revision, text))));
+                }
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,126 @@
+//! Access control. Every request has a [`Caller`], which checks it and writes its audit record.
+//!
+//! A request is broken into *needs*: one action on one resource each. A need is met if the user's policies or the
+//! resource's policy allow it, and none denies it. The keys of the credentials file, and all clients of a server
+//! without one, are the account's *root*, which needs no Allow.
+//!
+//! | module | holds |
+//! |---|---|
+//! | `need`, `subject` | the needs of each request, and the keys and attributes that they touch |
+//! | `caller`, `decision` | checking a request, and one need |
+//! | `record` | its audit record |
+//! | `directory`, `tables` | the users and their policies; the policies and tags of tables |
+//! | `cached` | how old those may be |
+//! | `commands`, `explain` | what `ringleader access` asks for |
+//! | `resource_policy` | AWS's operations on the policies of tables and streams |
+
+mod cached;
+mod caller;
+mod commands;
+mod decision;
+mod directory;
+mod explain;
+pub(crate) mod need;
+mod record;
+mod resource_policy;
+mod subject;
+mod tables;
+
+pub(crate) use caller::Caller;
+pub(crate) use commands::Command;
+
+use crate::audit::AuditLog;
+use crate::policy::{Owner, Policy};
+use crate::router::Consistency;
+use crate::service::Service;
+use directory::Directory;
+use ringleader_api::{ApiError, ErrorKind};
+use ringleader_item::TableName;
+use std::cell::Cell;
+use std::rc::Rc;
+use std::time::Duration;
+use tables::Tables;
+use tokio::time::{Instant, sleep};
+
+const IDLE_INTERVAL: Duration = Duration::from_secs(5);
+
+pub(crate) struct Access {
+    service: Rc<Service>,
+    directory: Directory,
+    pub(crate) tables: Tables,
+    pub(crate) log: Rc<AuditLog>,
+    /// Whether clients connect by TLS.
+    is_secure: bool,
+    denials: Cell<u64>,
+}
+
+impl Access {
+    /// `grace` is for how long users are served by keys and policies that cannot be confirmed.
+    pub(crate) fn new(
+        service: &Rc<Service>,
+        log: Rc<AuditLog>,
+        grace: Duration,
+        is_secure: bool,
+    ) -> Rc<Self> {
+        Rc::new(Self {
+            service: Rc::clone(service),
+            directory: Directory::new(&service.registry, grace),
+            tables: Tables::new(service, grace),
+            log,
+            is_secure,
+            denials: Cell::new(0),
+        })
+    }
+
+    /// Confirms the users now and then, so that an idle server has its grace period too when an outage begins.
+    pub(crate) async fn keep_confirmed(self: Rc<Self>) {
+        loop {
+            sleep(IDLE_INTERVAL).await;
+            if self.has_keys() {
+                self.directory.confirmation.peek(Instant::now());
+            }
+        }
+    }
+
+    fn has_keys(&self) -> bool {
+        !self.directory.snapshot().by_key.is_empty()
+    }
+
+    /// Precedes the creation of a table. Otherwise a server might judge users by the key and the policy of an earlier
+    /// table of the name.
+    pub(crate) async fn outwait_predecessor(&self, name: &TableName) {
+        if self.has_keys() && self.service.table(name, Consistency::Strong).await.is_err() {
+            sleep(cached::AGE_MAX).await;
+        }
+    }
+
+    /// Refuses a new policy that the server would not enforce as it is meant.
+    fn check_policy(&self, text: &str, owner: Owner<'_>) -> Result<(), String> {
+        Policy::parse(text, owner)?
+            .check_place(&self.service.place.region, &self.service.place.account)
+    }
+
+    fn principal_arn(&self, user: Option<&str>) -> String {
+        let account = &self.service.place.account;
+        user.map_or_else(
+            || format!("arn:aws:iam::{account}:root"),
+            |it| format!("arn:aws:iam::{account}:user/{it}"),
+        )
+    }
+
+    /// In Prometheus's text format.
+    pub(crate) fn metrics(&self) -> String {
+        let (name, count) = ("ringleader_access_denied_total", self.denials.get());
+        format!(
+            "# HELP {name} Requests refused for their key or by a policy.\n# TYPE {name} counter\n{name} {count}\n"
+        ) + &self.log.metrics()
+    }
+}
+
+fn invalid(message: impl Into<String>) -> ApiError {
+    ApiError::new(ErrorKind::Validation, message)
+}
+
+fn unavailable(message: impl Into<String>) -> ApiError {
+    ApiError::new(ErrorKind::ServiceUnavailable, message)
+}

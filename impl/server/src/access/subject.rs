@@ -1,0 +1,174 @@
+//! What a part of a request touches, as the values of condition keys.
+
+use crate::policy::{Key, Values};
+use base64::Engine as _;
+use base64::prelude::BASE64_STANDARD;
+use ringleader_item::{
+    AttributeValue, BatchedWrite, Condition, ConditionCheck, Delete, Item, KeyLayout, KeyTest,
+    PackedItem, Projection, Put, Query, ReturnOld, ReturnValues, Scan, Select, Update,
+};
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+
+pub(super) const ALL: &str = "ALL_ATTRIBUTES";
+pub(super) const SPECIFIC: &str = "SPECIFIC_ATTRIBUTES";
+
+#[derive(Clone, Copy)]
+pub(super) enum Subject<'a> {
+    /// The resource as a whole.
+    Whole,
+    /// A statement that is not compiled yet.
+    Undetermined,
+    Read(&'a [Item], Option<&'a Projection>),
+    Query(&'a Query),
+    Scan(&'a Scan),
+    Put(&'a Put),
+    Update(&'a Update),
+    Delete(&'a Delete),
+    Check(&'a ConditionCheck),
+    Writes(&'a [BatchedWrite]),
+    /// A key of `/kv`.
+    Kv(&'a [u8]),
+    Tags(&'a BTreeMap<String, String>),
+    TagKeys(&'a [String]),
+}
+
+fn text(value: &AttributeValue) -> Option<Cow<'_, str>> {
+    if let AttributeValue::S(text) = value {
+        Some(text.into())
+    } else if let AttributeValue::N(number) = value {
+        Some(number.to_string().into())
+    } else if let AttributeValue::B(bytes) = value {
+        Some(BASE64_STANDARD.encode(bytes).into())
+    } else {
+        None
+    }
+}
+
+/// The values of a tag whose name is given in lower case. Names that differ in case give several.
+pub(super) fn tag<'a>(tags: &'a BTreeMap<String, String>, name: &str) -> Values<'a> {
+    tags.iter().filter(|it| it.0.to_lowercase() == name).map(|it| it.1).collect()
+}
+
+impl<'a> Subject<'a> {
+    /// The values of the partition key. A request that lacks one may be meant for a newer table of the same name.
+    pub(super) fn leading_keys(self, layout: Option<KeyLayout<'_>>) -> Values<'a> {
+        if let Self::Kv(key) = self {
+            return str::from_utf8(key).map_or(Values::Unbounded, |it| Values::One(it.into()));
+        }
+        let Some(name) = layout.and_then(|it| it.partition().next()).map(|it| &it.name) else {
+            return Values::Unbounded;
+        };
+        let of_key = |key: &'a Item| text(key.get(name)?);
+        let of_item = |item: &PackedItem| Some(Cow::Owned(text(&item.get(name)?)?.into_owned()));
+        let of_write = |write: &'a BatchedWrite| match write {
+            BatchedWrite::Put(item) => of_item(item),
+            BatchedWrite::Delete(key) => of_key(key),
+        };
+        let values = match self {
+            Self::Read([key], _)
+            | Self::Update(Update { key, .. })
+            | Self::Delete(Delete { key, .. })
+            | Self::Check(ConditionCheck { key, .. }) => of_key(key).map(Values::One),
+            Self::Read(keys, _) => keys.iter().map(of_key).collect(),
+            Self::Put(put) => of_item(&put.item).map(Values::One),
+            Self::Writes(writes) => writes.iter().map(of_write).collect(),
+            Self::Query(query)
+                if let Some(KeyTest::Equal(value)) = query.condition.tests.get(name) =>
+            {
+                text(value).map(Values::One)
+            }
+            Self::Whole
+            | Self::Undetermined
+            | Self::Query(_)
+            | Self::Scan(_)
+            | Self::Kv(_)
+            | Self::Tags(_)
+            | Self::TagKeys(_) => None,
+        };
+        values.unwrap_or(Values::Unbounded)
+    }
+
+    /// The top-level attributes that it names anywhere. `None` if it is no request on items.
+    pub(super) fn attributes(self) -> Option<Vec<&'a str>> {
+        let of_key = |key: &'a Item| key.iter().map(|it| it.0);
+        let of_item = |item: &'a PackedItem| item.attributes().into_names();
+        let selected = |it: &'a Select| {
+            if let Select::Parts(parts) = it { parts.roots().collect() } else { Vec::new() }
+        };
+        let of_write = |write: &'a BatchedWrite| match write {
+            BatchedWrite::Put(item) => of_item(item).collect::<Vec<_>>(),
+            BatchedWrite::Delete(key) => of_key(key).collect(),
+        };
+        let (mut names, condition): (Vec<_>, _) = match self {
+            Self::Read(keys, parts) => (
+                keys.iter()
+                    .flat_map(of_key)
+                    .chain(parts.into_iter().flat_map(Projection::roots))
+                    .collect(),
+                None,
+            ),
+            Self::Query(it) => (
+                it.condition.tests.keys().map(String::as_str).chain(selected(&it.select)).collect(),
+                it.filter.as_ref(),
+            ),
+            Self::Scan(it) => (selected(&it.select), it.filter.as_ref()),
+            Self::Put(it) => (of_item(&it.item).collect(), it.condition.as_ref()),
+            Self::Update(it) => {
+                (of_key(&it.key).chain(it.update.roots()).collect(), it.condition.as_ref())
+            }
+            Self::Delete(it) => (of_key(&it.key).collect(), it.condition.as_ref()),
+            Self::Check(it) => (of_key(&it.key).collect(), Some(&it.condition)),
+            Self::Writes(writes) => (writes.iter().flat_map(of_write).collect(), None),
+            Self::Whole | Self::Undetermined | Self::Kv(_) | Self::Tags(_) | Self::TagKeys(_) => {
+                return None;
+            }
+        };
+        names.extend(condition.into_iter().flat_map(Condition::roots));
+        Some(names)
+    }
+
+    #[expect(clippy::wildcard_enum_match_arm, reason = "only reads select")]
+    pub(super) fn select(self) -> Option<&'static str> {
+        Some(match self {
+            Self::Read(_, parts) => parts.map_or(ALL, |_| SPECIFIC),
+            Self::Query(Query { select, .. }) | Self::Scan(Scan { select, .. }) => match select {
+                Select::AllAttributes => ALL,
+                Select::AllProjected => "ALL_PROJECTED_ATTRIBUTES",
+                Select::Parts(_) => SPECIFIC,
+                Select::Count => "COUNT",
+            },
+            _ => return None,
+        })
+    }
+
+    /// `ReturnValuesOnConditionCheckFailure` counts too, because it shows the whole item.
+    #[expect(clippy::wildcard_enum_match_arm, reason = "only writes of one item return values")]
+    pub(super) fn return_values(self) -> Values<'a> {
+        let old = |it| (it == ReturnOld::AllOld).then_some("ALL_OLD");
+        let of_update = |it| match it {
+            ReturnValues::None => None,
+            ReturnValues::AllOld => Some("ALL_OLD"),
+            ReturnValues::UpdatedOld => Some("UPDATED_OLD"),
+            ReturnValues::AllNew => Some("ALL_NEW"),
+            ReturnValues::UpdatedNew => Some("UPDATED_NEW"),
+        };
+        let asked = match self {
+            Self::Put(it) => [old(it.return_values), old(it.return_values_on_failure)],
+            Self::Delete(it) => [old(it.return_values), old(it.return_values_on_failure)],
+            Self::Update(it) => [of_update(it.return_values), old(it.return_values_on_failure)],
+            Self::Check(it) => [None, old(it.return_values_on_failure)],
+            _ => return Values::ABSENT,
+        };
+        if asked == [None; 2] { Some("NONE").into() } else { asked.into_iter().flatten().collect() }
+    }
+
+    pub(super) fn tags(self, key: &Key) -> Values<'a> {
+        match (self, key) {
+            (Self::Tags(tags), Key::RequestTag(name)) => tag(tags, name),
+            (Self::Tags(tags), Key::TagKeys) => tags.keys().collect(),
+            (Self::TagKeys(keys), Key::TagKeys) => keys.iter().collect(),
+            _ => Values::ABSENT,
+        }
+    }
+}

@@ -1,0 +1,132 @@
+//! `ringleader access`: users, keys, policies and audited tables.
+
+use super::endpoint::{self, Trust};
+use super::key::Key;
+use crate::access::Command;
+use crate::exit::Failure;
+use crate::system::process::print;
+use hyper::Method;
+use serde_json::{Value, json};
+use std::io::{self, Read};
+use std::process::ExitCode;
+use std::time::Duration;
+
+/// Longer than a server waits for the control plane.
+const TIMEOUT: Duration = Duration::from_secs(30);
+
+/// More than the longest policy has in UTF-16.
+const FILE_BYTES_MAX: u64 = 64 << 10;
+
+/// Manage users, keys and policies, and explain why a request is allowed or denied.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Examples:
+  ringleader access put-policy tenants tenants.json
+  ringleader access create-user ann
+  ringleader access attach ann tenants
+  ringleader access create-key ann >> ~/.aws/credentials
+  ringleader access explain --user ann --action GetItem --resource orders --context dynamodb:LeadingKeys=bob
+
+A node or router takes these requests only from its own machine, and with `credentials` only if they are signed.
+
+Exit codes: 0 done or allowed, 1 `explain` says denied, 2 refused or bad arguments, 3 no answer.")]
+pub(crate) struct Arguments {
+    #[command(subcommand)]
+    command: Command,
+    /// The API address of a node or router.
+    #[arg(long, value_name = "URL", default_value = "http://127.0.0.1:8000", global = true)]
+    endpoint: String,
+    /// Print the result as one JSON document.
+    #[arg(long, global = true)]
+    json: bool,
+    #[command(flatten)]
+    key: Key,
+    #[command(flatten)]
+    trust: Trust,
+}
+
+/// The text of a file in UTF-8, or in UTF-16 with a byte order mark.
+fn read_document(path: &str) -> io::Result<String> {
+    let source: Box<dyn Read> =
+        if path == "-" { Box::new(io::stdin()) } else { Box::new(std::fs::File::open(path)?) };
+    let mut bytes = Vec::new();
+    if source.take(FILE_BYTES_MAX).read_to_end(&mut bytes)? as u64 == FILE_BYTES_MAX {
+        return Err(io::Error::other("it is longer than a policy may be"));
+    }
+    let (text, _, is_damaged) = encoding_rs::UTF_8.decode(&bytes);
+    if is_damaged { Err(io::Error::other("it is not UTF-8")) } else { Ok(text.into_owned()) }
+}
+
+pub(crate) fn run(arguments: &Arguments) -> Result<ExitCode, Failure> {
+    let Arguments { command, endpoint: at, trust, .. } = arguments;
+    let mut body = json!(command);
+    if let Command::PutPolicy { document: path, .. } = command {
+        body["document"] = read_document(path)
+            .map_err(|it| Failure::Configuration(format!("{path}: {it}")))?
+            .into();
+    }
+    let silent = |error: io::Error| Failure::NoAnswer(format!("{at}: {error}"));
+    let (signer, body) = (
+        arguments.key.signer_for(&endpoint::status(at, trust).map_err(silent)?)?,
+        body.to_string(),
+    );
+    let request = (Method::POST, "/ringleader/access", body.as_bytes());
+    let (code, answer) =
+        endpoint::exchange_body(at, request, TIMEOUT, trust, signer.as_ref()).map_err(silent)?;
+    match code {
+        200 if arguments.json => print(&answer.to_string()),
+        200 => show(command, &answer),
+        400..500 => return Err(Failure::Configuration(text(&answer["reason"]))),
+        _ => return Err(Failure::NoAnswer(text(&answer["reason"]))),
+    }
+    Ok(if answer["allowed"] == false { ExitCode::FAILURE } else { ExitCode::SUCCESS })
+}
+
+/// A string that a terminal only shows.
+fn text(value: &Value) -> String {
+    value.as_str().unwrap_or_default().replace(char::is_control, "\u{fffd}")
+}
+
+fn elements(list: &Value) -> impl Iterator<Item = &Value> {
+    list.as_array().into_iter().flatten()
+}
+
+#[expect(clippy::wildcard_enum_match_arm, reason = "most changes print nothing")]
+fn show(command: &Command, answer: &Value) {
+    match command {
+        Command::CreateUser { .. } => print(&text(&answer["arn"])),
+        Command::CreateKey { user } => {
+            let [id, secret] = ["access_key_id", "secret_access_key"].map(|it| text(&answer[it]));
+            print(&format!(
+                "\n[{user}]\naws_access_key_id = {id}\naws_secret_access_key = {secret}"
+            ));
+        }
+        Command::GetPolicy { .. } => {
+            print(answer["document"].as_str().unwrap_or_default().trim_end());
+        }
+        Command::List => {
+            for (name, user) in answer["users"].as_object().into_iter().flatten() {
+                print(&format!(
+                    "user {name}: policies {}, keys {}, tags {}",
+                    user["policies"], user["keys"], user["tags"]
+                ));
+            }
+            for (name, _) in answer["policies"].as_object().into_iter().flatten() {
+                print(&format!("policy {name}"));
+            }
+            elements(&answer["audited"]).for_each(|it| print(&format!("audited {}", text(it))));
+        }
+        Command::Explain(_) => {
+            print(&format!(
+                "{}: {}",
+                if answer["allowed"] == true { "allowed" } else { "denied" },
+                text(&answer["reason"])
+            ));
+            for it in elements(&answer["statements"]) {
+                let [policy, statement, effect, reason] =
+                    ["policy", "statement", "effect", "reason"].map(|name| text(&it[name]));
+                print(&format!("  {policy}, statement {statement} ({effect}): {reason}"));
+            }
+        }
+        _ => {}
+    }
+}

@@ -1,0 +1,181 @@
+//! Who may use each route for operators. A route that is not listed here is not served.
+
+use super::ACCESS;
+use crate::access::need::Need;
+use crate::access::{Caller, Command};
+use crate::frontend::connections::Activity;
+use crate::frontend::response::{HttpResponse, error_code, plain};
+use crate::frontend::state::{Ends, Server};
+use hyper::header::{HOST, ORIGIN};
+use hyper::http::request::Parts;
+use hyper::{Method, StatusCode};
+use percent_encoding::percent_decode_str;
+use ringleader_api::{ApiError, ErrorKind};
+use serde_json::json;
+
+/// The method, the path, and the action unless any client may use it.
+const ROUTES: &[(&str, &str, Option<&str>)] = &[
+    ("GET", "/livez", None),
+    ("GET", "/readyz", None),
+    ("GET", "/metrics", None),
+    ("GET", "/ringleader/cluster", None),
+    ("GET", "/ringleader/health", None),
+    ("GET", "/ringleader/kv", None),
+    ("GET", "/ringleader/partitions", None),
+    ("GET", "/ringleader/safe-to-stop", None),
+    ("GET", "/ringleader/settings", None),
+    ("GET", "/ringleader/status", None),
+    ("GET", "/ringleader/backups", Some("DescribeClusterBackups")),
+    ("POST", "/ringleader/backups/create", Some("CreateClusterBackup")),
+    ("POST", "/ringleader/backups/kv/create", Some("CreateClusterBackup")),
+    ("POST", "/ringleader/backups/restore", Some("RestoreClusterBackup")),
+    ("POST", "/ringleader/backups/kv/restore", Some("RestoreClusterBackup")),
+    ("GET", "/ringleader/capacity", Some("ReadHotKeys")),
+    ("POST", "/ringleader/drain", Some("DrainNode")),
+    ("GET", "/ringleader/flight", Some("ReadFlightRecording")),
+    ("POST", "/ringleader/members", Some("ChangeMembers")),
+    ("GET", "/ringleader/recover", Some("RecoverCluster")),
+    ("POST", "/ringleader/recover", Some("RecoverCluster")),
+    ("POST", "/ringleader/settings", Some("ChangeSettings")),
+];
+
+/// The parameters of a query that an audit record keeps.
+const PARAMETERS_MAX: usize = 16;
+
+/// A policy of 20 KiB fits, however it is escaped.
+const COMMAND_BYTES_MAX: usize = 256 << 10;
+
+impl Server {
+    /// Answers a request for one of these routes; `None` for any other.
+    pub(in crate::frontend) async fn answer_admin(
+        &self,
+        (request, body): (&Parts, &[u8]),
+        caller: &Caller,
+        (ends, activity): (Ends, &Activity),
+    ) -> Option<HttpResponse> {
+        let (method, path) = (&request.method, request.uri.path());
+        let response = if (method, path) == (&Method::POST, ACCESS) {
+            self.answer_access((request, body), caller, ends).await
+        } else if let Some(&(.., action)) = ROUTES.iter().find(|it| method == it.0 && path == it.1)
+        {
+            let authorized = match action {
+                Some(action) => self
+                    .authorize((request, body), caller, ends, (action, action))
+                    .await
+                    .map_err(|it| it.message().to_owned()),
+                None => Err("this route has no action".to_owned()),
+            };
+            for pair in
+                request.uri.query().into_iter().flat_map(|it| it.split('&')).take(PARAMETERS_MAX)
+            {
+                let pair =
+                    percent_decode_str(&pair[..pair.floor_char_boundary(300)]).decode_utf8_lossy();
+                // A cursor holds a key, and a presigned URL a signature.
+                let (name, value) = pair.split_once('=').unwrap_or((&pair, "true"));
+                if !matches!(name, "" | "cursor") && !name.starts_with("X-Amz-") {
+                    caller.note_parameter(name, value);
+                }
+            }
+            self.answer_route(request, authorized, activity).await?
+        } else {
+            return super::page::file(path).filter(|_| method == Method::GET);
+        };
+        caller.finish_with(error_code(response.status()).as_deref()).await;
+        Some(response)
+    }
+
+    async fn answer_access(
+        &self,
+        (request, body): (&Parts, &[u8]),
+        caller: &Caller,
+        ends: Ends,
+    ) -> HttpResponse {
+        let running = async {
+            let command =
+                serde_json::from_slice::<Command>(&body[..body.len().min(COMMAND_BYTES_MAX)]);
+            let names = command.as_ref().map_or(("ChangeAccess", "ChangeAccess"), Command::names);
+            let authorized = self.authorize((request, body), caller, ends, names).await;
+            if let Ok(command) = &command {
+                caller.note_command(command);
+            }
+            authorized?;
+            let command = command.map_err(|it| {
+                ApiError::new(ErrorKind::Validation, format!("invalid command: {it}"))
+            })?;
+            caller.run(&command, self.verifier()?.as_ref().map(|it| &it.issuer)).await
+        };
+        let (status, mut document) = match running.await {
+            Ok(document) => (StatusCode::OK, document),
+            Err(error) => {
+                let status = match error.status() {
+                    500.. => StatusCode::SERVICE_UNAVAILABLE,
+                    _ if error.kind() == ErrorKind::Validation => StatusCode::BAD_REQUEST,
+                    _ => StatusCode::FORBIDDEN,
+                };
+                (status, json!({ "reason": error.message() }))
+            }
+        };
+        document["version"] = 1.into();
+        plain(status, "application/json", document.to_string())
+    }
+
+    async fn authorize(
+        &self,
+        (request, body): (&Parts, &[u8]),
+        caller: &Caller,
+        ends: Ends,
+        (event, action): (&'static str, &'static str),
+    ) -> Result<(), ApiError> {
+        // The cluster page asks for this report every few seconds. Without the right, it only lacks the keys.
+        let is_report = action == "ReadHotKeys";
+        let key = self.authenticate((request, body), ends).inspect_err(|error| {
+            if !is_report {
+                self.note_refusal(caller, request, action, error);
+            }
+        })?;
+        if is_report && key.is_none() {
+            return Ok(());
+        }
+        caller.signed_by(key);
+        caller.operation.set(event);
+        caller.authorize(&[Need::on_cluster(action)]).await
+    }
+
+    /// The key that has signed an administrative request, if one must.
+    fn authenticate(
+        &self,
+        (request, body): (&Parts, &[u8]),
+        ends: Ends,
+    ) -> Result<Option<String>, ApiError> {
+        let denied = |message: &str| Err(ApiError::new(ErrorKind::AccessDenied, message));
+        if !ends.is_local() {
+            return denied("this route serves only clients on the node's own machine");
+        }
+        let key = self.claim(request).and_then(|it| it.map(|claim| claim.verify(body)).transpose());
+        let key = key.map_err(|it| {
+            ApiError::new(it.kind(), format!("this route needs a signature: {it}"))
+        })?;
+        let host = request.headers.get(HOST).and_then(|it| it.to_str().ok());
+        if request.headers.contains_key(ORIGIN) {
+            return denied("this route serves no web page");
+        }
+        if key.is_none() && host.is_some_and(|it| !self.origins.is_own_host(it)) {
+            return denied("this route needs an IP address or localhost as its host");
+        }
+        Ok(key)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::policy::Action;
+
+    #[test]
+    fn every_route_that_changes_something_has_an_action_name() {
+        for (method, path, action) in ROUTES {
+            let is_named = |it| Action::named(it).is_some_and(Action::is_administrative);
+            assert!(action.map_or(*method == "GET", is_named), "{path}");
+        }
+    }
+}

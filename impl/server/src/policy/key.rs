@@ -1,0 +1,150 @@
+//! The condition keys, and their values in a request.
+
+use super::Effect;
+use std::borrow::Cow;
+use std::cell::Cell;
+
+/// The comparisons that the policies may take for one request: some 20 ms.
+const STEPS_MAX: usize = 2_000_000;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Key {
+    Attributes,
+    EnclosingOperation,
+    FullTableScan,
+    LeadingKeys,
+    ReturnConsumedCapacity,
+    ReturnValues,
+    Select,
+    /// That of the principal and of the resource.
+    Account,
+    CurrentTime,
+    EpochTime,
+    PrincipalArn,
+    PrincipalTag(String),
+    PrincipalType,
+    RequestTag(String),
+    RequestedRegion,
+    ResourceTag(String),
+    SecureTransport,
+    SourceIp,
+    TagKeys,
+    UserAgent,
+    UserId,
+    UserName,
+}
+
+impl Key {
+    /// Names ignore case, so that of a tag is kept in lower case.
+    pub(crate) fn parse(name: &str) -> Result<Self, String> {
+        let lower = name.to_lowercase();
+        let (start, tag) = lower.split_at(lower.find('/').map_or(lower.len(), |it| it + 1));
+        let is_tag = !tag.is_empty() && !tag.contains(['*', '?', '$']);
+        Ok(match start {
+            "dynamodb:attributes" => Self::Attributes,
+            "dynamodb:enclosingoperation" => Self::EnclosingOperation,
+            "dynamodb:fulltablescan" => Self::FullTableScan,
+            "dynamodb:leadingkeys" | "dynamodb:firstpartitionkeyvalues" => Self::LeadingKeys,
+            "dynamodb:returnconsumedcapacity" => Self::ReturnConsumedCapacity,
+            "dynamodb:returnvalues" => Self::ReturnValues,
+            "dynamodb:select" => Self::Select,
+            "aws:principalaccount" | "aws:resourceaccount" => Self::Account,
+            "aws:currenttime" => Self::CurrentTime,
+            "aws:epochtime" => Self::EpochTime,
+            "aws:principalarn" => Self::PrincipalArn,
+            "aws:principaltag/" if is_tag => Self::PrincipalTag(tag.to_owned()),
+            "aws:principaltype" => Self::PrincipalType,
+            "aws:requesttag/" if is_tag => Self::RequestTag(tag.to_owned()),
+            "aws:requestedregion" => Self::RequestedRegion,
+            "aws:resourcetag/" if is_tag => Self::ResourceTag(tag.to_owned()),
+            "aws:securetransport" => Self::SecureTransport,
+            "aws:sourceip" => Self::SourceIp,
+            "aws:tagkeys" => Self::TagKeys,
+            "aws:useragent" => Self::UserAgent,
+            "aws:userid" => Self::UserId,
+            "aws:username" => Self::UserName,
+            _ => return Err(format!("the condition key {name:?} is not supported")),
+        })
+    }
+
+    pub(super) fn is_multivalued(&self) -> bool {
+        matches!(self, Self::Attributes | Self::LeadingKeys | Self::TagKeys)
+    }
+}
+
+/// What a request has for a key.
+#[derive(Debug)]
+pub(crate) enum Values<'a> {
+    One(Cow<'a, str>),
+    /// Empty if the key is absent.
+    Many(Vec<Cow<'a, str>>),
+    /// Any value at all, such as the keys of a scan. A test of it comes out against the caller.
+    Unbounded,
+    /// A later check will know. A test of it comes out for the caller.
+    Undetermined,
+}
+
+impl Values<'_> {
+    pub(crate) const ABSENT: Self = Self::Many(Vec::new());
+
+    pub(super) fn listed(&self) -> &[Cow<'_, str>] {
+        match self {
+            Self::One(value) => std::slice::from_ref(value),
+            Self::Many(values) => values,
+            Self::Unbounded | Self::Undetermined => &[],
+        }
+    }
+}
+
+impl<'a, T: Into<Cow<'a, str>>> From<Option<T>> for Values<'a> {
+    fn from(value: Option<T>) -> Self {
+        value.map_or(Self::ABSENT, |it| Self::One(it.into()))
+    }
+}
+
+impl<'a, T: Into<Cow<'a, str>>> FromIterator<T> for Values<'a> {
+    fn from_iter<I: IntoIterator<Item = T>>(values: I) -> Self {
+        Self::Many(values.into_iter().map(Into::into).collect())
+    }
+}
+
+/// A request, as conditions see it.
+pub(crate) trait Context {
+    /// The values of a key, for a statement with this effect.
+    fn values(&self, key: &Key, effect: Effect) -> Values<'_>;
+}
+
+/// Bounds the work for one request, which long patterns and many attributes would multiply.
+#[derive(Debug, Default)]
+pub(crate) struct Budget(Cell<usize>);
+
+impl Budget {
+    /// Returns whether the work may go on.
+    pub(crate) fn spend(&self, steps: usize) -> bool {
+        self.0.update(|it| it.saturating_add(steps));
+        !self.is_spent()
+    }
+
+    pub(crate) fn is_spent(&self) -> bool {
+        self.0.get() > STEPS_MAX
+    }
+}
+
+/// What the parts of one statement are evaluated with.
+#[derive(Clone, Copy)]
+pub(super) struct Scope<'a> {
+    pub(super) context: &'a dyn Context,
+    pub(super) budget: &'a Budget,
+    pub(super) effect: Effect,
+}
+
+impl<'a> Scope<'a> {
+    pub(super) fn values(self, key: &Key) -> Values<'a> {
+        if !self.budget.spend(16) {
+            return Values::Unbounded;
+        }
+        let values = self.context.values(key, self.effect);
+        self.budget.spend(4 * values.listed().len());
+        values
+    }
+}

@@ -1,0 +1,23 @@
+//! The settings and files of a cluster that checks signatures.
+
+use std::path::Path;
+
+/// The key of the credentials file, and its secret.
+pub(super) const ROOT: (&str, &str) = ("ROOT", "secret");
+
+/// The `access_grace` of [`SETTINGS`].
+pub(super) const GRACE_MS: u64 = 2_000;
+
+pub(super) const SETTINGS: &str = "credentials = \"/credentials\"\naccess_secret_file = \"/access.secret\"\naccess_grace = 2\naudit_bytes = 65536";
+
+/// These files are not on the disk, so no fault reaches them.
+pub(super) fn file(path: &Path) -> Option<Vec<u8>> {
+    match path.to_str()? {
+        "/credentials" => Some(
+            format!("[root]\naws_access_key_id={}\naws_secret_access_key={}\n", ROOT.0, ROOT.1)
+                .into(),
+        ),
+        "/access.secret" => Some(vec![b's'; 32]),
+        _ => None,
+    }
+}
