@@ -57,8 +57,8 @@ def test_revisions(root, member, action):
     assert root.outcome("GetResourcePolicy", **on) == MISSING
 
 
-def test_a_policy_begins_and_ends_with_its_table(root):
-    user = root.user()
+def test_a_policy_begins_and_ends_with_its_table(secured, root):
+    user = root.user().at(secured.endpoint(1))
     table, _ = root.table(ResourcePolicy=policy(allow("GetItem", Principal={"AWS": user.arn})))
     assert read(user, table) == OK
     root.db.delete_table(TableName=table)
@@ -95,6 +95,24 @@ def test_what_is_not_enforced_is_refused_by_name(root, change, named):
     answer = root.answer("CreateTable", **definition(new_name(), ResourcePolicy=document))
     assert outcome_of(answer) == "ValidationException"
     assert named in answer["Error"]["Message"]
+
+
+@pytest.mark.parametrize("wrong", [("local", "us-east-1"), ("000000000000", "123456789012"), ("table", "tables")])
+def test_a_deny_that_can_never_apply_is_refused(root, wrong):
+    resource = f"{ARN}table/orders".replace(*wrong)
+    command = {"command": "put-policy", "policy": "refused", "document": policy(deny("*", resource))}
+    status, text = root.http("POST", "/ringleader/access", json.dumps(command))
+    assert (status, wrong[1] in text) == (400, True), text
+
+
+def test_the_policies_of_old_streams_are_bounded(root):
+    (table, _), document, accepted = root.table(), policy(deny("GetRecords", Principal="*")), []
+    for _ in range(5):
+        root.db.update_table(TableName=table, StreamSpecification=STREAM)
+        stream = root.settle(table)["LatestStreamArn"]
+        accepted.append(root.outcome("PutResourcePolicy", ResourceArn=stream, Policy=document) == OK)
+        root.db.update_table(TableName=table, StreamSpecification={"StreamEnabled": False})
+    assert accepted == [True] * 4 + [False]
 
 
 def test_grants_hold_at_once_and_revocations_in_time_on_every_server(secured, root):

@@ -149,3 +149,11 @@ def test_a_new_router_records_its_first_request(secured, root, tmp_path):
     with secured.router("--audit-dir", tmp_path) as router:
         assert router.http("POST", "/", json.dumps({"TableName": table}), headers)[0] == 200
     assert [it["eventName"] for it in records(tmp_path)] == ["Scan"]
+
+
+def test_clients_without_a_key_cannot_fill_the_log(secured, tmp_path):
+    with secured.router("--audit-dir", tmp_path, "--audit-bytes", BOUND, "--audit-when-full", "refuse") as router:
+        stranger = Caller(router.endpoint, ("unknown", "wrong"))
+        assert {stranger.outcome("ListTables") for _ in range(120)} == {"UnrecognizedClientException"}
+        assert router.outcome("ListTables") == OK
+        assert len(records(tmp_path)) + router.metric("audit_dropped_total") == 121
