@@ -62,6 +62,9 @@ pub enum Call {
         /// The answer otherwise.
         error: ApiError,
     },
+    /// Add or remove replicas of a global table.
+    #[doc(hidden)]
+    Replicas(crate::replicas::ReplicaUpdates),
 }
 
 impl From<Request> for Call {
@@ -77,7 +80,7 @@ impl Call {
         match self {
             Self::Request(request) => request.operation(),
             Self::CreateTable(_) => "CreateTable",
-            Self::UpdateTable(_) => "UpdateTable",
+            Self::UpdateTable(_) | Self::Replicas(_) => "UpdateTable",
             Self::LegacyUpdate(_) => "UpdateItem",
             Self::Statements(statements) => statements.operation(),
             Self::Streams(request) => request.operation(),
@@ -118,6 +121,7 @@ impl Call {
             }
             Self::UpdateTable(change) if change.has_options() => Err(lost()),
             Self::UpdateTable(change) => Ok(Request::UpdateTable(change.update)),
+            Self::Replicas(_) => Err(ApiError::unsupported("ReplicaUpdates")),
             Self::LegacyUpdate(update) => Ok(Request::UpdateItem(update)),
             Self::Statements(_) | Self::Streams(_) | Self::Feature(_) => {
                 Err(unsupported(self.operation()))
@@ -148,7 +152,13 @@ const UNSUPPORTED_OPERATIONS: &[&str] = &[
 ];
 
 pub(crate) fn unsupported(operation: &str) -> ApiError {
-    let message = format!("The operation {operation} is not supported yet");
+    let message = if operation.contains("GlobalTable") {
+        format!(
+            "The operation {operation} of global tables version 2017.11.29 is not supported. Use UpdateTable with ReplicaUpdates"
+        )
+    } else {
+        format!("The operation {operation} is not supported yet")
+    };
     ApiError::new(ErrorKind::UnknownOperation, message)
 }
 
@@ -171,7 +181,7 @@ fn reader(operation: &str) -> Option<Read> {
         "CreateTable" => |it, _| Ok(Call::CreateTable(Box::new(create_table::create(it)?))),
         "DescribeTable" => |it, _| plain(table::name(it), Request::DescribeTable),
         "ListTables" => |it, _| plain(table::list(it), Request::ListTables),
-        "UpdateTable" => |it, _| Ok(Call::UpdateTable(Box::new(update_table::update(it)?))),
+        "UpdateTable" => |it, _| update_table::update(it),
         "DeleteTable" => |it, _| plain(table::name(it), Request::DeleteTable),
         "PutItem" => |it, _| plain(put_item::read(it), Request::PutItem),
         "GetItem" => |it, _| plain(get_item::read(it), Request::GetItem),

@@ -23,6 +23,7 @@
 //! | [`partiql`] | statements, compiled to the operations above |
 //! | [`streams`] | the operations of `DynamoDB` Streams |
 //! | `features` | true answers about features that a server may lack |
+//! | `replicas` | the replicas of global tables |
 //! | `security` | resource policies and `SSESpecification` |
 //! | `lines` | items in the files of exports and imports |
 //! | [`insights`], [`throttling`] | the requests and errors of admission control |
@@ -47,6 +48,8 @@ mod json;
 pub mod lines;
 pub mod native;
 pub mod partiql;
+#[doc(hidden)]
+pub mod replicas;
 pub mod request;
 #[doc(hidden)]
 pub mod security;

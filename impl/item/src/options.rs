@@ -3,9 +3,12 @@
 //!
 //! Throughput is only recorded here. The server's admission control enforces it.
 
+mod replication;
 mod security;
 mod wire;
 
+#[doc(hidden)]
+pub use replication::{Replication, Setting};
 #[doc(hidden)]
 pub use security::{Security, SecurityChange};
 
@@ -47,6 +50,9 @@ pub struct TableOptions {
     /// Its resource policies and its encryption.
     #[doc(hidden)]
     pub security: Security,
+    /// Its other regions, if it is a global table.
+    #[doc(hidden)]
+    pub replication: Option<Box<Replication>>,
 }
 
 /// The source of a restored or imported table.

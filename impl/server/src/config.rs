@@ -9,6 +9,7 @@ pub(crate) mod flags;
 mod kv;
 pub(crate) mod origin;
 pub(crate) mod placement;
+pub(crate) mod regions;
 mod secret;
 pub(crate) mod seeds;
 pub(crate) mod tls;
@@ -123,6 +124,24 @@ pub(crate) struct Config {
     /// A file with the master key of encryption at rest: 64 hexadecimal digits.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) encryption_key_file: Option<PathBuf>,
+    /// The nodes of other regions, for global tables: `NAME=URL`, once for each address.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) regions: Vec<String>,
+    /// A file with the secret that all regions share.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) replication_secret_file: Option<PathBuf>,
+    /// The authority that signed the API certificates of the other regions.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) replication_authority: Option<PathBuf>,
+    /// The changes that a partition keeps for a region that is behind.
+    #[serde(default = "regions::backlog_bytes")]
+    pub(crate) replication_backlog_bytes: u64,
+    /// The least time for which a global table keeps the stamps of writes and deletes.
+    #[serde(default = "regions::tombstone_seconds")]
+    pub(crate) replication_tombstone_seconds: u64,
+    /// Delays messages between regions on purpose, in each direction, to test an application.
+    #[serde(default = "u64::default")]
+    pub(crate) replication_delay_ms: u64,
     /// A file with a secret that all nodes of the cluster share. A peer or a repair must prove that it has
     /// the secret.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -331,6 +350,12 @@ impl Config {
             scrub_rate: scrub_rate(),
             region: region(),
             credentials: None,
+            regions: Vec::new(),
+            replication_secret_file: None,
+            replication_authority: None,
+            replication_backlog_bytes: regions::backlog_bytes(),
+            replication_tombstone_seconds: regions::tombstone_seconds(),
+            replication_delay_ms: u64::default(),
             access_secret_file: None,
             access_grace: access::grace(),
             audit_dir: None,
@@ -402,6 +427,13 @@ impl Config {
         config.check().map_err(|error| unusable(&error))?;
         config.verifier()?;
         config.peer_secret()?;
+        config.replication_secrets().map_err(Failure::Configuration)?;
+        config
+            .replication_authority
+            .as_deref()
+            .map(tls::client)
+            .transpose()
+            .map_err(|it| unusable(&it))?;
         config.accepted_secrets()?;
         config.api_tls.as_ref().map(ApiTls::load).transpose()?;
         config.peer_tls.as_ref().map(NodeTls::load).transpose()?;
@@ -447,6 +479,7 @@ impl Config {
 
     pub(crate) fn check(&self) -> Result<(), String> {
         self.check_access()?;
+        self.check_regions()?;
         kv::check(self)?;
         archive::check(self)?;
         let ids: BTreeMap<u8, &str> =

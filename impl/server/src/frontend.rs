@@ -20,6 +20,7 @@ use crate::audit::AuditLog;
 use crate::backup::Backups;
 use crate::config::Config;
 use crate::exit::Failure;
+use crate::global::Global;
 use crate::health::Monitor;
 use crate::kv::Kv;
 use crate::limits::{CROWDED_IDLE_MIN, DRAIN_MAX, HANDSHAKE_TIMEOUT, NATIVE_LONG_REQUESTS_MAX};
@@ -57,6 +58,7 @@ pub(crate) struct Backend {
     pub(crate) admission: Option<Rc<Admission>>,
     pub(crate) kv: Kv,
     pub(crate) backups: Rc<Backups>,
+    pub(crate) global: Rc<Global>,
     pub(crate) health: Rc<Monitor>,
     pub(crate) settings: Rc<ClusterSettings>,
 }
@@ -94,7 +96,7 @@ impl Settings {
 pub(crate) async fn run(
     listener: Listener,
     Settings { keys, origins, audit, access_grace, serves_clients, connections }: Settings,
-    Backend { service, admission, kv, backups, health, settings }: Backend,
+    Backend { service, admission, kv, backups, global, health, settings }: Backend,
     stop: impl Future<Output = ()>,
 ) {
     spawn(Rc::clone(&keys).watch(service.node.cluster().clone()));
@@ -108,6 +110,7 @@ pub(crate) async fn run(
         admission,
         kv,
         backups,
+        global,
         health,
         keys,
         settings,

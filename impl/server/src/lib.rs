@@ -9,7 +9,7 @@
 //! | `frontend` | speaks HTTP and the native protocol, and dispatches each call |
 //! | `access` | decides whether a caller may make a request, and what is audited |
 //! | `audit`, `policy` | write the audit log; parse and evaluate policies |
-//! | `backup`, `health` | run backups, restores, exports and imports; check the cluster and this node |
+//! | `backup`, `global`, `health` | run backups, restores, exports and imports; replicate between regions; check the cluster and this node |
 //! | `admission`, `kv`, `recovery` | throttle requests; serve Dynamo mode; recover from the loss of a majority |
 //! | `service` | turns a request into commands and reads, and runs the leaders' background work |
 //! | `router` | finds the group that owns a key, sends to it, and retries |
@@ -34,6 +34,7 @@ mod control;
 mod exit;
 mod faults;
 mod frontend;
+mod global;
 mod health;
 mod kv;
 mod limits;

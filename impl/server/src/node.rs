@@ -14,6 +14,7 @@ use crate::control::{self, LoadAdvisor};
 use crate::exit::Failure;
 use crate::faults::Injected;
 use crate::frontend::Backend;
+use crate::global::Global;
 use crate::health::Monitor;
 use crate::kv::Kv;
 use crate::limits::SNAPSHOT_PART_BYTES;
@@ -80,7 +81,9 @@ pub(crate) fn start(
     epoch::serve(&service.node);
     let kv = Kv::start(&service.node, &service.registry, config)?;
     let backups = Backups::start(config, &service, &settings, admission.clone())?;
-    spawn(maintenance::run(service.router.clone(), schedule));
+    let global = Global::start(config, &service, &settings, admission.clone())?;
+    let woken = Rc::clone(&global);
+    spawn(maintenance::run(service.router.clone(), schedule, move |group| woken.wake(group)));
     Ok((
         Backend {
             health: Monitor::start(&service, &kv),
@@ -89,18 +92,28 @@ pub(crate) fn start(
             kv,
             settings,
             backups,
+            global,
         },
         running,
     ))
 }
 
 /// Starts the tasks of a stand-alone router, whose `node` has no store.
-pub(crate) fn start_router(config: &Config, node: Node<NodeState>) -> Backend {
+pub(crate) fn start_router(config: &Config, node: Node<NodeState>) -> Result<Backend, Failure> {
     let (service, admission) = start_service(config, node, None);
     let settings = ClusterSettings::start(&service.registry, config, Agreed::default());
     let backups = Rc::new(Backups::forwarding(config, &service, &settings));
     let kv = Kv::forwarding(&service.node, &service.registry);
-    Backend { health: Monitor::start(&service, &kv), service, admission, kv, settings, backups }
+    let global = Global::start(config, &service, &settings, None)?;
+    Ok(Backend {
+        health: Monitor::start(&service, &kv),
+        service,
+        admission,
+        kv,
+        settings,
+        backups,
+        global,
+    })
 }
 
 /// Starts the layers that nodes and routers share.

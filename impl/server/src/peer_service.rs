@@ -44,6 +44,10 @@ pub(crate) enum PeerService {
     Fenced = 46,
     /// Answers a request to the coordinator of backups, or uploads a file for it. Both are JSON.
     Backup = 50,
+    /// Sends a message to another region for a server that has no link to it.
+    RegionCall = 60,
+    /// Returns what the groups that the node leads owe other regions, as JSON.
+    RegionLag = 61,
 }
 
 impl From<PeerService> for u8 {

@@ -64,7 +64,8 @@ pub(crate) fn no_op() -> Bytes {
 }
 
 fn needs_level_5(operation: &Operation) -> bool {
-    matches!(operation, Operation::CreateTable(table) if !table.1.security.is_unset())
+    matches!(operation, Operation::CreateTable(table) if !table.1.security.is_unset() || table.1.replication.is_some())
+        || matches!(operation, Operation::Global(_))
         || matches!(operation, Operation::UpdateTable(change) if change.security.is_some())
 }
 

@@ -27,6 +27,7 @@
 //! | `catalog` | creating, changing and deleting tables |
 //! | [`partition`] | detaching and splitting, schema changes across partitions, split advice |
 //! | `backup` | journals, copying and loading items, and the documents of the backup coordinator |
+//! | `global` | the replicas of a global table, and the records that pass between them |
 //! | [`tables`] | the entry points: opening, executing, reading, snapshots |
 //! | `compat` | superseded interfaces |
 
@@ -38,6 +39,8 @@ pub mod backup;
 mod catalog;
 pub mod changes;
 mod compat;
+#[doc(hidden)]
+pub mod global;
 mod index;
 mod item;
 pub mod partition;

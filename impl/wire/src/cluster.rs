@@ -64,7 +64,7 @@ impl FeatureLevel {
     pub const THIRD: Self = Self(3);
     /// Adds the commands of backups and restores.
     pub const FOURTH: Self = Self(4);
-    /// Adds the resource policies and the encryption setting of tables.
+    /// Adds resource policies, the encryption setting of tables, and global tables.
     pub const FIFTH: Self = Self(5);
     /// The highest level that this release supports.
     pub const SUPPORTED: Self = Self::FIFTH;

@@ -33,6 +33,8 @@ pub mod backup;
 pub mod changes;
 pub mod control;
 pub mod dynamo;
+#[doc(hidden)]
+pub mod global;
 pub mod group;
 pub mod host;
 pub mod ids;

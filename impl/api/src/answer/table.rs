@@ -98,6 +98,9 @@ fn push_table(members: &mut Members<'_>, table: &TableDetails, arn: &str, now_un
     if options.security.is_encrypted {
         crate::security::push_description(members, arn);
     }
+    if let Some(replication) = &options.replication {
+        crate::replicas::push_description(members, table, &replication.view, arn);
+    }
     let protected = if definition.deletion_protection { "true" } else { "false" };
     members.next("DeletionProtectionEnabled").push_str(protected);
 }

@@ -2,9 +2,10 @@
 
 use super::parameters::TableNameText;
 use super::table_parts::{Definitions, IndexText, Options, ThroughputText, billing_mode, repeated};
-use crate::ApiError;
 use crate::fields::Fields;
 use crate::json::Json;
+use crate::replicas::{self, ReplicaUpdates};
+use crate::{ApiError, Call};
 use ringleader_item::options::SecurityChange;
 use ringleader_item::{Capacity, IndexName, IndexOptions, IndexUpdate, TableChange, UpdateTable};
 
@@ -92,18 +93,17 @@ fn check_alone_with_throughput(change: &TableChange) -> Result<(), ApiError> {
     Err(error.if_exists(&change.update.table))
 }
 
-pub(crate) fn update(fields: &mut Fields<'_>) -> Result<TableChange, ApiError> {
+pub(crate) fn update(fields: &mut Fields<'_>) -> Result<Call, ApiError> {
     let table = TableNameText::take(fields)?;
     let definitions = Definitions::take(fields)?.unwrap_or_default();
     let mode = fields.text("BillingMode")?;
     let throughput = ThroughputText::take(fields)?;
     let actions = fields.list("GlobalSecondaryIndexUpdates")?.unwrap_or_default();
     let actions = actions.into_iter().map(take_actions).collect::<Result<Vec<_>, _>>()?;
+    let regions = replicas::take(fields);
     let options = Options::take(
         fields,
         &[
-            "ReplicaUpdates",
-            "MultiRegionConsistency",
             "GlobalTableWitnessUpdates",
             "GlobalTableSettingsReplicationMode",
             "DisassociationProtectionEnabled",
@@ -143,8 +143,18 @@ pub(crate) fn update(fields: &mut Fields<'_>) -> Result<TableChange, ApiError> {
         || class.is_some()
         || deletion_protection.is_some()
         || !actions.is_empty();
-    if changes_description || change.has_options() {
-        return Ok(change);
+    let regions = regions?;
+    match (changes_description || change.has_options(), regions.is_empty()) {
+        (true, true) => return Ok(Call::UpdateTable(Box::new(change))),
+        (true, false) => {
+            return Err(ApiError::invalid(
+                "Replica modification must be the only operation in the request",
+            ));
+        }
+        (false, false) => {
+            return Ok(Call::Replicas(ReplicaUpdates { table: change.update.table, regions }));
+        }
+        (false, true) => {}
     }
     Err(ApiError::validation(
         "At least one of ProvisionedThroughput, BillingMode, UpdateStreamEnabled, \

@@ -14,6 +14,7 @@ const CLASS_IS_EXPLICIT: u8 = 1;
 const HAS_LEVEL_3: u8 = 2;
 const HAS_ORIGIN: u8 = 4;
 const HAS_SECURITY: u8 = 8;
+const IS_GLOBAL: u8 = 16;
 
 /// Bits of the number that level 2 reads as the length of `attributes`.
 const HAS_STREAM: u64 = 1 << 63;
@@ -29,7 +30,8 @@ impl Serialize for TableOptions {
         let flags = u8::from(self.class_is_explicit) * CLASS_IS_EXPLICIT
             + u8::from(has_level_3) * HAS_LEVEL_3
             + u8::from(self.origin.is_some()) * HAS_ORIGIN
-            + u8::from(!self.security.is_unset()) * HAS_SECURITY;
+            + u8::from(!self.security.is_unset()) * HAS_SECURITY
+            + u8::from(self.replication.is_some()) * IS_GLOBAL;
         let mut fields =
             serializer.serialize_tuple(3 + (flags & !CLASS_IS_EXPLICIT).count_ones() as usize)?;
         fields.serialize_element(&(&self.capacity, &self.indexes, self.on_demand_since_unix_ms))?;
@@ -42,6 +44,7 @@ impl Serialize for TableOptions {
         if flags & HAS_SECURITY != 0 {
             fields.serialize_element(&self.security)?;
         }
+        self.replication.iter().try_for_each(|it| fields.serialize_element(it))?;
         fields.end()
     }
 }
@@ -59,7 +62,7 @@ impl<'de> Visitor<'de> for OptionsVisitor {
         let mut options = TableOptions::default();
         (options.capacity, options.indexes, options.on_demand_since_unix_ms) = next(&mut fields)?;
         let flags: u8 = next(&mut fields)?;
-        if flags > CLASS_IS_EXPLICIT | HAS_LEVEL_3 | HAS_ORIGIN | HAS_SECURITY {
+        if flags > CLASS_IS_EXPLICIT | HAS_LEVEL_3 | HAS_ORIGIN | HAS_SECURITY | IS_GLOBAL {
             return Err(A::Error::custom("the options of a table have an unknown flag"));
         }
         options.class_is_explicit = flags & CLASS_IS_EXPLICIT != 0;
@@ -73,13 +76,16 @@ impl<'de> Visitor<'de> for OptionsVisitor {
         if flags & HAS_SECURITY != 0 {
             options.security = next(&mut fields)?;
         }
+        if flags & IS_GLOBAL != 0 {
+            options.replication = Some(next(&mut fields)?);
+        }
         Ok(options)
     }
 }
 
 impl<'de> Deserialize<'de> for TableOptions {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_tuple(6, OptionsVisitor)
+        deserializer.deserialize_tuple(7, OptionsVisitor)
     }
 }
 

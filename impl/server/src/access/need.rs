@@ -259,6 +259,17 @@ pub(crate) fn of_call<'a>(call: &'a Call, body: &Value) -> Vec<Need<'a>> {
         Call::UpdateTable(change) => {
             vec![Need::on_table(operation, &change.update.table, Subject::Whole)]
         }
+        Call::Replicas(updates) => {
+            let actions = updates
+                .regions
+                .iter()
+                .map(|it| if it.1 { "CreateTableReplica" } else { "DeleteTableReplica" });
+            [operation]
+                .into_iter()
+                .chain(actions)
+                .map(|it| Need::on_table(it, &updates.table, Subject::Whole))
+                .collect()
+        }
         Call::Streams(request) => vec![Need::new(operation, of_streams(request))],
         Call::Feature(request) if request.backup_body().is_some() => of_backups(operation, body),
         Call::Feature(request) => vec![Need::new(operation, of_feature(request))],

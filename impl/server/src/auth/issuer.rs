@@ -32,19 +32,23 @@ pub(crate) fn letters(bytes: &[u8]) -> String {
         .collect()
 }
 
+/// The secrets in a file, one on each line.
+pub(crate) fn secret_lines(text: &str) -> Result<Vec<&str>, String> {
+    let lines = text.trim_start_matches('\u{feff}').lines().map(str::trim);
+    let lines: Vec<_> = lines.filter(|it| !it.is_empty() && !it.starts_with('#')).collect();
+    if lines.is_empty() || lines.iter().any(|it| it.len() < SECRET_LENGTH_MIN) {
+        return Err(format!("each line holds a secret of at least {SECRET_LENGTH_MIN} bytes"));
+    }
+    Ok(lines)
+}
+
 impl Issuer {
-    /// Reads one secret from each line.
     pub(crate) fn parse(text: &str) -> Result<Self, String> {
-        let lines = text.trim_start_matches('\u{feff}').lines().map(str::trim);
-        let lines: Vec<_> = lines.filter(|it| !it.is_empty() && !it.starts_with('#')).collect();
-        if lines.is_empty() || lines.iter().any(|it| it.len() < SECRET_LENGTH_MIN) {
-            return Err(format!("each line holds a secret of at least {SECRET_LENGTH_MIN} bytes"));
-        }
         let named = |line: &str| {
             let key = hmac::Key::new(hmac::HMAC_SHA256, line.as_bytes());
             (PREFIX.to_owned() + &letters(&hmac::sign(&key, b"name").as_ref()[..4]), key)
         };
-        Ok(Self(lines.into_iter().map(named).collect()))
+        Ok(Self(secret_lines(text)?.into_iter().map(named).collect()))
     }
 
     /// A new id and its secret, if there is an access secret.

@@ -246,5 +246,6 @@ pub(super) fn schema_of(table: TableDetails) -> Schema {
         report.indexes.get(&index.name).is_none_or(|it| it.status != TableStatus::Deleting)
     });
     options.indexes.retain(|name, _| indexes.iter().any(|index| index.name == *name));
+    options.replication = None;
     Schema::new(report.description, options)
 }

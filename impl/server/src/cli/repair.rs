@@ -6,14 +6,13 @@
 use super::join::{self, Joined};
 use super::rejoin::Forgotten;
 use crate::config::Config;
-use crate::config::agreed::Agreed;
 use crate::config::flags::Flags;
 use crate::config::origin::FOUNDED;
 use crate::config::tls::NodeTls;
 use crate::control::Registry;
 use crate::exit::Failure;
 use crate::limits::SNAPSHOT_PART_BYTES;
-use crate::node::epoch;
+use crate::node::{cluster_settings, epoch};
 use crate::store::{self, Renewal, Store};
 use crate::system::process::{create_private_files, print, print_progress};
 use crate::system::{Listener, Random, files};
@@ -234,20 +233,36 @@ impl Peers<'_> {
         Ok(())
     }
 
-    /// Whether the control plane runs, and decides about this node's replica of a home group.
-    async fn is_left_to_control_plane(&self, home: u32) -> Result<bool, Failure> {
+    fn registry(&self) -> Result<&Registry, Failure> {
         let cluster = self.config.cluster(self.cluster.identity())?;
         let registry = self.control.get_or_init(|| {
             Registry::new(Node::client(self.seeds.clone(), cluster, self.tls.clone()), Vec::new())
         });
+        Ok(registry)
+    }
+
+    /// Refuses to copy tables in the clear from a cluster that has promised to encrypt them.
+    async fn check_encryption(&self) -> Result<(), Failure> {
+        if self.config.encryption_key_file.is_some() {
+            return Ok(());
+        }
+        let node = self.registry()?.node();
+        let asking = async {
+            cluster_settings::ask(node, node.connected(CONTROL_TIMEOUT).await.ok()?).await
+        };
+        timeout(CONTROL_TIMEOUT, asking)
+            .await
+            .ok()
+            .flatten()
+            .map_or(Ok(()), |it| it.check_encryption(self.config))
+    }
+
+    /// Whether the control plane runs, and decides about this node's replica of a home group.
+    async fn is_left_to_control_plane(&self, home: u32) -> Result<bool, Failure> {
+        let registry = self.registry()?;
         if timeout(CONTROL_TIMEOUT, registry.refresh()).await != Ok(true) {
             return Ok(false);
         }
-        let agreed = Agreed {
-            encryption: crate::settings::requires_encryption(registry),
-            ..Agreed::default()
-        };
-        agreed.check_encryption(self.config).map_err(Failure::Configuration)?;
         // A store that has lost its cluster id takes that of a cluster which lists this node at its address.
         let address = self.config.advertised();
         let is_own = self.cluster.identity().cluster.is_some()
@@ -306,6 +321,9 @@ impl Peers<'_> {
                  and for a log replica every member with tables"
             )];
             let is_known = self.know_cluster(&mut said).await?;
+            if is_known {
+                self.check_encryption().await?;
+            }
             for (to, address) in self.config.peers().into_iter().filter(|_| is_known) {
                 let peer = (address.as_str(), self.tls.as_ref());
                 let question = (self.hello(to), GroupNumber(group), layout);

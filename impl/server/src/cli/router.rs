@@ -173,7 +173,7 @@ pub(super) async fn route(
         .map_err(|cause| Failure::Configuration(format!("join {}: {cause}", seeds.join(","))))?;
     shared.apply_to(&mut config)?;
     let settings = frontend::Settings::of(&config, connections)?;
-    let backend = node::start_router(&config, node);
+    let backend = node::start_router(&config, node)?;
     let stop_requested = ready()?;
     let address =
         api.local_addr().map_or_else(|_| config.api_address.to_string(), |it| it.to_string());

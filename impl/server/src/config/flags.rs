@@ -104,6 +104,24 @@ pub(crate) struct Flags {
     /// A file with the master key of encryption at rest: 64 hexadecimal digits.
     #[arg(long, value_name = "FILE", env = "RINGLEADER_ENCRYPTION_KEY_FILE")]
     encryption_key_file: Option<PathBuf>,
+    /// The nodes of other regions, for global tables: `NAME=URL`, once for each address.
+    #[arg(long, value_name = "NAME=URL,...", env = "RINGLEADER_REGIONS", value_delimiter = ',')]
+    regions: Option<Vec<String>>,
+    /// A file with the secret that all regions share.
+    #[arg(long, value_name = "FILE", env = "RINGLEADER_REPLICATION_SECRET_FILE")]
+    replication_secret_file: Option<PathBuf>,
+    /// The authority that signed the API certificates of the other regions.
+    #[arg(long, value_name = "FILE", env = "RINGLEADER_REPLICATION_AUTHORITY")]
+    replication_authority: Option<PathBuf>,
+    /// The changes that a partition keeps for a region that is behind.
+    #[arg(long, value_name = "BYTES", env = "RINGLEADER_REPLICATION_BACKLOG_BYTES")]
+    replication_backlog_bytes: Option<u64>,
+    /// The least time for which a global table keeps the stamps of writes and deletes.
+    #[arg(long, value_name = "SECONDS", env = "RINGLEADER_REPLICATION_TOMBSTONE_SECONDS")]
+    replication_tombstone_seconds: Option<u64>,
+    /// Delays messages between regions on purpose, in each direction, to test an application.
+    #[arg(long, value_name = "MS", env = "RINGLEADER_REPLICATION_DELAY_MS")]
+    replication_delay_ms: Option<u64>,
     /// A file with the secret that all nodes share.
     #[arg(long, value_name = "FILE", env = "RINGLEADER_PEER_SECRET_FILE")]
     peer_secret_file: Option<PathBuf>,

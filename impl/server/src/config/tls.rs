@@ -218,15 +218,20 @@ pub(crate) fn to_node(
     host: &str,
     trusted: &Path,
 ) -> io::Result<impl Read + Write + use<>> {
+    let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
+    let session = ClientConnection::new(client(trusted)?, name).map_err(io::Error::other)?;
+    Ok(StreamOwned::new(session, stream))
+}
+
+/// For a client of the API that trusts one authority.
+pub(crate) fn client(trusted: &Path) -> io::Result<Arc<ClientConfig>> {
     let authority = authority(trusted).map_err(|error| io::Error::other(error.to_string()))?;
     let config = ClientConfig::builder_with_provider(provider())
         .with_safe_default_protocol_versions()
         .map_err(io::Error::other)?
         .with_root_certificates(authority)
         .with_no_client_auth();
-    let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
-    let session = ClientConnection::new(Arc::new(config), name).map_err(io::Error::other)?;
-    Ok(StreamOwned::new(session, stream))
+    Ok(Arc::new(config))
 }
 
 #[expect(

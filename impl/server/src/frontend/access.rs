@@ -57,6 +57,12 @@ impl Server {
     }
 
     pub(super) fn check_serves_clients(&self) -> Result<(), ApiError> {
+        if self.global.is_evacuated() {
+            return Err(ApiError::new(
+                ErrorKind::ServiceUnavailable,
+                "This region is evacuated; use another",
+            ));
+        }
         let message =
             "This storage node serves no clients, because client_api is false; use a router";
         self.serves_clients

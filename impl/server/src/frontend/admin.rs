@@ -13,6 +13,7 @@ mod members;
 mod page;
 mod partitions;
 mod recover;
+mod regions;
 mod routes;
 mod settings;
 mod status;
@@ -67,6 +68,7 @@ impl Server {
                 text += &self.health.metrics(self.settings.lacks_credentials());
                 text += &self.backups.metrics();
                 text += &self.keys.metrics();
+                text += &self.global.metrics();
                 text += &self.access.metrics();
                 text += &table_metrics::text(&service.node);
                 text += &self.metrics.usage(&service.node);
@@ -80,6 +82,7 @@ impl Server {
             (method, path) if let Some(route) = backups::Route::of(method, path) => {
                 Box::pin(self.answer_backups(route, request, authorized, activity)).await
             }
+            (_, "/ringleader/regions") => regions::answer(&self.global, request, authorized).await,
             (&Method::GET, "/livez") => line(health::of_life(service)),
             (&Method::GET, "/ringleader/capacity") => {
                 let shows_keys = authorized.is_ok();

@@ -75,6 +75,7 @@ impl Server {
                 Ok(answer)
             }
             Call::Request(Request::DescribeTable(name)) => service.describe_table(&name).await,
+            Call::Replicas(updates) => Box::pin(self.global.update_replicas(&updates)).await,
             Call::LegacyUpdate(update) => {
                 let answer = self.answer_call(Request::UpdateItem(update).into(), context).await;
                 answer.map_err(ApiError::of_legacy_update)

@@ -6,6 +6,7 @@ pub(super) mod coding;
 mod kv;
 pub(super) mod origin;
 mod other_service;
+mod replication;
 
 use super::connections::Activity;
 use super::response::{CHECKSUM, HttpResponse, plain};
@@ -95,6 +96,9 @@ impl Server {
                 } else {
                     Box::pin(self.answer_kv(request, caller, client.1)).await
                 }
+            }
+            _ if refusal.is_none() && request.uri().path() == crate::global::ROUTE => {
+                Box::pin(self.answer_region(request, caller, client.1)).await
             }
             // On the heap, so that the future of every request is not as large as the largest.
             _ => Box::pin(self.answer_other(request, refusal, caller, client)).await,

@@ -7,6 +7,7 @@ use super::pacer::Pacer;
 use crate::access::{Access, Caller};
 use crate::admission::Admission;
 use crate::backup::Backups;
+use crate::global::Global;
 use crate::health::Monitor;
 use crate::kv::Kv;
 use crate::metrics::Metrics;
@@ -32,6 +33,7 @@ pub(super) struct Server {
     pub(super) admission: Option<Rc<Admission>>,
     pub(super) kv: Kv,
     pub(super) backups: Rc<Backups>,
+    pub(super) global: Rc<Global>,
     pub(super) health: Rc<Monitor>,
     pub(super) keys: Rc<Keys>,
     pub(super) settings: Rc<ClusterSettings>,

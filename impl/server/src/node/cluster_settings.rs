@@ -46,7 +46,10 @@ pub(crate) struct SharedSettings {
 /// Lets routers ask this node for its settings.
 pub(crate) fn serve(node: &Node<NodeState>, config: &Config, cluster: Rc<ClusterSettings>) {
     let mut inherited = toml::Table::try_from(config).unwrap_or_default();
-    inherited.retain(|name, _| INHERITED.iter().any(|start| name.starts_with(*start)));
+    // The other regions are of no use without their secret, which is a file of each node.
+    inherited.retain(|name, _| {
+        name != "regions" && INHERITED.iter().any(|start| name.starts_with(*start))
+    });
     let settings = SharedSettings {
         inherited,
         groups: config.groups.try_into().expect("a checked configuration has a group"),
@@ -70,10 +73,14 @@ pub(crate) async fn ask(node: &Node<NodeState>, peer: NodeId) -> Option<SharedSe
 }
 
 impl SharedSettings {
+    pub(crate) fn check_encryption(&self, config: &Config) -> Result<(), Failure> {
+        self.report.agreed.check_encryption(config).map_err(Failure::Configuration)
+    }
+
     /// Checks that a node which joins can run with the cluster's settings, and stores them in its data directory.
     pub(crate) fn admit(&self, config: &Config) -> Result<(), Failure> {
         let mut agreed = self.report.agreed.clone();
-        agreed.check_encryption(config).map_err(Failure::Configuration)?;
+        self.check_encryption(config)?;
         if self.report.requires_signatures {
             if config.is_open() {
                 return Err(Failure::Configuration(

@@ -21,6 +21,7 @@ const ALL: &[(&str, Kind)] = &[
     ("BatchWriteItem", Kind::Item),
     ("ChangeAccess", Kind::Own),
     ("ChangeMembers", Kind::Own),
+    ("ChangeRegion", Kind::Own),
     ("ChangeSettings", Kind::Own),
     ("ConditionCheckItem", Kind::Item),
     ("CreateBackup", Kind::Table),

@@ -3,7 +3,7 @@
 use ringleader_api::Answer;
 use ringleader_item::{BatchedWrite, Condition, PackedItem, TransactPart, TransactWrite};
 use ringleader_table::request::Operation;
-use ringleader_table::two_phase;
+use ringleader_table::{global, two_phase};
 
 fn of_condition(condition: Option<&Condition>) -> usize {
     condition.map_or(0, Condition::size)
@@ -24,6 +24,9 @@ pub(crate) fn of_operation(operation: &Operation) -> usize {
         Operation::WriteBatch(batch) => batch.tables.values().flatten().map(of_batched).sum(),
         Operation::Transact { write, .. }
         | Operation::TwoPhase(two_phase::Operation::Prepare { write, .. }) => of_transaction(write),
+        Operation::Global(global::Operation { step: global::Step::Apply(_, records), .. }) => {
+            of_items(records.iter().flat_map(|it| &it.item))
+        }
         Operation::Untag(untag) => untag.keys.iter().map(String::len).sum(),
         _ => 0,
     }

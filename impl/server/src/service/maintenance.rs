@@ -39,8 +39,8 @@ const RECONCILE_DELAY: Duration = Duration::from_millis(500);
 /// The pause after a failed attempt to finish a schema change. Each attempt writes to every partition.
 const RECONCILE_PAUSE: Duration = Duration::from_secs(3);
 
-/// Proposes what is due in the groups that this node leads, for ever.
-pub(crate) async fn run(router: Router, schedule: WorkSchedule) {
+/// Proposes what is due in the groups that this node leads, for ever. `also` hears of each such group too.
+pub(crate) async fn run(router: Router, schedule: WorkSchedule, also: impl Fn(GroupId)) {
     let node = router.node().clone();
     // A follower drops its notes, so a new leader must look for itself.
     let notes = schedule.clone();
@@ -61,6 +61,7 @@ pub(crate) async fn run(router: Router, schedule: WorkSchedule) {
             if !leads(&node, group) {
                 continue;
             }
+            also(group);
             let is_open = |state: &NodeState| state.tables().has_unfinished_transactions();
             if node.reader(group).read_eventual(is_open) == Some(true) {
                 recovering.spawn(

@@ -162,7 +162,7 @@ impl Service {
     /// Applies an operation in a table's home group, and sends the new schema to the table's partitions.
     /// If that takes too long, the table stays `UPDATING` or `DELETING` until the home group's leader has
     /// finished it.
-    pub(super) async fn change_schema(
+    pub(crate) async fn change_schema(
         &self,
         name: &TableName,
         operation: Operation,

@@ -18,7 +18,7 @@ const SERVER: Layers = Layers {
         &["frontend"],
         &["access"],
         &["audit", "policy"],
-        &["backup", "health"],
+        &["backup", "global", "health"],
         &["admission", "kv", "recovery", "rotation", "settings"],
         &["service"],
         &["router"],
@@ -35,7 +35,7 @@ const TABLE: Layers = Layers {
     rows: &[
         &["compat"],
         &["tables"],
-        &["backup", "partition"],
+        &["backup", "global", "partition"],
         &["catalog"],
         &["background"],
         &["transaction"],

@@ -8,12 +8,25 @@ use crate::state::ownership::Partitioning;
 use crate::state::tasks::{Task, TaskKind};
 use crate::state::write_batch::set_table;
 use crate::state::{Stop, Table, Tables, WriteBatch, layout};
+use ringleader_core::global::{State, View};
 use ringleader_item::limits::TAGS_MAX;
 use ringleader_item::{
     Extent, ListTables, Refusal, TableChangeError, TableDescription, TableDetails, TableName,
     TableOptions, TableReport, TableStatus, TagTable, UntagTable, UpdateTimeToLive,
 };
 use ringleader_storage::engine::Engine;
+use std::cmp::Ordering;
+
+/// The status of a global table while a replica comes or goes.
+fn status_of(view: &View) -> Option<TableStatus> {
+    match view.state(view.own).cmp(&State::Active) {
+        Ordering::Less => Some(TableStatus::Creating),
+        Ordering::Greater => Some(TableStatus::Deleting),
+        Ordering::Equal => {
+            view.peers().any(|it| it.1.state != State::Active).then_some(TableStatus::Updating)
+        }
+    }
+}
 
 impl<E: Engine> Tables<E> {
     pub(crate) fn create_table(
@@ -61,15 +74,27 @@ impl<E: Engine> Tables<E> {
         if table.definition.deletion_protection {
             return Err(Refusal::DeletionProtected(name.clone()).into());
         }
+        if let Some(mut replication) = table.options.replication.clone() {
+            // The other regions get its last writes first.
+            replication.view.advance(replication.view.own, State::Leaving);
+            let mut leaving = table.clone();
+            leaving.options.replication = Some(replication);
+            set_table(batch, leaving);
+        } else {
+            self.delete_when_archived(batch, table);
+        }
+        let mut report = self.report(table);
+        report.extent.status = TableStatus::Deleting;
+        Ok(TableDetails::new(report, table.options.clone()))
+    }
+
+    pub(crate) fn delete_when_archived(&self, batch: &mut WriteBatch, table: &Table) {
         if self.journals.get(table.id).is_guarded {
             // The archive takes the table's last state first.
             self.journals.get_mut(batch, table.id).is_deleting = true;
         } else {
             self.begin_deletion(batch, table);
         }
-        let mut report = self.report(table);
-        report.extent.status = TableStatus::Deleting;
-        Ok(TableDetails::new(report, table.options.clone()))
     }
 
     /// Removes a table from the catalog, and begins to delete what this group holds of it.
@@ -193,6 +218,11 @@ impl<E: Engine> Tables<E> {
                 report.extent.status = TableStatus::Deleting;
             }
             _ if table.is_loading() => report.extent.status = TableStatus::Creating,
+            _ if let Some(status) =
+                table.options.replication.as_ref().and_then(|it| status_of(&it.view)) =>
+            {
+                report.extent.status = status
+            }
             Some(it) if it.is_unconfirmed() => report.extent.status = TableStatus::Updating,
             Some(_) | None => {}
         }

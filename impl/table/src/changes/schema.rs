@@ -67,6 +67,7 @@ impl<E: Engine> Tables<E> {
         if batch.catalog.is_empty() {
             return Ok(());
         }
+        self.follow_views(batch);
         for (name, new) in batch.catalog.clone() {
             let (old, new) = (self.find(&name).ok(), new.as_ref());
             let Some(table) = new.or(old) else { continue };

@@ -3,8 +3,10 @@
 
 use crate::index::entry::Version;
 use crate::request::{Operation, Read, backup};
-use crate::state::{Table, Tables, layout};
-use ringleader_item::{BatchedWrite, Item, Key, PackedItem, SourceKind, TableName, TransactPart};
+use crate::state::{Table, Tables, layout, outboxes};
+use ringleader_item::{
+    BatchedWrite, Item, Key, PackedItem, SourceKind, TableId, TableName, TransactPart,
+};
 use ringleader_storage::engine::Engine;
 
 impl<E: Engine> Tables<E> {
@@ -38,7 +40,7 @@ impl<E: Engine> Tables<E> {
             }
             Operation::Expire { table, items } => {
                 for (_, key) in items {
-                    self.engine().prefetch(&[&layout::items(*table)[..], key].concat());
+                    self.prefetch_stored(*table, key);
                 }
             }
             Operation::Backup(backup::Operation::Load(table, _, items)) => {
@@ -48,6 +50,7 @@ impl<E: Engine> Tables<E> {
             }
             Operation::CreateTable(_)
             | Operation::Backup(_)
+            | Operation::Global(_)
             | Operation::UpdateTable(_)
             | Operation::DeleteTable(_)
             | Operation::Tag(_)
@@ -90,11 +93,19 @@ impl<E: Engine> Tables<E> {
         }
     }
 
+    /// Asks for an item and, in a global table, for its stamp.
+    pub(crate) fn prefetch_stored(&self, table: TableId, key: &[u8]) {
+        self.engine().prefetch(&layout::item_at(table, key));
+        if self.outboxes.contains_key(&table) {
+            self.engine().prefetch(&outboxes::stamp_key(table, key));
+        }
+    }
+
     fn prefetch_item(&self, table: &TableName, item: &PackedItem) {
         if let Ok(table) = self.find(table)
             && let Ok(key) = table.definition.key_schema.key_of_item(item)
         {
-            self.engine().prefetch(&layout::item(table.id, &key));
+            self.prefetch_stored(table.id, key.as_bytes());
         }
     }
 
@@ -102,7 +113,7 @@ impl<E: Engine> Tables<E> {
         if let Ok(table) = self.find(table)
             && let Ok(key) = table.definition.key_schema.key_of_attributes(key)
         {
-            self.engine().prefetch(&layout::item(table.id, &key));
+            self.prefetch_stored(table.id, key.as_bytes());
         }
     }
 }

@@ -120,6 +120,9 @@ impl<E: Engine> Tables<E> {
         self.before_access(table, &key, Access::Write)?;
         let engine_key = layout::item(table.id, &key);
         self.check_writable(&engine_key)?;
+        if self.outboxes.get(&table.id).is_some_and(|it| it.outbox.is_closed) {
+            return Err(Refusal::TableBusy(write.table.clone()).into());
+        }
         let has_derived_records = has_derived_records(table);
         let is_update = matches!(write.intent, Intent::Update { .. });
         // Most writes only need to know how large the item was.
@@ -154,6 +157,7 @@ impl<E: Engine> Tables<E> {
         let (old, new) = (before.as_ref(), after.as_deref());
         let changed = ItemChanged { table, key: &key, engine_key, old, old_size: size_before, new };
         self.write_item(batch, changed);
+        self.replicate(batch, (table.id, key.as_bytes()), new, batch.context.now_unix_ms)?;
         let sizes = (size_before, new.map(PackedItem::size));
         let mut written = Written::default();
         if write.capacity != ReturnCapacity::None {
@@ -216,6 +220,7 @@ impl<E: Engine> Tables<E> {
         let (old, old_size) = (Some(before), Some(before.size()));
         let engine_key = layout::item(table.id, key);
         self.write_item(batch, ItemChanged { table, key, engine_key, old, old_size, new: None });
+        self.replicate(batch, (table.id, key.as_bytes()), None, 0)?;
         let before = Some(Version::new(table, before));
         self.update_derived(
             batch,

@@ -178,6 +178,7 @@ impl<E: Engine> Tables<E> {
         self.fork_transactions(&mut fork, source);
         if source.index.is_none() {
             self.journals.fork(&mut fork, table.id);
+            self.fork_outbox(&mut fork, table.id, given.range);
         }
         let own = Placement { source: source.clone(), owned: Some(given), children: Vec::new() };
         let placements = BTreeMap::from([(source.index.clone(), own)]);

@@ -1,7 +1,7 @@
 //! Commands and their answers.
 
 use super::partition::{self, Redirect};
-use super::{backup, changes, two_phase};
+use super::{backup, changes, global, two_phase};
 use ringleader_item::{
     BatchWrite, BatchedWrite, Consumed, Delete, ItemCollection, PackedItem, Put, Rejection,
     TableChange, TableDescription, TableDetails, TableId, TableName, TableOptions, TagTable,
@@ -145,6 +145,9 @@ pub enum Operation {
     /// A step of a backup or a restore. It needs feature level 4.
     #[doc(hidden)]
     Backup(backup::Operation),
+    /// The same for a global table, at feature level 5.
+    #[doc(hidden)]
+    Global(global::Operation),
 }
 
 impl Operation {
@@ -169,6 +172,9 @@ impl Operation {
             }
             Self::Changes(changes::Operation::Deliver(delivery)) => {
                 delivery.updates.iter().any(|update| update.entry.is_some())
+            }
+            Self::Global(global::Operation { step: global::Step::Apply(_, records), .. }) => {
+                records.iter().any(|it| it.item.is_some())
             }
             _ => false,
         }
@@ -226,6 +232,9 @@ pub enum Answer {
     /// The answer to a step of a backup or a restore.
     #[doc(hidden)]
     Backup(backup::Answer),
+    /// The same for a global table, at feature level 5.
+    #[doc(hidden)]
+    Global(global::Answer),
 }
 
 /// The result of writing one item.

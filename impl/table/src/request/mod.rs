@@ -7,6 +7,7 @@
 pub(crate) mod backup;
 pub(crate) mod changes;
 mod command;
+pub(crate) mod global;
 pub(crate) mod partition;
 mod read;
 pub(crate) mod two_phase;

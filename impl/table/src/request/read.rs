@@ -2,7 +2,7 @@
 
 use super::partition::{self, Redirect};
 use super::two_phase::{self, Location};
-use super::{Operation, backup, changes};
+use super::{Operation, backup, changes, global};
 use ringleader_core::transaction::TransactionId;
 use ringleader_item::{
     BatchGet, Consumed, Get, KeysAndAttributes, ListTables, PackedItem, Page, Query, Rejection,
@@ -60,6 +60,9 @@ pub enum Read {
     /// A read for a backup. It needs feature level 4.
     #[doc(hidden)]
     Backup(backup::Read),
+    /// The same for a global table, at feature level 5.
+    #[doc(hidden)]
+    Global(global::Read),
 }
 
 impl Read {
@@ -152,4 +155,7 @@ pub enum Found {
     /// The result of a read for a backup.
     #[doc(hidden)]
     Backup(backup::Found),
+    /// The same for a global table, at feature level 5.
+    #[doc(hidden)]
+    Global(global::Found),
 }

@@ -22,6 +22,7 @@
 //! | `10` to `14` | change records, shards, streams and watermarks, see [`super::changes`] |
 //! | `15` to `17` | journals and documents of backups, see [`super::journal`] |
 //! | `18` to `1b` | locks, commit records and request tokens of transactions, see [`super::locks`] |
+//! | `1c` to `1e` | outboxes, stamps and logs of global tables, see [`super::outboxes`] |
 //! | `fd`, any key | a record of the control plane |
 //! | `fe` | the cluster id and the feature level |
 //!
@@ -142,7 +143,8 @@ pub(crate) fn everything(table: TableId) -> Vec<Vec<u8>> {
     // Commit records stay: parts in other tables may need them.
     let [locks, tokens, _] = super::locks::prefixes(table);
     let own = [ITEMS, INDEXES, EXPIRIES, COLLECTIONS].map(|kind| of_table(kind, table));
-    own.into_iter().chain([locks, tokens]).collect()
+    let global = [super::outboxes::STAMPS, super::outboxes::LOG].map(|kind| of_table(kind, table));
+    own.into_iter().chain([locks, tokens]).chain(global).collect()
 }
 
 pub(crate) fn is_item(engine_key: &[u8]) -> bool {
@@ -156,10 +158,14 @@ pub(crate) fn items(table: TableId) -> Vec<u8> {
 /// The engine key of an item.
 #[must_use]
 pub fn item(table: TableId, key: &Key) -> Vec<u8> {
-    let mut bytes = Vec::with_capacity(17 + key.as_bytes().len());
+    item_at(table, key.as_bytes())
+}
+
+pub(crate) fn item_at(table: TableId, key: &[u8]) -> Vec<u8> {
+    let mut bytes = Vec::with_capacity(17 + key.len());
     bytes.push(ITEMS);
     bytes.extend_from_slice(&table.0.to_be_bytes());
-    bytes.extend_from_slice(key.as_bytes());
+    bytes.extend_from_slice(key);
     bytes
 }
 

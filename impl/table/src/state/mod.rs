@@ -24,6 +24,7 @@ pub(crate) mod journal;
 pub(crate) mod layout;
 pub(crate) mod limits;
 pub(crate) mod locks;
+pub(crate) mod outboxes;
 pub(crate) mod ownership;
 pub(crate) mod record;
 pub(crate) mod samplers;
@@ -70,6 +71,8 @@ pub struct Tables<E> {
     pub(crate) turns: Turns,
     pub(crate) changes: Changes,
     pub(crate) journals: Journals,
+    /// What the group owes other regions: as in the engine.
+    pub(crate) outboxes: BTreeMap<TableId, outboxes::Stored>,
     /// How much each table and each index holds: as in the engine.
     counts: BTreeMap<Counted, Count>,
     /// The records of tables of which anything was detached: as in the engine.
@@ -108,6 +111,7 @@ impl<E: Engine> Tables<E> {
             turns: Turns::default(),
             changes: Changes::default(),
             journals: Journals::default(),
+            outboxes: BTreeMap::new(),
             counts: BTreeMap::new(),
             partitionings: BTreeMap::new(),
             sessions: Sessions::default(),
@@ -155,6 +159,12 @@ impl<E: Engine> Tables<E> {
         }
         self.changes.update(&mut batch.log_changes);
         self.journals.update(&mut batch.journals);
+        while let Some((table, stored)) = batch.outboxes.pop_first() {
+            match stored {
+                Some(stored) => self.outboxes.insert(table, stored),
+                None => self.outboxes.remove(&table),
+            };
+        }
         let begins_work =
             !batch.partitionings.is_empty() || !batch.tasks.is_empty() || batch.enqueued > 0;
         let due = if begins_work { Some(0) } else { batch.due_unix_ms };

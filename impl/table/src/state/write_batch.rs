@@ -59,6 +59,8 @@ pub(crate) struct WriteBatch {
     /// What changes about change records, beside the records themselves.
     pub(crate) log_changes: ChangesBatch,
     pub(crate) journals: JournalsBatch,
+    /// Outboxes of global tables that change, and `None` for those that go.
+    pub(crate) outboxes: BTreeMap<TableId, Option<super::outboxes::Stored>>,
     /// The group that this entry creates.
     pub(crate) fork: Option<Box<Fork>>,
     pub(crate) session: Option<(Session, Stored)>,
@@ -149,6 +151,7 @@ impl WriteBatch {
     pub(crate) fn finish(&mut self, count: impl Fn(&Counted) -> Count) {
         self.store_log_changes();
         self.store_journals();
+        self.store_outboxes();
         while let Some((key, bytes)) = self.collections.pop_first() {
             if bytes == 0 {
                 self.delete(key);

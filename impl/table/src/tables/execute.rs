@@ -106,6 +106,7 @@ impl<E: Engine> Tables<E> {
             Operation::UpdateTable(change) => {
                 self.check_not_loading(&change.update.table)?;
                 let mut table = self.update_table(batch, change)?;
+                self.share_settings(batch, &change.update.table);
                 if command.omits_options {
                     table.options = TableOptions::default();
                 }
@@ -114,7 +115,9 @@ impl<E: Engine> Tables<E> {
             Operation::DeleteTable(name) => self.delete_table(batch, name).map(of_table),
             Operation::Tag(tag) => self.tag(batch, tag),
             Operation::Untag(untag) => self.untag(batch, untag),
-            Operation::UpdateTimeToLive(update) => self.update_time_to_live(batch, update),
+            Operation::UpdateTimeToLive(update) => self
+                .update_time_to_live(batch, update)
+                .inspect(|_| self.share_settings(batch, &update.table)),
             Operation::Propagate { limit } => self.propagate(batch, *limit).map(done),
             Operation::Advance { task: Some(task), limit } => {
                 self.advance(batch, Task::decode(task).as_ref(), *limit).map(done)
@@ -126,6 +129,7 @@ impl<E: Engine> Tables<E> {
             Operation::Partition(it) => self.evaluate_partition(batch, it).map(Answer::Partition),
             Operation::Changes(it) => self.evaluate_changes(batch, it).map(Answer::Changes),
             Operation::Backup(it) => self.evaluate_backup(batch, it).map(Answer::Backup),
+            Operation::Global(it) => self.evaluate_global(batch, it).map(Answer::Global),
             Operation::TwoPhase(it) => self.evaluate_two_phase(batch, it).map(Answer::TwoPhase),
         }
     }

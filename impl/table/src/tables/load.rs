@@ -51,6 +51,7 @@ impl<E: Engine> Tables<E> {
         })?;
         self.changes = self.load_changes()?;
         self.journals = self.load_journals()?;
+        self.outboxes = self.load_outboxes()?;
         self.open = self.load_open()?;
         let last_child = self.number(&layout::last_child())?;
         self.last_child = (last_child > 0).then_some(GroupId(last_child));

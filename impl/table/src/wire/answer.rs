@@ -42,6 +42,7 @@ impl From<v3::Answer> for Answer {
             v3::Answer::Partition(it) => Self::Partition(it),
             v3::Answer::Changes(it) => Self::Changes(it),
             v3::Answer::Backup(it) => Self::Backup(it),
+            v3::Answer::Global(it) => Self::Global(it),
             v3::Answer::TwoPhase(it) => Self::TwoPhase(it),
         }
     }
@@ -64,6 +65,7 @@ impl From<Answer> for v3::Answer {
             Answer::Partition(it) => Self::Partition(it),
             Answer::Changes(it) => Self::Changes(it),
             Answer::Backup(it) => Self::Backup(it),
+            Answer::Global(it) => Self::Global(it),
             Answer::TwoPhase(it) => Self::TwoPhase(it),
         }
     }

@@ -47,6 +47,7 @@ impl From<v3::Operation> for Operation {
             v3::Operation::Partition(it) => Self::Partition(it),
             v3::Operation::Changes(it) => Self::Changes(it),
             v3::Operation::Backup(it) => Self::Backup(it),
+            v3::Operation::Global(it) => Self::Global(it),
             v3::Operation::TwoPhase(it) => Self::TwoPhase(it),
         }
     }
@@ -105,6 +106,7 @@ impl From<Operation> for v3::Operation {
             Operation::Partition(it) => Self::Partition(it),
             Operation::Changes(it) => Self::Changes(it),
             Operation::Backup(it) => Self::Backup(it),
+            Operation::Global(it) => Self::Global(it),
             Operation::TwoPhase(it) => Self::TwoPhase(it),
         }
     }

@@ -40,6 +40,7 @@ impl From<v3::Found> for Found {
             v3::Found::Partition(it) => Self::Partition(it),
             v3::Found::Changes(it) => Self::Changes(it),
             v3::Found::Backup(it) => Self::Backup(it),
+            v3::Found::Global(it) => Self::Global(it),
             v3::Found::TwoPhase(it) => Self::TwoPhase(it),
         }
     }
@@ -67,6 +68,7 @@ impl From<Found> for v3::Found {
             Found::Partition(it) => Self::Partition(it),
             Found::Changes(it) => Self::Changes(it),
             Found::Backup(it) => Self::Backup(it),
+            Found::Global(it) => Self::Global(it),
             Found::TwoPhase(it) => Self::TwoPhase(it),
         }
     }

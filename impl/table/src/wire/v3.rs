@@ -7,7 +7,7 @@
 pub use crate::request::Session;
 
 use super::{v1, v2};
-use crate::request::{backup, changes, partition, two_phase};
+use crate::request::{backup, changes, global, partition, two_phase};
 use serde::{Deserialize, Serialize};
 
 /// A committed command.
@@ -47,6 +47,9 @@ pub enum Operation {
     /// A step of a backup or a restore. It needs feature level 4.
     #[doc(hidden)]
     Backup(backup::Operation),
+    /// The same for a global table, at feature level 5.
+    #[doc(hidden)]
+    Global(global::Operation),
 }
 
 /// What applying a command yields, on every replica the same.
@@ -69,6 +72,9 @@ pub enum Answer {
     /// The answer to a step of a backup or a restore.
     #[doc(hidden)]
     Backup(backup::Answer),
+    /// The same for a global table, at feature level 5.
+    #[doc(hidden)]
+    Global(global::Answer),
 }
 
 /// What can be read.
@@ -86,6 +92,9 @@ pub enum Read {
     /// A read for a backup. It needs feature level 4.
     #[doc(hidden)]
     Backup(backup::Read),
+    /// The same for a global table, at feature level 5.
+    #[doc(hidden)]
+    Global(global::Read),
 }
 
 /// What a read yields.
@@ -103,6 +112,9 @@ pub enum Found {
     /// The result of a read for a backup.
     #[doc(hidden)]
     Backup(backup::Found),
+    /// The same for a global table, at feature level 5.
+    #[doc(hidden)]
+    Global(global::Found),
 }
 
 impl From<v2::Operation> for Operation {

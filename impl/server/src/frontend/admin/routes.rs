@@ -22,6 +22,7 @@ const ROUTES: &[(&str, &str, Option<&str>)] = &[
     ("GET", "/ringleader/health", None),
     ("GET", "/ringleader/kv", None),
     ("GET", "/ringleader/partitions", None),
+    ("GET", "/ringleader/regions", None),
     ("GET", "/ringleader/safe-to-stop", None),
     ("GET", "/ringleader/settings", None),
     ("GET", "/ringleader/status", None),
@@ -36,6 +37,7 @@ const ROUTES: &[(&str, &str, Option<&str>)] = &[
     ("POST", "/ringleader/members", Some("ChangeMembers")),
     ("GET", "/ringleader/recover", Some("RecoverCluster")),
     ("POST", "/ringleader/recover", Some("RecoverCluster")),
+    ("POST", "/ringleader/regions", Some("ChangeRegion")),
     ("POST", "/ringleader/settings", Some("ChangeSettings")),
 ];
 

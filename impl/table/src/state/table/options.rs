@@ -1,6 +1,7 @@
 //! The attribute `options` of a table's record: a map in which whatever is unset is absent.
 
 use super::{Entry, attribute, attribute_value, global_entry, global_index, integer, text};
+use crate::state::record;
 use ringleader_item::options::{Origin, Security};
 use ringleader_item::{
     AddedIndex, AttributeValue, Capacity, IndexName, IndexOptions, KeyAttribute, Rates, Stream,
@@ -28,6 +29,10 @@ pub(super) fn encode(options: &TableOptions) -> AttributeValue {
         ("added_indexes", (!added.is_empty()).then_some(AttributeValue::M(added))),
         ("origin", options.origin.as_deref().map(encode_origin)),
         ("security", Some(&options.security).filter(|it| !it.is_unset()).map(encode_security)),
+        (
+            "replication",
+            options.replication.as_ref().map(|it| AttributeValue::B(record::encode(it))),
+        ),
     ])
 }
 
@@ -146,6 +151,9 @@ pub(super) fn decode(value: &AttributeValue) -> Option<TableOptions> {
     read(&mut options.creation_token, stored.get("creation_token"), |token| {
         let AttributeValue::B(token) = token else { return None };
         Some(u128::from_be_bytes(token.as_slice().try_into().ok()?))
+    })?;
+    read(&mut options.replication, stored.get("replication"), |it| {
+        if let AttributeValue::B(bytes) = it { record::decode(bytes) } else { None }
     })?;
     read(&mut options.stream, stored.get("stream"), decode_stream)?;
     for (name, index) in stored.get("added_indexes").and_then(entry).into_iter().flatten() {

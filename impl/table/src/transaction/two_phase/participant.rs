@@ -214,6 +214,7 @@ impl<E: Engine> Tables<E> {
             let id = u128::from(transaction.number) << 64 | u128::from(transaction.nonce);
             let (old, cause) = (self.stored(&item.item_key())?, Cause::Transaction { id, unix_ms });
             self.commit_item(batch, table, cause, (old.as_ref(), prepared.new.as_ref()))?;
+            self.replicate(batch, (table.id, &item.key), prepared.new.as_ref(), unix_ms)?;
         }
         Ok(())
     }

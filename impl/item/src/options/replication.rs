@@ -1,0 +1,58 @@
+//! What the replicas of a global table share. It needs feature level 5, and the order of variants is the wire form.
+
+use super::{IndexOptions, Rates};
+use crate::{BillingMode, GlobalIndex, IndexName, StreamView, TableClass, Throughput};
+use ringleader_core::global::{Stamp, State, View};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+/// The replicas of a table, and the settings that they all follow.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Replication {
+    /// The replicas.
+    pub view: View,
+    /// By name. For each, the last writer wins.
+    pub settings: BTreeMap<String, (Stamp, Setting)>,
+}
+
+/// The value of one such setting.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Setting {
+    /// The billing mode, and the on-demand maximum.
+    Billing(BillingMode, Rates),
+    /// `WarmThroughput`.
+    Warm(Rates),
+    /// The table class.
+    Class(TableClass),
+    /// The attribute of the time to live.
+    Expiry(Option<String>),
+    /// What the stream shows, if it is enabled.
+    Stream(Option<StreamView>),
+    /// `SSESpecification`.
+    Encryption(bool),
+    /// A global index without its throughput, unless it is deleted.
+    Index(IndexName, Option<Box<(GlobalIndex, IndexOptions)>>),
+    /// Its provisioned throughput, and its on-demand maximum.
+    IndexThroughput(IndexName, Option<Throughput>, Rates),
+}
+
+impl Replication {
+    /// A view without settings.
+    #[must_use]
+    pub fn new(view: View) -> Self {
+        Self { view, settings: BTreeMap::new() }
+    }
+
+    /// Takes in what a peer knows.
+    pub fn merge(&mut self, other: &Self) {
+        for (name, setting) in
+            other.settings.iter().filter(|_| self.view.state(other.view.own) != State::Removed)
+        {
+            if self.settings.get(name).is_none_or(|known| known.0 < setting.0) {
+                self.settings.insert(name.clone(), setting.clone());
+            }
+        }
+        self.view.merge(&other.view);
+    }
+}

@@ -1,0 +1,87 @@
+//! Global tables. The rules are in [`ringleader_core::global`].
+//!
+//! Each region is a cluster of its own. The leader of each group sends its records to any node of each other region,
+//! which routes them to their partitions. The leader of a table's home group also exchanges the table's replicas and
+//! settings with the other regions, and runs the rounds that let stamps be deleted.
+//!
+//! | module | holds |
+//! |---|---|
+//! | `messages`, `signature`, `link` | what regions say to each other, its authentication, and the connections |
+//! | `groups` | commands and reads for the groups of a table |
+//! | `jobs` | starting a leader's work |
+//! | `sender`, `coordinator` | that work for any group, and for a home group |
+//! | `receiver` | answering another region |
+//! | `api` | `ReplicaUpdates` |
+//! | `report`, `switch` | the lag; cutting and evacuating a region |
+
+mod api;
+mod coordinator;
+mod groups;
+mod jobs;
+mod link;
+mod messages;
+mod receiver;
+mod report;
+mod sender;
+mod signature;
+mod switch;
+
+pub(crate) use link::{ROUTE, SIGNATURE};
+pub(crate) use switch::Switch;
+
+use crate::admission::Admission;
+use crate::config::Config;
+use crate::exit::Failure;
+use crate::service::Service;
+use crate::settings::ClusterSettings;
+use jobs::{Job, Running};
+use link::Links;
+use ringleader_api::{ApiError, ErrorKind};
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::time::Duration;
+
+/// A node's or a router's part in global tables.
+pub(crate) struct Global {
+    service: Rc<Service>,
+    settings: Rc<ClusterSettings>,
+    admission: Option<Rc<Admission>>,
+    links: Links,
+    backlog_bytes: u64,
+    /// How long stamps are kept at least, and the time between two rounds.
+    retention: Duration,
+    jobs: RefCell<BTreeMap<Job, Rc<Running>>>,
+}
+
+impl Global {
+    pub(crate) fn start(
+        config: &Config,
+        service: &Rc<Service>,
+        settings: &Rc<ClusterSettings>,
+        admission: Option<Rc<Admission>>,
+    ) -> Result<Rc<Self>, Failure> {
+        let global = Rc::new(Self {
+            service: Rc::clone(service),
+            settings: Rc::clone(settings),
+            admission,
+            links: Links::new(config).map_err(Failure::Configuration)?,
+            backlog_bytes: config.replication_backlog_bytes,
+            retention: Duration::from_secs(config.replication_tombstone_seconds),
+            jobs: RefCell::default(),
+        });
+        if !service.node.is_client() {
+            link::serve(&global);
+            report::serve(&global);
+        }
+        Ok(global)
+    }
+}
+
+fn unavailable(cause: impl std::fmt::Display) -> ApiError {
+    ApiError::new(ErrorKind::ServiceUnavailable, format!("{cause}"))
+}
+
+fn invalid(message: impl Into<String>) -> ApiError {
+    ApiError::new(ErrorKind::Validation, message)
+}

@@ -1,0 +1,207 @@
+//! What the leader of a global table's home group does. The next leader needs nothing of its memory.
+
+use super::jobs::{Job, Kind, Running};
+use super::messages::{Request, Response};
+use super::{Global, unavailable};
+use crate::clock::unix_ms;
+use crate::router::Consistency;
+use crate::router::encoding::not_understood;
+use futures_util::future::try_join_all;
+use ringleader_api::ApiError;
+use ringleader_core::global::{Member, MemberId, Progress, Round, State, View};
+use ringleader_item::options::{Replication, Setting};
+use ringleader_table::global::{Replica, Step, differs};
+use ringleader_table::partition::Schema;
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
+
+/// How often views are exchanged while nothing changes.
+const EXCHANGE_INTERVAL: Duration = Duration::from_secs(1);
+
+/// How often a change is looked for.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// A region that has not answered for so long may be lost.
+const SILENCE_MAX: Duration = Duration::from_secs(10);
+
+impl Global {
+    /// The table, as this node has applied it.
+    fn local(&self, job: &Job) -> Result<(Schema, Replication), ApiError> {
+        let schema = self.at_leader(job.group, |it| it.tables().global_schema(&job.replica));
+        let both = schema
+            .and_then(|it| it.options.replication.clone().map(|replication| (it, *replication)));
+        both.ok_or_else(|| unavailable("the leader has changed, or the table is no longer global"))
+    }
+
+    /// Waits until the replicas or the shared settings change, for at most one interval.
+    async fn await_change(&self, job: &Job, known: &Replication) {
+        let end = Instant::now() + EXCHANGE_INTERVAL;
+        while Instant::now() < end && self.local(job).is_ok_and(|it| it.1 == *known) {
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    /// Takes in what another region knows, unless it is nothing new.
+    pub(super) async fn merge(
+        &self,
+        replica: &Replica,
+        known: &Replication,
+        other: Box<Replication>,
+    ) -> Result<(), ApiError> {
+        let mut merged = known.clone();
+        merged.merge(&other);
+        if merged == *known { Ok(()) } else { self.change(replica, Step::Merge(other)).await }
+    }
+
+    pub(super) async fn exchange(
+        &self,
+        job: &Job,
+        running: &Running,
+        peer: MemberId,
+    ) -> Result<(), ApiError> {
+        let ((schema, known), own) = (self.local(job)?, &job.replica);
+        let (view, region) = (&known.view, self.region_of(job, peer).unwrap_or_default());
+        let invitation = view.for_invited(peer).map(|_| Box::new(schema));
+        if invitation.is_some() && !self.is_known_to_all(job, view, peer) {
+            sleep(POLL_INTERVAL).await;
+            return Ok(());
+        }
+        let request = Request::Exchange(
+            Replica { id: peer, ..own.clone() },
+            Box::new(known.clone()),
+            invitation,
+        );
+        let response = self.call(&region, request).await;
+        if response.is_ok() {
+            running.note_success();
+        }
+        let silence = running.succeeded.get().elapsed();
+        let is_silent = silence > SILENCE_MAX;
+        let remove = || {
+            tracing::info!(table = own.table.as_str(), region, "removing a region");
+            self.change(own, Step::Advance(peer, State::Removed))
+        };
+        match response {
+            Ok(Response::Exchanged(other)) => {
+                running.peer_knows.replace(other.view.roll());
+                self.merge(own, &known, other).await?;
+            }
+            Ok(Response::Gone) if view.expects_table(peer) => return remove().await,
+            Ok(_) => {}
+            Err(_) if is_silent && view.state(peer) == State::Leaving => return remove().await,
+            Err(error) => {
+                // Its partitions may go on sending while its home group is down, so the relay is repeated.
+                if is_silent
+                    && view.peers().count() > 1
+                    && silence > 4 * running.relayed_after.get()
+                {
+                    let last = self.with_share(job, |it| Some(it.outbox.relayed)).unwrap_or(0);
+                    let relay = Step::Relay(unix_ms().max(last + 1), peer);
+                    self.survey(own, Some(&relay), Consistency::Strong).await?;
+                    running.relayed_after.set(silence);
+                }
+                return Err(error);
+            }
+        }
+        self.await_change(job, &known).await;
+        Ok(())
+    }
+
+    /// Whether the active regions have heard of a new one. They would never listen to it if its sponsor left first.
+    fn is_known_to_all(&self, job: &Job, view: &View, member: MemberId) -> bool {
+        let jobs = self.jobs.borrow();
+        let knows = |peer| {
+            jobs.get(&Job { kind: Kind::Exchange(peer), ..job.clone() })
+                .is_some_and(|it| it.peer_knows.borrow().contains_key(&member))
+        };
+        view.peers().all(|(peer, it)| it.state != State::Active || knows(peer))
+    }
+
+    /// Activates new replicas, deletes this one if it has left, and follows the shared settings.
+    pub(super) async fn reconcile(&self, job: &Job) -> Result<(), ApiError> {
+        let ((schema, known), own) = (self.local(job)?, &job.replica);
+        let view = &known.view;
+        let is_changing = view.state(own.id) == State::Leaving
+            || view.peers().any(|it| it.1.state == State::Creating);
+        if is_changing {
+            sleep(POLL_INTERVAL).await;
+            let (progress, _) = self.survey(own, None, Consistency::Strong).await?;
+            for member in view.completed(&progress) {
+                self.change(own, Step::Advance(member, State::Active)).await?;
+            }
+            if view.may_delete(&progress) {
+                return self.change(own, Step::Delete).await;
+            }
+        }
+        if differs(schema) {
+            let is_wanted = known.settings.values().any(|it| it.1 == Setting::Encryption(true));
+            let may_encrypt = is_wanted && self.settings.require_encryption().await.is_ok();
+            self.change(own, Step::Follow { may_encrypt }).await?;
+        } else if !is_changing {
+            self.await_change(job, &known).await;
+        }
+        Ok(())
+    }
+
+    /// Runs one round, if there are stamps to delete.
+    pub(super) async fn collect(&self, job: &Job) -> Result<(), ApiError> {
+        let (own, mut round) = (&job.replica, Round::new(unix_ms().saturating_mul(1_000)));
+        let mut due = Instant::now() + self.retention;
+        // A seal raises the stamps of expiries above those of writes that are on their way, so it waits for those.
+        while Instant::now() < due {
+            self.local(job)?;
+            sleep(EXCHANGE_INTERVAL).await;
+            if self.has_failing_exchange(job) {
+                due = Instant::now() + self.retention;
+            }
+        }
+        if !self.survey(own, None, Consistency::Eventual).await?.1 {
+            return Ok(());
+        }
+        let mut pause = POLL_INTERVAL;
+        loop {
+            let view = self.local(job)?.1.view;
+            // A failure keeps the time, because each new one would have to be sealed.
+            if let Ok(all) = self.survey_regions(own, &view, round.time).await
+                && round.surveyed(&view.roll(), &all)
+            {
+                return self
+                    .survey(own, Some(&Step::RaiseFloor(round.time)), Consistency::Strong)
+                    .await
+                    .map(drop);
+            }
+            sleep(pause).await;
+            pause = self.retention.min(2 * pause);
+        }
+    }
+
+    fn has_failing_exchange(&self, of: &Job) -> bool {
+        let is_exchange =
+            |it: &Job| it.replica == of.replica && matches!(it.kind, Kind::Exchange(_));
+        self.jobs
+            .borrow()
+            .iter()
+            .any(|(job, running)| is_exchange(job) && running.error.borrow().is_some())
+    }
+
+    async fn survey_regions(
+        &self,
+        own: &Replica,
+        view: &View,
+        time: u64,
+    ) -> Result<Progress, ApiError> {
+        let ask = async |(id, peer): (_, &Member)| {
+            let response = self
+                .call(&peer.region, Request::Survey(Replica { id, ..own.clone() }, time))
+                .await?;
+            if let Response::Surveyed(progress) = response {
+                Ok(progress)
+            } else {
+                Err(not_understood())
+            }
+        };
+        let others = try_join_all(view.peers().map(ask)).await?;
+        let (here, _) = self.survey(own, Some(&Step::Seal(time)), Consistency::Strong).await?;
+        Ok(others.iter().fold(here, Progress::and))
+    }
+}

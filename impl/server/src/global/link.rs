@@ -1,0 +1,274 @@
+//! Connections to the API ports of other regions, each with one HTTP request at a time.
+
+use super::messages::{self, Addressed, BYTES_MAX, Request, Response};
+use super::signature::{Signature, hash};
+use super::{Global, invalid, unavailable};
+use crate::clock::unix_ms;
+use crate::config::{Config, tls};
+use crate::peer_service::PeerService;
+use crate::system::Stream;
+use crate::system::task::spawn;
+use crate::workers;
+use bytes::Bytes;
+use http_body_util::{BodyExt as _, Full, Limited};
+use hyper::client::conn::http1::{SendRequest, handshake};
+use hyper::header::HOST;
+use hyper_util::rt::TokioIo;
+use ring::hmac;
+use ringleader_api::ApiError;
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::time::Duration;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::sync::Semaphore;
+use tokio::task::AbortHandle;
+use tokio::time::{sleep, timeout};
+use tokio_rustls::TlsConnector;
+use tokio_rustls::rustls::pki_types::ServerName;
+
+pub(crate) const ROUTE: &str = "/ringleader/replication";
+pub(crate) const SIGNATURE: &str = "x-ringleader-signature";
+
+/// Connections from a node to one region. They count against its open files.
+const CONNECTIONS_MAX: usize = 24;
+
+/// Batches of records in memory for one region. The other connections stay free for views and rounds.
+const BATCHES_MAX: usize = 20;
+
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Longer than the other region waits for a leader.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// A long request gets more time, as on a link of this speed.
+const BYTES_PER_MS: u64 = 50;
+
+pub(super) struct Links {
+    pub(super) regions: BTreeMap<String, Region>,
+    pub(super) keys: Vec<hmac::Key>,
+    tls: Option<TlsConnector>,
+    delay: Duration,
+    /// Bounds the batches for the regions that only other nodes have a link to.
+    pub(super) relayed_batches: Semaphore,
+}
+
+pub(super) struct Region {
+    pub(super) urls: Vec<String>,
+    pub(super) batches: Semaphore,
+    connections: Semaphore,
+    idle: RefCell<Vec<Connection>>,
+    /// Counts new connections, so that they go to each address in turn.
+    turn: Cell<usize>,
+}
+
+struct Connection {
+    url: String,
+    sender: SendRequest<Full<Bytes>>,
+    task: AbortHandle,
+}
+
+impl Drop for Connection {
+    fn drop(&mut self) {
+        self.task.abort();
+    }
+}
+
+type Error = Box<dyn std::error::Error + Send + Sync>;
+
+fn address(url: &str) -> &str {
+    url.split_once("://").map_or(url, |it| it.1)
+}
+
+impl Connection {
+    async fn over(
+        url: &str,
+        stream: impl AsyncRead + AsyncWrite + Unpin + 'static,
+    ) -> Result<Self, Error> {
+        let (sender, running) = handshake(TokioIo::new(stream)).await?;
+        Ok(Self {
+            url: url.to_owned(),
+            sender,
+            task: spawn(async { drop(running.await) }).abort_handle(),
+        })
+    }
+
+    async fn exchange(&mut self, signature: &Signature, body: Bytes) -> Result<Response, Error> {
+        let request = hyper::Request::post(ROUTE)
+            .header(HOST, address(&self.url))
+            .header(SIGNATURE, signature.header());
+        self.sender.ready().await?;
+        let (head, body) =
+            self.sender.send_request(request.body(Full::new(body))?).await?.into_parts();
+        let body = Limited::new(body, BYTES_MAX + 32).collect().await?.to_bytes();
+        if head.status != 200 {
+            let text = String::from_utf8_lossy(&body[..body.len().min(200)])
+                .replace(char::is_control, " ");
+            return Err(format!("{}: {}", head.status, text.trim()).into());
+        }
+        Ok(messages::decode(signature.verify_answer(&body).ok_or("the answer is not signed")?)?)
+    }
+}
+
+impl Links {
+    pub(super) fn new(config: &Config) -> Result<Self, String> {
+        let region = |urls| Region {
+            urls,
+            batches: Semaphore::new(BATCHES_MAX),
+            connections: Semaphore::new(CONNECTIONS_MAX),
+            idle: RefCell::default(),
+            turn: Cell::new(config.id.into()),
+        };
+        let tls = config
+            .replication_authority
+            .as_deref()
+            .map(tls::client)
+            .transpose()
+            .map_err(|it| it.to_string())?;
+        Ok(Self {
+            regions: config
+                .other_regions()?
+                .into_iter()
+                .map(|(name, urls)| (name, region(urls)))
+                .collect(),
+            keys: config
+                .replication_secrets()?
+                .iter()
+                .map(|it| hmac::Key::new(hmac::HMAC_SHA256, it.as_bytes()))
+                .collect(),
+            tls: tls.map(TlsConnector::from),
+            delay: Duration::from_millis(config.replication_delay_ms),
+            relayed_batches: Semaphore::new(BATCHES_MAX),
+        })
+    }
+
+    async fn dial(&self, url: &str) -> Result<Connection, Error> {
+        let stream = Stream::connect(address(url), None).await?;
+        let Some(tls) = self.tls.as_ref().filter(|_| url.starts_with("https:")) else {
+            return Connection::over(url, stream).await;
+        };
+        let name = ServerName::try_from(tls::host_of(address(url)).to_owned())?;
+        Connection::over(url, tls.connect(name, stream).await?).await
+    }
+
+    /// An idle connection, or a new one to the next address that takes one.
+    async fn connect(&self, region: &Region) -> Result<Connection, ApiError> {
+        region.idle.borrow_mut().retain(|it| !it.sender.is_closed());
+        if let Some(connection) = region.idle.borrow_mut().pop() {
+            return Ok(connection);
+        }
+        let (first, mut cause) =
+            (region.turn.replace(region.turn.get() + 1) % region.urls.len(), String::new());
+        for url in region.urls.iter().cycle().skip(first).take(region.urls.len()) {
+            match timeout(CONNECT_TIMEOUT, self.dial(url))
+                .await
+                .unwrap_or_else(|_| Err("no answer".into()))
+            {
+                Ok(connection) => return Ok(connection),
+                Err(error) => cause = format!("{url}: {error}"),
+            }
+        }
+        Err(unavailable(cause))
+    }
+
+    async fn send(&self, region: &Region, body: Bytes) -> Result<Response, ApiError> {
+        let (_slot, signed) = (region.connections.acquire().await, body.clone());
+        let mut connection = self.connect(region).await?;
+        let signature = Signature::new(
+            &self.keys[0],
+            &workers::run(body.len(), move || hash(&signed)).await,
+            unix_ms(),
+        );
+        let limit = ANSWER_TIMEOUT + Duration::from_millis(body.len() as u64 / BYTES_PER_MS);
+        let answer = timeout(limit, connection.exchange(&signature, body))
+            .await
+            .unwrap_or_else(|_| Err("no answer".into()));
+        let answer = answer.map_err(|it| unavailable(format!("{}: {it}", connection.url)));
+        if matches!(answer, Err(_) | Ok(Response::Unavailable(_))) {
+            // That node may be cut off from its region.
+            region.idle.borrow_mut().retain(|it| it.url != connection.url);
+        } else {
+            region.idle.borrow_mut().push(connection);
+        }
+        answer
+    }
+
+    async fn delay(&self) {
+        if !self.delay.is_zero() {
+            sleep(self.delay).await;
+        }
+    }
+}
+
+/// Lets routers, and nodes without `regions`, use this node's links. An empty answer says that it has none.
+pub(super) fn serve(global: &Rc<Global>) {
+    let own = Rc::downgrade(global);
+    global.service.node.serve(PeerService::RegionCall.into(), move |_, body| {
+        let global = own.upgrade();
+        let answering = async move {
+            let (global, (name, _)): (_, Addressed) = (global?, messages::decode(&body).ok()?);
+            let response = global.send(global.links.regions.get(&name)?, body).await;
+            messages::encode(&response.unwrap_or_else(Response::from)).ok()
+        };
+        Box::pin(async { answering.await.unwrap_or_default().into() })
+    });
+}
+
+impl Global {
+    /// Sends a request to any node of a region. A refusal is an error that names the region.
+    pub(super) async fn call(&self, region: &str, request: Request) -> Result<Response, ApiError> {
+        let body = Bytes::from(messages::encode(&(region, request))?);
+        let response = match self.links.regions.get(region) {
+            Some(region) => Box::pin(self.send(region, body)).await,
+            None => Box::pin(self.send_through_node(body)).await,
+        };
+        match response.unwrap_or_else(Response::from) {
+            Response::Refused(cause) => Err(invalid(format!("Region {region}: {cause}"))),
+            Response::Unavailable(cause) => Err(unavailable(format!("Region {region}: {cause}"))),
+            response @ (Response::Done
+            | Response::Gone
+            | Response::Exchanged(_)
+            | Response::Surveyed(_)) => Ok(response),
+        }
+    }
+
+    async fn send(&self, region: &Region, body: Bytes) -> Result<Response, ApiError> {
+        self.service.router.await_clock().await?;
+        self.links.delay().await;
+        self.check_not_cut()?;
+        let response = self.links.send(region, body).await;
+        self.links.delay().await;
+        response
+    }
+
+    async fn send_through_node(&self, body: Bytes) -> Result<Response, ApiError> {
+        let (node, mut error) =
+            (&self.service.node, unavailable("no node of this cluster answers"));
+        for peer in node.peers().into_iter().chain(Some(node.id()).filter(|_| !node.is_client())) {
+            match node.call(peer, PeerService::RegionCall.into(), body.clone()).await {
+                Ok(answer) if answer.is_empty() => {
+                    error = invalid("it is not in the setting `regions` of this cluster's nodes")
+                }
+                Ok(answer) => return messages::decode(&answer),
+                Err(_) => {}
+            }
+        }
+        Err(error)
+    }
+
+    /// Whether this cluster has a link to a region. It asks that region if only other nodes may have one.
+    pub(super) async fn check_link(
+        &self,
+        region: &str,
+        table: &ringleader_item::TableName,
+    ) -> Result<(), ApiError> {
+        if self.links.regions.contains_key(region) {
+            return Ok(());
+        }
+        let body = messages::encode(&(region, Request::MayDelete(table.clone())))?;
+        self.send_through_node(body.into())
+            .await
+            .map(drop)
+            .map_err(|_| invalid(format!("its setting `regions` lacks {region}")))
+    }
+}

@@ -1,0 +1,197 @@
+//! Answering another region. Any node can.
+
+use super::groups::command;
+use super::messages::{self, Addressed, Request, Response};
+use super::signature::{Signature, hash};
+use super::{Global, invalid, unavailable};
+use crate::clock::unix_ms;
+use crate::router::{Consistency, Key, Retries, Target};
+use crate::workers;
+use bytes::Bytes;
+use futures_util::future::join_all;
+use hyper::header::HeaderValue;
+use ringleader_api::{ApiError, ErrorKind};
+use ringleader_core::global::MemberId;
+use ringleader_core::host::GroupId;
+use ringleader_item::options::Replication;
+use ringleader_item::{TableDetails, TableName};
+use ringleader_table::global::{Answer, Record, Replica, Step, schema_for};
+use ringleader_table::partition::{Schema, token_of};
+use ringleader_table::request;
+use ringleader_wire::cluster::FeatureLevel;
+use std::collections::BTreeMap;
+
+pub(super) const PROTECTED: &str = "the replica is protected against deletion";
+
+fn denied(cause: &str) -> ApiError {
+    ApiError::new(ErrorKind::InvalidSignature, cause)
+}
+
+impl Global {
+    /// Checks the header of a message.
+    pub(crate) fn admit(&self, header: Option<&HeaderValue>) -> Result<Signature, ApiError> {
+        let signature = Signature::verify(
+            &self.links.keys,
+            header.map_or(&[], HeaderValue::as_bytes),
+            unix_ms(),
+        )
+        .map_err(denied)?;
+        self.check_not_cut().map(|()| signature)
+    }
+
+    pub(crate) async fn answer(
+        &self,
+        signature: Signature,
+        body: Bytes,
+    ) -> Result<Vec<u8>, ApiError> {
+        let length = body.len();
+        let open = move || {
+            signature
+                .covers(&hash(&body))
+                .then_some(())
+                .ok_or_else(|| denied("the body is not the signed one"))?;
+            messages::decode::<Addressed>(&body).map(|it| (signature, it))
+        };
+        let (signature, (region, request)) = workers::run(length, open).await?;
+        let here = &self.service.place.region;
+        let response = if region != *here {
+            Response::Refused(format!("its address in `regions` leads to the region {here}"))
+        } else if self.service.node.cluster().identity().level < FeatureLevel::FIFTH {
+            Response::Unavailable("it has not reached feature level 5".to_owned())
+        } else {
+            self.respond(request).await.unwrap_or_else(Response::from)
+        };
+        messages::encode(&response).map(|it| signature.sign_answer(it))
+    }
+
+    async fn respond(&self, request: Request) -> Result<Response, ApiError> {
+        match request {
+            Request::MayCreate(schema, regions) => {
+                Box::pin(self.may_create(&schema, &regions)).await?
+            }
+            Request::MayDelete(name) => {
+                if self
+                    .table(&name)
+                    .await?
+                    .is_some_and(|it| it.description().definition.deletion_protection)
+                {
+                    return Err(invalid(PROTECTED));
+                }
+            }
+            Request::Exchange(replica, other, schema) => {
+                return Box::pin(self.exchanged(&replica, other, schema)).await;
+            }
+            Request::Deliver(replica, sender, records) => {
+                self.apply(&replica, sender, records).await?
+            }
+            Request::Survey(replica, time) => {
+                let surveyed =
+                    Box::pin(self.survey(&replica, Some(&Step::Seal(time)), Consistency::Strong))
+                        .await?;
+                return Ok(Response::Surveyed(surveyed.0));
+            }
+        }
+        Ok(Response::Done)
+    }
+
+    async fn table(&self, name: &TableName) -> Result<Option<TableDetails>, ApiError> {
+        match Box::pin(self.service.table(name, Consistency::Strong)).await {
+            Err(error) if error.kind() == ErrorKind::ResourceNotFound => Ok(None),
+            found => found.map(Some),
+        }
+    }
+
+    async fn may_create(&self, schema: &Schema, regions: &[String]) -> Result<(), ApiError> {
+        let definition = &schema.description.definition;
+        if self.table(&definition.name).await?.is_some() {
+            return Err(invalid(format!("it already has a table named {}", definition.name)));
+        }
+        for region in regions {
+            self.check_link(region, &definition.name).await?;
+        }
+        self.admission.iter().try_for_each(|it| it.check_creation(definition))?;
+        if schema.options.security.is_encrypted {
+            self.settings.require_encryption().await
+        } else {
+            Ok(())
+        }
+    }
+
+    async fn exchanged(
+        &self,
+        replica: &Replica,
+        mut other: Box<Replication>,
+        source: Option<Box<Schema>>,
+    ) -> Result<Response, ApiError> {
+        if let Some(table) = self.table(&replica.table).await? {
+            let Some(known) = table.options.replication.filter(|it| it.view.own == replica.id)
+            else {
+                return Ok(Response::Gone);
+            };
+            return self.merge(replica, &known, other).await.map(|()| Response::Exchanged(known));
+        }
+        let Some((source, view)) = source.zip(other.view.for_invited(replica.id)) else {
+            return Ok(Response::Gone);
+        };
+        self.may_create(&source, &[]).await?;
+        self.service.router.await_clock().await?;
+        let mut schema = schema_for(&source, self.service.new_table_id(), unix_ms());
+        other.view = view;
+        schema.options.replication = Some(other.clone());
+        let creation =
+            request::Operation::CreateTable(Box::new((schema.description, schema.options)));
+        self.service.change(&replica.table, creation).await?;
+        if let Some(admission) = &self.admission {
+            admission.announce_change(&replica.table);
+        }
+        Ok(Response::Exchanged(other))
+    }
+
+    /// Applies each record in the group that owns it. The records of one item keep their order.
+    async fn apply(
+        &self,
+        replica: &Replica,
+        sender: MemberId,
+        mut left: Vec<Record>,
+    ) -> Result<(), ApiError> {
+        let (router, mut retries) = (&self.service.router, Retries::default());
+        loop {
+            let mut shares = BTreeMap::<_, Vec<_>>::new();
+            for record in left.drain(..) {
+                let target = Target::new(&replica.table, Key::Token(token_of(&record.key)));
+                shares.entry(router.group_of(&target)).or_default().push(record);
+            }
+            for rest in
+                join_all(shares.into_iter().map(|it| self.apply_in(replica, sender, it))).await
+            {
+                left.extend(rest?);
+            }
+            if left.is_empty() {
+                return Ok(());
+            }
+            retries.redirected(router).await?;
+        }
+    }
+
+    /// Returns the records that have to be routed again.
+    async fn apply_in(
+        &self,
+        replica: &Replica,
+        sender: MemberId,
+        (group, records): (GroupId, Vec<Record>),
+    ) -> Result<Vec<Record>, ApiError> {
+        let (router, operation) =
+            (&self.service.router, command(replica, Step::Apply(sender, records.clone())));
+        match Box::pin(router.write_in(group, operation)).await? {
+            Some(request::Answer::Global(Answer::Done)) => Ok(Vec::new()),
+            Some(request::Answer::Global(Answer::Locked(at))) => {
+                Ok(at.iter().filter_map(|it| records.get(*it).cloned()).collect())
+            }
+            None => Ok(records),
+            Some(_) => {
+                router.forget(&replica.table);
+                Err(unavailable("it does not know the sending replica"))
+            }
+        }
+    }
+}

@@ -1,0 +1,150 @@
+//! What this region owes each other one. A node knows that for the groups that it leads.
+
+use super::Global;
+use super::jobs::Kind;
+use crate::clock::unix_ms;
+use crate::peer_service::PeerService;
+use bytes::Bytes;
+use futures_util::future::join_all;
+use ringleader_core::control::NodeState;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+use std::time::Duration;
+use tokio::time::timeout;
+
+const NODE_TIMEOUT: Duration = Duration::from_secs(2);
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Lag {
+    endpoints: BTreeSet<String>,
+    /// The tables that have a replica there.
+    tables: BTreeSet<String>,
+    /// The age of the oldest write that the region lacks.
+    #[serde(rename = "lag_ms")]
+    age_ms: u64,
+    backlog_bytes: u64,
+    /// The groups that are copying or resending items.
+    seeding: u64,
+    error: Option<String>,
+}
+
+/// By region.
+pub(super) type Lags = BTreeMap<String, Lag>;
+
+/// A request that is not empty makes the node read the control plane first.
+pub(super) fn serve(global: &Rc<Global>) {
+    let own = Rc::downgrade(global);
+    global.service.node.serve(PeerService::RegionLag.into(), move |_, request| {
+        let global = own.upgrade();
+        Box::pin(async move {
+            let Some(global) = global else { return Bytes::new() };
+            if !request.is_empty() {
+                global.service.registry.refresh().await;
+            }
+            json!(global.lags()).to_string().into()
+        })
+    });
+}
+
+impl Global {
+    fn lags(&self) -> Lags {
+        let mut lags = Lags::new();
+        for (name, region) in &self.links.regions {
+            lags.entry(name.clone()).or_default().endpoints.extend(region.urls.iter().cloned());
+        }
+        for (job, running) in &*self.jobs.borrow() {
+            let (Kind::SendLog(peer) | Kind::SendPasses(peer) | Kind::Exchange(peer)) = job.kind
+            else {
+                continue;
+            };
+            let Some(lag) = self.region_of(job, peer).map(|it| lags.entry(it).or_default()) else {
+                continue;
+            };
+            lag.tables.insert(job.replica.table.to_string());
+            lag.error = lag.error.take().or_else(|| running.error.borrow().clone());
+            if job.kind == Kind::SendLog(peer) {
+                let left = self.with_share(job, |it| {
+                    it.outbox.next.checked_sub(
+                        it.outbox.links.get(&peer)?.cursor.max(running.delivered.get()),
+                    )
+                });
+                lag.backlog_bytes += left.unwrap_or(0);
+            }
+            lag.seeding += u64::from(job.kind == Kind::SendPasses(peer));
+            lag.age_ms = lag
+                .age_ms
+                .max(running.oldest_ms.get().map_or(0, |it| unix_ms().saturating_sub(it)));
+        }
+        lags
+    }
+
+    /// `None` for each node that does not answer.
+    pub(super) async fn ask_nodes(&self, refreshes: bool) -> Vec<Option<Lags>> {
+        let ask = async |id| {
+            let call = self.service.node.call(
+                id,
+                PeerService::RegionLag.into(),
+                vec![0; refreshes.into()].into(),
+            );
+            serde_json::from_slice(&timeout(NODE_TIMEOUT, call).await.ok()?.ok()?).ok()
+        };
+        let nodes =
+            self.service.registry.nodes().into_iter().filter(|it| it.state != NodeState::Removed);
+        join_all(nodes.map(|it| ask(it.id))).await
+    }
+
+    /// The sums over all nodes.
+    pub(crate) async fn report(&self) -> Value {
+        let (answers, mut sums) = (self.ask_nodes(false).await, Lags::new());
+        let silent_nodes = answers.iter().filter(|it| it.is_none()).count();
+        for (region, lag) in answers.into_iter().flatten().flatten() {
+            let sum = sums.entry(region).or_default();
+            sum.endpoints.extend(lag.endpoints);
+            sum.tables.extend(lag.tables);
+            (sum.age_ms, sum.error) = (sum.age_ms.max(lag.age_ms), sum.error.take().or(lag.error));
+            sum.backlog_bytes += lag.backlog_bytes;
+            sum.seeding += lag.seeding;
+        }
+        let (region, cut, evacuated) =
+            (&self.service.place.region, self.is_cut(), self.is_evacuated());
+        json!({ "version": 1, "region": region, "cut": cut, "evacuated": evacuated, "silent_nodes": silent_nodes, "regions": sums })
+    }
+
+    /// This node's share, in Prometheus's text format.
+    pub(crate) fn metrics(&self) -> String {
+        let lags = self.lags();
+        let gauge = |name: &str, help: &str, value: fn(&Lag) -> String| {
+            let lines: Vec<_> = lags
+                .iter()
+                .map(|(region, it)| format!("{name}{{to={region:?}}} {}\n", value(it)))
+                .collect();
+            format!("# HELP {name} {help}\n# TYPE {name} gauge\n{}", lines.concat())
+        };
+        [
+            gauge(
+                "ringleader_replication_lag_seconds",
+                "The age of the oldest write that a region lacks.",
+                |it| Duration::from_millis(it.age_ms).as_secs_f64().to_string(),
+            ),
+            gauge(
+                "ringleader_replication_backlog_bytes",
+                "The logged changes that a region lacks.",
+                |it| it.backlog_bytes.to_string(),
+            ),
+            gauge(
+                "ringleader_replication_seeding",
+                "Groups that copy or resend items to a region.",
+                |it| it.seeding.to_string(),
+            ),
+            gauge(
+                "ringleader_replication_failing",
+                "Whether the last message to a region has failed.",
+                |it| u8::from(it.error.is_some()).to_string(),
+            ),
+        ]
+        .concat()
+    }
+}

@@ -1,0 +1,143 @@
+//! A group's part in global tables. The rules are in [`ringleader_core::global`].
+//!
+//! | module | holds |
+//! |---|---|
+//! | `members` | adding and removing replicas, in the home group |
+//! | `settings` | the settings that all replicas follow |
+//! | `records` | reading records for another region, applying its records, and deleting what all have |
+//!
+//! This module is no part of the stable interface.
+
+mod members;
+mod records;
+mod settings;
+
+pub use crate::request::global::*;
+pub use settings::{differs, schema_for};
+
+use crate::request::partition::{Schema, Source};
+use crate::state::outboxes::Stored;
+use crate::state::{Stop, Table, Tables, WriteBatch};
+use ringleader_core::global::{Outbox, View};
+use ringleader_item::TableName;
+use ringleader_storage::engine::Engine;
+
+/// A group's share of a table that is global, or has been.
+#[derive(Clone, Copy)]
+#[non_exhaustive]
+pub struct Share<'t> {
+    /// The table.
+    pub table: &'t TableName,
+    /// What the group owes the other regions.
+    pub outbox: &'t Outbox,
+    /// The replicas, while the table is global.
+    pub view: Option<&'t View>,
+    /// Whether the group is the table's home.
+    pub is_home: bool,
+    /// Whether [`Step::Tidy`] has something to delete.
+    pub has_garbage: bool,
+}
+
+impl<E: Engine> Tables<E> {
+    /// The group's shares of global tables.
+    #[doc(hidden)]
+    pub fn global_shares(&self) -> impl Iterator<Item = Share<'_>> {
+        self.outboxes.iter().filter(|it| self.check_not_deleted(*it.0).is_ok()).filter_map(
+            |(&id, stored)| {
+                let (table, outbox) = (self.by_id(id)?, &stored.outbox);
+                Some(Share {
+                    table: &table.definition.name,
+                    outbox,
+                    view: table.options.replication.as_ref().map(|it| &it.view),
+                    is_home: self.is_home_of(id),
+                    has_garbage: stored.first < outbox.needed_from() || stored.sweep.is_some(),
+                })
+            },
+        )
+    }
+
+    /// The schema of a replica.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn global_schema(&self, replica: &Replica) -> Option<Schema> {
+        self.share_of(replica).map(|(table, _)| table.schema())
+    }
+
+    fn share_of(&self, replica: &Replica) -> Option<(&Table, &Stored)> {
+        let table =
+            self.find(&replica.table).ok().filter(|it| self.check_not_deleted(it.id).is_ok())?;
+        Some((table, self.outboxes.get(&table.id).filter(|it| it.outbox.own == replica.id)?))
+    }
+
+    pub(crate) fn evaluate_global(
+        &self,
+        batch: &mut WriteBatch,
+        Operation { replica, step }: &Operation,
+    ) -> Result<Answer, Stop<E::Error>> {
+        match (step, self.share_of(replica)) {
+            (Step::Invite { table, here, member }, _) => {
+                return self.invite(batch, (replica, *table, here), member);
+            }
+            (Step::Advance(member, state), Some((table, _))) => {
+                self.change_view(batch, table, |it| it.view.advance(*member, *state))?
+            }
+            (Step::Merge(other), Some((table, _))) => {
+                self.change_view(batch, table, |it| it.merge(other))?
+            }
+            (Step::Follow { may_encrypt }, Some((table, _))) => {
+                self.follow_settings(batch, table, *may_encrypt)?
+            }
+            (Step::Delete, Some((table, _))) => self.end_replication(batch, table)?,
+            (Step::Apply(sender, records), Some((table, stored)))
+                if stored.outbox.listens_to(*sender) =>
+            {
+                return self.apply_records(batch, (table, &stored.outbox), records);
+            }
+            (Step::Apply(..), _) | (_, None) => return Ok(Answer::Stale),
+            (Step::Acknowledge(peer, receipt), Some((table, _))) => {
+                self.outbox_mut(batch, table.id).outbox.acknowledge(*peer, receipt);
+                self.trim_log(batch, table.id)?;
+            }
+            (Step::Tidy(bytes_max), Some((table, _))) => self.tidy(batch, table, *bytes_max)?,
+            (Step::Relay(number, silent), Some((table, _))) => {
+                self.outbox_mut(batch, table.id).outbox.relay(*number, *silent)
+            }
+            (Step::Seal(time), Some((table, _))) => {
+                self.outbox_mut(batch, table.id).outbox.seal(*time)
+            }
+            (Step::RaiseFloor(time), Some((table, _))) => {
+                let stored = self.outbox_mut(batch, table.id);
+                stored.outbox.raise_floor(*time);
+                stored.sweep = Some(Vec::new());
+            }
+        }
+        Ok(Answer::Done)
+    }
+
+    pub(crate) fn read_global(&self, read: &Read) -> Result<Found, Stop<E::Error>> {
+        let (Read::Status(replica) | Read::Log(replica, ..) | Read::Pass(replica, _)) = read;
+        let Some((table, Stored { outbox, latest, .. })) = self.share_of(replica) else {
+            return Ok(Found::Nothing);
+        };
+        match read {
+            Read::Status(_) => Ok(Found::Status(Box::new(Status {
+                progress: outbox.progress(!self.open.holders(table.id).is_empty()),
+                sealed: outbox.sealed,
+                wants_round: *latest >= outbox.floor,
+                children: self
+                    .placement(&Source::table(table.id))
+                    .children
+                    .iter()
+                    .map(|it| it.group)
+                    .collect(),
+            }))),
+            Read::Log(_, peer, from) if let Some(link) = outbox.links.get(peer) => {
+                self.read_outbox_log(table.id, link.cursor.max(*from)..outbox.next)
+            }
+            Read::Pass(_, peer) if let Some(link) = outbox.links.get(peer) => {
+                self.read_pass(table.id, link)
+            }
+            Read::Log(..) | Read::Pass(..) => Ok(Found::Nothing),
+        }
+    }
+}

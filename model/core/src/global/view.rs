@@ -1,0 +1,158 @@
+//! Which regions have a replica of a table. States only advance, so views merge in any order.
+
+use super::Progress;
+use alloc::collections::BTreeMap;
+use alloc::string::String;
+
+/// Names one replica. It is random, so a region that is added again has a new one.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+pub struct MemberId(pub u64);
+
+/// The stages of a replica, in their order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[non_exhaustive]
+pub enum State {
+    /// Its table may not exist yet. Only its sponsor creates it.
+    Invited,
+    /// It is receiving the existing items.
+    Creating,
+    /// It has them.
+    Active,
+    /// It takes no more writes, and deletes its table once it has delivered the earlier ones.
+    Leaving,
+    /// The others neither send to it nor listen to it.
+    Removed,
+}
+
+/// A replica.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[non_exhaustive]
+pub struct Member {
+    /// The name of its region.
+    pub region: String,
+    /// Its stage.
+    pub state: State,
+    /// The replica that has invited it.
+    pub sponsor: MemberId,
+}
+
+/// Every replica that there has been, and whether it is removed.
+pub type Roll = BTreeMap<MemberId, bool>;
+
+/// What one replica knows about all.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[non_exhaustive]
+pub struct View {
+    /// The replica itself.
+    pub own: MemberId,
+    /// All replicas, with this one and the removed ones.
+    pub members: BTreeMap<MemberId, Member>,
+    /// The earliest time that a new replica may give a write. The others may ignore earlier ones.
+    pub earliest: u64,
+}
+
+impl View {
+    /// That of a table which is about to invite its first other region.
+    #[must_use]
+    pub fn new(own: MemberId, region: String) -> Self {
+        Self {
+            own,
+            members: [(own, Member { region, state: State::Active, sponsor: own })].into(),
+            earliest: 0,
+        }
+    }
+
+    /// An unknown replica counts as removed.
+    #[must_use]
+    pub fn state(&self, member: MemberId) -> State {
+        self.members.get(&member).map_or(State::Removed, |it| it.state)
+    }
+
+    /// The other replicas that are not removed.
+    pub fn peers(&self) -> impl Iterator<Item = (MemberId, &Member)> {
+        self.members
+            .iter()
+            .filter(|it| *it.0 != self.own && it.1.state != State::Removed)
+            .map(|it| (*it.0, it.1))
+    }
+
+    /// See [`Roll`].
+    #[must_use]
+    pub fn roll(&self) -> Roll {
+        self.members.iter().map(|(id, it)| (*id, it.state == State::Removed)).collect()
+    }
+
+    /// Adds a replica. `sealed` is the time that the table's home group has sealed.
+    pub fn invite(&mut self, member: MemberId, region: String, sealed: u64) {
+        self.members.entry(member).or_insert(Member {
+            region,
+            state: State::Invited,
+            sponsor: self.own,
+        });
+        self.earliest = self.earliest.max(sealed);
+    }
+
+    /// The view with which an invited replica begins, if this is its sponsor's.
+    #[must_use]
+    pub fn for_invited(&self, member: MemberId) -> Option<Self> {
+        self.members
+            .get(&member)
+            .filter(|it| it.state == State::Invited && it.sponsor == self.own)?;
+        let mut view = Self { own: member, ..self.clone() };
+        view.advance(member, State::Creating);
+        Some(view)
+    }
+
+    /// Moves a replica on to a state, unless it is further already.
+    pub fn advance(&mut self, member: MemberId, state: State) {
+        self.members.entry(member).and_modify(|it| it.state = it.state.max(state));
+    }
+
+    /// Takes in a peer's view. A removed replica could bring in a new one with items that were deleted since.
+    pub fn merge(&mut self, other: &Self) {
+        if self.state(other.own) == State::Removed {
+            return;
+        }
+        for (&id, member) in &other.members {
+            self.members.entry(id).or_insert_with(|| member.clone());
+            self.advance(id, member.state);
+        }
+    }
+
+    /// Whether a replica is to be removed if its region, asked under this view, says that it has no such table.
+    #[must_use]
+    pub fn expects_table(&self, member: MemberId) -> bool {
+        self.members
+            .get(&member)
+            .is_some_and(|it| it.state > State::Invited || self.is_in_charge_of(it))
+    }
+
+    fn is_in_charge_of(&self, member: &Member) -> bool {
+        member.sponsor == self.own || self.state(member.sponsor) == State::Removed
+    }
+
+    /// The new replicas that become active, given the progress of all groups of this one.
+    pub fn completed<'v>(&'v self, progress: &'v Progress) -> impl Iterator<Item = MemberId> + 'v {
+        let waiting =
+            self.peers().filter(|(_, it)| it.state == State::Creating && self.is_in_charge_of(it));
+        waiting.map(|it| it.0).filter(|it| progress.copied.contains(it))
+    }
+
+    /// Whether this replica may delete its table. One region that stays has all its writes, and will resend them.
+    #[must_use]
+    pub fn may_delete(&self, progress: &Progress) -> bool {
+        let mut staying = self.peers().filter(|it| it.1.state < State::Leaving).peekable();
+        self.state(self.own) == State::Leaving
+            && (staying.peek().is_none() || staying.any(|it| progress.drained.contains(&it.0)))
+    }
+
+    /// Whether the table is no longer global.
+    #[must_use]
+    pub fn is_alone(&self) -> bool {
+        self.state(self.own) == State::Removed || self.peers().next().is_none()
+    }
+}
