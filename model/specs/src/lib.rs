@@ -15,6 +15,7 @@ mod control;
 mod dynamo;
 mod forgetting;
 pub mod generate;
+mod global;
 mod partition;
 mod production;
 mod recovery;
@@ -41,6 +42,7 @@ pub fn all() -> Vec<Spec> {
         recovery::specs,
         forgetting::specs,
         backup::specs,
+        global::specs,
         partition::specs,
         sleep::specs,
         transaction::specs,

@@ -1,0 +1,127 @@
+//! What clients, operators and faults do to the regions.
+
+use super::group::Group;
+use super::world::{Collector, IDS, Step, World, member_in};
+use ringleader_core::global::{MemberId, State, View};
+
+/// More turns than any correct scenario needs to come to rest.
+const TURNS_MAX: usize = 32;
+
+/// The first number is the region. Writes go on with a key and the region's clock.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(super) enum Event {
+    /// Writes a value that depends on the region and the clock.
+    Put(usize, u8, u8),
+    Delete(usize, u8, u8),
+    Increment(usize, u8, u8),
+    /// Deletes an item that still has its first value.
+    Expire(usize, u8),
+    /// A transaction locks a key, for the next write.
+    Lock(usize, u8),
+    /// A transaction writes all keys, with this clock.
+    PutAll(usize, u8),
+    /// The home group gives up its backlogs.
+    Shed(usize),
+    Split(usize),
+    /// A round begins for this time.
+    Collect(usize, u64),
+    /// Adds a replica in the second region.
+    Invite(usize, usize),
+    /// Asks the replica in the second region to leave.
+    Remove(usize, usize),
+    /// The region stops, perhaps for ever.
+    Cut(usize),
+    Restore(usize),
+    /// For a scenario's beginning: the first region exchanges views with the second.
+    Tell(usize, usize),
+    /// For a scenario's beginning: the servers finish their work.
+    Settle,
+}
+
+impl World {
+    /// `None` if the event is not possible now.
+    pub(super) fn undergo(&mut self, event: Event, keys: u8) -> Option<()> {
+        match event {
+            Event::Put(region, key, now) => {
+                self.write(region, key, Some(10 * now + u8::try_from(region).ok()?), now)?;
+            }
+            Event::Delete(region, key, now) => self.write(region, key, None, now)?,
+            Event::Increment(region, key, now) => {
+                self.write(region, key, Some(self.row(region, key).item? + 1), now)?;
+            }
+            Event::Expire(region, key) => {
+                self.row(region, key).item.filter(|it| *it <= 1)?;
+                self.write(region, key, None, 0)?;
+            }
+            Event::Lock(region, key) => {
+                let owner =
+                    self.owner(region, key).filter(|it| !self.group(*it).outbox.is_closed)?;
+                self.group_mut(owner).lock = Some(key);
+            }
+            Event::PutAll(region, now) => {
+                (0..keys).try_for_each(|key| self.undergo(Event::Put(region, key, now), keys))?;
+            }
+            Event::Shed(region) => {
+                let home = self.groups_mut(region).next()?;
+                home.outbox.shed(0);
+                home.trim();
+            }
+            Event::Split(region) => {
+                let child = self.groups_mut(region).next()?.split();
+                self.regions[region].groups.push(child.into());
+            }
+            Event::Collect(region, time) if self.regions[region].collector.is_none() => {
+                self.regions[region].collector = Some(Collector::new(region, time).into());
+            }
+            Event::Collect(..) => return None,
+            Event::Invite(region, other) => self.invite(region, other)?,
+            Event::Remove(region, other) => {
+                self.change_view(region, |it| it.advance(member_in(other), State::Leaving))?;
+                self.regions[other].is_wanted = false;
+            }
+            Event::Cut(region) => self.regions[region].is_cut = true,
+            Event::Restore(region) => self.regions[region].is_cut = false,
+            Event::Tell(region, other) => {
+                self.take(Step::Exchange(region, member_in(other)), keys)?;
+            }
+            Event::Settle => {
+                for _ in 0..TURNS_MAX {
+                    for step in self.steps() {
+                        let mut next = self.clone();
+                        if self.steps().contains(&step) && next.take(step, keys).is_some() {
+                            *self = next;
+                        }
+                    }
+                }
+            }
+        }
+        Some(())
+    }
+
+    fn write(&mut self, region: usize, key: u8, item: Option<u8>, now: u8) -> Option<()> {
+        let group = self.group_mut(self.owner(region, key)?);
+        let may_write = group.lock.take_if(|it| *it == key).is_some() || !group.outbox.is_closed;
+        let verdict = may_write.then(|| group.write(key, item, now.into()))?;
+        self.regions[region].written[usize::from(key)] = self.row(region, key).version;
+        self.note(verdict);
+        Some(())
+    }
+
+    fn invite(&mut self, region: usize, other: usize) -> Option<()> {
+        let Group { view, outbox, .. } = &**self.regions[region].groups.first()?;
+        let (is_first, sealed) = (view.is_none(), outbox.sealed);
+        let fresh = member_in(region).max(MemberId(outbox.own.0 + IDS));
+        let mut view = view.as_deref().cloned().unwrap_or_else(|| View::new(fresh, String::new()));
+        (view.state(view.own) == State::Active)
+            .then(|| view.invite(member_in(other), String::new(), sealed))?;
+        self.group_mut((region, 0)).follow(Some(view.into()));
+        if is_first {
+            // The order of the writes begins again, from the stamps that are left.
+            self.regions.iter_mut().for_each(|it| it.written = Default::default());
+            for row in self.groups_mut(region).flat_map(|it| &mut it.rows) {
+                row.version = row.stamp.unwrap_or_default();
+            }
+        }
+        Some(())
+    }
+}
