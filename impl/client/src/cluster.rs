@@ -108,11 +108,14 @@ impl Cluster {
 
     /// Performs any operation of the API, such as `Query`; the body and what comes back are its JSON.
     pub async fn call(&self, operation: &str, body: &Value) -> Outcome<Value> {
-        let is_read = READS.iter().any(|read| operation.starts_with(read));
-        document(self.ask(is_read, &json_request(operation, body)).await)
+        document(self.ask(is_read(operation), &json_request(operation, body)).await)
     }
 
-    async fn ask(&self, is_read: bool, request: &NativeRequest) -> Outcome<NativeAnswer> {
+    pub(crate) async fn ask(
+        &self,
+        is_read: bool,
+        request: &NativeRequest,
+    ) -> Outcome<NativeAnswer> {
         let deadline = Instant::now() + self.timeout;
         let mut pause = PAUSE_MIN;
         loop {
@@ -210,6 +213,10 @@ impl Cluster {
         }
         any.ok_or(reason)
     }
+}
+
+pub(crate) fn is_read(operation: &str) -> bool {
+    READS.iter().any(|read| operation.starts_with(read))
 }
 
 fn too_late() -> Reason {

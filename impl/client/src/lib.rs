@@ -6,7 +6,7 @@
 //! Items and keys are DynamoDB JSON (`{"k": {"S": "k1"}}`), as an SDK sends them.
 //!
 //! [`Native`] uses the binary protocol, with pipelining. [`Cluster`] uses it with all nodes of a group,
-//! and retries when that is safe. [`kv`] has the calls of Dynamo mode.
+//! and retries when that is safe. [`Regions`] fails over between clusters. [`kv`] has the calls of Dynamo mode.
 
 mod outcome;
 mod request;
@@ -16,6 +16,7 @@ mod connection;
 mod native;
 
 mod cluster;
+mod regions;
 
 pub mod kv;
 
@@ -24,5 +25,6 @@ pub use cluster::Cluster;
 pub use connection::Client;
 pub use native::Native;
 pub use outcome::{Outcome, Reason};
+pub use regions::Regions;
 pub use request::{Condition, InjectedFaults, Item, Status};
 pub use ringleader_item as item;

@@ -13,6 +13,7 @@ mod join;
 mod key;
 mod members;
 mod recover;
+mod region;
 mod rejoin;
 mod repair;
 mod ring;
@@ -57,6 +58,8 @@ enum Command {
     SafeToStop(safe_to_stop::Arguments),
     /// Show or change the settings that belong to the cluster.
     Settings(settings::Arguments),
+    /// Show the replication of global tables, or cut, evacuate or restore a region.
+    Region(region::Arguments),
     /// Manage users, keys and policies, and explain why a request is allowed or denied.
     Access(access::Arguments),
     /// Name problems in the design of tables, and compare the cost of the two billing modes.
@@ -101,6 +104,7 @@ pub(crate) fn run() -> Result<ExitCode, Failure> {
         Command::Status(arguments) => return status::run(&arguments),
         Command::SafeToStop(arguments) => return safe_to_stop::run(&arguments),
         Command::Settings(arguments) => settings::run(&arguments),
+        Command::Region(arguments) => return region::run(&arguments),
         Command::Access(arguments) => return access::run(&arguments),
         Command::Advise(arguments) => advise::run(&arguments),
         Command::Members(arguments) => members::run(&arguments),

@@ -201,3 +201,32 @@ async fn requests_for_a_node_that_takes_none_do_not_pile_up() {
     }
     panic!("400 MB wait to be sent");
 }
+
+fn regions(nodes: [&FakeNode; 2]) -> crate::Regions {
+    crate::Regions::new(nodes.map(|it| Cluster::new([it.address], Duration::from_millis(500))))
+}
+
+#[tokio::test]
+async fn a_failed_region_is_avoided_but_only_for_items() {
+    let east = FakeNode::start(true, |_| unavailable()).await;
+    let west = FakeNode::start(true, |_| done()).await;
+    let client = regions([&east, &west]);
+    assert_eq!(client.put(put()).await, Outcome::Ok(None));
+    let refused = east.asked();
+    assert_eq!(client.clone().get(get()).await, Outcome::Ok(None));
+    assert_eq!((client.current(), east.asked()), (1, refused));
+    client.call("DeleteTable", &Value::Null).await;
+    assert!(east.asked() > refused && west.asked() == 2);
+}
+
+#[tokio::test]
+async fn an_unknown_write_goes_to_another_region_only_on_request() {
+    let east = FakeNode::start(true, |_| Deed::HangUp).await;
+    let west = FakeNode::start(true, |asked| if asked < 1 { done() } else { unavailable() }).await;
+    assert!(matches!(regions([&east, &west]).put(put()).await, Outcome::Unknown(_)));
+    assert_eq!(west.asked(), 0);
+    let repeating = || regions([&east, &west]).repeating_unknown_writes();
+    assert_eq!(repeating().put(put()).await, Outcome::Ok(None));
+    // The refusal in the west says nothing about the attempt in the east.
+    assert!(matches!(repeating().put(put()).await, Outcome::Unknown(_)));
+}

@@ -1,6 +1,7 @@
 //! `ringleader dev`: a cluster on this machine, each node a process of this very binary.
 
 mod encryption;
+mod regions;
 
 use super::endpoint::{self, Trust};
 use crate::backup::Backups;
@@ -12,6 +13,7 @@ use crate::exit::Failure;
 use crate::limits::REPLICAS_MAX;
 use crate::store;
 use crate::system::{Random, Work, blocking};
+use regions::Site;
 use serde::{Deserialize, Serialize};
 use std::fs;
 use std::io::{self, Write as _};
@@ -47,6 +49,7 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(15);
   ringleader dev --port 9000 --data /tmp/ringleader
   ringleader dev --nodes 5 --split-bytes 1000000 --heal-after 10   # watch http://127.0.0.1:8000/ringleader/
   ringleader dev --single --in-memory   # for the tests of an application
+  ringleader dev --regions east,west    # for global tables: east on ports 8000-8002, west on 8003-8005
 
 Any access key is accepted unless --credentials names a file. Data is kept between starts. Ctrl-C stops all nodes.
 A node that dies is reported and not restarted: start it again by the line that is printed.
@@ -116,6 +119,8 @@ pub(crate) struct Arguments {
     s3: S3,
     #[command(flatten)]
     encryption: encryption::Encryption,
+    #[command(flatten)]
+    regions: regions::Regions,
 }
 
 /// Where Linux has a file system without a disk.
@@ -144,29 +149,43 @@ async fn dev(arguments: &Arguments) -> Result<(), Failure> {
     let data = memory.as_ref().map_or(arguments.data.as_path(), TempDir::path);
     let data = std::path::absolute(data).map_err(|error| in_data(data, "find", error))?;
     fs::create_dir_all(&data).map_err(|error| in_data(&data, "create", error))?;
-    let _lock = lock(&data)?;
-    let known = known_cluster(&data, nodes)?;
-    let configs = configurations(&data, arguments, nodes)?;
-    // Once, instead of once by each node that then does not start.
-    configs[0].verifier()?;
-    Backups::locations(&configs[0]).map_err(Failure::Configuration)?;
-    replace_settings(&configs)?;
+    let mut locks = vec![lock(&data)?];
+    let sites = regions::sites(&data, arguments, nodes)?;
+    let mut clusters = Vec::new();
+    for site in &sites {
+        if site.region.is_some() {
+            fs::create_dir_all(&site.data).map_err(|error| in_data(&site.data, "create", error))?;
+            locks.push(lock(&site.data)?);
+        }
+        let known = known_cluster(&site.data, nodes)?;
+        let configs = configurations(site, &sites, arguments, nodes)?;
+        // Once, instead of once by each node that then does not start.
+        configs[0].verifier()?;
+        Backups::locations(&configs[0]).map_err(Failure::Configuration)?;
+        replace_settings(&configs)?;
+        clusters.push((configs, known));
+    }
     let mut running = JoinSet::new();
     // Dropping a node's standard input tells it to stop; so does our own end, however it comes.
     let mut stdins = Vec::new();
     let started = async {
-        for (number, config) in (0..).zip(&configs) {
-            let first = !known && !store::exists(&config.data_dir);
-            let node = start(&data, number, first).await?;
-            say(format_args!(
-                "node {}  http://{}  (process {})",
-                node.id, config.api_address, node.process
-            ));
-            stdins.push(node.stdin);
-            running.spawn(wait(number, node.child));
+        for (at, (site, (configs, known))) in sites.iter().zip(&clusters).enumerate() {
+            for (number, config) in (0..).zip(configs) {
+                let first = !known && !store::exists(&config.data_dir);
+                let mut node = start(site, number, first).await?;
+                let (name, address) = (site.node(&node.id), &config.api_address);
+                say(format_args!("{name}  http://{address}  (process {})", node.process));
+                stdins.push(node.stdin);
+                running.spawn(async move { (at, number, node.child.wait().await) });
+            }
         }
-        if nodes > NODES {
-            await_reports(&configs).await;
+        for (site, (configs, known)) in sites.iter().zip(&clusters) {
+            if nodes > NODES || site.region.is_some() {
+                await_reports(configs).await;
+            }
+            if !known {
+                remember_cluster(&site.data, nodes)?;
+            }
         }
         Ok(())
     };
@@ -175,11 +194,8 @@ async fn dev(arguments: &Arguments) -> Result<(), Failure> {
         () = asked.stop() => false,
     };
     if is_up {
-        if !known {
-            remember_cluster(&data, nodes)?;
-        }
-        greet(&data, &configs);
-        watch(&mut running, &mut asked, &data).await?;
+        greet(&data, &clusters.iter().map(|(configs, _)| &configs[0]).collect::<Vec<_>>());
+        watch(&mut running, &mut asked, &sites).await?;
     }
     drop(stdins);
     say(format_args!("stopping"));
@@ -248,40 +264,36 @@ fn remember_cluster(data: &Path, nodes: u8) -> Result<(), Failure> {
     fs::write(&path, text).map_err(|error| in_data(&path, "write", error))
 }
 
-/// Chooses ports and writes each node's configuration.
-fn configurations(data: &Path, arguments: &Arguments, nodes: u8) -> Result<Vec<Config>, Failure> {
-    let port = arguments.port;
+/// Writes the configuration of each node of one cluster.
+fn configurations(
+    site: &Site,
+    all: &[Site],
+    arguments: &Arguments,
+    nodes: u8,
+) -> Result<Vec<Config>, Failure> {
+    let Site { data, api, peers, .. } = site;
     let credentials = arguments.credentials.as_ref().map(std::path::absolute).transpose();
     let credentials = credentials.map_err(|error| in_data(data, "find", error))?;
-    for first in [Some(port), arguments.peer_port].into_iter().flatten() {
-        if first.checked_add(u16::from(nodes) - 1).is_none() {
-            return Err(Failure::Configuration(format!("port {first}: {nodes} ports do not fit")));
-        }
-    }
-    let api: Vec<SocketAddr> = (0..nodes).map(|id| local(port + u16::from(id))).collect();
-    // Held until the peer ports are chosen, so that all differ.
-    let _api_ports = api.iter().map(|it| reserve(it.port())).collect::<Result<Vec<_>, _>>()?;
-    let peers = peer_addresses(arguments, nodes)?;
     let peer_secret_file = credentials.as_ref().map(|_| secret(data, "peer.secret")).transpose()?;
     let access_secret_file =
         credentials.as_ref().map(|_| secret(data, "access.secret")).transpose()?;
     let replicas: Vec<Replica> = (0..nodes)
-        .zip(&peers)
+        .zip(peers)
         .take(REPLICAS_MAX)
         .map(|(id, address)| Replica { id, address: address.to_string() })
         .collect();
-    let archive =
-        arguments.archive.clone().unwrap_or_else(|| Location::Folder(data.join("archive")));
+    let named_archive = arguments.archive.as_ref().map(|it| site.archive(it));
+    let archive = named_archive.clone().unwrap_or_else(|| Location::Folder(data.join("archive")));
     let mut buckets: Vec<_> = arguments.buckets.iter().map(ToString::to_string).collect();
     buckets.push(format!("*={}", data.join("buckets").display()));
-    let key_file = arguments.encryption.key_file(data, arguments.archive.as_ref())?;
+    let key_file = arguments.encryption.key_file(data, named_archive.as_ref())?;
     let mut configs = Vec::new();
-    for ((id, api_address), peer_address) in (0..nodes).zip(api).zip(peers) {
+    for ((id, &api_address), &peer_address) in (0..nodes).zip(api).zip(peers) {
         let (data_dir, addresses) =
             (data.join(format!("node-{id}")), (api_address.into(), peer_address.into()));
         // The first nodes hold the home groups. Those beyond the length of `replicas` join.
         let joins = usize::from(id) >= REPLICAS_MAX;
-        let config = Config {
+        let mut config = Config {
             members: (nodes > NODES).then(|| (0..NODES).collect()),
             join: joins.then(|| replicas[0].address.clone()).into_iter().collect(),
             zone: Some(ZONES[usize::from(id) % ZONES.len()].to_owned()),
@@ -306,6 +318,7 @@ fn configurations(data: &Path, arguments: &Arguments, nodes: u8) -> Result<Vec<C
             groups: arguments.groups,
             ..Config::new(if joins { 0 } else { id }, data_dir, addresses, replicas.clone())
         };
+        arguments.regions.connect(&mut config, site, all)?;
         config.check().map_err(Failure::Configuration)?;
         store::encryption::check_key(&config)?;
         let path = config_path(data, id);
@@ -353,9 +366,9 @@ fn reserve(port: u16) -> Result<TcpListener, Failure> {
 
 /// The ports from `--peer-port` on; or the first free ones from a place that `--port` decides, so that they
 /// are the same at each start, and differ between clusters with different API ports.
-fn peer_addresses(arguments: &Arguments, nodes: u8) -> Result<Vec<SocketAddr>, Failure> {
+fn peer_addresses(arguments: &Arguments, nodes: u16) -> Result<Vec<SocketAddr>, Failure> {
     if let Some(first) = arguments.peer_port {
-        let ports = (0..nodes).map(|id| first + u16::from(id));
+        let ports = (0..nodes).map(|id| first + id);
         return ports.map(|port| reserve(port).map(|_| local(port))).collect();
     }
     let start = PEER_PORTS.start + arguments.port % (PEER_PORTS.end - PEER_PORTS.start);
@@ -368,7 +381,7 @@ fn peer_addresses(arguments: &Arguments, nodes: u8) -> Result<Vec<SocketAddr>, F
     Ok(free)
 }
 
-/// The file with the cluster's shared secret, which is made at the first start with credentials.
+/// The file with a shared secret, which is made at the first start that needs it.
 fn secret(data: &Path, name: &str) -> Result<PathBuf, Failure> {
     let path = data.join(name);
     if fs::metadata(&path).map_or(true, |it| it.len() == 0) {
@@ -388,8 +401,9 @@ struct Node {
 }
 
 /// Starts a node and waits until its ports are open.
-async fn start(data: &Path, id: u8, first: bool) -> Result<Node, Failure> {
-    let failed = |what: &str| Failure::Storage(format!("node {id} {what}"));
+async fn start(site: &Site, id: u8, first: bool) -> Result<Node, Failure> {
+    let data = &site.data;
+    let failed = |what: &str| Failure::Storage(format!("{} {what}", site.node(id)));
     let log_path = data.join(format!("node-{id}.log"));
     let log = fs::File::options().create(true).append(true).open(&log_path);
     let log = log.map_err(|error| in_data(&log_path, "open", error))?;
@@ -401,6 +415,9 @@ async fn start(data: &Path, id: u8, first: bool) -> Result<Node, Failure> {
         ["ID", "DATA_DIR", "API_ADDRESS", "PEER_ADDRESS", "ADVERTISE_ADDRESS", "JOIN", "ZONE"]
     {
         command.env_remove(format!("RINGLEADER_{own}"));
+    }
+    if site.region.is_some() {
+        command.env_remove("RINGLEADER_REGION").env_remove("RINGLEADER_REGIONS");
     }
     if first {
         command.arg("--bootstrap");
@@ -443,17 +460,16 @@ async fn await_reports(configs: &[Config]) {
     let _ = timeout(STOP_TIMEOUT, all_report).await;
 }
 
-async fn wait(id: u8, mut child: Child) -> (u8, io::Result<ExitStatus>) {
-    (id, child.wait().await)
-}
-
-fn greet(data: &Path, configs: &[Config]) {
+/// `configs` has the first node of each cluster.
+fn greet(data: &Path, configs: &[&Config]) {
     let (endpoint, region) = (format!("http://{}", configs[0].api_address), &configs[0].region);
     say(format_args!("data in {}", data.display()));
-    if let Some(file) = &configs[0].encryption_key_file {
-        say(format_args!("encrypted with the key in {}", file.display()));
+    for config in configs {
+        if let Some(file) = &config.encryption_key_file {
+            say(format_args!("encrypted with the key in {}", file.display()));
+        }
+        say(format_args!("nodes and partitions: http://{}/ringleader/", config.api_address));
     }
-    say(format_args!("nodes and partitions: {endpoint}/ringleader/"));
     say(format_args!("ready; ctrl-C stops. Try:"));
     say(format_args!(
         "  AWS_ACCESS_KEY_ID=any AWS_SECRET_ACCESS_KEY=any AWS_REGION={region} aws dynamodb \
@@ -461,6 +477,13 @@ fn greet(data: &Path, configs: &[Config]) {
          --attribute-definitions AttributeName=id,AttributeType=S \
          --key-schema AttributeName=id,KeyType=HASH --billing-mode PAY_PER_REQUEST"
     ));
+    if let Some(Config { region: other, .. }) = configs.get(1) {
+        say(format_args!(
+            "  AWS_ACCESS_KEY_ID=any AWS_SECRET_ACCESS_KEY=any AWS_REGION={region} aws dynamodb \
+             update-table --endpoint-url {endpoint} --table-name songs \
+             --replica-updates 'Create={{RegionName={other}}}'"
+        ));
+    }
 }
 
 /// The signals that ask us to stop.
@@ -490,9 +513,9 @@ impl Asked {
 
 /// Reports nodes that die, until we are asked to stop or none is left.
 async fn watch(
-    running: &mut JoinSet<(u8, io::Result<ExitStatus>)>,
+    running: &mut JoinSet<(usize, u8, io::Result<ExitStatus>)>,
     asked: &mut Asked,
-    data: &Path,
+    sites: &[Site],
 ) -> Result<(), Failure> {
     loop {
         let ended = tokio::select! {
@@ -502,11 +525,12 @@ async fn watch(
         let Some(ended) = ended else {
             return Err(Failure::Storage("no node is left".to_owned()));
         };
-        let Ok((id, status)) = ended else { continue };
+        let Ok((at, id, status)) = ended else { continue };
+        let (node, data) = (sites[at].node(id), &sites[at].data);
         let status = status.map_or_else(|error| error.to_string(), |status| status.to_string());
         let binary = std::env::current_exe().unwrap_or_else(|_| PathBuf::from("ringleader"));
         say(format_args!(
-            "node {id} died ({status}); log in {}; to start it again: {} serve --config {}",
+            "{node} died ({status}); log in {}; to start it again: {} serve --config {}",
             data.join(format!("node-{id}.log")).display(),
             in_shell(&binary),
             in_shell(&config_path(data, id))

@@ -3,9 +3,16 @@
 
 use super::endpoint::{self, Trust};
 use crate::exit::Failure;
+use hyper::Method;
 use serde_json::Value;
 use std::io::{self, Write as _};
 use std::process::ExitCode;
+use std::time::Duration;
+
+pub(super) const REGIONS: &str = "/ringleader/regions";
+
+/// Longer than a node waits for the lag of the others.
+const REGIONS_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Show the state of some nodes, and the nodes and partitions of their cluster.
 #[derive(Debug, clap::Args)]
@@ -41,9 +48,16 @@ pub(crate) fn run(arguments: &Arguments) -> Result<ExitCode, Failure> {
     let asked = answers.iter().find(|(_, answer)| answer.as_ref().is_ok_and(has_control));
     let asked = asked.filter(|_| !arguments.check);
     let cluster = asked.map(|(endpoint, _)| endpoint::cluster(endpoint, &arguments.trust));
+    let replication = asked.and_then(|(endpoint, _)| regions(endpoint, &arguments.trust).ok());
+    let replication = replication.filter(|it| {
+        it["regions"] != serde_json::json!({}) || it["cut"] == true || it["evacuated"] == true
+    });
     let health = health(&answers, arguments);
     let lines = if arguments.json {
         let mut document = document(&answers, cluster);
+        if let Some(report) = replication {
+            document["replication"] = report;
+        }
         match &health {
             Ok(health) => document["health"] = health.clone(),
             Err(error) => document["health_error"] = error.to_string().into(),
@@ -54,6 +68,8 @@ pub(crate) fn run(arguments: &Arguments) -> Result<ExitCode, Failure> {
     } else {
         let nodes = answers.iter().flat_map(|(endpoint, answer)| node_lines(endpoint, answer));
         let lines = nodes.chain(cluster.iter().flat_map(cluster_lines));
+        let lines =
+            lines.chain(replication.map(|it| format!("\n{}", region_lines(&it).join("\n"))));
         let has_answer = answers.iter().any(|(_, answer)| answer.is_ok());
         let health = [String::new()].into_iter().chain(health_lines(&health));
         lines.chain(health.filter(|_| has_answer)).collect()
@@ -152,6 +168,35 @@ fn cluster_lines(cluster: &io::Result<Value>) -> Vec<String> {
     let columns = ["id", "table", "index", "start", "end", "epoch", "leader", "bytes", "replicas"];
     lines.extend(table("partition", &columns, partitions));
     lines.extend(refusals);
+    lines
+}
+
+/// How far the other regions are behind that of a node.
+pub(super) fn regions(at: &str, trust: &Trust) -> io::Result<Value> {
+    match endpoint::exchange(at, (Method::GET, REGIONS), REGIONS_TIMEOUT, trust, None) {
+        Ok((200, report)) => Ok(report),
+        Err(error) if error.kind() != io::ErrorKind::Other => Err(error),
+        Ok(_) | Err(_) => {
+            Err(io::Error::other("the node reports no regions; it may run an earlier release"))
+        }
+    }
+}
+
+pub(super) fn region_lines(report: &Value) -> Vec<String> {
+    let clients = if report["evacuated"] == true { "is evacuated" } else { "serves clients" };
+    let cut = if report["cut"] == true { ", and is cut off from the others" } else { "" };
+    let mut lines = vec![format!("region {} {clients}{cut}", text(&report["region"]))];
+    let rows = report["regions"].as_object().into_iter().flatten().map(|(name, lag)| {
+        let mut row = lag.clone();
+        row["name"] = name.as_str().into();
+        row["tables"] = all(&lag["tables"]).count().into();
+        row
+    });
+    let columns = ["name", "tables", "lag_ms", "backlog_bytes", "seeding", "error"];
+    lines.extend(table("to_region", &columns, rows.collect()));
+    if let Some(silent @ 1..) = report["silent_nodes"].as_u64() {
+        lines.push(format!("nodes that did not report their backlog: {silent}"));
+    }
     lines
 }
 

@@ -23,6 +23,9 @@ pub(super) fn file(path: &str) -> Option<HttpResponse> {
         "/ringleader/health.js" => {
             ("text/javascript; charset=utf-8", include_str!("page/health.js"))
         }
+        "/ringleader/regions.js" => {
+            ("text/javascript; charset=utf-8", include_str!("page/regions.js"))
+        }
         "/ringleader/page.css" => ("text/css; charset=utf-8", include_str!("page/page.css")),
         _ => return None,
     };

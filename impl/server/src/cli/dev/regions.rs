@@ -1,0 +1,115 @@
+//! The clusters of one `dev`: a single one, or one for each region. This chooses their folders and ports.
+
+use super::{Arguments, local, peer_addresses, reserve, secret};
+use crate::config::Config;
+use crate::config::archive::Location;
+use crate::config::regions::check_name;
+use crate::exit::Failure;
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+
+const REGIONS_MAX: usize = 8;
+
+/// It also marks a directory whose folders are regions.
+const SECRET_FILE: &str = "regions.secret";
+
+#[derive(Debug, clap::Args)]
+pub(super) struct Regions {
+    /// Run a cluster for each of these regions, for global tables. Each takes the next ports, and the folder DIR/NAME.
+    #[arg(id = "regions", long = "regions", value_name = "NAME,...", value_delimiter = ',')]
+    #[arg(conflicts_with = "region")]
+    names: Vec<String>,
+    /// Delay messages between regions by this time in each direction, to test an application.
+    #[arg(long, value_name = "MS", requires = "regions", conflicts_with = "region")]
+    replication_delay_ms: Option<u64>,
+}
+
+/// Where one cluster runs.
+pub(super) struct Site {
+    /// `None` without `--regions`.
+    pub(super) region: Option<String>,
+    pub(super) data: PathBuf,
+    pub(super) api: Vec<SocketAddr>,
+    pub(super) peers: Vec<SocketAddr>,
+}
+
+impl Site {
+    /// What messages call one of its nodes.
+    pub(super) fn node(&self, id: impl std::fmt::Display) -> String {
+        self.region.as_ref().map_or_else(|| format!("node {id}"), |it| format!("{it} node {id}"))
+    }
+
+    /// Its part of the archive that `--archive` names.
+    pub(super) fn archive(&self, all: &Location) -> Location {
+        match (&self.region, all.clone()) {
+            (None, all) => all,
+            (Some(name), Location::Folder(folder)) => Location::Folder(folder.join(name)),
+            (Some(name), Location::S3 { bucket, prefix }) => {
+                let prefix = format!("{prefix}/{name}").trim_start_matches('/').to_owned();
+                Location::S3 { bucket, prefix }
+            }
+        }
+    }
+}
+
+impl Regions {
+    fn check(&self, data: &Path) -> Result<(), String> {
+        for (at, name) in self.names.iter().enumerate() {
+            check_name(name).map_err(|it| format!("--regions: {it}"))?;
+            if self.names[..at].iter().any(|it| it.eq_ignore_ascii_case(name)) {
+                return Err(format!("--regions: {name} is named twice"));
+            }
+        }
+        let holds =
+            |what| Err(format!("{} holds {what}, or choose another --data", data.display()));
+        match self.names.len() {
+            0 if data.join(SECRET_FILE).exists() => holds("regions: name them with --regions"),
+            1.. if data.join("cluster.toml").exists() => holds("a single cluster: omit --regions"),
+            0..=REGIONS_MAX => Ok(()),
+            _ => Err(format!("--regions: there are more than {REGIONS_MAX}")),
+        }
+    }
+
+    /// Puts a node into its region, and tells it of the others.
+    pub(super) fn connect(
+        &self,
+        config: &mut Config,
+        site: &Site,
+        all: &[Site],
+    ) -> Result<(), Failure> {
+        let (Some(region), Some(data)) = (&site.region, site.data.parent()) else { return Ok(()) };
+        config.region.clone_from(region);
+        for (name, site) in self.names.iter().zip(all) {
+            config.regions.extend(site.api.iter().map(|it| format!("{name}=http://{it}")));
+        }
+        config.replication_delay_ms = self.replication_delay_ms.unwrap_or(0);
+        config.replication_secret_file = Some(data.join(SECRET_FILE));
+        // A refused start must not mark the directory.
+        config.check().map_err(Failure::Configuration)?;
+        secret(data, SECRET_FILE).map(drop)
+    }
+}
+
+pub(super) fn sites(data: &Path, arguments: &Arguments, nodes: u8) -> Result<Vec<Site>, Failure> {
+    arguments.regions.check(data).map_err(Failure::Configuration)?;
+    let names = &arguments.regions.names;
+    let count =
+        u16::from(nodes) * u16::try_from(names.len().max(1)).expect("there are few regions");
+    for first in [Some(arguments.port), arguments.peer_port].into_iter().flatten() {
+        if first.checked_add(count - 1).is_none() {
+            return Err(Failure::Configuration(format!("port {first}: {count} ports do not fit")));
+        }
+    }
+    let api: Vec<SocketAddr> = (0..count).map(|it| local(arguments.port + it)).collect();
+    // Held until the peer ports are chosen, so that all differ.
+    let _api_ports = api.iter().map(|it| reserve(it.port())).collect::<Result<Vec<_>, _>>()?;
+    let peers = peer_addresses(arguments, count)?;
+    let ports = api.chunks(nodes.into()).zip(peers.chunks(nodes.into()));
+    let sites = ports.enumerate().map(|(at, (api, peers))| Site {
+        region: names.get(at).cloned(),
+        data: names.get(at).map_or_else(|| data.to_owned(), |it| data.join(it)),
+        api: api.to_vec(),
+        peers: peers.to_vec(),
+    });
+    Ok(sites.collect())
+}

@@ -1,0 +1,178 @@
+//! `ringleader region`: shows a region's replication, and cuts, evacuates or restores the region.
+
+use super::endpoint::{self, Trust};
+use super::key::Key;
+use super::status::{REGIONS, region_lines, regions};
+use crate::exit::Failure;
+use crate::system::process::print;
+use hyper::Method;
+use serde_json::Value;
+use std::process::ExitCode;
+use std::time::{Duration, Instant};
+use std::{io, thread};
+
+/// Longer than a node waits for the control plane and its peers.
+const TIMEOUT: Duration = Duration::from_secs(30);
+
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+
+/// How long the backlog must stay empty. Routers take writes for up to two seconds after an evacuation.
+const QUIET: Duration = Duration::from_millis(2_500);
+
+/// Show the replication of global tables, or cut, evacuate or restore a region.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Examples:
+  ringleader region status
+  ringleader region cut west
+  ringleader region evacuate --endpoint http://127.0.0.1:8003
+  ringleader region restore west
+
+A change lasts until `restore`, also across restarts. A node takes it only from its own machine,
+and with `credentials` only if it is signed.
+
+Exit codes: 0 done, 1 evacuated but writes may be undelivered, 2 refused or bad arguments, 3 no answer.")]
+pub(crate) struct Arguments {
+    /// What to do.
+    action: Action,
+    /// The region; by default that of the endpoint.
+    name: Option<String>,
+    /// The API address of a node in any region.
+    #[arg(long, value_name = "URL", default_value = "http://127.0.0.1:8000")]
+    endpoint: String,
+    /// How long `evacuate` waits for the backlog.
+    #[arg(long, value_name = "SECONDS", default_value_t = 300)]
+    timeout: u64,
+    /// Print the result as one JSON document.
+    #[arg(long)]
+    json: bool,
+    #[command(flatten)]
+    key: Key,
+    #[command(flatten)]
+    trust: Trust,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+enum Action {
+    /// Show how far each other region is behind this one.
+    Status,
+    /// Stop all replication to and from the region. It goes on serving clients.
+    Cut,
+    /// Answer clients with 503, and wait until the other regions have all its writes.
+    Evacuate,
+    /// Undo both.
+    Restore,
+}
+
+pub(crate) fn run(arguments: &Arguments) -> Result<ExitCode, Failure> {
+    let (at, report) = find(arguments)?;
+    let mut report = match arguments.action {
+        Action::Status => report,
+        Action::Cut => switch(&at, "cut", arguments)?,
+        Action::Evacuate => switch(&at, "evacuate", arguments)?,
+        Action::Restore => switch(&at, "restore", arguments)?,
+    };
+    let delivery =
+        (arguments.action == Action::Evacuate).then(|| await_delivery(&at, &mut report, arguments));
+    let mut lines = region_lines(&report);
+    if let Some(delivery) = &delivery {
+        report["delivered"] = delivery.is_ok().into();
+        lines.push(match delivery {
+            Ok(()) => "\nthe other regions have all its writes to global tables".to_owned(),
+            Err(cause) => format!("\nwrites may be undelivered: {cause}"),
+        });
+    }
+    print(&if arguments.json { report.to_string() } else { lines.join("\n") });
+    Ok(if matches!(delivery, Some(Err(_))) { ExitCode::FAILURE } else { ExitCode::SUCCESS })
+}
+
+fn silent(at: &str, error: &io::Error) -> Failure {
+    Failure::NoAnswer(format!("{at}: {error}"))
+}
+
+/// A node of the region, and its report.
+fn find(arguments: &Arguments) -> Result<(String, Value), Failure> {
+    let Arguments { endpoint: at, trust, .. } = arguments;
+    // The status fails quickly if the node hangs.
+    let ask = |at| endpoint::status(at, trust).and_then(|_| regions(at, trust));
+    let report = ask(at).map_err(|it| silent(at, &it))?;
+    let Some(name) = arguments.name.as_deref().filter(|&it| report["region"] != it) else {
+        return Ok((at.clone(), report));
+    };
+    let known: Vec<_> =
+        report["region"].as_str().into_iter().chain(others(&report).map(|it| it.0)).collect();
+    let mut failure = Failure::Configuration(format!(
+        "{at} has no address for the region {name}; it knows {}",
+        known.join(", ")
+    ));
+    let urls = report["regions"][name]["endpoints"].as_array().into_iter().flatten();
+    for url in urls.filter_map(Value::as_str) {
+        failure = match ask(url) {
+            Ok(found) if found["region"] == name => return Ok((url.to_owned(), found)),
+            Ok(found) => {
+                Failure::Configuration(format!("{url} is in {}, not in {name}", found["region"]))
+            }
+            Err(error) => silent(&format!("no node of {name} answers; {url}"), &error),
+        };
+    }
+    Err(failure)
+}
+
+fn others(report: &Value) -> impl Iterator<Item = (&str, &Value)> {
+    report["regions"].as_object().into_iter().flatten().map(|(name, it)| (name.as_str(), it))
+}
+
+fn switch(at: &str, action: &str, arguments: &Arguments) -> Result<Value, Failure> {
+    let (trust, path) = (&arguments.trust, format!("{REGIONS}?action={action}"));
+    let status = endpoint::status(at, trust).map_err(|it| silent(at, &it))?;
+    let signer = arguments.key.signer_for(&status)?;
+    let answer = endpoint::exchange(at, (Method::POST, &path), TIMEOUT, trust, signer.as_ref());
+    let (code, document) = answer.map_err(|it| silent(at, &it))?;
+    let reason = format!("{at}: {}", document["reason"].as_str().unwrap_or("unknown"));
+    match code {
+        200 => Ok(document),
+        400..500 => Err(Failure::Configuration(reason)),
+        _ => Err(Failure::NoAnswer(reason)),
+    }
+}
+
+/// Waits until the backlog stays empty, and keeps `report` up to date.
+fn await_delivery(at: &str, report: &mut Value, arguments: &Arguments) -> Result<(), String> {
+    let (started, mut empty_since) = (Instant::now(), None);
+    loop {
+        let health = endpoint::health(at, &arguments.trust).and_then(|health| {
+            *report = regions(at, &arguments.trust)?;
+            Ok(health)
+        });
+        let checked =
+            health.map_err(|it| format!("{at}: {it}")).and_then(|it| check_delivered(report, &it));
+        match checked {
+            _ if report["evacuated"] == false => return Err("the region was restored".to_owned()),
+            Ok(()) if empty_since.get_or_insert_with(Instant::now).elapsed() >= QUIET => {
+                return Ok(());
+            }
+            Ok(()) => {}
+            Err(cause) if report["cut"] == true => {
+                return Err(format!("{cause}, and the region is cut off"));
+            }
+            Err(cause) if started.elapsed().as_secs() >= arguments.timeout => return Err(cause),
+            Err(_) => empty_since = None,
+        }
+        thread::sleep(POLL_INTERVAL);
+    }
+}
+
+/// Only leaders report a backlog, so every group needs one that has answered.
+fn check_delivered(report: &Value, health: &Value) -> Result<(), String> {
+    let is_behind = |it: &Value| it["backlog_bytes"] != 0 || it["seeding"] != 0;
+    let nodes = health["nodes"].as_array().into_iter().flatten();
+    let down = nodes.filter(|it| it["health"] != "live").count() as u64;
+    if let Some((name, _)) = others(report).find(|it| is_behind(it.1)) {
+        Err(format!("{name} is behind"))
+    } else if health["groups"]["without_leader"] != 0 {
+        Err("a group has no leader".to_owned())
+    } else if report["silent_nodes"].as_u64() > Some(down) {
+        Err("a node does not report its backlog".to_owned())
+    } else {
+        Ok(())
+    }
+}
