@@ -18,6 +18,7 @@ pub(super) fn file(path: &Path) -> Option<Vec<u8>> {
                 .into(),
         ),
         "/access.secret" => Some(vec![b's'; 32]),
+        "/regions.secret" => Some(vec![b'r'; 32]),
         _ => None,
     }
 }

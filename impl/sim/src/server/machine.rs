@@ -64,6 +64,8 @@ pub(super) enum Sequel {
 
 pub(super) struct Machine {
     pub(super) number: usize,
+    /// Its position in its cluster. That is its number, unless there are several regions.
+    pub(super) position: usize,
     pub(super) role: Role,
     /// How often it has changed its address.
     pub(super) moves: Cell<u8>,
@@ -98,13 +100,15 @@ pub(super) struct Machine {
 }
 
 impl Machine {
-    pub(super) fn new(setup: &Setup, number: usize, role: Role, now_ms: u64) -> Self {
-        assert_eq!(role == Role::Founder, number < FOUNDERS, "a founder's id is its number");
+    pub(super) fn new(setup: &Setup, position: usize, role: Role, now_ms: u64) -> Self {
+        assert_eq!(role == Role::Founder, position < FOUNDERS, "a founder's id is its position");
+        let number = setup.first_machine + position;
         let (mut random, now) = (Random::fork(setup.seed, 100 + number as u64), Instant::now());
         let offset_ms =
             (now_ms + random.below(2 * setup.skew_ms)).cast_signed() - setup.skew_ms.cast_signed();
         Self {
             number,
+            position,
             role,
             moves: Cell::new(0),
             disk: RefCell::default(),
@@ -148,7 +152,7 @@ impl Machine {
     pub(super) fn read_log(&self, segment_length: u64) -> Option<Recovered> {
         let copy = FileSystem { disk: self.disk.borrow().copied(), configuration: String::new() };
         let has_joined = copy.exists(&Path::new(DATA).join("joined.toml"));
-        let owner = if has_joined { 0 } else { self.number as u64 };
+        let owner = if has_joined { 0 } else { self.position as u64 };
         let directory = copy.open_disk(&Path::new(DATA).join("log")).ok()?;
         let directory =
             with_key(directory, super::encryption::data_key(&copy).map(|it| it.1).as_ref());

@@ -24,6 +24,7 @@
 //! | `raft`, `commits`, `history`, `kv_history`, `serializable`, `settle`, `health` | the checks |
 //! | `encryption` | master keys, and the search for readable data |
 //! | `keys` | the access keys of a cluster that checks signatures |
+//! | `regions` | several clusters with a global table: their workload, faults and checks |
 //! | `rare` | the events that a batch of seeds must reach |
 //! | `cases` | tests with a script in place of a plan, for faults of the server that seeds have found |
 //! | `backup_cases` | scripted tests of gaps in the archive, of expiry, and of jobs that resume |
@@ -55,6 +56,7 @@ mod rare;
 mod record;
 #[cfg(test)]
 mod recovery_cases;
+mod regions;
 #[cfg(test)]
 mod ring_cases;
 mod serializable;
@@ -67,6 +69,7 @@ mod world;
 
 pub use plan::{Plan, Preset};
 pub use rare::rare_events;
+pub use regions::events::rare_events_of_regions;
 
 use crate::check::UNDECIDED;
 use crate::oracle::Violation;
@@ -181,11 +184,16 @@ fn on_own_thread<F: Future<Output = ()> + 'static>(
             }
         };
         tracing::subscriber::with_default(ServerLog, || tasks.block_on(&runtime, phases));
-        world.machines().iter().for_each(|machine| world.count_store(machine));
+        let machines = world.machines_of_all_regions();
+        for machine in &machines {
+            world.count_store(machine);
+        }
         let (violation, counts, digest, virtual_ms) =
             (record.violation(), record.counts(), record.digest(), record.now_ms());
         // The processes then need not close their files.
-        world.machines().iter().for_each(|machine| machine.disk.borrow().crash_after(0));
+        for machine in &machines {
+            machine.disk.borrow().crash_after(0);
+        }
         drop(tasks);
         (Report { violation, counts, digest, virtual_ms }, record.take_steps())
     };
@@ -199,7 +207,11 @@ fn on_own_thread<F: Future<Output = ()> + 'static>(
     })
 }
 
-async fn run_phases(world: Rc<World>, Plan { setup, operations, faults }: Plan) {
+async fn run_phases(world: Rc<World>, plan: Plan) {
+    if let Some(regions) = plan.setup.regions {
+        return regions::run_phases(&world, regions, plan).await;
+    }
+    let Plan { setup, operations, faults } = plan;
     let roles = [
         (Role::Founder, FOUNDERS),
         (Role::Joiner, setup.joiners),

@@ -3,7 +3,7 @@
 
 use super::machine::{Ending, HOUR_MS, Machine, Order, Role, Sequel};
 use super::operator;
-use super::plan::{FOUNDERS, Fault, PlannedFault};
+use super::plan::{FOUNDERS, Fault, PlannedFault, REGION_MACHINES};
 use super::supervisor::{self, RESERVE_BYTES};
 use super::world::{World, sleep_ms};
 use crate::random::Random;
@@ -34,9 +34,13 @@ struct Strike {
 
 /// Returns when the fault has ended.
 pub(super) async fn inject(world: Rc<World>, planned: PlannedFault) {
-    let PlannedFault { at_ms, trigger, fault, duration_ms, seed } = planned;
-    // A short overload would refuse nothing.
-    let duration_ms = if fault == Fault::Overload { duration_ms.max(600) } else { duration_ms };
+    let moment = await_moment(&world, planned).await;
+    strike(world, planned, moment).await;
+}
+
+/// Waits until a fault is due. Returns its random numbers, and the machine that has triggered it.
+pub(super) async fn await_moment(world: &World, planned: PlannedFault) -> (Random, Option<usize>) {
+    let PlannedFault { at_ms, trigger, seed, .. } = planned;
     let (mut random, mut wanted) = (Random::new(seed), None);
     world.sleep_until_ms(at_ms).await;
     if let Some(event) = trigger {
@@ -44,6 +48,17 @@ pub(super) async fn inject(world: Rc<World>, planned: PlannedFault) {
         let steps = random.pick(&[1, 6, 6]);
         sleep_ms(random.between(0, steps * (world.setup.network_ms + world.setup.disk_ms))).await;
     }
+    (random, wanted)
+}
+
+pub(super) async fn strike(
+    world: Rc<World>,
+    planned: PlannedFault,
+    (mut random, mut wanted): (Random, Option<usize>),
+) {
+    let PlannedFault { trigger, fault, duration_ms, .. } = planned;
+    // A short overload would refuse nothing.
+    let duration_ms = if fault == Fault::Overload { duration_ms.max(600) } else { duration_ms };
     if world.setup.spares_nodes && fault == Fault::Crash {
         wanted = Some(world.setup.favorite);
     }
@@ -78,7 +93,7 @@ impl Strike {
     async fn run(mut self) {
         let (world, machine) = (Rc::clone(&self.world), Rc::clone(&self.machine));
         let (number, duration_ms) = (machine.number, self.duration_ms);
-        let others: Vec<_> = (0..MACHINES_MAX).filter(|&it| it != number).collect();
+        let others = self.others();
         let until = Instant::now() + Duration::from_millis(duration_ms);
         match self.fault {
             Fault::Crash => self.end(Ending::Kill, Sequel::Restart).await,
@@ -167,11 +182,22 @@ impl Strike {
                 self.note();
             }
             Fault::Join => {}
+            Fault::OfRegion(_) => unreachable!("it does not strike a single machine"),
             Fault::BucketOutage | Fault::FullBucket | Fault::SlowBucket | Fault::DoubtfulPuts => {
                 world.objects.inject(self.fault, duration_ms);
                 self.last().await;
             }
         }
+    }
+
+    /// The numbers that other machines may have. Those of the same cluster come first.
+    fn others(&self) -> Vec<usize> {
+        let setup = &self.world.setup;
+        let end = setup.regions.map_or(MACHINES_MAX, |it| it.count * REGION_MACHINES);
+        (setup.first_machine..end)
+            .chain(0..setup.first_machine)
+            .filter(|&it| it != self.machine.number)
+            .collect()
     }
 
     fn note(&self) {

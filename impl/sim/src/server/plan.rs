@@ -5,8 +5,10 @@
 //! and evictions.
 
 mod backups;
+mod regions;
 
 pub(super) use backups::{AMPLE_BACKLOG_BYTES, Job};
+pub(super) use regions::{Action, REGION_MACHINES, REGION_NAMES, RegionFault, Regions, Setting};
 
 use super::encryption::Keys;
 use crate::random::Random;
@@ -42,6 +44,8 @@ pub enum Preset {
     Kv,
     /// Backups, restores, exports and imports of tables that take transactions.
     Backups,
+    /// A global table in two or three clusters.
+    Regions,
 }
 
 /// A run: its settings, operations and faults.
@@ -57,6 +61,9 @@ pub struct Plan {
 #[expect(clippy::struct_excessive_bools, reason = "independent switches")]
 pub(super) struct Setup {
     pub(super) seed: u64,
+    pub(super) regions: Option<Regions>,
+    /// The number of the cluster's first machine. Lower ones belong to other regions.
+    pub(super) first_machine: usize,
     /// Whether the run has transactions, splits, streams, schema changes and frequent faults together.
     is_crowded: bool,
     /// Whether such a run sends all requests and faults to the router. The nodes then keep their stale caches, and
@@ -125,6 +132,7 @@ pub(super) enum Kind {
     /// Deletes the table of Dynamo mode with this number, and creates it again.
     RecreateKv(usize),
     Job(Job),
+    Regional(Action),
 }
 
 /// The changes of a table.
@@ -186,6 +194,7 @@ pub(super) enum Fault {
     SlowBucket,
     /// Some puts report a failure, and take effect at once or much later.
     DoubtfulPuts,
+    OfRegion(RegionFault),
 }
 
 impl Fault {
@@ -250,6 +259,9 @@ impl Fault {
     }
 
     pub(super) fn name(self) -> &'static str {
+        if let Self::OfRegion(fault) = self {
+            return fault.name();
+        }
         Self::all().find(|it| it.0 == self).expect("every fault is listed").1
     }
 }
@@ -279,6 +291,9 @@ impl Plan {
     /// The plan of a seed, with so many operations.
     #[must_use]
     pub fn of_seed(seed: u64, operations: u32, preset: Preset) -> Self {
+        if preset == Preset::Regions {
+            return Self::of_regions(seed, operations);
+        }
         let mut random = Random::fork(seed, 0);
         let is_crowded = preset == Preset::All && Random::fork(seed, 7).below(CROWDED_ONE_IN) == 0;
         let mut kinds = kinds(&mut random, preset);
@@ -377,6 +392,7 @@ fn kinds(random: &mut Random, preset: Preset) -> Vec<Kind> {
     match preset {
         Preset::Hosts => vec![Write, Get, TransactWrite, TransactGet],
         Preset::Kv => vec![Kv],
+        Preset::Regions => unreachable!("regions have operations of their own"),
         Preset::Backups => [some_of(random, &writes, 2), vec![Write, TransactWrite, Get]].concat(),
         Preset::All if random.below(8) == 0 => vec![Kv],
         Preset::All => {
@@ -550,6 +566,8 @@ impl Setup {
         let has_tables = kinds.iter().any(|&it| it != Kind::Kv);
         Self {
             seed,
+            regions: None,
+            first_machine: 0,
             is_crowded: false,
             spares_nodes: false,
             joiners,

@@ -370,6 +370,7 @@ fn kind_of(payload: &Payload<Command>, operation: Option<&Operation>) -> (&'stat
             Operation::Backup(backup::Operation::Seal { .. }) => ("entry: seal", false),
             Operation::Backup(backup::Operation::Load(..)) => ("entry: load", false),
             Operation::Backup(_) => ("entry: backup", false),
+            Operation::Global(it) => (super::regions::events::name_of(&it.step), false),
             _ => ("entry: request", false),
         },
     }

@@ -51,7 +51,7 @@ pub(super) async fn settle(world: &World, report: impl Fn(Pending)) {
     }
 }
 
-fn is_settled(world: &World) -> Result<(), Pending> {
+pub(super) fn is_settled(world: &World) -> Result<(), Pending> {
     let is_down = |it: &&std::rc::Rc<Machine>| it.node().is_none() || it.order.get().is_some();
     if let Some(machine) = world.nodes().iter().find(is_down) {
         return Err(("LIVENESS", format!("machine {} does not run", machine.number)));
@@ -82,8 +82,12 @@ fn is_settled(world: &World) -> Result<(), Pending> {
             ));
         }
     }
+    is_quiet(world, QUIET_MS)
+}
+
+pub(super) fn is_quiet(world: &World, quiet_ms: u64) -> Result<(), Pending> {
     let (at_ms, group, kind) = world.raft.borrow().last_entry;
-    if world.record.now_ms() < at_ms + QUIET_MS {
+    if world.record.now_ms() < at_ms + quiet_ms {
         return Err(("QUIET", format!("group {group} still appends {kind:?}")));
     }
     Ok(())

@@ -149,6 +149,7 @@ impl Supervisor {
              disk_reserve_bytes = {RESERVE_BYTES}\nscrub_rate = 20000\n\
              kv_timeout_ms = 1000\nkv_tombstone_grace = 8\nkv_abandon_after = 8"
         ));
+        lines.extend(super::regions::settings(setup));
         lines.extend(encryption::setting(self.key()));
         lines.extend(setup.has_zones.then(|| format!("zone = \"zone{}\"", number % FOUNDERS)));
         lines.extend(setup.backlog_bytes.map(|bytes| {
@@ -173,9 +174,11 @@ impl Supervisor {
             lines.push(format!("join = \"{seed}:{}\"", random.pick(&[API_PORT, PEER_PORT])));
             return lines.join("\n");
         }
-        let replicas = (0..FOUNDERS).map(|id| format!("{{ id = {id}, address = {} }}", peer(id)));
+        let replicas = (0..FOUNDERS)
+            .map(|id| format!("{{ id = {id}, address = {} }}", peer(setup.first_machine + id)));
         lines.push(format!(
-            "id = {number}\nreplicas = [{}]\ngroups = {}\nlease = {}\nindex_lag_ms = {}\nsplit_bytes = {}\nheal_after = 3",
+            "id = {}\nreplicas = [{}]\ngroups = {}\nlease = {}\nindex_lag_ms = {}\nsplit_bytes = {}\nheal_after = 3",
+            machine.position,
             replicas.collect::<Vec<_>>().join(", "),
             setup.home_groups,
             setup.has_lease,

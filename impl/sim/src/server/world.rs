@@ -3,7 +3,7 @@
 use super::bucket::ObjectStore;
 use super::machine::{FIRST_SECOND, Machine, Role};
 use super::network::Network;
-use super::plan::Setup;
+use super::plan::{FOUNDERS, Setup};
 use super::raft::Raft;
 use super::record::Record;
 use crate::random::Random;
@@ -24,6 +24,8 @@ pub(super) struct World {
     pub(super) objects: Rc<ObjectStore>,
     pub(super) raft: RefCell<Raft>,
     machines: RefCell<Vec<Rc<Machine>>>,
+    /// In a run with several regions, they have the machines.
+    regions: RefCell<Vec<Rc<Self>>>,
     /// The virtual time of each moment. Moments number invocations and returns from 1, so that no two are equal.
     moments: RefCell<Vec<u64>>,
     /// The least and the most by which any clock has been ahead, apart from steps.
@@ -42,6 +44,20 @@ impl World {
     pub(super) fn new(setup: Setup, record: Rc<Record>) -> Rc<Self> {
         let network =
             Network::new(Rc::clone(&record), Random::fork(setup.seed, 4), setup.network_ms);
+        Self::on_network(setup, record, network)
+    }
+
+    /// Adds a cluster on the same network.
+    pub(super) fn region(&self, first_machine: usize) -> Rc<Self> {
+        let mut setup = self.setup.clone();
+        setup.first_machine = first_machine;
+        setup.fragile = first_machine + setup.fragile % FOUNDERS;
+        let region = Self::on_network(setup, Rc::clone(&self.record), Rc::clone(&self.network));
+        self.regions.borrow_mut().push(Rc::clone(&region));
+        region
+    }
+
+    fn on_network(setup: Setup, record: Rc<Record>, network: Rc<Network>) -> Rc<Self> {
         let objects =
             ObjectStore::new(Rc::clone(&record), Random::fork(setup.seed, 10), setup.network_ms);
         let skews_ms = Cell::new((-setup.skew_ms.cast_signed(), setup.skew_ms.cast_signed()));
@@ -55,6 +71,7 @@ impl World {
             objects,
             raft,
             machines,
+            regions: RefCell::default(),
             moments,
             skews_ms,
             has_clock_step,
@@ -85,6 +102,10 @@ impl World {
     /// Those of them that hold data.
     pub(super) fn nodes(&self) -> Vec<Rc<Machine>> {
         self.machines().into_iter().filter(|it| it.role != Role::Router).collect()
+    }
+
+    pub(super) fn machines_of_all_regions(&self) -> Vec<Rc<Machine>> {
+        self.regions.borrow().iter().flat_map(|it| it.machines()).chain(self.machines()).collect()
     }
 
     pub(super) fn next_moment(&self) -> u64 {

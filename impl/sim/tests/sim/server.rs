@@ -54,6 +54,15 @@ fn every_served_operation_is_in_the_workload() {
 }
 
 #[test]
+fn regions_converge_and_their_run_repeats_exactly() {
+    let plan = Plan::of_seed(0, 40, Preset::Regions);
+    let report = run(&plan, None);
+    assert_eq!(report.violation, None);
+    assert_eq!(report.counts["check: equal regions"], 1);
+    assert_eq!(report, run(&plan, None));
+}
+
+#[test]
 fn an_encrypted_run_is_searched_and_repeats_exactly() {
     let plan = Plan::of_seed(1, 40, Preset::Hosts).encrypted();
     let report = run(&plan, None);

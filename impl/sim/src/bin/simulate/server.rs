@@ -4,7 +4,7 @@ use crate::batch::run_seeds;
 use crate::{HOLDS, VIOLATED, VOID};
 use anyhow::{Context as _, Result, ensure};
 use clap::ValueEnum as _;
-use ringleader_sim::server::{self, Plan, Preset, Report, rare_events};
+use ringleader_sim::server::{self, Plan, Preset, Report, rare_events, rare_events_of_regions};
 use ringleader_trace::diagram;
 use serde_json::json;
 use std::collections::BTreeMap;
@@ -83,6 +83,14 @@ fn is_violated(report: &Report) -> bool {
     report.violation.is_some() && !report.is_undecided()
 }
 
+fn required_events(preset: Preset) -> Vec<&'static str> {
+    match preset {
+        Preset::All => rare_events().collect(),
+        Preset::Regions => rare_events_of_regions().collect(),
+        Preset::Hosts | Preset::Kv | Preset::Backups | _ => Vec::new(),
+    }
+}
+
 fn write_trace(path: &Path, json: &str) -> Result<()> {
     std::fs::write(path, json).with_context(|| format!("cannot write {}", path.display()))
 }
@@ -118,11 +126,11 @@ impl Arguments {
             sum.digest = sum.digest.rotate_left(1) ^ report.digest;
             sum.virtual_ms += report.virtual_ms;
         }
-        let must_reach_all = preset == Preset::All
-            && self.operations >= OPERATIONS
-            && reports.len() >= EVERY_EVENT_SEEDS;
-        let missing: Vec<_> =
-            rare_events().filter(|it| must_reach_all && !sum.counts.contains_key(it)).collect();
+        let must_reach_all = self.operations >= OPERATIONS && reports.len() >= EVERY_EVENT_SEEDS;
+        let missing: Vec<_> = required_events(preset)
+            .into_iter()
+            .filter(|it| must_reach_all && !sum.counts.contains_key(it))
+            .collect();
         let failed: Vec<_> =
             (first..).zip(&reports).filter(|it| it.1.violation.is_some()).collect();
         let violated = failed.iter().find(|it| is_violated(it.1)).map(|it| it.0);

@@ -15,6 +15,7 @@ mod writes;
 
 pub(super) use access::ACCESS_EVENTS;
 pub(super) use describe::DESCRIPTIONS;
+pub(super) use validity::Outcome;
 
 use super::connection::{Connections, NO_ANSWER, Reply};
 use super::history::{Access, Finding, History, Key, Level, Operation};
@@ -210,6 +211,7 @@ impl Client {
             Kind::ReadStream => self.read_stream().await,
             Kind::Describe => self.describe().await,
             Kind::Job(job) => Box::pin(self.run_job(job)).await,
+            Kind::Regional(_) => unreachable!("regions have clients of their own"),
         }
     }
 
@@ -354,6 +356,6 @@ enum Outgoing<'a> {
 }
 
 /// The members of a JSON array, or none.
-fn list(value: &Value) -> &[Value] {
+pub(super) fn list(value: &Value) -> &[Value] {
     value.as_array().map_or(&[], Vec::as_slice)
 }

@@ -10,7 +10,7 @@ use std::rc::Rc;
 
 /// How a request has ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Outcome {
+pub(in crate::server) enum Outcome {
     Done,
     /// It had no effect.
     Refused,
@@ -82,11 +82,11 @@ pub(super) fn plain_name(name: &Value) -> &str {
 }
 
 impl Reply {
-    pub(super) fn error(&self) -> &str {
+    pub(in crate::server) fn error(&self) -> &str {
         plain_name(&self.body["__type"])
     }
 
-    pub(super) fn outcome(&self) -> Outcome {
+    pub(in crate::server) fn outcome(&self) -> Outcome {
         match self.status {
             200 => Outcome::Done,
             NO_ANSWER | 500 => Outcome::Unknown,
@@ -96,7 +96,7 @@ impl Reply {
     }
 
     /// Whether it says nothing about the request but to try again.
-    pub(super) fn is_unavailable(&self) -> bool {
+    pub(in crate::server) fn is_unavailable(&self) -> bool {
         self.status == 503 || self.outcome() == Outcome::Unknown
     }
 }

@@ -1,0 +1,216 @@
+//! Runs one global table in two or three clusters. Each is a [`World`], and they share the network and the record.
+//!
+//! | Module | Contents |
+//! |---|---|
+//! | `client`, `items`, `settings`, `replicas` | requests, and the three parts of the workload |
+//! | `faults` | the faults of a whole region |
+//! | `events` | the rare events |
+//! | `audit`, `writes` | reading the settled regions, and judging what they hold |
+
+mod audit;
+mod client;
+pub(super) mod events;
+mod faults;
+mod items;
+mod replicas;
+mod settings;
+mod writes;
+
+use super::history::History;
+use super::machine::{Machine, Role};
+use super::network::{API_PORT, host_name};
+use super::plan::{
+    FOUNDERS, Plan, PlannedFault, PlannedOperation, REGION_MACHINES, REGION_NAMES, Regions, Setup,
+};
+use super::record::Record;
+use super::settle::Pending;
+use super::world::World;
+use super::{SETTLING_MS_MAX, commits, encryption, supervisor};
+use crate::random::Random;
+use client::Client;
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::rc::Rc;
+use std::time::Duration;
+use tokio::task::spawn_local;
+use tokio::time::timeout;
+
+const TABLE: &str = "orders";
+
+/// What all tasks of such a run share.
+struct Run {
+    setup: Regions,
+    record: Rc<Record>,
+    worlds: Vec<Rc<World>>,
+    /// Also those of a lost region, because its stamps remain.
+    machines: Vec<Rc<Machine>>,
+    /// Every replica that there has been.
+    replicas: RefCell<Vec<Rc<Replica>>>,
+    writes: RefCell<Vec<writes::Write>>,
+    last_value: Cell<u64>,
+    /// The fastest clock at the latest expiry.
+    expired_ms: Cell<u64>,
+    /// The times at which a fault has separated regions.
+    separations: RefCell<Vec<Range<u64>>>,
+    pending: RefCell<Pending>,
+}
+
+/// The table of one region, from its creation to its deletion.
+struct Replica {
+    /// Its position in [`Run::replicas`].
+    number: usize,
+    region: usize,
+    life: Cell<Life>,
+    /// The operations on the items that only it writes.
+    history: RefCell<History>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Life {
+    Creating,
+    Active,
+    Leaving,
+    Removed,
+    /// It is removed, and may have had writes that no remaining region has.
+    Lost,
+}
+
+/// The lines of a node's configuration.
+pub(super) fn settings(setup: &Setup) -> Option<String> {
+    let Regions { count, backlog_bytes, tombstone_seconds, delay_ms, .. } = setup.regions?;
+    let name_of = |machine| REGION_NAMES[machine / REGION_MACHINES];
+    let own = name_of(setup.first_machine);
+    let founders = (0..count * REGION_MACHINES).filter(|it| it % REGION_MACHINES < FOUNDERS);
+    let urls: Vec<_> =
+        founders.map(|it| format!("{}=http://{}:{API_PORT}", name_of(it), host_name(it))).collect();
+    Some(format!(
+        "region = {own:?}\nregions = {urls:?}\nreplication_secret_file = \"/regions.secret\"\nreplication_delay_ms = {delay_ms}\n\
+         replication_backlog_bytes = {backlog_bytes}\nreplication_tombstone_seconds = {tombstone_seconds}"
+    ))
+}
+
+pub(super) async fn run_phases(world: &World, setup: Regions, plan: Plan) {
+    let run = Run::start(world, setup);
+    let end_ms = plan.operations.last().map_or(0, |it| it.at_ms);
+    // The operator may be several changes behind the plan when the faults end.
+    let most = Duration::from_millis(end_ms + 2 * SETTLING_MS_MAX);
+    if timeout(most, Box::pin(run.follow(plan))).await.is_err() {
+        let (check, why) = run.pending.take();
+        run.record.fail(check, format!("long after the last fault, {why}"));
+    }
+}
+
+impl Run {
+    fn start(first: &World, setup: Regions) -> Rc<Self> {
+        let mut random = Random::fork(first.setup.seed, 51);
+        let start_region = |region| {
+            let world = first.region(region * REGION_MACHINES);
+            let fourth = [Role::Router, Role::Router, Role::Joiner].get(random.index(8));
+            for &role in [Role::Founder; FOUNDERS].iter().chain(fourth) {
+                supervisor::start(&world, role);
+            }
+            let ahead_ms = random.between(0, setup.skew_ms).cast_signed();
+            world.machines().iter().for_each(|it| it.clock.borrow_mut().offset_ms += ahead_ms);
+            spawn_local(commits::watch(Rc::clone(&world)));
+            world
+        };
+        let worlds: Vec<_> = (0..setup.count).map(start_region).collect();
+        let machines = worlds.iter().flat_map(|it| it.machines()).collect();
+        let (replicas, writes, last_value, expired_ms, separations, pending) = Default::default();
+        let record = Rc::clone(&first.record);
+        Rc::new(Self {
+            setup,
+            record,
+            worlds,
+            machines,
+            replicas,
+            writes,
+            last_value,
+            expired_ms,
+            separations,
+            pending,
+        })
+    }
+
+    async fn follow(self: &Rc<Self>, Plan { operations, faults, .. }: Plan) {
+        events::watch(self);
+        let mut auditor = Client::new(self, "auditor");
+        auditor.create_table().await;
+        let (start_ms, mut by_client) = (self.record.now_ms(), BTreeMap::<_, Vec<_>>::new());
+        for it in operations {
+            by_client
+                .entry(it.client)
+                .or_default()
+                .push(PlannedOperation { at_ms: start_ms + it.at_ms, ..it });
+        }
+        let start_fault = |it: PlannedFault| {
+            spawn_local(faults::inject(
+                Rc::clone(self),
+                PlannedFault { at_ms: start_ms + it.at_ms, ..it },
+            ))
+        };
+        let start_client = |(number, own)| {
+            spawn_local(Client::new(self, &format!("client {number}")).perform(own))
+        };
+        let tasks: Vec<_> = faults
+            .into_iter()
+            .map(start_fault)
+            .chain(by_client.into_iter().map(start_client))
+            .collect();
+        // A task that has panicked has ended the run.
+        for task in tasks {
+            let _ = task.await;
+        }
+        for region in self.regions() {
+            encryption::finish_change(&self.worlds[region]).await;
+        }
+        auditor.audit().await;
+    }
+
+    /// Those that are not lost.
+    fn regions(&self) -> Vec<usize> {
+        (0..self.worlds.len()).filter(|&it| !self.worlds[it].machines().is_empty()).collect()
+    }
+
+    /// The replicas that are not removed.
+    fn present(&self) -> Vec<Rc<Replica>> {
+        self.replicas.borrow().iter().filter(|it| it.life.get() < Life::Removed).cloned().collect()
+    }
+
+    fn new_replica(&self, region: usize, life: Life) -> Rc<Replica> {
+        let mut all = self.replicas.borrow_mut();
+        let replica = Rc::new(Replica {
+            number: all.len(),
+            region,
+            life: life.into(),
+            history: RefCell::default(),
+        });
+        all.push(Rc::clone(&replica));
+        replica
+    }
+
+    fn next_value(&self) -> u64 {
+        self.last_value.update(|it| it + 1);
+        self.last_value.get()
+    }
+
+    /// No write that begins now in a region gets an earlier stamp.
+    fn slowest_ms(&self, region: usize) -> u64 {
+        self.machines
+            .iter()
+            .filter(|it| it.number / REGION_MACHINES == region)
+            .map(|it| clock_ms(it))
+            .min()
+            .unwrap_or(0)
+    }
+
+    /// No stamp is later yet. A write may take its time from the version that it replaces, and so from any clock.
+    fn fastest_ms(&self) -> u64 {
+        self.machines.iter().map(|it| clock_ms(it) + 1).max().unwrap_or(0)
+    }
+}
+
+fn clock_ms(machine: &Machine) -> u64 {
+    machine.clock.borrow().unix_time().as_millis().try_into().unwrap_or(u64::MAX)
+}

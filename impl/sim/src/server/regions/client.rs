@@ -1,0 +1,127 @@
+//! A client that can reach every region.
+
+use super::{Replica, Run, TABLE};
+use crate::random::Random;
+use crate::server::connection::{Connections, Reply};
+use crate::server::plan::{Action, Kind, PlannedOperation, REGION_NAMES};
+use crate::server::world::sleep_ms;
+use ringleader_api::{header, streams};
+use serde_json::{Value, json};
+use std::rc::Rc;
+
+const RETRY_MS: u64 = 200;
+
+pub(super) struct Client {
+    pub(super) run: Rc<Run>,
+    pub(super) random: Random,
+    /// By region.
+    connections: Vec<Connections>,
+}
+
+impl Client {
+    pub(super) fn new(run: &Rc<Run>, name: &str) -> Self {
+        let connections =
+            run.worlds.iter().map(|it| Connections::new(it, name.to_owned())).collect();
+        Self {
+            run: Rc::clone(run),
+            random: Random::fork(run.worlds[0].setup.seed, 52),
+            connections,
+        }
+    }
+
+    pub(super) async fn perform(mut self, operations: Vec<PlannedOperation>) {
+        for PlannedOperation { at_ms, kind, seed, .. } in operations {
+            let Kind::Regional(action) = kind else {
+                unreachable!("{kind:?} needs a single cluster")
+            };
+            self.run.worlds[0].sleep_until_ms(at_ms).await;
+            self.random = Random::new(seed);
+            let replica = self.any_of(&self.run.present());
+            match action {
+                Action::Write => self.write(&replica).await,
+                Action::Transact => self.transact(&replica).await,
+                Action::Get => self.get(&replica).await,
+                Action::Set(setting) => self.change(&replica, setting).await,
+                Action::AddReplica => self.add_replicas(&replica).await,
+                Action::RemoveReplica => self.remove_replica(&replica).await,
+                Action::LoseRegion => self.lose_region(&replica).await,
+            }
+        }
+    }
+
+    pub(super) fn any_of(&mut self, replicas: &[Rc<Replica>]) -> Rc<Replica> {
+        Rc::clone(&replicas[self.random.index(replicas.len())])
+    }
+
+    /// Sends a `POST` to any machine of a region. `None` if nothing was sent.
+    pub(super) async fn post(
+        &mut self,
+        region: usize,
+        path: &str,
+        headers: &[(&str, &str)],
+        body: &str,
+    ) -> Option<Reply> {
+        let machines = self.run.worlds[region].machines();
+        let machine = machines.get(self.random.index(machines.len().max(1)))?.number;
+        Box::pin(self.connections[region].http(machine, ("POST", path), headers, body.as_bytes()))
+            .await
+    }
+
+    pub(super) async fn call(
+        &mut self,
+        region: usize,
+        operation: &str,
+        body: &Value,
+    ) -> Option<Reply> {
+        let is_of_streams =
+            matches!(operation, "DescribeStream" | "GetShardIterator" | "GetRecords");
+        let target =
+            [if is_of_streams { streams::TARGET_PREFIX } else { "DynamoDB_20120810." }, operation]
+                .concat();
+        let headers = [("x-amz-target", target.as_str()), ("content-type", header::CONTENT_TYPE)];
+        self.post(region, "/", &headers, &body.to_string()).await
+    }
+
+    /// Repeats a request until it succeeds or is refused.
+    pub(super) async fn ask(&mut self, region: usize, operation: &str, body: &Value) -> Reply {
+        loop {
+            match self.call(region, operation, body).await {
+                Some(reply) if !reply.is_unavailable() => return reply,
+                other => {
+                    self.wait(
+                        "LIVENESS",
+                        format!("{operation} in {} gets {other:?}", REGION_NAMES[region]),
+                    )
+                    .await;
+                }
+            }
+        }
+    }
+
+    /// The same for a request that must not be refused.
+    pub(super) async fn demand(&mut self, region: usize, operation: &str, body: &Value) -> Value {
+        let reply = self.ask(region, operation, body).await;
+        if reply.status != 200 {
+            self.fail_refused(region, operation, &reply);
+        }
+        reply.body
+    }
+
+    pub(super) fn fail_refused(&self, region: usize, operation: &str, reply: &Reply) {
+        self.run.record.fail(
+            "VALID-1",
+            format!("{} refuses a valid {operation}: {}", REGION_NAMES[region], reply.body),
+        );
+    }
+
+    /// Null if the region has no table.
+    pub(super) async fn describe(&mut self, region: usize) -> Value {
+        self.ask(region, "DescribeTable", &json!({ "TableName": TABLE })).await.body["Table"].take()
+    }
+
+    /// Pauses before another attempt. If the run ends meanwhile, it reports this violation.
+    pub(super) async fn wait(&self, check: &'static str, why: String) {
+        self.run.pending.replace((check, why));
+        sleep_ms(RETRY_MS).await;
+    }
+}

@@ -1,0 +1,242 @@
+//! The writes and reads of items. Every write has a value of its own.
+
+use super::client::Client;
+use super::writes::Write;
+use super::{Life, Replica, TABLE};
+use crate::server::connection::Reply;
+use crate::server::history::{Access, Key, Level, Operation};
+use crate::server::workload::{Outcome, list};
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+/// An item's key is a number. Those in this range are written in all regions.
+const SHARED: Range<u64> = 0..40;
+
+/// The first of the keys that only one replica writes, and how many each has.
+const OWNED: u64 = 100;
+const OWNED_EACH: u64 = 3;
+
+/// Only a region that is about to be lost writes this key.
+pub(super) const LAST_KEY: u64 = 99;
+
+/// The first of the keys that are written only before the table is global.
+pub(super) const OLD: u64 = 1_000;
+
+/// A few shared keys are in use at a time, so that the final table shows the results of conflicts from the whole run.
+const KEYS_IN_USE: u64 = 4;
+const NEW_KEY_MS: u64 = 700;
+
+const BATCH_ITEMS_MAX: usize = 25;
+
+/// The value of each key.
+pub(super) type Items = BTreeMap<u64, u64>;
+
+fn attribute(number: u64) -> Value {
+    json!({ "N": number.to_string() })
+}
+
+pub(super) fn number_in(item: &Value, name: &str) -> Option<u64> {
+    item[name]["N"].as_str()?.parse().ok()
+}
+
+pub(super) fn read_of(key: u64) -> Value {
+    json!({ "TableName": TABLE, "Key": { "id": attribute(key) }, "ConsistentRead": true })
+}
+
+impl Replica {
+    pub(super) fn owned_keys(&self) -> Range<u64> {
+        let first = OWNED + OWNED_EACH * self.number as u64;
+        first..first + OWNED_EACH
+    }
+
+    /// Adds what a request did with the replica's own items to its history.
+    fn note(
+        &self,
+        name: &'static str,
+        reply: &Reply,
+        accesses: impl IntoIterator<Item = (u64, Access)>,
+    ) {
+        let own = accesses.into_iter().filter(|it| self.owned_keys().contains(&it.0));
+        let accesses =
+            own.map(|(partition, it)| (Key { table: 0, partition, sort: 0 }, it)).collect();
+        let returned = (reply.outcome() == Outcome::Done).then_some(reply.returned);
+        self.history.borrow_mut().record(Operation {
+            name,
+            level: Level::Strict,
+            invoked: reply.invoked,
+            returned,
+            accesses,
+        });
+    }
+}
+
+impl Client {
+    fn owned_key(&mut self, replica: &Replica) -> u64 {
+        replica.owned_keys().start + self.random.below(OWNED_EACH)
+    }
+
+    fn any_key(&mut self, replica: &Replica) -> u64 {
+        if self.random.below(4) == 0 {
+            return self.owned_key(replica);
+        }
+        (self.run.record.now_ms() / NEW_KEY_MS + self.random.below(KEYS_IN_USE)) % SHARED.end
+    }
+
+    fn item(&self, key: u64, value: u64, expires: bool) -> Value {
+        let world = &self.run.worlds[0];
+        let padding = "~".repeat(if key < OLD { world.setup.padding_bytes } else { 1 });
+        let until = world.unix_seconds() + if expires { value % 3 } else { 86_400 };
+        json!({ "id": attribute(key), "v": attribute(value), "g": attribute(value % 5), "t": attribute(until), "p": { "S": padding } })
+    }
+
+    /// A `Put`, an `Update` or a `Delete`, and its parameters.
+    fn prepare(&mut self, replica: &Replica, kind: &str, key: u64) -> (Write, Value) {
+        let expires = kind != "Delete"
+            && SHARED.contains(&key)
+            && key.is_multiple_of(3)
+            && self.random.below(2) == 0;
+        let value = self.run.next_value();
+        let item = self.item(key, value, expires);
+        let body = match kind {
+            "Put" => json!({ "TableName": TABLE, "Item": item }),
+            "Delete" => json!({ "TableName": TABLE, "Key": { "id": item["id"] } }),
+            _ => json!({
+                "TableName": TABLE,
+                "Key": { "id": item["id"] },
+                "UpdateExpression": "SET v = :v, g = :g, t = :t",
+                "ExpressionAttributeValues": { ":v": item["v"], ":g": item["g"], ":t": item["t"] },
+            }),
+        };
+        (
+            Write { expires, ..self.run.begin(replica, key, (kind != "Delete").then_some(value)) },
+            body,
+        )
+    }
+
+    /// `None` if the request had no effect. An active replica may refuse it only for a conflict.
+    async fn attempt(&mut self, replica: &Replica, name: &str, body: &Value) -> Option<Reply> {
+        let before = replica.life.get();
+        let reply = self.call(replica.region, name, body).await?;
+        if reply.outcome() != Outcome::Refused {
+            return Some(reply);
+        }
+        let is_conflict = reply.body.to_string().contains("TransactionConflict");
+        if [before, replica.life.get()] == [Life::Active; 2]
+            && !is_conflict
+            && !reply.is_unavailable()
+        {
+            self.fail_refused(replica.region, name, &reply);
+        }
+        self.run
+            .record
+            .add("answer: the replica is leaving", (reply.error() == "ResourceInUse").into());
+        None
+    }
+
+    /// Returns whether the writes are acknowledged.
+    async fn send(
+        &mut self,
+        replica: &Replica,
+        name: &str,
+        body: &Value,
+        writes: &[Write],
+    ) -> bool {
+        let Some(reply) = self.attempt(replica, name, body).await else { return false };
+        replica.note("a write", &reply, writes.iter().map(|it| (it.key, Access::Write(it.value))));
+        self.run.end(writes, reply.outcome());
+        reply.outcome() == Outcome::Done
+    }
+
+    pub(super) async fn write_key(&mut self, replica: &Replica, kind: &str, key: u64) -> bool {
+        let (write, body) = self.prepare(replica, kind, key);
+        self.send(replica, &format!("{kind}Item"), &body, &[write]).await
+    }
+
+    fn any_kind(&mut self) -> &'static str {
+        self.random.pick(&["Put", "Put", "Put", "Update", "Update", "Delete", "Delete"])
+    }
+
+    pub(super) async fn write(&mut self, replica: &Replica) {
+        let (kind, key) = (self.any_kind(), self.any_key(replica));
+        self.write_key(replica, kind, key).await;
+    }
+
+    pub(super) async fn transact(&mut self, replica: &Replica) {
+        let kinds: BTreeMap<_, _> =
+            (0..3).map(|_| (self.any_key(replica), self.any_kind())).collect();
+        let prepare = |(key, kind): (u64, &str)| {
+            let (write, body) = self.prepare(replica, kind, key);
+            (write, json!({ kind: body }))
+        };
+        let (writes, parts): (Vec<_>, Vec<_>) = kinds.into_iter().map(prepare).unzip();
+        self.send(replica, "TransactWriteItems", &json!({ "TransactItems": parts }), &writes).await;
+    }
+
+    pub(super) async fn get(&mut self, replica: &Replica) {
+        let key = self.owned_key(replica);
+        self.get_key(replica, key).await;
+    }
+
+    pub(super) async fn get_key(&mut self, replica: &Replica, key: u64) {
+        let reply = self.attempt(replica, "GetItem", &read_of(key)).await;
+        // After the removal, the request may have reached the region's next table.
+        if let Some(reply) =
+            reply.filter(|it| it.status == 200 && replica.life.get() < Life::Removed)
+        {
+            replica.note(
+                "GetItem",
+                &reply,
+                [(key, Access::Read(number_in(&reply.body["Item"], "v")))],
+            );
+        }
+    }
+
+    /// Fills a table that is not global yet.
+    pub(super) async fn write_old_items(&mut self, replica: &Replica) {
+        let keys: Vec<_> =
+            SHARED.step_by(2).take(8).chain(OLD..OLD + self.run.setup.old_items).collect();
+        for keys in keys.chunks(BATCH_ITEMS_MAX) {
+            let prepare = |&key| {
+                let (write, body) = self.prepare(replica, "Put", key);
+                (
+                    Write { replica: None, ..write },
+                    json!({ "PutRequest": { "Item": body["Item"] } }),
+                )
+            };
+            let (writes, mut left): (Vec<_>, Vec<_>) = keys.iter().map(prepare).unzip();
+            while !left.is_empty() {
+                let answer = self
+                    .demand(
+                        replica.region,
+                        "BatchWriteItem",
+                        &json!({ "RequestItems": { TABLE: left } }),
+                    )
+                    .await;
+                left = list(&answer["UnprocessedItems"][TABLE]).to_vec();
+            }
+            self.run.end(&writes, Outcome::Done);
+        }
+    }
+
+    /// The items of the table or of an index, in the order of their keys.
+    pub(super) async fn scan(&mut self, region: usize, index: Option<&Value>) -> Vec<Value> {
+        let mut body = match index {
+            Some(name) => json!({ "TableName": TABLE, "IndexName": name }),
+            None => json!({ "TableName": TABLE, "ConsistentRead": true }),
+        };
+        let mut items = Vec::new();
+        loop {
+            let page = self.demand(region, "Scan", &body).await;
+            items.extend_from_slice(list(&page["Items"]));
+            let Some(last) = page.get("LastEvaluatedKey") else { break };
+            body["ExclusiveStartKey"] = last.clone();
+        }
+        items.sort_by_key(|it| number_in(it, "id"));
+        items
+    }
+}
+
+pub(super) fn values_of(items: &[Value]) -> Items {
+    items.iter().filter_map(|it| number_in(it, "id").zip(number_in(it, "v"))).collect()
+}

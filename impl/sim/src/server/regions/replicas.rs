@@ -1,0 +1,229 @@
+//! The operator, who adds and removes replicas. Each change ends in all regions before the next begins.
+
+use super::client::Client;
+use super::faults::ways_between;
+use super::items::{LAST_KEY, OLD, read_of, values_of};
+use super::{Life, Replica, Run, TABLE};
+use crate::server::machine::{Ending, Sequel};
+use crate::server::plan::REGION_NAMES;
+use crate::server::workload::{Outcome, list};
+use crate::server::world::sleep_ms;
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+/// A replica that is silent for so long is removed without its writes.
+const SILENCE_MS: u64 = 10_000;
+
+/// Shorter separations do not explain such a silence, even with timeouts and elections.
+const SEPARATION_MS_MIN: u64 = 5_000;
+
+/// By then a request with an unknown outcome has ended, and cannot undo the next change.
+const DOUBT_MS: u64 = 3_000;
+
+/// The status of each other region in a table's description.
+fn statuses(table: &Value) -> BTreeMap<&str, &str> {
+    list(&table["Replicas"])
+        .iter()
+        .filter_map(|it| it["RegionName"].as_str().zip(it["ReplicaStatus"].as_str()))
+        .collect()
+}
+
+fn updates(action: &str, regions: &[usize]) -> Value {
+    let all: Vec<_> =
+        regions.iter().map(|&it| json!({ action: { "RegionName": REGION_NAMES[it] } })).collect();
+    json!({ "TableName": TABLE, "ReplicaUpdates": all })
+}
+
+impl Run {
+    fn others(&self, replica: &Replica) -> Vec<Rc<Replica>> {
+        self.present().into_iter().filter(|it| it.number != replica.number).collect()
+    }
+
+    fn may_have_been_silent(&self, since_ms: u64) -> bool {
+        let (from, until) = (since_ms.saturating_sub(SILENCE_MS), self.record.now_ms());
+        let separated_ms: u64 = self
+            .separations
+            .borrow()
+            .iter()
+            .map(|it| it.end.min(until).saturating_sub(it.start.max(from)))
+            .sum();
+        separated_ms > SEPARATION_MS_MIN
+    }
+
+    /// A replica that was removed earlier may have left its writes only with the one that is lost now.
+    fn note_loss(&self) {
+        self.replicas
+            .borrow()
+            .iter()
+            .filter(|it| it.life.get() == Life::Removed)
+            .for_each(|it| it.life.set(Life::Lost));
+    }
+}
+
+impl Client {
+    async fn request(&mut self, region: usize, operation: &str, body: &Value) {
+        let reply = self.call(region, operation, body).await;
+        if reply.as_ref().is_some_and(|it| it.outcome() == Outcome::Unknown) {
+            sleep_ms(DOUBT_MS).await;
+        }
+        self.wait(
+            "GLOBAL-6",
+            format!("{operation} {body} in {} gets {reply:?}", REGION_NAMES[region]),
+        )
+        .await;
+    }
+
+    /// Waits until each replica lists exactly the others, as active.
+    pub(super) async fn await_agreement(&mut self) {
+        for replica in self.run.present() {
+            let wanted: BTreeMap<_, _> = self
+                .run
+                .others(&replica)
+                .iter()
+                .map(|it| (REGION_NAMES[it.region], "ACTIVE"))
+                .collect();
+            while let table = self.describe(replica.region).await
+                && statuses(&table) != wanted
+            {
+                self.wait(
+                    "GLOBAL-6",
+                    format!(
+                        "{} lists {:?}, not {wanted:?}",
+                        REGION_NAMES[replica.region],
+                        statuses(&table)
+                    ),
+                )
+                .await;
+            }
+        }
+    }
+
+    /// Adds one or all of the regions that have no replica.
+    pub(super) async fn add_replicas(&mut self, sponsor: &Replica) {
+        let (run, mut regions) = (Rc::clone(&self.run), self.run.regions());
+        regions.retain(|&region| run.present().iter().all(|it| it.region != region));
+        regions.truncate(self.random.pick(&[1, 2]));
+        let is_again = run.replicas.borrow().iter().any(|it| regions.contains(&it.region));
+        let added: Vec<_> = regions.iter().map(|&it| run.new_replica(it, Life::Creating)).collect();
+        while !regions.is_empty() {
+            self.request(sponsor.region, "UpdateTable", &updates("Create", &regions)).await;
+            let table = self.describe(sponsor.region).await;
+            regions.retain(|&it| !statuses(&table).contains_key(REGION_NAMES[it]));
+        }
+        for replica in added {
+            let name = REGION_NAMES[replica.region];
+            while statuses(&self.describe(sponsor.region).await).get(name) != Some(&"ACTIVE") {
+                self.wait("GLOBAL-6", format!("{name} does not become active")).await;
+            }
+            replica.life.set(Life::Active);
+            let found =
+                values_of(&self.scan(replica.region, None).await).range(OLD..).count() as u64;
+            if found != run.setup.old_items {
+                run.record.fail(
+                    "GLOBAL-5",
+                    format!("{name} is active with {found} of {} old items", run.setup.old_items),
+                );
+            }
+            run.record.count(if is_again { "replica: added again" } else { "replica: added" });
+        }
+        self.await_agreement().await;
+    }
+
+    async fn remove_through(&mut self, other: &Replica, region: usize) {
+        while statuses(&self.describe(other.region).await).get(REGION_NAMES[region])
+            == Some(&"ACTIVE")
+        {
+            self.request(other.region, "UpdateTable", &updates("Delete", &[region])).await;
+        }
+    }
+
+    pub(super) async fn remove_replica(&mut self, replica: &Replica) {
+        let (run, region) = (Rc::clone(&self.run), replica.region);
+        let (others, since_ms, name) =
+            (run.others(replica), run.record.now_ms(), REGION_NAMES[region]);
+        if others.is_empty() {
+            return;
+        }
+        replica.life.set(Life::Leaving);
+        let deletes_table = self.random.below(2) == 0;
+        if !deletes_table {
+            let other = self.any_of(&others);
+            self.remove_through(&other, region).await;
+        }
+        while let table = self.describe(region).await
+            && !table.is_null()
+        {
+            let is_kept = table["TableStatus"] != "DELETING";
+            let is_ordinary = is_kept && statuses(&table).is_empty();
+            if is_ordinary && !run.may_have_been_silent(since_ms) {
+                run.record
+                    .fail("GLOBAL-6", format!("{name} keeps its table, although it has answered"));
+            }
+            run.record.add("replica: removed while away", is_ordinary.into());
+            if is_ordinary || is_kept && deletes_table {
+                self.request(region, "DeleteTable", &json!({ "TableName": TABLE })).await;
+            } else {
+                self.wait("GLOBAL-6", format!("{name} does not delete its table")).await;
+            }
+        }
+        replica.life.set(Life::Removed);
+        if run.may_have_been_silent(since_ms) {
+            run.note_loss();
+        }
+        self.await_agreement().await;
+        // Nodes that replay their logs pass through views in which the replica was invited.
+        if self.random.below(3) == 0 {
+            for machine in run.worlds[others[0].region].machines() {
+                machine.end(Ending::Kill, 50, Sequel::Restart);
+            }
+        }
+        run.record.count(if deletes_table {
+            "replica: removed by DeleteTable"
+        } else {
+            "replica: removed by ReplicaUpdates"
+        });
+    }
+
+    async fn await_last_write(&mut self, region: usize) {
+        while self.demand(region, "GetItem", &read_of(LAST_KEY)).await["Item"].is_null() {
+            self.wait(
+                "GLOBAL-1",
+                format!("{} lacks the last write of a lost region", REGION_NAMES[region]),
+            )
+            .await;
+        }
+    }
+
+    /// One of three regions dies for good, after its last writes have reached only one of the others.
+    pub(super) async fn lose_region(&mut self, replica: &Replica) {
+        let (run, mut others) = (Rc::clone(&self.run), self.run.others(replica));
+        if self.random.below(2) == 0 {
+            others.reverse();
+        }
+        let [near, far] = &others[..] else { return };
+        let world = &run.worlds[replica.region];
+        world.network.cut(&ways_between(replica.region, far.region), true);
+        sleep_ms(self.random.pick(&[0, 1_500])).await;
+        while !self.write_key(replica, "Put", LAST_KEY).await {
+            self.wait("LIVENESS", format!("{} takes no write", REGION_NAMES[replica.region])).await;
+        }
+        self.await_last_write(near.region).await;
+        run.record.step(world.setup.first_machine, || "its region is lost".to_owned());
+        for machine in world.machines() {
+            machine.is_retired.set(true);
+            machine.end(Ending::PowerLoss, 0, Sequel::Retire);
+        }
+        replica.life.set(Life::Removed);
+        run.note_loss();
+        if self.random.below(2) == 0 {
+            self.await_last_write(far.region).await;
+            run.record.count("check: a lost region's write is relayed");
+        }
+        let other = self.any_of(&others);
+        self.remove_through(&other, replica.region).await;
+        self.await_agreement().await;
+        self.await_last_write(far.region).await;
+        run.record.count("replica: removed after the loss of its region");
+    }
+}

@@ -1,0 +1,183 @@
+//! What the clients have written, and whether the last writer has won.
+//!
+//! The interval of a write is that of the stamps which it may have got. So one write precedes another only if it is
+//! earlier by every clock, and `lincheck` can judge convergence without knowing about skew.
+
+use super::items::Items;
+use super::settings::THROUGHPUT_KEY;
+use super::{Life, Replica, Run};
+use crate::oracle::Violation;
+use crate::server::workload::Outcome;
+use lincheck::levels::convergence::{self, Verdict};
+use lincheck::{CellAction, CellCall, Names, Operation};
+use std::collections::BTreeSet;
+
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Write {
+    pub(super) key: u64,
+    /// `None` for a delete.
+    pub(super) value: Option<u64>,
+    /// Whether its time to live ends during the run.
+    pub(super) expires: bool,
+    /// `None` before the table was global.
+    pub(super) replica: Option<usize>,
+    pub(super) earliest_ms: u64,
+    /// `None` if its outcome is unknown.
+    pub(super) latest_ms: Option<u64>,
+}
+
+impl Run {
+    pub(super) fn begin(&self, replica: &Replica, key: u64, value: Option<u64>) -> Write {
+        let earliest_ms = self.slowest_ms(replica.region);
+        Write {
+            key,
+            value,
+            expires: false,
+            replica: Some(replica.number),
+            earliest_ms,
+            latest_ms: None,
+        }
+    }
+
+    /// A refused write is not recorded, so its value must appear nowhere.
+    pub(super) fn end(&self, writes: &[Write], outcome: Outcome) {
+        if outcome != Outcome::Refused {
+            let latest_ms = (outcome == Outcome::Done).then(|| self.fastest_ms());
+            self.writes.borrow_mut().extend(writes.iter().map(|&it| Write { latest_ms, ..it }));
+        }
+    }
+
+    /// The writes as they count for the settled table.
+    pub(super) fn final_writes(&self) -> Vec<Write> {
+        // An expiry ranks just above its version, or at a sealed time. That is one retention old, by a clock that may drift.
+        let sealed_ms = self.expired_ms.get().saturating_sub(self.setup.tombstone_seconds * 900);
+        let mut writes = self.writes.borrow().clone();
+        for write in &mut writes {
+            if write.expires {
+                (write.value, write.latest_ms) =
+                    (None, write.latest_ms.map(|it| it.max(sealed_ms)));
+            }
+            // A replica that leaves waits only for its items to be delivered.
+            let doubtful = if write.key == THROUGHPUT_KEY { Life::Removed } else { Life::Lost };
+            if write.replica.is_some_and(|it| self.replicas.borrow()[it].life.get() >= doubtful) {
+                write.latest_ms = None;
+            }
+        }
+        writes
+    }
+}
+
+/// In all regions, each key holds a write that no acknowledged one follows.
+pub(super) fn check_convergence(writes: &[Write], regions: &[Items]) -> Result<(), Violation> {
+    let mut names = Names::default();
+    let mut token = |number: u64| names.token(&number.to_string());
+    let keys: BTreeSet<_> =
+        writes.iter().map(|it| &it.key).chain(regions.iter().flat_map(Items::keys)).collect();
+    for &key in keys {
+        let (own, mut history): (Vec<_>, _) =
+            (writes.iter().filter(|it| it.key == key).collect(), Vec::new());
+        for write in &own {
+            let call =
+                write.value.map_or(CellCall::Delete, |it| CellCall::Put { value: token(it) });
+            history.push(Operation::new(
+                0,
+                CellAction { key: token(key), call },
+                write.earliest_ms,
+                write.latest_ms,
+            ));
+        }
+        let found: Vec<_> = regions.iter().map(|it| it.get(&key).copied()).collect();
+        for (process, value) in (1..).zip(&found) {
+            history.push(Operation::new(
+                process,
+                CellAction::get(token(key), value.map(&mut token)),
+                u64::MAX,
+                Some(u64::MAX),
+            ));
+        }
+        let verdict = convergence::check(&history);
+        if verdict != Verdict::Legal {
+            let last =
+                own.iter().filter(|it| it.latest_ms.is_some()).max_by_key(|it| it.earliest_ms);
+            let check =
+                if last.is_some_and(|it| it.value.is_none()) { "GLOBAL-3" } else { "GLOBAL-2" };
+            return Err(Violation::new(
+                check,
+                format!("item {key} ends as {found:?} after {last:?}: {verdict:?}"),
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// The values that a stream shows for a key were written, appear once, and never give way to an earlier one.
+pub(super) fn check_versions(
+    writes: &[Write],
+    key: u64,
+    versions: &[Option<u64>],
+) -> Result<(), Violation> {
+    let (mut seen, mut reached_ms) = (BTreeSet::new(), 0);
+    for &value in versions.iter().flatten() {
+        let (check, fault) = match writes.iter().find(|it| it.key == key && it.value == Some(value))
+        {
+            None => ("EFFECT", "was refused or never sent"),
+            Some(_) if !seen.insert(value) => ("GLOBAL-4", "is applied twice"),
+            Some(it) if it.latest_ms.is_some_and(|it| it < reached_ms) => {
+                ("GLOBAL-2", "follows a later write")
+            }
+            Some(it) => {
+                reached_ms = reached_ms.max(it.earliest_ms);
+                continue;
+            }
+        };
+        return Err(Violation::new(
+            check,
+            format!("item {key} changes by {versions:?}, where {value} {fault}"),
+        ));
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The second and the third overlap.
+    fn writes() -> [Write; 4] {
+        [(Some(1), 0), (Some(2), 20), (Some(3), 25), (None, 50)].map(|(value, earliest_ms)| Write {
+            key: 0,
+            value,
+            expires: false,
+            replica: None,
+            earliest_ms,
+            latest_ms: Some(earliest_ms + 10),
+        })
+    }
+
+    #[test]
+    fn all_regions_hold_the_same_one_of_the_last_writes() {
+        let verdict = |count: usize, found: [u64; 2]| {
+            check_convergence(&writes()[..count], &found.map(|it| [(0, it)].into()))
+                .err()
+                .map(|it| it.check)
+        };
+        assert_eq!([verdict(3, [2, 2]), verdict(3, [3, 3])], [None, None]);
+        assert_eq!(verdict(3, [1, 1]).unwrap(), "GLOBAL-2");
+        assert_eq!(verdict(3, [2, 3]).unwrap(), "GLOBAL-2");
+        assert_eq!(verdict(4, [3, 3]).unwrap(), "GLOBAL-3");
+    }
+
+    #[test]
+    fn a_stream_neither_repeats_nor_goes_back() {
+        let verdict = |first, second| {
+            check_versions(&writes(), 0, &[Some(first), None, Some(second)])
+                .err()
+                .map(|it| it.check)
+        };
+        assert_eq!([verdict(1, 3), verdict(3, 2)], [None, None]);
+        assert_eq!(
+            [verdict(2, 2), verdict(2, 1), verdict(2, 9)].map(Option::unwrap),
+            ["GLOBAL-4", "GLOBAL-2", "EFFECT"]
+        );
+    }
+}
