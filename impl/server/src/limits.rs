@@ -126,6 +126,9 @@ pub(crate) const DESCRIPTORS_RESERVED: u64 = 192;
 /// Further ones for each home group: a log reader, and a connection for a repair.
 pub(crate) const DESCRIPTORS_PER_GROUP: u64 = 2;
 
+/// Connections from a node to each other region.
+pub(crate) const REGION_CONNECTIONS_MAX: usize = 24;
+
 /// The store gets one descriptor in this many, and at most the second number.
 pub(crate) const DESCRIPTORS_PER_STORE_FILE: u64 = 8;
 pub(crate) const STORE_FILES_MAX: u64 = 512;

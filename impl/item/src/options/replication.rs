@@ -14,6 +14,8 @@ pub struct Replication {
     pub view: View,
     /// By name. For each, the last writer wins.
     pub settings: BTreeMap<String, (Stamp, Setting)>,
+    /// Whether a client has asked this very region to delete its table. It is not shared.
+    pub is_deleted_here: bool,
 }
 
 /// The value of one such setting.
@@ -41,7 +43,7 @@ impl Replication {
     /// A view without settings.
     #[must_use]
     pub fn new(view: View) -> Self {
-        Self { view, settings: BTreeMap::new() }
+        Self { view, settings: BTreeMap::new(), is_deleted_here: false }
     }
 
     /// Takes in what a peer knows.

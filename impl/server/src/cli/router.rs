@@ -111,7 +111,7 @@ impl Arguments {
 
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let (config, seeds) = configuration(arguments)?;
-    let (connections, with_stdin) = (process::client_connections(1)?, arguments.stop_with_stdin);
+    let (connections, with_stdin) = (process::client_connections(1, 0)?, arguments.stop_with_stdin);
     let ready = Box::new(move || stop_request(with_stdin));
     // Dropped by a panic, it would wait for the read of standard input, and the process would stay.
     let runtime = ManuallyDrop::new(runtime()?);

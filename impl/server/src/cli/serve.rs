@@ -87,7 +87,10 @@ pub(super) enum Ended {
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let config = arguments.load()?;
     process::create_private_files();
-    let connections = process::client_connections(config.groups)?;
+    let connections = process::client_connections(
+        config.groups,
+        config.other_regions().map_or(0, |it| it.len()),
+    )?;
     let with_stdin = arguments.stop_with_stdin;
     let ready = Box::new(move |_: &Node<NodeState>| stop_request(with_stdin));
     // Dropped by a panic, it would wait for the read of standard input, and the process would stay.

@@ -88,6 +88,10 @@ pub(super) enum Target {
 impl Server {
     /// Parses a request, on a worker if it is long.
     pub(super) async fn parse(&self, target: Target, body: Bytes) -> Result<Call, ApiError> {
+        let (Target::Http(name) | Target::Native(name)) = &target;
+        if name.ends_with("DeleteTable") || name.ends_with("UpdateTable") {
+            self.global.check_local(&body)?;
+        }
         let wording = self.service.wording();
         workers::run(body.len(), move || match target {
             Target::Http(target) => ringleader_api::parse_call(&target, &body, wording),

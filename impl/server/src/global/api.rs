@@ -61,6 +61,20 @@ impl Global {
         Ok(encode_changed_table(&table, &self.service.place, unix_ms()))
     }
 
+    /// Refuses a body whose `TableName` is the ARN of another region's replica, because it would reach the local one.
+    pub(crate) fn check_local(&self, body: &[u8]) -> Result<(), ApiError> {
+        #[derive(serde::Deserialize)]
+        #[serde(rename_all = "PascalCase")]
+        struct Named {
+            table_name: String,
+        }
+        let name = serde_json::from_slice(body).map(|it: Named| it.table_name).unwrap_or_default();
+        let other = name.split(':').nth(3).filter(|it| self.links.regions.contains_key(*it));
+        other.map_or(Ok(()), |it| {
+            Err(invalid(format!("The ARN names the region {it}; send the request there")))
+        })
+    }
+
     fn new_member(&self) -> MemberId {
         MemberId(self.service.random.next().max(1))
     }

@@ -62,7 +62,9 @@ impl Global {
         let ((schema, known), own) = (self.local(job)?, &job.replica);
         let (view, region) = (&known.view, self.region_of(job, peer).unwrap_or_default());
         let invitation = view.for_invited(peer).map(|_| Box::new(schema));
-        if invitation.is_some() && !self.is_known_to_all(job, view, peer) {
+        if invitation.is_some()
+            && !(self.is_known_to_all(job, view, peer) && self.is_invited(own, peer).await?)
+        {
             sleep(POLL_INTERVAL).await;
             return Ok(());
         }
@@ -105,6 +107,12 @@ impl Global {
         }
         self.await_change(job, &known).await;
         Ok(())
+    }
+
+    /// Asks the leader, because this node may be replaying its log. An old invitation would bring a deleted table back.
+    async fn is_invited(&self, own: &Replica, member: MemberId) -> Result<bool, ApiError> {
+        let replication = self.table(&own.table).await?.and_then(|it| it.options.replication);
+        Ok(replication.is_some_and(|it| it.view.state(member) == State::Invited))
     }
 
     /// Whether the active regions have heard of a new one. They would never listen to it if its sponsor left first.

@@ -5,6 +5,7 @@ use super::signature::{Signature, hash};
 use super::{Global, invalid, unavailable};
 use crate::clock::unix_ms;
 use crate::config::{Config, tls};
+use crate::limits::REGION_CONNECTIONS_MAX;
 use crate::peer_service::PeerService;
 use crate::system::Stream;
 use crate::system::task::spawn;
@@ -29,9 +30,6 @@ use tokio_rustls::rustls::pki_types::ServerName;
 
 pub(crate) const ROUTE: &str = "/ringleader/replication";
 pub(crate) const SIGNATURE: &str = "x-ringleader-signature";
-
-/// Connections from a node to one region. They count against its open files.
-const CONNECTIONS_MAX: usize = 24;
 
 /// Batches of records in memory for one region. The other connections stay free for views and rounds.
 const BATCHES_MAX: usize = 20;
@@ -115,7 +113,7 @@ impl Links {
         let region = |urls| Region {
             urls,
             batches: Semaphore::new(BATCHES_MAX),
-            connections: Semaphore::new(CONNECTIONS_MAX),
+            connections: Semaphore::new(REGION_CONNECTIONS_MAX),
             idle: RefCell::default(),
             turn: Cell::new(config.id.into()),
         };

@@ -94,7 +94,7 @@ impl Global {
         Ok(Response::Done)
     }
 
-    async fn table(&self, name: &TableName) -> Result<Option<TableDetails>, ApiError> {
+    pub(super) async fn table(&self, name: &TableName) -> Result<Option<TableDetails>, ApiError> {
         match Box::pin(self.service.table(name, Consistency::Strong)).await {
             Err(error) if error.kind() == ErrorKind::ResourceNotFound => Ok(None),
             found => found.map(Some),
@@ -136,7 +136,7 @@ impl Global {
         self.may_create(&source, &[]).await?;
         self.service.router.await_clock().await?;
         let mut schema = schema_for(&source, self.service.new_table_id(), unix_ms());
-        other.view = view;
+        (other.view, other.is_deleted_here) = (view, false);
         schema.options.replication = Some(other.clone());
         let creation =
             request::Operation::CreateTable(Box::new((schema.description, schema.options)));

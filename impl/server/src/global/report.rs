@@ -1,7 +1,7 @@
 //! What this region owes each other one. A node knows that for the groups that it leads.
 
 use super::Global;
-use super::jobs::Kind;
+use super::jobs::{Job, Kind};
 use crate::clock::unix_ms;
 use crate::peer_service::PeerService;
 use bytes::Bytes;
@@ -55,7 +55,8 @@ impl Global {
         for (name, region) in &self.links.regions {
             lags.entry(name.clone()).or_default().endpoints.extend(region.urls.iter().cloned());
         }
-        for (job, running) in &*self.jobs.borrow() {
+        let jobs = self.jobs.borrow();
+        for (job, running) in &*jobs {
             let (Kind::SendLog(peer) | Kind::SendPasses(peer) | Kind::Exchange(peer)) = job.kind
             else {
                 continue;
@@ -64,7 +65,10 @@ impl Global {
                 continue;
             };
             lag.tables.insert(job.replica.table.to_string());
-            lag.error = lag.error.take().or_else(|| running.error.borrow().clone());
+            let of_settings =
+                || jobs.get(&Job { kind: Kind::Reconcile, ..job.clone() })?.error.borrow().clone();
+            lag.error =
+                lag.error.take().or_else(|| running.error.borrow().clone()).or_else(of_settings);
             if job.kind == Kind::SendLog(peer) {
                 let left = self.with_share(job, |it| {
                     it.outbox.next.checked_sub(
@@ -141,7 +145,7 @@ impl Global {
             ),
             gauge(
                 "ringleader_replication_failing",
-                "Whether the last message to a region has failed.",
+                "Whether a message to a region, or a shared setting, has failed.",
                 |it| u8::from(it.error.is_some()).to_string(),
             ),
         ]

@@ -77,6 +77,7 @@ impl<E: Engine> Tables<E> {
         if let Some(mut replication) = table.options.replication.clone() {
             // The other regions get its last writes first.
             replication.view.advance(replication.view.own, State::Leaving);
+            replication.is_deleted_here = true;
             let mut leaving = table.clone();
             leaving.options.replication = Some(replication);
             set_table(batch, leaving);
@@ -178,9 +179,11 @@ impl<E: Engine> Tables<E> {
         Ok(Answer::Done)
     }
 
-    /// Refuses to change a table that a restore or an import is filling.
+    /// Refuses to change a table that a restore or an import is filling, or a replica that is leaving.
     pub(crate) fn check_not_loading(&self, name: &TableName) -> Result<(), Refusal> {
-        if self.find(name).is_ok_and(Table::is_loading) {
+        let is_leaving =
+            |table: &Table| self.outboxes.get(&table.id).is_some_and(|it| it.outbox.is_closed);
+        if self.find(name).is_ok_and(|it| it.is_loading() || is_leaving(it)) {
             return Err(Refusal::TableBusy(name.clone()));
         }
         Ok(())

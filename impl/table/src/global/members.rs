@@ -66,7 +66,7 @@ impl<E: Engine> Tables<E> {
         let Some(replication) = &mut table.options.replication else { return Ok(()) };
         change(replication);
         if replication.view.is_alone() {
-            return self.end_replication(batch, old);
+            return self.end_replication(batch, old, false);
         }
         if table.options != old.options {
             self.find_to_change(batch, &old.definition.name)?;
@@ -75,17 +75,21 @@ impl<E: Engine> Tables<E> {
         Ok(())
     }
 
-    /// Deletes the table if its replica is leaving. Otherwise it stays as an ordinary one, with all its writes.
+    /// Deletes the table if a region that stays has all its writes, or if a client has asked for that here. Otherwise it
+    /// becomes an ordinary one: two regions that remove each other must not delete the last copy.
     pub(super) fn end_replication(
         &self,
         batch: &mut WriteBatch,
         old: &Table,
+        is_drained: bool,
     ) -> Result<(), Stop<E::Error>> {
         let mut table = old.clone();
-        let Some(view) = table.options.replication.take().map(|it| it.view) else { return Ok(()) };
+        let Some(replication) = table.options.replication.take() else { return Ok(()) };
         self.find_to_change(batch, &old.definition.name)?;
         set_table(batch, table.clone());
-        if view.state(view.own) == State::Leaving && !table.definition.deletion_protection {
+        let has_successor =
+            is_drained && replication.view.peers().any(|it| it.1.state < State::Leaving);
+        if (has_successor || replication.is_deleted_here) && !table.definition.deletion_protection {
             self.delete_when_archived(batch, &table);
         }
         Ok(())

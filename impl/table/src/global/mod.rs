@@ -87,7 +87,7 @@ impl<E: Engine> Tables<E> {
             (Step::Follow { may_encrypt }, Some((table, _))) => {
                 self.follow_settings(batch, table, *may_encrypt)?
             }
-            (Step::Delete, Some((table, _))) => self.end_replication(batch, table)?,
+            (Step::Delete, Some((table, _))) => self.end_replication(batch, table, true)?,
             (Step::Apply(sender, records), Some((table, stored)))
                 if stored.outbox.listens_to(*sender) =>
             {

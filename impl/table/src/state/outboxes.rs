@@ -139,7 +139,8 @@ impl<E: Engine> Tables<E> {
                 }
                 (Some(_) | None, _) => {}
             }
-            if stored.as_ref() != known {
+            // The leader looks for work after every change of the view, also if the outbox is the same.
+            if stored.is_some() || known.is_some() {
                 batch.outboxes.insert(table.id, stored);
             }
         }
