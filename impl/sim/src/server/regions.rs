@@ -72,8 +72,10 @@ enum Life {
     Active,
     Leaving,
     Removed,
-    /// It is removed, and may have had writes that no remaining region has.
-    Lost,
+    /// It is removed, and its writes from this time on may have reached no remaining region.
+    Lost {
+        from_ms: u64,
+    },
 }
 
 /// The lines of a node's configuration.

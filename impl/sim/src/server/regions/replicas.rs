@@ -6,6 +6,7 @@ use super::items::{LAST_KEY, OLD, read_of, values_of};
 use super::{Life, Replica, Run, TABLE};
 use crate::server::machine::{Ending, Sequel};
 use crate::server::plan::REGION_NAMES;
+use crate::server::settle::each_replica;
 use crate::server::workload::{Outcome, list};
 use crate::server::world::sleep_ms;
 use serde_json::{Value, json};
@@ -51,13 +52,28 @@ impl Run {
         separated_ms > SEPARATION_MS_MIN
     }
 
+    /// A region's floor promises that all regions have every earlier write.
+    fn floor_ms(&self, region: usize) -> u64 {
+        let of_groups = self.worlds[region].nodes().into_iter().flat_map(|machine| {
+            each_replica(&machine, |_, it| {
+                it.state()
+                    .tables()
+                    .global_shares()
+                    .filter(|it| it.view.is_some())
+                    .map(|it| it.outbox.floor)
+                    .max()
+            })
+        });
+        of_groups.flatten().max().unwrap_or(0) / 1_000
+    }
+
     /// A replica that was removed earlier may have left its writes only with the one that is lost now.
-    fn note_loss(&self) {
+    fn note_loss(&self, from_ms: u64) {
         self.replicas
             .borrow()
             .iter()
             .filter(|it| it.life.get() == Life::Removed)
-            .for_each(|it| it.life.set(Life::Lost));
+            .for_each(|it| it.life.set(Life::Lost { from_ms }));
     }
 }
 
@@ -145,6 +161,7 @@ impl Client {
         if others.is_empty() {
             return;
         }
+        let floor_ms = run.floor_ms(region);
         replica.life.set(Life::Leaving);
         let deletes_table = self.random.below(2) == 0;
         if !deletes_table {
@@ -169,7 +186,7 @@ impl Client {
         }
         replica.life.set(Life::Removed);
         if run.may_have_been_silent(since_ms) {
-            run.note_loss();
+            run.note_loss(floor_ms);
         }
         self.await_agreement().await;
         // Nodes that replay their logs pass through views in which the replica was invited.
@@ -209,13 +226,14 @@ impl Client {
             self.wait("LIVENESS", format!("{} takes no write", REGION_NAMES[replica.region])).await;
         }
         self.await_last_write(near.region).await;
+        let floor_ms = run.floor_ms(replica.region);
         run.record.step(world.setup.first_machine, || "its region is lost".to_owned());
         for machine in world.machines() {
             machine.is_retired.set(true);
             machine.end(Ending::PowerLoss, 0, Sequel::Retire);
         }
         replica.life.set(Life::Removed);
-        run.note_loss();
+        run.note_loss(floor_ms);
         if self.random.below(2) == 0 {
             self.await_last_write(far.region).await;
             run.record.count("check: a lost region's write is relayed");

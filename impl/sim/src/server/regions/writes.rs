@@ -57,10 +57,13 @@ impl Run {
                 (write.value, write.latest_ms) =
                     (None, write.latest_ms.map(|it| it.max(sealed_ms)));
             }
+            let life = write.replica.map(|it| self.replicas.borrow()[it].life.get());
             // A replica that leaves waits only for its items to be delivered.
-            let doubtful = if write.key == THROUGHPUT_KEY { Life::Removed } else { Life::Lost };
-            if write.replica.is_some_and(|it| self.replicas.borrow()[it].life.get() >= doubtful) {
+            if write.key == THROUGHPUT_KEY && life >= Some(Life::Removed) {
                 write.latest_ms = None;
+            }
+            if let Some(Life::Lost { from_ms }) = life {
+                write.latest_ms.take_if(|it| *it >= from_ms);
             }
         }
         writes
