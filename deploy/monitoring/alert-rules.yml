@@ -152,6 +152,22 @@ groups:
         annotations:
           summary: "Some times in the recovery period of table {{ $labels.table }} of {{ $labels.job }} cannot be restored."
 
+      - alert: RingleaderReplicationFailing
+        expr: max by (job, to) (ringleader_replication_failing) > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.job }} cannot replicate to the region {{ $labels.to }}."
+
+      - alert: RingleaderReplicationBehind
+        expr: max by (job, to) (ringleader_replication_lag_seconds) > 10
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The region {{ $labels.to }} is more than 10 s behind {{ $labels.job }}."
+
       - alert: RingleaderSlowRequests
         expr: histogram_quantile(0.99, sum by (job, le) (rate(ringleader_request_seconds_bucket{operation=~"(Get|Put|Update|Delete)Item|Kv.*"}[5m]))) > 1
         for: 10m

@@ -131,7 +131,8 @@ class Cluster:
         self.directory, self.binary, self.settings, self.flags = directory, binary, settings, flags
         self.nodes: list[Node] = []
 
-    def _add(self) -> Node:
+    def add(self) -> Node:
+        """Chooses the addresses of a node that starts later."""
         self.nodes.append(Node(self.directory / f"node-{len(self.nodes)}", self.binary, self.flags))
         return self.nodes[-1]
 
@@ -139,7 +140,7 @@ class Cluster:
         return [node for node in self.nodes if node.process]
 
     def bootstrap(self, count: int, tls: ssl.SSLContext | None = None) -> None:
-        founders = [self._add() for _ in range(count)]
+        founders = self.nodes or [self.add() for _ in range(count)]
         replicas = "".join(f'[[replicas]]\nid = {n}\naddress = "{it.peer}"\n' for n, it in enumerate(founders))
         for number, node in enumerate(founders):
             node.tls = tls
@@ -151,7 +152,7 @@ class Cluster:
 
     def join(self) -> Node:
         """Starts an empty node at new addresses, and does not wait for it."""
-        seed, node = self.running()[-1], self._add()
+        seed, node = self.running()[-1], self.add()
         node.configure(f'join = "{seed.peer}"\n{self.settings}\n')
         node.start()
         return node

@@ -11,6 +11,7 @@ import pytest
 from checked_load import SPLIT_SETTING, Load
 from local_nodes import Cluster, program, wait_for
 from local_prometheus import MONITORING, Prometheus
+from local_regions import add_replica, regions, switch
 
 ALERTS_OF_FAULT = {
     "wrong clock": {"ClockOffset"},
@@ -25,6 +26,7 @@ ALERTS_OF_FAULT = {
     "damaged certificate": {"ReloadFailed"},
     "lost archive": {"ArchiveFailing", "ArchiveBehind"},
     "archive backlog overflows": {"ArchiveGap"},
+    "region cut off": {"ReplicationFailing", "ReplicationBehind"},
     "no targets": {"NotScraped"},
 }
 INJECT = "--inject-faults=faults.toml"
@@ -167,6 +169,20 @@ def test_an_archive_that_is_lost_until_its_backlog_overflows(tmp_path):
         archive.unlink()
         (tmp_path / "unmounted").rename(archive)
         wait_for("only the gap remains", firing, lambda it: it == {"ArchiveGap"})
+
+
+def test_a_region_that_is_cut_off(tmp_path):
+    with regions(tmp_path, ["east", "west"], 1) as clusters:
+        [node] = clusters["east"].nodes
+        node.create_table("songs")
+        add_replica(node, "songs", "west")
+        with closing(Prometheus(tmp_path, [node])) as prometheus:
+            prometheus.wait_for_data("ringleader_replication_failing == 0")
+            with fault(prometheus, "region cut off"):
+                switch(clusters["west"], "cut")
+                node.dynamodb("PutItem", TableName="songs", Item={"id": {"S": "a"}})
+            switch(clusters["west"], "restore")
+            wait_for("the alerts resolve", prometheus.firing, ALERTS_OF_FAULT["region cut off"].isdisjoint)
 
 
 def test_faults_of_one_node_with_tls_and_admission_control(tmp_path):

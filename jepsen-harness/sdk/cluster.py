@@ -30,6 +30,13 @@ def three_free_ports():
     raise RuntimeError("no three free ports")
 
 
+def eventually(holds):
+    deadline = time.monotonic() + 30
+    while not holds():
+        assert time.monotonic() < deadline, "the condition never held"
+        time.sleep(0.05)
+
+
 class Cluster:
     """Processes and endpoints. Nodes that died are started again by the line that `dev` prints."""
 

@@ -6,29 +6,29 @@ import shutil
 import subprocess
 
 import pytest
+from cluster import Cluster, eventually
 from conftest import installed
-from wire import Wire
+from wire import Wire, item
 
 
-@pytest.mark.calm
-def test_apply_plan_and_destroy(cluster, tmp_path, request):
+def terraform_for(configuration, endpoint, tmp_path):
+    """A function that runs Terraform, and its environment."""
     prefix = installed("sdk-terraform")
-    shutil.copy(pathlib.Path(__file__).parent / "terraform" / "main.tf", tmp_path)
+    shutil.copy(pathlib.Path(__file__).parent / "terraform" / configuration, tmp_path)
     settings = tmp_path / "terraformrc"
     mirror = (
         f'provider_installation {{\n  filesystem_mirror {{ path = "{prefix / "plugins"}" }}\n}}\n'
     )
     settings.write_text("disable_checkpoint = true\n" + mirror)
-    follower = cluster.endpoint((cluster.wait_for_leader() + 1) % 3)
     environment = {
         "PATH": os.environ["PATH"],
         "HOME": str(tmp_path),
         "AWS_EC2_METADATA_DISABLED": "true",
-        "AWS_ENDPOINT_URL": follower,
+        "AWS_ENDPOINT_URL": endpoint,
         "CHECKPOINT_DISABLE": "1",
         "TF_CLI_CONFIG_FILE": str(settings),
         "TF_INPUT": "0",
-        "TF_VAR_endpoint": follower,
+        "TF_VAR_endpoint": endpoint,
     }
 
     def terraform(*arguments):
@@ -45,6 +45,13 @@ def test_apply_plan_and_destroy(cluster, tmp_path, request):
         assert done.returncode == 0, done.stdout + done.stderr
         return done.stdout
 
+    return terraform, environment
+
+
+@pytest.mark.calm
+def test_apply_plan_and_destroy(cluster, tmp_path, request):
+    follower = cluster.endpoint((cluster.wait_for_leader() + 1) % 3)
+    terraform, environment = terraform_for("main.tf", follower, tmp_path)
     wire = Wire(follower)
     terraform("init")
     assert "3 added" in terraform("apply", "-auto-approve")
@@ -76,3 +83,19 @@ def test_apply_plan_and_destroy(cluster, tmp_path, request):
         wire.refusal("DescribeTable", {"TableName": "terraform-orders"}).code
         == "ResourceNotFoundException"
     )
+
+
+@pytest.mark.calm
+@pytest.mark.skipif(not os.environ.get("SDK_SLOW"), reason="it takes minutes; set SDK_SLOW=1")
+def test_a_table_with_a_replica(server, tmp_path, request):
+    dev = Cluster(server, tmp_path / "data", "--single", "--regions=us-east-1,us-west-2")
+    request.addfinalizer(dev.stop)
+    east, west = Wire(dev.endpoint(0)), Wire(dev.endpoint(1))
+    terraform, _ = terraform_for("global/main.tf", dev.endpoint(0), tmp_path)
+    terraform("init")
+    assert "1 added" in terraform("apply", "-auto-approve")
+    west.PutItem(TableName="terraform-global", Item=item(id="a"))
+    eventually(lambda: east.Scan(TableName="terraform-global")["Count"] == 1)
+    assert "No changes" in terraform("plan", "-detailed-exitcode")
+    assert "1 destroyed" in terraform("destroy", "-auto-approve", "-refresh=false")
+    eventually(lambda: east.ListTables()["TableNames"] == west.ListTables()["TableNames"] == [])

@@ -148,6 +148,19 @@ test("of 500 tables one page is drawn, with problems first, and the filter finds
   await page.close();
 });
 
+test("the page shows the lag of other regions, if there are any", async () => {
+  const { page, problems } = await open(400);
+  await page.locator("#regions table").waitFor({ state: "attached" });
+  assert.ok(await page.locator("#regions-section").isHidden());
+  const west = { tables: ["songs"], lag_ms: 61000, backlog_bytes: 2048, seeding: 3, error: ZONE };
+  const json = { region: "east", cut: true, evacuated: false, silent_nodes: 0, regions: { west } };
+  await page.route("**/regions", (route) => route.fulfill({ json }));
+  await page.getByText("It is cut off from the others.").waitFor();
+  assert.deepEqual(await page.locator("#regions td").allTextContents(), ["west", "1", "61,000 ms", "2.0 KiB", "3", ZONE]);
+  assert.ok(await page.evaluate(() => document.documentElement.scrollWidth <= innerWidth));
+  assert.deepEqual(problems, []);
+});
+
 test("a zone's name stays text, a narrow window does not scroll, and an outage is shown", async () => {
   const { page, problems } = await open(360);
   await page.route("**/cluster", async (route) => {

@@ -74,7 +74,7 @@ impl Dev {
 /// With a space, because paths have them.
 const DATA: &str = "my data";
 
-const TABLE: &str = r#"{"TableName":"songs","BillingMode":"PAY_PER_REQUEST",
+pub(crate) const TABLE: &str = r#"{"TableName":"songs","BillingMode":"PAY_PER_REQUEST",
     "AttributeDefinitions":[{"AttributeName":"id","AttributeType":"S"}],
     "KeySchema":[{"AttributeName":"id","KeyType":"HASH"}]}"#;
 

@@ -20,6 +20,7 @@ mod machine;
 mod members;
 mod rebuild;
 mod recovery;
+mod regions;
 mod released;
 mod replacement;
 mod rotation;

@@ -1,0 +1,200 @@
+//! Global tables between two regions of one node each, `ringleader region`, and the client that fails over.
+
+use crate::cluster::{Cluster, Node, eventually, until};
+use crate::encrypted::issue;
+use ringleader_client::{Access, Outcome, Regions};
+use serde_json::{Value, json};
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+use std::{fs, thread};
+use tokio::runtime::{Builder, Runtime};
+
+fn configure(scheme: &str, settings: &str) -> [Cluster; 2] {
+    let both = ["east", "west"].map(|name| {
+        let own = format!("region = '{name}'\nregions = []\nreplication_secret_file = 'secret'");
+        Cluster::new(1, &format!("{own}\n{settings}"))
+    });
+    let [east, west] = both.each_ref().map(|it| format!("{scheme}://{}", it.address(0)));
+    for region in &both {
+        region.edit(0, "[]", &format!("['east={east}', 'west={west}']"));
+        fs::write(region.path("secret"), "s".repeat(32)).unwrap();
+    }
+    both
+}
+
+fn update(action: &str) -> Value {
+    json!({"TableName": "songs", "ReplicaUpdates": [{action: {"RegionName": "west"}}]})
+}
+
+fn table() -> Value {
+    json!({"TableName": "songs"})
+}
+
+fn song(id: &str) -> Value {
+    json!({"TableName": "songs", "Item": {"id": {"S": id}}})
+}
+
+fn key(id: &str) -> Value {
+    json!({"TableName": "songs", "Key": {"id": {"S": id}}, "ConsistentRead": true})
+}
+
+fn has(region: &Cluster, id: &str) -> bool {
+    region.call(0, "GetItem", &key(id))["Item"].is_object()
+}
+
+fn replica(region: &Cluster) -> Value {
+    region.call(0, "DescribeTable", &table())["Table"]["Replicas"][0].clone()
+}
+
+/// Two regions with a table that held the item `old` before it became global.
+fn start() -> ([Cluster; 2], [Node; 2]) {
+    let both = configure("http", "");
+    let nodes = both.each_ref().map(|it| it.start(0, &["--bootstrap"]));
+    both[0].create_table("songs");
+    both[0].call(0, "PutItem", &song("old"));
+    both[0].call(0, "UpdateTable", &update("Create"));
+    until(|| replica(&both[0])["ReplicaStatus"] == "ACTIVE");
+    (both, nodes)
+}
+
+fn runtime() -> Runtime {
+    Builder::new_current_thread().enable_all().build().unwrap()
+}
+
+fn client(region: &Cluster, seconds: u64) -> ringleader_client::Cluster {
+    ringleader_client::Cluster::new([region.address(0)], Duration::from_secs(seconds))
+}
+
+#[test]
+fn a_replica_is_added_cut_off_evacuated_and_removed() {
+    let ([east, west], _nodes) = start();
+    let run = |line: &str, code, words| {
+        east.expect(&format!("{line} --endpoint {}", east.endpoint(0)), code, words);
+    };
+    assert!(has(&west, "old"));
+    run("region cut north", 2, "it knows east, west");
+    run("region cut west", 0, "region west serves clients, and is cut off");
+    east.call(0, "PutItem", &song("old"));
+    west.call(0, "PutItem", &song("new"));
+    until(|| east.metric(0, "ringleader_replication_failing") == 1);
+    west.call(0, "DeleteItem", &key("old"));
+    run("status", 0, "an operator has cut off the region west");
+    run("status --json", 0, "\"lag_ms\":");
+    run("region evacuate west", 1, "east is behind, and the region is cut off");
+    assert!(has(&east, "old") && !has(&east, "new"));
+
+    run("region restore west", 0, "region west serves clients\n");
+    run("region evacuate west", 0, "the other regions have all its writes");
+    assert!(!has(&east, "old") && has(&east, "new"));
+    assert!(west.ask(0, "PutItem", &song("late")).unwrap_err().contains("HTTP/1.1 503"));
+    run("region restore west", 0, "serves clients");
+    assert!(!has(&west, "old"));
+
+    west.call(0, "PutItem", &song("last"));
+    east.call(0, "UpdateTable", &update("Delete"));
+    until(|| {
+        west.ask(0, "DescribeTable", &table()).is_err_and(|it| it.contains("ResourceNotFound"))
+    });
+    until(|| replica(&east).is_null());
+    assert!(has(&east, "last"));
+}
+
+#[test]
+fn the_client_completes_every_request_while_a_region_is_killed_and_then_returns() {
+    let ([east, west], [first, _second]) = start();
+    let regions = Regions::new([client(&east, 1), client(&west, 30)]);
+    let regions = regions.repeating_unknown_writes().returning_after(Duration::from_millis(100));
+    let (regions, runtime, written) = (&regions, runtime(), AtomicUsize::new(0));
+    let count = || written.load(Ordering::Relaxed);
+    let _first = thread::scope(|scope| {
+        let faults = scope.spawn(|| {
+            let await_writes_in = |region| {
+                until(|| regions.current() == region);
+                let goal = count() + 40;
+                until(|| count() >= goal);
+            };
+            await_writes_in(0);
+            drop(first);
+            await_writes_in(1);
+            let first = east.start(0, &[]);
+            await_writes_in(0);
+            first
+        });
+        let work = async || {
+            while !faults.is_finished() {
+                let id = written.fetch_add(1, Ordering::Relaxed).to_string();
+                for (operation, body) in [("PutItem", song(&id)), ("GetItem", key(&id))] {
+                    let outcome = regions.call(operation, &body).await;
+                    assert!(matches!(outcome, Outcome::Ok(_)), "{operation} {id}: {outcome:?}");
+                }
+            }
+        };
+        runtime.block_on(async { tokio::join!(work(), work(), work(), work()) });
+        faults.join().unwrap()
+    });
+    let counting = json!({"TableName": "songs", "Select": "COUNT"});
+    for region in [&east, &west] {
+        until(|| region.call(0, "Scan", &counting)["Count"] == count() + 1);
+    }
+}
+
+#[test]
+fn a_link_needs_a_trusted_certificate_and_the_same_secret() {
+    let settings = "replication_authority = 'trusted.pem'\napi_tls = { certificate = 'own-node.pem', key = 'own-node.key' }";
+    let ([east, west], runtime) = (configure("https", settings), runtime());
+    let call = |region: &Cluster, operation: &str, body: &Value, words: &str| {
+        let authority = fs::read(region.path("own.pem")).unwrap();
+        let client =
+            client(region, 1).with_access(Access::default().encrypted(&authority, None).unwrap());
+        eventually(|| {
+            let said = format!("{:?}", runtime.block_on(client.call(operation, body)));
+            said.contains(words).then_some(()).ok_or(said)
+        });
+    };
+    let _west = {
+        for region in [&east, &west] {
+            issue(region, "own", |_| ());
+            fs::copy(east.path("own.pem"), region.path("trusted.pem")).unwrap();
+        }
+        west.start(0, &["--bootstrap"])
+    };
+    let node = east.start(0, &["--bootstrap"]);
+    call(&east, "CreateTable", &crate::dev::TABLE.parse().unwrap(), "ResourceInUse");
+    call(&east, "UpdateTable", &update("Create"), "invalid peer certificate");
+    node.stop();
+
+    fs::copy(west.path("own.pem"), east.path("trusted.pem")).unwrap();
+    fs::write(east.path("secret"), "x".repeat(32)).unwrap();
+    let node = east.start(0, &[]);
+    call(&east, "UpdateTable", &update("Create"), "not signed with the secret");
+    call(&west, "DescribeTable", &table(), "ResourceNotFound");
+    node.stop();
+
+    fs::copy(west.path("secret"), east.path("secret")).unwrap();
+    let _east = east.start(0, &[]);
+    call(&east, "UpdateTable", &update("Create"), "already has a replica");
+    for (from, to, id) in [(&east, &west, "westbound"), (&west, &east, "eastbound")] {
+        call(from, "PutItem", &song(id), "Ok(");
+        call(to, "GetItem", &key(id), id);
+    }
+}
+
+#[test]
+fn dev_refuses_regions_that_it_cannot_run() {
+    let here = Cluster::new(0, "");
+    for (folder, file) in [("one", "cluster.toml"), ("many", "regions.secret")] {
+        fs::create_dir(here.path(folder)).unwrap();
+        fs::write(here.path(folder).join(file), "").unwrap();
+    }
+    for (flags, words) in [
+        ("--regions a,a", "a is named twice"),
+        ("--regions a,../b", "is not 1 to 64 letters"),
+        ("--regions a,b --region c", "cannot be used with"),
+        ("--regions a,b --port 65533", "6 ports do not fit"),
+        ("--regions a,b --data one", "holds a single cluster"),
+        ("--data many", "name them with --regions"),
+        ("--replication-delay-ms 5", "--regions"),
+    ] {
+        here.expect(&format!("dev {flags}"), 2, words);
+    }
+}

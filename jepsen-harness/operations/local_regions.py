@@ -1,0 +1,41 @@
+"""Clusters on loopback that are connected as regions."""
+
+import json
+import secrets
+from collections.abc import Iterator
+from contextlib import ExitStack, closing, contextmanager
+from pathlib import Path
+
+from local_nodes import Cluster, Node, program, wait_for
+
+
+@contextmanager
+def regions(directory: Path, names: list[str], nodes: int, settings: str = "") -> Iterator[dict[str, Cluster]]:
+    secret = directory / "regions.secret"
+    secret.write_text(secrets.token_hex(32))
+    with ExitStack() as stack:
+        clusters = {name: stack.enter_context(closing(Cluster(directory / name, program(), ""))) for name in names}
+        urls = [f"{name}=http://{it.add().address}" for name, it in clusters.items() for _ in range(nodes)]
+        shared = f'regions = {json.dumps(urls)}\nreplication_secret_file = "{secret}"\n{settings}'
+        for name, cluster in clusters.items():
+            cluster.settings = f'region = "{name}"\n{shared}'
+            cluster.bootstrap(nodes)
+        yield clusters
+
+
+def add_replica(node: Node, table: str, region: str) -> None:
+    def is_active() -> bool:
+        status, body = node.dynamodb("DescribeTable", TableName=table)
+        replicas = body["Table"].get("Replicas", []) if status == 200 else []
+        return any((it["RegionName"], it["ReplicaStatus"]) == (region, "ACTIVE") for it in replicas)
+
+    wait_for(
+        f"{region} has a replica",
+        lambda: node.dynamodb("UpdateTable", TableName=table, ReplicaUpdates=[{"Create": {"RegionName": region}}]),
+        lambda it: it[0] == 200 or "already has a replica" in str(it[1]),
+    )
+    wait_for(f"the replica in {region} is active", is_active)
+
+
+def switch(region: Cluster, action: str) -> None:
+    region.running()[0].wait_for_200(f"/ringleader/regions?action={action}", "POST")
