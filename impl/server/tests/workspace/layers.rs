@@ -68,7 +68,7 @@ const ENVIRONMENT: [&str; 12] = [
 ];
 
 /// The modules that provide those things, and those that no simulated process runs.
-const OUTSIDE_THE_SIMULATION: [&str; 24] = [
+const OUTSIDE_THE_SIMULATION: [&str; 25] = [
     "impl/node/src/driver/crash_dump.rs",
     "impl/node/src/driver/flight_file.rs",
     "impl/node/src/driver/workers.rs",
@@ -86,6 +86,7 @@ const OUTSIDE_THE_SIMULATION: [&str; 24] = [
     "impl/server/src/cli/key.rs",
     "impl/server/src/cli/members.rs",
     "impl/server/src/cli/recover.rs",
+    "impl/server/src/cli/region.rs",
     "impl/server/src/cli/safe_to_stop.rs",
     "impl/server/src/cli/status.rs",
     "impl/server/src/cli/validate",
