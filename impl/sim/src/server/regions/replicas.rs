@@ -59,7 +59,7 @@ impl Run {
                 it.state()
                     .tables()
                     .global_shares()
-                    .filter(|it| it.view.is_some())
+                    .filter(|it| !it.outbox.links.is_empty())
                     .map(|it| it.outbox.floor)
                     .max()
             })
