@@ -2,9 +2,9 @@
 
 use super::{IndexOptions, Rates};
 use crate::{BillingMode, GlobalIndex, IndexName, StreamView, TableClass, Throughput};
-use ringleader_core::global::{Stamp, State, View};
+use ringleader_core::global::{MemberId, Stamp, State, View};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The replicas of a table, and the settings that they all follow.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -16,6 +16,8 @@ pub struct Replication {
     pub settings: BTreeMap<String, (Stamp, Setting)>,
     /// Whether a client has asked this very region to delete its table. It is not shared.
     pub is_deleted_here: bool,
+    /// The replicas that a client has asked this region to remove. Only those are given up if they are silent.
+    pub dismissed: BTreeSet<MemberId>,
 }
 
 /// The value of one such setting.
@@ -43,7 +45,7 @@ impl Replication {
     /// A view without settings.
     #[must_use]
     pub fn new(view: View) -> Self {
-        Self { view, settings: BTreeMap::new(), is_deleted_here: false }
+        Self { view, settings: BTreeMap::new(), is_deleted_here: false, dismissed: BTreeSet::new() }
     }
 
     /// Takes in what a peer knows.

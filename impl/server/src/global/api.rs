@@ -12,13 +12,13 @@ use ringleader_item::{TableDetails, TableStatus};
 use ringleader_table::global::{Replica, Step};
 use ringleader_table::partition::Schema;
 use std::time::Duration;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{sleep, timeout};
 
 /// How long a removal waits to hear whether the replica is protected. A lost region must be removable.
 const PROTECTION_MAX: Duration = Duration::from_secs(2);
 
-/// How long a request waits until the other regions have their tables.
-const CREATION_MAX: Duration = Duration::from_secs(2);
+/// How long a request waits for its changes, so that those of a small table are done before the next request.
+const SMALL_CHANGE_MAX: Duration = Duration::from_secs(2);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 impl Global {
@@ -48,15 +48,19 @@ impl Global {
             changed
                 .map_err(|it| if at == 0 { it.of_table() } else { ApiError::outcome_unknown() })?;
         }
-        let deadline = Instant::now() + CREATION_MAX;
-        while let Ok(latest) = read().await {
-            table = latest;
-            let mut peers = table.options.replication.iter().flat_map(|it| it.view.peers());
-            if Instant::now() > deadline || peers.all(|it| it.1.state != State::Invited) {
-                break;
+        table = read().await.unwrap_or(table);
+        let is_changing = |table: TableDetails| {
+            table
+                .options
+                .replication
+                .is_some_and(|it| it.view.peers().any(|it| it.1.state != State::Active))
+        };
+        let finishing = async {
+            while read().await.is_ok_and(is_changing) {
+                sleep(POLL_INTERVAL).await;
             }
-            sleep(POLL_INTERVAL).await;
-        }
+        };
+        let _ = timeout(SMALL_CHANGE_MAX, finishing).await;
         table.report.extent.status = TableStatus::Updating;
         Ok(encode_changed_table(&table, &self.service.place, unix_ms()))
     }
@@ -98,7 +102,7 @@ impl Global {
             )),
             (Some((member, _)), false) => {
                 match timeout(
-                    PROTECTION_MAX,
+                    PROTECTION_MAX + 2 * self.links.delay,
                     self.call(region, Request::MayDelete(updates.table.clone())),
                 )
                 .await

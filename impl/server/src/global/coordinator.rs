@@ -36,7 +36,9 @@ impl Global {
     /// Waits until the replicas or the shared settings change, for at most one interval.
     async fn await_change(&self, job: &Job, known: &Replication) {
         let end = Instant::now() + EXCHANGE_INTERVAL;
-        while Instant::now() < end && self.local(job).is_ok_and(|it| it.1 == *known) {
+        while Instant::now() < end
+            && self.with_share(job, |it| Some(it.replication? == known)) == Some(true)
+        {
             sleep(POLL_INTERVAL).await;
         }
     }
@@ -90,7 +92,7 @@ impl Global {
             }
             Ok(Response::Gone) if view.expects_table(peer) => return remove().await,
             Ok(_) => {}
-            Err(_) if is_silent && view.state(peer) == State::Leaving => return remove().await,
+            Err(_) if is_silent && known.dismissed.contains(&peer) => return remove().await,
             Err(error) => {
                 // Its partitions may go on sending while its home group is down, so the relay is repeated.
                 if is_silent
@@ -135,7 +137,7 @@ impl Global {
             sleep(POLL_INTERVAL).await;
             let (progress, _) = self.survey(own, None, Consistency::Strong).await?;
             for member in view.completed(&progress) {
-                self.change(own, Step::Advance(member, State::Active)).await?;
+                self.activate(own, &known, member).await?;
             }
             if view.may_delete(&progress) {
                 return self.change(own, Step::Delete).await;
@@ -151,13 +153,30 @@ impl Global {
         Ok(())
     }
 
+    /// Tells the new replica first, so that it takes writes as soon as any region calls it active. If it does not answer,
+    /// it hears of it later.
+    async fn activate(
+        &self,
+        own: &Replica,
+        known: &Replication,
+        member: MemberId,
+    ) -> Result<(), ApiError> {
+        let mut next = Box::new(known.clone());
+        next.view.advance(member, State::Active);
+        let request = Request::Exchange(Replica { id: member, ..own.clone() }, next, None);
+        let _ = self.call(&known.view.members[&member].region, request).await;
+        self.change(own, Step::Advance(member, State::Active)).await
+    }
+
     /// Runs one round, if there are stamps to delete.
     pub(super) async fn collect(&self, job: &Job) -> Result<(), ApiError> {
         let (own, mut round) = (&job.replica, Round::new(unix_ms().saturating_mul(1_000)));
         let mut due = Instant::now() + self.retention;
         // A seal raises the stamps of expiries above those of writes that are on their way, so it waits for those.
         while Instant::now() < due {
-            self.local(job)?;
+            if self.with_share(job, |it| it.replication.map(|_| ())).is_none() {
+                return Ok(());
+            }
             sleep(EXCHANGE_INTERVAL).await;
             if self.has_failing_exchange(job) {
                 due = Instant::now() + self.retention;

@@ -64,9 +64,12 @@ impl Running {
 }
 
 impl Global {
-    fn needed(&self, Share { outbox, view, is_home, has_garbage, .. }: Share<'_>) -> Vec<Kind> {
+    fn needed(
+        &self,
+        Share { outbox, replication, is_home, has_garbage, .. }: Share<'_>,
+    ) -> Vec<Kind> {
         let mut kinds = Vec::new();
-        let exists = |peer| view.is_some_and(|it| it.state(peer) > State::Invited);
+        let exists = |peer| replication.is_some_and(|it| it.view.state(peer) > State::Invited);
         for (&peer, link) in &outbox.links {
             kinds
                 .extend((exists(peer) && link.cursor < outbox.next).then_some(Kind::SendLog(peer)));
@@ -78,7 +81,7 @@ impl Global {
         if has_garbage || outbox.next - outbox.needed_from() > self.backlog_bytes {
             kinds.push(Kind::Tidy);
         }
-        if is_home && view.is_some() {
+        if is_home && replication.is_some() {
             kinds.extend([Kind::Reconcile, Kind::Collect]);
         }
         kinds
@@ -101,9 +104,7 @@ impl Global {
         job: &Job,
         look: impl FnOnce(Share<'_>) -> Option<T>,
     ) -> Option<T> {
-        self.at_leader(job.group, |state| {
-            look(state.tables().global_shares().find(|it| it.outbox.own == job.replica.id)?)
-        })
+        self.at_leader(job.group, |state| look(state.tables().global_share(&job.replica)?))
     }
 
     /// Starts or wakes the jobs that a group needs.

@@ -46,7 +46,7 @@ pub(super) struct Links {
     pub(super) regions: BTreeMap<String, Region>,
     pub(super) keys: Vec<hmac::Key>,
     tls: Option<TlsConnector>,
-    delay: Duration,
+    pub(super) delay: Duration,
     /// Bounds the batches for the regions that only other nodes have a link to.
     pub(super) relayed_batches: Semaphore,
 }
@@ -245,7 +245,7 @@ impl Global {
         for peer in node.peers().into_iter().chain(Some(node.id()).filter(|_| !node.is_client())) {
             match node.call(peer, PeerService::RegionCall.into(), body.clone()).await {
                 Ok(answer) if answer.is_empty() => {
-                    error = invalid("it is not in the setting `regions` of this cluster's nodes")
+                    error = invalid("it is not in the setting `regions` of this cluster's nodes");
                 }
                 Ok(answer) => return messages::decode(&answer),
                 Err(_) => {}

@@ -67,7 +67,7 @@ impl Global {
     async fn respond(&self, request: Request) -> Result<Response, ApiError> {
         match request {
             Request::MayCreate(schema, regions) => {
-                Box::pin(self.may_create(&schema, &regions)).await?
+                Box::pin(self.may_create(&schema, &regions)).await?;
             }
             Request::MayDelete(name) => {
                 if self
@@ -82,7 +82,7 @@ impl Global {
                 return Box::pin(self.exchanged(&replica, other, schema)).await;
             }
             Request::Deliver(replica, sender, records) => {
-                self.apply(&replica, sender, records).await?
+                self.apply(&replica, sender, records).await?;
             }
             Request::Survey(replica, time) => {
                 let surveyed =
@@ -137,6 +137,7 @@ impl Global {
         self.service.router.await_clock().await?;
         let mut schema = schema_for(&source, self.service.new_table_id(), unix_ms());
         (other.view, other.is_deleted_here) = (view, false);
+        other.dismissed.clear();
         schema.options.replication = Some(other.clone());
         let creation =
             request::Operation::CreateTable(Box::new((schema.description, schema.options)));

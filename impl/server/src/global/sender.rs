@@ -22,7 +22,7 @@ const BATCH_INTERVAL: Duration = Duration::from_millis(5);
 
 impl Global {
     pub(super) fn region_of(&self, job: &Job, peer: MemberId) -> Option<String> {
-        self.with_share(job, |it| Some(it.view?.members.get(&peer)?.region.clone()))
+        self.with_share(job, |it| Some(it.replication?.view.members.get(&peer)?.region.clone()))
     }
 
     /// Reads one batch and delivers it. `None` if there is none.

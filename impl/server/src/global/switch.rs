@@ -45,7 +45,7 @@ impl Global {
             match registry.version(key) {
                 0 if switch == setter => drop(registry.put(key, 0, Some(Vec::new())).await?),
                 version @ 1.. if switch == Switch::Restore => {
-                    drop(registry.put(key, version, None).await?)
+                    registry.put(key, version, None).await?;
                 }
                 _ => {}
             }

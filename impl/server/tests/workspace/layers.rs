@@ -68,7 +68,7 @@ const ENVIRONMENT: [&str; 12] = [
 ];
 
 /// The modules that provide those things, and those that no simulated process runs.
-const OUTSIDE_THE_SIMULATION: [&str; 25] = [
+const OUTSIDE_THE_SIMULATION: [&str; 26] = [
     "impl/node/src/driver/crash_dump.rs",
     "impl/node/src/driver/flight_file.rs",
     "impl/node/src/driver/workers.rs",

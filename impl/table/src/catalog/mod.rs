@@ -75,6 +75,9 @@ impl<E: Engine> Tables<E> {
             return Err(Refusal::DeletionProtected(name.clone()).into());
         }
         if let Some(mut replication) = table.options.replication.clone() {
+            if replication.view.peers().any(|it| replication.dismissed.contains(&it.0)) {
+                return Err(Refusal::TableBusy(name.clone()).into());
+            }
             // The other regions get its last writes first.
             replication.view.advance(replication.view.own, State::Leaving);
             replication.is_deleted_here = true;
@@ -224,7 +227,7 @@ impl<E: Engine> Tables<E> {
             _ if let Some(status) =
                 table.options.replication.as_ref().and_then(|it| status_of(&it.view)) =>
             {
-                report.extent.status = status
+                report.extent.status = status;
             }
             Some(it) if it.is_unconfirmed() => report.extent.status = TableStatus::Updating,
             Some(_) | None => {}

@@ -18,8 +18,9 @@ pub use settings::{differs, schema_for};
 use crate::request::partition::{Schema, Source};
 use crate::state::outboxes::Stored;
 use crate::state::{Stop, Table, Tables, WriteBatch};
-use ringleader_core::global::{Outbox, View};
+use ringleader_core::global::{Outbox, State};
 use ringleader_item::TableName;
+use ringleader_item::options::Replication;
 use ringleader_storage::engine::Engine;
 
 /// A group's share of a table that is global, or has been.
@@ -31,7 +32,7 @@ pub struct Share<'t> {
     /// What the group owes the other regions.
     pub outbox: &'t Outbox,
     /// The replicas, while the table is global.
-    pub view: Option<&'t View>,
+    pub replication: Option<&'t Replication>,
     /// Whether the group is the table's home.
     pub is_home: bool,
     /// Whether [`Step::Tidy`] has something to delete.
@@ -42,18 +43,25 @@ impl<E: Engine> Tables<E> {
     /// The group's shares of global tables.
     #[doc(hidden)]
     pub fn global_shares(&self) -> impl Iterator<Item = Share<'_>> {
-        self.outboxes.iter().filter(|it| self.check_not_deleted(*it.0).is_ok()).filter_map(
-            |(&id, stored)| {
-                let (table, outbox) = (self.by_id(id)?, &stored.outbox);
-                Some(Share {
-                    table: &table.definition.name,
-                    outbox,
-                    view: table.options.replication.as_ref().map(|it| &it.view),
-                    is_home: self.is_home_of(id),
-                    has_garbage: stored.first < outbox.needed_from() || stored.sweep.is_some(),
-                })
-            },
-        )
+        let all = self.outboxes.iter().filter(|it| self.check_not_deleted(*it.0).is_ok());
+        all.filter_map(|(&id, stored)| Some(self.shown((self.by_id(id)?, stored))))
+    }
+
+    /// That of one replica.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn global_share(&self, replica: &Replica) -> Option<Share<'_>> {
+        self.share_of(replica).map(|it| self.shown(it))
+    }
+
+    fn shown<'t>(&self, (table, stored): (&'t Table, &'t Stored)) -> Share<'t> {
+        Share {
+            table: &table.definition.name,
+            outbox: &stored.outbox,
+            replication: table.options.replication.as_deref(),
+            is_home: self.is_home_of(table.id),
+            has_garbage: stored.first < stored.outbox.needed_from() || stored.sweep.is_some(),
+        }
     }
 
     /// The schema of a replica.
@@ -79,13 +87,16 @@ impl<E: Engine> Tables<E> {
                 return self.invite(batch, (replica, *table, here), member);
             }
             (Step::Advance(member, state), Some((table, _))) => {
-                self.change_view(batch, table, |it| it.view.advance(*member, *state))?
+                self.change_view(batch, table, |it| {
+                    it.view.advance(*member, *state);
+                    it.dismissed.extend((*state == State::Leaving).then_some(*member));
+                })?;
             }
             (Step::Merge(other), Some((table, _))) => {
-                self.change_view(batch, table, |it| it.merge(other))?
+                self.change_view(batch, table, |it| it.merge(other))?;
             }
             (Step::Follow { may_encrypt }, Some((table, _))) => {
-                self.follow_settings(batch, table, *may_encrypt)?
+                self.follow_settings(batch, table, *may_encrypt)?;
             }
             (Step::Delete, Some((table, _))) => self.end_replication(batch, table, true)?,
             (Step::Apply(sender, records), Some((table, stored)))
@@ -100,10 +111,10 @@ impl<E: Engine> Tables<E> {
             }
             (Step::Tidy(bytes_max), Some((table, _))) => self.tidy(batch, table, *bytes_max)?,
             (Step::Relay(number, silent), Some((table, _))) => {
-                self.outbox_mut(batch, table.id).outbox.relay(*number, *silent)
+                self.outbox_mut(batch, table.id).outbox.relay(*number, *silent);
             }
             (Step::Seal(time), Some((table, _))) => {
-                self.outbox_mut(batch, table.id).outbox.seal(*time)
+                self.outbox_mut(batch, table.id).outbox.seal(*time);
             }
             (Step::RaiseFloor(time), Some((table, _))) => {
                 let stored = self.outbox_mut(batch, table.id);

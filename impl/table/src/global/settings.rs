@@ -70,7 +70,7 @@ fn differences(table: &Table) -> Vec<Difference> {
         let mut change = TableChange::of(name.clone());
         match setting {
             Setting::Billing(mode, limits) => {
-                (definition.billing, options.capacity.on_demand) = (*mode, *limits)
+                (definition.billing, options.capacity.on_demand) = (*mode, *limits);
             }
             Setting::Warm(rates) => options.capacity.warm = *rates,
             Setting::Class(class) => (definition.class, options.class_is_explicit) = (*class, true),
@@ -95,7 +95,7 @@ fn differences(table: &Table) -> Vec<Difference> {
                 );
             }
             Setting::Index(name, _) if present.contains_key(key) => {
-                change.update.indexes.push(IndexUpdate::Delete(name.clone()))
+                change.update.indexes.push(IndexUpdate::Delete(name.clone()));
             }
             Setting::Index(name, Some(shape)) => {
                 let throughput = table.definition.billing.throughput();
@@ -108,7 +108,7 @@ fn differences(table: &Table) -> Vec<Difference> {
             }
             Setting::Index(_, None) => {}
             Setting::Encryption(is_on) => {
-                change.security = Some(SecurityChange::Encryption(*is_on))
+                change.security = Some(SecurityChange::Encryption(*is_on));
             }
         }
         if change != TableChange::of(name.clone()) {
@@ -174,9 +174,16 @@ impl<E: Engine> Tables<E> {
         for difference in differences(table) {
             *batch = WriteBatch::new(batch.context);
             result = match difference {
-                Difference::Values(new) => self
-                    .find_to_change(batch, &table.definition.name)
-                    .map(|_| set_table(batch, *new)),
+                Difference::Values(mut new) => {
+                    let since = &mut new.options.on_demand_since_unix_ms;
+                    if table.definition.billing.throughput().is_none() {
+                        since.get_or_insert(table.created_unix_ms);
+                    } else if new.description.definition.billing.throughput().is_none() {
+                        *since = Some(batch.context.now_unix_ms);
+                    }
+                    self.find_to_change(batch, &table.definition.name)
+                        .map(|_| set_table(batch, *new))
+                }
                 Difference::Expiry(update) => self.update_time_to_live(batch, &update).map(drop),
                 Difference::Change(it)
                     if it.security == Some(SecurityChange::Encryption(true)) && !may_encrypt =>

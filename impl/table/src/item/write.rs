@@ -9,6 +9,7 @@ use crate::request::Written;
 use crate::state::limits::TRANSACTION_WORK_MAX;
 use crate::state::samplers::Access;
 use crate::state::{Stop, Table, Tables, WriteBatch, layout};
+use ringleader_core::global::State;
 use ringleader_item::capacity::Price;
 use ringleader_item::key::KeyError;
 use ringleader_item::{
@@ -120,7 +121,13 @@ impl<E: Engine> Tables<E> {
         self.before_access(table, &key, Access::Write)?;
         let engine_key = layout::item(table.id, &key);
         self.check_writable(&engine_key)?;
-        if self.outboxes.get(&table.id).is_some_and(|it| it.outbox.is_closed) {
+        // A write to a new replica could replace an item that has not arrived yet.
+        if table
+            .options
+            .replication
+            .as_ref()
+            .is_some_and(|it| it.view.state(it.view.own) != State::Active)
+        {
             return Err(Refusal::TableBusy(write.table.clone()).into());
         }
         let has_derived_records = has_derived_records(table);
