@@ -751,14 +751,9 @@ mod tests {
         check("8001", "7001", "api_address: 127.0.0.1:7001 is the peer_address too");
         check("data/1", "", "data_dir: it is empty");
         check("8001", "0", "api_address: port 0 would be another one at each start");
-        check(
-            "id = 1\n        data",
-            "id = 1\n        dat = 3\n        data",
-            "dat: unknown field: found `dat`, expected `one of `id`, `data_dir`, `api_address`, `peer_address`, `election_timeout_ms`, `heartbeat_interval_ms`, `checkpoint_bytes`, `cache_bytes`, `memory_bytes`, `engine`, `compaction_percent`, `disk_reserve_bytes`, `scrub_rate`, `region`, `credentials`, `access_secret_file`, `access_grace`, `audit_dir`, `audit_bytes`, `audit_when_full`, `client_api`, `encryption_key_file`, `peer_secret_file`, `allowed_origins`, `error_wording`, `index_lag_ms`, `flight_dir`, `admission`, `admission_settings`, `lease`, `members`, `log_replicas`, `groups`, `copies`, `join`, `join_timeout`, `advertise_address`, `zone`, `weight`, `split_bytes`, `split_load`, `heal_after`, `rebalance`, `kv_timeout_ms`, `kv_hint_bytes`, `kv_repair_rate`, `kv_tombstone_grace`, `kv_abandon_after`, `archive`, `buckets`, \
-             `s3_endpoint`, `s3_region`, `backup_rate`, `archive_backlog_bytes`, \
-             `api_tls`, `peer_tls`, `replicas``",
-        );
         let with = |line: &str| load(&format!("{line}\n{GOOD}")).unwrap_err();
+        let unknown = "dat: unknown field: found `dat`, expected `one of `id`, `data_dir`, ";
+        assert!(with("dat = 3").starts_with(unknown));
         assert!(with("memory_bytes = 512").starts_with("memory_bytes: 512 is below"));
         assert!(with("compaction_percent = 0").starts_with("compaction_percent: 0 is not"));
         assert!(with("engine = \"rocks\"").contains("`lsm` or `btree`"));

@@ -482,7 +482,7 @@ def pack(directory: Path, recorded: Json, archive: Path) -> None:
     # Most of a segment is zeros, which tar leaves out once they are holes.
     for path in filter(Path.is_file, directory.glob("data-*/**/*.*")):
         subprocess.run(["fallocate", "--dig-holes", path], check=True)
-    names = ["recorded.json", *(f"data-{node}" for node in NODES)]
+    names = ["recorded.json", *sorted(it.name for it in directory.glob("data-[0-2]"))]
     tar = ["tar", "--sparse", "--sort=name", "--numeric-owner"]
     tar += ["--owner=0", "--group=0", "-I", "gzip -9n"]
     subprocess.run([*tar, "-cf", archive, *names], cwd=directory, check=True)

@@ -4,6 +4,7 @@
 //! feature level 2, and `v3` with the shared store on the LSM engine.
 
 mod backups;
+mod global;
 mod partitioned;
 
 use crate::cluster::{Cluster, Node, eventually};
@@ -51,11 +52,15 @@ fn unpack<R: DeserializeOwned>(fixture: &str) -> (tempfile::TempDir, R) {
     (directory, serde_json::from_slice(&recorded).unwrap())
 }
 
-/// Starts all nodes with their clocks set to `unix_s`.
-fn start_at(cluster: &Cluster, unix_s: i64, arguments: &[&str]) -> [Node; 3] {
+fn set_clocks(cluster: &Cluster, unix_s: i64) {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs().cast_signed();
     let clock = format!("number = 1\nclock.wall_offset_ms = {}\n", (unix_s - now) * 1_000);
     std::fs::write(cluster.path("clock.toml"), clock).unwrap();
+}
+
+/// Starts all nodes with their clocks set to `unix_s`.
+fn start_at(cluster: &Cluster, unix_s: i64, arguments: &[&str]) -> [Node; 3] {
+    set_clocks(cluster, unix_s);
     NODES.map(|id| cluster.start(id, &[&["--inject-faults", "clock.toml"], arguments].concat()))
 }
 
