@@ -125,6 +125,8 @@ impl Planner {
         let assign = |create, parent| Step::Assign { group: id, roster: roster(), create, parent };
         let missing_for = self.observed(id).missing_since.map(|since| elapsed(since, self.now).0);
         let is_overdue = missing_for.is_some_and(|it| it >= self.policy.create_after.0);
+        let needs_every_vote =
+            self.working_leader(id).is_none() && !group.members().all(|it| self.is_working(id, it));
         let mut is_missing = false;
         for member in group.members() {
             if !self.is_working(id, member) {
@@ -135,7 +137,8 @@ impl Planner {
             match held {
                 Some(version) if version >= group.roster.version => {}
                 Some(_) => self.order(member.node, assign(is_new, None)),
-                None if group.leaving() == Some(member.slot) => {}
+                // A leaving member that has missed the fork still has a vote, which may be needed without a leader.
+                None if group.leaving() == Some(member.slot) && !needs_every_vote => {}
                 // The fork starts a storage replica with its data, unless an empty one is there.
                 None if !is_new && !group.is_log(member) && !is_overdue => is_missing = true,
                 None => {
