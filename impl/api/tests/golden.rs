@@ -590,7 +590,8 @@ fn constraints_are_told_all_at_once_and_before_rules() {
 fn unknown_operations_are_named() {
     assert_eq!(
         error("CreateGlobalTable", "{}"),
-        "UnknownOperationException: The operation CreateGlobalTable is not supported yet"
+        "UnknownOperationException: The operation CreateGlobalTable of global tables version 2017.11.29 is not \
+         supported. Use UpdateTable with ReplicaUpdates"
     );
     let unknown = |target| parse(target, b"{}").unwrap_err();
     for target in ["", "PutItem", "DynamoDB_20120810.", "DynamoDB_20120810.putitem", "X.PutItem"] {

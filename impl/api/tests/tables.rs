@@ -136,7 +136,8 @@ fn changes_of_tables() {
     );
     assert_eq!(
         refused("UpdateTable", &change(r#","ReplicaUpdates":[{}]"#)),
-        "ValidationException: The parameter ReplicaUpdates is not supported yet"
+        "ValidationException: One or more parameter values were invalid: A replica update has exactly one of \
+         Create, Update and Delete"
     );
     let arn = r#"{"TableName":"arn:aws:dynamodb:eu:123456789012:table/orders"}"#;
     assert_eq!(read!(DeleteTable, arn), name("orders"));
