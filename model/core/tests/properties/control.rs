@@ -1,9 +1,12 @@
 //! Planners that take requests and replace each other, while their updates are committed, delayed and repeated.
 
 use proptest::prelude::*;
-use ringleader_core::control::{NodeInfo, NodeState, Planner, Policy, Refusal, State, Update};
-use ringleader_core::host::NodeId;
-use ringleader_core::ids::Tick;
+use ringleader_core::control::{
+    self, Agent, GroupRecord, NodeInfo, NodeState, Planner, Policy, Refusal, ReplicaReport, State,
+    Task, Update,
+};
+use ringleader_core::host::{GroupId, Member, NodeId, PeerList};
+use ringleader_core::ids::{ReplicaId, Tick};
 use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(Clone, Copy, Debug)]
@@ -81,5 +84,38 @@ proptest! {
             }
             prop_assert_eq!(ids.values().collect::<BTreeSet<_>>().len(), ids.len(), "no id is shared");
         }
+    }
+}
+
+/// Of four voters, node 2 has missed the fork and is being removed. If node 1 loses its disk, only node 2 can complete
+/// a majority.
+#[test]
+fn a_leaving_member_gets_its_missing_replica_only_if_the_group_needs_its_vote() {
+    for is_disk_lost in [false, true] {
+        let (id, mut policy) = (GroupId::FIRST_PARTITION, Policy::healing_after(Tick(1 << 40)));
+        policy.home_groups = 0;
+        let member = |at: u8| Member::new(ReplicaId(at), NodeId(at.into()), 1, 1);
+        let mut group = GroupRecord::new(PeerList::new(1, (0..4).map(member).collect()), None);
+        group.task = Task::Remove { slot: ReplicaId(2), since: 0 };
+        let mut state = State::default();
+        state.groups.insert(id, group);
+        let mut planner = Planner::new(state, policy, Tick(0));
+        let mut agents = [0, 1, 2, 3].map(|node| {
+            let is_lost = is_disk_lost && node == 1;
+            let mut agent = Agent::new(NodeId(node), NodeInfo::new(1 + u64::from(is_lost), ""), 1);
+            if node != 2 && !is_lost {
+                agent.observe(ReplicaReport::new(id, 1));
+            }
+            agent
+        });
+        let mut created = BTreeSet::new();
+        for now in (0..200).map(|it| Tick(it * 250_000)) {
+            assert!(agents.iter_mut().all(|it| planner.report(now, it.report())));
+            for (node, orders) in planner.plan(now).into_iter().flat_map(|it| it.orders) {
+                let creates = |it| matches!(it, control::Step::Assign { create: true, .. });
+                created.extend(orders.steps.into_iter().any(creates).then_some(node.0));
+            }
+        }
+        assert_eq!(created, BTreeSet::from_iter(is_disk_lost.then_some(2)));
     }
 }
