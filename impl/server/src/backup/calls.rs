@@ -89,6 +89,9 @@ impl Backups {
             return invalid(&format!("The request is longer than {BODY_BYTES_MAX} bytes"));
         }
         let (operation, body) = (operation.to_owned(), String::from_utf8_lossy(body).into_owned());
+        if let Err(error) = self.await_level().await {
+            return Some(Err(error));
+        }
         if !self.is_supported() {
             return invalid(NEEDS_LEVEL_4).filter(|_| super::api::begins_work(&operation, &body));
         }
@@ -119,7 +122,13 @@ impl Backups {
         }
     }
 
+    /// A node that has just joined assumes level 3 until a peer greets it, which precedes the check of its clock.
+    async fn await_level(&self) -> Result<(), ApiError> {
+        if self.is_supported() { Ok(()) } else { self.service.router.await_clock().await }
+    }
+
     pub(super) async fn ask_coordinator(&self, request: &Request) -> Result<String, ApiError> {
+        self.await_level().await?;
         if !self.is_supported() {
             return Err(ApiError::new(ErrorKind::Validation, NEEDS_LEVEL_4));
         }

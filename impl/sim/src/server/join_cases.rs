@@ -292,3 +292,21 @@ fn a_home_group_that_has_grown_spreads_over_zones_that_come_later() {
         until("each zone has a copy", || zones().len() == 3).await;
     });
 }
+
+#[test]
+fn a_request_that_waited_for_a_join_meets_the_clusters_feature_level() {
+    run(0, |site| async move {
+        site.bootstrap("").await;
+        let node = site.add(Role::Joiner, 3, &join(&[0], PEER_PORT));
+        let mut client = Connections::new(&site.world, "client".to_owned());
+        let headers = [
+            ("x-amz-target", "DynamoDB_20120810.CreateBackup"),
+            ("content-type", "application/x-amz-json-1.0"),
+        ];
+        let body = br#"{"TableName": "absent", "BackupName": "first"}"#;
+        sleep_ms(1).await;
+        assert!(node.node().is_none(), "it has not joined yet");
+        let reply = client.http(node.number, ("POST", "/"), &headers, body).await.unwrap();
+        assert_eq!(reply.error(), "TableNotFound", "{}", reply.body);
+    });
+}
