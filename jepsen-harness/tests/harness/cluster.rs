@@ -16,8 +16,10 @@ use jepsen_harness::verdict::{Verdict, table};
 use jepsen_harness::workload::{Kind, Load, Size, Target};
 use tempfile::TempDir;
 
-/// Built once by the cargo that runs this test.
-static NODE: LazyLock<PathBuf> = LazyLock::new(|| find(&[SERVER]).unwrap().remove(0));
+/// The program in `RINGLEADER`, or else a release build by the cargo that runs this test.
+static NODE: LazyLock<PathBuf> = LazyLock::new(|| {
+    std::env::var_os("RINGLEADER").map_or_else(|| find(&[SERVER]).unwrap().remove(0), PathBuf::from)
+});
 
 /// Runs these faults, one per slot of 3.5 s, and demands that everything holds.
 async fn survives(names: &str, seed: u64) {
