@@ -18,6 +18,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Self, TypeVar
 
+from signing import CREDENTIALS
+
 Json = dict[str, Any]
 T = TypeVar("T")
 
@@ -42,6 +44,11 @@ def fetch(address: str, path: str, body: Json | None = None) -> str:
     data = None if body is None else json.dumps(body).encode()
     with OPENER.open(f"http://{address}{path}", data, timeout=20) as answer:
         return str(answer.read().decode())
+
+
+def cpu_ticks(task: str) -> int:
+    fields = Path(f"/proc/{task}/stat").read_text().rsplit(") ", 1)[1].split()
+    return int(fields[11]) + int(fields[12])
 
 
 @dataclass(frozen=True)
@@ -129,10 +136,11 @@ class Cluster(ABC):
             "a leader", lambda: next(filter(self.leads, founders), None), 60
         )
 
-    def load(self, *options: object) -> Json:
-        """Runs the load generator against the leader, and returns its report."""
+    def load(self, *options: object, everywhere: bool = False, protocol: str = "") -> Json:
+        """Runs the load generator against the leader or all nodes, and returns its report."""
         servers = ",".join(str(process.pid) for process in self.processes[:FOUNDERS])
-        command = [self.tools.load, self.protocol, self.leader(), "--servers", servers]
+        nodes = ",".join(self.clients[:FOUNDERS]) if everywhere else self.leader()
+        command = [self.tools.load, protocol or self.protocol, nodes, "--servers", servers]
 
         def run() -> Json | None:
             done = subprocess.run(
@@ -157,9 +165,7 @@ class Cluster(ABC):
         return max(int(text.split("VmHWM:")[1].split()[0]) << 10 for text in texts)
 
     def cpu_seconds(self) -> list[float]:
-        texts = [Path(f"/proc/{it.pid}/stat").read_text() for it in self.processes]
-        fields = [text.rsplit(") ", 1)[1].split() for text in texts]
-        return [(int(it[11]) + int(it[12])) / os.sysconf("SC_CLK_TCK") for it in fields]
+        return [cpu_ticks(str(it.pid)) / os.sysconf("SC_CLK_TCK") for it in self.processes]
 
     def disk_bytes(self, node: int) -> int:
         """The size of a node's files, with its log."""
@@ -258,6 +264,33 @@ class Ringleader(Cluster):
             return None
 
         self.wait_for("the new replica", is_added, patience)
+
+
+class Signed(Ringleader):
+    """A cluster that is loaded over HTTP, and checks every signature."""
+
+    protocol = "http"
+
+    def __init__(self, name: str, tools: Tools, server: Path, settings: Sequence[str] = ()) -> None:
+        super().__init__(name, tools, server)
+        file = self.directory / "credentials"
+        file.write_text(CREDENTIALS)
+        self.settings = [f"credentials = {json.dumps(str(file))}", *settings]
+
+    def await_partitions(self, at_least: int) -> int:
+        """Waits until there are so many, and their number has not changed for some seconds."""
+
+        def settled() -> int | None:
+            count = self.partitions()
+            time.sleep(5)
+            return count if self.partitions() == count >= at_least else None
+
+        return self.wait_for(f"{at_least} partitions", settled, 300)
+
+    def leader_ticks(self) -> tuple[int, int]:
+        """The processor time of the leader's protocol thread, and that of its whole process."""
+        pid = self.processes[self.clients.index(self.leader())].pid
+        return cpu_ticks(f"{pid}/task/{pid}"), cpu_ticks(str(pid))
 
 
 class Etcd(Cluster):

@@ -152,7 +152,7 @@ def puts(run: Run) -> None:
     for name, row in rows.items():
         if etcd:
             ratio = row["puts per second"] / etcd["puts per second"]
-            run.check(ratio >= 1.5, f"{name}: {ratio:.2f} times etcd, at least 1.5")
+            run.check(ratio >= 2.5, f"{name}: {ratio:.2f} times etcd, at least 2.5")
         run.check(row["elections"] == 0, f"{name}: no election")
         run.check(row["unknown outcomes"] == 0, f"{name}: no unknown outcome")
 
@@ -201,8 +201,8 @@ def small(run: Run) -> None:
             for name, row in rows.items():
                 if name.startswith("ringleader") and "baseline" in rows:
                     ratio = row["times baseline"]
-                    what = f"{name}: {ratio:.2f} times the baseline, at least 0.85"
-                    run.check(ratio >= 0.85, what)
+                    what = f"{name}: {ratio:.2f} times the baseline, at least 0.9"
+                    run.check(ratio >= 0.9, what)
 
 
 def catch_up(run: Run) -> None:

@@ -9,7 +9,6 @@ use hyper::{Method, Request};
 use tokio::net::TcpStream;
 
 /// A connection that clients share.
-#[derive(Clone)]
 pub(crate) struct Connection {
     requests: SendRequest<Bytes>,
     address: SocketAddr,
@@ -19,7 +18,12 @@ impl Connection {
     pub(crate) async fn open(address: SocketAddr) -> Result<Self> {
         let stream = TcpStream::connect(address).await?;
         stream.set_nodelay(true)?;
-        let (requests, connection) = h2::client::handshake(stream).await?;
+        // The default windows of 64 KiB would slow scans down.
+        let (requests, connection) = h2::client::Builder::new()
+            .initial_window_size(1 << 20)
+            .initial_connection_window_size(16 << 20)
+            .handshake(stream)
+            .await?;
         tokio::spawn(connection);
         Ok(Self { requests, address })
     }
@@ -41,10 +45,13 @@ impl Connection {
         Ok(())
     }
 
-    /// `etcdserverpb.RangeRequest` for one key, linearizable; the answer has the key in it.
-    pub(crate) async fn get(&self, key: &str) -> Result<()> {
+    /// `etcdserverpb.RangeRequest` for one key or up to an end, linearizable; the answer has the key in it.
+    pub(crate) async fn get(&self, key: &str, end: Option<&str>) -> Result<()> {
         let mut message = Vec::with_capacity(key.len() + 4);
         push_field(&mut message, 1, key.as_bytes());
+        if let Some(end) = end {
+            push_field(&mut message, 2, end.as_bytes());
+        }
         let answer = self.call("/etcdserverpb.KV/Range", &message).await?;
         let found = answer.windows(key.len()).any(|part| part == key.as_bytes());
         ensure!(found, "{key} is not there");

@@ -1,9 +1,10 @@
-//! Loads a node of Ringleader over the native protocol, or one of etcd over gRPC, in the same way, and
+//! Loads Ringleader over the native protocol or signed HTTP, or etcd over gRPC, in the same way, and
 //! says how many operations a second it takes, how long they take, and what processor time they cost the
 //! servers.
 //!
 //! ```text
 //! cargo run --release -p ringleader-client --example load -- native 127.0.0.1:8000 --put
+//! cargo run --release -p ringleader-client --example load -- http 127.0.0.1:8000,127.0.0.1:8001 --workload a
 //! cargo run --release -p ringleader-client --example load -- etcd 127.0.0.1:2379 --put --rate 5000
 //! ```
 //!
@@ -13,28 +14,27 @@
 
 #![allow(clippy::unwrap_used, reason = "a tool for measuring: what it does not expect ends it")]
 
+mod connection;
 mod etcd;
+mod http;
 mod servers;
+mod workload;
 
 use std::cell::RefCell;
-use std::fmt;
 use std::net::SocketAddr;
-use std::ops::Range;
 use std::rc::Rc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context, Result, ensure};
-use clap::{Parser, ValueEnum};
+use clap::Parser;
 use hdrhistogram::Histogram;
-use ringleader_client::item::{Get, Item, PackedItem, Put, TableName};
-use ringleader_client::{Native, Outcome};
 use serde_json::json;
 use tokio::task::{JoinSet, LocalSet};
 use tokio::time::{Instant, sleep, sleep_until};
 
+use crate::connection::{Connection, Protocol, Refused, Table};
 use crate::servers::Used;
-
-const TABLE: &str = "load";
+use crate::workload::{Kind, Workload};
 
 /// Those on each connection that store every key before a run. `h2` takes hundreds of small answers at
 /// once for an attack.
@@ -50,23 +50,20 @@ const BACKOFF: Duration = Duration::from_millis(20);
 /// Filling ends with an error when one put has failed for this long.
 const FILL_TIMEOUT: Duration = Duration::from_mins(1);
 
-/// Wait for one answer.
-const TIMEOUT: Duration = Duration::from_secs(10);
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-enum Protocol {
-    Native,
-    Etcd,
-}
-
 #[derive(Debug, Parser)]
 struct Arguments {
     /// What the server speaks.
     protocol: Protocol,
-    /// Where; the leader, best.
-    address: SocketAddr,
-    /// Write instead of reading.
+    /// The leader, or several nodes with commas.
+    #[arg(required = true, value_delimiter = ',')]
+    addresses: Vec<SocketAddr>,
+    /// What to do, on keys that are stored already. Without it, every key is stored and then read.
     #[arg(long)]
+    workload: Option<Kind>,
+    #[arg(long, default_value = "load")]
+    table: Table,
+    /// The same as `--workload put`.
+    #[arg(long, conflicts_with = "workload")]
     put: bool,
     /// Store every key first, as before reading.
     #[arg(long)]
@@ -77,7 +74,7 @@ struct Arguments {
     /// Clients that ask at the same time.
     #[arg(long, default_value_t = 256)]
     clients: usize,
-    /// Connections that they share.
+    /// Connections that they share. Over HTTP each has its own.
     #[arg(long, default_value_t = 16)]
     connections: usize,
     /// For so long, after a tenth of it that does not count.
@@ -95,94 +92,6 @@ struct Arguments {
     /// Processes whose processor time and bytes on disk count, with commas.
     #[arg(long, value_delimiter = ',')]
     servers: Vec<u32>,
-}
-
-/// A failure that certainly had no effect. Any other has an unknown outcome.
-#[derive(Debug)]
-struct Refused(String);
-
-impl fmt::Display for Refused {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
-    }
-}
-
-impl std::error::Error for Refused {}
-
-/// A connection, whatever is at its other end.
-#[derive(Clone)]
-enum Connection {
-    Native(Native, TableName),
-    Etcd(etcd::Connection),
-}
-
-impl Connection {
-    async fn open(protocol: Protocol, address: SocketAddr) -> Result<Self> {
-        Ok(match protocol {
-            Protocol::Native => {
-                let table = TableName::new(TABLE)?;
-                Self::Native(Native::connect(address, TIMEOUT).await?, table)
-            }
-            Protocol::Etcd => Self::Etcd(etcd::Connection::open(address).await?),
-        })
-    }
-
-    /// Makes what operations need.
-    async fn prepare(&self) -> Result<()> {
-        let Self::Native(node, _) = self else { return Ok(()) };
-        let table = json!({
-            "TableName": TABLE, "BillingMode": "PAY_PER_REQUEST",
-            "AttributeDefinitions": [{"AttributeName": "id", "AttributeType": "S"}],
-            "KeySchema": [{"AttributeName": "id", "KeyType": "HASH"}],
-        });
-        let made = node.call("CreateTable", &table).await;
-        let exists =
-            matches!(&made, Outcome::Refused(reason) if reason.code == "ResourceInUseException");
-        ensure!(exists || matches!(made, Outcome::Ok(_)), "cannot create a table: {made:?}");
-        Ok(())
-    }
-
-    async fn put(&self, key: u64, value: &str) -> Result<()> {
-        match self {
-            Self::Native(node, table) => {
-                let item = Item::from([("id", key_of(key).as_str().into()), ("v", value.into())]);
-                let put = Put::new(table.clone(), PackedItem::pack(&item));
-                let stored = node.put(put).await;
-                ensure!(!matches!(stored, Outcome::Refused(_)), Refused(format!("{stored:?}")));
-                ensure!(matches!(stored, Outcome::Ok(_)), "{stored:?}");
-                Ok(())
-            }
-            Self::Etcd(node) => node.put(&key_of(key), value).await,
-        }
-    }
-
-    async fn put_all(&self, keys: Range<u64>, value: &str) -> Result<()> {
-        if let Self::Etcd(node) = self {
-            return node.put_all(&keys.map(key_of).collect::<Vec<_>>(), value).await;
-        }
-        for key in keys {
-            self.put(key, value).await?;
-        }
-        Ok(())
-    }
-
-    async fn get(&self, key: u64) -> Result<()> {
-        match self {
-            Self::Native(node, table) => {
-                let key = Item::from([("id", key_of(key).as_str().into())]);
-                let get = Get::new(table.clone(), key);
-                let found = node.get(get).await;
-                ensure!(matches!(found, Outcome::Ok(Some(_))), "{found:?}");
-                Ok(())
-            }
-            Self::Etcd(node) => node.get(&key_of(key)).await,
-        }
-    }
-}
-
-/// Sixteen bytes.
-fn key_of(key: u64) -> String {
-    format!("key-{key:012}")
 }
 
 /// What was measured.
@@ -212,7 +121,7 @@ impl Failures {
 
 struct Run {
     arguments: Arguments,
-    value: String,
+    workload: Rc<Workload>,
     /// What operations are numbered from.
     first: u64,
     /// Operations that end before it do not count.
@@ -223,13 +132,7 @@ struct Run {
 
 impl Run {
     async fn operate(&self, connection: &Connection, number: u64, begun: Instant) {
-        // In an order without a pattern, and another one in each run.
-        let key = (self.first + number).wrapping_mul(0x9E37_79B9_7F4A_7C15) % self.arguments.keys;
-        let ended = if self.arguments.put {
-            connection.put(key, &self.value).await
-        } else {
-            connection.get(key).await
-        };
+        let ended = self.workload.operate(connection, self.first + number).await;
         let now = Instant::now();
         if let Err(error) = ended {
             self.measured.borrow_mut().failures.add(&error);
@@ -242,7 +145,7 @@ impl Run {
     }
 
     /// One client: its operations are those whose numbers leave the same rest.
-    async fn client(&self, connection: Connection, client: usize) {
+    async fn client(&self, connection: Rc<Connection>, client: usize) {
         let step = self.arguments.clients as u64;
         let start = Instant::now();
         for round in 0.. {
@@ -270,24 +173,32 @@ fn main() -> Result<()> {
     LocalSet::new().block_on(&runtime, measure(arguments))
 }
 
-async fn measure(arguments: Arguments) -> Result<()> {
+async fn measure(mut arguments: Arguments) -> Result<()> {
     let mut connections = Vec::new();
-    for _ in 0..arguments.connections.min(arguments.clients) {
-        connections.push(Connection::open(arguments.protocol, arguments.address).await?);
+    let kind = arguments.workload.unwrap_or(if arguments.put { Kind::Put } else { Kind::Get });
+    let workload = Rc::new(Workload::new(kind, arguments.keys, arguments.value_bytes));
+    if matches!(arguments.protocol, Protocol::Http | Protocol::Kv) {
+        arguments.connections = arguments.clients;
+    }
+    for &address in
+        arguments.addresses.iter().cycle().take(arguments.connections.min(arguments.clients))
+    {
+        connections
+            .push(Rc::new(Connection::open(arguments.protocol, address, arguments.table).await?));
     }
     connections[0].prepare().await?;
     if arguments.fill_only {
-        let Failures { count, unknown, first } = fill(&connections, &arguments).await?;
+        let Failures { count, unknown, first } = fill(&connections, &workload, &arguments).await?;
         println!("{}", json!({"failed": count, "unknown": unknown, "first_failure": first}));
         return Ok(());
     }
-    if arguments.fill || !arguments.put {
-        fill(&connections, &arguments).await?;
+    if arguments.fill || !arguments.put && arguments.workload.is_none() {
+        fill(&connections, &workload, &arguments).await?;
     }
     let counted = Duration::from_secs_f64(arguments.seconds);
     let counts_from = Instant::now() + counted / 10;
     let run = Rc::new(Run {
-        value: "v".repeat(arguments.value_bytes),
+        workload,
         first: u64::from(SystemTime::now().duration_since(UNIX_EPOCH)?.subsec_nanos()),
         counts_from,
         end: counts_from + counted,
@@ -316,22 +227,27 @@ async fn measure(arguments: Arguments) -> Result<()> {
 }
 
 /// Stores every key, and repeats what fails.
-async fn fill(connections: &[Connection], arguments: &Arguments) -> Result<Failures> {
-    let value = "v".repeat(arguments.value_bytes);
+async fn fill(
+    connections: &[Rc<Connection>],
+    workload: &Rc<Workload>,
+    arguments: &Arguments,
+) -> Result<Failures> {
     let batch = match arguments.protocol {
-        Protocol::Native => 1,
-        Protocol::Etcd => (FILL_BATCH_BYTES / value.len().max(1)).clamp(1, FILL_BATCH_KEYS),
+        Protocol::Native | Protocol::Http | Protocol::Kv => 1,
+        Protocol::Etcd => {
+            (FILL_BATCH_BYTES / arguments.value_bytes.max(1)).clamp(1, FILL_BATCH_KEYS)
+        }
     };
     let failures = Rc::new(RefCell::new(Failures::default()));
     let mut clients = JoinSet::new();
     let count = connections.len() * FILLING_CLIENTS.div_ceil(batch);
     for (client, connection) in connections.iter().cycle().take(count).enumerate() {
-        let (connection, value) = (connection.clone(), value.clone());
+        let (connection, workload) = (Rc::clone(connection), Rc::clone(workload));
         let (failures, keys) = (Rc::clone(&failures), arguments.keys);
         clients.spawn_local(async move {
             for first in ((client * batch) as u64..keys).step_by(count * batch) {
                 let (begun, end) = (Instant::now(), keys.min(first + batch as u64));
-                while let Err(error) = connection.put_all(first..end, &value).await {
+                while let Err(error) = connection.put_all(first..end, workload.value(first)).await {
                     ensure!(begun.elapsed() < FILL_TIMEOUT, error);
                     failures.borrow_mut().add(&error);
                     sleep(BACKOFF).await;
@@ -355,7 +271,8 @@ fn report(run: &Run, used: Used) {
     let at = |quantile| measured.micros.value_at_quantile(quantile);
     let document = json!({
         "protocol": format!("{:?}", run.arguments.protocol).to_lowercase(),
-        "operation": if run.arguments.put { "put" } else { "get" },
+        "operation": format!("{:?}", run.workload.kind).to_lowercase(),
+        "keys": run.workload.next_insert.get(),
         "clients": run.arguments.clients,
         "connections": run.arguments.connections,
         "rate": run.arguments.rate,

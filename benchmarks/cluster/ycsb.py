@@ -1,0 +1,114 @@
+#!/usr/bin/env python3
+"""Runs YCSB's workloads A to F on Ringleader and on etcd, and draws latency against throughput.
+
+    cargo build --release -p ringleader --bin ringleader
+    cargo build --release -p ringleader-client --example load
+    benchmarks/cluster/ycsb.py --chart ycsb.svg       # the chart needs matplotlib
+
+Both systems hold the same 1 KB items, and take turns. Clients send to all three nodes: signed HTTP to
+Ringleader, whose table has eight partitions, and gRPC to etcd. All reads are strong.
+"""
+
+from __future__ import annotations
+
+import argparse
+import sys
+from pathlib import Path
+
+from clusters import BenchmarkError, Cluster, Etcd, Json, Signed, Tools
+from large_tables import RELEASE, failures, fill, show
+
+VALUE_BYTES = 1_000
+PARTITIONS = 8
+CLIENTS = [4, 16, 64, 256]
+# In YCSB's order, which leaves the inserts to the end.
+WORKLOADS = {
+    "a": "50% updates",
+    "b": "5% updates",
+    "c": "only reads",
+    "f": "50% read-modify-write",
+    "d": "reads of the latest",
+    "e": "short scans",
+}
+
+# By workload and system: a report for each number of clients.
+Results = dict[str, dict[str, list[Json]]]
+
+
+def measure(clusters: list[Cluster], keys: int, seconds: float) -> Results:
+    results: Results = {name: {it.name: [] for it in clusters} for name in WORKLOADS}
+    stored = dict.fromkeys(clusters, keys)
+    for workload, reports in results.items():
+        for clients in CLIENTS:
+            for cluster in clusters:
+                size = ["--keys", stored[cluster], "--value-bytes", VALUE_BYTES, "--seconds", seconds]
+                report = cluster.load("--workload", workload, "--clients", clients, *size, everywhere=True)
+                reports[cluster.name].append(report)
+                stored[cluster] = report["keys"]
+    return dict(sorted(results.items()))
+
+
+def summary(systems: dict[str, list[Json]]) -> Json:
+    """Takes each system at the number of clients with which it was fastest."""
+    row = {}
+    for name, reports in systems.items():
+        best = max(reports, key=lambda it: it["per_second"])
+        row[f"{name}, per second"] = best["per_second"]
+        row[f"{name}, clients"] = best["clients"]
+        row[f"{name}, p99 in ms"] = best["p99_us"] / 1e3
+    return row | {"ratio": row["Ringleader, per second"] / row["etcd, per second"]}
+
+
+def draw(results: Results, path: Path) -> None:
+    import matplotlib
+    from matplotlib.figure import Figure
+
+    matplotlib.rcParams["svg.fonttype"] = "none"
+    figure = Figure(figsize=(10, 5.6), layout="constrained")
+    for axes, (workload, systems) in zip(figure.subplots(2, 3, sharey=True).flat, results.items(), strict=True):
+        for (name, reports), style in zip(systems.items(), ["o-", "s--"], strict=True):
+            rates = [it["per_second"] / 1e3 for it in reports]
+            axes.semilogy(rates, [it["p99_us"] / 1e3 for it in reports], style, label=name)
+        axes.set(title=f"{workload.upper()}: {WORKLOADS[workload]}", xlim=(0, None))
+        axes.yaxis.set_major_formatter("{x:g}")
+        axes.minorticks_off()
+        axes.grid(alpha=0.3)
+    figure.axes[0].legend()
+    figure.supxlabel(f"thousand operations a second, with {', '.join(map(str, CLIENTS))} clients")
+    figure.supylabel("p99 latency, ms")
+    figure.savefig(path)
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    add = parser.add_argument
+    add("--server", type=Path, default=RELEASE / "ringleader")
+    add("--load", type=Path, default=RELEASE / "examples/load")
+    add("--keys", type=int, default=500_000)
+    add("--seconds", type=float, default=4, help="of each point")
+    add("--chart", type=Path, help="the picture to write")
+    add("--directory", type=Path, help="where the data is")
+    arguments = parser.parse_args()
+    tools, keys = Tools(arguments.load.resolve(), arguments.directory), arguments.keys
+    split = f"split_bytes = {keys * VALUE_BYTES * 3 // 2 // PARTITIONS}"
+    with Signed("Ringleader", tools, arguments.server, [split]) as ours, Etcd(tools) as etcd:
+        clusters = [ours, etcd]
+        reports = {it: [fill(it, keys, "--workload", "a", "--value-bytes", VALUE_BYTES)] for it in clusters}
+        partitions = ours.await_partitions(PARTITIONS)
+        results = measure(clusters, keys, arguments.seconds)
+        show(f"{keys:,} items, {partitions} partitions", {name.upper(): summary(it) for name, it in results.items()})
+        rows = {}
+        for cluster, own in reports.items():
+            own += [report for it in results.values() for report in it[cluster.name]]
+            rows[cluster.name] = failures(cluster, own) | {"peak memory, MiB": cluster.peak_resident_bytes() >> 20}
+        show("The whole run", rows)
+    if arguments.chart:
+        draw(results, arguments.chart)
+    sys.exit(any(it["elections"] or it["unknown outcomes"] for it in rows.values()))
+
+
+if __name__ == "__main__":
+    try:
+        main()
+    except BenchmarkError as error:
+        sys.exit(str(error))
