@@ -138,3 +138,33 @@ fn a_core_and_its_log_thread_complete_every_write() {
         assert!((1..=2).contains(&writes.load(Ordering::Relaxed)), "one or two group commits");
     });
 }
+
+/// A front-end thread and the protocol thread have a mailbox each, and neither takes turns with the other.
+#[test]
+fn two_threads_exchange_batches_and_one_ends_with_the_other() {
+    loom::model(|| {
+        let [(front_woken, (answer, answers)), (core_woken, (ask, requests))] = [(); 2].map(|()| {
+            let permit = Permit::new();
+            (Arc::clone(&permit), mailbox::<Vec<u8>>(move || permit.give()))
+        });
+        let front = thread::spawn(move || {
+            ask.post(vec![1, 2]);
+            ask.post(vec![3]);
+            let mut answered = Vec::new();
+            front_woken.wait();
+            while answers.drain(&mut answered) {
+                front_woken.wait();
+            }
+            answered.concat()
+        });
+        let (mut batches, mut served) = (Vec::new(), 0);
+        while served < 2 {
+            core_woken.wait();
+            assert!(requests.drain(&mut batches));
+            served += batches.len();
+            batches.drain(..).for_each(|batch| answer.post(batch));
+        }
+        drop(answer);
+        assert_eq!(front.join().unwrap(), [1, 2, 3]);
+    });
+}

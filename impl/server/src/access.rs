@@ -7,7 +7,9 @@
 //! | module | holds |
 //! |---|---|
 //! | `need`, `subject` | the needs of each request, and the keys and attributes that they touch |
+//! | `requester` | who has sent it |
 //! | `caller`, `decision` | checking a request, and one need |
+//! | `precheck` | the share of that work that front-end threads do |
 //! | `record` | its audit record |
 //! | `directory`, `tables` | the users and their policies; the policies and tags of tables |
 //! | `cached` | how old those may be |
@@ -21,20 +23,24 @@ mod decision;
 mod directory;
 mod explain;
 pub(crate) mod need;
+mod precheck;
 mod record;
+mod requester;
 mod resource_policy;
 mod subject;
 mod tables;
 
 pub(crate) use caller::Caller;
 pub(crate) use commands::Command;
+pub(crate) use precheck::Precheck;
+pub(crate) use requester::Requester;
 
 use crate::audit::AuditLog;
 use crate::policy::{Owner, Policy};
 use crate::router::Consistency;
 use crate::service::Service;
 use directory::Directory;
-use ringleader_api::{ApiError, ErrorKind};
+use ringleader_api::{ApiError, ErrorKind, Place};
 use ringleader_item::TableName;
 use std::cell::Cell;
 use std::rc::Rc;
@@ -44,13 +50,30 @@ use tokio::time::{Instant, sleep};
 
 const IDLE_INTERVAL: Duration = Duration::from_secs(5);
 
+/// What policies may ask about the server.
+#[derive(Clone)]
+pub(crate) struct Site {
+    place: Place,
+    /// Whether clients connect by TLS.
+    is_secure: bool,
+}
+
+impl Site {
+    fn principal_arn(&self, user: Option<&str>) -> String {
+        let account = &self.place.account;
+        user.map_or_else(
+            || format!("arn:aws:iam::{account}:root"),
+            |it| format!("arn:aws:iam::{account}:user/{it}"),
+        )
+    }
+}
+
 pub(crate) struct Access {
     service: Rc<Service>,
     directory: Directory,
     pub(crate) tables: Tables,
     pub(crate) log: Rc<AuditLog>,
-    /// Whether clients connect by TLS.
-    is_secure: bool,
+    pub(crate) site: Site,
     denials: Cell<u64>,
 }
 
@@ -67,7 +90,7 @@ impl Access {
             directory: Directory::new(&service.registry, grace),
             tables: Tables::new(service, grace),
             log,
-            is_secure,
+            site: Site { place: service.place.clone(), is_secure },
             denials: Cell::new(0),
         })
     }
@@ -98,14 +121,6 @@ impl Access {
     fn check_policy(&self, text: &str, owner: Owner<'_>) -> Result<(), String> {
         Policy::parse(text, owner)?
             .check_place(&self.service.place.region, &self.service.place.account)
-    }
-
-    fn principal_arn(&self, user: Option<&str>) -> String {
-        let account = &self.service.place.account;
-        user.map_or_else(
-            || format!("arn:aws:iam::{account}:root"),
-            |it| format!("arn:aws:iam::{account}:user/{it}"),
-        )
     }
 
     /// In Prometheus's text format.

@@ -17,6 +17,8 @@ use ringleader_state::NodeState;
 use serde::{Deserialize, Serialize};
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
 use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
@@ -38,11 +40,50 @@ const INTERVAL: Duration = Duration::from_secs(5);
 const DISPUTED: &str = "the clocks of the running nodes disagree and no majority settles it, so writes \
                         are refused: correct the wrong clock, or start another node";
 
+/// The reference, as milliseconds to add to [`since_boot_ms`]. A clone lets another thread read the node's time.
+#[derive(Clone)]
+pub(crate) struct Reference(Arc<AtomicI64>);
+
+impl Default for Reference {
+    fn default() -> Self {
+        Self(Arc::new(Self::NONE.into()))
+    }
+}
+
+impl Reference {
+    const NONE: i64 = i64::MIN;
+
+    pub(crate) fn of_node() -> Self {
+        findings(|it| it.reference.borrow().clone())
+    }
+
+    /// Makes [`unix_ms`] on this thread follow the reference.
+    pub(crate) fn adopt(self) {
+        findings(|it| it.reference.replace(self));
+    }
+
+    fn get(&self) -> Option<i64> {
+        Some(self.0.load(Relaxed)).filter(|&it| it != Self::NONE)
+    }
+
+    fn set(&self, offset: Option<i64>) {
+        self.0.store(offset.unwrap_or(Self::NONE), Relaxed);
+    }
+
+    fn reading_ms(&self) -> Option<u64> {
+        self.get().map(|offset| offset.saturating_add(since_boot_ms()).try_into().unwrap_or(0))
+    }
+
+    fn unix_ms(&self) -> u64 {
+        let own = own_ms();
+        self.reading_ms().filter(|reference| reference.abs_diff(own) > SKEW_MAX_MS).unwrap_or(own)
+    }
+}
+
 /// What a node has found out about the time.
 #[derive(Default)]
 struct Findings {
-    /// The reference, as milliseconds to add to [`since_boot_ms`].
-    reference: Cell<Option<i64>>,
+    reference: RefCell<Reference>,
     is_unchecked: Cell<bool>,
     is_disputed: Cell<bool>,
     /// The peers that lacked the service when they were last asked.
@@ -50,7 +91,7 @@ struct Findings {
 }
 
 thread_local! {
-    // A node runs on one thread.
+    // Only those of the protocol thread are kept up to date. Front-end threads share its reference.
     static FINDINGS: Findings = Findings::default();
 }
 
@@ -69,8 +110,7 @@ struct Reading {
 
 /// The time, in milliseconds since 1970.
 pub(crate) fn unix_ms() -> u64 {
-    let own = own_ms();
-    reference_ms().filter(|reference| reference.abs_diff(own) > SKEW_MAX_MS).unwrap_or(own)
+    findings(|it| it.reference.borrow().unix_ms())
 }
 
 /// False from the start of a node until it has compared its clock, or has found that it has no peer to ask.
@@ -123,13 +163,9 @@ fn own_ms() -> u64 {
     own_us() / 1_000
 }
 
-fn reference_ms() -> Option<u64> {
-    findings(|it| it.reference.get())
-        .map(|offset| offset.saturating_add(since_boot_ms()).try_into().unwrap_or(0))
-}
-
 fn offset_ms() -> i64 {
-    reference_ms().map_or(0, |it| own_ms().cast_signed().wrapping_sub(it.cast_signed()))
+    findings(|it| it.reference.borrow().reading_ms())
+        .map_or(0, |it| own_ms().cast_signed().wrapping_sub(it.cast_signed()))
 }
 
 fn is_off() -> bool {
@@ -171,7 +207,7 @@ async fn compare(node: &Node<NodeState>, turn: usize) {
         let is_only_voter = status.is_some_and(|it| it.voters.size() == 1)
             && node.leader(GroupId(0)) == Some(node.id());
         if is_alone && !node.is_client() || is_only_voter {
-            findings(|it| it.reference.set(None));
+            findings(|it| it.reference.borrow().set(None));
             findings(|it| it.is_unchecked.set(false));
         }
         return;
@@ -181,7 +217,7 @@ async fn compare(node: &Node<NodeState>, turn: usize) {
         asking.spawn_local(ask(node.clone(), peer));
     }
     // Each vote is an offset to the monotonic clock, so it does not matter when it was cast.
-    let (mut votes, mut tie_breaker) = (Vec::new(), findings(|it| it.reference.get()));
+    let (mut votes, mut tie_breaker) = (Vec::new(), findings(|it| it.reference.borrow().get()));
     while let Some(answer) = asking.join_next().await {
         match answer.ok().flatten() {
             // A stand-alone router takes the time that the nodes use.
@@ -209,7 +245,7 @@ fn adopt(node: &Node<NodeState>, mut votes: Vec<i64>, tie_breaker: Option<i64>) 
             tracing::warn!("{DISPUTED}");
         }
         if reference.is_some() {
-            findings(|it| it.reference.set(reference));
+            findings(|it| it.reference.borrow().set(reference));
             findings(|it| it.is_unchecked.set(false));
         }
     }
@@ -274,7 +310,9 @@ mod tests {
     #[test]
     fn a_clock_is_used_only_near_the_reference() {
         for (behind, is_used) in [(1_000, true), (YEAR, false), (-YEAR, false)] {
-            findings(|it| it.reference.set(Some(offset_of(own_ms(), since_boot_ms()) - behind)));
+            findings(|it| {
+                it.reference.borrow().set(Some(offset_of(own_ms(), since_boot_ms()) - behind))
+            });
             let own = own_ms();
             assert_eq!((own..own + 600_000).contains(&unix_ms()), is_used, "{behind}");
         }

@@ -12,6 +12,7 @@ pub(crate) mod placement;
 pub(crate) mod regions;
 mod secret;
 pub(crate) mod seeds;
+mod threads;
 pub(crate) mod tls;
 
 use crate::auth::credentials::Credentials;
@@ -65,6 +66,8 @@ pub(crate) struct Config {
     pub(crate) api_address: Address,
     /// Where peers' frames arrive.
     pub(crate) peer_address: Address,
+    /// Threads for TLS, HTTP and JSON. If absent, the number of cores decides.
+    pub(crate) frontend_threads: Option<usize>,
     /// A follower campaigns after hearing from no leader for this long, plus as much jitter.
     #[serde(default = "election_timeout_ms")]
     pub(crate) election_timeout_ms: u64,
@@ -207,6 +210,9 @@ pub(crate) struct Config {
     /// If absent, it depends on the number of nodes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) split_load: Option<u64>,
+    /// A busy partition with more items than this estimates its counts.
+    #[serde(default = "placement::exact_count_items")]
+    pub(crate) exact_count_items: u64,
     /// After how many seconds of silence the replicas of a node are replaced.
     #[serde(default = "placement::heal_after")]
     pub(crate) heal_after: u64,
@@ -356,6 +362,8 @@ impl Config {
             replication_backlog_bytes: regions::backlog_bytes(),
             replication_tombstone_seconds: regions::tombstone_seconds(),
             replication_delay_ms: u64::default(),
+            frontend_threads: None,
+            exact_count_items: placement::exact_count_items(),
             access_secret_file: None,
             access_grace: access::grace(),
             audit_dir: None,
@@ -479,6 +487,7 @@ impl Config {
 
     pub(crate) fn check(&self) -> Result<(), String> {
         self.check_access()?;
+        self.check_threads()?;
         self.check_regions()?;
         kv::check(self)?;
         archive::check(self)?;

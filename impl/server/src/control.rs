@@ -12,6 +12,7 @@
 mod agent;
 mod bootstrap;
 pub(crate) mod census;
+mod counting;
 mod directory;
 mod leader;
 pub(crate) mod messages;
@@ -83,7 +84,8 @@ pub(crate) fn start(registry: &Registry, config: &Config, advisor: Option<Rc<dyn
     policy.configured = configured.map(ReplicaId).collect();
     spawn_until_stopped(node, Box::pin(bootstrap::run(registry.clone())));
     spawn_until_stopped(node, Box::pin(leader::run(node.clone(), policy)));
-    let agent = agent::run(registry.clone(), info, splits, interval, advisor);
+    let counting = counting::Counting::new(node, config);
+    let agent = agent::run(registry.clone(), info, splits, counting, interval, advisor);
     spawn_until_stopped(node, Box::pin(agent));
 }
 

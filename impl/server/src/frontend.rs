@@ -1,18 +1,27 @@
 //! The API port: accepts clients, and hands each to HTTP or to the native protocol.
+//!
+//! An HTTP request is read, authenticated and parsed by a [`front`], on one of the front-end [`threads`]. The [`relay`]
+//! takes the call to the protocol thread, where [`guard`] authorizes it and [`dispatch`] has it executed. Its
+//! [`output`] goes back the same way, and becomes JSON there.
 
 mod access;
 mod admin;
 mod answers;
 mod connections;
 mod dispatch;
+mod front;
 mod guard;
 mod http;
 mod native;
+mod output;
 mod pacer;
+mod relay;
 mod response;
 mod shutdown;
 mod state;
 mod statements;
+mod threads;
+mod transport;
 
 use crate::access::Access;
 use crate::admission::Admission;
@@ -23,30 +32,28 @@ use crate::exit::Failure;
 use crate::global::Global;
 use crate::health::Monitor;
 use crate::kv::Kv;
-use crate::limits::{CROWDED_IDLE_MIN, DRAIN_MAX, HANDSHAKE_TIMEOUT, NATIVE_LONG_REQUESTS_MAX};
+use crate::limits::{CROWDED_IDLE_MIN, DRAIN_MAX, NATIVE_LONG_REQUESTS_MAX};
 use crate::metrics::{Metrics, SUM_UP_INTERVAL};
 use crate::rotation::Keys;
 use crate::service::Service;
 use crate::settings::ClusterSettings;
+use crate::system::Listener;
 use crate::system::task::spawn;
-use crate::system::{self, Listener};
 use answers::AnswerMemory;
-use connections::{Activity, Connections};
+use connections::Connections;
 use http::body::BodyMemory;
 use http::origin::Origins;
 use metrics_exporter_prometheus::PrometheusHandle;
 use pacer::Pacer;
-use ringleader_api::native::TLS_PROTOCOL;
-use shutdown::{Shutdown, Stopping};
-use state::{Ends, Server};
+use shutdown::Shutdown;
+use state::{Client, Ends, Server, Shared};
 use std::convert::Infallible;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::io::{AsyncRead, AsyncWrite};
+use threads::Threads;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{sleep, timeout};
-use tokio_rustls::TlsAcceptor;
 
 /// Wait after a connection could not be accepted, most likely for want of descriptors.
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
@@ -63,11 +70,6 @@ pub(crate) struct Backend {
     pub(crate) settings: Rc<ClusterSettings>,
 }
 
-/// A client's connection, plain or encrypted. As a trait object, it lets each protocol be compiled once.
-trait Stream: AsyncRead + AsyncWrite + Unpin {}
-
-impl<T: AsyncRead + AsyncWrite + Unpin> Stream for T {}
-
 /// How the API port treats its clients.
 pub(crate) struct Settings {
     keys: Rc<Keys>,
@@ -77,6 +79,7 @@ pub(crate) struct Settings {
     serves_clients: bool,
     /// Connections that may be open at once.
     connections: usize,
+    threads: usize,
 }
 
 impl Settings {
@@ -88,6 +91,7 @@ impl Settings {
             access_grace: Duration::from_secs(config.access_grace),
             serves_clients: config.client_api,
             connections,
+            threads: config.threads(),
         })
     }
 }
@@ -95,7 +99,7 @@ impl Settings {
 /// Serves clients until `stop`; then finishes the requests that it has, for at most [`DRAIN_MAX`].
 pub(crate) async fn run(
     listener: Listener,
-    Settings { keys, origins, audit, access_grace, serves_clients, connections }: Settings,
+    Settings { keys, origins, audit, access_grace, serves_clients, connections, threads }: Settings,
     Backend { service, admission, kv, backups, global, health, settings }: Backend,
     stop: impl Future<Output = ()>,
 ) {
@@ -103,6 +107,15 @@ pub(crate) async fn run(
     let metrics = Metrics::new(service.homes.len());
     spawn(sum_up(metrics.handle()));
     let access = Access::new(&service, audit, access_grace, keys.tls.borrow().is_some());
+    let shared = Arc::new(Shared {
+        origins,
+        bodies: BodyMemory::new(),
+        verifier: keys.verifier.clone(),
+        site: access.site.clone(),
+        wording: service.wording(),
+        other_regions: global.other_regions(),
+        is_open: false.into(),
+    });
     let server = Rc::new(Server {
         access,
         serves_clients,
@@ -114,8 +127,7 @@ pub(crate) async fn run(
         health,
         keys,
         settings,
-        origins,
-        bodies: BodyMemory::new(),
+        shared,
         long_requests: Semaphore::new(NATIVE_LONG_REQUESTS_MAX),
         answers: AnswerMemory::new(),
         listens_everywhere: listener.local_addr().is_ok_and(|it| it.ip().is_unspecified()),
@@ -125,12 +137,13 @@ pub(crate) async fn run(
     spawn(Rc::clone(&server.access).keep_confirmed());
     let paced = Rc::clone(&server);
     spawn(async move { paced.pacer.run().await });
-    let (open, shutdown) = (Rc::new(Connections::default()), Shutdown::default());
+    let threads = Rc::new(Threads::start(&server, threads));
+    let (open, shutdown) = (Arc::new(Connections::default()), Shutdown::default());
     tokio::select! {
         biased;
         () = stop => {}
         () = open.sweep() => {}
-        never = accept(&listener, connections, &server, (&open, &shutdown)) => match never {},
+        never = accept(&listener, connections, (&server, &threads), (&open, &shutdown)) => match never {},
     }
     drop(listener);
     if timeout(DRAIN_MAX, shutdown.finish()).await.is_err() {
@@ -142,8 +155,8 @@ pub(crate) async fn run(
 async fn accept(
     listener: &Listener,
     connections: usize,
-    server: &Rc<Server>,
-    (open, shutdown): (&Rc<Connections>, &Shutdown),
+    (server, threads): (&Rc<Server>, &Rc<Threads>),
+    (open, shutdown): (&Arc<Connections>, &Shutdown),
 ) -> Infallible {
     let slots = Arc::new(Semaphore::new(connections));
     loop {
@@ -159,12 +172,11 @@ async fn accept(
         let slot = free_slot(&slots, open).await;
         let Ok(node) = stream.local_addr() else { continue };
         open.open(|activity| {
-            let (server, tls) = (Rc::clone(server), server.keys.tls.borrow().clone());
-            let accepted =
-                Accepted { ends: Ends { client, node }, activity, stopping: shutdown.connection() };
+            let client = Arc::new(Client { ends: Ends { client, node }, activity, _slot: slot });
+            let (server, threads, stopping) =
+                (Rc::clone(server), Rc::clone(threads), shutdown.connection());
             let task = async move {
-                let _slot = slot;
-                server.pacer.pace(Box::pin(accepted.serve(&server, stream, tls))).await;
+                server.pacer.pace(Box::pin(threads.serve(stream, client, stopping))).await;
             };
             spawn(task).abort_handle()
         });
@@ -179,47 +191,6 @@ async fn free_slot(slots: &Arc<Semaphore>, open: &Connections) -> OwnedSemaphore
         }
         if let Ok(slot) = timeout(CROWDED_IDLE_MIN / 8, Arc::clone(slots).acquire_owned()).await {
             return slot.expect("the semaphore is never closed");
-        }
-    }
-}
-
-/// A connection whose protocol is not known yet.
-struct Accepted {
-    ends: Ends,
-    activity: Activity,
-    stopping: Stopping,
-}
-
-impl Accepted {
-    /// Finds out the protocol, and answers requests until the connection ends.
-    async fn serve(
-        self,
-        server: &Rc<Server>,
-        mut stream: system::Stream,
-        tls: Option<TlsAcceptor>,
-    ) {
-        let client = self.ends.client;
-        let (is_native, stream): (_, Box<dyn Stream>) = match tls {
-            None => (matches!(native::is_spoken(&mut stream).await, Ok(true)), Box::new(stream)),
-            Some(tls) => match timeout(HANDSHAKE_TIMEOUT, tls.accept(stream)).await {
-                Ok(Ok(stream)) => {
-                    (stream.get_ref().1.alpn_protocol() == Some(TLS_PROTOCOL), Box::new(stream))
-                }
-                Ok(Err(error)) => {
-                    return tracing::debug!(%client, %error, "a client's TLS handshake failed");
-                }
-                Err(_) => {
-                    return tracing::debug!(%client, "a client did not finish its TLS handshake");
-                }
-            },
-        };
-        let Self { ends, activity, stopping } = self;
-        if is_native {
-            server.await_settings().await;
-            let reason = native::serve(server, stream, (ends, activity), stopping).await;
-            tracing::debug!(client = %ends.client, %reason, "closed a native connection");
-        } else {
-            http::serve(server, stream, (ends, activity), stopping).await;
         }
     }
 }

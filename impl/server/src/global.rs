@@ -26,6 +26,7 @@ mod sender;
 mod signature;
 mod switch;
 
+pub(crate) use api::OtherRegions;
 pub(crate) use link::{ROUTE, SIGNATURE};
 pub(crate) use switch::Switch;
 

@@ -110,8 +110,11 @@ pub(crate) const GROUPS_MAX: u32 = 64;
 /// Work on at most so many bytes is done on the protocol thread. Parsing them takes 2 ms at worst.
 pub(crate) const INLINE_BYTES_MAX: usize = 16 << 10;
 
-/// Threads that work on longer bodies.
+/// Threads that work on longer bodies, for the protocol thread and again for each front-end thread.
 pub(crate) const WORKERS_MAX: usize = 2;
+
+/// A front-end thread leaves longer bodies to the protocol thread's workers.
+pub(crate) const OWN_WORK_BYTES_MAX: usize = 256 << 10;
 
 /// How often a node looks whether the cluster id and the feature level can be settled.
 pub(crate) const IDENTITY_POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -125,6 +128,9 @@ pub(crate) const DESCRIPTORS_RESERVED: u64 = 192;
 
 /// Further ones for each home group: a log reader, and a connection for a repair.
 pub(crate) const DESCRIPTORS_PER_GROUP: u64 = 2;
+
+/// Those of a front-end thread's runtime.
+pub(crate) const DESCRIPTORS_PER_THREAD: usize = 4;
 
 /// Connections from a node to each other region.
 pub(crate) const REGION_CONNECTIONS_MAX: usize = 24;

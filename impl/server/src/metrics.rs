@@ -13,6 +13,7 @@ use ringleader_replica::{Role, Status};
 use ringleader_state::NodeState;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 const REQUESTS: &str = "ringleader_requests_total";
@@ -44,14 +45,51 @@ const READINGS: [(&str, &str, Read); 7] = [
 
 /// Everything that a node counts.
 pub(crate) struct Metrics {
-    recorder: PrometheusRecorder,
+    pub(crate) requests: Requests,
     /// For each group those of [`READINGS`], in that order.
     readings: Vec<Vec<Gauge>>,
-    operations: RefCell<BTreeMap<&'static str, Operation>>,
     usage: RefCell<usage::Usage>,
 }
 
+/// The counters of requests. Each thread has a clone, and all add to the same metrics.
+#[derive(Clone)]
+pub(crate) struct Requests {
+    recorder: Arc<PrometheusRecorder>,
+    operations: RefCell<BTreeMap<&'static str, Operation>>,
+}
+
+impl Requests {
+    /// Counts a request that ended.
+    pub(crate) fn count(&self, operation: &'static str, status: StatusCode, took: Duration) {
+        let mut operations = self.operations.borrow_mut();
+        let counted = operations.entry(operation).or_insert_with(|| self.operation(operation));
+        let ended = match status.as_u16() {
+            ..400 => &counted.done,
+            400..500 => &counted.refused,
+            _ => &counted.failed,
+        };
+        ended.increment(1);
+        counted.seconds.record(took);
+    }
+
+    fn operation(&self, name: &'static str) -> Operation {
+        let label = || Label::from_static_parts("operation", name);
+        let counter = |ended| {
+            let labels = vec![label(), Label::from_static_parts("ended", ended)];
+            self.recorder.register_counter(&Key::from_parts(REQUESTS, labels), &ABOUT)
+        };
+        let seconds = Key::from_parts(SECONDS, vec![label()]);
+        Operation {
+            done: counter("done"),
+            refused: counter("refused"),
+            failed: counter("failed"),
+            seconds: self.recorder.register_histogram(&seconds, &ABOUT),
+        }
+    }
+}
+
 /// What is counted of one operation.
+#[derive(Clone)]
 struct Operation {
     done: Counter,
     /// By us, for a reason that the client can know.
@@ -79,20 +117,8 @@ impl Metrics {
         };
         let of_group = |group| READINGS.iter().map(|(name, ..)| gauge(*name, group)).collect();
         let readings = (0..groups).map(of_group).collect();
-        Self { recorder, readings, operations: RefCell::default(), usage: RefCell::default() }
-    }
-
-    /// Counts a request that ended.
-    pub(crate) fn count(&self, operation: &'static str, status: StatusCode, took: Duration) {
-        let mut operations = self.operations.borrow_mut();
-        let counted = operations.entry(operation).or_insert_with(|| self.operation(operation));
-        let ended = match status.as_u16() {
-            ..400 => &counted.done,
-            400..500 => &counted.refused,
-            _ => &counted.failed,
-        };
-        ended.increment(1);
-        counted.seconds.record(took);
+        let requests = Requests { recorder: Arc::new(recorder), operations: RefCell::default() };
+        Self { requests, readings, usage: RefCell::default() }
     }
 
     /// Counts a request that Dynamo mode has served towards the usage of its table.
@@ -103,21 +129,6 @@ impl Metrics {
     /// The reads and writes of each table, as text.
     pub(crate) fn usage(&self, node: &Node<NodeState>) -> String {
         self.usage.borrow_mut().scrape(node)
-    }
-
-    fn operation(&self, name: &'static str) -> Operation {
-        let label = || Label::from_static_parts("operation", name);
-        let counter = |ended| {
-            let labels = vec![label(), Label::from_static_parts("ended", ended)];
-            self.recorder.register_counter(&Key::from_parts(REQUESTS, labels), &ABOUT)
-        };
-        let seconds = Key::from_parts(SECONDS, vec![label()]);
-        Operation {
-            done: counter("done"),
-            refused: counter("refused"),
-            failed: counter("failed"),
-            seconds: self.recorder.register_histogram(&seconds, &ABOUT),
-        }
     }
 
     /// Everything, as text. Only home groups have gauges, so a halted partition shows in all of theirs.
@@ -138,7 +149,7 @@ impl Metrics {
 
     /// What sums up; see [`SUM_UP_INTERVAL`].
     pub(crate) fn handle(&self) -> PrometheusHandle {
-        self.recorder.handle()
+        self.requests.recorder.handle()
     }
 }
 

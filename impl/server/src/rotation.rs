@@ -13,6 +13,7 @@ use std::cell::{Cell, RefCell};
 use std::fmt::Write as _;
 use std::path::PathBuf;
 use std::rc::Rc;
+use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 use tokio_rustls::TlsAcceptor;
@@ -22,11 +23,25 @@ const INTERVAL: Duration = Duration::from_millis(250);
 /// Unusable files are tried, and reported, this often. A certificate may become valid.
 const RETRY_INTERVAL: Duration = Duration::from_secs(30);
 
+/// What checks signatures on all threads, if the server has credentials.
+#[derive(Clone)]
+pub(crate) struct SharedVerifier(Arc<RwLock<Option<Arc<Verifier>>>>);
+
+impl SharedVerifier {
+    pub(crate) fn get(&self) -> Option<Arc<Verifier>> {
+        self.0.read().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    pub(crate) fn set(&self, verifier: Option<Verifier>) {
+        *self.0.write().unwrap_or_else(PoisonError::into_inner) = verifier.map(Arc::new);
+    }
+}
+
 /// The key material in use.
 pub(crate) struct Keys {
     config: Config,
     pub(crate) tls: RefCell<Option<TlsAcceptor>>,
-    pub(crate) verifier: RefCell<Option<Rc<Verifier>>>,
+    pub(crate) verifier: SharedVerifier,
     api_expiry: Cell<Option<u64>>,
     peer_expiry: Cell<Option<u64>>,
     /// The host that a new peer certificate must name, because the first one did.
@@ -50,7 +65,7 @@ impl Keys {
         let (peer_tls, is_router) = (config.peer_tls.as_ref(), config.replicas.is_empty());
         Ok(Self {
             tls: config.api_tls.as_ref().map(ApiTls::load).transpose()?.into(),
-            verifier: config.verifier()?.map(Rc::new).into(),
+            verifier: SharedVerifier(Arc::new(config.verifier()?.map(Arc::new).into())),
             api_expiry: config.api_tls.as_ref().and_then(ApiTls::expiry).into(),
             peer_expiry: peer_tls.and_then(NodeTls::expiry).into(),
             peer_host: peer_tls
@@ -122,7 +137,7 @@ impl Keys {
     }
 
     fn load_credentials(&self, _: &Cluster) -> Result<(), Failure> {
-        self.verifier.replace(self.config.verifier()?.map(Rc::new));
+        self.verifier.set(self.config.verifier()?);
         Ok(())
     }
 

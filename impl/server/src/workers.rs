@@ -1,22 +1,55 @@
 //! Threads for work that would hold the protocol thread for too long: hashing, inflating, parsing,
 //! encoding and compressing long bodies.
 
-use crate::limits::{INLINE_BYTES_MAX, WORKERS_MAX};
+use crate::limits::{INLINE_BYTES_MAX, OWN_WORK_BYTES_MAX, WORKERS_MAX};
 use crate::system::{Limit, Work, blocking, limit, with_variable};
+use std::cell::RefCell;
+use std::future::poll_fn;
+use std::pin::pin;
 use std::sync::Arc;
+use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 
-/// Bounds the threads, and with them the memory that their work takes.
-struct Turns(Arc<Semaphore>);
+/// The workers of one thread.
+#[derive(Clone)]
+pub(crate) struct Workers {
+    /// Bounds their number, and with it the memory that their work takes.
+    turns: Arc<Semaphore>,
+    runtime: Handle,
+}
 
-impl Default for Turns {
+struct Pools {
+    turns: Arc<Semaphore>,
+    adopted: RefCell<Option<Workers>>,
+}
+
+impl Default for Pools {
     fn default() -> Self {
-        Self(Arc::new(Semaphore::new(WORKERS_MAX)))
+        Self { turns: Arc::new(Semaphore::new(WORKERS_MAX)), adopted: RefCell::default() }
     }
 }
 
 thread_local! {
-    static TURNS: Turns = Turns::default();
+    static POOLS: Pools = Pools::default();
+}
+
+impl Workers {
+    pub(crate) fn of_this_thread() -> Self {
+        Self {
+            turns: with_variable(&POOLS, |it| Arc::clone(&it.turns)),
+            runtime: Handle::current(),
+        }
+    }
+
+    /// Leaves this thread's longest work to them, so that its memory does not grow with the number of threads.
+    pub(crate) fn adopt(self) {
+        with_variable(&POOLS, |it| it.adopted.replace(Some(self)));
+    }
+
+    fn for_work(bytes: usize) -> Self {
+        let adopted = with_variable(&POOLS, |it| it.adopted.borrow().clone());
+        adopted.filter(|_| bytes > OWN_WORK_BYTES_MAX).unwrap_or_else(Self::of_this_thread)
+    }
 }
 
 /// Does work on about `bytes` bytes: at once if they are few, and otherwise on another thread.
@@ -28,12 +61,16 @@ pub(crate) async fn run<T: Send + 'static>(
         return work();
     }
     // On the heap, so that the future of a short request stays small.
-    Box::pin(async {
-        let turns = with_variable(&TURNS, |it| Arc::clone(&it.0));
+    Box::pin(async move {
+        let Workers { turns, runtime } = Workers::for_work(bytes);
         let permit = turns.acquire_owned().await.expect("the semaphore is never closed");
-        blocking(Work::Compute, move || {
+        let mut working = pin!(blocking(Work::Compute, move || {
             let _permit = permit;
             work()
+        }));
+        poll_fn(|context| {
+            let _entered = runtime.enter();
+            working.as_mut().poll(context)
         })
         .await
     })
@@ -50,5 +87,15 @@ mod tests {
         let here = thread::current().id();
         assert_eq!(run(INLINE_BYTES_MAX, || thread::current().id()).await, here);
         assert_ne!(run(INLINE_BYTES_MAX + 1, || thread::current().id()).await, here);
+    }
+
+    #[tokio::test]
+    async fn only_the_longest_work_takes_an_adopted_worker() {
+        let turns = Arc::new(Semaphore::new(1));
+        Workers { turns: Arc::clone(&turns), runtime: Handle::current() }.adopt();
+        for (bytes, free) in [(OWN_WORK_BYTES_MAX, 1), (OWN_WORK_BYTES_MAX + 1, 0)] {
+            let turns = Arc::clone(&turns);
+            assert_eq!(run(bytes, move || turns.available_permits()).await, free);
+        }
     }
 }

@@ -2,6 +2,7 @@
 //! bytes of any version.
 
 use crate::entry::{CommandAnswer, ReadAnswer};
+use ringleader_table::partition;
 use ringleader_table::request::{Answer, Command, Found, Operation, Read, Version};
 use ringleader_table::wire::{NeedsVersion, VersionedRead, v1, v2, v3};
 use ringleader_wire::Command as Bytes;
@@ -65,7 +66,10 @@ pub(crate) fn no_op() -> Bytes {
 
 fn needs_level_5(operation: &Operation) -> bool {
     matches!(operation, Operation::CreateTable(table) if !table.1.security.is_unset() || table.1.replication.is_some())
-        || matches!(operation, Operation::Global(_))
+        || matches!(
+            operation,
+            Operation::Global(_) | Operation::Partition(partition::Operation::SetCounting { .. })
+        )
         || matches!(operation, Operation::UpdateTable(change) if change.security.is_some())
 }
 

@@ -449,6 +449,7 @@ impl<S: ReplicatedState> Driver<S> {
         let mut actions = std::mem::take(&mut self.actions);
         self.step(|host, now| host.take_actions(now, &mut actions))?;
         self.write_recording();
+        let mut records = Vec::new();
         for action in actions.drain(..) {
             let disk = self.disk.as_mut().expect("a host has a disk");
             match action {
@@ -460,7 +461,7 @@ impl<S: ReplicatedState> Driver<S> {
                     }
                     self.network.send_packet(to, packet);
                 }
-                HostAction::Log { stream, record } => disk.log.queue().push(stream, record),
+                HostAction::Log { stream, record } => records.push((stream, record)),
                 HostAction::TrimLog { below } => disk.journals.replicas_release(below),
                 HostAction::Run(task) => disk.workers.run(task).map_err(NodeError::Thread)?,
                 HostAction::Reply { id, outcome, .. } => self.on_reply(id.0, outcome),
@@ -469,6 +470,9 @@ impl<S: ReplicatedState> Driver<S> {
                 HostAction::Halted { group, invariant } => self.on_halted(group, invariant),
                 other => unreachable!("the host of this release asks for {other:?}"),
             }
+        }
+        if let Some(disk) = &self.disk {
+            disk.log.queue().push_all(records);
         }
         self.actions = actions;
         Ok(())

@@ -1,16 +1,23 @@
 //! TCP listeners and connections, real or simulated.
 
-use super::simulated;
+use super::{simulated, with_variable};
 use crate::tasks::LocalBoxFuture;
 use rustix::net::sockopt;
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::io::{self, IoSlice};
 use std::net::SocketAddr;
 use std::pin::Pin;
+use std::rc::{Rc, Weak};
 use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::oneshot;
+
+/// Two parts of so many bytes are copied into one write.
+const JOINED_BYTES_MAX: usize = 1_024;
 
 /// An open port of a simulated system. Dropping it closes the port.
 pub trait SimulatedListener {
@@ -42,6 +49,13 @@ enum Either<R, S> {
 }
 
 use Either::{Real, Simulated};
+
+type Detached = Cell<Option<Box<dyn SimulatedStream>>>;
+
+thread_local! {
+    /// The simulated connections that are on their way to another thread.
+    static DETACHED: RefCell<BTreeMap<usize, Weak<Detached>>> = RefCell::default();
+}
 
 /// The addresses of a host and a port.
 pub(crate) async fn resolve(address: &str) -> io::Result<Vec<SocketAddr>> {
@@ -130,6 +144,33 @@ impl Stream {
         }
     }
 
+    /// Takes the connection from this thread's runtime. The result gives it to that of the thread that calls it.
+    #[must_use]
+    pub fn detach(self) -> Box<dyn FnOnce() -> io::Result<Self> + Send> {
+        match self.0 {
+            Real(stream) => {
+                let stream = stream.into_std();
+                Box::new(|| Ok(Self(Real(TcpStream::from_std(stream?)?))))
+            }
+            // Simulated threads are tasks. One of them keeps the connection, so that a crash closes it.
+            Simulated(stream) => {
+                let (kept, (taken, is_taken)) =
+                    (Rc::new(Cell::new(Some(stream))), oneshot::channel::<()>());
+                let key = Rc::as_ptr(&kept).addr();
+                with_variable(&DETACHED, |it| it.borrow_mut().insert(key, Rc::downgrade(&kept)));
+                tokio::task::spawn_local(async move { drop((is_taken.await, kept)) });
+                Box::new(move || {
+                    let kept = with_variable(&DETACHED, |it| it.borrow_mut().remove(&key));
+                    let stream = kept
+                        .and_then(|it| it.upgrade()?.take())
+                        .ok_or(io::ErrorKind::NotConnected)?;
+                    drop(taken);
+                    Ok(Self(Simulated(stream)))
+                })
+            }
+        }
+    }
+
     /// Waits for the next byte, which stays to be read. `None` at the end of the stream.
     ///
     /// # Errors
@@ -182,6 +223,12 @@ impl AsyncWrite for Stream {
         context: &mut Context<'_>,
         slices: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
+        // Such as the head and the body of an answer. `send` takes a shorter way through the kernel than `writev`.
+        if let (Real(_), [first, second]) = (&self.0, slices)
+            && first.len() + second.len() <= JOINED_BYTES_MAX
+        {
+            return self.poll_write(context, &[&**first, second].concat());
+        }
         delegate!(self, poll_write_vectored(context, slices))
     }
 

@@ -21,6 +21,9 @@ use tokio::task::JoinSet;
 /// What one commit has made durable, by stream. After an error nothing more is written.
 type Completion = Result<BTreeMap<u64, Written>, WriteError>;
 
+/// Records with their streams, which go into the same commit.
+type Records = Vec<(u64, LogRecord)>;
+
 /// Owns the thread. Dropping it waits for the write in flight, so that nothing is written after the
 /// process has said that it stopped.
 #[derive(Debug)]
@@ -41,7 +44,7 @@ pub(crate) struct LogWriter {
 /// while it [`is_long`](LogQueue::is_long), journals refuse appends and the driver takes no input.
 #[derive(Clone, Debug)]
 pub(crate) struct LogQueue {
-    records: BatchQueue<(u64, LogRecord)>,
+    records: BatchQueue<Records>,
     /// How many records, and how many bytes, are not known to be durable.
     backlog: Rc<Cell<(usize, usize)>>,
     record_bytes_max: usize,
@@ -111,10 +114,18 @@ impl Drop for LogWriter {
 
 impl LogQueue {
     pub(crate) fn push(&self, stream: u64, record: LogRecord) {
-        let (records, bytes) = self.backlog.get();
-        self.backlog.set((records + 1, bytes + record.bytes.len()));
+        self.push_all(vec![(stream, record)]);
+    }
+
+    /// Pushed one by one, the first would wake the thread, and the others would wait for its sync.
+    pub(crate) fn push_all(&self, all: Records) {
+        if all.is_empty() {
+            return;
+        }
+        let ((records, bytes), added) = (self.backlog.get(), all.iter().map(|it| it.1.bytes.len()));
+        self.backlog.set((records + all.len(), bytes + added.sum::<usize>()));
         // A closed queue means that the thread is gone; its mailbox says so.
-        let _ = self.records.push((stream, record));
+        let _ = self.records.push(all);
         if let Some(pushed) = &self.pushed {
             pushed.notify_one();
         }
@@ -131,7 +142,7 @@ impl LogQueue {
     }
 }
 
-fn write_all(mut wal: Wal, work: &BatchQueue<(u64, LogRecord)>, poster: &Poster<Completion>) {
+fn write_all(mut wal: Wal, work: &BatchQueue<Records>, poster: &Poster<Completion>) {
     // Else the commit that fills a segment writes the whole next one first, and that on all nodes
     // at about the same time.
     wal.prepare_ahead();
@@ -147,7 +158,7 @@ fn write_all(mut wal: Wal, work: &BatchQueue<(u64, LogRecord)>, poster: &Poster<
 async fn write_simulated(
     system: Rc<dyn System>,
     mut wal: Wal,
-    (work, pushed): (BatchQueue<(u64, LogRecord)>, Rc<Notify>),
+    (work, pushed): (BatchQueue<Records>, Rc<Notify>),
     poster: Poster<Completion>,
 ) {
     let mut batch = Vec::new();
@@ -157,7 +168,7 @@ async fn write_simulated(
         if batch.is_empty() {
             continue;
         }
-        while !wal.prepare_for(batch.iter().map(|(_, record)| record.bytes.len())) {
+        while !wal.prepare_for(batch.iter().flatten().map(|(_, record)| record.bytes.len())) {
             tokio::time::sleep(FULL_INTERVAL).await;
         }
         let committing = system::delayed(&*system, Work::Commit, || commit(&mut wal, &mut batch));
@@ -168,8 +179,8 @@ async fn write_simulated(
 }
 
 /// Writes a batch and empties it.
-fn commit(wal: &mut Wal, batch: &mut Vec<(u64, LogRecord)>) -> Completion {
-    let records = batch.iter().map(|(stream, record)| (*stream, record));
+fn commit(wal: &mut Wal, batch: &mut Vec<Records>) -> Completion {
+    let records = batch.iter().flatten().map(|(stream, record)| (*stream, record));
     let completion = group_commit::write_groups(wal, records);
     batch.clear();
     completion

@@ -1,98 +1,68 @@
 //! Who makes one request, and the check of its needs.
 
 use super::Access;
-use super::decision::Case;
-use super::directory::{Snapshot, User};
+use super::decision::Circumstances;
+use super::directory::Snapshot;
 use super::need::{Need, Part, Resource};
+use super::precheck::Verdict;
 use super::record::Record;
+use super::requester::Requester;
 use super::tables::Facts;
-use crate::auth::issuer::is_issued;
-use crate::auth::signature::unknown_key;
 use crate::policy::{Action, Budget};
-use hyper::header::HeaderValue;
-use ringleader_api::header::{REQUEST_ID_SEED_LENGTH, request_id};
 use ringleader_api::{ApiError, ErrorKind};
 use ringleader_item::Refusal;
-use std::borrow::Cow;
-use std::cell::{Cell, OnceCell, RefCell};
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
-use std::net::IpAddr;
 use std::rc::Rc;
+use std::sync::Arc;
 use tokio::time::Instant;
 
 pub(crate) struct Caller {
     pub(super) access: Rc<Access>,
-    pub(super) address: IpAddr,
-    user_agent: Option<HeaderValue>,
-    id: [u64; REQUEST_ID_SEED_LENGTH],
-    begun: Instant,
-    /// Is set once the client is authenticated. It holds no key if the server checks no signatures.
-    pub(super) key: OnceCell<Option<Rc<str>>>,
+    pub(crate) from: Requester,
     pub(crate) operation: Cell<&'static str>,
     pub(super) budget: Budget,
+    /// Present if the request comes from a front-end thread.
+    pub(crate) verdict: Option<Verdict>,
     /// Present once it is certain that the request is audited.
     pub(super) record: RefCell<Option<Box<Record>>>,
 }
 
 impl Caller {
-    pub(crate) fn new(
-        access: &Rc<Access>,
-        address: IpAddr,
-        user_agent: Option<HeaderValue>,
-        begun: Instant,
-    ) -> Self {
+    pub(crate) fn new(access: &Rc<Access>, from: Requester) -> Self {
         Self {
             access: Rc::clone(access),
-            address: address.to_canonical(),
-            user_agent,
-            id: access.service.random.numbers(),
-            begun,
-            key: OnceCell::new(),
+            from,
             operation: Cell::new("Unknown"),
             budget: Budget::default(),
+            verdict: None,
             record: RefCell::default(),
         }
     }
 
-    pub(crate) fn request_id(&self) -> [u8; 52] {
-        request_id(self.id)
+    pub(super) fn circumstances(&self) -> Circumstances<'_> {
+        Circumstances { site: &self.access.site, from: &self.from, budget: &self.budget }
     }
 
-    pub(super) fn user_agent(&self) -> Option<Cow<'_, str>> {
-        self.user_agent.as_ref().map(|it| String::from_utf8_lossy(it.as_bytes()))
-    }
-
-    /// Notes whose signature was verified. Until then no need is met.
-    pub(crate) fn signed_by(&self, key: Option<impl Into<Rc<str>>>) {
-        assert!(self.key.set(key.map(Into::into)).is_ok(), "a request is authenticated once");
-    }
-
-    pub(crate) fn is_user(&self) -> bool {
-        self.key.get().is_some_and(|it| it.as_deref().is_some_and(is_issued))
-    }
-
-    /// `None` for the root.
-    pub(super) fn user<'s>(&self, snapshot: &'s Snapshot) -> Result<Option<&'s User>, ApiError> {
-        let key = self.key.get().ok_or_else(unknown_key)?.as_deref().filter(|it| is_issued(it));
-        key.map(|key| snapshot.by_key.get(key).map(|it| &**it).ok_or_else(unknown_key)).transpose()
-    }
-
-    pub(super) fn decide(
+    fn decide(
         &self,
-        snapshot: &Snapshot,
+        snapshot: &Arc<Snapshot>,
         need: &Need<'_>,
-        facts: Option<&Facts>,
+        facts: Option<&Arc<Facts>>,
     ) -> Result<(), ApiError> {
-        let unnamed = || ApiError::new(ErrorKind::AccessDenied, "The operation has no action name");
-        let action = Action::named(need.action).ok_or_else(unnamed)?;
-        let case = Case { caller: self, snapshot, user: self.user(snapshot)?, action, need, facts };
-        case.decide(&case)
+        if let Some((verdict, facts)) = self.verdict.as_ref().zip(facts)
+            && (self.from.is_user() || !facts.policies.is_empty())
+            && verdict.stands(snapshot, facts)
+        {
+            return Ok(());
+        }
+        self.circumstances().decide(snapshot, need, facts.map(|it| &**it))
     }
 
     /// Whether a request on one item is allowed by what is cached, and needs no record. Otherwise
     /// [`Self::authorize`] decides.
     pub(crate) fn passes_at_once(&self, need: &Need<'_>, now: Instant) -> bool {
-        let (Access { directory, tables, .. }, is_user) = (&*self.access, self.is_user());
+        let (Access { directory, tables, .. }, is_user) = (&*self.access, self.from.is_user());
         let snapshot = directory.snapshot();
         let Some(facts) = need.resource.table().and_then(|it| tables.peek(it, is_user, now)) else {
             return false;
@@ -101,7 +71,8 @@ impl Caller {
         {
             return false;
         }
-        let is_unrestricted = self.key.get().is_some() && !is_user && facts.policies.is_empty();
+        let is_unrestricted =
+            self.from.key.get().is_some() && !is_user && facts.policies.is_empty();
         is_unrestricted || self.decide(&snapshot, need, Some(&facts)).is_ok()
     }
 
@@ -116,15 +87,15 @@ impl Caller {
     }
 
     async fn check(&self, needs: &[Need<'_>], reads_again: bool) -> Result<(), ApiError> {
-        let (Access { directory, tables, .. }, is_user) = (&*self.access, self.is_user());
+        let (Access { directory, tables, .. }, is_user) = (&*self.access, self.from.is_user());
         // A body may take long to arrive.
         let now = Instant::now();
-        let since = if (now - self.begun).as_secs() == 0 { self.begun } else { now };
+        let since = if (now - self.from.begun).as_secs() == 0 { self.from.begun } else { now };
         if is_user && (reads_again || directory.confirmation.peek(now).is_none()) {
             directory.confirmation.read_since(since, |()| true).await?;
         }
         let (snapshot, mut known, mut missing) = (directory.snapshot(), BTreeMap::new(), None);
-        self.user(&snapshot)?;
+        self.from.user(&snapshot)?;
         for need in needs {
             let table = need.resource.table();
             if let Some(name) = table.filter(|it| !known.contains_key(it)) {
@@ -134,7 +105,7 @@ impl Caller {
                 };
                 known.insert(name, facts);
             }
-            let facts = table.and_then(|it| known[it].as_deref());
+            let facts = table.and_then(|it| known[it].as_ref());
             self.decide(&snapshot, need, facts)?;
             if is_user
                 && facts.is_none()

@@ -12,7 +12,7 @@ use ringleader_api::ApiError;
 use ringleader_item::TableName;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-use std::rc::Rc;
+use std::sync::Arc;
 
 /// IAM's limits, but for the keys, of which it allows two.
 const NAME_LENGTH_MAX: usize = 64;
@@ -104,7 +104,7 @@ fn missing(what: &str, name: &str) -> String {
 
 impl Shard {
     fn user(&mut self, name: &str) -> Result<&mut User, String> {
-        self.users.get_mut(name).map(Rc::make_mut).ok_or_else(|| missing("user", name))
+        self.users.get_mut(name).map(Arc::make_mut).ok_or_else(|| missing("user", name))
     }
 
     /// Makes the change of a command in the shard of `name`. `id` is that of a new user or key.
@@ -230,7 +230,7 @@ impl Caller {
             }
             Command::CreateUser { user } => {
                 id = "RLID".to_owned() + &letters(&Random::secret::<16>());
-                answer = json!({ "id": id, "arn": self.access.principal_arn(Some(user)) });
+                answer = json!({ "id": id, "arn": self.access.site.principal_arn(Some(user)) });
                 user
             }
             Command::CreateKey { user } => {

@@ -1,20 +1,44 @@
 //! The decision about one need: which policies count, and what their condition keys hold.
 
-use super::caller::Caller;
+use super::Site;
 use super::directory::{Snapshot, User};
 use super::need::{Need, Part, Resource};
+use super::requester::Requester;
 use super::subject::{self, Subject, tag};
 use super::tables::Facts;
 use crate::archive::time_text;
 use crate::clock::unix_ms;
-use crate::policy::{Action, Context, Effect, Key, Policy, Question, Values};
+use crate::policy::{Action, Budget, Context, Effect, Key, Policy, Question, Values};
 use ringleader_api::{ApiError, ErrorKind};
 use ringleader_item::ReturnCapacity;
 use ringleader_item::options::Security;
 use std::borrow::Cow;
 
+/// What all needs of a request share.
+#[derive(Clone, Copy)]
+pub(super) struct Circumstances<'a> {
+    pub(super) site: &'a Site,
+    pub(super) from: &'a Requester,
+    pub(super) budget: &'a Budget,
+}
+
+impl Circumstances<'_> {
+    pub(super) fn decide(
+        self,
+        snapshot: &Snapshot,
+        need: &Need<'_>,
+        facts: Option<&Facts>,
+    ) -> Result<(), ApiError> {
+        let unnamed = || ApiError::new(ErrorKind::AccessDenied, "The operation has no action name");
+        let action = Action::named(need.action).ok_or_else(unnamed)?;
+        let case =
+            Case { request: self, snapshot, user: self.from.user(snapshot)?, action, need, facts };
+        case.decide(&case)
+    }
+}
+
 pub(super) struct Case<'a> {
-    pub(super) caller: &'a Caller,
+    pub(super) request: Circumstances<'a>,
     pub(super) snapshot: &'a Snapshot,
     /// `None` for the root.
     pub(super) user: Option<&'a User>,
@@ -56,7 +80,7 @@ impl<'a> Case<'a> {
     pub(super) fn arn(&self) -> Cow<'a, str> {
         match (&self.need.resource, self.facts) {
             (Resource::Table(_, Part::Itself), Some(facts)) => Cow::Borrowed(&facts.arn),
-            (resource, _) => resource.arn(&self.caller.access.service.place).into(),
+            (resource, _) => resource.arn(&self.request.site.place).into(),
         }
     }
 
@@ -66,14 +90,14 @@ impl<'a> Case<'a> {
         context: &'q dyn Context,
     ) -> Question<'q> {
         let (account, user) =
-            (&self.caller.access.service.place.account, self.user.map(|it| it.name.as_str()));
+            (&self.request.site.place.account, self.user.map(|it| it.name.as_str()));
         Question {
             account,
             user,
             action: self.action,
             resource,
             context,
-            budget: &self.caller.budget,
+            budget: self.request.budget,
         }
     }
 
@@ -99,7 +123,7 @@ impl<'a> Case<'a> {
             None if is_allowed => return Ok(()),
             None => &format!("because no identity-based policy allows the {action} action"),
         };
-        let who = self.caller.access.principal_arn(question.user);
+        let who = self.request.site.principal_arn(question.user);
         let message = format!(
             "User: {who} is not authorized to perform: {action} on resource: {arn} {cause}"
         );
@@ -140,22 +164,22 @@ impl<'a> Case<'a> {
 
 impl Context for Case<'_> {
     fn values(&self, key: &Key, effect: Effect) -> Values<'_> {
-        let (Self { caller, user, need, .. }, subject) = (self, self.need.subject);
-        let place = &caller.access.service.place;
+        let (Self { request, user, need, .. }, subject) = (self, self.need.subject);
+        let place = &request.site.place;
         let boolean = |it| if it { "true" } else { "false" };
         match key {
             Key::Account => Some(&place.account).into(),
             Key::CurrentTime => Some(time_text(unix_ms())).into(),
             Key::EpochTime => Some((unix_ms() / 1_000).to_string()).into(),
-            Key::PrincipalArn => Some(caller.access.principal_arn(user.map(|it| &*it.name))).into(),
+            Key::PrincipalArn => Some(request.site.principal_arn(user.map(|it| &*it.name))).into(),
             Key::PrincipalTag(name) => user.map_or(Values::ABSENT, |it| tag(&it.tags, name)),
             Key::PrincipalType => Some(user.map_or("Account", |_| "User")).into(),
             Key::RequestTag(_) | Key::TagKeys => subject.tags(key),
             Key::RequestedRegion => Some(&place.region).into(),
             Key::ResourceTag(name) => self.resource_tag(name, effect),
-            Key::SecureTransport => Some(boolean(caller.access.is_secure)).into(),
-            Key::SourceIp => Some(caller.address.to_string()).into(),
-            Key::UserAgent => caller.user_agent().into(),
+            Key::SecureTransport => Some(boolean(request.site.is_secure)).into(),
+            Key::SourceIp => Some(request.from.address.to_string()).into(),
+            Key::UserAgent => request.from.user_agent().into(),
             Key::UserId => Some(user.map_or(&place.account, |it| &it.id)).into(),
             Key::UserName => user.map(|it| &it.name).into(),
             _ if matches!(subject, Subject::Undetermined) => Values::Undetermined,

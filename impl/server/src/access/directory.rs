@@ -10,9 +10,10 @@ use crate::policy::{Owner, Policy};
 use ring::digest::{SHA256, digest};
 use ringleader_api::ApiError;
 use serde::{Deserialize, Serialize};
-use std::cell::{Cell, OnceCell, RefCell};
+use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 const SHARDS: usize = 8;
@@ -23,7 +24,7 @@ const ATTEMPTS_MAX: usize = 20;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Shard {
-    pub(super) users: BTreeMap<String, Rc<User>>,
+    pub(super) users: BTreeMap<String, Arc<User>>,
     /// Their texts.
     pub(super) policies: BTreeMap<String, String>,
     /// Names of tables, `kv/NAME`, or `*` for all.
@@ -46,9 +47,9 @@ pub(super) struct User {
 pub(super) struct Snapshot {
     versions: [u64; SHARDS],
     pub(super) all: Shard,
-    pub(super) by_key: BTreeMap<String, Rc<User>>,
+    pub(super) by_key: BTreeMap<String, Arc<User>>,
     /// Each attached policy is parsed at its first use.
-    parsed: BTreeMap<String, OnceCell<Policy>>,
+    parsed: BTreeMap<String, OnceLock<Policy>>,
 }
 
 impl Snapshot {
@@ -82,7 +83,7 @@ pub(super) struct Directory {
     pub(super) confirmation: Rc<Cached<()>>,
     /// The revision of the registry that the snapshot was compared with.
     revision: Cell<u64>,
-    snapshot: RefCell<Rc<Snapshot>>,
+    snapshot: RefCell<Arc<Snapshot>>,
 }
 
 impl Directory {
@@ -98,7 +99,7 @@ impl Directory {
             registry: registry.clone(),
             confirmation,
             revision: Cell::new(0),
-            snapshot: Rc::new(first).into(),
+            snapshot: Arc::new(first).into(),
         }
     }
 
@@ -113,15 +114,15 @@ impl Directory {
     }
 
     /// What this server knows now.
-    pub(super) fn snapshot(&self) -> Rc<Snapshot> {
+    pub(super) fn snapshot(&self) -> Arc<Snapshot> {
         let revision = self.registry.revision();
         if self.revision.replace(revision) != revision {
             let versions = std::array::from_fn(|it| self.registry.version(&key(it)));
             if versions != self.snapshot.borrow().versions {
-                self.snapshot.replace(Rc::new(self.load(versions)));
+                self.snapshot.replace(Arc::new(self.load(versions)));
             }
         }
-        Rc::clone(&self.snapshot.borrow())
+        Arc::clone(&self.snapshot.borrow())
     }
 
     fn load(&self, versions: [u64; SHARDS]) -> Snapshot {
@@ -136,17 +137,17 @@ impl Directory {
         let by_key = all
             .users
             .values()
-            .flat_map(|user| user.keys.iter().map(|it| (it.clone(), Rc::clone(user))));
+            .flat_map(|user| user.keys.iter().map(|it| (it.clone(), Arc::clone(user))));
         let parsed = all
             .users
             .values()
             .flat_map(|user| &user.policies)
-            .map(|it| (it.clone(), OnceCell::new()));
+            .map(|it| (it.clone(), OnceLock::new()));
         Snapshot { versions, by_key: by_key.collect(), parsed: parsed.collect(), all }
     }
 
     /// A snapshot with every change that was complete when the call began.
-    pub(super) async fn latest(&self) -> Result<Rc<Snapshot>, ApiError> {
+    pub(super) async fn latest(&self) -> Result<Arc<Snapshot>, ApiError> {
         refresh(self.registry.clone()).await.map(|()| self.snapshot())
     }
 

@@ -110,8 +110,14 @@ impl Caller {
             Some(name) => self.access.tables.read_since(name, true, Instant::now()).await?,
             None => None,
         };
-        let case =
-            Case { caller: self, snapshot, user, action, need: &need, facts: facts.as_deref() };
+        let case = Case {
+            request: self.circumstances(),
+            snapshot,
+            user,
+            action,
+            need: &need,
+            facts: facts.as_deref(),
+        };
         let context = Supposed(
             &case,
             inquiry.context.iter().map(|it| pair(it)).collect::<Result<_, _>>().map_err(invalid)?,

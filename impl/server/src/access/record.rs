@@ -118,13 +118,13 @@ impl Caller {
 
     /// `None` for a client without a valid key.
     fn identity(&self, snapshot: &Snapshot) -> Option<Value> {
-        let (user, account) = (self.user(snapshot).ok()?, &self.access.service.place.account);
+        let (user, account) = (self.from.user(snapshot).ok()?, &self.access.service.place.account);
         let mut identity = json!({
             "type": user.map_or("Root", |_| "IAMUser"),
             "principalId": user.map_or(account, |it| &it.id),
-            "arn": self.access.principal_arn(user.map(|it| &*it.name)),
+            "arn": self.access.site.principal_arn(user.map(|it| &*it.name)),
             "accountId": account,
-            "accessKeyId": self.key.get(),
+            "accessKeyId": self.from.key.get(),
             "userName": user.map(|it| &it.name),
         });
         identity.as_object_mut()?.retain(|_, it| !it.is_null());
@@ -178,7 +178,7 @@ impl Caller {
         }
         let (place, first) = (&access.service.place, actions.first());
         let is_data = first.is_some_and(|it| it.is_data_access());
-        let claimed = claimed.or(self.key.get().and_then(Option::as_deref));
+        let claimed = claimed.or(self.from.key.get().and_then(Option::as_deref));
         let resource = |arn: &String| {
             let kind = match arn {
                 _ if arn.starts_with("arn:aws:s3:") => "AWS::S3::Bucket",
@@ -200,9 +200,9 @@ impl Caller {
             "userIdentity": identity.unwrap_or_else(|| json!({ "type": "Unknown", "accessKeyId": claimed })),
             "awsRegion": place.region,
             "recipientAccountId": place.account,
-            "sourceIPAddress": self.address,
-            "userAgent": self.user_agent().as_deref().map(shortened),
-            "requestID": String::from_utf8_lossy(&self.request_id()),
+            "sourceIPAddress": self.from.address,
+            "userAgent": self.from.user_agent().as_deref().map(shortened),
+            "requestID": String::from_utf8_lossy(&self.from.request_id()),
             "requestParameters": Some(parameters).filter(|it| !it.is_empty()),
             "responseElements": null,
             "resources": resources.iter().map(resource).collect::<Value>(),

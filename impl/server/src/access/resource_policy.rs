@@ -109,7 +109,7 @@ impl Caller {
     ) -> Result<(), ApiError> {
         table.options.security.policies.insert(label, (0, text.to_owned()));
         let facts = Facts::new(&self.access.service, table, None);
-        self.decide(&self.access.directory.snapshot(), need, Some(&facts)).map_err(|_| {
+        self.circumstances().decide(&self.access.directory.snapshot(), need, Some(&facts)).map_err(|_| {
             let message = "The new policy would keep you from changing it again. To put it anyway, set ConfirmRemoveSelfResourceAccess";
             ApiError::new(ErrorKind::AccessDenied, message)
         })

@@ -10,11 +10,12 @@ use ringleader_item::options::Security;
 use ringleader_item::{TableDetails, TableName};
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
-use std::rc::{Rc, Weak};
+use std::rc::Rc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::time::{Instant, timeout};
 
-const CACHED_MAX: usize = 4_096;
+pub(super) const CACHED_MAX: usize = 4_096;
 
 /// How long a request of the root waits for the leader before it asks any replica.
 const LEADER_MAX: Duration = Duration::from_millis(500);
@@ -23,27 +24,31 @@ pub(super) struct Facts {
     pub(super) details: TableDetails,
     pub(super) arn: String,
     /// By the label of their stream, or [`Security::TABLE`].
-    pub(super) policies: Rc<BTreeMap<u64, Policy>>,
+    pub(super) policies: Arc<BTreeMap<u64, Policy>>,
 }
 
 impl Facts {
     /// Parses the policies, unless they are those of `earlier`.
-    pub(super) fn new(service: &Service, details: TableDetails, earlier: Option<Rc<Self>>) -> Self {
+    pub(super) fn new(
+        service: &Service,
+        details: TableDetails,
+        earlier: Option<Arc<Self>>,
+    ) -> Self {
         let (name, security) = (&details.description().definition.name, &details.options.security);
         let parse = |(&label, (_, text)): (&u64, &(u64, String))| {
             let owner = if label == Security::TABLE { Owner::Table } else { Owner::Stream };
             (label, Policy::parse(text, owner(name.as_str())).unwrap_or_else(Policy::denying_all))
         };
         let policies = match earlier.filter(|it| it.details.options.security == *security) {
-            Some(earlier) => Rc::clone(&earlier.policies),
-            None => Rc::new(security.policies.iter().map(parse).collect()),
+            Some(earlier) => Arc::clone(&earlier.policies),
+            None => Arc::new(security.policies.iter().map(parse).collect()),
         };
         Self { arn: service.place.table(name), policies, details }
     }
 }
 
 /// `None` if the table does not exist. That is never taken from the cache.
-type Entry = Rc<Cached<Option<Rc<Facts>>>>;
+type Entry = Rc<Cached<Option<Arc<Facts>>>>;
 
 pub(crate) struct Tables {
     service: Rc<Service>,
@@ -103,8 +108,8 @@ impl Tables {
                 if details.as_ref().is_err_and(|it| it.kind() == ErrorKind::ResourceNotFound) {
                     return Ok(None);
                 }
-                let facts = Rc::new(Facts::new(service, details?, latest.borrow().upgrade()));
-                latest.replace(Rc::downgrade(&facts));
+                let facts = Arc::new(Facts::new(service, details?, latest.borrow().upgrade()));
+                latest.replace(Arc::downgrade(&facts));
                 Ok(Some(facts))
             };
             reading.boxed_local()
@@ -118,7 +123,7 @@ impl Tables {
         entry
     }
 
-    pub(super) fn peek(&self, name: &TableName, is_user: bool, now: Instant) -> Option<Rc<Facts>> {
+    pub(super) fn peek(&self, name: &TableName, is_user: bool, now: Instant) -> Option<Arc<Facts>> {
         self.entry(name, is_user).peek(now).flatten()
     }
 
@@ -127,7 +132,7 @@ impl Tables {
         name: &TableName,
         is_user: bool,
         since: Instant,
-    ) -> Result<Option<Rc<Facts>>, ApiError> {
+    ) -> Result<Option<Arc<Facts>>, ApiError> {
         let facts = self.entry(name, is_user).read_since(since, Option::is_some).await?;
         if facts.is_none() {
             self.cache(is_user).borrow_mut().remove(name);

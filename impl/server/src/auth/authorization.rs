@@ -2,7 +2,7 @@
 
 use super::time::{basic_format, unix_seconds};
 use hyper::HeaderMap;
-use hyper::header::AUTHORIZATION;
+use hyper::header::{AUTHORIZATION, AsHeaderName, HeaderName};
 use percent_encoding::percent_decode_str;
 use ringleader_api::{ApiError, ErrorKind};
 use std::borrow::Cow;
@@ -25,6 +25,9 @@ pub(super) struct Authorization<'a> {
     pub(super) expires: Option<u64>,
 }
 
+static SENT_AT: HeaderName = HeaderName::from_static("x-amz-date");
+static SESSION_TOKEN: HeaderName = HeaderName::from_static("x-amz-security-token");
+
 /// The five parts of a credential.
 pub(super) struct Scope<'a> {
     pub(super) access_key: &'a str,
@@ -41,7 +44,7 @@ pub(super) fn incomplete(message: String) -> ApiError {
 impl<'a> Authorization<'a> {
     pub(super) fn read(headers: &'a HeaderMap, query: &'a str) -> Result<Self, ApiError> {
         let is_in_query = parameter(query, "X-Amz-Algorithm").is_some();
-        match text(headers, AUTHORIZATION.as_str()) {
+        match text(headers, AUTHORIZATION) {
             Some(_) if is_in_query => Err(ApiError::new(
                 ErrorKind::InvalidSignature,
                 "Found both 'X-Amz-Algorithm' as a query-string param and 'Authorization' as HTTP header.",
@@ -61,15 +64,21 @@ impl<'a> Authorization<'a> {
                 "Authorization header requires the algorithm '{ALGORITHM}'. Authorization={header}"
             )));
         };
-        let parameter = |wanted: &str| {
-            let mut parts = rest.split([',', ' ', '\t']).filter_map(|part| part.split_once('='));
-            parts.find_map(|(name, value)| (name == wanted).then_some(Cow::from(value)))
-        };
-        let sent_at = text(headers, "x-amz-date").map(Cow::from);
+        let [mut credential, mut signature, mut signed_headers] = [None, None, None];
+        for part in rest.split(',').flat_map(str::split_ascii_whitespace) {
+            let (found, value) = match part.split_once('=') {
+                Some(("Credential", value)) => (&mut credential, value),
+                Some(("Signature", value)) => (&mut signature, value),
+                Some(("SignedHeaders", value)) => (&mut signed_headers, value),
+                _ => continue,
+            };
+            found.get_or_insert(Cow::from(value));
+        }
+        let sent_at = text(headers, &SENT_AT).map(Cow::from);
         let found = [
-            ("'Credential' parameter", parameter("Credential")),
-            ("'Signature' parameter", parameter("Signature")),
-            ("'SignedHeaders' parameter", parameter("SignedHeaders")),
+            ("'Credential' parameter", credential),
+            ("'Signature' parameter", signature),
+            ("'SignedHeaders' parameter", signed_headers),
             (
                 "existence of either a 'X-Amz-Date' or a 'Date' header",
                 sent_at.or_else(|| text(headers, "date").map(from_http_date)),
@@ -78,7 +87,7 @@ impl<'a> Authorization<'a> {
         let [credential, signature, signed_headers, sent_at] =
             all(found, "Authorization header requires ")
                 .map_err(|missing| incomplete(format!("{missing}Authorization={header}")))?;
-        let session_token = text(headers, "x-amz-security-token").map(Cow::from);
+        let session_token = text(headers, &SESSION_TOKEN).map(Cow::from);
         Ok(Self { credential, signed_headers, signature, sent_at, session_token, expires: None })
     }
 
@@ -94,8 +103,8 @@ impl<'a> Authorization<'a> {
         let [_, credential, signature, signed_headers, sent_at] =
             all(found, "AWS query-string parameters must include ")
                 .map_err(|it| incomplete(format!("{it}Re-examine the query-string parameters.")))?;
-        let session_token = value("X-Amz-Security-Token")
-            .or_else(|| text(headers, "x-amz-security-token").map(Cow::from));
+        let session_token =
+            value("X-Amz-Security-Token").or_else(|| text(headers, &SESSION_TOKEN).map(Cow::from));
         let expires = value("X-Amz-Expires").map(|it| it.parse()).transpose();
         let expires = expires.map_err(|_| incomplete("X-Amz-Expires must be a number".into()))?;
         Ok(Self { credential, signed_headers, signature, sent_at, session_token, expires })
@@ -128,7 +137,7 @@ fn all<'a, const N: usize>(
     if missing.is_empty() { Ok(found.map(|(_, it)| it.unwrap_or_default())) } else { Err(missing) }
 }
 
-fn text<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
+fn text(headers: &HeaderMap, name: impl AsHeaderName) -> Option<&str> {
     headers.get(name).and_then(|value| value.to_str().ok())
 }
 

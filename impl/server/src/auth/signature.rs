@@ -25,8 +25,8 @@ use ring::hmac;
 use ringleader_api::native::{Challenge, proof};
 use ringleader_api::{ApiError, ErrorKind};
 use std::borrow::Cow;
-use std::cell::RefCell;
 use std::collections::BTreeMap;
+use std::sync::{Mutex, PoisonError};
 use subtle::ConstantTimeEq;
 
 /// How far a client's clock may be off, in seconds.
@@ -47,7 +47,7 @@ pub(crate) struct Verifier {
     pub(crate) issuer: Issuer,
     region: String,
     /// Derived keys by secret: four HMACs less per request.
-    signing_keys: RefCell<BTreeMap<String, SigningKey>>,
+    signing_keys: Mutex<BTreeMap<String, SigningKey>>,
 }
 
 /// What is derived from a secret for one day.
@@ -83,7 +83,8 @@ pub(crate) struct Claim {
     canonical: String,
     /// The string to sign up to the canonical request's hash.
     to_sign: String,
-    signature: String,
+    /// `None` if its length is wrong.
+    signature: Option<[u8; 64]>,
 }
 
 impl Claim {
@@ -92,8 +93,11 @@ impl Claim {
     /// # Errors
     /// The answer to give if it does not match.
     pub(crate) fn verify(mut self, body: &[u8]) -> Result<String, ApiError> {
-        let signature = std::mem::take(&mut self.signature);
-        let is_same = |expected: [u8; 64]| bool::from(expected.ct_eq(signature.as_bytes()));
+        let words = |digits: [u8; 64]| -> [u64; 8] {
+            std::array::from_fn(|at| u64::from_ne_bytes(digits.as_chunks().0[at]))
+        };
+        let signature = words(self.signature.ok_or_else(mismatch)?);
+        let is_same = |expected| bool::from(words(expected).ct_eq(&signature));
         if self.expected(body).any(is_same) { Ok(self.access_key) } else { Err(mismatch()) }
     }
 
@@ -137,7 +141,7 @@ pub(crate) fn sign(
         keys: vec![signing_key(&secret.secret_key, &scope)],
         canonical: canonical_request(request, &names).expect("the signed headers were just set"),
         to_sign: string_to_sign(&sent_at, &scope),
-        signature: String::new(),
+        signature: None,
     };
     let header = format!(
         "{ALGORITHM} Credential={access_key}/{date}/{region}/{SERVICE}/{TERMINATOR}, \
@@ -150,7 +154,7 @@ pub(crate) fn sign(
 
 impl Verifier {
     pub(crate) fn new(credentials: Credentials, region: String) -> Self {
-        Self { credentials, region, signing_keys: RefCell::default(), issuer: Issuer::default() }
+        Self { credentials, region, signing_keys: Mutex::default(), issuer: Issuer::default() }
     }
 
     pub(crate) fn with_issuer(self, issuer: Issuer) -> Self {
@@ -172,7 +176,7 @@ impl Verifier {
             keys: secrets.map(|secret| self.key(&scope, &secret)).collect(),
             canonical: canonical_request(request, &of.signed_headers)?,
             to_sign: string_to_sign(&of.sent_at, &scope),
-            signature: of.signature.to_string(),
+            signature: of.signature.as_bytes().try_into().ok(),
         })
     }
 
@@ -249,7 +253,7 @@ impl Verifier {
 
     /// The signing key of that day, which is derived once.
     fn key(&self, of: &Scope<'_>, secret: &Secret) -> hmac::Key {
-        let mut keys = self.signing_keys.borrow_mut();
+        let mut keys = self.signing_keys.lock().unwrap_or_else(PoisonError::into_inner);
         let known = keys.get(&secret.secret_key).filter(|it| it.date == of.date);
         if let Some(known) = known {
             return known.key.clone();
@@ -310,20 +314,20 @@ fn canonical_request(request: &Parts, signed_headers: &str) -> Result<String, Ap
         canonical.extend([if at == 0 { "" } else { "&" }, name, "=", value]);
     }
     canonical.push('\n');
-    let signed = |name: &str| signed_headers.split(';').any(|it| it == name);
+    let names: Vec<_> = signed_headers.split(';').collect();
     let must_be_signed = |name: &str| name == HOST || name.starts_with("x-amz-");
     let unsigned =
-        headers.keys().map(HeaderName::as_str).find(|it| must_be_signed(it) && !signed(it));
+        headers.keys().map(HeaderName::as_str).find(|it| must_be_signed(it) && !names.contains(it));
     if let Some(name) = unsigned {
         return Err(invalid(format!(
             "'{name}' must be a 'SignedHeader' in the AWS Authorization."
         )));
     }
     // Each header is copied once for each time that it is named.
-    if signed_headers.split(';').count() > headers.keys_len() {
+    if names.len() > headers.keys_len() {
         return Err(mismatch());
     }
-    for name in signed_headers.split(';') {
+    for name in names {
         let mut values = headers.get_all(name).iter().peekable();
         if values.peek().is_none() {
             return Err(mismatch());
@@ -331,14 +335,7 @@ fn canonical_request(request: &Parts, signed_headers: &str) -> Result<String, Ap
         canonical.push_str(name);
         for (at, value) in values.enumerate() {
             canonical.push(if at == 0 { ':' } else { ',' });
-            let value = String::from_utf8_lossy(value.as_bytes());
-            // White space around a value does not count, and a run of it inside counts as one blank.
-            for (at, word) in value.split_whitespace().enumerate() {
-                if at > 0 {
-                    canonical.push(' ');
-                }
-                canonical.push_str(word);
-            }
+            push_trimmed(value.as_bytes(), &mut canonical);
         }
         canonical.push('\n');
     }
@@ -346,6 +343,18 @@ fn canonical_request(request: &Parts, signed_headers: &str) -> Result<String, Ap
     canonical.push_str(signed_headers);
     canonical.push('\n');
     Ok(canonical)
+}
+
+/// White space around a value does not count, and a run of it inside counts as one blank.
+fn push_trimmed(value: &[u8], text: &mut String) {
+    // Without an early exit, this looks at many bytes at once.
+    let is_one_word = value.iter().fold(true, |all, it| all & it.is_ascii_graphic());
+    if is_one_word && let Ok(word) = str::from_utf8(value) {
+        return text.push_str(word);
+    }
+    for (at, word) in String::from_utf8_lossy(value).split_whitespace().enumerate() {
+        text.extend([if at == 0 { "" } else { " " }, word]);
+    }
 }
 
 /// The string to sign, up to the canonical request's hash.

@@ -21,7 +21,8 @@ pub(super) fn unix_seconds(text: &str) -> Option<u64> {
     if !exists {
         return None;
     }
-    let years: u64 = (1970..year).map(|year| if is_leap(year) { 366 } else { 365 }).sum();
+    let days_through = |year: u64| year * 365 + year / 4 - year / 100 + year / 400;
+    let years = days_through(year - 1) - days_through(1969);
     let months: u64 = (1..month).map(|month| days_in(year, month)).sum();
     Some((((years + months + day - 1) * 24 + hour) * 60 + minute) * 60 + second)
 }

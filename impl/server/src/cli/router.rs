@@ -65,6 +65,9 @@ struct Settings {
     /// The address that it listens on for clients.
     #[arg(long, value_name = "HOST:PORT", env = "RINGLEADER_API_ADDRESS")]
     api_address: Option<Address>,
+    /// Threads for TLS, HTTP and JSON; 0 for none. The default depends on the number of cores.
+    #[arg(long, value_name = "COUNT", env = "RINGLEADER_FRONTEND_THREADS")]
+    frontend_threads: Option<usize>,
     /// A file of access keys, in the form that AWS's tools read.
     #[arg(long, value_name = "FILE", env = "RINGLEADER_CREDENTIALS")]
     credentials: Option<PathBuf>,
@@ -111,7 +114,8 @@ impl Arguments {
 
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let (config, seeds) = configuration(arguments)?;
-    let (connections, with_stdin) = (process::client_connections(1, 0)?, arguments.stop_with_stdin);
+    let (connections, with_stdin) =
+        (process::client_connections(1, 0, config.threads())?, arguments.stop_with_stdin);
     let ready = Box::new(move || stop_request(with_stdin));
     // Dropped by a panic, it would wait for the read of standard input, and the process would stay.
     let runtime = ManuallyDrop::new(runtime()?);
@@ -140,6 +144,7 @@ pub(super) fn configuration(arguments: &Arguments) -> Result<(Config, Vec<String
     }
     let api = settings.api_address.ok_or_else(|| unusable(&"api_address: it is missing"))?;
     let config = Config {
+        frontend_threads: settings.frontend_threads,
         credentials: settings.credentials,
         access_secret_file: settings.access_secret_file,
         access_grace: settings.access_grace.unwrap_or_else(access::grace),
@@ -154,7 +159,11 @@ pub(super) fn configuration(arguments: &Arguments) -> Result<(Config, Vec<String
         peer_tls: settings.peer_tls,
         ..Config::new(0, PathBuf::new(), (api.clone(), api), Vec::new())
     };
-    config.check_origins().and(config.check_access()).map_err(|error| unusable(&error))?;
+    config
+        .check_origins()
+        .and(config.check_access())
+        .and(config.check_threads())
+        .map_err(|error| unusable(&error))?;
     config.verifier()?;
     Ok((config, seeds))
 }

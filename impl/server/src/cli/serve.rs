@@ -90,6 +90,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let connections = process::client_connections(
         config.groups,
         config.other_regions().map_or(0, |it| it.len()),
+        config.threads(),
     )?;
     let with_stdin = arguments.stop_with_stdin;
     let ready = Box::new(move |_: &Node<NodeState>| stop_request(with_stdin));

@@ -89,6 +89,9 @@ pub(crate) struct Flags {
     /// For how long users are served by keys and policies that cannot be confirmed.
     #[arg(long, value_name = "SECONDS", env = "RINGLEADER_ACCESS_GRACE")]
     access_grace: Option<u64>,
+    /// Threads for TLS, HTTP and JSON; 0 for none. The default depends on the number of cores.
+    #[arg(long, value_name = "COUNT", env = "RINGLEADER_FRONTEND_THREADS")]
+    frontend_threads: Option<usize>,
     /// The directory of the audit log. A node's default is `audit` in its data directory.
     #[arg(long, value_name = "DIRECTORY", env = "RINGLEADER_AUDIT_DIR")]
     audit_dir: Option<PathBuf>,
@@ -177,6 +180,9 @@ pub(crate) struct Flags {
     /// Split a table or partition that keeps getting more requests a second than this; 0 never does.
     #[arg(long, value_name = "N", env = "RINGLEADER_SPLIT_LOAD")]
     split_load: Option<u64>,
+    /// A busy partition with more items than this estimates its counts.
+    #[arg(long, value_name = "COUNT", env = "RINGLEADER_EXACT_COUNT_ITEMS")]
+    exact_count_items: Option<u64>,
     /// Replace the replicas of a node that has been silent for this long.
     #[arg(long, value_name = "SECONDS", env = "RINGLEADER_HEAL_AFTER")]
     heal_after: Option<u64>,

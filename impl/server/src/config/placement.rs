@@ -26,6 +26,11 @@ pub(crate) fn split_bytes() -> u64 {
     10_000_000_000
 }
 
+/// About as many small items as the default cache holds.
+pub(crate) fn exact_count_items() -> u64 {
+    250_000
+}
+
 /// Long enough for a reboot.
 pub(crate) fn heal_after() -> u64 {
     300

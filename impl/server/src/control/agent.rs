@@ -1,6 +1,7 @@
 //! The control plane's tasks on every node: one observes the local replicas and reports them, and the
 //! steps that the leader orders run beside it.
 
+use super::counting::Counting;
 use super::messages::{Request, Response, decode};
 use super::{LoadAdvisor, Node, Registry, Thresholds};
 use crate::clock::unix_ms;
@@ -95,6 +96,7 @@ struct Observer {
     shared: Rc<Shared>,
     registry: Registry,
     splits: SplitPolicy,
+    counting: Counting,
     /// Over how many nodes small tables are spread.
     spread_over: usize,
     advisor: Option<Rc<dyn LoadAdvisor>>,
@@ -107,6 +109,7 @@ pub(super) async fn run(
     registry: Registry,
     info: NodeInfo,
     thresholds: Thresholds,
+    counting: Counting,
     interval: Duration,
     advisor: Option<Rc<dyn LoadAdvisor>>,
 ) {
@@ -130,6 +133,7 @@ pub(super) async fn run(
         shared,
         registry,
         splits,
+        counting,
         spread_over: 0,
         advisor,
         started,
@@ -285,6 +289,9 @@ impl Observer {
             let meter = measure(meters.remove(&key), state, holding);
             (holding.reads, holding.writes) = meter.rates;
             seen.meters.insert(key, meter);
+            if self.counting.review(group, state, holding) {
+                seen.mark = None;
+            }
         }
         if let Some(advisor) = &self.advisor {
             advisor.relieve(group, &mut leader.holdings);

@@ -7,14 +7,15 @@ use hyper::http::request::Parts;
 use ringleader_api::native::Challenge;
 use ringleader_api::{ApiError, ErrorKind};
 use std::cell::RefCell;
-use std::rc::{Rc, Weak};
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, Weak};
 
 pub(super) const NO_CREDENTIALS: &str =
     "the cluster requires signed requests, and this server has no credentials to check them";
 
 /// How a native connection signed in. It is checked again after the credentials file has changed.
 pub(super) struct SignIn {
-    pub(super) access_key: Rc<str>,
+    pub(super) access_key: Arc<str>,
     session_token: Option<String>,
     proof: (Challenge, [u8; 32]),
     accepted_by: RefCell<Weak<Verifier>>,
@@ -30,15 +31,15 @@ impl SignIn {
         }
     }
 
-    pub(super) fn verify(&self, verifier: &Rc<Verifier>) -> Result<(), ApiError> {
-        if self.accepted_by.borrow().as_ptr() != Rc::as_ptr(verifier) {
+    pub(super) fn verify(&self, verifier: &Arc<Verifier>) -> Result<(), ApiError> {
+        if self.accepted_by.borrow().as_ptr() != Arc::as_ptr(verifier) {
             let (challenge, proof) = &self.proof;
             verifier.verify_proof(
                 &self.access_key,
                 self.session_token.as_deref(),
                 (challenge, proof),
             )?;
-            self.accepted_by.replace(Rc::downgrade(verifier));
+            self.accepted_by.replace(Arc::downgrade(verifier));
         }
         Ok(())
     }
@@ -46,7 +47,7 @@ impl SignIn {
 
 impl Server {
     pub(super) fn has_credentials(&self) -> bool {
-        self.keys.verifier.borrow().is_some()
+        self.keys.verifier.get().is_some()
     }
 
     /// Holds a request back while a server without credentials finds out whether it may serve.
@@ -54,6 +55,16 @@ impl Server {
         if !self.settings.is_known() && !self.has_credentials() {
             Box::pin(self.settings.await_known()).await;
         }
+    }
+
+    /// Whether clients are served at all.
+    pub(super) fn check_open(&self) -> Result<(), ApiError> {
+        let result = self.check_serves_clients().and_then(|()| self.verifier().map(drop));
+        // A store for each request would take the cache line from the other threads.
+        if self.shared.is_open.load(Relaxed) != result.is_ok() {
+            self.shared.is_open.store(result.is_ok(), Relaxed);
+        }
+        result
     }
 
     pub(super) fn check_serves_clients(&self) -> Result<(), ApiError> {
@@ -86,12 +97,12 @@ impl Server {
     }
 
     pub(super) fn knows_key(&self, access_key: &str) -> bool {
-        self.keys.verifier.borrow().as_ref().is_some_and(|it| it.knows(access_key))
+        self.keys.verifier.get().is_some_and(|it| it.knows(access_key))
     }
 
     /// What checks signatures, or `None` if requests need none.
-    pub(super) fn verifier(&self) -> Result<Option<Rc<Verifier>>, ApiError> {
-        let why = match self.keys.verifier.borrow().clone() {
+    pub(super) fn verifier(&self) -> Result<Option<Arc<Verifier>>, ApiError> {
+        let why = match self.keys.verifier.get() {
             None if !self.serves_clients => "this storage node has no credentials to check it with",
             None if self.settings.lacks_credentials() => NO_CREDENTIALS,
             None if !self.settings.is_known() => "this node has not reached its cluster yet",

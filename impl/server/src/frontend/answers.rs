@@ -3,7 +3,8 @@
 
 use crate::limits::{ANSWER_ITEMS_MAX, BODY_ROOM_TIMEOUT};
 use ringleader_api::{ApiError, Call, ErrorKind, Request};
-use tokio::sync::{Semaphore, SemaphorePermit};
+use std::sync::Arc;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 
 /// Items of the largest size in a page of 1 MiB, a transaction of 4 MiB and a batch of 16 MiB.
@@ -13,24 +14,33 @@ const BATCH: usize = 40;
 
 pub(super) struct AnswerMemory {
     /// For reads that this node answers alone. They must not wait for requests that wait for a leader.
-    eventual: Semaphore,
-    other: Semaphore,
+    eventual: Arc<Semaphore>,
+    other: Arc<Semaphore>,
 }
 
 impl AnswerMemory {
     pub(super) fn new() -> Self {
-        Self { eventual: Semaphore::new(ANSWER_ITEMS_MAX), other: Semaphore::new(ANSWER_ITEMS_MAX) }
+        Self {
+            eventual: Semaphore::new(ANSWER_ITEMS_MAX).into(),
+            other: Semaphore::new(ANSWER_ITEMS_MAX).into(),
+        }
     }
 
-    pub(super) async fn reserve(&self, call: &Call) -> Result<SemaphorePermit<'_>, ApiError> {
+    pub(super) async fn reserve(
+        &self,
+        call: &Call,
+    ) -> Result<Option<OwnedSemaphorePermit>, ApiError> {
         let (items, is_eventual) = longest_answer(call);
+        if items == 0 {
+            return Ok(None);
+        }
         let items = u32::try_from(items).expect("at most a batch");
         let pool = if is_eventual { &self.eventual } else { &self.other };
-        if let Ok(room) = pool.try_acquire_many(items) {
-            return Ok(room);
+        if let Ok(room) = Arc::clone(pool).try_acquire_many_owned(items) {
+            return Ok(Some(room));
         }
-        let room = timeout(BODY_ROOM_TIMEOUT, pool.acquire_many(items)).await;
-        room.ok().and_then(Result::ok).ok_or_else(|| {
+        let room = timeout(BODY_ROOM_TIMEOUT, Arc::clone(pool).acquire_many_owned(items)).await;
+        room.ok().and_then(Result::ok).map(Some).ok_or_else(|| {
             let message = "Too many long answers are in progress on this node";
             ApiError::new(ErrorKind::ServiceUnavailable, message)
         })

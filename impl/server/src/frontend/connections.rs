@@ -3,11 +3,10 @@
 //! request is being executed is never closed for being idle or in the way.
 
 use crate::limits::{CROWDED_IDLE_MIN, HEADER_TIMEOUT, UNSENT_BYTES_MAX};
-use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
-use std::rc::{Rc, Weak};
-use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::time::Duration;
 use tokio::task::AbortHandle;
 use tokio::time::{Instant, sleep};
 
@@ -18,39 +17,53 @@ const SWEEPS: u32 = 8;
 /// All connections, by the order in which they were accepted.
 #[derive(Default)]
 pub(super) struct Connections {
-    open: RefCell<BTreeMap<u64, (Rc<State>, AbortHandle)>>,
-    accepted: Cell<u64>,
+    open: Mutex<BTreeMap<u64, (Arc<State>, AbortHandle)>>,
+    accepted: AtomicU64,
     /// Bytes of long answers that wait for their clients.
     unsent: Arc<AtomicUsize>,
 }
 
 struct State {
-    is_busy: Cell<bool>,
-    /// Whether a request was executed on it: with credentials, its client has signed.
-    was_used: Cell<bool>,
-    /// When it was opened, or last began or ended a request.
-    since: Cell<Instant>,
+    usage: Mutex<Usage>,
     unsent: Arc<AtomicUsize>,
+}
+
+#[derive(Clone, Copy)]
+struct Usage {
+    is_busy: bool,
+    /// Whether a request was executed on it: with credentials, its client has signed.
+    was_used: bool,
+    /// When it was opened, or last began or ended a request.
+    since: Instant,
+}
+
+impl Usage {
+    fn is_idle_for(self, time: Duration) -> bool {
+        !self.is_busy && self.since.elapsed() >= time
+    }
+}
+
+fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// A connection's entry in the register, for as long as it is open.
 pub(super) struct Activity {
     all: Weak<Connections>,
     number: u64,
-    state: Rc<State>,
+    state: Arc<State>,
 }
 
 impl Activity {
     /// Says whether the node is executing a request of this connection.
     pub(super) fn set_busy(&self, is_busy: bool) {
-        self.state.is_busy.set(is_busy);
-        self.state.was_used.set(self.state.was_used.get() || is_busy);
-        self.touch();
+        let mut usage = locked(&self.state.usage);
+        *usage = Usage { is_busy, was_used: usage.was_used || is_busy, since: Instant::now() };
     }
 
     /// The client has sent something.
     pub(super) fn touch(&self) {
-        self.state.since.set(Instant::now());
+        locked(&self.state.usage).since = Instant::now();
     }
 
     /// Counts an answer as unsent until the result is dropped. If all of them are too much, the
@@ -71,7 +84,7 @@ impl Activity {
 impl Drop for Activity {
     fn drop(&mut self) {
         if let Some(all) = self.all.upgrade() {
-            all.open.borrow_mut().remove(&self.number);
+            locked(&all.open).remove(&self.number);
         }
     }
 }
@@ -92,26 +105,22 @@ impl Drop for Unsent {
 
 impl Connections {
     /// Registers a connection; `spawn` starts its task.
-    pub(super) fn open(self: &Rc<Self>, spawn: impl FnOnce(Activity) -> AbortHandle) {
-        let number = self.accepted.replace(self.accepted.get() + 1);
-        let state = Rc::new(State {
-            is_busy: Cell::new(false),
-            was_used: Cell::new(false),
-            since: Cell::new(Instant::now()),
+    pub(super) fn open(self: &Arc<Self>, spawn: impl FnOnce(Activity) -> AbortHandle) {
+        let number = self.accepted.fetch_add(1, Relaxed);
+        let state = Arc::new(State {
+            usage: Usage { is_busy: false, was_used: false, since: Instant::now() }.into(),
             unsent: Arc::default(),
         });
-        let task = spawn(Activity { all: Rc::downgrade(self), number, state: Rc::clone(&state) });
-        self.open.borrow_mut().insert(number, (state, task));
+        let task = spawn(Activity { all: Arc::downgrade(self), number, state: Arc::clone(&state) });
+        locked(&self.open).insert(number, (state, task));
     }
 
     /// Closes the connection that is least likely to be missed, unless all were active just now.
     pub(super) fn make_room(&self) {
-        let mut open = self.open.borrow_mut();
-        let now = Instant::now();
-        let idle = open.iter().filter(|(_, (state, _))| {
-            !state.is_busy.get() && now - state.since.get() >= CROWDED_IDLE_MIN
-        });
-        let first = idle.min_by_key(|(_, (state, _))| (state.was_used.get(), state.since.get()));
+        let mut open = locked(&self.open);
+        let all = open.iter().map(|(number, (state, _))| (number, *locked(&state.usage)));
+        let idle = all.filter(|(_, it)| it.is_idle_for(CROWDED_IDLE_MIN));
+        let first = idle.min_by_key(|(_, it)| (it.was_used, it.since));
         if let Some((_, task)) = first.map(|(&number, _)| number).and_then(|it| open.remove(&it)) {
             task.abort();
         }
@@ -121,8 +130,8 @@ impl Connections {
     pub(super) async fn sweep(&self) {
         loop {
             sleep(HEADER_TIMEOUT / SWEEPS).await;
-            for (state, task) in self.open.borrow().values() {
-                if !state.is_busy.get() && state.since.get().elapsed() >= HEADER_TIMEOUT {
+            for (state, task) in locked(&self.open).values() {
+                if locked(&state.usage).is_idle_for(HEADER_TIMEOUT) {
                     task.abort();
                 }
             }
@@ -130,10 +139,12 @@ impl Connections {
     }
 
     fn close_slow_readers(&self) {
-        let mut open = self.open.borrow_mut();
+        let mut open = locked(&self.open);
         let mut holders: Vec<(Instant, u64, usize)> = open
             .iter()
-            .map(|(&number, (state, _))| (state.since.get(), number, state.unsent.load(Relaxed)))
+            .map(|(&number, (state, _))| {
+                (locked(&state.usage).since, number, state.unsent.load(Relaxed))
+            })
             .filter(|&(.., bytes)| bytes > 0)
             .collect();
         holders.sort_unstable();
@@ -156,7 +167,7 @@ mod tests {
     use super::*;
     use tokio::task::{JoinHandle, yield_now};
 
-    fn open<const N: usize>(all: &Rc<Connections>) -> [(Activity, JoinHandle<()>); N] {
+    fn open<const N: usize>(all: &Arc<Connections>) -> [(Activity, JoinHandle<()>); N] {
         std::array::from_fn(|_| {
             let (task, mut activity) = (tokio::spawn(std::future::pending()), None);
             all.open(|it| {
@@ -174,7 +185,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn only_idle_connections_end_and_no_sooner_than_they_may() {
-        let all = Rc::default();
+        let all = Arc::default();
         let three = open(&all);
         let [_idle, (busy, _), (asked, _)] = &three;
         busy.set_busy(true);
@@ -193,7 +204,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_connection_that_was_never_used_makes_room_first() {
-        let all = Rc::default();
+        let all = Arc::default();
         let three = open(&all);
         let [(busy, _), (used, _), _silent] = &three;
         busy.set_busy(true);
@@ -210,7 +221,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn unsent_answers_are_bounded() {
-        let all = Rc::default();
+        let all = Arc::default();
         let three = open(&all);
         drop(three[0].0.hold(UNSENT_BYTES_MAX));
         let _slow = three[1].0.hold(UNSENT_BYTES_MAX);

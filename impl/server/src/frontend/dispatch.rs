@@ -1,18 +1,37 @@
 //! Which layer answers a call: admission control if it is on, and otherwise the service itself.
 
+use super::guard;
+use super::output::{Content, Output};
 use super::state::{Context, Server};
-use crate::router::{Consistency, size};
-use crate::service::Stored;
-use crate::workers;
-use ringleader_api::{Answer, ApiError, Call, ErrorKind, Place, Request};
+use crate::router::Consistency;
+use crate::service::{self, Stored};
+use ringleader_api::{Answer, ApiError, Call, ErrorKind, Request};
 use ringleader_item::{Get, ReturnCapacity};
+use ringleader_table::request::Operation;
 
 impl Server {
-    /// The answer to a read of a whole item that the local replica can give alone, printed from its stored bytes.
-    /// Such a read does not need [`Server::answer_call`], whose future is large.
-    pub(super) fn answer_at_once(&self, call: &Call) -> Option<Vec<u8>> {
-        let Call::Request(Request::GetItem(get)) = call else { return None };
-        ringleader_api::answer::encode_stored(self.stored(get)?.0.as_deref())
+    /// Authorizes and executes a call that came over HTTP.
+    pub(super) async fn run(&self, call: Call, context: Context<'_>) -> Result<Output, ApiError> {
+        self.check_open()?;
+        // The futures of the general paths are large, and most requests on one item need neither.
+        if !guard::passes_at_once(&call, context) {
+            return Box::pin(self.guarded(call, context)).await;
+        }
+        let (operation, answer): (_, fn(_) -> _) = match (call, self.admission.is_some()) {
+            (Call::Request(Request::GetItem(get)), _) if let Some(stored) = self.stored(&get) => {
+                return Ok(Content::Stored(stored).into());
+            }
+            (Call::Request(Request::PutItem(it)), false) => (Operation::Put(it), Answer::PutItem),
+            (Call::Request(Request::UpdateItem(it)), false) => {
+                (Operation::Update(it), Answer::UpdateItem)
+            }
+            (Call::Request(Request::DeleteItem(it)), false) => {
+                (Operation::Delete(it), Answer::DeleteItem)
+            }
+            (call, _) => return Box::pin(self.call(call, context)).await,
+        };
+        let written = service::written(Box::pin(self.service.router.write_item(operation)).await?)?;
+        Ok(Content::Answer(answer(written)).into())
     }
 
     /// The stored form of an item. `None` if the read asks for more or less than the item, or has to wait.
@@ -30,18 +49,17 @@ impl Server {
         &self,
         call: Call,
         context: Context<'_>,
-    ) -> Result<Vec<u8>, ApiError> {
+    ) -> Result<Content, ApiError> {
         let Call::Request(request) = call else {
             // On the heap, so that the future of a request on items stays small.
-            return Box::pin(self.answer_uncommon(call, context)).await;
+            return Box::pin(self.answer_uncommon(call, context)).await.map(Content::Json);
         };
         if matches!(request, Request::DescribeTable(_) | Request::DeleteTable(_)) {
-            return Box::pin(self.answer_uncommon(Call::Request(request), context)).await;
+            return Box::pin(self.answer_uncommon(Call::Request(request), context))
+                .await
+                .map(Content::Json);
         }
-        let answer = self.execute(request).await?;
-        // Only the descriptions of tables name the region.
-        let place = Place { region: String::new(), account: String::new() };
-        Ok(workers::run(size::of_answer(&answer), move || answer.encode(&place)).await)
+        self.execute(request).await.map(Content::Answer)
     }
 
     /// Executes a request whose answer is no description of a table.
@@ -78,7 +96,7 @@ impl Server {
             Call::Replicas(updates) => Box::pin(self.global.update_replicas(&updates)).await,
             Call::LegacyUpdate(update) => {
                 let answer = self.answer_call(Request::UpdateItem(update).into(), context).await;
-                answer.map_err(ApiError::of_legacy_update)
+                answer.map_err(ApiError::of_legacy_update)?.into_json().await
             }
             Call::Statements(statements) => {
                 self.answer_statements(*statements, context.caller).await
@@ -106,7 +124,7 @@ impl Server {
                 request.answer(table.as_ref().map(Option::as_ref).map_err(Clone::clone))
             }
             Call::InAccount { account, call } if account == service.place.account => {
-                self.answer_call(*call, context).await
+                self.answer_call(*call, context).await?.into_json().await
             }
             Call::InAccount { account, .. } => {
                 let ours = &service.place.account;

@@ -1,5 +1,6 @@
 //! What stands between a parsed call and its execution: access control, and the checks of security settings.
 
+use super::output::Output;
 use super::state::{Context, Server};
 use crate::access::need::{self, Need};
 use crate::router::Consistency;
@@ -47,7 +48,7 @@ impl Server {
         &self,
         mut call: Call,
         context: Context<'_>,
-    ) -> Result<Vec<u8>, ApiError> {
+    ) -> Result<Output, ApiError> {
         context.caller.operation.set(call.operation());
         let answering = async {
             let body = backup_body(&call).await?;
@@ -79,7 +80,9 @@ impl Server {
             |it: &Value| it.is_object() && it["Enabled"] != false && it != &serde_json::json!({});
         let asks_for_encryption = match call {
             // The other answer would show whether the table exists.
-            Call::Invalid { error, .. } if context.caller.is_user() => return Err(error.clone()),
+            Call::Invalid { error, .. } if context.caller.from.is_user() => {
+                return Err(error.clone());
+            }
             Call::CreateTable(table) => {
                 for (label, (_, text)) in &table.1.security.policies {
                     context.caller.check_resource_policy(text, &table.0.name, *label)?;

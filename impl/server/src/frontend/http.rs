@@ -9,10 +9,10 @@ mod other_service;
 mod replication;
 
 use super::connections::Activity;
-use super::response::{CHECKSUM, HttpResponse, plain};
-use super::shutdown::Stopping;
-use super::state::{Ends, Server};
-use crate::access::Caller;
+use super::front::Front;
+use super::response::{CHECKSUM, HttpResponse, line, plain};
+use super::state::{Client, Ends, Server};
+use crate::access::{Caller, Requester};
 use crate::kv::Reply;
 use crate::limits::{HEAD_BYTES_MAX, HEADER_BYTES_MAX};
 use hyper::body::Incoming;
@@ -29,6 +29,7 @@ use ringleader_api::{ApiError, ErrorKind, header};
 use std::convert::Infallible;
 use std::pin::pin;
 use std::rc::Rc;
+use std::sync::Arc;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::Instant;
 
@@ -40,15 +41,14 @@ const EXPOSED: &str = "x-amzn-requestid, x-amz-crc32";
 
 /// Answers the requests of one connection until it ends.
 pub(super) async fn serve(
-    server: &Rc<Server>,
+    front: &Rc<Front>,
     stream: impl AsyncRead + AsyncWrite + Unpin + 'static,
-    (ends, activity): (Ends, Activity),
-    stopping: Stopping,
+    client: &Arc<Client>,
+    stop: impl Future<Output = ()>,
 ) {
-    let activity = Rc::new(activity);
     let answer = service_fn(|request| {
-        let (server, activity) = (Rc::clone(server), Rc::clone(&activity));
-        async move { Ok::<_, Infallible>(server.answer(request, (ends, &activity)).await) }
+        let (front, client) = (Rc::clone(front), Arc::clone(client));
+        async move { Ok::<_, Infallible>(front.answer(request, &client).await) }
     });
     let mut http = http1::Builder::new();
     // `Connections::sweep` does that.
@@ -59,51 +59,45 @@ pub(super) async fn serve(
     let mut connection = pin!(http.serve_connection(TokioIo::new(stream), answer));
     let ended = tokio::select! {
         biased;
-        () = stopping.requested() => {
+        () = stop => {
             connection.as_mut().graceful_shutdown();
             connection.await
         }
         ended = &mut connection => ended,
     };
     if let Err(error) = ended {
-        tracing::debug!(client = %ends.client, %error, "closed a client's connection");
+        tracing::debug!(client = %client.ends.client, %error, "closed a client's connection");
     }
 }
 
-impl Server {
-    async fn answer(&self, request: Request<Incoming>, client: (Ends, &Activity)) -> HttpResponse {
-        client.1.touch();
+impl Front {
+    async fn answer(&self, request: Request<Incoming>, client: &Arc<Client>) -> HttpResponse {
+        client.activity.touch();
         let user_agent = request.headers().get(USER_AGENT).cloned();
-        let caller = &Caller::new(&self.access, client.0.client.ip(), user_agent, Instant::now());
-        let is_api = request.uri().path() == "/";
-        if request.method() == Method::POST || kv::is_route(request.uri().path()) {
-            self.await_settings().await;
-        }
+        let from =
+            Requester::new(client.ends.client.ip(), user_agent, &self.random, Instant::now());
+        let (id, is_api) = (from.request_id(), request.uri().path() == "/");
         let is_allowed = request.headers().get(ORIGIN).map(|origin| {
-            (is_api || kv::is_route(request.uri().path())) && self.has_credentials()
-                || origin.to_str().is_ok_and(|it| self.origins.allows(it))
+            (is_api || kv::is_route(request.uri().path())) && self.shared.verifier.get().is_some()
+                || origin.to_str().is_ok_and(|it| self.shared.origins.allows(it))
         });
         let refusal = too_long(&request)
             .or_else(|| (is_allowed == Some(false)).then_some(Refusal::ForeignOrigin));
         let content_type = api::content_type(request.headers());
         let mut response = match content_type {
             Some(of) if refusal.is_none() && is_api && request.method() == Method::POST => {
-                self.answer_api(request, of, caller, client).await
+                self.answer_api(request, of, from, client).await
             }
             _ if refusal.is_none() && kv::is_route(request.uri().path()) => {
                 if request.method() == Method::OPTIONS && is_allowed.is_some() {
                     preflight(request.headers())
                 } else {
-                    Box::pin(self.answer_kv(request, caller, client.1)).await
+                    Box::pin(self.answer_kv(request, from, client)).await
                 }
             }
-            _ if refusal.is_none() && request.uri().path() == crate::global::ROUTE => {
-                Box::pin(self.answer_region(request, caller, client.1)).await
-            }
             // On the heap, so that the future of every request is not as large as the largest.
-            _ => Box::pin(self.answer_other(request, refusal, caller, client)).await,
+            _ => Box::pin(self.pass_on(request, refusal, from, client)).await,
         };
-        let id = caller.request_id();
         let id = HeaderValue::from_bytes(&id).expect("a request id is letters and digits");
         let headers = response.headers_mut();
         headers.insert(&REQUEST_ID, id);
@@ -114,6 +108,36 @@ impl Server {
         response
     }
 
+    /// Leaves a whole request to the protocol thread.
+    async fn pass_on(
+        &self,
+        request: Request<Incoming>,
+        refusal: Option<Refusal>,
+        from: Requester,
+        client: &Arc<Client>,
+    ) -> HttpResponse {
+        let answering = self.on_protocol_thread(client, async move |server, client| {
+            let caller = &Caller::new(&server.access, from);
+            if request.method() == Method::POST {
+                server.await_settings().await;
+            }
+            Ok(if refusal.is_none() && request.uri().path() == crate::global::ROUTE {
+                Box::pin(server.answer_region(request, caller, &client.activity)).await
+            } else {
+                Box::pin(server.answer_other(
+                    request,
+                    refusal,
+                    caller,
+                    (client.ends, &client.activity),
+                ))
+                .await
+            })
+        });
+        answering.await.unwrap_or_else(|it| line((StatusCode::INTERNAL_SERVER_ERROR, it.message())))
+    }
+}
+
+impl Server {
     /// Answers whatever is no request of the API.
     async fn answer_other(
         &self,
@@ -123,7 +147,7 @@ impl Server {
         (ends, activity): (Ends, &Activity),
     ) -> HttpResponse {
         let (parts, mut body) = request.into_parts();
-        let mut share = self.bodies.share();
+        let mut share = self.shared.bodies.share();
         let mut sent = bytes::Bytes::new();
         if parts.uri.path() == super::admin::ACCESS && ends.is_local() {
             sent =

@@ -5,11 +5,11 @@
 //! reading, storing and removing of items) has one.
 
 use super::access::SignIn;
-use super::connections::{Activity, Unsent};
+use super::connections::Unsent;
 use super::shutdown::Stopping;
-use super::state::{Context, Ends, NO_OPERATION, Server, Target};
-use crate::access::Caller;
+use super::state::{Client, Context, NO_OPERATION, Server, Target};
 use crate::access::need::{self, Need};
+use crate::access::{Caller, Requester};
 use crate::limits::{
     BODY_TIMEOUT, BODY_UNIT_LENGTH, CLIENT_SLICE, NATIVE_ANSWERS_BYTES_MAX, NATIVE_READ_BYTES,
     NATIVE_REQUESTS_MAX, NATIVE_TASKS_MAX,
@@ -34,6 +34,7 @@ use ringleader_wire::limits::COMMAND_LENGTH_MAX;
 use std::collections::BTreeMap;
 use std::io;
 use std::rc::Rc;
+use std::sync::Arc;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::sync::SemaphorePermit;
 use tokio::task::{JoinSet, yield_now};
@@ -77,8 +78,7 @@ struct Open<'a> {
 /// One connection.
 struct Conversation<'a> {
     server: &'a Rc<Server>,
-    ends: Ends,
-    activity: Rc<Activity>,
+    client: Arc<Client>,
     pipe: Pipe,
     /// By our numbers: two requests of a client may have the same id.
     open: BTreeMap<u64, Open<'a>>,
@@ -104,8 +104,8 @@ struct Conversation<'a> {
 pub(super) async fn serve(
     server: &Rc<Server>,
     mut stream: impl AsyncRead + AsyncWrite + Unpin,
-    client: (Ends, Activity),
-    stopping: Stopping,
+    client: Arc<Client>,
+    stopping: &Stopping,
 ) -> Closed {
     let mut conversation = Conversation::new(server, client);
     let mut bytes = BytesMut::with_capacity(NATIVE_READ_BYTES);
@@ -130,7 +130,10 @@ pub(super) async fn serve(
         if is_stopping && conversation.open.is_empty() {
             return Closed::Stopping;
         }
-        conversation.activity.set_busy(conversation.is_signed_in && !conversation.open.is_empty());
+        conversation
+            .client
+            .activity
+            .set_busy(conversation.is_signed_in && !conversation.open.is_empty());
         let has_room = conversation.make_room(bytes.len()).await;
         bytes.reserve(NATIVE_READ_BYTES);
         tokio::select! {
@@ -154,11 +157,10 @@ pub(super) async fn serve(
 }
 
 impl<'a> Conversation<'a> {
-    fn new(server: &'a Rc<Server>, (ends, activity): (Ends, Activity)) -> Self {
+    fn new(server: &'a Rc<Server>, client: Arc<Client>) -> Self {
         Self {
             server,
-            ends,
-            activity: Rc::new(activity),
+            client,
             pipe: Pipe::into(&[]),
             open: BTreeMap::new(),
             last: 0,
@@ -185,7 +187,7 @@ impl<'a> Conversation<'a> {
         stream: &mut (impl AsyncWrite + Unpin),
     ) -> Result<(), Closed> {
         let length = self.answers.len();
-        let _unsent = (length > BODY_UNIT_LENGTH).then(|| self.activity.hold(length));
+        let _unsent = (length > BODY_UNIT_LENGTH).then(|| self.client.activity.hold(length));
         for some in self.answers.chunks(NATIVE_ANSWERS_BYTES_MAX) {
             let written = async {
                 stream.write_all(some).await?;
@@ -277,13 +279,17 @@ impl<'a> Conversation<'a> {
 
     /// The caller of a request before its authentication.
     fn stranger(&self, begun: Instant) -> Caller {
-        Caller::new(&self.server.access, self.ends.client.ip(), None, begun)
+        let from =
+            Requester::new(self.client.ends.client.ip(), None, &self.server.service.random, begun);
+        Caller::new(&self.server.access, from)
     }
 
     async fn begin(&mut self, number: u64, request: NativeRequest, begun: Instant) {
         let caller = self.stranger(begun);
         if self.is_signed_in {
-            caller.signed_by(self.signed_in_with.as_ref().map(|it| Rc::clone(&it.access_key)));
+            caller
+                .from
+                .signed_by(self.signed_in_with.as_ref().map(|it| Arc::clone(&it.access_key)));
         }
         let may_wait = self.server.admission.is_some() || !crate::clock::is_checked();
         let command = match request {
@@ -391,20 +397,21 @@ impl<'a> Conversation<'a> {
     }
 
     fn json(&mut self, number: u64, operation: String, body: Vec<u8>, caller: Caller) {
-        let (server, ends) = (Rc::clone(self.server), self.ends);
+        let (server, ends) = (Rc::clone(self.server), self.client.ends);
         self.spawn(number, async move {
             let context = Context { ends, caller: &caller, host: None, invocation: None };
-            let answered = match server.parse(Target::Native(operation), body.into()).await {
-                Ok(request) => Box::pin(server.guarded(request, context)).await,
-                Err(error) => Err(error),
+            let answering = async {
+                let call = server.shared.parse(Target::Native(operation), body.into()).await?;
+                let output = Box::pin(server.guarded(call, context)).await?;
+                output.content.into_json().await
             };
-            answered.map_or_else(|it| NativeAnswer::from(&it), NativeAnswer::Json)
+            answering.await.map_or_else(|it| NativeAnswer::from(&it), NativeAnswer::Json)
         });
     }
 
     /// Answers a request in a task of its own.
     fn spawn(&mut self, number: u64, answering: impl Future<Output = NativeAnswer> + 'static) {
-        let (server, activity) = (Rc::clone(self.server), Rc::clone(&self.activity));
+        let (server, client) = (Rc::clone(self.server), Arc::clone(&self.client));
         self.tasks.spawn_local(async move {
             let answer = server.pacer.pace(answering).await;
             let length = match &answer {
@@ -412,7 +419,7 @@ impl<'a> Conversation<'a> {
                 NativeAnswer::Json(body) | NativeAnswer::Failed { body, .. } => body.len(),
                 NativeAnswer::Leads(_) | NativeAnswer::Challenge(_) | NativeAnswer::SignedIn => 0,
             };
-            (number, answer, (length > BODY_UNIT_LENGTH).then(|| activity.hold(length)))
+            (number, answer, (length > BODY_UNIT_LENGTH).then(|| client.activity.hold(length)))
         });
     }
 
@@ -450,7 +457,7 @@ impl<'a> Conversation<'a> {
             | NativeAnswer::Challenge(_)
             | NativeAnswer::SignedIn => StatusCode::OK,
         };
-        self.server.metrics.count(open.operation, status, open.begun.elapsed());
+        self.server.metrics.requests.count(open.operation, status, open.begun.elapsed());
         if exchange::answer_into(open.id, answer, &mut self.answers).is_err() {
             let error = NativeAnswer::<PackedItem>::from(&ApiError::outcome_unknown());
             exchange::answer_into(open.id, &error, &mut self.answers)

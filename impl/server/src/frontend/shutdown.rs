@@ -49,9 +49,12 @@ impl Stopping {
         self.0.is_requested.get()
     }
 
-    pub(super) async fn requested(&self) {
-        if !self.is_requested() {
-            self.0.requested.notified().await;
+    pub(super) fn requested(&self) -> impl Future<Output = ()> + use<> {
+        let shared = Rc::clone(&self.0);
+        async move {
+            if !shared.is_requested.get() {
+                shared.requested.notified().await;
+            }
         }
     }
 }

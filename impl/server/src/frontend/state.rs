@@ -1,29 +1,73 @@
 //! What all client connections of a node share, and the way from a JSON request to its answer.
 
 use super::answers::AnswerMemory;
+use super::connections::Activity;
 use super::http::body::BodyMemory;
 use super::http::origin::Origins;
+use super::output::{Content, Output};
 use super::pacer::Pacer;
-use crate::access::{Access, Caller};
+use crate::access::{Access, Caller, Site};
 use crate::admission::Admission;
+use crate::auth::signature::Claim;
 use crate::backup::Backups;
-use crate::global::Global;
+use crate::clock::unix_ms;
+use crate::global::{Global, OtherRegions};
 use crate::health::Monitor;
 use crate::kv::Kv;
 use crate::metrics::Metrics;
-use crate::rotation::Keys;
+use crate::rotation::{Keys, SharedVerifier};
 use crate::service::Service;
 use crate::settings::ClusterSettings;
 use crate::workers;
 use bytes::Bytes;
-use ringleader_api::{Answer, ApiError, Call};
+use hyper::http::request::Parts;
+use ringleader_api::{Answer, ApiError, Call, Wording};
 use std::net::SocketAddr;
 use std::rc::Rc;
-use tokio::sync::Semaphore;
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// The operation of a request that cannot be read.
 pub(super) const NO_OPERATION: &str = "none";
 
+/// What any thread may use.
+pub(super) struct Shared {
+    pub(super) origins: Origins,
+    /// Bounds the bytes of HTTP request bodies in memory.
+    pub(super) bodies: BodyMemory,
+    pub(super) verifier: SharedVerifier,
+    pub(super) site: Site,
+    pub(super) wording: Wording,
+    pub(super) other_regions: OtherRegions,
+    /// The last result of [`Server::check_open`]. While it is false, no body is read without asking again.
+    pub(super) is_open: AtomicBool,
+}
+
+impl Shared {
+    /// Checks all of a signature that does not depend on the body, if the server has credentials.
+    pub(super) fn claim(&self, parts: &Parts) -> Result<Option<Claim>, ApiError> {
+        self.verifier.get().map(|it| it.claim(parts, unix_ms() / 1_000)).transpose()
+    }
+
+    /// Parses a request, on a worker if it is long.
+    pub(super) async fn parse(&self, target: Target, body: Bytes) -> Result<Call, ApiError> {
+        let (Target::Http(name) | Target::Native(name)) = &target;
+        if name.ends_with("DeleteTable") || name.ends_with("UpdateTable") {
+            self.other_regions.check_local(&body)?;
+        }
+        let wording = self.wording;
+        workers::run(body.len(), move || match target {
+            Target::Http(target) => ringleader_api::parse_call(&target, &body, wording),
+            Target::Native(operation) => {
+                ringleader_api::native::parse_json_call(&operation, &body, wording)
+            }
+        })
+        .await
+    }
+}
+
+/// What only the protocol thread may use.
 pub(super) struct Server {
     pub(super) service: Rc<Service>,
     pub(super) access: Rc<Access>,
@@ -37,9 +81,7 @@ pub(super) struct Server {
     pub(super) health: Rc<Monitor>,
     pub(super) keys: Rc<Keys>,
     pub(super) settings: Rc<ClusterSettings>,
-    pub(super) origins: Origins,
-    /// Bounds the bytes of HTTP request bodies in memory.
-    pub(super) bodies: BodyMemory,
+    pub(super) shared: Arc<Shared>,
     /// Bounds the long requests of the native protocol. It is separate, so that a client that does not
     /// finish them cannot keep others from using HTTP.
     pub(super) long_requests: Semaphore,
@@ -49,6 +91,13 @@ pub(super) struct Server {
     pub(super) listens_everywhere: bool,
     pub(super) pacer: Pacer,
     pub(super) metrics: Metrics,
+}
+
+/// An open connection. Its request holds it too, so the bound on connections is one on the requests in progress.
+pub(super) struct Client {
+    pub(super) ends: Ends,
+    pub(super) activity: Activity,
+    pub(super) _slot: OwnedSemaphorePermit,
 }
 
 /// The two ends of a client's connection.
@@ -86,38 +135,22 @@ pub(super) enum Target {
 }
 
 impl Server {
-    /// Parses a request, on a worker if it is long.
-    pub(super) async fn parse(&self, target: Target, body: Bytes) -> Result<Call, ApiError> {
-        let (Target::Http(name) | Target::Native(name)) = &target;
-        if name.ends_with("DeleteTable") || name.ends_with("UpdateTable") {
-            self.global.check_local(&body)?;
-        }
-        let wording = self.service.wording();
-        workers::run(body.len(), move || match target {
-            Target::Http(target) => ringleader_api::parse_call(&target, &body, wording),
-            Target::Native(operation) => {
-                ringleader_api::native::parse_json_call(&operation, &body, wording)
-            }
-        })
-        .await
-    }
-
     /// Executes an authorized request once there is memory for its answer.
     pub(super) async fn call(
         &self,
         request: Call,
         context: Context<'_>,
-    ) -> Result<Vec<u8>, ApiError> {
+    ) -> Result<Output, ApiError> {
         let operation = request.operation();
         if operation == "DescribeEndpoints" && self.listens_everywhere {
             // The address that the client has used is the only one known to work.
             let node =
                 SocketAddr::new(context.ends.node.ip().to_canonical(), context.ends.node.port());
             let endpoint = context.host.map_or_else(|| node.to_string(), str::to_owned);
-            return Ok(Answer::DescribeEndpoints(endpoint).encode(&self.service.place));
+            return Ok(Content::Answer(Answer::DescribeEndpoints(endpoint)).into());
         }
-        let _memory = self.answers.reserve(&request).await?;
-        self.answer_call(request, context).await
+        let memory = self.answers.reserve(&request).await?;
+        Ok(Output { content: self.answer_call(request, context).await?, _memory: memory })
     }
 }
 

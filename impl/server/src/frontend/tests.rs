@@ -24,6 +24,7 @@ use std::time::Instant;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::LocalSet;
+use tokio_rustls::TlsAcceptor;
 
 /// Runs a test against a node.
 fn with_node<F: Future<Output = ()>>(test: impl FnOnce(SocketAddr) -> F) {
@@ -95,6 +96,7 @@ async fn start_node(
         checkpoint_bytes: 1 << 20,
         cache_bytes: 1 << 20,
         groups,
+        frontend_threads: Some(2),
         ..Config::new(0, directory.join("node"), addresses, replicas)
     };
     let store = Store::open(&config, Start::First, None).unwrap();
@@ -103,7 +105,7 @@ async fn start_node(
     tokio::task::spawn_local(running);
     let settings = Settings::of(&config, CONNECTIONS_MAX).unwrap();
     settings.keys.tls.replace(tls);
-    settings.keys.verifier.replace(verifier.map(Rc::new));
+    settings.keys.verifier.set(verifier);
     let router = backend.service.router.clone();
     (address, spawn(run(api.into(), settings, backend, stop)), router)
 }

@@ -11,6 +11,7 @@ use ringleader_core::global::{MemberId, State};
 use ringleader_item::{TableDetails, TableStatus};
 use ringleader_table::global::{Replica, Step};
 use ringleader_table::partition::Schema;
+use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
@@ -20,6 +21,25 @@ const PROTECTION_MAX: Duration = Duration::from_secs(2);
 /// How long a request waits for its changes, so that those of a small table are done before the next request.
 const SMALL_CHANGE_MAX: Duration = Duration::from_secs(2);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
+
+/// The names of the other regions.
+pub(crate) struct OtherRegions(BTreeSet<String>);
+
+impl OtherRegions {
+    /// Refuses a body whose `TableName` is the ARN of another region's replica, because it would reach the local one.
+    pub(crate) fn check_local(&self, body: &[u8]) -> Result<(), ApiError> {
+        #[derive(serde::Deserialize)]
+        #[serde(rename_all = "PascalCase")]
+        struct Named {
+            table_name: String,
+        }
+        let name = serde_json::from_slice(body).map(|it: Named| it.table_name).unwrap_or_default();
+        let other = name.split(':').nth(3).filter(|it| self.0.contains(*it));
+        other.map_or(Ok(()), |it| {
+            Err(invalid(format!("The ARN names the region {it}; send the request there")))
+        })
+    }
+}
 
 impl Global {
     pub(crate) async fn update_replicas(
@@ -65,18 +85,8 @@ impl Global {
         Ok(encode_changed_table(&table, &self.service.place, unix_ms()))
     }
 
-    /// Refuses a body whose `TableName` is the ARN of another region's replica, because it would reach the local one.
-    pub(crate) fn check_local(&self, body: &[u8]) -> Result<(), ApiError> {
-        #[derive(serde::Deserialize)]
-        #[serde(rename_all = "PascalCase")]
-        struct Named {
-            table_name: String,
-        }
-        let name = serde_json::from_slice(body).map(|it: Named| it.table_name).unwrap_or_default();
-        let other = name.split(':').nth(3).filter(|it| self.links.regions.contains_key(*it));
-        other.map_or(Ok(()), |it| {
-            Err(invalid(format!("The ARN names the region {it}; send the request there")))
-        })
+    pub(crate) fn other_regions(&self) -> OtherRegions {
+        OtherRegions(self.links.regions.keys().cloned().collect())
     }
 
     fn new_member(&self) -> MemberId {

@@ -3,7 +3,7 @@
 use crate::exit::Failure;
 use crate::limits::{
     CONNECTIONS_MAX, CONNECTIONS_MIN, DESCRIPTORS_PER_GROUP, DESCRIPTORS_PER_STORE_FILE,
-    DESCRIPTORS_RESERVED, REGION_CONNECTIONS_MAX, STORE_FILES_MAX,
+    DESCRIPTORS_PER_THREAD, DESCRIPTORS_RESERVED, REGION_CONNECTIONS_MAX, STORE_FILES_MAX,
 };
 use ringleader_node::system::simulated;
 use rustix::fs::Mode;
@@ -40,12 +40,16 @@ pub(crate) fn store_files() -> u64 {
 }
 
 /// Raises the soft limit of descriptors as far as the node can use it, and returns how many client
-/// connections fit beside what the storage, the peers and the links to so many regions need.
-pub(crate) fn client_connections(groups: u32, regions: usize) -> Result<usize, Failure> {
+/// connections fit beside what the storage, the peers, the links to other regions and the front-end threads need.
+pub(crate) fn client_connections(
+    groups: u32,
+    regions: usize,
+    threads: usize,
+) -> Result<usize, Failure> {
     let reserved = DESCRIPTORS_RESERVED
         + u64::from(groups) * DESCRIPTORS_PER_GROUP
         + store_files()
-        + (regions * REGION_CONNECTIONS_MAX) as u64;
+        + (regions * REGION_CONNECTIONS_MAX + threads * DESCRIPTORS_PER_THREAD) as u64;
     let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
     let wanted = (reserved + CONNECTIONS_MAX as u64).min(maximum.unwrap_or(u64::MAX));
     let mut limit = current.unwrap_or(u64::MAX);

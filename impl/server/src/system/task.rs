@@ -1,16 +1,43 @@
-//! Tasks on the node's thread.
+//! Tasks, and threads that run them.
 //!
 //! The compiler copies tokio's task machinery for each type that is spawned. These functions box their argument, so
 //! that one copy serves all callers.
 
 use ringleader_node::LocalBoxFuture;
+use ringleader_node::system::simulated;
 use std::cell::RefCell;
+use std::io;
 use std::rc::Rc;
-use tokio::task::{JoinHandle, JoinSet};
+use tokio::task::{JoinHandle, JoinSet, LocalSet};
+
+/// As much as the main thread usually has, so that a request needs no more on either.
+const STACK_BYTES: usize = 8 << 20;
 
 /// Runs a task on this thread.
 pub(crate) fn spawn(task: impl Future<Output = ()> + 'static) -> JoinHandle<()> {
     tokio::task::spawn_local::<LocalBoxFuture<()>>(Box::pin(task))
+}
+
+/// Runs a task, and all that it spawns, on a new thread. A simulated process has only one, which runs them too.
+pub(crate) fn spawn_thread(
+    name: &str,
+    task: impl FnOnce() -> LocalBoxFuture<()> + Send + 'static,
+) -> io::Result<()> {
+    if simulated().is_some() {
+        spawn(task());
+        return Ok(());
+    }
+    let (report, started) = std::sync::mpsc::channel();
+    std::thread::Builder::new().name(name.to_owned()).stack_size(STACK_BYTES).spawn(move || {
+        match tokio::runtime::Builder::new_current_thread().enable_all().build() {
+            Ok(runtime) => {
+                drop(report);
+                let _ = LocalSet::new().block_on(&runtime, async { spawn(task()).await });
+            }
+            Err(error) => drop(report.send(error)),
+        }
+    })?;
+    started.recv().map_or(Ok(()), Err)
 }
 
 /// Runs a task until it ends or the node stops.
@@ -53,7 +80,6 @@ pub(crate) async fn concurrently<T: 'static>(
 mod tests {
     use super::*;
     use std::time::Duration;
-    use tokio::task::LocalSet;
     use tokio::time::{Instant, sleep};
 
     #[tokio::test(start_paused = true)]

@@ -75,3 +75,32 @@ fn two_nodes_that_disagree_about_the_time_take_no_write_until_a_third_settles_it
     cluster.create_table("events");
     cluster.call(1, "PutItem", &put);
 }
+
+#[test]
+fn a_wrong_clock_prolongs_no_right_on_a_front_end_thread() {
+    let cluster = Cluster::new(3, "election_timeout_ms = 1000\nfrontend_threads = 1");
+    let _nodes = [0, 1].map(|id| cluster.start(id, &["--bootstrap"]));
+    cluster.create_table("events");
+    let arn = "arn:aws:dynamodb:local:000000000000:table/events";
+    let ended = UNIX_EPOCH.elapsed().unwrap().as_secs() - 60;
+    let policy = json!({"Statement": {
+        "Effect": "Deny", "Principal": "*", "Action": "dynamodb:GetItem", "Resource": arn,
+        "Condition": {"NumericGreaterThan": {"aws:EpochTime": ended}},
+    }});
+    cluster.call(
+        0,
+        "PutResourcePolicy",
+        &json!({"ResourceArn": arn, "Policy": policy.to_string()}),
+    );
+    set_clock(&cluster, 2, 1, -YEAR_MS);
+    let _behind = cluster.start(2, &["--bootstrap", "--inject-faults", "clock-2.toml"]);
+    let key = json!({"id": {"S": "a"}});
+    cluster.call(2, "PutItem", &json!({"TableName": "events", "Item": key}));
+    for _ in 0..5 {
+        eventually(|| {
+            let get = json!({"TableName": "events", "Key": key});
+            let refused = cluster.ask(2, "GetItem", &get).unwrap_err();
+            refused.contains("explicit deny").then_some(()).ok_or(refused)
+        });
+    }
+}

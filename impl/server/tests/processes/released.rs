@@ -4,6 +4,7 @@
 //! feature level 2, and `v3` with the shared store on the LSM engine.
 
 mod backups;
+mod counts;
 mod global;
 mod partitioned;
 

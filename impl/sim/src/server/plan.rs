@@ -80,6 +80,8 @@ pub(super) struct Setup {
     pub(super) admission: Option<&'static str>,
     pub(super) index_lag_ms: u64,
     pub(super) split_bytes: u64,
+    pub(super) frontend_threads: usize,
+    pub(super) exact_count_items: u64,
     pub(super) limits: BTreeMap<Limit, usize>,
     /// The longest usual delay of the network, and of the disk.
     pub(super) network_ms: u64,
@@ -583,6 +585,8 @@ impl Setup {
                 0 if preset != Preset::Hosts => 0,
                 parts => (table_bytes / parts.max(2)).max(1024),
             },
+            frontend_threads: Random::fork(seed, 50).pick(&[0, 0, 1, 2]),
+            exact_count_items: Random::fork(seed, 51).pick(&[1, 250_000]),
             limits: limits.into(),
             network_ms: random.pick(&[1, 2, 6]),
             disk_ms: random.pick(&[1, 2, 8]),

@@ -364,6 +364,10 @@ fn kind_of(payload: &Payload<Command>, operation: Option<&Operation>) -> (&'stat
             Operation::Propagate { .. } => ("entry: delayed index update", false),
             Operation::Advance { .. } => ("entry: background task", true),
             Operation::Expire { .. } => ("entry: expiry", true),
+            Operation::Partition(ringleader_table::partition::Operation::SetCounting {
+                is_sampled,
+                ..
+            }) => (if *is_sampled { "entry: sampled counts" } else { "entry: recount" }, false),
             Operation::Partition(_) => ("entry: partition", false),
             Operation::Changes(_) => ("entry: index feed", false),
             Operation::TwoPhase(_) => ("entry: two-phase commit", false),

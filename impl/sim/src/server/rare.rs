@@ -4,7 +4,7 @@ use super::plan::Fault;
 use super::record::LOGGED;
 use super::workload::{ACCESS_EVENTS, DESCRIPTIONS, REQUESTS};
 
-const OTHERS: [&str; 45] = [
+const OTHERS: [&str; 47] = [
     "answer: condition failed",
     "answer: conflict",
     "answer: invalid",
@@ -24,6 +24,8 @@ const OTHERS: [&str; 45] = [
     "entry: expiry",
     "entry: index feed",
     "entry: membership",
+    "entry: recount",
+    "entry: sampled counts",
     "entry: two-phase commit",
     "exit: damage",
     "exit: disk failure",

@@ -138,6 +138,7 @@ impl Supervisor {
         let (number, ip) = (machine.number, machine.address());
         let peer = |machine| format!("\"{}:{PEER_PORT}\"", host_name(machine));
         let mut lines = vec![format!("api_address = \"{ip}:{API_PORT}\"")];
+        lines.push(format!("frontend_threads = {}", setup.frontend_threads));
         lines.extend((setup.users > 0).then(|| super::keys::SETTINGS.to_owned()));
         if machine.role == Role::Router {
             let seeds: Vec<_> = self.world.nodes().iter().map(|it| peer(it.number)).collect();
@@ -149,6 +150,7 @@ impl Supervisor {
              disk_reserve_bytes = {RESERVE_BYTES}\nscrub_rate = 20000\n\
              kv_timeout_ms = 1000\nkv_tombstone_grace = 8\nkv_abandon_after = 8"
         ));
+        lines.push(format!("exact_count_items = {}", setup.exact_count_items));
         lines.extend(super::regions::settings(setup));
         lines.extend(encryption::setting(self.key()));
         lines.extend(setup.has_zones.then(|| format!("zone = \"zone{}\"", number % FOUNDERS)));

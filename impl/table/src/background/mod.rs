@@ -7,6 +7,7 @@
 
 mod expiry;
 mod recount;
+mod sampling;
 mod task;
 
 use crate::request::Operation;

@@ -1,4 +1,4 @@
-//! Exact counts after a split.
+//! Exact counts after a split, or after sampling.
 //!
 //! A split divides the counts by the width of the two ranges. Each half then counts its items in a
 //! background task, into a second set of *partial* counts. These are exact for the keys up to the task's
@@ -20,6 +20,7 @@ impl<E: Engine> Tables<E> {
         source: &Source,
         (cursor, limit): (&[u8], usize),
     ) -> Result<Option<Vec<u8>>, Stop<E::Error>> {
+        assert!(source.index.is_some() || !self.is_sampled(table.id), "COUNT-2");
         let met = self.meet(&layout::entries(source), cursor, limit)?;
         let own = Counted { index: source.index.clone(), ..Counted::table(table.id) }.partial();
         let has_local_indexes =

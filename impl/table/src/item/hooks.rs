@@ -14,7 +14,7 @@ pub(crate) struct ItemChanged<'c> {
     pub(crate) engine_key: Vec<u8>,
     /// The item before. Only read if [`has_derived_records`], or if the write itself needs it.
     pub(crate) old: Option<&'c PackedItem>,
-    /// The size of the item before, if there was one. Always known.
+    /// The size of the item before, if there was one. It is not read where the key has no weight.
     pub(crate) old_size: Option<usize>,
     pub(crate) new: Option<&'c PackedItem>,
 }
@@ -28,6 +28,11 @@ pub(crate) fn has_derived_records(table: &Table) -> bool {
 }
 
 impl<E: Engine> Tables<E> {
+    /// Whether every write to a table reads the item that it replaces.
+    pub(crate) fn needs_old_items(&self, table: &Table) -> bool {
+        has_derived_records(table) || table.has_stream() || self.journals.is_open(table.id)
+    }
+
     /// Runs before a command or a read looks at one item.
     pub(crate) fn before_access(
         &self,
@@ -59,7 +64,8 @@ impl<E: Engine> Tables<E> {
             Some(item) => batch.put(engine_key, item.as_bytes().to_vec()),
             None => batch.delete(engine_key),
         }
-        let sizes = CountChange::of_item(old_size, new.map(PackedItem::size));
+        let sizes = CountChange::of_item(old_size, new.map(PackedItem::size))
+            .times(self.weight(table.id, key.as_bytes()));
         self.count_write(batch, &source, key.as_bytes(), Counted::table(table.id), sizes);
     }
 }

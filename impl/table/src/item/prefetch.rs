@@ -1,11 +1,13 @@
 //! Hints to the engine about the items that a command or a read will look at, so that it can fetch them
 //! together and while the command replicates.
 
+use super::write::ItemWrite;
 use crate::index::entry::Version;
 use crate::request::{Operation, Read, backup};
 use crate::state::{Table, Tables, layout, outboxes};
 use ringleader_item::{
-    BatchedWrite, Item, Key, PackedItem, SourceKind, TableId, TableName, TransactPart,
+    BatchedWrite, Item, Key, PackedItem, ReturnCapacity, SourceKind, TableId, TableName,
+    TransactPart,
 };
 use ringleader_storage::engine::Engine;
 
@@ -13,14 +15,20 @@ impl<E: Engine> Tables<E> {
     /// Asks the engine to fetch the items that an operation will read.
     pub fn prefetch_operation(&self, operation: &Operation) {
         match operation {
-            Operation::Put(put) => self.prefetch_item(&put.table, &put.item),
+            Operation::Put(put) => {
+                self.prefetch_item(&put.table, &put.item, ItemWrite::of_put(put).is_blind());
+            }
             Operation::Delete(delete) => self.prefetch_key(&delete.table, &delete.key),
             Operation::Update(update) => self.prefetch_key(&update.table, &update.key),
             Operation::WriteBatch(batch) => {
                 for (table, writes) in &batch.tables {
                     for write in writes {
                         match write {
-                            BatchedWrite::Put(item) => self.prefetch_item(table, item),
+                            BatchedWrite::Put(item) => self.prefetch_item(
+                                table,
+                                item,
+                                batch.capacity == ReturnCapacity::None,
+                            ),
                             BatchedWrite::Delete(key) => self.prefetch_key(table, key),
                         }
                     }
@@ -29,7 +37,7 @@ impl<E: Engine> Tables<E> {
             Operation::Transact { write, .. } => {
                 for part in &write.parts {
                     if let TransactPart::Put(put) = part {
-                        self.prefetch_item(&put.table, &put.item);
+                        self.prefetch_item(&put.table, &put.item, false);
                     } else if let Some(key) = part.key() {
                         self.prefetch_key(part.table(), key);
                     }
@@ -45,7 +53,7 @@ impl<E: Engine> Tables<E> {
             }
             Operation::Backup(backup::Operation::Load(table, _, items)) => {
                 for item in items {
-                    self.prefetch_item(table, item);
+                    self.prefetch_item(table, item, false);
                 }
             }
             Operation::CreateTable(_)
@@ -101,9 +109,12 @@ impl<E: Engine> Tables<E> {
         }
     }
 
-    fn prefetch_item(&self, table: &TableName, item: &PackedItem) {
+    fn prefetch_item(&self, table: &TableName, item: &PackedItem, is_blind: bool) {
         if let Ok(table) = self.find(table)
             && let Ok(key) = table.definition.key_schema.key_of_item(item)
+            && (!is_blind
+                || self.weight(table.id, key.as_bytes()) > 0
+                || self.outboxes.contains_key(&table.id))
         {
             self.prefetch_stored(table.id, key.as_bytes());
         }

@@ -60,6 +60,14 @@ impl<'c> ItemWrite<'c> {
         }
     }
 
+    /// Whether neither its effect nor its answer depends on the old item. The store needs the size of a deleted one.
+    pub(crate) fn is_blind(&self) -> bool {
+        matches!(self.intent, Intent::Put(_))
+            && self.condition.is_none()
+            && self.returns == ReturnValues::None
+            && self.capacity == ReturnCapacity::None
+    }
+
     pub(crate) fn of_delete(delete: &'c Delete) -> Self {
         Self {
             table: &delete.table,
@@ -134,15 +142,15 @@ impl<E: Engine> Tables<E> {
         let is_update = matches!(write.intent, Intent::Update { .. });
         // Most writes only need to know how large the item was.
         let is_read = is_update
-            || has_derived_records
-            || table.has_stream()
-            || self.journals.is_open(table.id)
+            || self.needs_old_items(table)
             || write.condition.is_some()
             || write.returns != ReturnValues::None;
         let (before, size_before) = if is_read {
             let before = self.stored(&engine_key)?;
             let size = before.as_ref().map(PackedItem::size);
             (before, size)
+        } else if write.is_blind() && self.weight(table.id, key.as_bytes()) == 0 {
+            (None, None)
         } else {
             (None, self.stored_size(&engine_key)?)
         };

@@ -29,7 +29,7 @@ impl<E: Engine> Tables<E> {
         let by_load = self.samplers.assess(source, now_ms, policy, is_throttled);
         let info = self.info(&table.definition.name, source);
         let bytes = info.bytes + info.local_indexes.values().map(|(_, bytes)| bytes).sum::<u64>();
-        let is_large = bytes > policy.bytes && !info.is_estimate;
+        let is_large = bytes > policy.bytes && self.recount_cursor(source).is_none();
         let point = match by_load {
             Some(Ok(after)) => Ok(after),
             _ if is_large => self.middle(source)?,

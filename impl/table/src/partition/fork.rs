@@ -40,6 +40,10 @@ impl<E: Engine> Tables<E> {
                     Answer::Done
                 })
             }
+            Operation::SetCounting { table, is_sampled } => {
+                self.set_counting(batch, *table, *is_sampled);
+                Ok(Answer::Done)
+            }
             Operation::SetSchema(change) => return self.set_schema(batch, change),
             Operation::ConfirmSchema { table, version } => {
                 self.confirm_schema(batch, *table, *version);
@@ -94,6 +98,10 @@ impl<E: Engine> Tables<E> {
         for counted in table.counted_in(source) {
             fork.initial.count(counted.clone(), CountChange::Set(self.count(&counted)));
             batch.count(counted, CountChange::Begin);
+        }
+        if self.recount_cursor(source).is_some() {
+            batch.cancel_recount(table, source);
+            fork.initial.begin_recount(table, source);
         }
         self.detach_changes(batch, &mut fork, table, source);
         if source.index.is_none() {
@@ -222,6 +230,10 @@ fn divide(count: Count, part: KeyRange, whole: KeyRange) -> (Count, Count) {
             u128::from(total) * ((width(part) >> shift) + 1) / ((width(whole) >> shift) + 1);
         u64::try_from(share).unwrap_or(total)
     };
-    let inside = Count { items: share(count.items), bytes: share(count.bytes) };
-    (inside, Count { items: count.items - inside.items, bytes: count.bytes - inside.bytes })
+    let inside =
+        Count { items: share(count.items), bytes: share(count.bytes), sampled_since: None };
+    (
+        inside,
+        Count { items: count.items - inside.items, bytes: count.bytes - inside.bytes, ..inside },
+    )
 }

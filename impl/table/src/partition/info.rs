@@ -42,7 +42,8 @@ impl<E: Engine> Tables<E> {
             items: 0,
             bytes: 0,
             local_indexes: BTreeMap::new(),
-            is_estimate: self.recount_cursor(source).is_some(),
+            is_estimate: self.recount_cursor(source).is_some()
+                || source.index.is_none() && self.is_sampled(source.table),
         };
         for counted in self.by_id(source.table).into_iter().flat_map(|it| it.counted_in(source)) {
             let count = self.count(&counted);

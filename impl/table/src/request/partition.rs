@@ -149,6 +149,9 @@ pub enum Operation {
         /// The version.
         version: u64,
     },
+    /// Begin to estimate a table's counts from a sample of its keys, or count it again. It needs feature level 5.
+    #[doc(hidden)]
+    SetCounting { table: TableId, is_sampled: bool },
 }
 
 /// What an [`Operation`] yields.
@@ -266,7 +269,7 @@ pub struct PartitionInfo {
     pub bytes: u64,
     /// Entries and bytes of each local index.
     pub local_indexes: BTreeMap<IndexName, (u64, u64)>,
-    /// Whether the numbers are estimates, as they are for a while after a split.
+    /// Whether the numbers are estimates, as they are for a while after a split and in a large, busy table.
     pub is_estimate: bool,
 }
 

@@ -2,7 +2,8 @@
 //! write, in the same log entry.
 //!
 //! * `COUNT-1` the counts of a table are those of a scan of it, at every index of the log; so are those
-//!   of an index, whatever its outbox still holds. After a split they are estimates until the recount ends.
+//!   of an index, whatever its outbox still holds. After a split, and once they were sampled, they are
+//!   estimates until a recount ends.
 //!
 //! Source: `ItemCount` and `TableSizeBytes` of the API. Differences: Amazon counts every six hours or
 //! so. What an index holds beside the attributes that it projects counts nothing.
@@ -12,6 +13,17 @@ use super::{Table, Tables, WriteBatch, layout};
 use crate::request::partition::Source;
 use ringleader_item::{Extent, IndexName, TableDescription, TableId, TableReport};
 use ringleader_storage::engine::Engine;
+
+/// For how many keys a key of the sample stands.
+pub(crate) const SAMPLE_WEIGHT: i64 = 16;
+
+/// Whether a key is in the sample, by FNV-1a and a multiplicative hash. Replicas must agree on this in all releases.
+fn is_in_sample(key: &[u8]) -> bool {
+    let hash = key.iter().fold(0xcbf2_9ce4_8422_2325, |hash: u64, &byte| {
+        (hash ^ u64::from(byte)).wrapping_mul(0x100_0000_01b3)
+    });
+    hash.wrapping_mul(0x9e37_79b9_7f4a_7c15) <= u64::MAX / SAMPLE_WEIGHT as u64
+}
 
 /// What is counted: a table, or an index of it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -59,18 +71,28 @@ impl Counted {
 pub(crate) struct Count {
     pub(crate) items: u64,
     pub(crate) bytes: u64,
+    /// Since when they are estimated from a sample, in milliseconds since 1970.
+    pub(crate) sampled_since: Option<u64>,
 }
 
 impl Count {
-    /// The record in the engine: both numbers, big-endian.
+    /// The record in the engine: two or three numbers, big-endian.
     pub(crate) fn encode(self) -> Vec<u8> {
-        [self.items.to_be_bytes(), self.bytes.to_be_bytes()].concat()
+        [self.items, self.bytes]
+            .into_iter()
+            .chain(self.sampled_since)
+            .flat_map(u64::to_be_bytes)
+            .collect()
     }
 
     pub(crate) fn decode(record: &[u8]) -> Option<Self> {
-        let (items, bytes) = record.split_first_chunk::<8>()?;
-        let bytes = u64::from_be_bytes(bytes.try_into().ok()?);
-        Some(Self { items: u64::from_be_bytes(*items), bytes })
+        let ([items, bytes, since @ ..], []) = record.as_chunks() else { return None };
+        let number = |it: &[u8; 8]| u64::from_be_bytes(*it);
+        (since.len() <= 1).then(|| Self {
+            items: number(items),
+            bytes: number(bytes),
+            sampled_since: since.first().map(number),
+        })
     }
 
     /// The count after a change.
@@ -82,6 +104,7 @@ impl Count {
             Change::Add { items, bytes } => Some(Self {
                 items: self.items.saturating_add_signed(items),
                 bytes: self.bytes.saturating_add_signed(bytes),
+                ..self
             }),
             Change::End => None,
         }
@@ -116,6 +139,12 @@ impl Change {
         }
     }
 
+    /// That of so many items.
+    pub(crate) fn times(self, weight: i64) -> Self {
+        let Self::Add { items, bytes } = self else { return self };
+        Self::Add { items: items * weight, bytes: bytes * weight }
+    }
+
     /// Both, one after the other.
     pub(crate) fn then(self, next: Self) -> Self {
         match (self, next) {
@@ -143,9 +172,22 @@ impl WriteBatch {
         }
         self.set_task(task(source), Some(Vec::new()));
     }
+
+    pub(crate) fn cancel_recount(&mut self, table: &Table, source: &Source) {
+        for counted in table.counted_in(source) {
+            self.count(counted.partial(), Change::End);
+        }
+        self.set_task(task(source), None);
+    }
 }
 
 impl<E: Engine> Tables<E> {
+    /// For how many items a key counts: one, unless its table's counts are sampled.
+    pub(crate) fn weight(&self, table: TableId, key: &[u8]) -> i64 {
+        let is_sampled = self.count(&Counted::table(table)).sampled_since.is_some();
+        if is_sampled { SAMPLE_WEIGHT * i64::from(is_in_sample(key)) } else { 1 }
+    }
+
     /// Takes what a table holds into its report.
     pub(crate) fn count_into(&self, report: &mut TableReport) {
         for counted in Counted::all(&report.description) {
@@ -187,8 +229,13 @@ mod tests {
 
     #[test]
     fn a_count_is_its_record() {
-        let count = Count { items: 3, bytes: u64::MAX };
-        assert_eq!(Count::decode(&count.encode()), Some(count));
+        for (sampled_since, length) in [(None, 16), (Some(0), 24)] {
+            let count = Count { items: 3, bytes: u64::MAX, sampled_since };
+            assert_eq!(
+                (Count::decode(&count.encode()), count.encode().len()),
+                (Some(count), length)
+            );
+        }
         assert_eq!(Count::decode(b"short"), None);
         let index = IndexName::new("by-day").unwrap();
         for counted in [Counted::table(TableId(7)), Counted::index(TableId(7), &index)] {
@@ -203,7 +250,7 @@ mod tests {
         let replace = Change::of_item(Some(10), Some(4));
         let remove = Change::of_item(Some(4), None);
         let all = Count::default().changed(put.then(replace)).unwrap();
-        assert_eq!(all, Count { items: 1, bytes: 4 });
+        assert_eq!(all, Count { items: 1, bytes: 4, sampled_since: None });
         assert_eq!(all.changed(remove), Some(Count::default()));
         assert_eq!(all.changed(Change::End), None);
     }

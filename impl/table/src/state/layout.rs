@@ -11,7 +11,7 @@
 //! | `06`, token | a finished transaction: its fingerprint and when it came |
 //! | `07`, milliseconds since 1970 (8), token | nothing: the order in which tokens are forgotten |
 //! | `08`, table id, token and partition key | bytes of the item collection (8) |
-//! | `09`, table id, maybe index name | items (8) and bytes (8) of the table or the index |
+//! | `09`, table id, maybe index name | items (8) and bytes (8) of the table or the index; if they are sampled, since when (8) |
 //! | `0a`, table id | the tokens that the group owns of a partitioned table, its children, its schema version |
 //! | `0b` | the floor of session sequence numbers (8) |
 //! | `0b`, session id (16) | its last sequence number (8), and the answer if that is short |

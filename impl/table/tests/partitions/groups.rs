@@ -57,11 +57,15 @@ pub(crate) struct Groups {
 impl Groups {
     /// A home group with the table.
     pub(crate) fn new() -> Self {
+        Self::with(orders())
+    }
+
+    pub(crate) fn with(table: TableDescription) -> Self {
         let disk: Arc<dyn Disk> = Arc::new(SimulatedDisk::new());
         let store = Store::open_on(&disk, StoreOptions::new(32 << 10, 1)).unwrap();
         let mut groups = Self { disk, store, all: BTreeMap::new() };
         groups.open(HOME, &groups.store.view(0));
-        groups.run(HOME, Command::CreateTable(orders()));
+        groups.run(HOME, Command::CreateTable(table));
         groups
     }
 

@@ -5,6 +5,7 @@
 mod groups;
 mod load;
 mod rules;
+mod sampling;
 #[path = "../shop/mod.rs"]
 mod shop;
 

@@ -70,7 +70,7 @@ fn the_published_examples_come_out() {
             canonical: canonical_request(&request("/", all.clone()), signed).unwrap(),
             access_key: String::new(),
             to_sign: string_to_sign(sent_at, &scope),
-            signature: signature.to_owned(),
+            signature: signature.as_bytes().try_into().ok(),
         };
         claim.verify(body).unwrap();
     };

@@ -138,7 +138,7 @@ impl Server {
         if is_report && key.is_none() {
             return Ok(());
         }
-        caller.signed_by(key);
+        caller.from.signed_by(key);
         caller.operation.set(event);
         caller.authorize(&[Need::on_cluster(action)]).await
     }
@@ -153,7 +153,8 @@ impl Server {
         if !ends.is_local() {
             return denied("this route serves only clients on the node's own machine");
         }
-        let key = self.claim(request).and_then(|it| it.map(|claim| claim.verify(body)).transpose());
+        let key = self.verifier().and_then(|_| self.shared.claim(request));
+        let key = key.and_then(|it| it.map(|claim| claim.verify(body)).transpose());
         let key = key.map_err(|it| {
             ApiError::new(it.kind(), format!("this route needs a signature: {it}"))
         })?;
@@ -161,7 +162,7 @@ impl Server {
         if request.headers.contains_key(ORIGIN) {
             return denied("this route serves no web page");
         }
-        if key.is_none() && host.is_some_and(|it| !self.origins.is_own_host(it)) {
+        if key.is_none() && host.is_some_and(|it| !self.shared.origins.is_own_host(it)) {
             return denied("this route needs an IP address or localhost as its host");
         }
         Ok(key)

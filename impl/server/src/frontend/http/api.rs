@@ -6,13 +6,12 @@
 use super::body::{self, Share};
 use super::coding::{self, COMPRESSED_LENGTH_MIN, Coding};
 use super::other_service;
-use crate::access::Caller;
-use crate::auth::signature::Claim;
-use crate::clock::unix_ms;
+use crate::access::{Caller, Requester};
 use crate::frontend::connections::{Activity, Unsent};
-use crate::frontend::guard;
+use crate::frontend::front::Front;
+use crate::frontend::output::Content;
 use crate::frontend::response::{CHECKSUM, HttpResponse, plain};
-use crate::frontend::state::{Context, Ends, NO_OPERATION, Server, Target};
+use crate::frontend::state::{Client, Context, NO_OPERATION, Target};
 use crate::limits::{BODY_TIMEOUT, BODY_UNIT_LENGTH};
 use crate::workers;
 use bytes::Bytes;
@@ -20,12 +19,12 @@ use hyper::body::Incoming;
 use hyper::header::{CONTENT_ENCODING, CONTENT_TYPE, HOST, HeaderName, HeaderValue};
 use hyper::http::request::Parts;
 use hyper::{HeaderMap, Request, StatusCode};
-use ringleader_api::{ApiError, ErrorKind, header};
+use ringleader_api::{ApiError, Call, ErrorKind, header};
 use std::future::poll_fn;
 use std::pin::pin;
+use std::sync::Arc;
 use std::task::Poll;
 use tokio::task::yield_now;
-use tokio::time::Instant;
 use tokio::time::timeout;
 
 /// Names the operation.
@@ -54,39 +53,31 @@ fn text<'a>(headers: &'a HeaderMap, name: &HeaderName) -> Option<&'a str> {
     headers.get(name).and_then(|it| it.to_str().ok())
 }
 
-impl Server {
+impl Front {
     pub(super) async fn answer_api(
         &self,
         request: Request<Incoming>,
         content_type: &'static str,
-        caller: &Caller,
-        (ends, activity): (Ends, &Activity),
+        from: Requester,
+        client: &Arc<Client>,
     ) -> HttpResponse {
-        let begun = Instant::now();
+        let (begun, activity) = (from.begun, &client.activity);
         let (parts, body) = request.into_parts();
-        let mut share = self.bodies.share();
-        let parsed = self.receive(&parts, body, &mut share, caller, activity).await;
-        let operation = parsed.as_ref().map_or(NO_OPERATION, |it| it.operation());
+        let mut share = self.shared.bodies.share();
+        let parsed = self.receive(&parts, body, &mut share, &from, client).await;
+        let operation = parsed.as_ref().map_or(NO_OPERATION, Call::operation);
+        let accepted = Coding::accepted(&parts.headers);
         let answered = match parsed {
-            Ok(request) => {
-                let invocation = text(&parts.headers, &INVOCATION);
-                let context =
-                    Context { ends, caller, host: text(&parts.headers, &HOST), invocation };
-                if !guard::passes_at_once(&request, context) {
-                    Box::pin(self.guarded(request, context)).await
-                } else if let Some(body) = self.answer_at_once(&request) {
-                    // First the other requests that have arrived are read. Their answers then go out back
-                    // to back, and wake a client that waits for them once instead of each time.
-                    yield_now().await;
-                    Ok(body)
-                } else {
-                    Box::pin(self.call(request, context)).await
-                }
+            Ok(call) => {
+                let headers = [&HOST, &INVOCATION].map(|it| parts.headers.get(it).cloned());
+                // The next request reuses this memory while it is in the processor's cache.
+                drop(parts);
+                self.execute(call, headers, from, client).await
             }
             Err(error) => {
                 let name = text(&parts.headers, &TARGET).and_then(|it| it.rsplit('.').next());
-                self.note_refusal(caller, &parts, name.unwrap_or("Unknown"), &error);
-                Err(error)
+                Err(Box::pin(self.refuse(client, from, (&parts, name.unwrap_or("Unknown")), error))
+                    .await)
             }
         };
         drop(share);
@@ -98,12 +89,42 @@ impl Server {
                 (status.unwrap_or(StatusCode::INTERNAL_SERVER_ERROR), body)
             }
         };
-        self.metrics.count(operation, status, begun.elapsed());
+        self.requests.count(operation, status, begun.elapsed());
         let is_long = body.len() >= COMPRESSED_LENGTH_MIN;
-        let coding = if is_long { Coding::accepted(&parts.headers) } else { Coding::Identity };
+        let coding = if is_long { accepted } else { Coding::Identity };
         let response = respond(status, (content_type, coding), body, activity).await;
         activity.set_busy(false);
         response
+    }
+
+    async fn execute(
+        &self,
+        call: Call,
+        headers: [Option<HeaderValue>; 2],
+        from: Requester,
+        client: &Arc<Client>,
+    ) -> Result<Vec<u8>, ApiError> {
+        let verdict = self.precheck().and_then(|it| it.judge(&self.shared.site, &from, &call));
+        let running = self.on_protocol_thread(client, async move |server, client| {
+            let [host, invocation] = headers.each_ref().map(|it| it.as_ref()?.to_str().ok());
+            let mut caller = Caller::new(&server.access, from);
+            caller.verdict = verdict;
+            let output = server
+                .run(call, Context { ends: client.ends, caller: &caller, host, invocation })
+                .await;
+            Ok((output, caller.verdict.take()))
+        });
+        let (output, verdict) = running.await?;
+        if let Some((mut precheck, verdict)) = self.precheck().zip(verdict) {
+            precheck.learn(verdict);
+        }
+        let output = output?;
+        if self.is_on_protocol_thread() && matches!(output.content, Content::Stored(_)) {
+            // First the other requests that have arrived are read. Their answers then go out back
+            // to back, and wake a client that waits for them once instead of each time.
+            yield_now().await;
+        }
+        output.content.into_json().await
     }
 
     /// Reads, authenticates and parses a request.
@@ -112,14 +133,13 @@ impl Server {
         parts: &Parts,
         body: Incoming,
         share: &mut Share<'_>,
-        caller: &Caller,
-        activity: &Activity,
-    ) -> Result<ringleader_api::Call, ApiError> {
+        from: &Requester,
+        client: &Arc<Client>,
+    ) -> Result<Call, ApiError> {
         let target = text(&parts.headers, &TARGET).unwrap_or_default();
         let mut body = Some(body);
         let admitted = async {
-            self.check_serves_clients()?;
-            let claim = self.claim(parts)?;
+            let claim = self.claim(parts, client).await?;
             let coding = Coding::of(&parts.headers).ok_or_else(|| {
                 let message = "The body has a Content-Encoding other than gzip or deflate";
                 ApiError::new(ErrorKind::Serialization, message)
@@ -139,16 +159,10 @@ impl Server {
             let signed = sent.clone();
             key = Some(workers::run(sent.len(), move || claim.verify(&signed)).await?);
         }
-        caller.signed_by(key);
-        activity.set_busy(true);
+        from.signed_by(key);
+        client.activity.set_busy(true);
         let content = body::inflate(sent, coding, share).await?;
-        self.parse(Target::Http(target.to_owned()), content).await
-    }
-
-    /// Checks all of a signature that does not depend on the body, if requests must be signed.
-    pub(crate) fn claim(&self, parts: &Parts) -> Result<Option<Claim>, ApiError> {
-        let Some(verifier) = self.verifier()? else { return Ok(None) };
-        verifier.claim(parts, unix_ms() / 1_000).map(Some)
+        self.shared.parse(Target::Http(target.to_owned()), content).await
     }
 
     /// A client without a signature may learn that an operation does not exist, as from AWS.
@@ -156,7 +170,8 @@ impl Server {
         if error.kind() != ErrorKind::MissingAuthenticationToken {
             return error;
         }
-        let parsed = self.parse(Target::Http(target.to_owned()), Bytes::from_static(b"{}")).await;
+        let parsed =
+            self.shared.parse(Target::Http(target.to_owned()), Bytes::from_static(b"{}")).await;
         parsed.err().filter(|it| it.kind() == ErrorKind::UnknownOperation).unwrap_or(error)
     }
 }
@@ -179,8 +194,10 @@ async fn respond(
     body: Vec<u8>,
     activity: &Activity,
 ) -> HttpResponse {
-    activity.touch();
-    let unsent = (body.len() > BODY_UNIT_LENGTH).then(|| activity.hold(body.len()));
+    let unsent = (body.len() > BODY_UNIT_LENGTH).then(|| {
+        activity.touch();
+        activity.hold(body.len())
+    });
     // A checksum alone is too fast to be worth another thread.
     let work = if coding == Coding::Identity { 0 } else { body.len() };
     let body = workers::run(work, move || coding::deflate(body, coding)).await;

@@ -55,6 +55,10 @@ impl Coding {
     /// The coding that a client prefers for its answer. Of equal weights the first wins, and `*` stands for each
     /// coding that is not named. As on AWS, `identity` has no weight.
     pub(crate) fn accepted(headers: &HeaderMap) -> Self {
+        // What most SDKs send needs no parsing.
+        if headers.get_all(ACCEPT_ENCODING).iter().all(|it| it == "identity") {
+            return Self::Identity;
+        }
         let find = |wanted: &str| {
             let values = headers.get_all(ACCEPT_ENCODING).iter().filter_map(|it| it.to_str().ok());
             let mut choices = values.flat_map(|value| value.split(',')).map(weighted).enumerate();

@@ -2,11 +2,11 @@
 
 use super::api::in_time;
 use super::body::{self, Share};
-use crate::access::Caller;
 use crate::access::need::Need;
-use crate::frontend::connections::Activity;
-use crate::frontend::response::{HttpResponse, plain};
-use crate::frontend::state::Server;
+use crate::access::{Caller, Requester};
+use crate::frontend::front::Front;
+use crate::frontend::response::{HttpResponse, error_code, plain};
+use crate::frontend::state::{Client, Server};
 use crate::kv::{Call, Reply};
 use bytes::Bytes;
 use hyper::body::{Body, Incoming};
@@ -16,7 +16,7 @@ use hyper::{Method, Request, StatusCode};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use ringleader_api::ApiError;
 use ringleader_core::dynamo::Blob;
-use tokio::time::Instant;
+use std::sync::Arc;
 
 static CONTEXT: HeaderName = HeaderName::from_static("x-ringleader-context");
 static GUARANTEE: HeaderName = HeaderName::from_static("x-ringleader-guarantee");
@@ -38,8 +38,8 @@ fn too_large() -> Reply {
 }
 
 fn refused(error: &ApiError) -> Reply {
-    if error.status() == 503 {
-        return Reply::error(503, "not-serving", error.to_string());
+    if error.status() >= 500 {
+        return Reply::error(error.status(), "not-serving", error.to_string());
     }
     Reply::error(403, "access-denied", error.to_string())
 }
@@ -63,45 +63,78 @@ async fn authorize(call: &Call, caller: &Caller) -> Result<(), Reply> {
     caller.authorize(&[Need::on_kv(action, table, key.as_deref())]).await.map_err(|it| refused(&it))
 }
 
+fn status_of(reply: &Reply) -> StatusCode {
+    StatusCode::from_u16(reply.status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR)
+}
+
 impl Server {
+    async fn run_kv(&self, call: Call, caller: &Caller) -> Reply {
+        let (path, is_read) = (call.path.clone(), !matches!(&*call.method, "PUT" | "DELETE"));
+        let reply = match authorize(&call, caller).await {
+            Ok(()) => self.kv.answer(call).await,
+            Err(reply) => reply,
+        };
+        caller.finish_with(error_code(status_of(&reply)).as_deref()).await;
+        // Only an answer about a key has a context, so the table exists.
+        if reply.context.is_some() {
+            self.metrics.count_kv(&path, is_read);
+        }
+        reply
+    }
+}
+
+/// Why a request does not become a call.
+enum Rejected {
+    Unauthenticated(ApiError),
+    Invalid(Reply),
+}
+
+impl From<Reply> for Rejected {
+    fn from(reply: Reply) -> Self {
+        Self::Invalid(reply)
+    }
+}
+
+impl Front {
     pub(super) async fn answer_kv(
         &self,
         request: Request<Incoming>,
-        caller: &Caller,
-        activity: &Activity,
+        from: Requester,
+        client: &Arc<Client>,
     ) -> HttpResponse {
-        let begun = Instant::now();
+        let (begun, activity) = (from.begun, &client.activity);
         let (parts, mut body) = request.into_parts();
-        let mut share = self.bodies.share();
-        let reply = match self.receive_kv(&parts, &mut body, &mut share, caller).await {
+        let mut share = self.shared.bodies.share();
+        let reply = match self.receive_kv(&parts, &mut body, &mut share, &from, client).await {
             Ok(call) => {
                 activity.set_busy(true);
-                let reply = match authorize(&call, caller).await {
-                    Ok(()) => self.kv.answer(call).await,
-                    Err(reply) => reply,
-                };
+                let running = self.on_protocol_thread(client, async move |server, _| {
+                    server.check_open()?;
+                    Ok(server.run_kv(call, &Caller::new(&server.access, from)).await)
+                });
+                let reply = running.await.unwrap_or_else(|it| refused(&it));
                 activity.set_busy(false);
                 reply
             }
-            Err(reply) => {
+            Err(rejected) => {
+                let reply = match rejected {
+                    Rejected::Unauthenticated(error) => {
+                        refused(&self.refuse(client, from, (&parts, "Kv"), error).await)
+                    }
+                    Rejected::Invalid(reply) => reply,
+                };
                 // A body that does not arrive closes the connection after the answer.
                 let _ = in_time(body::discard(body)).await;
                 reply
             }
         };
-        let status =
-            StatusCode::from_u16(reply.status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
-        caller.finish_with(crate::frontend::response::error_code(status).as_deref()).await;
+        let status = status_of(&reply);
         let operation = match parts.method {
             Method::PUT => "KvPut",
             Method::DELETE => "KvDelete",
             _ => "KvGet",
         };
-        self.metrics.count(operation, status, begun.elapsed());
-        // Only an answer about a key has a context, so the table exists.
-        if reply.context.is_some() {
-            self.metrics.count_kv(parts.uri.path(), operation == "KvGet");
-        }
+        self.requests.count(operation, status, begun.elapsed());
         let mut response = plain(
             status,
             "application/json",
@@ -124,36 +157,35 @@ impl Server {
         parts: &Parts,
         body: &mut Incoming,
         share: &mut Share<'_>,
-        caller: &Caller,
-    ) -> Result<Call, Reply> {
-        let unsigned = |error| {
-            self.note_refusal(caller, parts, "Kv", &error);
-            refused(&error)
-        };
-        let claim =
-            self.check_serves_clients().and_then(|()| self.claim(parts)).map_err(unsigned)?;
+        from: &Requester,
+        client: &Arc<Client>,
+    ) -> Result<Call, Rejected> {
+        let claim = self.claim(parts, client).await.map_err(Rejected::Unauthenticated)?;
         if body.size_hint().lower() > Call::BODY_BYTES_MAX as u64 {
-            return Err(too_large());
+            return Err(too_large().into());
         }
         let read = in_time(body::read(body, share)).await.flatten();
         let sent = read
             .map_err(|error| Reply::error(error.status(), "invalid-request", error.to_string()))?;
         if sent.len() > Call::BODY_BYTES_MAX {
-            return Err(too_large());
+            return Err(too_large().into());
         }
         let key = claim.map(|it| {
             it.verify(&sent).or_else(|error| self.signer_of_escaped_path(parts, &sent).ok_or(error))
         });
-        caller.signed_by(key.transpose().map_err(unsigned)?);
+        from.signed_by(key.transpose().map_err(Rejected::Unauthenticated)?);
         if parts.headers.get(CONTENT_ENCODING).is_some_and(|coding| coding != "identity") {
             return Err(Reply::error(
                 415,
                 "invalid-request",
                 "a value is stored as it is sent; leave out Content-Encoding",
-            ));
+            )
+            .into());
         }
         if parts.headers.get_all(&CONTEXT).iter().count() > 1 {
-            return Err(Reply::error(400, "damaged-context", "a request has at most one context"));
+            return Err(
+                Reply::error(400, "damaged-context", "a request has at most one context").into()
+            );
         }
         Ok(Call {
             method: parts.method.to_string(),
@@ -172,6 +204,6 @@ impl Server {
         };
         let mut escaped = parts.clone();
         escaped.uri = uri;
-        self.claim(&escaped).ok()??.verify(body).ok()
+        self.shared.claim(&escaped).ok()??.verify(body).ok()
     }
 }

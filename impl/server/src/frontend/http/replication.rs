@@ -17,7 +17,7 @@ impl Server {
         caller: &Caller,
         activity: &Activity,
     ) -> HttpResponse {
-        let ((parts, mut body), mut share) = (request.into_parts(), self.bodies.share());
+        let ((parts, mut body), mut share) = (request.into_parts(), self.shared.bodies.share());
         let answering = async {
             let signature = self.global.admit(parts.headers.get(SIGNATURE))?;
             let sent = in_time(body::read(&mut body, &mut share)).await.flatten()?;

@@ -1,0 +1,48 @@
+//! The result of a call before it is JSON. The thread that holds the connection encodes it.
+
+use crate::router::size;
+use crate::service::Stored;
+use crate::workers;
+use ringleader_api::answer::encode_stored;
+use ringleader_api::{Answer, ApiError, ErrorKind, Place};
+use tokio::sync::OwnedSemaphorePermit;
+
+pub(super) struct Output {
+    pub(super) content: Content,
+    /// Its share of the memory for answers, until it is encoded.
+    pub(super) _memory: Option<OwnedSemaphorePermit>,
+}
+
+#[expect(clippy::large_enum_variant, reason = "a box would cost each write an allocation")]
+pub(super) enum Content {
+    Json(Vec<u8>),
+    /// It describes no table.
+    Answer(Answer),
+    /// The answer to a read of a whole item.
+    Stored(Stored),
+}
+
+impl From<Content> for Output {
+    fn from(content: Content) -> Self {
+        Self { content, _memory: None }
+    }
+}
+
+impl Content {
+    pub(super) async fn into_json(self) -> Result<Vec<u8>, ApiError> {
+        match self {
+            Self::Json(json) => Ok(json),
+            Self::Answer(answer) => {
+                // Only the descriptions of tables name the region.
+                let place = Place { region: String::new(), account: String::new() };
+                Ok(workers::run(size::of_answer(&answer), move || answer.encode(&place)).await)
+            }
+            Self::Stored(Stored(bytes)) => encode_stored(bytes.as_deref()).ok_or_else(|| {
+                ApiError::new(
+                    ErrorKind::ServiceUnavailable,
+                    "This node's copy of the item is damaged",
+                )
+            }),
+        }
+    }
+}

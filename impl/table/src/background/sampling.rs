@@ -1,0 +1,83 @@
+//! Sampled counts, which spare most puts to a large table the read of the item that they replace.
+//!
+//! While a table's counts are sampled, only the writes to one key in [`SAMPLE_WEIGHT`] change them, by that many
+//! times as much. The key alone decides, so the error does not grow when items are overwritten. The leader begins
+//! and ends the sampling with log entries, and a recount then makes the counts exact again.
+//!
+//! * `COUNT-2` counts are never sampled during a recount.
+//!
+//! [`SAMPLE_WEIGHT`]: crate::state::counts::SAMPLE_WEIGHT
+
+use crate::request::partition::{Operation, Source};
+use crate::state::counts::{Change, Count, Counted};
+use crate::state::{Tables, WriteBatch};
+use ringleader_item::TableId;
+use ringleader_storage::engine::Engine;
+
+/// Sampling lasts a millisecond for each item, within these bounds. So recounts scan about 1,000 items a second.
+const SAMPLING_MS_MIN: u64 = 2_000;
+const SAMPLING_MS_MAX: u64 = 6 * 3_600_000;
+
+/// Fewer writes a second would not repay the recount.
+const WRITES_MIN: u64 = 1_000;
+
+/// A table that is rewritten within so many seconds is busy at any rate.
+const TURNOVER_SECONDS: u64 = 250;
+
+impl<E: Engine> Tables<E> {
+    /// Whether the counts of a table are sampled.
+    #[doc(hidden)]
+    pub fn is_sampled(&self, table: TableId) -> bool {
+        self.count(&Counted::table(table)).sampled_since.is_some()
+    }
+
+    fn may_sample(&self, table: TableId) -> bool {
+        let source = Source::table(table);
+        self.by_id(table).is_some_and(|it| !self.needs_old_items(it))
+            && self.owned(&source).is_some()
+            && self.recount_cursor(&source).is_none()
+    }
+
+    /// What a leader should propose about the counts of a table that takes so many writes a second.
+    #[doc(hidden)]
+    pub fn counting_advice(
+        &self,
+        table: TableId,
+        exact_items_max: u64,
+        writes: u32,
+        now_unix_ms: u64,
+    ) -> Option<Operation> {
+        self.check_loaded().ok()?;
+        let Count { items, sampled_since, .. } = self.count(&Counted::table(table));
+        let is_due = match sampled_since {
+            Some(since) => {
+                let lasts_ms = if items < exact_items_max / 2 { 0 } else { items };
+                since.abs_diff(now_unix_ms) >= lasts_ms.clamp(SAMPLING_MS_MIN, SAMPLING_MS_MAX)
+                    || !self.may_sample(table)
+            }
+            None => {
+                items > exact_items_max
+                    && u64::from(writes) > WRITES_MIN.min(items / TURNOVER_SECONDS)
+                    && self.may_sample(table)
+            }
+        };
+        is_due.then_some(Operation::SetCounting { table, is_sampled: sampled_since.is_none() })
+    }
+
+    /// Begins or ends the sampling. A repeated or stale command has no effect.
+    pub(crate) fn set_counting(&self, batch: &mut WriteBatch, id: TableId, is_sampled: bool) {
+        let Some(table) = self.by_id(id).filter(|_| self.is_sampled(id) != is_sampled) else {
+            return;
+        };
+        if !is_sampled {
+            batch.begin_recount(table, &Source::table(id));
+        } else if !self.may_sample(id) {
+            return;
+        }
+        let sampled_since = is_sampled.then_some(batch.context.now_unix_ms);
+        batch.count(
+            Counted::table(id),
+            Change::Set(Count { sampled_since, ..self.count(&Counted::table(id)) }),
+        );
+    }
+}
