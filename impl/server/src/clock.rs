@@ -311,7 +311,7 @@ mod tests {
     fn a_clock_is_used_only_near_the_reference() {
         for (behind, is_used) in [(1_000, true), (YEAR, false), (-YEAR, false)] {
             findings(|it| {
-                it.reference.borrow().set(Some(offset_of(own_ms(), since_boot_ms()) - behind))
+                it.reference.borrow().set(Some(offset_of(own_ms(), since_boot_ms()) - behind));
             });
             let own = own_ms();
             assert_eq!((own..own + 600_000).contains(&unix_ms()), is_used, "{behind}");

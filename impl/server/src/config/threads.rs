@@ -1,7 +1,7 @@
 //! How many front-end threads a process has.
 
 use super::Config;
-use ringleader_node::system::simulated;
+use crate::system::process::cores;
 
 const THREADS_MAX: usize = 64;
 
@@ -18,13 +18,8 @@ fn for_machine(cores: usize, is_router: bool) -> usize {
 
 impl Config {
     pub(crate) fn threads(&self) -> usize {
-        self.frontend_threads.unwrap_or_else(|| {
-            let cores = simulated().is_none().then(std::thread::available_parallelism);
-            for_machine(
-                cores.and_then(Result::ok).map_or(1, usize::from),
-                self.data_dir.as_os_str().is_empty(),
-            )
-        })
+        self.frontend_threads
+            .unwrap_or_else(|| for_machine(cores(), self.data_dir.as_os_str().is_empty()))
     }
 
     pub(crate) fn check_threads(&self) -> Result<(), String> {

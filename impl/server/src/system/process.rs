@@ -1,4 +1,4 @@
-//! The process as a whole: its output, its file mode mask, and its limit of file descriptors.
+//! The process as a whole: its cores, its output, its file mode mask, and its limit of file descriptors.
 
 use crate::exit::Failure;
 use crate::limits::{
@@ -9,6 +9,12 @@ use ringleader_node::system::simulated;
 use rustix::fs::Mode;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit, umask};
 use std::io;
+
+/// The cores that the process may use. A simulated one has one.
+pub(crate) fn cores() -> usize {
+    let cores = simulated().is_none().then(std::thread::available_parallelism);
+    cores.and_then(Result::ok).map_or(1, usize::from)
+}
 
 /// Prints a line on standard output. The reader may have closed the pipe, and that is no reason to stop.
 pub(crate) fn print(line: &str) {

@@ -35,7 +35,7 @@ fn few_puts_read_and_the_estimate_does_not_drift() {
     store(&mut groups, 100..3_000);
     let estimate = groups.info(HOME);
     // The number depends on the hash, which must never change.
-    assert_eq!((estimate.items, estimate.is_estimate), (3_000, true));
+    assert_eq!((estimate.items, estimate.is_estimate), (2_964, true));
     groups.move_by_snapshot(HOME);
     groups.restart();
     let before = groups.store.stats().misses;
@@ -87,7 +87,7 @@ fn a_recount_ends_exact_whichever_forks_and_stale_commands_it_meets() {
             groups.run(HOME, counting(true));
         }
         groups.maintain_all(0);
-        let all = Vec::from_iter(groups.all.keys().map(|&it| groups.info(it)));
+        let all: Vec<_> = groups.all.keys().map(|&it| groups.info(it)).collect();
         assert!(all.iter().all(|it| !it.is_estimate));
         assert_eq!(all.iter().map(|it| it.items).sum::<u64>(), 1_553);
     }

@@ -112,8 +112,8 @@ fn a_leaving_member_gets_its_missing_replica_only_if_the_group_needs_its_vote() 
         for now in (0..200).map(|it| Tick(it * 250_000)) {
             assert!(agents.iter_mut().all(|it| planner.report(now, it.report())));
             for (node, orders) in planner.plan(now).into_iter().flat_map(|it| it.orders) {
-                let creates = |it| matches!(it, control::Step::Assign { create: true, .. });
-                created.extend(orders.steps.into_iter().any(creates).then_some(node.0));
+                let is_creation = |it| matches!(it, control::Step::Assign { create: true, .. });
+                created.extend(orders.steps.into_iter().any(is_creation).then_some(node.0));
             }
         }
         assert_eq!(created, BTreeSet::from_iter(is_disk_lost.then_some(2)));
