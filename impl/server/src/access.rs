@@ -32,7 +32,7 @@ mod tables;
 
 pub(crate) use caller::Caller;
 pub(crate) use commands::Command;
-pub(crate) use precheck::Precheck;
+pub(crate) use precheck::{Precheck, Verdict};
 pub(crate) use requester::Requester;
 
 use crate::audit::AuditLog;

@@ -1,12 +1,13 @@
 //! The API port: accepts clients, and hands each to HTTP or to the native protocol.
 //!
 //! An HTTP request is read, authenticated and parsed by a [`front`], on one of the front-end [`threads`]. The [`relay`]
-//! takes the call to the protocol thread, where [`guard`] authorizes it and [`dispatch`] has it executed. Its
+//! takes the call to the protocol thread ([`calls`]), where [`guard`] authorizes it and [`dispatch`] has it executed. Its
 //! [`output`] goes back the same way, and becomes JSON there.
 
 mod access;
 mod admin;
 mod answers;
+mod calls;
 mod connections;
 mod dispatch;
 mod front;

@@ -52,12 +52,17 @@ impl Workers {
     }
 }
 
+/// Whether work on so many bytes stays on its thread.
+pub(crate) fn is_inline(bytes: usize) -> bool {
+    bytes <= limit(Limit::Inline, INLINE_BYTES_MAX)
+}
+
 /// Does work on about `bytes` bytes: at once if they are few, and otherwise on another thread.
 pub(crate) async fn run<T: Send + 'static>(
     bytes: usize,
     work: impl FnOnce() -> T + Send + 'static,
 ) -> T {
-    if bytes <= limit(Limit::Inline, INLINE_BYTES_MAX) {
+    if is_inline(bytes) {
         return work();
     }
     // On the heap, so that the future of a short request stays small.

@@ -39,6 +39,26 @@ impl Pipe {
         self.send(&to.route, number, command).await;
     }
 
+    /// As [`Pipe::write_to`], without waiting.
+    ///
+    /// # Errors
+    /// Hands the command back if the node cannot take it now. Nothing comes under `number` then.
+    #[doc(hidden)]
+    pub fn try_write_to(&self, to: &Handle, number: u64, command: Command) -> Result<(), Command> {
+        self.try_send(&to.route, number, command)
+    }
+
+    fn try_send(&self, route: &Route, number: u64, command: Command) -> Result<(), Command> {
+        match route.inputs.try_reserve() {
+            Ok(room) if command.len() <= COMMAND_LENGTH_MAX => {
+                let reply = Reply::Piped(PipedReply::new(number, Rc::clone(&self.ended)));
+                room.send(Input::Request { request: route.request(Asked::Write, command), reply });
+                Ok(())
+            }
+            Ok(_) | Err(_) => Err(command),
+        }
+    }
+
     async fn send(&self, route: &Route, number: u64, command: Command) {
         let reply = Reply::Piped(PipedReply::new(number, Rc::clone(&self.ended)));
         if command.len() > COMMAND_LENGTH_MAX {
@@ -100,6 +120,15 @@ mod tests {
         pipe.some_ended().await;
         let done = Outcome::Done(Command::default());
         assert_eq!(ended(&pipe), [(2, done.clone()), (1, done)]);
+    }
+
+    #[test]
+    fn a_write_that_finds_no_room_is_handed_back_and_never_ends() {
+        let (pipe, inputs) = pipe();
+        let send = |number| pipe.try_send(&pipe.routes[0], number, Command::default());
+        assert_eq!((0..9).position(|number| send(number).is_err()), Some(8));
+        drop(inputs);
+        assert_eq!(ended(&pipe), Vec::from_iter((0..8).map(|it| (it, Outcome::Unknown))));
     }
 
     #[tokio::test]

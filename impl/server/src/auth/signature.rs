@@ -171,9 +171,12 @@ impl Verifier {
         check_time(&of, now_unix)?;
         let secrets = self.secrets(scope.access_key, of.session_token.as_deref())?;
         self.check_scope(&scope, &of.sent_at)?;
+        // `collect` would make room for four keys, which are large.
+        let mut keys = Vec::with_capacity(1);
+        keys.extend(secrets.map(|secret| self.key(&scope, &secret)));
         Ok(Claim {
             access_key: scope.access_key.to_owned(),
-            keys: secrets.map(|secret| self.key(&scope, &secret)).collect(),
+            keys,
             canonical: canonical_request(request, &of.signed_headers)?,
             to_sign: string_to_sign(&of.sent_at, &scope),
             signature: of.signature.as_bytes().try_into().ok(),
@@ -308,7 +311,7 @@ fn canonical_request(request: &Parts, signed_headers: &str) -> Result<String, Ap
     let mut query: Vec<_> = query.filter(|&(name, _)| name != SIGNATURE_PARAMETER).collect();
     query.sort_unstable();
     // Nearly all are shorter: a request of one of Amazon's libraries has some 400 bytes of headers.
-    let mut canonical = String::with_capacity(1_000);
+    let mut canonical = String::with_capacity(512);
     canonical.extend([request.method.as_str(), "\n", request.uri.path(), "\n"]);
     for (at, (name, value)) in query.into_iter().enumerate() {
         canonical.extend([if at == 0 { "" } else { "&" }, name, "=", value]);

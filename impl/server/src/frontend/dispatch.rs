@@ -3,35 +3,74 @@
 use super::guard;
 use super::output::{Content, Output};
 use super::state::{Context, Server};
-use crate::router::Consistency;
-use crate::service::{self, Stored};
+use crate::access::Caller;
+use crate::router::{Consistency, Sent, size};
+use crate::service::Stored;
 use ringleader_api::{Answer, ApiError, Call, ErrorKind, Request};
 use ringleader_item::{Get, ReturnCapacity};
 use ringleader_table::request::Operation;
 
+/// How far a call gets without waiting.
+pub(super) enum Begun {
+    Done(Result<Output, ApiError>),
+    /// A write of one item that is ready for its group.
+    Encoded(Sent),
+    /// Nothing has happened: [`Server::run`] must take it.
+    Waits(Call),
+}
+
 impl Server {
+    /// Answers a read or encodes a write of one item, if that needs no waiting.
+    #[expect(clippy::wildcard_enum_match_arm, reason = "other calls take the general path")]
+    pub(super) fn begin(&self, call: Call, caller: &Caller) -> Begun {
+        if self.check_open().is_err() || !guard::passes_at_once(&call, caller) {
+            return Begun::Waits(call);
+        }
+        let router = &self.service.router;
+        let operation = match call {
+            Call::Request(Request::GetItem(get)) if let Some(stored) = self.stored(&get) => {
+                return Begun::Done(Ok(Content::Stored(stored).into()));
+            }
+            Call::Request(request)
+                if self.sends_writes_at_once() && size::is_short_write(&request) =>
+            {
+                item_write(request)
+            }
+            call => Err(call),
+        };
+        match operation.map(|it| router.begin_checked_item(it)) {
+            Ok(Ok(sent)) => Begun::Encoded(sent),
+            Ok(Err(error)) => Begun::Done(Err(error)),
+            Err(call) => Begun::Waits(call),
+        }
+    }
+
+    /// Whether nothing stands between an authorized write and its group.
+    pub(super) fn sends_writes_at_once(&self) -> bool {
+        self.admission.is_none() && crate::clock::is_checked()
+    }
+
     /// Authorizes and executes a call that came over HTTP.
+    #[expect(clippy::wildcard_enum_match_arm, reason = "other calls take the general path")]
     pub(super) async fn run(&self, call: Call, context: Context<'_>) -> Result<Output, ApiError> {
         self.check_open()?;
         // The futures of the general paths are large, and most requests on one item need neither.
-        if !guard::passes_at_once(&call, context) {
+        if !guard::passes_at_once(&call, context.caller) {
             return Box::pin(self.guarded(call, context)).await;
         }
-        let (operation, answer): (_, fn(_) -> _) = match (call, self.admission.is_some()) {
-            (Call::Request(Request::GetItem(get)), _) if let Some(stored) = self.stored(&get) => {
+        let operation = match call {
+            Call::Request(Request::GetItem(get)) if let Some(stored) = self.stored(&get) => {
                 return Ok(Content::Stored(stored).into());
             }
-            (Call::Request(Request::PutItem(it)), false) => (Operation::Put(it), Answer::PutItem),
-            (Call::Request(Request::UpdateItem(it)), false) => {
-                (Operation::Update(it), Answer::UpdateItem)
-            }
-            (Call::Request(Request::DeleteItem(it)), false) => {
-                (Operation::Delete(it), Answer::DeleteItem)
-            }
-            (call, _) => return Box::pin(self.call(call, context)).await,
+            Call::Request(request) if self.sends_writes_at_once() => item_write(request),
+            call => Err(call),
         };
-        let written = service::written(Box::pin(self.service.router.write_item(operation)).await?)?;
-        Ok(Content::Answer(answer(written)).into())
+        match operation {
+            Ok(operation) => {
+                Output::of_write(Box::pin(self.service.router.write_item(operation)).await)
+            }
+            Err(call) => Box::pin(self.call(call, context)).await,
+        }
     }
 
     /// The stored form of an item. `None` if the read asks for more or less than the item, or has to wait.
@@ -59,7 +98,7 @@ impl Server {
                 .await
                 .map(Content::Json);
         }
-        self.execute(request).await.map(Content::Answer)
+        self.execute(request).await.map(Content::from)
     }
 
     /// Executes a request whose answer is no description of a table.
@@ -141,5 +180,17 @@ impl Server {
             }
             Call::Request(_) | _ => Err(ApiError::not_supported(call.operation())),
         }
+    }
+}
+
+/// The command of a put, an update or a delete. Any other request is handed back.
+#[expect(clippy::wildcard_enum_match_arm, reason = "no other request writes one item")]
+#[expect(clippy::result_large_err, reason = "the error is the argument")]
+fn item_write(request: Request) -> Result<Operation, Call> {
+    match request {
+        Request::PutItem(it) => Ok(Operation::Put(it)),
+        Request::UpdateItem(it) => Ok(Operation::Update(it)),
+        Request::DeleteItem(it) => Ok(Operation::Delete(it)),
+        other => Err(other.into()),
     }
 }

@@ -1,13 +1,14 @@
 //! The part of the server that speaks TLS and HTTP, and its way to the protocol thread. Each front-end thread has one.
 //! Without such threads, the protocol thread runs the same code and calls itself.
 
+use super::calls::Writes;
+use super::http::short::Scratch;
 use super::relay::Outbox;
 use super::state::{Client, Server, Shared};
 use crate::access::{Caller, Precheck, Requester};
 use crate::auth::signature::Claim;
 use crate::metrics::Requests;
 use crate::system::Random;
-use crate::system::task::spawn;
 use hyper::http::request::Parts;
 use ringleader_api::ApiError;
 use std::cell::{RefCell, RefMut};
@@ -23,8 +24,9 @@ pub(super) struct Front {
     pub(super) shared: Arc<Shared>,
     pub(super) requests: Requests,
     pub(super) random: Random,
+    pub(super) scratch: Scratch,
     precheck: RefCell<Precheck>,
-    way: Way,
+    pub(super) way: Way,
 }
 
 pub(super) enum Way {
@@ -36,6 +38,7 @@ pub(super) enum Way {
 pub(super) struct Back {
     pub(super) server: Rc<Server>,
     pub(super) outbox: Outbox<Job<Front>>,
+    pub(super) writes: Writes,
 }
 
 impl Front {
@@ -44,6 +47,7 @@ impl Front {
             shared,
             requests,
             random: Random::seeded(),
+            scratch: Scratch::default(),
             precheck: RefCell::default(),
             way,
         })
@@ -69,10 +73,8 @@ impl Front {
         };
         let ((reply, result), client) = (oneshot::channel(), Arc::clone(client));
         outbox.push(Box::new(move |back| {
-            let back = Rc::clone(back);
-            spawn(async move {
-                let result =
-                    back.server.pacer.pace(std::pin::pin!(work(&back.server, &client))).await;
+            back.spawn(async move |back| {
+                let result = work(&back.server, &client).await;
                 // Sent from here, each result would wake the other thread.
                 back.outbox.push(Box::new(move |_| drop((reply.send(result), client))));
             });

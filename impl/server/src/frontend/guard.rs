@@ -2,6 +2,7 @@
 
 use super::output::Output;
 use super::state::{Context, Server};
+use crate::access::Caller;
 use crate::access::need::{self, Need};
 use crate::router::Consistency;
 use crate::workers;
@@ -12,9 +13,9 @@ use serde_json::Value;
 use tokio::time::Instant;
 
 /// Whether a call on one item may go straight to its execution.
-pub(super) fn passes_at_once(call: &Call, context: Context<'_>) -> bool {
+pub(super) fn passes_at_once(call: &Call, caller: &Caller) -> bool {
     let Call::Request(request) = call else { return false };
-    Need::of_item(request).is_some_and(|it| context.caller.passes_at_once(&it, Instant::now()))
+    Need::of_item(request).is_some_and(|it| caller.passes_at_once(&it, Instant::now()))
 }
 
 /// The table whose keys or tags a call may change, and whether it may get a policy.

@@ -291,7 +291,7 @@ impl<'a> Conversation<'a> {
                 .from
                 .signed_by(self.signed_in_with.as_ref().map(|it| Arc::clone(&it.access_key)));
         }
-        let may_wait = self.server.admission.is_some() || !crate::clock::is_checked();
+        let may_wait = !self.server.sends_writes_at_once();
         let command = match request {
             NativeRequest::Get(get) => return self.get(number, get, caller, begun),
             NativeRequest::Json { operation, body } => {

@@ -1,10 +1,11 @@
 //! The result of a call before it is JSON. The thread that holds the connection encodes it.
 
 use crate::router::size;
-use crate::service::Stored;
+use crate::service::{self, Stored};
 use crate::workers;
 use ringleader_api::answer::encode_stored;
-use ringleader_api::{Answer, ApiError, ErrorKind, Place};
+use ringleader_api::{Answer, ApiError, ErrorKind, Place, Written};
+use ringleader_table::request;
 use tokio::sync::OwnedSemaphorePermit;
 
 pub(super) struct Output {
@@ -13,11 +14,12 @@ pub(super) struct Output {
     pub(super) _memory: Option<OwnedSemaphorePermit>,
 }
 
-#[expect(clippy::large_enum_variant, reason = "a box would cost each write an allocation")]
 pub(super) enum Content {
     Json(Vec<u8>),
     /// It describes no table.
-    Answer(Answer),
+    Answer(Box<Answer>),
+    /// The answer to a write of one item that returns nothing.
+    Empty,
     /// The answer to a read of a whole item.
     Stored(Stored),
 }
@@ -28,10 +30,26 @@ impl From<Content> for Output {
     }
 }
 
+impl Output {
+    /// The output of a put, an update or a delete. Their answers have the same JSON.
+    pub(super) fn of_write(answer: Result<request::Answer, ApiError>) -> Result<Self, ApiError> {
+        let written = service::written(answer?)?;
+        let is_empty = written == Written::default();
+        Ok(if is_empty { Content::Empty } else { Answer::PutItem(written).into() }.into())
+    }
+}
+
+impl From<Answer> for Content {
+    fn from(answer: Answer) -> Self {
+        Self::Answer(Box::new(answer))
+    }
+}
+
 impl Content {
     pub(super) async fn into_json(self) -> Result<Vec<u8>, ApiError> {
         match self {
             Self::Json(json) => Ok(json),
+            Self::Empty => Ok(b"{}".to_vec()),
             Self::Answer(answer) => {
                 // Only the descriptions of tables name the region.
                 let place = Place { region: String::new(), account: String::new() };

@@ -2,12 +2,15 @@
 //!
 //! The threads share only a [`mailbox`], which loom checks. Its senders bound it: a connection has one item on its way.
 
+use crate::limits::CLIENT_SLICE;
 use crate::system::Work;
 use ringleader_handoff::{Mailbox, Poster, mailbox};
 use ringleader_node::system::simulated;
 use std::cell::RefCell;
 use std::sync::Arc;
 use tokio::sync::Notify;
+use tokio::task::yield_now;
+use tokio::time::Instant;
 
 /// So many items leave at once, so that the other thread does not idle while this one works through a long queue.
 const BATCH_MAX: usize = 64;
@@ -66,7 +69,14 @@ pub(super) async fn exchange<Out, In>(outbox: &Outbox<Out>, inbox: Inbox<In>, ha
                 system.delay(Work::Compute).await;
             }
             is_open = inbox.batches.drain(&mut batches);
-            batches.drain(..).flatten().for_each(&handle);
+            let mut start = Instant::now();
+            for batch in batches.drain(..) {
+                batch.into_iter().for_each(&handle);
+                if start.elapsed() > CLIENT_SLICE {
+                    yield_now().await;
+                    start = Instant::now();
+                }
+            }
         }
     };
     tokio::select! {

@@ -147,7 +147,7 @@ impl Server {
             let node =
                 SocketAddr::new(context.ends.node.ip().to_canonical(), context.ends.node.port());
             let endpoint = context.host.map_or_else(|| node.to_string(), str::to_owned);
-            return Ok(Content::Answer(Answer::DescribeEndpoints(endpoint)).into());
+            return Ok(Content::from(Answer::DescribeEndpoints(endpoint)).into());
         }
         let memory = self.answers.reserve(&request).await?;
         Ok(Output { content: self.answer_call(request, context).await?, _memory: memory })

@@ -4,6 +4,7 @@
 //! the connection. The native protocol stays on the protocol thread, apart from its TLS: its requests arrive in
 //! batches, and cost less than their hand-off would.
 
+use super::calls::Writes;
 use super::front::{Back, Front, Job, Way};
 use super::native;
 use super::relay::{Inbox, Outbox, exchange, relay};
@@ -54,10 +55,18 @@ impl Threads {
                 tracing::warn!(%error, started = others.len(), "cannot start all front-end threads");
                 break;
             }
-            let back = Rc::new(Back { server: Rc::clone(server), outbox });
+            let back =
+                Rc::new(Back { server: Rc::clone(server), outbox, writes: Writes::default() });
             others.push(Rc::clone(&back));
             relays.spawn_local::<LocalBoxFuture<()>>(Box::pin(async move {
-                exchange(&back.outbox, inbox, |job| job(&back)).await;
+                let exchanging = async {
+                    tokio::select! {
+                        biased;
+                        () = back.finish_writes() => {}
+                        () = exchange(&back.outbox, inbox, |job| job(&back)) => {}
+                    }
+                };
+                back.server.pacer.pace(exchanging).await;
             }));
         }
         let (shared, requests) = parts();
@@ -68,7 +77,13 @@ impl Threads {
     /// Finds out the protocol, and has requests answered until the connection ends.
     pub(super) async fn serve(&self, mut stream: Stream, client: Arc<Client>, stopping: Stopping) {
         let (server, tls) = (&self.server, self.server.keys.tls.borrow().clone());
-        if tls.is_none() && matches!(native::is_spoken(&mut stream).await, Ok(true)) {
+        let is_native = tls.is_none()
+            && tokio::select! {
+                biased;
+                is_spoken = native::is_spoken(&mut stream) => matches!(is_spoken, Ok(true)),
+                () = stopping.requested() => return,
+            };
+        if is_native {
             serve_native(server, Box::new(stream), &client, &stopping).await;
         } else if let Some(back) = self.others.iter().min_by_key(|it| Rc::strong_count(it)).cloned()
         {

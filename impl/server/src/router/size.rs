@@ -1,7 +1,10 @@
 //! About how many bytes commands and answers have, so that long ones are encoded on a worker.
 
-use ringleader_api::Answer;
-use ringleader_item::{BatchedWrite, Condition, PackedItem, TransactPart, TransactWrite};
+use crate::workers;
+use ringleader_api::{Answer, Request};
+use ringleader_item::{
+    BatchedWrite, Condition, Delete, PackedItem, Put, TransactPart, TransactWrite, Update,
+};
 use ringleader_table::request::Operation;
 use ringleader_table::{global, two_phase};
 
@@ -13,14 +16,35 @@ fn of_items<'i>(items: impl IntoIterator<Item = &'i PackedItem>) -> usize {
     items.into_iter().map(PackedItem::size).sum()
 }
 
+fn of_put(put: &Put) -> usize {
+    put.item.size() + of_condition(put.condition.as_ref())
+}
+
+fn of_delete(delete: &Delete) -> usize {
+    delete.key.size() + of_condition(delete.condition.as_ref())
+}
+
+fn of_update(it: &Update) -> usize {
+    it.key.size() + it.update.size() + of_condition(it.condition.as_ref())
+}
+
+/// Whether a request writes one item, and its command needs no worker.
+#[expect(clippy::wildcard_enum_match_arm, reason = "no other request writes one item")]
+pub(crate) fn is_short_write(request: &Request) -> bool {
+    match request {
+        Request::PutItem(it) => workers::is_inline(of_put(it)),
+        Request::DeleteItem(it) => workers::is_inline(of_delete(it)),
+        Request::UpdateItem(it) => workers::is_inline(of_update(it)),
+        _ => false,
+    }
+}
+
 #[expect(clippy::wildcard_enum_match_arm, reason = "the other operations hold no items")]
 pub(crate) fn of_operation(operation: &Operation) -> usize {
     match operation {
-        Operation::Put(put) => put.item.size() + of_condition(put.condition.as_ref()),
-        Operation::Delete(delete) => delete.key.size() + of_condition(delete.condition.as_ref()),
-        Operation::Update(it) => {
-            it.key.size() + it.update.size() + of_condition(it.condition.as_ref())
-        }
+        Operation::Put(it) => of_put(it),
+        Operation::Delete(it) => of_delete(it),
+        Operation::Update(it) => of_update(it),
         Operation::WriteBatch(batch) => batch.tables.values().flatten().map(of_batched).sum(),
         Operation::Transact { write, .. }
         | Operation::TwoPhase(two_phase::Operation::Prepare { write, .. }) => of_transaction(write),

@@ -59,6 +59,13 @@ impl Router {
         Ok(Sent { guard, has_session: encoder.has_session(), entry: encoder.command(operation)? })
     }
 
+    /// The same for a short put, update or delete that replicas may be unable to decode.
+    pub(crate) fn begin_checked_item(&self, operation: Operation) -> Result<Sent, ApiError> {
+        let (guard, encoder) = self.borrow_for_item(self.group_of(&item_of(&operation)));
+        let entry = encoder.checked_command(operation)?;
+        Ok(Sent { guard, has_session: encoder.has_session(), entry })
+    }
+
     /// The answer, if an outcome is short and final.
     pub(crate) fn settle(&self, outcome: Outcome) -> Settled {
         if let Outcome::Done(bytes) = &outcome

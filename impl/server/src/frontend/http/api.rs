@@ -3,22 +3,22 @@
 //! Nothing costly is done for a client that has not signed. The steps are: check the key, the scope and the
 //! date; read the body, bounded in bytes and in time; check the signature; inflate; parse; authorize; execute.
 
-use super::body::{self, Share};
+use super::body::{self, Share, Source};
 use super::coding::{self, COMPRESSED_LENGTH_MIN, Coding};
 use super::other_service;
-use crate::access::{Caller, Requester};
+use crate::access::Requester;
+use crate::frontend::calls::{Answered, Envelope, Pending};
 use crate::frontend::connections::{Activity, Unsent};
 use crate::frontend::front::Front;
 use crate::frontend::output::Content;
 use crate::frontend::response::{CHECKSUM, HttpResponse, plain};
-use crate::frontend::state::{Client, Context, NO_OPERATION, Target};
+use crate::frontend::state::{Client, NO_OPERATION, Target};
 use crate::limits::{BODY_TIMEOUT, BODY_UNIT_LENGTH};
 use crate::workers;
 use bytes::Bytes;
-use hyper::body::Incoming;
 use hyper::header::{CONTENT_ENCODING, CONTENT_TYPE, HOST, HeaderName, HeaderValue};
 use hyper::http::request::Parts;
-use hyper::{HeaderMap, Request, StatusCode};
+use hyper::{HeaderMap, StatusCode};
 use ringleader_api::{ApiError, Call, ErrorKind, header};
 use std::future::poll_fn;
 use std::pin::pin;
@@ -31,7 +31,7 @@ use tokio::time::timeout;
 pub(super) static TARGET: HeaderName = HeaderName::from_static("x-amz-target");
 
 /// Is the same in all attempts of one call of an SDK.
-static INVOCATION: HeaderName = HeaderName::from_static("amz-sdk-invocation-id");
+pub(super) static INVOCATION: HeaderName = HeaderName::from_static("amz-sdk-invocation-id");
 
 /// The content type of the answer to a `POST` with these headers, if it is a request of the API.
 pub(super) fn content_type(headers: &HeaderMap) -> Option<&'static str> {
@@ -56,30 +56,21 @@ fn text<'a>(headers: &'a HeaderMap, name: &HeaderName) -> Option<&'a str> {
 impl Front {
     pub(super) async fn answer_api(
         &self,
-        request: Request<Incoming>,
+        (parts, body): (Parts, Source),
         content_type: &'static str,
         from: Requester,
         client: &Arc<Client>,
-    ) -> HttpResponse {
+    ) -> ApiResponse {
         let (begun, activity) = (from.begun, &client.activity);
-        let (parts, body) = request.into_parts();
         let mut share = self.shared.bodies.share();
-        let parsed = self.receive(&parts, body, &mut share, &from, client).await;
-        let operation = parsed.as_ref().map_or(NO_OPERATION, Call::operation);
         let accepted = Coding::accepted(&parts.headers);
-        let answered = match parsed {
-            Ok(call) => {
-                let headers = [&HOST, &INVOCATION].map(|it| parts.headers.get(it).cloned());
-                // The next request reuses this memory while it is in the processor's cache.
-                drop(parts);
-                self.execute(call, headers, from, client).await
-            }
-            Err(error) => {
-                let name = text(&parts.headers, &TARGET).and_then(|it| it.rsplit('.').next());
-                Err(Box::pin(self.refuse(client, from, (&parts, name.unwrap_or("Unknown")), error))
-                    .await)
-            }
+        // In a block, so that this future has no room for the call.
+        let (operation, pending) = {
+            let parsed = self.receive(&parts, body, &mut share, &from, client).await;
+            self.begin(parsed, parts, from, client)
         };
+        let answered = pending.await.unwrap_or_else(|_| ApiError::outcome_unknown().into());
+        let answered = self.encode(answered).await;
         drop(share);
         let (status, body) = match answered {
             Ok(body) => (StatusCode::OK, body),
@@ -97,24 +88,31 @@ impl Front {
         response
     }
 
-    async fn execute(
-        &self,
-        call: Call,
-        headers: [Option<HeaderValue>; 2],
+    /// Begins to execute a call, or to record why there is none. Returns the name of the operation too.
+    fn begin<'a>(
+        &'a self,
+        parsed: Result<Call, ApiError>,
+        parts: Parts,
         from: Requester,
-        client: &Arc<Client>,
-    ) -> Result<Vec<u8>, ApiError> {
+        client: &'a Arc<Client>,
+    ) -> (&'static str, Pending<'a>) {
+        let call = match parsed {
+            Ok(call) => call,
+            Err(error) => {
+                let refusing = async move {
+                    let name = text(&parts.headers, &TARGET).and_then(|it| it.rsplit('.').next());
+                    let request = (&parts, name.unwrap_or("Unknown"));
+                    Ok(self.refuse(client, from, request, error).await.into())
+                };
+                return (NO_OPERATION, Pending::Left(Box::pin(refusing)));
+            }
+        };
+        let [host, invocation] = [&HOST, &INVOCATION].map(|it| parts.headers.get(it).cloned());
         let verdict = self.precheck().and_then(|it| it.judge(&self.shared.site, &from, &call));
-        let running = self.on_protocol_thread(client, async move |server, client| {
-            let [host, invocation] = headers.each_ref().map(|it| it.as_ref()?.to_str().ok());
-            let mut caller = Caller::new(&server.access, from);
-            caller.verdict = verdict;
-            let output = server
-                .run(call, Context { ends: client.ends, caller: &caller, host, invocation })
-                .await;
-            Ok((output, caller.verdict.take()))
-        });
-        let (output, verdict) = running.await?;
+        (call.operation(), self.submit(call, Envelope { from, verdict, host, invocation }, client))
+    }
+
+    async fn encode(&self, Answered { output, verdict }: Answered) -> Result<Vec<u8>, ApiError> {
         if let Some((mut precheck, verdict)) = self.precheck().zip(verdict) {
             precheck.learn(verdict);
         }
@@ -131,27 +129,31 @@ impl Front {
     async fn receive(
         &self,
         parts: &Parts,
-        body: Incoming,
+        mut body: Source,
         share: &mut Share<'_>,
         from: &Requester,
         client: &Arc<Client>,
     ) -> Result<Call, ApiError> {
         let target = text(&parts.headers, &TARGET).unwrap_or_default();
-        let mut body = Some(body);
         let admitted = async {
             let claim = self.claim(parts, client).await?;
             let coding = Coding::of(&parts.headers).ok_or_else(|| {
                 let message = "The body has a Content-Encoding other than gzip or deflate";
                 ApiError::new(ErrorKind::Serialization, message)
             })?;
-            let sent = body::read(body.as_mut().expect("it is taken later"), share).await?;
+            let sent = match &mut body {
+                Source::Whole(sent) => std::mem::take(sent),
+                Source::Arriving(body) => body::read(body, share).await?,
+            };
             Ok((claim, coding, sent))
         };
         let (claim, coding, sent) = match in_time(admitted).await? {
             Ok(admitted) => admitted,
             Err(error) => {
-                in_time(body::discard(body.take().expect("it is taken once"))).await?;
-                return Err(self.refusal(target, error).await);
+                if let Source::Arriving(body) = body {
+                    Box::pin(in_time(body::discard(body))).await?;
+                }
+                return Err(Box::pin(self.refusal(target, error)).await);
             }
         };
         let mut key = None;
@@ -193,7 +195,7 @@ async fn respond(
     (content_type, coding): (&'static str, Coding),
     body: Vec<u8>,
     activity: &Activity,
-) -> HttpResponse {
+) -> ApiResponse {
     let unsent = (body.len() > BODY_UNIT_LENGTH).then(|| {
         activity.touch();
         activity.hold(body.len())
@@ -201,17 +203,33 @@ async fn respond(
     // A checksum alone is too fast to be worth another thread.
     let work = if coding == Coding::Identity { 0 } else { body.len() };
     let body = workers::run(work, move || coding::deflate(body, coding)).await;
-    let checksum = HeaderValue::from(header::body_checksum(&body));
+    let checksum = header::body_checksum(&body);
     let body = match unsent {
         Some(unsent) => Bytes::from_owner(LongBody { body, _unsent: unsent }),
         None => Bytes::from(body),
     };
-    let mut response = plain(status, content_type, body);
-    if coding != Coding::Identity {
-        response.headers_mut().insert(CONTENT_ENCODING, HeaderValue::from_static(coding.name()));
+    ApiResponse { status, content_type, coding, checksum, body }
+}
+
+/// The answer to an API request.
+pub(super) struct ApiResponse {
+    pub(super) status: StatusCode,
+    pub(super) content_type: &'static str,
+    pub(super) coding: Coding,
+    pub(super) checksum: u32,
+    pub(super) body: Bytes,
+}
+
+impl From<ApiResponse> for HttpResponse {
+    fn from(ApiResponse { status, content_type, coding, checksum, body }: ApiResponse) -> Self {
+        let mut response = plain(status, content_type, body);
+        let headers = response.headers_mut();
+        if coding != Coding::Identity {
+            headers.insert(CONTENT_ENCODING, HeaderValue::from_static(coding.name()));
+        }
+        headers.insert(&CHECKSUM, checksum.into());
+        response
     }
-    response.headers_mut().insert(&CHECKSUM, checksum);
-    response
 }
 
 /// A body that, if it is long, counts towards the bound on unsent answers.
