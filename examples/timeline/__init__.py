@@ -1,0 +1,1 @@
+"""A small social timeline that shows common DynamoDB data-modelling patterns."""
