@@ -92,6 +92,21 @@ pub(crate) fn judge_lists(history: &Path) -> Result<Judgement> {
     })
 }
 
+/// Judges the items in a file by all four session guarantees, as `lincheck check --model item --level session` does.
+pub(crate) fn judge_session_guarantees(history: &Path) -> Result<Judgement> {
+    let name = || format!("history {}", history.display());
+    let text = fs::read_to_string(history).with_context(name)?;
+    sessions(&text, &Guarantee::ALL).with_context(name)
+}
+
+fn sessions(text: &str, guarantees: &[Guarantee]) -> Result<Judgement, FormatError> {
+    let vocabulary = Vocabulary::Item;
+    let document = read(&vocabulary, text)?;
+    let formatter = CellFormatter { vocabulary, names: &document.names };
+    let limits = ResourceLimits::new(Some(SEARCH_MAX), None);
+    Ok(converted(session::judge(&document, guarantees, &formatter, &limits)))
+}
+
 fn judged(text: &str, question: Question) -> Result<Judgement, FormatError> {
     let budget = Budget::time(SEARCH_MAX);
     let limits = ResourceLimits::new(Some(SEARCH_MAX), None);
@@ -116,13 +131,7 @@ fn judged(text: &str, question: Question) -> Result<Judgement, FormatError> {
                 Err(ambiguous) => Judgement::Undecided { reason: ambiguous.to_string() },
             }
         }
-        Question::Sessions => {
-            let vocabulary = Vocabulary::Item;
-            let document = read(&vocabulary, text)?;
-            let formatter = CellFormatter { vocabulary, names: &document.names };
-            let reads = [Guarantee::MonotonicReads];
-            converted(session::judge(&document, &reads, &formatter, &limits))
-        }
+        Question::Sessions => sessions(text, &[Guarantee::MonotonicReads])?,
     })
 }
 

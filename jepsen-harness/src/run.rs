@@ -25,6 +25,7 @@ use crate::scenario::partitions::{Goal, Growth};
 use crate::schedule::{self, PlannedFault};
 use crate::verdict::{Row, Verdict, grouped, overall};
 use crate::workload::lists::Lists;
+use crate::workload::tokens::Tokens;
 use crate::workload::{Counts, Job, Kind, Load, Size, Target, Workload};
 use crate::{encryption, validation};
 
@@ -172,6 +173,7 @@ pub async fn run_scenario(
     let planned = schedule::plan(&plan.faults, plan.load_time, cluster.size(), &mut random);
     let mut workloads = start(plan, &prefix, &apis, &histories, &mut random);
     let lists = start_lists(plan, scenario, &apis)?;
+    let tokens = start_tokens(plan, &apis).await?;
 
     let mut faults = Vec::new();
     let mut findings = Vec::new();
@@ -180,6 +182,9 @@ pub async fn run_scenario(
     let survived = loaded.await;
     for workload in &mut workloads {
         workload.stop().await?;
+    }
+    if let Some(tokens) = tokens {
+        findings.push(tokens.finish().await?);
     }
     match survived {
         Ok(()) => {
@@ -249,6 +254,14 @@ fn start_lists(plan: &Plan, scenario: &Scenario, apis: &[SocketAddr]) -> Result<
         return Ok(None);
     }
     Lists::start(plan.directory.join("history-list-append.jsonl"), apis, plan.seed).map(Some)
+}
+
+/// Starts clients with session tokens on the table of `sessions`, unless the server is an external one.
+async fn start_tokens(plan: &Plan, apis: &[SocketAddr]) -> Result<Option<Tokens>> {
+    if !plan.endpoints.is_empty() || !plan.workloads.contains(&Kind::Sessions) {
+        return Ok(None);
+    }
+    Tokens::start(plan.directory.join("history-tokens.jsonl"), apis, plan.seed).await
 }
 
 /// Lets the tables split during the first two thirds of the load, or before it if the partitions are large.

@@ -10,6 +10,7 @@ mod etcd;
 pub mod kind;
 pub(crate) mod lists;
 pub mod script;
+pub(crate) mod tokens;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;

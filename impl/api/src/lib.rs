@@ -29,6 +29,7 @@
 //! | [`insights`], [`throttling`] | the requests and errors of admission control |
 //! | [`answer`] | what is said in return |
 //! | [`header`] | request id and checksum of an answer |
+//! | `session` | the text of session tokens |
 //! | [`native`] | the same without JSON, for the native protocol |
 
 #![forbid(unsafe_code)]
@@ -53,6 +54,8 @@ pub mod replicas;
 pub mod request;
 #[doc(hidden)]
 pub mod security;
+#[doc(hidden)]
+pub mod session;
 mod shape;
 pub mod streams;
 pub mod throttling;

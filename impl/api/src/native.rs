@@ -120,6 +120,29 @@ pub enum NativeAnswer<Stored = PackedItem> {
     SignedIn,
 }
 
+/// What stands in place of the variant of a [`NativeRequest`] or a [`NativeAnswer`] that has a session token.
+#[doc(hidden)]
+pub const IN_SESSION: u32 = 256;
+
+/// A request or an answer with a session token.
+#[doc(hidden)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct InSession<T> {
+    variant: u32,
+    /// As in [`crate::session::HEADER`].
+    pub token: String,
+    /// The request or the answer.
+    pub content: T,
+}
+
+impl<T> InSession<T> {
+    /// The content with this token.
+    pub fn new(token: String, content: T) -> Self {
+        Self { variant: IN_SESSION, token, content }
+    }
+}
+
 impl From<&ApiError> for NativeAnswer {
     fn from(error: &ApiError) -> Self {
         Self::Failed { status: error.status(), body: error.encode() }

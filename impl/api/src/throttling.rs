@@ -144,7 +144,9 @@ impl ApiError {
     }
 
     /// Whether the request was refused for lack of capacity.
-    pub(crate) fn is_throttling(&self) -> bool {
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_throttling(&self) -> bool {
         use ErrorKind::{ProvisionedThroughputExceeded, RequestLimitExceeded, Throttling};
         matches!(self.kind(), ProvisionedThroughputExceeded | Throttling | RequestLimitExceeded)
     }

@@ -18,6 +18,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 use crate::access::Access;
 use crate::native::{Native, document, item, json_request};
 use crate::outcome::{Outcome, Reason};
+use crate::session::Session;
 
 /// Wait before the second attempt, on average; doubles with each further one.
 const PAUSE_MIN: Duration = Duration::from_millis(10);
@@ -55,6 +56,7 @@ const READS: [&str; 7] = ["Get", "Query", "Scan", "BatchGet", "TransactGet", "De
 pub struct Cluster {
     nodes: Vec<SocketAddr>,
     access: Access,
+    session: Option<Session>,
     timeout: Duration,
     current: Arc<Mutex<Current>>,
     /// Held by who looks for the leader: all others use what that one finds.
@@ -82,13 +84,19 @@ impl Cluster {
         let nodes: Vec<SocketAddr> = nodes.into_iter().collect();
         assert!(!nodes.is_empty(), "a group has at least one node");
         let (access, current, looking) = Default::default();
-        Self { nodes, access, timeout, current, looking }
+        Self { nodes, access, session: None, timeout, current, looking }
     }
 
     /// Speaks to the nodes in this way.
     #[must_use]
     pub fn with_access(self, access: Access) -> Self {
-        Self { access, ..Self::new(self.nodes, self.timeout) }
+        Self { access, session: self.session, ..Self::new(self.nodes, self.timeout) }
+    }
+
+    /// Makes all requests in this session. The connection stays shared with earlier clones.
+    #[must_use]
+    pub fn with_session(self, session: Session) -> Self {
+        Self { session: Some(session), ..self }
     }
 
     /// Reads an item.
@@ -126,7 +134,7 @@ impl Cluster {
                     // Finding the node took a part of the time.
                     let left = left(deadline);
                     let time = if is_read { left.min(READ_TIMEOUT) } else { left };
-                    node.with_timeout(time).ask(request).await
+                    node.with_timeout(time).ask_in(self.session.as_ref(), request).await
                 }
                 Err(reason) => Outcome::Refused(reason),
             };

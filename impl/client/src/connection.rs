@@ -19,9 +19,12 @@ use tokio::time::Instant;
 
 use crate::outcome::{Outcome, Reason};
 use crate::request::{self, Call, Condition, ErrorBody, GetBody, Item, Status};
+use crate::session::Session;
 
 /// Names the operation, DynamoDB's way.
 const TARGET: HeaderName = HeaderName::from_static("x-amz-target");
+
+const SESSION: HeaderName = HeaderName::from_static(ringleader_api::session::HEADER);
 
 /// The longest answer that is read: a page of a query is 1 MB, its JSON a few times that.
 const ANSWER_LENGTH_MAX: usize = 16 << 20;
@@ -35,6 +38,7 @@ pub struct Client {
     node: SocketAddr,
     timeout: Duration,
     authorization: Option<HeaderValue>,
+    session: Option<Session>,
     /// Present while the last exchange on it ended well.
     connection: Option<SendRequest<Full<Bytes>>>,
     connections: u64,
@@ -44,6 +48,7 @@ pub struct Client {
 pub(crate) struct Answer {
     pub(crate) status: StatusCode,
     pub(crate) body: Bytes,
+    pub(crate) token: Option<HeaderValue>,
 }
 
 /// Why there is no answer.
@@ -59,7 +64,7 @@ impl Client {
     /// included. Nothing is sent before the first request.
     #[must_use]
     pub fn new(node: SocketAddr, timeout: Duration) -> Self {
-        Self { node, timeout, authorization: None, connection: None, connections: 0 }
+        Self { node, timeout, authorization: None, session: None, connection: None, connections: 0 }
     }
 
     /// Creates a table with one partition key of type string.
@@ -138,6 +143,12 @@ impl Client {
         self
     }
 
+    /// Makes all requests of the API in this session.
+    #[must_use]
+    pub fn with_session(self, session: Session) -> Self {
+        Self { session: Some(session), ..self }
+    }
+
     /// How many connections it has opened: one that breaks while it is idle is replaced when the next
     /// request needs it, and that one may then reach another process.
     #[must_use]
@@ -165,8 +176,29 @@ impl Client {
         request
             .headers_mut()
             .insert(CONTENT_TYPE, HeaderValue::from_static("application/x-amz-json-1.0"));
+        let sent = self.session.as_ref().map(Session::token);
+        if let Some(token) = &sent {
+            request
+                .headers_mut()
+                .insert(SESSION, HeaderValue::from_str(token).expect("a token is base64"));
+        }
         match self.exchange(request).await {
-            Ok(answer) => judge(&answer),
+            Ok(answer) => {
+                let token = answer.token.as_ref().and_then(|it| it.to_str().ok());
+                let is_lost = self
+                    .session
+                    .as_ref()
+                    .zip(sent)
+                    .is_some_and(|(it, sent)| !it.update(&sent, token));
+                if is_lost && answer.status == StatusCode::OK {
+                    // An earlier release ignores the header.
+                    return Outcome::Unknown(Reason::new(
+                        "unreadable",
+                        "the answer has no session token",
+                    ));
+                }
+                judge(&answer)
+            }
             Err(NoAnswer::NotSent(reason)) => Outcome::Refused(reason),
             Err(NoAnswer::Lost(reason)) => Outcome::Unknown(reason),
         }
@@ -253,10 +285,10 @@ async fn send(
             });
         }
     };
-    let status = response.status();
+    let (status, token) = (response.status(), response.headers().get(SESSION).cloned());
     let body = Limited::new(response.into_body(), ANSWER_LENGTH_MAX).collect().await;
     match body {
-        Ok(body) => Ok(Answer { status, body: body.to_bytes() }),
+        Ok(body) => Ok(Answer { status, body: body.to_bytes(), token }),
         Err(error) => Err(broken(&error)),
     }
 }

@@ -7,9 +7,11 @@
 //!
 //! [`Native`] uses the binary protocol, with pipelining. [`Cluster`] uses it with all nodes of a group,
 //! and retries when that is safe. [`Regions`] fails over between clusters. [`kv`] has the calls of Dynamo mode.
+//! With a [`Session`], eventually consistent reads never go back in time.
 
 mod outcome;
 mod request;
+mod session;
 
 mod access;
 mod connection;
@@ -28,3 +30,4 @@ pub use outcome::{Outcome, Reason};
 pub use regions::Regions;
 pub use request::{Condition, InjectedFaults, Item, Status};
 pub use ringleader_item as item;
+pub use session::Session;

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use hyper::StatusCode;
-use ringleader_api::native::{NativeAnswer, NativeRequest};
+use ringleader_api::native::{IN_SESSION, InSession, NativeAnswer, NativeRequest};
 use ringleader_item::{Delete, Get, PackedItem, Put};
 use ringleader_wire::codec;
 use ringleader_wire::exchange::{self, Exchange};
@@ -27,6 +27,7 @@ use tokio::time::timeout;
 use crate::access::{Access, Identity};
 use crate::connection::{Answer, judge, parsed};
 use crate::outcome::{Outcome, Reason};
+use crate::session::Session;
 
 /// Bytes that are read at once.
 const READ_BYTES: usize = 64 << 10;
@@ -55,6 +56,7 @@ const UNSENT_BYTES_MAX: usize = 64 << 20;
 pub struct Native {
     connection: Arc<Connection>,
     timeout: Duration,
+    session: Option<Session>,
 }
 
 #[derive(Debug)]
@@ -78,11 +80,14 @@ struct Shared {
     asked: Notify,
 }
 
+/// An answer, and its session token if it has one.
+type Answered = (NativeAnswer, Option<String>);
+
 #[derive(Debug, Default)]
 struct State {
     /// Requests that are not written yet.
     bytes: Vec<u8>,
-    open: BTreeMap<u64, oneshot::Sender<NativeAnswer>>,
+    open: BTreeMap<u64, oneshot::Sender<Answered>>,
     last: u64,
     /// Why nothing can be asked any more.
     broken: Option<Reason>,
@@ -159,34 +164,40 @@ impl Native {
             tokio::spawn(read_answers(reads, Arc::clone(&shared))),
             tokio::spawn(write_requests(writes, Arc::clone(&shared))),
         ];
-        Self { connection: Arc::new(Connection { shared, tasks }), timeout }
+        Self { connection: Arc::new(Connection { shared, tasks }), timeout, session: None }
     }
 
     /// Reads an item.
     pub async fn get(&self, get: Get) -> Outcome<Option<PackedItem>> {
-        item(self.ask(&NativeRequest::Get(get)).await)
+        item(self.ask_in(self.session.as_ref(), &NativeRequest::Get(get)).await)
     }
 
     /// Stores an item; returns what the request wants returned.
     pub async fn put(&self, put: Put) -> Outcome<Option<PackedItem>> {
-        item(self.ask(&NativeRequest::Put(put)).await)
+        item(self.ask_in(self.session.as_ref(), &NativeRequest::Put(put)).await)
     }
 
     /// Removes an item; returns what the request wants returned.
     pub async fn delete(&self, delete: Delete) -> Outcome<Option<PackedItem>> {
-        item(self.ask(&NativeRequest::Delete(delete)).await)
+        item(self.ask_in(self.session.as_ref(), &NativeRequest::Delete(delete)).await)
     }
 
     /// Performs any operation of the API, such as `CreateTable`; the body and what comes back are its
     /// JSON.
     pub async fn call(&self, operation: &str, body: &Value) -> Outcome<Value> {
-        document(self.ask(&json_request(operation, body)).await)
+        document(self.ask_in(self.session.as_ref(), &json_request(operation, body)).await)
     }
 
     /// The same connection, on which requests wait so long for their answers.
     #[must_use]
     pub fn with_timeout(&self, timeout: Duration) -> Self {
-        Self { connection: Arc::clone(&self.connection), timeout }
+        Self { timeout, ..self.clone() }
+    }
+
+    /// The same connection, with all requests in this session.
+    #[must_use]
+    pub fn with_session(&self, session: Session) -> Self {
+        Self { session: Some(session), ..self.clone() }
     }
 
     /// Whether the node leads its group, if it says so within the time for an answer.
@@ -208,15 +219,35 @@ impl Native {
     }
 
     pub(crate) async fn ask(&self, request: &NativeRequest) -> Outcome<NativeAnswer> {
-        let answer = match self.hand_over(request) {
+        self.ask_in(None, request).await
+    }
+
+    pub(crate) async fn ask_in(
+        &self,
+        session: Option<&Session>,
+        request: &NativeRequest,
+    ) -> Outcome<NativeAnswer> {
+        let sent = session.map(Session::token);
+        let answer = match &sent {
+            Some(token) => self.hand_over(&InSession::new(token.clone(), request)),
+            None => self.hand_over(request),
+        };
+        let answer = match answer {
             Ok(answer) => answer,
             Err(reason) => return Outcome::Refused(reason),
         };
-        match timeout(self.timeout, answer).await {
+        // A server that does not know sessions refuses the request, so every success has a token.
+        let note = |(answer, token): Answered| {
+            if let Some((session, sent)) = session.zip(sent) {
+                session.update(&sent, token.as_deref());
+            }
+            answer
+        };
+        match timeout(self.timeout, answer).await.map(|it| it.map(note)) {
             Ok(Ok(NativeAnswer::Failed { status, body })) => {
                 let status = StatusCode::from_u16(status);
                 let status = status.unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
-                let judged = judge(&Answer { status, body: body.into() });
+                let judged = judge(&Answer { status, body: body.into(), token: None });
                 // Nothing stands between us and the node that would say this in its place.
                 if let (StatusCode::SERVICE_UNAVAILABLE, Outcome::Unknown(reason)) =
                     (status, &judged)
@@ -239,8 +270,8 @@ impl Native {
 
     fn hand_over(
         &self,
-        request: &NativeRequest,
-    ) -> Result<oneshot::Receiver<NativeAnswer>, Reason> {
+        request: &impl serde::Serialize,
+    ) -> Result<oneshot::Receiver<Answered>, Reason> {
         let shared = &self.connection.shared;
         let mut state = shared.state();
         if let Some(reason) = &state.broken {
@@ -348,7 +379,12 @@ fn take_answers(
     shared: &Shared,
 ) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
     while let Some(Exchange { id, content }) = exchange::take_answer(bytes)? {
-        let answer = codec::decode(&content, ANSWER_LENGTH_MAX)?;
+        let answer = if codec::variant(&content) == Some(IN_SESSION) {
+            let answer: InSession<_> = codec::decode(&content, ANSWER_LENGTH_MAX)?;
+            (answer.content, Some(answer.token))
+        } else {
+            (codec::decode(&content, ANSWER_LENGTH_MAX)?, None)
+        };
         let reply = shared.state().open.remove(&id);
         // The caller may have given up.
         let _ = reply.map(|reply| reply.send(answer));

@@ -22,6 +22,7 @@ mod commands;
 mod decision;
 mod directory;
 mod explain;
+mod named;
 pub(crate) mod need;
 mod precheck;
 mod record;

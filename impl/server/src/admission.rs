@@ -29,6 +29,8 @@ mod tables;
 mod tests;
 mod usage;
 
+pub(crate) use gate::execute;
+
 use crate::config::Config;
 use crate::config::admission::Settings;
 use crate::service::Service;

@@ -5,6 +5,7 @@ pub(crate) mod address;
 pub(crate) mod admission;
 pub(crate) mod agreed;
 pub(crate) mod archive;
+pub(crate) mod cache;
 pub(crate) mod flags;
 mod kv;
 pub(crate) mod origin;
@@ -68,6 +69,9 @@ pub(crate) struct Config {
     pub(crate) peer_address: Address,
     /// Threads for TLS, HTTP and JSON. If absent, the number of cores decides.
     pub(crate) frontend_threads: Option<usize>,
+    /// Only a router has a cache.
+    #[serde(skip)]
+    pub(crate) cache: Option<cache::Settings>,
     /// A follower campaigns after hearing from no leader for this long, plus as much jitter.
     #[serde(default = "election_timeout_ms")]
     pub(crate) election_timeout_ms: u64,
@@ -363,6 +367,7 @@ impl Config {
             replication_tombstone_seconds: regions::tombstone_seconds(),
             replication_delay_ms: u64::default(),
             frontend_threads: None,
+            cache: None,
             exact_count_items: placement::exact_count_items(),
             access_secret_file: None,
             access_grace: access::grace(),

@@ -18,6 +18,7 @@ mod output;
 mod pacer;
 mod relay;
 mod response;
+mod session;
 mod shutdown;
 mod state;
 mod statements;
@@ -28,7 +29,8 @@ use crate::access::Access;
 use crate::admission::Admission;
 use crate::audit::AuditLog;
 use crate::backup::Backups;
-use crate::config::Config;
+use crate::cache::Cache;
+use crate::config::{Config, cache};
 use crate::exit::Failure;
 use crate::global::Global;
 use crate::health::Monitor;
@@ -50,7 +52,7 @@ use shutdown::Shutdown;
 use state::{Client, Ends, Server, Shared};
 use std::convert::Infallible;
 use std::rc::Rc;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use threads::Threads;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -81,6 +83,7 @@ pub(crate) struct Settings {
     /// Connections that may be open at once.
     connections: usize,
     threads: usize,
+    cache: Option<cache::Settings>,
 }
 
 impl Settings {
@@ -93,6 +96,7 @@ impl Settings {
             serves_clients: config.client_api,
             connections,
             threads: config.threads(),
+            cache: config.cache,
         })
     }
 }
@@ -100,7 +104,7 @@ impl Settings {
 /// Serves clients until `stop`; then finishes the requests that it has, for at most [`DRAIN_MAX`].
 pub(crate) async fn run(
     listener: Listener,
-    Settings { keys, origins, audit, access_grace, serves_clients, connections, threads }: Settings,
+    Settings { keys, origins, audit, access_grace, serves_clients, connections, threads, cache }: Settings,
     Backend { service, admission, kv, backups, global, health, settings }: Backend,
     stop: impl Future<Output = ()>,
 ) {
@@ -116,10 +120,12 @@ pub(crate) async fn run(
         wording: service.wording(),
         other_regions: global.other_regions(),
         is_open: false.into(),
+        untracked_token: OnceLock::new(),
     });
     let server = Rc::new(Server {
         access,
         serves_clients,
+        cache: cache.map(|it| Cache::new(it, &service, admission.clone())),
         service,
         admission,
         kv,

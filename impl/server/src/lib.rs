@@ -7,6 +7,7 @@
 //! | `cli` | parses arguments, opens ports and handles signals |
 //! | `node` | assembles a node or a router from the layers below |
 //! | `frontend` | speaks HTTP and the native protocol, and dispatches each call |
+//! | `cache` | answers reads from the memory of a router |
 //! | `access` | decides whether a caller may make a request, and what is audited |
 //! | `audit`, `policy` | write the audit log; parse and evaluate policies |
 //! | `backup`, `global`, `health` | run backups, restores, exports and imports; replicate between regions; check the cluster and this node |
@@ -27,6 +28,7 @@ mod archive;
 mod audit;
 mod auth;
 mod backup;
+mod cache;
 mod cli;
 mod clock;
 mod config;

@@ -13,6 +13,7 @@
 //! | `encoding`, `size` | commands and reads as bytes, and their lengths |
 //! | `retry` | how long and how often to try again |
 //! | `write`, `read`, `eventual` | sending, and learning from the answer |
+//! | `tracking` | reads under a session token |
 //! | `schema` | a table's schema, when the cached one must not decide |
 //! | `walk` | visiting every partition of a table |
 //! | `routed` | the interface for transactions and index feeds |
@@ -31,12 +32,14 @@ pub(crate) mod size;
 mod target;
 #[cfg(test)]
 mod tests;
+mod tracking;
 mod walk;
 mod write;
 
 pub(crate) use read::Consistency;
 pub(crate) use retry::Retries;
 pub(crate) use target::{Key, Target};
+pub(crate) use tracking::{NamedItem, Tracker};
 pub(crate) use write::{Sent, Settled};
 
 use encoding::Encoder;
@@ -56,9 +59,9 @@ use std::fmt::Write as _;
 use std::rc::Rc;
 use std::time::Duration;
 
-/// Routes the requests of one process. Clones are the same router.
+/// Routes the requests of one process. Clones are the same router. One may carry the tracker of a request.
 #[derive(Clone)]
-pub(crate) struct Router(Rc<State>);
+pub(crate) struct Router(Rc<State>, Option<Rc<Tracker>>);
 
 struct State {
     node: Node<NodeState>,
@@ -95,7 +98,7 @@ impl Router {
     pub(crate) fn new(node: Node<NodeState>, home_groups: u32, index_lag: Duration) -> Self {
         assert!(home_groups > 0, "a cluster has a home group");
         let home = |group| Rc::new(Link::new(&node, GroupId(group), None, &[]));
-        Self(Rc::new(State {
+        let state = State {
             homes: (0..u64::from(home_groups)).map(home).collect(),
             node,
             index_lag,
@@ -106,7 +109,8 @@ impl Router {
             generation: Cell::new(0),
             sequence: Cell::new(0),
             counters: Counters::default(),
-        }))
+        };
+        Self(Rc::new(state), None)
     }
 
     pub(crate) fn node(&self) -> &Node<NodeState> {

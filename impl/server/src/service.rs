@@ -10,6 +10,8 @@ mod streams;
 mod tables;
 mod transactions;
 
+pub(crate) use batch::add_up;
+
 use crate::config::ErrorWording;
 use crate::control::Registry;
 use crate::faults::Injected;
@@ -65,6 +67,15 @@ impl Service {
 
     /// Executes a request whose answer is no description of a table.
     pub(crate) async fn execute(&self, request: Request) -> Result<Answer, ApiError> {
+        self.execute_through(&self.router, request).await
+    }
+
+    /// The same, reading items through a router that may carry a tracker.
+    pub(crate) async fn execute_through(
+        &self,
+        router: &Router,
+        request: Request,
+    ) -> Result<Answer, ApiError> {
         let of_resource = |error: ApiError| error.of_resource(&self.place);
         Ok(match request {
             Request::PutItem(put) => Answer::PutItem(self.write_item(Operation::Put(put)).await?),
@@ -74,16 +85,16 @@ impl Service {
             Request::DeleteItem(delete) => {
                 Answer::DeleteItem(self.write_item(Operation::Delete(delete)).await?)
             }
-            Request::GetItem(get) => self.get(get).await?,
+            Request::GetItem(get) => get_item(router, get).await?,
             Request::Query(query) => {
-                let (page, consumed) = Box::pin(self.query(query)).await?;
+                let (page, consumed) = Box::pin(pages::query(router, query)).await?;
                 Answer::Query { page, consumed }
             }
             Request::Scan(scan) => {
-                let (page, consumed) = Box::pin(self.scan(scan)).await?;
+                let (page, consumed) = Box::pin(pages::scan(router, scan)).await?;
                 Answer::Scan { page, consumed }
             }
-            Request::BatchGetItem(batch) => Box::pin(self.batch_get(batch)).await?,
+            Request::BatchGetItem(batch) => Box::pin(self.batch_get(router, batch)).await?,
             Request::BatchWriteItem(batch) => Box::pin(self.batch_write(batch)).await?,
             Request::TransactGetItems(gets) => Box::pin(self.transact_get(gets)).await?,
             Request::TransactWriteItems(write) => Box::pin(self.transact_write(write)).await?,
@@ -133,21 +144,20 @@ impl Service {
         Some(Stored(stored))
     }
 
-    async fn get(&self, get: Get) -> Result<Answer, ApiError> {
-        let read = Read::Item(get);
-        let Read::Item(get) = &read else { unreachable!() };
-        let target = Target::new(&get.table, Key::Attributes(&get.key));
-        let found =
-            self.router.read_at(&target, &read, Consistency::of(get.consistent_read)).await?;
-        let Found::Item { item, consumed } = found else {
-            return Err(not_understood());
-        };
-        Ok(Answer::GetItem { item, consumed })
-    }
-
     async fn write_item(&self, operation: Operation) -> Result<Written, ApiError> {
         written(self.router.write_item(operation).await?)
     }
+}
+
+async fn get_item(router: &Router, get: Get) -> Result<Answer, ApiError> {
+    let read = Read::Item(get);
+    let Read::Item(get) = &read else { unreachable!() };
+    let target = Target::new(&get.table, Key::Attributes(&get.key));
+    let found = router.read_at(&target, &read, Consistency::of(get.consistent_read)).await?;
+    let Found::Item { item, consumed } = found else {
+        return Err(not_understood());
+    };
+    Ok(Answer::GetItem { item, consumed })
 }
 
 /// The answer to a write of one item.

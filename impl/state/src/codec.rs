@@ -2,6 +2,8 @@
 //! bytes of any version.
 
 use crate::entry::{CommandAnswer, ReadAnswer};
+use ringleader_core::session_token::Position;
+use ringleader_item::TableName;
 use ringleader_table::partition;
 use ringleader_table::request::{Answer, Command, Found, Operation, Read, Version};
 use ringleader_table::wire::{NeedsVersion, VersionedRead, v1, v2, v3};
@@ -17,6 +19,10 @@ pub const VERSION_2_TAG: u8 = 0x82;
 
 /// The first byte of a version 3 command or query.
 pub const VERSION_3_TAG: u8 = 0x83;
+
+/// The first byte of a version 3 query that also asks for the replica's positions in some tables. No log entry has it,
+/// so it needs no feature level: an earlier release answers that it does not understand.
+pub(crate) const POSITIONED_TAG: u8 = 0x86;
 
 /// A command without an effect, at every feature level.
 pub const NO_OP: v1::Command = v1::Command::Follow { limit: 0 };
@@ -107,6 +113,15 @@ pub fn encode_read(read: &Read, level: FeatureLevel) -> Result<Bytes, EncodeErro
     })
 }
 
+/// The query of a read whose result comes with the replica's position in each of these tables.
+///
+/// # Errors
+/// When it is too long.
+#[doc(hidden)]
+pub fn encode_positioned_read(read: &Read, tables: &[TableName]) -> Result<Bytes, EncodeError> {
+    Ok(encode(&(POSITIONED_TAG, tables, v3::Read::from(read.clone())))?)
+}
+
 fn decode<Wire: DeserializeOwned + Into<T>, T>(bytes: &[u8]) -> Result<T, DecodeError> {
     codec::decode(bytes, COMMAND_LENGTH_MAX).map(Wire::into)
 }
@@ -123,13 +138,18 @@ pub fn decode_command(entry: &[u8]) -> Result<Command, DecodeError> {
     }
 }
 
-/// The read in a query of any version.
-pub(crate) fn decode_read(query: &[u8]) -> Result<VersionedRead, DecodeError> {
-    match query {
+/// The read in a query of any version, and the tables in which it asks for positions.
+pub(crate) fn decode_read(query: &[u8]) -> Result<(VersionedRead, Vec<TableName>), DecodeError> {
+    let read = match query {
+        [POSITIONED_TAG, content @ ..] => {
+            let (tables, read): (_, v3::Read) = codec::decode(content, COMMAND_LENGTH_MAX)?;
+            return Ok((read.into(), tables));
+        }
         [VERSION_3_TAG, content @ ..] => decode::<v3::Read, _>(content),
         [VERSION_2_TAG, content @ ..] => decode::<v2::Read, _>(content),
         _ => decode::<v1::Read, _>(query),
-    }
+    };
+    Ok((read?, Vec::new()))
 }
 
 /// The answer to a command, which may be a rejection or a redirect.
@@ -152,10 +172,20 @@ pub fn decode_answer(bytes: &[u8]) -> Result<Answer, NoResult> {
 /// # Errors
 /// When the bytes hold none.
 pub fn decode_found(bytes: &[u8]) -> Result<Found, NoResult> {
+    decode_positioned(bytes).map(|it| it.0)
+}
+
+/// The same with the positions that the query has asked for.
+///
+/// # Errors
+/// As [`decode_found`].
+#[doc(hidden)]
+pub fn decode_positioned(bytes: &[u8]) -> Result<(Found, Vec<Option<Position>>), NoResult> {
     match codec::decode(bytes, ANSWER_LENGTH_MAX) {
-        Ok(ReadAnswer::Found(found)) => Ok((*found).into()),
-        Ok(ReadAnswer::FoundV2(found)) => Ok((*found).into()),
-        Ok(ReadAnswer::FoundV3(found)) => Ok((*found).into()),
+        Ok(ReadAnswer::Found(found)) => Ok(((*found).into(), Vec::new())),
+        Ok(ReadAnswer::FoundV2(found)) => Ok(((*found).into(), Vec::new())),
+        Ok(ReadAnswer::FoundV3(found)) => Ok(((*found).into(), Vec::new())),
+        Ok(ReadAnswer::Positioned(found, positions)) => Ok(((*found).into(), positions)),
         Ok(ReadAnswer::NotUnderstood) => Err(NoResult::NotUnderstood),
         Ok(ReadAnswer::TooLong) => Err(NoResult::TooLong),
         Err(_) => Err(NoResult::Malformed),

@@ -1,6 +1,7 @@
 //! What a replica returns for a log entry or a query, and the errors that stop it.
 
 use ringleader_core::ids::LogIndex;
+use ringleader_core::session_token::Position;
 use ringleader_replica::StateError;
 use ringleader_storage::engine::Engine;
 use ringleader_table::request::{Answer, Found, Version};
@@ -26,6 +27,9 @@ pub enum ReadAnswer {
     FoundV2(Box<v2::Found>),
     /// The result of a version 3 query.
     FoundV3(Box<v3::Found>),
+    /// The same with the replica's position in each table that the query has named.
+    #[doc(hidden)]
+    Positioned(Box<v3::Found>, Vec<Option<Position>>),
 }
 
 /// The result of a command. The order of the variants is the wire form.

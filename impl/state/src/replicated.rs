@@ -140,9 +140,14 @@ impl<E: Engine> ReplicatedState for TableState<E> {
 
     fn read(&self, query: &Command) -> Result<Command, StateError> {
         let answer = match codec::decode_read(query.as_bytes()) {
-            Ok(read) => {
+            Ok((read, tables)) => {
                 let found = self.tables.lookup_versioned(&read).map_err(state_error::<E>)?;
-                ReadAnswer::new(read.version(), found)
+                if tables.is_empty() {
+                    ReadAnswer::new(read.version(), found)
+                } else {
+                    let positions = tables.iter().map(|it| self.tables.position(it)).collect();
+                    ReadAnswer::Positioned(Box::new(found.into()), positions)
+                }
             }
             Err(_) => ReadAnswer::NotUnderstood,
         };

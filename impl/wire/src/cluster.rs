@@ -34,6 +34,14 @@ impl ClusterId {
     pub const fn from_bytes(bytes: [u8; 16]) -> Self {
         Self(u128::from_be_bytes(bytes))
     }
+
+    /// Its two halves, combined by exclusive or.
+    #[doc(hidden)]
+    #[must_use]
+    #[expect(clippy::cast_possible_truncation, reason = "both halves count")]
+    pub const fn folded(self) -> u64 {
+        (self.0 >> 64) as u64 ^ self.0 as u64
+    }
 }
 
 impl fmt::Display for ClusterId {

@@ -21,6 +21,7 @@
 //! | [`changes`] | Change records, for streams and global indexes |
 //! | [`control`] | The control plane: placement, healing and splits |
 //! | [`admission`] | Admission control: capacity and throttling |
+//! | [`cache`], [`session_token`] | What an eventually consistent read may return, through a cache and in a session |
 //! | [`leaderless`] | A quorum register of one key. It introduces Dynamo mode; the server does not run it |
 //! | [`dynamo`] | Dynamo mode: leaderless replication of many keys |
 #![no_std]
@@ -30,6 +31,8 @@ extern crate alloc;
 pub mod admission;
 #[doc(hidden)]
 pub mod backup;
+#[doc(hidden)]
+pub mod cache;
 pub mod changes;
 pub mod control;
 pub mod dynamo;
@@ -46,6 +49,8 @@ pub mod quorum;
 #[doc(hidden)]
 pub mod recovery;
 pub mod resend;
+#[doc(hidden)]
+pub mod session_token;
 pub mod transaction;
 
 #[doc(hidden)]

@@ -9,6 +9,7 @@
 #[doc(hidden)]
 pub mod admission;
 mod backup;
+mod cache;
 mod changes;
 mod cluster;
 mod control;
@@ -20,6 +21,7 @@ mod partition;
 mod production;
 mod recovery;
 mod resend;
+mod session_token;
 mod sleep;
 pub mod spec;
 mod transaction;
@@ -48,6 +50,8 @@ pub fn all() -> Vec<Spec> {
         transaction::specs,
         admission::specs,
         dynamo::specs,
+        cache::specs,
+        session_token::specs,
     ];
     modules.iter().flat_map(|specs| specs()).collect()
 }

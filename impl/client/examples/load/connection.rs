@@ -85,10 +85,10 @@ impl Table {
         )
     }
 
-    /// A strong read in JSON, whose last member has a key.
-    fn read(self, members: &str, key: u64) -> String {
+    /// A read in JSON, whose last member has a key.
+    fn read(self, is_strong: bool, members: &str, key: u64) -> String {
         format!(
-            r#"{{"TableName":"{}","ConsistentRead":true,{members}:{{"id":{{"S":"{}"}}}}}}"#,
+            r#"{{"TableName":"{}","ConsistentRead":{is_strong},{members}:{{"id":{{"S":"{}"}}}}}}"#,
             self.name(),
             key_of(key)
         )
@@ -202,14 +202,28 @@ impl Connection {
     }
 
     pub(crate) async fn get(&self, key: u64) -> Result<()> {
+        self.read(key, true).await
+    }
+
+    pub(crate) async fn get_eventually(&self, key: u64) -> Result<()> {
+        ensure!(
+            matches!(self, Self::Native(..) | Self::Http(..)),
+            "eventual reads need native or http"
+        );
+        self.read(key, false).await
+    }
+
+    async fn read(&self, key: u64, consistent_read: bool) -> Result<()> {
         let is_found = match self {
             Self::Native(node, table) => {
                 let key = Item::from([("id", key_of(key).as_str().into())]);
-                succeeded(node.get(Get::new(table.clone(), key)).await)?.is_some()
+                succeeded(node.get(Get { consistent_read, ..Get::new(table.clone(), key) }).await)?
+                    .is_some()
             }
-            Self::Http(node, table) => {
-                node.call("GetItem", &table.read(r#""Key""#, key)).await?.starts_with(r#"{"Item""#)
-            }
+            Self::Http(node, table) => node
+                .call("GetItem", &table.read(consistent_read, r#""Key""#, key))
+                .await?
+                .starts_with(r#"{"Item""#),
             Self::Kv(node) => {
                 return node
                     .send(("GET", &format!("/kv/load/{}", key_of(key))), "", "")
@@ -226,7 +240,10 @@ impl Connection {
     pub(crate) async fn scan(&self, key: u64, count: u64) -> Result<()> {
         match self {
             Self::Http(node, table) => node
-                .call("Scan", &table.read(&format!(r#""Limit":{count},"ExclusiveStartKey""#), key))
+                .call(
+                    "Scan",
+                    &table.read(true, &format!(r#""Limit":{count},"ExclusiveStartKey""#), key),
+                )
                 .await
                 .map(drop),
             // With a limit in place of an end, etcd would count all keys after the first.

@@ -21,6 +21,8 @@ const OFFSETS: usize = 1 << 20;
 pub(crate) enum Kind {
     /// Strong reads of uniform keys.
     Get,
+    /// Eventually consistent reads of uniform keys.
+    Eventual,
     /// Puts of uniform keys.
     Put,
     /// Transactions of two puts.
@@ -108,6 +110,7 @@ impl Workload {
         let popular = || self.rank(random) * 2_654_435_761 % self.keys;
         match (self.kind, mixed(random) % 100) {
             (Kind::Get, _) => connection.get(uniform).await,
+            (Kind::Eventual, _) => connection.get_eventually(uniform).await,
             (Kind::Put, _) => connection.put(uniform, value).await,
             (Kind::Transact, _) => {
                 connection.transact([uniform, (uniform + self.keys / 2) % self.keys], value).await

@@ -128,7 +128,7 @@ mod tests {
         let send = |number| pipe.try_send(&pipe.routes[0], number, Command::default());
         assert_eq!((0..9).position(|number| send(number).is_err()), Some(8));
         drop(inputs);
-        assert_eq!(ended(&pipe), Vec::from_iter((0..8).map(|it| (it, Outcome::Unknown))));
+        assert_eq!(ended(&pipe), (0..8).map(|it| (it, Outcome::Unknown)).collect::<Vec<_>>());
     }
 
     #[tokio::test]

@@ -9,6 +9,7 @@ use super::record::Record;
 use super::requester::Requester;
 use super::tables::Facts;
 use crate::policy::{Action, Budget};
+use crate::router::Tracker;
 use ringleader_api::{ApiError, ErrorKind};
 use ringleader_item::Refusal;
 use std::cell::{Cell, RefCell};
@@ -24,6 +25,8 @@ pub(crate) struct Caller {
     pub(super) budget: Budget,
     /// Present if the request comes from a front-end thread.
     pub(crate) verdict: Option<Verdict>,
+    /// Present if the request has a session token.
+    pub(crate) session: Option<Rc<Tracker>>,
     /// Present once it is certain that the request is audited.
     pub(super) record: RefCell<Option<Box<Record>>>,
 }
@@ -36,6 +39,7 @@ impl Caller {
             operation: Cell::new("Unknown"),
             budget: Budget::default(),
             verdict: None,
+            session: None,
             record: RefCell::default(),
         }
     }

@@ -20,8 +20,8 @@ pub(super) const CACHED_MAX: usize = 4_096;
 /// How long a request of the root waits for the leader before it asks any replica.
 const LEADER_MAX: Duration = Duration::from_millis(500);
 
-pub(super) struct Facts {
-    pub(super) details: TableDetails,
+pub(crate) struct Facts {
+    pub(crate) details: TableDetails,
     pub(super) arn: String,
     /// By the label of their stream, or [`Security::TABLE`].
     pub(super) policies: Arc<BTreeMap<u64, Policy>>,
@@ -140,11 +140,12 @@ impl Tables {
         Ok(facts)
     }
 
-    /// Makes a change that went through this server hold for its next request. Only a policy restricts the root.
-    pub(crate) fn changed(&self, name: &TableName, may_add_policy: bool) {
+    /// Makes a change that went through this server hold for its next request. The root's requests depend on a
+    /// table's definition only if it has a policy, or if `concerns_root`.
+    pub(crate) fn changed(&self, name: &TableName, concerns_root: bool) {
         self.of_users.borrow_mut().remove(name);
         let old = self.of_root.borrow().get(name).and_then(|it| it.latest()).flatten();
-        if may_add_policy || old.is_some_and(|it| !it.policies.is_empty()) {
+        if concerns_root || old.is_some_and(|it| !it.policies.is_empty()) {
             self.insert(name, false, true);
         }
     }

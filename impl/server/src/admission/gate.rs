@@ -8,7 +8,8 @@ use super::claims::{Claim, read_price, tokens};
 use super::leases::Slot;
 use super::{Access, Admission};
 use crate::clock::unix_ms;
-use crate::service::Stored;
+use crate::router::Router;
+use crate::service::{Service, Stored};
 use ringleader_api::throttling::{Limit, Throttled};
 use ringleader_api::{Answer, ApiError, ErrorKind, Place, Request};
 use ringleader_core::admission::Cause;
@@ -61,12 +62,29 @@ fn error_of(denials: Vec<Denial>) -> ApiError {
     }
 }
 
+/// Executes a request, through admission control if that is on. It reads items through `router`.
+pub(crate) async fn execute(
+    admission: Option<&Rc<Admission>>,
+    service: &Service,
+    router: &Router,
+    request: Request,
+) -> Result<Answer, ApiError> {
+    match admission {
+        Some(admission) => Box::pin(admission.execute(router, request)).await,
+        None => service.execute_through(router, request).await,
+    }
+}
+
 impl Admission {
     /// Executes a request if its tables have the capacity.
     #[expect(clippy::wildcard_enum_match_arm, reason = "`claims` tells the others apart")]
-    pub(crate) async fn execute(self: &Rc<Self>, request: Request) -> Result<Answer, ApiError> {
+    async fn execute(
+        self: &Rc<Self>,
+        router: &Router,
+        request: Request,
+    ) -> Result<Answer, ApiError> {
         let claims = match request {
-            Request::BatchGetItem(batch) => return Box::pin(self.batch_get(batch)).await,
+            Request::BatchGetItem(batch) => return Box::pin(self.batch_get(router, batch)).await,
             Request::BatchWriteItem(batch) => {
                 return Box::pin(self.batch_write(batch)).await;
             }
@@ -77,7 +95,9 @@ impl Admission {
             }
             _ => self.claims(&request).await?,
         };
-        let Some(claims) = claims else { return self.service.execute(request).await };
+        let Some(claims) = claims else {
+            return self.service.execute_through(router, request).await;
+        };
         if let Err(denial) = self.admit(&claims).await {
             let is_transaction =
                 matches!(request, Request::TransactGetItems(_) | Request::TransactWriteItems(_));
@@ -89,7 +109,7 @@ impl Admission {
                 parts.map(|part| (part == denial.part).then_some(reason)),
             ));
         }
-        self.run(request, &claims).await
+        self.run(router, request, &claims).await
     }
 
     /// Serves a read from this node's replica without waiting, if the lease covers it.
@@ -191,12 +211,13 @@ impl Admission {
     /// Executes an admitted request and settles its claims.
     async fn run(
         self: &Rc<Self>,
+        router: &Router,
         mut request: Request,
         claims: &[Claim],
     ) -> Result<Answer, ApiError> {
         let wanted =
             capacity_of(&mut request).map(|it| std::mem::replace(it, ReturnCapacity::Indexes));
-        let mut answer = self.service.execute(request).await;
+        let mut answer = self.service.execute_through(router, request).await;
         match &mut answer {
             Ok(answer) => {
                 let consumed = accounts_of(answer, wanted.unwrap_or_default());
@@ -313,7 +334,8 @@ impl Admission {
         if batch.tables.is_empty() {
             return Err(error_of(denials));
         }
-        let mut answer = self.run(Request::BatchWriteItem(batch), &claims).await?;
+        let mut answer =
+            self.run(&self.service.router, Request::BatchWriteItem(batch), &claims).await?;
         if let Answer::BatchWriteItem { unprocessed, .. } = &mut answer {
             for (name, writes) in left {
                 unprocessed.entry(name).or_default().extend(writes);
@@ -322,7 +344,11 @@ impl Admission {
         Ok(answer)
     }
 
-    async fn batch_get(self: &Rc<Self>, mut batch: BatchGet) -> Result<Answer, ApiError> {
+    async fn batch_get(
+        self: &Rc<Self>,
+        router: &Router,
+        mut batch: BatchGet,
+    ) -> Result<Answer, ApiError> {
         let tables = self.all_existing(&batch.tables).await?.unwrap_or_default();
         let is_valid = |(name, wanted): (&TableName, &KeysAndAttributes)| {
             let schema = &tables.get(name)?.description.definition.key_schema;
@@ -331,7 +357,7 @@ impl Admission {
             Some(distinct.len() == wanted.keys.len())
         };
         if !batch.tables.iter().all(|it| is_valid(it) == Some(true)) {
-            return self.service.execute(Request::BatchGetItem(batch)).await;
+            return self.service.execute_through(router, Request::BatchGetItem(batch)).await;
         }
         let (mut claims, mut denials, mut left) = (Vec::new(), Vec::new(), Vec::new());
         for (name, wanted) in &mut batch.tables {
@@ -348,7 +374,7 @@ impl Admission {
         if batch.tables.is_empty() {
             return Err(error_of(denials));
         }
-        let mut answer = self.run(Request::BatchGetItem(batch), &claims).await?;
+        let mut answer = self.run(router, Request::BatchGetItem(batch), &claims).await?;
         if let Answer::BatchGetItem { found, unprocessed, .. } = &mut answer {
             for (name, mut wanted) in left {
                 found.entry(name.clone()).or_default();

@@ -6,7 +6,7 @@ use super::waiting::refusing_clients;
 use crate::config::access::{self, WhenFull};
 use crate::config::address::Address;
 use crate::config::tls::{ApiTls, NodeTls};
-use crate::config::{Config, ErrorWording, seeds};
+use crate::config::{Config, ErrorWording, cache, seeds};
 use crate::exit::Failure;
 use crate::node::cluster_settings::{self, SharedSettings};
 use crate::system::{files, process};
@@ -32,6 +32,7 @@ const CONNECT_INTERVAL: Duration = Duration::from_millis(100);
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   ringleader router --join 10.0.0.1:7000,10.0.0.2:7000 --api-address 127.0.0.1:8000
+  ringleader router --join 10.0.0.1:7000 --api-address 127.0.0.1:8000 --cache-bytes 1000000000
   ringleader router --config router.toml
 
 The file takes the settings below under the same names, and api_tls and peer_tls as a node's does.
@@ -68,6 +69,12 @@ struct Settings {
     /// Threads for TLS, HTTP and JSON; 0 for none. The default depends on the number of cores.
     #[arg(long, value_name = "COUNT", env = "RINGLEADER_FRONTEND_THREADS")]
     frontend_threads: Option<usize>,
+    /// Memory for a write-through cache of items and query results; none by default.
+    #[arg(long, value_name = "BYTES", env = "RINGLEADER_ROUTER_CACHE_BYTES")]
+    cache_bytes: Option<u64>,
+    /// For how long the cache may miss a write that did not pass this router: 5 by default.
+    #[arg(long, value_name = "SECONDS", env = "RINGLEADER_ROUTER_CACHE_TTL")]
+    cache_ttl: Option<u64>,
     /// A file of access keys, in the form that AWS's tools read.
     #[arg(long, value_name = "FILE", env = "RINGLEADER_CREDENTIALS")]
     credentials: Option<PathBuf>,
@@ -145,6 +152,8 @@ pub(super) fn configuration(arguments: &Arguments) -> Result<(Config, Vec<String
     let api = settings.api_address.ok_or_else(|| unusable(&"api_address: it is missing"))?;
     let config = Config {
         frontend_threads: settings.frontend_threads,
+        cache: cache::Settings::new(settings.cache_bytes, settings.cache_ttl)
+            .map_err(|it| unusable(&it))?,
         credentials: settings.credentials,
         access_secret_file: settings.access_secret_file,
         access_grace: settings.access_grace.unwrap_or_else(access::grace),

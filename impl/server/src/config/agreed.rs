@@ -104,7 +104,11 @@ impl Agreed {
             table.extend(self.values.get(&name).map(|it| (key.to_owned(), it.clone())));
         }
         all.insert(ADMISSION.to_owned(), admission.into());
-        all.try_into().map_err(|error: toml::de::Error| error.to_string().trim().replace('\n', " "))
+        let applied: Config = all
+            .try_into()
+            .map_err(|error: toml::de::Error| error.to_string().trim().replace('\n', " "))?;
+        // It is no setting of a node, so the table does not hold it.
+        Ok(Config { cache: config.cache, ..applied })
     }
 }
 

@@ -70,6 +70,7 @@ impl Server {
                 text += &self.keys.metrics();
                 text += &self.global.metrics();
                 text += &self.access.metrics();
+                text.extend(self.cache.as_ref().map(|it| it.metrics()));
                 text += &table_metrics::text(&service.node);
                 text += &self.metrics.usage(&service.node);
                 text.extend(self.service.node.store().map(|it| {

@@ -25,16 +25,26 @@ pub(super) struct Envelope {
     pub(super) verdict: Option<Verdict>,
     pub(super) host: Option<HeaderValue>,
     pub(super) invocation: Option<HeaderValue>,
+    /// The text of its session token.
+    pub(super) session: Option<String>,
 }
 
 pub(super) struct Answered {
     pub(super) output: Result<Output, ApiError>,
     pub(super) verdict: Option<Verdict>,
+    /// The next token of its session.
+    pub(super) session: Option<String>,
+}
+
+impl Answered {
+    fn new(output: Result<Output, ApiError>, verdict: Option<Verdict>) -> Self {
+        Self { output, verdict, session: None }
+    }
 }
 
 impl From<ApiError> for Answered {
     fn from(error: ApiError) -> Self {
-        Self { output: Err(error), verdict: None }
+        Self::new(Err(error), None)
     }
 }
 
@@ -98,8 +108,10 @@ impl Front {
     ) -> Pending<'a> {
         match &self.way {
             Way::Direct(server) => Either::Left(Box::pin(async move {
-                let (caller, headers) = server.open(envelope);
-                Ok(server.answer(call, caller, headers, client).await)
+                Ok(match server.open(envelope) {
+                    Ok((caller, headers)) => server.answer(call, caller, headers, client).await,
+                    Err(error) => error.into(),
+                })
             })),
             Way::Relayed(outbox) => {
                 let (sender, answered) = oneshot::channel();
@@ -115,10 +127,15 @@ impl Front {
 type Headers = [Option<HeaderValue>; 2];
 
 impl Server {
-    fn open(&self, Envelope { from, verdict, host, invocation }: Envelope) -> (Caller, Headers) {
+    fn open(
+        &self,
+        Envelope { from, verdict, host, invocation, session }: Envelope,
+    ) -> Result<(Caller, Headers), ApiError> {
+        self.publish_untracked_token();
         let mut caller = Caller::new(&self.access, from);
         caller.verdict = verdict;
-        (caller, [host, invocation])
+        caller.session = session.map(|it| self.begin_session(&it)).transpose()?;
+        Ok((caller, [host, invocation]))
     }
 
     async fn answer(
@@ -131,16 +148,20 @@ impl Server {
         let [host, invocation] = headers.each_ref().map(|it| it.as_ref()?.to_str().ok());
         let context = Context { ends: client.ends, caller: &caller, host, invocation };
         let output = self.run(call, context).await;
-        Answered { output, verdict: caller.verdict.take() }
+        let session = caller.session.as_ref().map(|it| self.session_token(it));
+        Answered { output, verdict: caller.verdict.take(), session }
     }
 }
 
 impl Back {
     fn begin(self: &Rc<Self>, call: Call, envelope: Envelope, reply: Reply) {
-        let (mut caller, headers) = self.server.open(envelope);
+        let (mut caller, headers) = match self.server.open(envelope) {
+            Ok(opened) => opened,
+            Err(error) => return self.reply(reply, error.into()),
+        };
         match self.server.begin(call, &caller) {
             Begun::Done(output) => {
-                self.reply(reply, Answered { output, verdict: caller.verdict.take() });
+                self.reply(reply, Answered::new(output, caller.verdict.take()));
             }
             Begun::Encoded(sent) => {
                 self.send(Write { sent, reply, verdict: caller.verdict.take() });
@@ -175,11 +196,11 @@ impl Back {
     fn finish(self: &Rc<Self>, Write { sent, reply, verdict }: Write, outcome: Outcome) {
         match self.server.service.router.settle(outcome) {
             Settled::Done(answer) => {
-                self.reply(reply, Answered { output: Output::of_write(answer), verdict });
+                self.reply(reply, Answered::new(Output::of_write(answer), verdict));
             }
             Settled::Open(outcome) => self.spawn(async move |back| {
                 let answer = back.server.service.router.finish_item(sent, outcome).await;
-                back.reply(reply, Answered { output: Output::of_write(answer), verdict });
+                back.reply(reply, Answered::new(Output::of_write(answer), verdict));
             }),
         }
     }

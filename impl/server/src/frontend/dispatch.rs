@@ -1,9 +1,10 @@
-//! Which layer answers a call: admission control if it is on, and otherwise the service itself.
+//! Which layer answers a call: the cache and admission control where they are on, and otherwise the service itself.
 
 use super::guard;
 use super::output::{Content, Output};
 use super::state::{Context, Server};
 use crate::access::Caller;
+use crate::admission;
 use crate::router::{Consistency, Sent, size};
 use crate::service::Stored;
 use ringleader_api::{Answer, ApiError, Call, ErrorKind, Request};
@@ -28,7 +29,9 @@ impl Server {
         }
         let router = &self.service.router;
         let operation = match call {
-            Call::Request(Request::GetItem(get)) if let Some(stored) = self.stored(&get) => {
+            Call::Request(Request::GetItem(get))
+                if let Some(stored) = self.stored(&get, caller) =>
+            {
                 return Begun::Done(Ok(Content::Stored(stored).into()));
             }
             Call::Request(request)
@@ -47,7 +50,7 @@ impl Server {
 
     /// Whether nothing stands between an authorized write and its group.
     pub(super) fn sends_writes_at_once(&self) -> bool {
-        self.admission.is_none() && crate::clock::is_checked()
+        self.admission.is_none() && self.cache.is_none() && crate::clock::is_checked()
     }
 
     /// Authorizes and executes a call that came over HTTP.
@@ -59,7 +62,9 @@ impl Server {
             return Box::pin(self.guarded(call, context)).await;
         }
         let operation = match call {
-            Call::Request(Request::GetItem(get)) if let Some(stored) = self.stored(&get) => {
+            Call::Request(Request::GetItem(get))
+                if let Some(stored) = self.stored(&get, context.caller) =>
+            {
                 return Ok(Content::Stored(stored).into());
             }
             Call::Request(request) if self.sends_writes_at_once() => item_write(request),
@@ -74,9 +79,12 @@ impl Server {
     }
 
     /// The stored form of an item. `None` if the read asks for more or less than the item, or has to wait.
-    pub(super) fn stored(&self, get: &Get) -> Option<Stored> {
+    pub(super) fn stored(&self, get: &Get, caller: &Caller) -> Option<Stored> {
         if get.projection.is_some() || get.capacity != ReturnCapacity::None {
             return None;
+        }
+        if let Some(cache) = self.cache.as_ref().filter(|_| !get.consistent_read) {
+            return cache.stored(get, caller);
         }
         match &self.admission {
             Some(admission) => admission.read_at_once(get, || self.service.stored(get)),
@@ -98,15 +106,44 @@ impl Server {
                 .await
                 .map(Content::Json);
         }
-        self.execute(request).await.map(Content::from)
+        self.execute(request, context.caller).await.map(Content::from)
     }
 
     /// Executes a request whose answer is no description of a table.
-    pub(super) async fn execute(&self, request: Request) -> Result<Answer, ApiError> {
-        match &self.admission {
-            Some(admission) => Box::pin(admission.execute(request)).await,
-            None => self.service.execute(request).await,
+    pub(super) async fn execute(
+        &self,
+        request: Request,
+        caller: &Caller,
+    ) -> Result<Answer, ApiError> {
+        if self.cache.is_some() || caller.session.is_some() {
+            return Box::pin(self.execute_tracked(request, caller)).await;
         }
+        admission::execute(self.admission.as_ref(), &self.service, &self.service.router, request)
+            .await
+    }
+
+    /// The same if a cache or a session must learn what the request does.
+    async fn execute_tracked(&self, request: Request, caller: &Caller) -> Result<Answer, ApiError> {
+        let (items, service) = (caller.items_of(&request), &*self.service);
+        let answer = if let Some(cache) = &self.cache {
+            cache.execute(request, caller, &items).await
+        } else {
+            let router = caller
+                .session
+                .as_ref()
+                .map_or_else(|| service.router.clone(), |it| service.router.tracking(it));
+            admission::execute(self.admission.as_ref(), service, &router, request).await
+        };
+        // A failed condition shows something of its item too.
+        let was_evaluated = answer.as_ref().err().is_none_or(|it| {
+            matches!(it.kind(), ErrorKind::ConditionalCheckFailed | ErrorKind::TransactionCanceled)
+        });
+        if let Some(session) =
+            caller.session.as_ref().filter(|_| was_evaluated && !items.is_empty())
+        {
+            service.router.locate(session, &items).await;
+        }
+        answer
     }
 
     async fn answer_uncommon(&self, call: Call, context: Context<'_>) -> Result<Vec<u8>, ApiError> {

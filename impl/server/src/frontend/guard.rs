@@ -1,6 +1,7 @@
 //! What stands between a parsed call and its execution: access control, and the checks of security settings.
 
 use super::output::Output;
+use super::session;
 use super::state::{Context, Server};
 use crate::access::Caller;
 use crate::access::need::{self, Need};
@@ -15,7 +16,8 @@ use tokio::time::Instant;
 /// Whether a call on one item may go straight to its execution.
 pub(super) fn passes_at_once(call: &Call, caller: &Caller) -> bool {
     let Call::Request(request) = call else { return false };
-    Need::of_item(request).is_some_and(|it| caller.passes_at_once(&it, Instant::now()))
+    caller.session.is_none()
+        && Need::of_item(request).is_some_and(|it| caller.passes_at_once(&it, Instant::now()))
 }
 
 /// The table whose keys or tags a call may change, and whether it may get a policy.
@@ -61,11 +63,15 @@ impl Server {
             let changed = changed_table(&call);
             let answer = self.call(call, context).await;
             if let Some((name, may_add_policy)) = changed {
-                self.access.tables.changed(&name, may_add_policy);
+                self.access.tables.changed(&name, may_add_policy || self.cache.is_some());
+                if let Some(cache) = &self.cache {
+                    cache.forget(&name);
+                }
             }
             answer
         };
         let answer = answering.await;
+        session::conclude(context.caller, answer.as_ref().err());
         context.caller.finish(answer.as_ref().err()).await;
         answer
     }

@@ -40,7 +40,7 @@ use tokio::time::Instant;
 static REQUEST_ID: HeaderName = HeaderName::from_static("x-amzn-requestid");
 
 /// Headers of an answer that a page from another origin may read.
-const EXPOSED: &str = "x-amzn-requestid, x-amz-crc32";
+const EXPOSED: &str = "x-amzn-requestid, x-amz-crc32, x-ringleader-session";
 
 /// Answers the requests of one connection until it ends.
 pub(super) async fn serve(

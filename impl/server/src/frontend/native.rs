@@ -6,6 +6,7 @@
 
 use super::access::SignIn;
 use super::connections::Unsent;
+use super::session;
 use super::shutdown::Stopping;
 use super::state::{Client, Context, NO_OPERATION, Server, Target};
 use crate::access::need::{self, Need};
@@ -15,13 +16,15 @@ use crate::limits::{
     NATIVE_REQUESTS_MAX, NATIVE_TASKS_MAX,
 };
 use crate::router::encoding;
-use crate::router::{Sent, Settled};
+use crate::router::{Sent, Settled, Tracker};
 use crate::service::{self, Stored};
 use crate::system::{Random, Stream};
 use crate::workers;
 use bytes::{Bytes, BytesMut};
 use hyper::StatusCode;
-use ringleader_api::native::{self, Challenge, NativeAnswer, NativeRequest, StoredItem};
+use ringleader_api::native::{
+    self, Challenge, IN_SESSION, InSession, NativeAnswer, NativeRequest, StoredItem,
+};
 use ringleader_api::{Answer, ApiError, ErrorKind, Request};
 use ringleader_item::{Get, PackedItem};
 use ringleader_node::{Outcome, Pipe};
@@ -73,7 +76,11 @@ struct Open<'a> {
     _units: Option<SemaphorePermit<'a>>,
     /// A write in the pipe, kept in case it must be sent again.
     sent: Option<Sent>,
+    session: Option<Rc<Tracker>>,
 }
+
+/// A request, and its tracker if it has a session token.
+type Decoded = (NativeRequest, Option<Rc<Tracker>>);
 
 /// One connection.
 struct Conversation<'a> {
@@ -230,11 +237,17 @@ impl<'a> Conversation<'a> {
             self.last += 1;
             let units = if content.len() > BODY_UNIT_LENGTH { self.units.take() } else { None };
             let begun = Instant::now();
-            let request = self.decode(content).await;
+            let (request, session) = match self.decode(content).await {
+                Ok((request, session)) => (Ok(request), session),
+                Err(error) => (Err(error), None),
+            };
             let operation = request.as_ref().map_or(NO_OPERATION, operation_of);
-            self.open.insert(self.last, Open { id, operation, begun, _units: units, sent: None });
+            self.open.insert(
+                self.last,
+                Open { id, operation, begun, _units: units, sent: None, session: session.clone() },
+            );
             match request {
-                Ok(request) => self.begin(self.last, request, begun).await,
+                Ok(request) => self.begin(self.last, (request, session), begun).await,
                 Err(error) => {
                     let claimed = self.signed_in_with.as_ref().map(|it| &*it.access_key);
                     self.stranger(begun).refused(&error, "Unknown", claimed);
@@ -254,7 +267,7 @@ impl<'a> Conversation<'a> {
     }
 
     /// Decodes a request within bounded memory; of strangers only those that sign in.
-    async fn decode(&self, content: Bytes) -> Result<NativeRequest, ApiError> {
+    async fn decode(&self, content: Bytes) -> Result<Decoded, ApiError> {
         self.server.check_serves_clients()?;
         let signs_in = codec::variant(&content)
             .is_some_and(|it| NativeRequest::SIGN_IN_VARIANTS.contains(&it));
@@ -268,13 +281,21 @@ impl<'a> Conversation<'a> {
             return Err(ApiError::new(ErrorKind::MissingAuthenticationToken, message));
         }
         let length = content.len();
-        let decode = move || native::decoding(|| codec::decode(&content, COMMAND_LENGTH_MAX));
+        let decode = move || {
+            native::decoding(|| {
+                if codec::variant(&content) == Some(IN_SESSION) {
+                    let request = codec::decode::<InSession<_>>(&content, COMMAND_LENGTH_MAX);
+                    return request.map(|it| (it.content, Some(it.token)));
+                }
+                codec::decode(&content, COMMAND_LENGTH_MAX).map(|request| (request, None))
+            })
+        };
         let decoded = workers::run(length, decode).await?;
-        let request: NativeRequest = decoded.map_err(|error| {
+        let (request, token): (NativeRequest, _) = decoded.map_err(|error| {
             ApiError::new(ErrorKind::Serialization, format!("The request cannot be read: {error}"))
         })?;
         request.check()?;
-        Ok(request)
+        Ok((request, token.map(|it| self.server.begin_session(&it)).transpose()?))
     }
 
     /// The caller of a request before its authentication.
@@ -284,14 +305,15 @@ impl<'a> Conversation<'a> {
         Caller::new(&self.server.access, from)
     }
 
-    async fn begin(&mut self, number: u64, request: NativeRequest, begun: Instant) {
-        let caller = self.stranger(begun);
+    async fn begin(&mut self, number: u64, (request, session): Decoded, begun: Instant) {
+        let mut caller = self.stranger(begun);
+        caller.session = session;
         if self.is_signed_in {
             caller
                 .from
                 .signed_by(self.signed_in_with.as_ref().map(|it| Arc::clone(&it.access_key)));
         }
-        let may_wait = !self.server.sends_writes_at_once();
+        let may_wait = !self.server.sends_writes_at_once() || caller.session.is_some();
         let command = match request {
             NativeRequest::Get(get) => return self.get(number, get, caller, begun),
             NativeRequest::Json { operation, body } => {
@@ -366,8 +388,9 @@ impl<'a> Conversation<'a> {
     }
 
     fn get(&mut self, number: u64, get: Get, caller: Caller, begun: Instant) {
-        if caller.passes_at_once(&Need::of_get(&get), begun)
-            && let Some(Stored(stored)) = self.server.stored(&get)
+        if caller.session.is_none()
+            && caller.passes_at_once(&Need::of_get(&get), begun)
+            && let Some(Stored(stored)) = self.server.stored(&get, &caller)
         {
             return self.reply(number, &NativeAnswer::Item(stored.as_deref().map(StoredItem)));
         }
@@ -381,9 +404,10 @@ impl<'a> Conversation<'a> {
             caller.operation.set(request.operation());
             let authorized = caller.authorize(&need::of_request(&request)).await;
             let answer = match authorized {
-                Ok(()) => server.execute(request).await,
+                Ok(()) => server.execute(request, &caller).await,
                 Err(error) => Err(error),
             };
+            session::conclude(&caller, answer.as_ref().err());
             caller.finish(answer.as_ref().err()).await;
             match answer {
                 Ok(Answer::GetItem { item, .. }) => NativeAnswer::Item(item),
@@ -458,7 +482,13 @@ impl<'a> Conversation<'a> {
             | NativeAnswer::SignedIn => StatusCode::OK,
         };
         self.server.metrics.requests.count(open.operation, status, open.begun.elapsed());
-        if exchange::answer_into(open.id, answer, &mut self.answers).is_err() {
+        let written = match open.session.map(|it| self.server.session_token(&it)) {
+            Some(token) => {
+                exchange::answer_into(open.id, &InSession::new(token, answer), &mut self.answers)
+            }
+            None => exchange::answer_into(open.id, answer, &mut self.answers),
+        };
+        if written.is_err() {
             let error = NativeAnswer::<PackedItem>::from(&ApiError::outcome_unknown());
             exchange::answer_into(open.id, &error, &mut self.answers)
                 .expect("an error is shorter than any limit");

@@ -23,7 +23,7 @@ pub(super) fn plain(
     let mut response = Response::new(Full::new(content.into()));
     *response.status_mut() = status;
     // With those that are added later, also by the HTTP library.
-    response.headers_mut().reserve(6);
+    response.headers_mut().reserve(7);
     response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
     response
 }

@@ -10,6 +10,7 @@ use crate::access::{Access, Caller, Site};
 use crate::admission::Admission;
 use crate::auth::signature::Claim;
 use crate::backup::Backups;
+use crate::cache::Cache;
 use crate::clock::unix_ms;
 use crate::global::{Global, OtherRegions};
 use crate::health::Monitor;
@@ -24,8 +25,8 @@ use hyper::http::request::Parts;
 use ringleader_api::{Answer, ApiError, Call, Wording};
 use std::net::SocketAddr;
 use std::rc::Rc;
-use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, OnceLock};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// The operation of a request that cannot be read.
@@ -42,6 +43,8 @@ pub(super) struct Shared {
     pub(super) other_regions: OtherRegions,
     /// The last result of [`Server::check_open`]. While it is false, no body is read without asking again.
     pub(super) is_open: AtomicBool,
+    /// The session token of answers to requests that have none.
+    pub(super) untracked_token: OnceLock<String>,
 }
 
 impl Shared {
@@ -75,6 +78,8 @@ pub(super) struct Server {
     pub(super) serves_clients: bool,
     /// `None` unless requests are throttled.
     pub(super) admission: Option<Rc<Admission>>,
+    /// `None` except on a router with `cache_bytes`.
+    pub(super) cache: Option<Rc<Cache>>,
     pub(super) kv: Kv,
     pub(super) backups: Rc<Backups>,
     pub(super) global: Rc<Global>,

@@ -54,7 +54,7 @@ impl Backend for Guarded<'_> {
         self.caller.authorize(&need::of_statements(&request, named)).await?;
         // One request may run dozens of reads, which must not keep the thread together.
         tokio::task::yield_now().await;
-        self.server.execute(request).await
+        self.server.execute(request, self.caller).await
     }
 
     async fn compute<T: Send + 'static>(

@@ -2,6 +2,8 @@
 
 use crate::clock::unix_ms;
 use ringleader_api::{ApiError, ErrorKind};
+use ringleader_core::session_token::Position;
+use ringleader_item::TableName;
 use ringleader_item::allowance::{self, EXPRESSION_STRUCTURE_MAX};
 use ringleader_node::{Cluster, RefusedBecause};
 use ringleader_state::codec::{self, EncodeError, NoResult};
@@ -80,6 +82,18 @@ impl Encoder {
     pub(crate) fn read(self, read: &Read) -> Result<Command, ApiError> {
         codec::encode_read(read, self.level).map_err(not_encodable)
     }
+
+    /// The same, asking for the replica's positions in some tables if the cluster may know how.
+    pub(super) fn positioned_read(
+        self,
+        read: &Read,
+        tables: &[TableName],
+    ) -> Result<Command, ApiError> {
+        if tables.is_empty() || !self.has_version_3() {
+            return self.read(read);
+        }
+        codec::encode_positioned_read(read, tables).map_err(not_encodable)
+    }
 }
 
 /// The operation in a log entry.
@@ -139,7 +153,12 @@ pub(crate) fn answer(bytes: &Command) -> Result<Answer, ApiError> {
 
 /// What a read found, which may be a rejection or a redirect.
 pub(crate) fn found(bytes: &Command) -> Result<Found, ApiError> {
-    codec::decode_found(bytes.as_bytes()).map_err(|error| match error {
+    positioned(bytes).map(|it| it.0)
+}
+
+/// The same with the positions that the replica has added.
+pub(super) fn positioned(bytes: &Command) -> Result<(Found, Vec<Option<Position>>), ApiError> {
+    codec::decode_positioned(bytes.as_bytes()).map_err(|error| match error {
         NoResult::TooLong => {
             ApiError::new(ErrorKind::Validation, "The answer would exceed the maximum size")
         }

@@ -3,11 +3,12 @@
 use super::encoding;
 use super::link::Link;
 use super::retry::{Retries, is_transient};
-use super::{Router, Target, eventual};
+use super::{Router, Target, eventual, tracking};
 use crate::workers;
 use ringleader_api::ApiError;
 use ringleader_core::host::GroupId;
-use ringleader_item::{Refusal, Rejection};
+use ringleader_core::session_token::Position;
+use ringleader_item::{Refusal, Rejection, TableName};
 use ringleader_node::Outcome;
 use ringleader_replica::Role;
 use ringleader_state::NodeState;
@@ -126,7 +127,10 @@ impl Router {
         read: &Read,
         mut consistency: Consistency,
     ) -> Result<Found, Unread> {
-        if consistency == Consistency::Fresh {
+        if consistency == Consistency::Fresh && self.1.is_some() {
+            // The partitions of an index have no positions.
+            consistency = Consistency::Strong;
+        } else if consistency == Consistency::Fresh {
             if let Some(found) = Box::pin(self.catch_up(link, read)).await {
                 return Ok(found);
             }
@@ -160,26 +164,53 @@ impl Router {
         read: &Read,
         consistency: Consistency,
     ) -> Result<Found, Unread> {
+        match &self.1 {
+            Some(tracker) if !tracking::tables_of(read).is_empty() => {
+                Box::pin(self.ask_tracked(tracker, link, read, consistency)).await
+            }
+            Some(_) | None => Ok(self.ask_group(link, read, &[], consistency).await?.0),
+        }
+    }
+
+    /// What one replica finds, and its position in each of `tables` at that moment.
+    pub(super) async fn ask_group(
+        &self,
+        link: &Link,
+        read: &Read,
+        tables: &[TableName],
+        consistency: Consistency,
+    ) -> Result<(Found, Vec<Option<Position>>), Unread> {
         let is_strong = consistency == Consistency::Strong;
-        let look = |state: &NodeState| state.tables().lookup(read);
+        let look = |state: &NodeState| {
+            let positions = || tables.iter().map(|it| state.tables().position(it)).collect();
+            state.tables().lookup(read).map(|found| (found, positions()))
+        };
         let direct =
             if is_strong { link.reader.read(look) } else { link.reader.read_eventual(look) };
         // The queued read knows who leads, waits for the disk, and ends the node if the store has failed.
         if let Some(Ok(found)) = direct {
             return Ok(found);
         }
-        let query = self.encoder().read(read)?;
-        let mut retries = Retries::default();
+        let mut query = self.encoder().positioned_read(read, tables)?;
+        let (mut retries, mut has_positions) = (Retries::default(), !tables.is_empty());
         loop {
-            let (handle, query) = (link.handle(), query.clone());
-            let outcome = if is_strong {
-                handle.read(query).await
-            } else {
-                handle.read_eventual(query).await
-            };
+            let (handle, sent) = (link.handle(), query.clone());
+            let outcome =
+                if is_strong { handle.read(sent).await } else { handle.read_eventual(sent).await };
             let error = match outcome {
                 Outcome::Done(bytes) => {
-                    return Ok(workers::run(bytes.len(), move || encoding::found(&bytes)).await?);
+                    let found =
+                        workers::run(bytes.len(), move || encoding::positioned(&bytes)).await;
+                    // An earlier release reports no positions.
+                    if has_positions
+                        && found.as_ref().is_err_and(|it| *it == encoding::not_understood())
+                    {
+                        (query, has_positions) = (self.encoder().read(read)?, false);
+                        continue;
+                    }
+                    let (found, mut positions) = found?;
+                    positions.resize(tables.len(), None);
+                    return Ok((found, positions));
                 }
                 Outcome::Unknown => ApiError::outcome_unknown(),
                 Outcome::Refused(because) if !is_transient(because) => {

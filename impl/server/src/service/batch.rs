@@ -25,7 +25,11 @@ type Writes = BTreeMap<TableName, Vec<BatchedWrite>>;
 
 impl Service {
     /// Reads strong and eventual tables apart, each in parts, up to the API's bytes in all.
-    pub(super) async fn batch_get(&self, mut batch: BatchGet) -> Result<Answer, ApiError> {
+    pub(super) async fn batch_get(
+        &self,
+        router: &Router,
+        mut batch: BatchGet,
+    ) -> Result<Answer, ApiError> {
         let mut read = ReadSoFar::default();
         // Only the answer needs the text of a projection, which may be long.
         let texts = batch
@@ -45,7 +49,7 @@ impl Service {
             }
             let size_max = part_bytes_max().min(room / at_once);
             let reading = parts.into_iter().map(|((group, is_strong), tables)| {
-                let (router, capacity) = (self.router.clone(), batch.capacity);
+                let (router, capacity) = (router.clone(), batch.capacity);
                 async move {
                     let batch =
                         BatchGet { tables: tables.clone(), capacity, called: Called::new() };
@@ -298,7 +302,7 @@ impl Progress {
     }
 }
 
-pub(super) fn add_up(sums: &mut BTreeMap<TableName, Consumed>, consumed: Vec<Consumed>) {
+pub(crate) fn add_up(sums: &mut BTreeMap<TableName, Consumed>, consumed: Vec<Consumed>) {
     for consumed in consumed {
         match sums.get_mut(&consumed.table) {
             Some(sum) => sum.add(&consumed),

@@ -1,9 +1,8 @@
 //! Pages of queries and scans. A query reads one partition. A page of a scan goes on through the
 //! partitions, in the order of their tokens, until it reaches the limits that an unsplit table has.
 
-use super::Service;
 use crate::router::encoding::not_understood;
-use crate::router::{Consistency, Key, Retries, Target};
+use crate::router::{Consistency, Key, Retries, Router, Target};
 use ringleader_api::ApiError;
 use ringleader_core::keyspace::range::Token;
 use ringleader_item::{Consumed, Page, Query, Scan};
@@ -24,47 +23,43 @@ fn paged(found: Found) -> Result<Paged, ApiError> {
     }
 }
 
-impl Service {
-    pub(super) async fn query(&self, query: Query) -> Result<Paged, ApiError> {
-        let consistency = consistency(query.consistent_read, query.index.is_some());
-        let read = Read::Query(query);
-        let Read::Query(query) = &read else { unreachable!() };
-        let target =
-            Target { table: &query.table, index: query.index.as_ref(), key: Key::Query(query) };
-        paged(self.router.read_at(&target, &read, consistency).await?)
-    }
+pub(super) async fn query(router: &Router, query: Query) -> Result<Paged, ApiError> {
+    let consistency = consistency(query.consistent_read, query.index.is_some());
+    let read = Read::Query(query);
+    let Read::Query(query) = &read else { unreachable!() };
+    let target =
+        Target { table: &query.table, index: query.index.as_ref(), key: Key::Query(query) };
+    paged(router.read_at(&target, &read, consistency).await?)
+}
 
-    pub(super) async fn scan(&self, scan: Scan) -> Result<Paged, ApiError> {
-        let consistency = consistency(scan.consistent_read, scan.index.is_some());
-        let (table, index) = (&scan.table, scan.index.as_ref());
-        if !self.router.encoder().has_version_3() {
-            let target = Target { table, index, key: Key::Scan(&scan) };
-            let read = Read::Scan(scan.clone());
-            return paged(self.router.read_at(&target, &read, consistency).await?);
+pub(super) async fn scan(router: &Router, scan: Scan) -> Result<Paged, ApiError> {
+    let consistency = consistency(scan.consistent_read, scan.index.is_some());
+    let (table, index) = (&scan.table, scan.index.as_ref());
+    if !router.encoder().has_version_3() {
+        let target = Target { table, index, key: Key::Scan(&scan) };
+        let read = Read::Scan(scan.clone());
+        return paged(router.read_at(&target, &read, consistency).await?);
+    }
+    let (mut whole, mut retries) = (Page::default(), Retries::default());
+    let (mut key, mut from, mut progress) = (Key::Scan(&scan), Token(0), PageProgress::default());
+    loop {
+        let target = Target { table, index, key };
+        let read = partition::Read::Scan { scan: Box::new(scan.clone()), from, progress }.into();
+        let group = router.group_of(&target);
+        let Some(found) = router.read_in(group, &read, consistency).await? else {
+            retries.redirected(router).await?;
+            continue;
+        };
+        let Found::Partition(partition::Found::Page { page, consumed, next }) = found else {
+            return Err(not_understood());
+        };
+        if let Some(items) = page.items {
+            whole.items.get_or_insert_default().extend(items);
         }
-        let (mut whole, mut retries) = (Page::default(), Retries::default());
-        let (mut key, mut from, mut progress) =
-            (Key::Scan(&scan), Token(0), PageProgress::default());
-        loop {
-            let target = Target { table, index, key };
-            let read =
-                partition::Read::Scan { scan: Box::new(scan.clone()), from, progress }.into();
-            let group = self.router.group_of(&target);
-            let Some(found) = self.router.read_in(group, &read, consistency).await? else {
-                retries.redirected(&self.router).await?;
-                continue;
-            };
-            let Found::Partition(partition::Found::Page { page, consumed, next }) = found else {
-                return Err(not_understood());
-            };
-            if let Some(items) = page.items {
-                whole.items.get_or_insert_default().extend(items);
-            }
-            whole = Page { items: whole.items, count: whole.count + page.count, ..page };
-            let Some(next) = next else { return Ok((whole, consumed)) };
-            (from, progress) = next;
-            (key, retries) = (Key::Token(from), Retries::default());
-            tokio::task::yield_now().await;
-        }
+        whole = Page { items: whole.items, count: whole.count + page.count, ..page };
+        let Some(next) = next else { return Ok((whole, consumed)) };
+        (from, progress) = next;
+        (key, retries) = (Key::Token(from), Retries::default());
+        tokio::task::yield_now().await;
     }
 }

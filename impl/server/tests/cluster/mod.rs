@@ -222,6 +222,18 @@ impl Cluster {
     }
 
     fn exchange(&self, id: usize, line: &str, operation: &str, body: &str) -> io::Result<String> {
+        self.exchange_with(id, line, "", operation, body)
+    }
+
+    /// The whole response to a request with further header lines.
+    pub(crate) fn exchange_with(
+        &self,
+        id: usize,
+        line: &str,
+        headers: &str,
+        operation: &str,
+        body: &str,
+    ) -> io::Result<String> {
         let mut stream = TcpStream::connect(self.address(id))?;
         stream.set_read_timeout(Some(TIMEOUT))?;
         let is_of_streams =
@@ -230,7 +242,7 @@ impl Cluster {
             (body.len(), if is_of_streams { "DynamoDBStreams" } else { "DynamoDB" });
         let request = format!(
             "{line} HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\ncontent-length: {length}\r\n\
-             x-amz-target: {service}_20120810.{operation}\r\n\r\n{body}"
+             {headers}x-amz-target: {service}_20120810.{operation}\r\n\r\n{body}"
         );
         stream.write_all(request.as_bytes())?;
         io::read_to_string(stream)
@@ -303,7 +315,7 @@ impl Cluster {
     }
 }
 
-fn body_of(response: io::Result<String>) -> Result<Value, String> {
+pub(crate) fn body_of(response: io::Result<String>) -> Result<Value, String> {
     let response = response.map_err(|error| error.to_string())?;
     match response.split_once("\r\n\r\n") {
         Some((head, body)) if head.starts_with("HTTP/1.1 200") => {

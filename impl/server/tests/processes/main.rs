@@ -3,6 +3,7 @@
 
 mod admission;
 mod backups;
+mod cache;
 mod clocks;
 #[path = "../cluster/mod.rs"]
 mod cluster;
@@ -26,6 +27,7 @@ mod replacement;
 mod rotation;
 mod routing;
 mod scaling;
+mod session_tokens;
 mod settings;
 mod space;
 mod validation;

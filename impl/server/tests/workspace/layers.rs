@@ -16,6 +16,7 @@ const SERVER: Layers = Layers {
         &["cli"],
         &["node"],
         &["frontend"],
+        &["cache"],
         &["access"],
         &["audit", "policy"],
         &["backup", "global", "health"],
@@ -219,7 +220,7 @@ fn upward_and_sideways_imports_are_noticed() {
         ("kv/api.rs", "use crate::{store::{a, b},\n node::start};", "`node` is not"),
         ("kv/api.rs", "use super::super::cli;", "`cli` is not"),
         ("kv/mod.rs", "use super::*;", "`*` is not"),
-        ("cache.rs", "", "`cache` is in no layer"),
+        ("billing.rs", "", "`billing` is in no layer"),
     ] {
         assert_one(&check(path, text), about);
     }

@@ -5,8 +5,8 @@ use super::network::{API_PORT, CLIENT_MACHINE, host_name};
 use super::world::World;
 use bytes::BytesMut;
 use ringleader::simulated::signed_headers;
-use ringleader_api::native::{self, NativeAnswer, NativeRequest};
-use ringleader_api::{Answer, Place, Request};
+use ringleader_api::native::{self, IN_SESSION, InSession, NativeAnswer, NativeRequest};
+use ringleader_api::{Answer, Place, Request, session};
 use ringleader_node::system::SimulatedStream;
 use ringleader_wire::{codec, exchange};
 use serde_json::{Value, json};
@@ -35,8 +35,11 @@ pub(super) struct Reply {
     pub(super) returned: u64,
 }
 
+/// A status, a body, and perhaps a session token.
+type Answered = (u16, Value, Option<String>);
+
 /// Takes an answer out of what has arrived, once it is whole.
-type Parse<'p> = &'p dyn Fn(&mut BytesMut) -> Option<(u16, Value)>;
+type Parse<'p> = &'p dyn Fn(&mut BytesMut) -> Option<Answered>;
 
 pub(super) struct Connections {
     world: Rc<World>,
@@ -44,6 +47,8 @@ pub(super) struct Connections {
     name: String,
     /// The access key and the secret with which it signs.
     pub(super) key: Option<(String, String)>,
+    /// Its session token, if it has a session.
+    pub(super) token: Option<String>,
     /// By machine, and by whether they are native.
     open: BTreeMap<(usize, bool), Box<dyn SimulatedStream>>,
 }
@@ -51,7 +56,7 @@ pub(super) struct Connections {
 impl Connections {
     pub(super) fn new(world: &Rc<World>, name: String) -> Self {
         let key = (world.setup.users > 0).then(|| (ROOT.0.to_owned(), ROOT.1.to_owned()));
-        Self { world: Rc::clone(world), name, key, open: BTreeMap::new() }
+        Self { world: Rc::clone(world), name, key, token: None, open: BTreeMap::new() }
     }
 
     /// Sends an HTTP request. `None` if the machine takes no connection, so that nothing was sent.
@@ -75,9 +80,10 @@ impl Connections {
                 self.world.unix_seconds(),
             )
         };
+        let token = self.token.as_deref().filter(|_| path == "/").map(|it| (session::HEADER, it));
         let signature = self.key.as_ref().and_then(sign).unwrap_or_default();
         for (name, value) in
-            headers.iter().copied().chain(signature.iter().map(|it| (&*it.0, &*it.1)))
+            headers.iter().copied().chain(token).chain(signature.iter().map(|it| (&*it.0, &*it.1)))
         {
             write!(head, "{name}: {value}\r\n").expect("a String takes every text");
         }
@@ -101,7 +107,7 @@ impl Connections {
     pub(super) async fn metrics(&mut self, machine: usize) -> String {
         let request = b"GET /metrics HTTP/1.1\r\nhost: localhost\r\n\r\n";
         let parse =
-            |it: &mut BytesMut| Some((parse_http(it)?.0, String::from_utf8_lossy(it).into()));
+            |it: &mut BytesMut| Some((parse_http(it)?.0, String::from_utf8_lossy(it).into(), None));
         let reply =
             self.exchange((machine, false), request, &parse, &|| "GET /metrics".into()).await;
         reply.unwrap().body.as_str().unwrap().to_owned()
@@ -121,7 +127,11 @@ impl Connections {
             _ => NativeRequest::Json { operation: operation.to_owned(), body: body.to_vec() },
         };
         let mut bytes = Vec::new();
-        exchange::request_into(1, &request, &mut bytes).expect("the workload's requests are short");
+        match self.token.clone() {
+            Some(token) => exchange::request_into(1, &InSession::new(token, request), &mut bytes),
+            None => exchange::request_into(1, &request, &mut bytes),
+        }
+        .expect("the workload's requests are short");
         let what = || format!("native {operation} {}", String::from_utf8_lossy(body));
         self.exchange((machine, true), &bytes, &|it| parse_native(it, operation), &what).await
     }
@@ -151,7 +161,10 @@ impl Connections {
         if answer.is_some() {
             self.open.insert(to, stream);
         }
-        let (status, body) = answer.unwrap_or((NO_ANSWER, Value::Null));
+        let (status, body, token) = answer.unwrap_or((NO_ANSWER, Value::Null, None));
+        if self.token.is_some() && token.is_some() {
+            self.token = token;
+        }
         let text = body.to_string();
         world.record.absorb(text.as_bytes());
         world.record.step(to.0, || match status {
@@ -205,7 +218,7 @@ async fn sign_in(
     matches!(answer, NativeAnswer::SignedIn).then_some(())
 }
 
-fn parse_http(bytes: &mut BytesMut) -> Option<(u16, Value)> {
+fn parse_http(bytes: &mut BytesMut) -> Option<Answered> {
     let mut headers = [httparse::EMPTY_HEADER; 16];
     let mut response = httparse::Response::new(&mut headers);
     let httparse::Status::Complete(start) = response.parse(bytes).expect("the server speaks HTTP")
@@ -215,18 +228,26 @@ fn parse_http(bytes: &mut BytesMut) -> Option<(u16, Value)> {
     let length = response.headers.iter().find(|it| it.name == "content-length");
     let length =
         length.and_then(|it| str::from_utf8(it.value).ok()?.parse().ok()).unwrap_or(0_usize);
+    let token = response.headers.iter().find(|it| it.name == session::HEADER);
     Some((
         response.code?,
         serde_json::from_slice(bytes.get(start..start + length)?).unwrap_or_default(),
+        token.map(|it| String::from_utf8_lossy(it.value).into_owned()),
     ))
 }
 
 /// A native answer, in the form that HTTP would have given.
-fn parse_native(bytes: &mut BytesMut, operation: &str) -> Option<(u16, Value)> {
+fn parse_native(bytes: &mut BytesMut, operation: &str) -> Option<Answered> {
     let content = exchange::take_answer(bytes).expect("the server speaks its protocol")?.content;
     let json = |text: &[u8]| serde_json::from_slice::<Value>(text).unwrap_or_default();
+    let decoded = if codec::variant(&content) == Some(IN_SESSION) {
+        codec::decode(&content, content.len()).map(|it: InSession<_>| (it.content, Some(it.token)))
+    } else {
+        codec::decode(&content, content.len()).map(|it| (it, None))
+    };
+    let (answer, token) = decoded.expect("the server speaks its protocol");
     #[expect(clippy::wildcard_enum_match_arm, reason = "the workload asks for nothing else")]
-    Some(match codec::decode(&content, content.len()).expect("the server speaks its protocol") {
+    let (status, body) = match answer {
         NativeAnswer::Item(item) => {
             let found = json(&Answer::GetItem { item, consumed: None }.encode(&Place::default()));
             (
@@ -237,7 +258,8 @@ fn parse_native(bytes: &mut BytesMut, operation: &str) -> Option<(u16, Value)> {
         NativeAnswer::Json(body) => (200, json(&body)),
         NativeAnswer::Failed { status, body } => (status, json(&body)),
         other => panic!("{operation} is answered with {other:?}"),
-    })
+    };
+    Some((status, body, token))
 }
 
 /// JSON with fewer quotes and without the items' padding.

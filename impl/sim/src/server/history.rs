@@ -2,8 +2,10 @@
 //!
 //! Every write has a value of its own, and a refused write is not recorded. So a read of its value is a violation.
 
+mod freshness;
 mod prefix;
 
+pub(super) use freshness::{FRESHNESS_EVENTS, Origin};
 pub(super) use prefix::Snapshot;
 
 use super::serializable;
@@ -80,6 +82,8 @@ pub(super) struct History {
     short_lived: BTreeSet<(Key, u64)>,
     /// The tables whose time to live a client has begun to enable.
     with_expiry: BTreeSet<usize>,
+    /// By the moment at which a request returned. It is empty without sessions and without a cache.
+    origins: BTreeMap<u64, Origin>,
 }
 
 impl History {

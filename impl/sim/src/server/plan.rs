@@ -80,6 +80,10 @@ pub(super) struct Setup {
     pub(super) admission: Option<&'static str>,
     pub(super) index_lag_ms: u64,
     pub(super) split_bytes: u64,
+    /// The bytes of the router's cache and its TTL in seconds, if it has one.
+    pub(super) cache: Option<(u64, u64)>,
+    /// Whether the clients of items and of tables pass session tokens.
+    pub(super) has_sessions: bool,
     pub(super) frontend_threads: usize,
     pub(super) exact_count_items: u64,
     pub(super) limits: BTreeMap<Limit, usize>,
@@ -332,7 +336,11 @@ impl Plan {
         {
             plan.setup.users = 4;
         }
-        if is_scripted { plan } else { plan.with_keys(false) }
+        if is_scripted {
+            return plan;
+        }
+        plan.setup.choose_guarantees();
+        plan.with_keys(false)
     }
 
     /// The same plan with encryption at rest: from the start, after a conversion, or with a rotation of the key.
@@ -537,6 +545,26 @@ impl Setup {
         CLIENTS + self.tables + self.kv_tables + of_backups
     }
 
+    /// The machine of the router, if there is one.
+    pub(super) fn router(&self) -> usize {
+        FOUNDERS + self.joiners
+    }
+
+    /// No hit is older than this, even by a slow clock.
+    pub(super) fn cache_age_max_ms(&self) -> u64 {
+        self.cache.map_or(u64::MAX, |(_, seconds)| seconds * 1_150)
+    }
+
+    /// Gives some runs a cache, sessions, or both. Both would refresh the maps that a run spares its nodes for.
+    fn choose_guarantees(&mut self) {
+        let random = &mut Random::fork(self.seed, 60);
+        let cache = (random.pick(&[8_000, 1 << 20, 1 << 20]), random.pick(&[1, 2, 60]));
+        if self.tables > 0 && !self.spares_nodes {
+            self.cache = (self.has_router && random.below(3) > 0).then_some(cache);
+            self.has_sessions = random.below(3) == 0;
+        }
+    }
+
     /// The largest cluster, behind a router, with tables that split and have streams.
     fn crowd(&mut self) {
         (self.is_crowded, self.joiners, self.has_router) = (true, 2, true);
@@ -585,6 +613,8 @@ impl Setup {
                 0 if preset != Preset::Hosts => 0,
                 parts => (table_bytes / parts.max(2)).max(1024),
             },
+            cache: None,
+            has_sessions: false,
             frontend_threads: Random::fork(seed, 50).pick(&[0, 0, 1, 2]),
             exact_count_items: Random::fork(seed, 51).pick(&[1, 250_000]),
             limits: limits.into(),

@@ -1,8 +1,9 @@
 //! The events that a batch of seeds must reach. A simulator that no longer reaches one checks less than it seems to.
 
+use super::history::FRESHNESS_EVENTS;
 use super::plan::Fault;
 use super::record::LOGGED;
-use super::workload::{ACCESS_EVENTS, DESCRIPTIONS, REQUESTS};
+use super::workload::{ACCESS_EVENTS, DELETED_ITEM_EVENT, DESCRIPTIONS, REQUESTS};
 
 const OTHERS: [&str; 47] = [
     "answer: condition failed",
@@ -77,6 +78,8 @@ pub fn rare_events() -> impl Iterator<Item = &'static str> {
         .chain(LOGGED)
         .chain(OTHERS)
         .chain(ACCESS_EVENTS)
+        .chain(FRESHNESS_EVENTS)
+        .chain([DELETED_ITEM_EVENT])
         .chain(OF_BACKUPS)
         .chain(super::encryption::EVENTS)
 }

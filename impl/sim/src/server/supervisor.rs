@@ -143,6 +143,9 @@ impl Supervisor {
         if machine.role == Role::Router {
             let seeds: Vec<_> = self.world.nodes().iter().map(|it| peer(it.number)).collect();
             lines.push(format!("join = [{}]", seeds.join(", ")));
+            lines.extend(
+                setup.cache.map(|(bytes, ttl)| format!("cache_bytes = {bytes}\ncache_ttl = {ttl}")),
+            );
             return lines.join("\n");
         }
         lines.push(format!(

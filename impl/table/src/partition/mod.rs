@@ -14,6 +14,8 @@
 mod advice;
 mod fork;
 mod info;
+mod position;
 mod schema;
 
 pub use crate::request::partition::*;
+pub use position::{incarnation, name_hash};

@@ -92,7 +92,7 @@ fn cluster(outcome: &Outcome) -> Vec<Row> {
         verdict,
         if verdict == Verdict::Holds { &detail } else { "see below" },
     ));
-    for name in ["traces", "encryption"] {
+    for name in ["tokens", "traces", "encryption"] {
         for Row { verdict, detail, .. } in take(&format!("{name}: ")) {
             let detail = if verdict == Verdict::Holds { &detail } else { "see below" };
             rows.push(Row::new(name, verdict, detail));

@@ -19,7 +19,8 @@ use bytes::Bytes;
 use hyper::header::{CONTENT_ENCODING, CONTENT_TYPE, HOST, HeaderName, HeaderValue};
 use hyper::http::request::Parts;
 use hyper::{HeaderMap, StatusCode};
-use ringleader_api::{ApiError, Call, ErrorKind, header};
+use ringleader_api::{ApiError, Call, ErrorKind, header, session};
+use std::borrow::Cow;
 use std::future::poll_fn;
 use std::pin::pin;
 use std::sync::Arc;
@@ -32,6 +33,8 @@ pub(super) static TARGET: HeaderName = HeaderName::from_static("x-amz-target");
 
 /// Is the same in all attempts of one call of an SDK.
 pub(super) static INVOCATION: HeaderName = HeaderName::from_static("amz-sdk-invocation-id");
+
+static SESSION: HeaderName = HeaderName::from_static(session::HEADER);
 
 /// The content type of the answer to a `POST` with these headers, if it is a request of the API.
 pub(super) fn content_type(headers: &HeaderMap) -> Option<&'static str> {
@@ -60,16 +63,20 @@ impl Front {
         content_type: &'static str,
         from: Requester,
         client: &Arc<Client>,
-    ) -> ApiResponse {
+    ) -> ApiResponse<'_> {
         let (begun, activity) = (from.begun, &client.activity);
         let mut share = self.shared.bodies.share();
         let accepted = Coding::accepted(&parts.headers);
+        let has_session = parts.headers.contains_key(&SESSION);
         // In a block, so that this future has no room for the call.
         let (operation, pending) = {
             let parsed = self.receive(&parts, body, &mut share, &from, client).await;
             self.begin(parsed, parts, from, client)
         };
-        let answered = pending.await.unwrap_or_else(|_| ApiError::outcome_unknown().into());
+        let mut answered = pending.await.unwrap_or_else(|_| ApiError::outcome_unknown().into());
+        // A session that gets no token keeps its own.
+        let untracked = self.shared.untracked_token.get().filter(|_| !has_session);
+        let session = answered.session.take().map(Cow::from).or(untracked.map(Cow::from));
         let answered = self.encode(answered).await;
         drop(share);
         let (status, body) = match answered {
@@ -85,7 +92,7 @@ impl Front {
         let coding = if is_long { accepted } else { Coding::Identity };
         let response = respond(status, (content_type, coding), body, activity).await;
         activity.set_busy(false);
-        response
+        ApiResponse { session, ..response }
     }
 
     /// Begins to execute a call, or to record why there is none. Returns the name of the operation too.
@@ -108,11 +115,22 @@ impl Front {
             }
         };
         let [host, invocation] = [&HOST, &INVOCATION].map(|it| parts.headers.get(it).cloned());
+        let tokens =
+            parts.headers.get_all(&SESSION).iter().map(|it| String::from_utf8_lossy(it.as_bytes()));
+        let session = tokens.fold(None, |all: Option<String>, it| {
+            Some(all.map_or_else(|| it.to_string(), |all| format!("{all},{it}")))
+        });
         let verdict = self.precheck().and_then(|it| it.judge(&self.shared.site, &from, &call));
-        (call.operation(), self.submit(call, Envelope { from, verdict, host, invocation }, client))
+        (
+            call.operation(),
+            self.submit(call, Envelope { from, verdict, host, invocation, session }, client),
+        )
     }
 
-    async fn encode(&self, Answered { output, verdict }: Answered) -> Result<Vec<u8>, ApiError> {
+    async fn encode(
+        &self,
+        Answered { output, verdict, .. }: Answered,
+    ) -> Result<Vec<u8>, ApiError> {
         if let Some((mut precheck, verdict)) = self.precheck().zip(verdict) {
             precheck.learn(verdict);
         }
@@ -195,7 +213,7 @@ async fn respond(
     (content_type, coding): (&'static str, Coding),
     body: Vec<u8>,
     activity: &Activity,
-) -> ApiResponse {
+) -> ApiResponse<'static> {
     let unsent = (body.len() > BODY_UNIT_LENGTH).then(|| {
         activity.touch();
         activity.hold(body.len())
@@ -208,26 +226,32 @@ async fn respond(
         Some(unsent) => Bytes::from_owner(LongBody { body, _unsent: unsent }),
         None => Bytes::from(body),
     };
-    ApiResponse { status, content_type, coding, checksum, body }
+    ApiResponse { status, content_type, coding, checksum, body, session: None }
 }
 
 /// The answer to an API request.
-pub(super) struct ApiResponse {
+pub(super) struct ApiResponse<'a> {
     pub(super) status: StatusCode,
     pub(super) content_type: &'static str,
     pub(super) coding: Coding,
     pub(super) checksum: u32,
     pub(super) body: Bytes,
+    pub(super) session: Option<Cow<'a, str>>,
 }
 
-impl From<ApiResponse> for HttpResponse {
-    fn from(ApiResponse { status, content_type, coding, checksum, body }: ApiResponse) -> Self {
+impl From<ApiResponse<'_>> for HttpResponse {
+    fn from(
+        ApiResponse { status, content_type, coding, checksum, body, session }: ApiResponse<'_>,
+    ) -> Self {
         let mut response = plain(status, content_type, body);
         let headers = response.headers_mut();
         if coding != Coding::Identity {
             headers.insert(CONTENT_ENCODING, HeaderValue::from_static(coding.name()));
         }
         headers.insert(&CHECKSUM, checksum.into());
+        if let Some(token) = session {
+            headers.insert(&SESSION, HeaderValue::from_str(&token).expect("a token is base64"));
+        }
         response
     }
 }

@@ -192,7 +192,7 @@ impl Front {
     }
 
     /// The head of a response, followed by `body`.
-    fn head(&self, response: &ApiResponse, id: &[u8], is_last: bool, body: &[u8]) -> Vec<u8> {
+    fn head(&self, response: &ApiResponse<'_>, id: &[u8], is_last: bool, body: &[u8]) -> Vec<u8> {
         let (mut date, second) =
             (self.scratch.date.borrow_mut(), (unix_ms() / 1_000).min(DATE_MAX));
         if date.0 != second {
@@ -219,6 +219,9 @@ impl Front {
         add("date", date.1.as_bytes());
         if response.coding != Coding::Identity {
             add("content-encoding", response.coding.name().as_bytes());
+        }
+        if let Some(token) = &response.session {
+            add(ringleader_api::session::HEADER, token.as_bytes());
         }
         if is_last {
             add("connection", b"close");

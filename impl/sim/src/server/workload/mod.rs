@@ -3,6 +3,7 @@
 mod access;
 mod audit;
 mod backups;
+mod caching;
 mod describe;
 mod kv;
 mod reads;
@@ -14,6 +15,7 @@ mod validity;
 mod writes;
 
 pub(super) use access::ACCESS_EVENTS;
+pub(super) use caching::DELETED_ITEM_EVENT;
 pub(super) use describe::DESCRIPTIONS;
 pub(super) use validity::Outcome;
 
@@ -22,7 +24,7 @@ use super::history::{Access, Finding, History, Key, Level, Operation};
 use super::plan::{CLIENTS, Change, Kind, PlannedOperation};
 use super::world::{World, sleep_ms};
 use crate::random::Random;
-use ringleader_api::{header, streams::TARGET_PREFIX as STREAMS_PREFIX};
+use ringleader_api::{header, session, streams::TARGET_PREFIX as STREAMS_PREFIX};
 use serde_json::{Value, json};
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
@@ -101,6 +103,13 @@ struct Client {
     only_machine: Option<usize>,
     /// When its last change of a table ended with an unknown outcome, if it did.
     unknown_change_ms: Option<u64>,
+    number: usize,
+    /// The machine that got its last request.
+    last_machine: usize,
+    /// The last item that it has written or read.
+    last_key: Cell<Option<Key>>,
+    /// Whether the router's cache has acknowledged one of its changes of a table.
+    has_changed_through_cache: bool,
 }
 
 impl Workload {
@@ -113,6 +122,9 @@ impl Workload {
         (plan, end_ms): (Vec<PlannedOperation>, u64),
     ) {
         let mut client = Client::new(&world, Rc::clone(&self), number);
+        if world.setup.has_sessions && number < CLIENTS + world.setup.tables {
+            client.connections.token = Some(session::NEW.to_owned());
+        }
         match number
             .checked_sub(CLIENTS)
             .map(|table| (table, table.checked_sub(world.setup.tables)))
@@ -130,6 +142,7 @@ impl Workload {
             let deletes = matches!(kind, Kind::Schema(Change::Recreate, _) | Kind::RecreateKv(_));
             if !deletes || world.record.now_ms() < end_ms {
                 client.perform(kind).await;
+                client.read_back().await;
             }
             self.finished.update(|it| it + 1);
         }
@@ -163,6 +176,11 @@ impl Workload {
             kv.strong.iter().for_each(|&table| self.history.borrow_mut().end(table, loss));
         }
         self.history.borrow().check()?;
+        let has_expired = |from, to| {
+            let span = world.ms_of(from).zip(world.ms_of(to));
+            span.is_some_and(|(from, to)| to - from >= world.setup.cache_age_max_ms())
+        };
+        self.history.borrow().check_freshness(has_expired, |it| world.record.count(it))?;
         self.archive.check(world, &self.history.borrow())
     }
 
@@ -188,6 +206,10 @@ impl Client {
             last_unserved: "request",
             only_machine: None,
             unknown_change_ms: None,
+            number,
+            last_machine: 0,
+            last_key: Cell::new(None),
+            has_changed_through_cache: false,
         }
     }
 
@@ -254,6 +276,7 @@ impl Client {
         for _ in 0..6 {
             let machine = self.only_machine.unwrap_or_else(|| self.choose_machine());
             self.world.record.trigger(machine, name);
+            self.last_machine = machine;
             let reply = match request {
                 Outgoing::Http(route, headers, body) => {
                     self.connections.http(machine, route, headers, body).await
@@ -283,6 +306,13 @@ impl Client {
 
     /// Calls an operation of the `DynamoDB` API.
     async fn call(&mut self, operation: &str, body: &Value) -> Reply {
+        let reply = self.call_by_any_protocol(operation, body).await;
+        self.note_origin(body, &reply);
+        reply
+    }
+
+    /// Chooses between HTTP and the native protocol.
+    async fn call_by_any_protocol(&mut self, operation: &str, body: &Value) -> Reply {
         let mut names = REQUESTS.into_iter().chain(DESCRIPTIONS.map(|it| it.0));
         let name = names.find(|it| it.strip_prefix("request: ") == Some(operation));
         let (name, body) = (name.expect("every operation is listed"), body.to_string());
@@ -326,6 +356,7 @@ impl Client {
         {
             self.shared.latest.borrow_mut().insert(key, value);
         }
+        self.last_key.set(accesses.last().map(|it| it.0));
         self.shared.history.borrow_mut().record(Operation {
             name,
             level,

@@ -43,7 +43,7 @@ pub(super) fn premises_of<'t>(
 
 impl Client {
     pub(super) async fn get(&mut self) {
-        let ((table, key), is_strong) = (self.some_keys(1).remove(0), self.percent(70));
+        let ((table, key), is_strong) = (self.some_keys(1).remove(0), self.reads_strongly(70));
         self.get_key(&table, key, is_strong).await;
     }
 
@@ -61,7 +61,7 @@ impl Client {
     }
 
     pub(super) async fn batch_get(&mut self) {
-        let (name, keys, is_strong) = ("BatchGetItem", self.some_keys(6), self.percent(70));
+        let (name, keys, is_strong) = ("BatchGetItem", self.some_keys(6), self.reads_strongly(70));
         let mut tables = json!({});
         for (table, _) in &keys {
             let wanted: Vec<_> = keys
@@ -124,7 +124,7 @@ impl Client {
     pub(super) async fn query(&mut self) {
         let (table, key) = self.some_keys(1).remove(0);
         if self.percent(70) {
-            let is_strong = self.percent(80);
+            let is_strong = self.reads_strongly(80);
             return self.query_key(&table, key, is_strong).await;
         }
         let number = self.random.below(CATEGORIES);
@@ -168,6 +168,15 @@ impl Client {
             self.world
                 .record
                 .fail("PAGE", format!("a query for {keys:?} returns {}", json!(pages.rows)));
+        }
+        if !is_strong && pages.count == 1 {
+            let absent = keys.iter().filter(|it| !pages.items.contains_key(it));
+            self.record(
+                "Query",
+                Level::Eventual,
+                pages.span,
+                absent.map(|it| (*it, Access::Read(None))).collect(),
+            );
         }
         // An item may move within the local index between two pages.
         if is_strong && (pages.count == 1 || !is_local) {

@@ -74,6 +74,8 @@ impl Client {
         let mut body = json!({ "TableName": table.name });
         match change {
             Change::Recreate => {
+                let planted = self.plant(&table).await;
+                self.has_changed_through_cache = false;
                 table.life.set(Life::Deleting);
                 let now = self.world.next_moment();
                 self.shared.history.borrow_mut().end(table.number, now);
@@ -85,11 +87,15 @@ impl Client {
                 })
                 .await;
                 table.life.set(Life::Gone);
+                let gone_ms = self.world.record.now_ms();
                 sleep_ms(self.random.pick(&[0, 0, 300])).await;
                 self.await_pending_change().await;
                 table.life.set(Life::Replaced);
                 self.create_table(slot).await;
                 self.world.record.count("schema: table created again");
+                if let Some(planted) = planted {
+                    self.check_deleted(planted, gone_ms, self.has_changed_through_cache).await;
+                }
             }
             Change::ToggleIndex => {
                 let creates = table.index.get().0 == Some(false);
@@ -183,6 +189,9 @@ impl Client {
             if !is_accepted {
                 let reply = self.call(name, body).await;
                 is_accepted = reply.status == 200;
+                if is_accepted {
+                    self.note_change();
+                }
                 if reply.outcome() == Outcome::Unknown {
                     (is_unknown, self.unknown_change_ms) = (true, Some(self.world.record.now_ms()));
                 } else if !(is_accepted || is_unknown || reply.is_unavailable()) {

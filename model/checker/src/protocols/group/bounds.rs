@@ -24,7 +24,7 @@ impl Bounded for GroupProtocol {
         if is_election { "election" } else { "replication" }
     }
 
-    /// No server uses `group::session` or session tokens.
+    /// No server uses `group::session` or these models' tokens. The server's are those of `session_token`.
     fn is_served(&self) -> bool {
         self.retries == 0 && self.clients == Clients::Unrelated
     }

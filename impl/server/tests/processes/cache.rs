@@ -1,0 +1,193 @@
+//! A router's cache in front of a real node.
+
+use crate::cluster::{Cluster, Node, eventually, until};
+use rustix::process::{Signal, kill_process};
+use serde_json::{Value, json};
+use std::time::Duration;
+
+const NODE: usize = 0;
+const ROUTER: usize = 1;
+
+struct Cached {
+    cluster: Cluster,
+    node: Node,
+    _router: Node,
+}
+
+impl Cached {
+    /// A node with the table `items`, and a router whose cache has this TTL.
+    fn new(settings: &str, ttl: u64) -> Self {
+        let mut cluster = Cluster::new(1, settings);
+        let node = cluster.start(NODE, &["--bootstrap"]);
+        cluster.create_table("items");
+        let setup = format!(
+            "export RINGLEADER_ROUTER_CACHE_BYTES=1000000 RINGLEADER_ROUTER_CACHE_TTL={ttl}"
+        );
+        let (_, router) = cluster.start_router_after(&setup, &cluster.peer_address(NODE));
+        Self { cluster, node, _router: router }
+    }
+
+    /// Sends a request on the table `items`.
+    fn call(&self, at: usize, operation: &str, mut request: Value) -> Value {
+        request["TableName"] = "items".into();
+        self.cluster.call(at, operation, &request)
+    }
+
+    fn put(&self, at: usize, value: &str) {
+        self.call(at, "PutItem", json!({"Item": item(value)}));
+    }
+
+    /// The value that a get, a batch and a query all find through the router.
+    #[track_caller]
+    fn read(&self) -> Value {
+        let got = self.call(ROUTER, "GetItem", json!({"Key": key()}))["Item"].clone();
+        let batch = json!({"RequestItems": {"items": {"Keys": [key()]}}});
+        assert_eq!(self.cluster.call(ROUTER, "BatchGetItem", &batch)["Responses"]["items"][0], got);
+        let query = json!({"KeyConditionExpression": "id = :a", "ExpressionAttributeValues": {":a": {"S": "a"}}});
+        assert_eq!(self.call(ROUTER, "Query", query)["Items"][0], got);
+        got["v"]["S"].clone()
+    }
+
+    fn count(&self, name: &str) -> u64 {
+        self.cluster.metric(ROUTER, &format!("ringleader_cache_{name}_total"))
+    }
+}
+
+fn key() -> Value {
+    json!({"id": {"S": "a"}})
+}
+
+fn item(value: &str) -> Value {
+    json!({"id": {"S": "a"}, "v": {"S": value}})
+}
+
+#[test]
+fn every_kind_of_write_through_the_router_is_read_back() {
+    let it = Cached::new("", 3_600);
+    let update = |value, returned| json!({"TableName": "items", "Key": key(), "UpdateExpression": "SET v = :v", "ExpressionAttributeValues": {":v": {"S": value}}, "ReturnValues": returned});
+    let statement =
+        |value| json!({"Statement": format!("UPDATE items SET v = '{value}' WHERE id = 'a'")});
+    let writes = [
+        ("PutItem", json!({"TableName": "items", "Item": item("0")})),
+        ("UpdateItem", update("1", "NONE")),
+        ("UpdateItem", update("2", "ALL_NEW")),
+        ("UpdateItem", update("3", "ALL_OLD")),
+        (
+            "BatchWriteItem",
+            json!({"RequestItems": {"items": [{"PutRequest": {"Item": item("4")}}]}}),
+        ),
+        (
+            "TransactWriteItems",
+            json!({"TransactItems": [{"Put": {"TableName": "items", "Item": item("5")}}]}),
+        ),
+        ("ExecuteStatement", statement(6)),
+        ("BatchExecuteStatement", json!({"Statements": [statement(7)]})),
+        ("ExecuteTransaction", json!({"TransactStatements": [statement(8)]})),
+    ];
+    assert_eq!(it.read(), Value::Null);
+    for (number, (operation, request)) in writes.iter().enumerate() {
+        it.cluster.call(ROUTER, operation, request);
+        assert_eq!(it.read(), number.to_string(), "{operation}");
+        let (hits, fills) = (it.count("hits"), it.count("fills"));
+        assert_eq!(it.read(), number.to_string());
+        assert_eq!((it.count("hits"), it.count("fills")), (hits + 3, fills));
+    }
+    it.call(ROUTER, "DeleteItem", json!({"Key": key()}));
+    assert_eq!(it.read(), Value::Null);
+}
+
+#[test]
+fn a_write_elsewhere_is_missed_only_by_eventual_reads_and_until_a_condition_fails() {
+    let it = Cached::new("", 3_600);
+    assert_eq!(it.read(), Value::Null);
+    it.put(NODE, "new");
+    assert_eq!(it.read(), Value::Null);
+    let strong = it.call(ROUTER, "GetItem", json!({"Key": key(), "ConsistentRead": true}));
+    assert_eq!(strong["Item"], item("new"));
+    let gets = json!({"TransactItems": [{"Get": {"TableName": "items", "Key": key()}}]});
+    assert_eq!(
+        it.cluster.call(ROUTER, "TransactGetItems", &gets)["Responses"][0]["Item"],
+        item("new")
+    );
+
+    let insert = json!({"TableName": "items", "Item": item("mine"), "ConditionExpression": "attribute_not_exists(id)"});
+    assert!(
+        it.cluster.ask(ROUTER, "PutItem", &insert).unwrap_err().contains("ConditionalCheckFailed")
+    );
+    assert_eq!(it.read(), "new");
+}
+
+#[test]
+fn an_entry_ends_with_its_ttl() {
+    let it = Cached::new("", 1);
+    it.put(ROUTER, "old");
+    assert_eq!(it.read(), "old");
+    it.put(NODE, "new");
+    std::thread::sleep(Duration::from_secs(1));
+    assert_eq!(it.read(), "new");
+}
+
+#[test]
+fn a_new_table_has_nothing_of_its_namesake() {
+    let it = Cached::new("", 3_600);
+    it.put(ROUTER, "old");
+    assert_eq!(it.read(), "old");
+    it.call(ROUTER, "DeleteTable", json!({}));
+    let get = json!({"TableName": "items", "Key": key()});
+    assert!(it.cluster.ask(ROUTER, "GetItem", &get).unwrap_err().contains("ResourceNotFound"));
+    it.cluster.create_table_at(ROUTER, "items");
+    assert_eq!(it.read(), Value::Null);
+
+    // The router also learns of a table that was replaced elsewhere, long before the TTL.
+    it.put(ROUTER, "old");
+    it.call(NODE, "DeleteTable", json!({}));
+    it.cluster.create_table_at(NODE, "items");
+    until(|| it.cluster.call(ROUTER, "GetItem", &get) == json!({}));
+}
+
+#[test]
+fn concurrent_misses_make_one_read() {
+    let it = Cached::new("", 3_600);
+    it.put(NODE, "hot");
+    it.call(ROUTER, "GetItem", json!({"Key": {"id": {"S": "other"}}}));
+    let before = it.count("fills");
+    kill_process(it.node.pid(), Signal::STOP).unwrap();
+    std::thread::scope(|scope| {
+        for _ in 0..16 {
+            scope.spawn(|| {
+                assert_eq!(it.call(ROUTER, "GetItem", json!({"Key": key()}))["Item"], item("hot"))
+            });
+        }
+        std::thread::sleep(Duration::from_millis(200));
+        kill_process(it.node.pid(), Signal::CONT).unwrap();
+    });
+    assert_eq!(it.count("fills"), before + 1);
+}
+
+#[test]
+fn hits_consume_no_capacity() {
+    let it = Cached::new("admission = \"uniform\"\nadmission_settings.failover_ms = 60000", 3_600);
+    let table = json!({
+        "TableName": "tight",
+        "ProvisionedThroughput": {"ReadCapacityUnits": 1, "WriteCapacityUnits": 1_000},
+        "AttributeDefinitions": [{"AttributeName": "id", "AttributeType": "S"}],
+        "KeySchema": [{"AttributeName": "id", "KeyType": "HASH"}],
+    });
+    it.cluster.call(NODE, "CreateTable", &table);
+    it.cluster.call(
+        NODE,
+        "PutItem",
+        &json!({"TableName": "tight", "Item": item(&"x".repeat(300_000))}),
+    );
+    let mut get = json!({"TableName": "tight", "Key": key(), "ReturnConsumedCapacity": "TOTAL"});
+    let cost = |get: &Value| {
+        let answer = it.cluster.ask(ROUTER, "GetItem", get)?;
+        Ok(answer["ConsumedCapacity"]["CapacityUnits"].as_f64())
+    };
+    assert_eq!(eventually(|| cost(&get)), Some(37.0));
+    for _ in 0..20 {
+        assert_eq!(cost(&get), Ok(Some(0.0)));
+    }
+    get["ConsistentRead"] = true.into();
+    until(|| cost(&get).is_err_and(|it| it.contains("ProvisionedThroughputExceeded")));
+}

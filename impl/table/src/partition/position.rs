@@ -1,0 +1,38 @@
+//! How far a group has come with its part of a table, for session tokens.
+
+use crate::request::partition::Source;
+use crate::state::Tables;
+use ringleader_core::session_token::Position;
+use ringleader_item::{TableId, TableName};
+use ringleader_storage::engine::Engine;
+
+/// What tokens call a table.
+#[doc(hidden)]
+#[must_use]
+pub fn name_hash(name: &TableName) -> u64 {
+    fold(u128::from_be_bytes(ringleader_item::key::Token::of(name.as_str().as_bytes()).0))
+}
+
+/// What tokens call one of the tables that have had a name.
+#[doc(hidden)]
+#[must_use]
+pub fn incarnation(id: TableId) -> u64 {
+    fold(id.0)
+}
+
+#[expect(clippy::cast_possible_truncation, reason = "both halves count")]
+fn fold(number: u128) -> u64 {
+    (number >> 64) as u64 ^ number as u64
+}
+
+impl<E: Engine> Tables<E> {
+    /// `None` unless the group owns items of the table.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn position(&self, name: &TableName) -> Option<Position> {
+        let id = self.find(name).ok()?.id;
+        self.check_not_deleted(id).ok()?;
+        let owned = self.owned(&Source::table(id))?;
+        Some(Position::new(name_hash(name), incarnation(id), owned, self.applied()))
+    }
+}
