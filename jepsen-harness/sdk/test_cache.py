@@ -23,6 +23,12 @@ def hits(router):
     return sum(int(it.split()[1]) for it in lines if it.startswith("ringleader_cache_hits_total"))
 
 
+def guides_session(*clients):
+    guide = {}
+    exec(re.findall(r"```python\n(.*?)```", (ROOT / "docs/guide/session-tokens.md").read_text(), re.DOTALL)[0], guide)  # noqa: S102
+    return guide["Session"](*clients)
+
+
 def test_a_hit_needs_a_signature_and_a_permission(cached):
     table, _ = cached.table()
     owner, other = (cached.user(allow("*", "*", leading(it))) for it in "ab")
@@ -45,11 +51,9 @@ def test_a_hit_needs_a_signature_and_a_permission(cached):
 
 
 def test_the_guides_session_reads_its_writes_through_a_stale_cache(secured, root, cached):
-    guide = {}
-    exec(re.findall(r"```python\n(.*?)```", (ROOT / "docs/guide/session-tokens.md").read_text(), re.DOTALL)[0], guide)  # noqa: S102
     table, _ = cached.table()
     writer, reader = root.at(secured.endpoint(1)).db, cached.at(cached.endpoint).db
-    session = guide["Session"](writer, reader)
+    session = guides_session(writer, reader)
 
     def write_and_read(key):
         get = {"TableName": table, "Key": item(id=key)}
@@ -61,4 +65,18 @@ def test_the_guides_session_reads_its_writes_through_a_stale_cache(secured, root
     with ThreadPoolExecutor(4) as pool:
         list(pool.map(write_and_read, map(str, range(40))))
     write_and_read("last")
+    assert len(session.tokens) == 1
+
+
+def test_the_guides_session_survives_more_tokens_than_a_header_holds(secured, root, cached):
+    table, _ = cached.table()
+    get = {"TableName": table, "Key": item(id="a")}
+    writer, reader = root.at(secured.endpoint(1)).db, cached.user(allow("GetItem", "*")).db
+    writing, session = guides_session(writer), guides_session(reader)
+    assert "Item" not in cached.db.get_item(**get)
+    for _ in range(200):
+        writer.put_item(TableName=table, Item=item(id="a"))
+        session.tokens = session.tokens | writing.tokens
+    assert len(",".join(session.tokens)) > 16 << 10
+    assert reader.get_item(**get)["Item"] == item(id="a")
     assert len(session.tokens) == 1
