@@ -26,6 +26,9 @@ pub const HEADER: &str = "x-ringleader-session";
 /// Stands for the token of a session that has done nothing yet.
 pub const NEW: &str = "new";
 
+/// Stands for the token of a session that may have seen anything.
+const ALL: &str = "all";
+
 const VERSION: u8 = 1;
 const POSITION_BYTES: usize = 64;
 
@@ -77,7 +80,8 @@ pub fn decode(text: &str) -> Result<(u64, SessionToken), ApiError> {
 pub fn parse(cluster: u64, header: &str) -> Result<SessionToken, ApiError> {
     let mut all = SessionToken::default();
     for text in header.split(',').map(str::trim).filter(|it| *it != NEW) {
-        let (issuer, token) = decode(text)?;
+        let (issuer, token) =
+            if text == ALL { (cluster, SessionToken::UNTRACKED) } else { decode(text)? };
         if issuer != cluster {
             return Err(invalid("belongs to another cluster or region"));
         }
@@ -148,5 +152,6 @@ mod tests {
         assert_eq!(encode(9, &all).len(), LENGTH_MAX);
         assert!((0..40).all(|table| !all.allows(&at(table, 4))));
         assert!(all.allows(&at(39, 5)) && all.needs_leader(0));
+        assert_eq!(parse(9, &format!("{},all", texts[0])), Ok(SessionToken::UNTRACKED));
     }
 }

@@ -3,7 +3,7 @@
 //! The table is a linearizable register whose versions count from 0. Each fill and each write reaches it at any moment
 //! between its beginning and its end, and a write of unknown outcome also later.
 
-use crate::Spec;
+use crate::{Spec, Tier};
 use ringleader_core::cache::{Cache, Claim, Entries, Entry, Scope};
 use ringleader_core::ids::Tick;
 use stateright::{Model, Property};
@@ -49,11 +49,16 @@ pub(crate) fn specs() -> Vec<Spec> {
         spec(
             "cache-ttl",
             "whether the TTL bounds how long a write through another router is missed",
-            aging,
+            Caching { reads: 2, ..aging },
         )
         .trigger("CACHE-3", |_, it| it.expired() > 0 && it.hits > 0)
-        .states(578_906)
+        .states(43_716)
         .build(),
+        spec("cache-ttl-3", "the same with three reads", aging)
+            .trigger("CACHE-3", |_, it| it.expired() > 0 && it.hits > 0)
+            .tier(Tier::Standard)
+            .states(578_906)
+            .build(),
         spec(
             "cache-two-routers",
             "a hit misses a write that another router has acknowledged",

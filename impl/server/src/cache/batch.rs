@@ -25,6 +25,8 @@ impl Cache {
         let Some(mut left) = self.wanted_items(&batch, caller) else {
             return self.bypass(Request::BatchGetItem(batch), caller).await;
         };
+        // The hits come first, so that they are served even if the fills fail.
+        left.sort_by_cached_key(|(wanted, _)| self.entry(wanted).is_none());
         let mut found: BTreeMap<_, _> =
             batch.tables.keys().map(|it| (it.clone(), Vec::new())).collect();
         let (mut unread, mut sums, mut failure) = (Vec::new(), BTreeMap::new(), None);
@@ -44,17 +46,16 @@ impl Cache {
                     Err(error) => return Err(error),
                 };
                 add_up(&mut sums, Vec::from_iter(shown(table, cost, batch.capacity)));
+                let item = match &batch.tables[table].projection {
+                    Some(parts) => item.map(|it| parts.apply_packed(&it)),
+                    None => item,
+                };
                 bytes += item.as_ref().map_or(0, |it| it.as_bytes().len());
                 if bytes > BATCH_GET_SIZE_MAX {
                     unread.push((table, key));
                     continue;
                 }
-                found.entry(table.clone()).or_default().extend(
-                    match &batch.tables[table].projection {
-                        Some(parts) => item.map(|it| parts.apply_packed(&it)),
-                        None => item,
-                    },
-                );
+                found.entry(table.clone()).or_default().extend(item);
             }
             if !left.is_empty() {
                 yield_now().await;

@@ -62,10 +62,12 @@ impl Wanted<'_> {
 }
 
 impl Cache {
+    pub(super) fn entry(&self, wanted: &Wanted<'_>) -> Option<Rc<Value>> {
+        self.rules.borrow().get(self.now(), &wanted.key).filter(|it| wanted.allows(it)).cloned()
+    }
+
     pub(super) fn hit(&self, wanted: &Wanted<'_>) -> Option<Rc<Value>> {
-        let value = Rc::clone(
-            self.rules.borrow().get(self.now(), &wanted.key).filter(|it| wanted.allows(it))?,
-        );
+        let value = self.entry(wanted)?;
         self.counters(wanted.key.kind).hits.update(|it| it + 1);
         wanted.see(&value);
         Some(value)

@@ -87,9 +87,15 @@ impl Cache {
         let Some(wanted) = self.wanted_page(&query, caller) else {
             return self.bypass(Request::Query(Query { capacity, ..query }), caller).await;
         };
+        let is_global = wanted.collection.is_none();
         let (value, cost) = self.look_up(wanted, || Request::Query(query.clone())).await?;
         let Content::Page(page) = &value.content else { return Err(not_understood()) };
-        Ok(Answer::Query { page: page.clone(), consumed: shown(&query.table, cost, capacity) })
+        let mut consumed = shown(&query.table, cost, capacity);
+        if let Some((consumed, index)) = consumed.as_mut().zip(query.index) {
+            let parts = if is_global { &mut consumed.global } else { &mut consumed.local };
+            parts.entry(index).or_default();
+        }
+        Ok(Answer::Query { page: page.clone(), consumed })
     }
 
     fn wanted_page<'a>(&self, query: &'a Query, caller: &'a Caller) -> Option<Wanted<'a>> {
@@ -97,7 +103,12 @@ impl Cache {
         let description = facts.details.description();
         let plan = query.plan_page(&description.definition, &facts.details.options).ok()?;
         let (Bound::Included(start) | Bound::Excluded(start)) = &plan.range.0 else { return None };
-        let bytes = encoding::bytes(query).ok().filter(|it| it.len() <= QUERY_BYTES_MAX)?;
+        // Another router may replace an index by a different one of its name.
+        let indexes = &description.definition.global_indexes;
+        let index = indexes.iter().find(|it| Some(&it.name) == query.index.as_ref());
+        let index = index.map(|it| (&it.key_schema, &it.projection));
+        let bytes =
+            encoding::bytes(&(query, index)).ok().filter(|it| it.len() <= QUERY_BYTES_MAX)?;
         let generation = self.generation(table, description.id);
         // A global index follows its table later, so no invalidation could make it show a write.
         let follows_writes = plan.layout.kind() != SourceKind::Global;

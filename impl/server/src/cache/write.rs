@@ -76,12 +76,16 @@ impl Cache {
                 writing.stored = written.attributes.clone().map(|it| Content::Item(Some(it)));
             }
             Ok(_) => writing.stored = sent,
-            Err(error) if error.kind() == ErrorKind::ResourceNotFound => {
-                for item in items {
-                    self.forget(&item.table);
-                }
+            Err(error)
+                if error.kind() == ErrorKind::ResourceNotFound
+                    && let [first, rest @ ..] = items
+                    && rest.iter().all(|it| it.table == first.table) =>
+            {
+                self.forget(&first.table);
             }
             Err(error) if leaves_entries(error) => writing.items.clear(),
+            // A key that does not fit its table has no entry, and has not been written.
+            Err(error) if error.status() < 500 => writing.items.retain(|it| it.1.is_some()),
             Err(_) => {}
         }
         answer

@@ -64,7 +64,11 @@ impl Server {
             let answer = self.call(call, context).await;
             if let Some((name, may_add_policy)) = changed {
                 self.access.tables.changed(&name, may_add_policy || self.cache.is_some());
-                if let Some(cache) = &self.cache {
+                // Programs often try to create a table that exists.
+                let is_refused = answer
+                    .as_ref()
+                    .is_err_and(|it| it.status() < 500 && it.kind() != ErrorKind::ResourceNotFound);
+                if let Some(cache) = self.cache.as_ref().filter(|_| !is_refused) {
                     cache.forget(&name);
                 }
             }

@@ -118,6 +118,62 @@ fn a_write_elsewhere_is_missed_only_by_eventual_reads_and_until_a_condition_fail
 }
 
 #[test]
+fn refused_requests_leave_other_entries() {
+    let it = Cached::new("", 3_600);
+    assert_eq!(it.read(), Value::Null);
+    let (fills, other) = (it.count("fills"), json!({"id": {"S": "b"}}));
+    it.cluster.create_table_at(ROUTER, "items");
+    let put = json!([{"PutRequest": {"Item": other}}]);
+    let delete = json!({"Delete": {"TableName": "items", "Key": {"id": {"N": "1"}}}});
+    for (operation, request) in [
+        ("BatchWriteItem", json!({"RequestItems": {"items": put, "missing": put}})),
+        ("TransactWriteItems", json!({"TransactItems": [delete]})),
+    ] {
+        assert!(it.cluster.ask(ROUTER, operation, &request).unwrap_err().contains("HTTP/1.1 400"));
+    }
+    assert_eq!((it.read(), it.count("fills")), (Value::Null, fills));
+}
+
+#[test]
+fn a_batch_counts_its_size_after_the_projection() {
+    let it = Cached::new("", 3_600);
+    let keys: Vec<_> = (0..43).map(|id| json!({"id": {"S": id.to_string()}})).collect();
+    for mut item in keys.clone() {
+        item["v"] = json!({"S": "x".repeat(400_000)});
+        it.call(NODE, "PutItem", json!({"Item": item}));
+    }
+    let batch = json!({"RequestItems": {"items": {"Keys": keys, "ProjectionExpression": "id"}}});
+    let answer = it.cluster.call(ROUTER, "BatchGetItem", &batch);
+    assert_eq!(answer["Responses"]["items"].as_array().unwrap().len(), keys.len());
+}
+
+#[test]
+fn an_index_that_is_replaced_elsewhere_loses_its_pages() {
+    let it = Cached::new("", 3_600);
+    it.call(
+        NODE,
+        "PutItem",
+        json!({"Item": {"id": {"S": "a"}, "g": {"S": "x"}, "v": {"S": "shown"}}}),
+    );
+    let change = |change| {
+        let attributes = json!([{"AttributeName": "g", "AttributeType": "S"}]);
+        it.call(
+            NODE,
+            "UpdateTable",
+            json!({"AttributeDefinitions": attributes, "GlobalSecondaryIndexUpdates": [change]}),
+        );
+    };
+    let create = |projection| json!({"Create": {"IndexName": "by-g", "KeySchema": [{"AttributeName": "g", "KeyType": "HASH"}], "Projection": {"ProjectionType": projection}}});
+    let query = json!({"IndexName": "by-g", "KeyConditionExpression": "g = :x", "ExpressionAttributeValues": {":x": {"S": "x"}}, "ReturnConsumedCapacity": "INDEXES"});
+    let read = || it.call(ROUTER, "Query", query.clone());
+    change(create("KEYS_ONLY"));
+    until(|| read()["ConsumedCapacity"]["GlobalSecondaryIndexes"]["by-g"]["CapacityUnits"] == 0.0);
+    change(json!({"Delete": {"IndexName": "by-g"}}));
+    change(create("ALL"));
+    until(|| read()["Items"][0]["v"]["S"] == "shown");
+}
+
+#[test]
 fn an_entry_ends_with_its_ttl() {
     let it = Cached::new("", 1);
     it.put(ROUTER, "old");
