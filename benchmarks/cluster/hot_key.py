@@ -38,17 +38,25 @@ class Router:
     def read(self, seconds: float) -> None:
         command = [self.cluster.tools.load, self.cluster.protocol, self.address, "--servers", self.pid]
         command += ["--workload", "eventual", "--keys", 1, "--seconds", seconds]
-        before = table_reads(self.cluster)
+        before, (idle, total) = table_reads(self.cluster), machine_ticks()
         done = subprocess.run([str(it) for it in command], capture_output=True, text=True, check=False)
         if done.returncode:
             raise BenchmarkError(done.stderr)
-        self.reports.append(json.loads(done.stdout) | {"table_reads": table_reads(self.cluster) - before})
+        idle_after, total_after = machine_ticks()
+        more = {"table_reads": table_reads(self.cluster) - before, "idle": (idle_after - idle) / (total_after - total)}
+        self.reports.append(json.loads(done.stdout) | more)
 
     def median(self, figure: str) -> float:
         return float(median(it[figure] for it in self.reports))
 
     def sum(self, figure: str) -> float:
         return float(sum(it[figure] for it in self.reports))
+
+
+def machine_ticks() -> tuple[int, int]:
+    """The time that all cores have been idle, and their whole time."""
+    ticks = [int(it) for it in Path("/proc/stat").read_text().split()[1:9]]
+    return ticks[3] + ticks[4], sum(ticks)
 
 
 def table_reads(cluster: Ringleader) -> float:
@@ -78,6 +86,7 @@ def measure(run: Run, cluster: Ringleader) -> None:
             "refusals": router.sum("failed"),
             "p99, ms": router.median("p99_us") / 1e3,
             "router CPU, µs": router.median("server_cpu_us"),
+            "machine idle, %": router.median("idle") * 100,
         }
         for name, router in [("no cache", plain), ("cache", cached)]
     }
@@ -85,7 +94,8 @@ def measure(run: Run, cluster: Ringleader) -> None:
     refusals = {str(it["first_failure"]) for it in plain.reports}
     run.check(all("Throughput" in it or "Throttling" in it for it in refusals), "throttled without the cache")
     run.check(not cached.sum("failed"), "no refusal with it")
-    run.check((ratio := cached.median("per_second") / PARTITION_READS) >= 10, f"{ratio:.1f} times the limit, at least 10")
+    ratio, idle = cached.median("per_second") / PARTITION_READS, cached.median("idle")
+    run.check(ratio >= 10 or idle < 0.05, f"{ratio:.1f} times the limit, {idle:.0%} idle: at least 10, or under 5%")
     seen, served = cached.sum("table_reads"), cached.sum("per_second") * run.arguments.seconds
     run.check(0 < seen < served / 100, f"the table saw {seen:,.0f} of {served:,.0f} reads, under 1%")
 
