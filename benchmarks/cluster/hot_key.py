@@ -18,7 +18,16 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from statistics import median
 
-from clusters import FOUNDERS, BenchmarkError, Json, Ringleader, Signed, Tools, fetch, free_addresses
+from clusters import (
+    FOUNDERS,
+    BenchmarkError,
+    Json,
+    Ringleader,
+    Signed,
+    Tools,
+    fetch,
+    free_addresses,
+)
 from large_tables import RELEASE, Run, fill, show
 
 # A partition admits 3,000 units a second, and each read costs half of one.

@@ -26,7 +26,7 @@ use ringleader_api::native::{
     self, Challenge, IN_SESSION, InSession, NativeAnswer, NativeRequest, StoredItem,
 };
 use ringleader_api::{Answer, ApiError, ErrorKind, Request};
-use ringleader_item::{Get, PackedItem};
+use ringleader_item::PackedItem;
 use ringleader_node::{Outcome, Pipe};
 use ringleader_replica::Role;
 use ringleader_table::request::{self, Operation};
@@ -231,32 +231,31 @@ impl<'a> Conversation<'a> {
     /// Hands on the requests that have arrived, as far as there is room.
     async fn take_requests(&mut self, bytes: &mut BytesMut) -> Result<(), FrameError> {
         let (before, mut start) = (self.last, Instant::now());
+        // A request begins when the one before it has been handed on, and consecutive reads share their caller.
+        let (mut begun, mut reader) = (start, None);
         while self.may_ask()
             && let Some(Exchange { id, content }) = exchange::take_request(bytes)?
         {
             self.last += 1;
             let units = if content.len() > BODY_UNIT_LENGTH { self.units.take() } else { None };
-            let begun = Instant::now();
-            let (request, session) = match self.decode(content).await {
-                Ok((request, session)) => (Ok(request), session),
-                Err(error) => (Err(error), None),
-            };
-            let operation = request.as_ref().map_or(NO_OPERATION, operation_of);
-            self.open.insert(
-                self.last,
-                Open { id, operation, begun, _units: units, sent: None, session: session.clone() },
-            );
-            match request {
-                Ok(request) => self.begin(self.last, (request, session), begun).await,
-                Err(error) => {
-                    let claimed = self.signed_in_with.as_ref().map(|it| &*it.access_key);
-                    self.stranger(begun).refused(&error, "Unknown", claimed);
-                    self.reply(self.last, &NativeAnswer::<PackedItem>::from(&error));
-                }
+            let decoded = self.decode(content).await;
+            if let Ok((NativeRequest::Get(get), None)) = &decoded
+                && let caller = reader.get_or_insert_with(|| self.caller(begun))
+                && caller.passes_at_once(&Need::of_get(get), begun)
+                && let Some(Stored(stored)) = self.server.stored(get, caller)
+            {
+                self.write(id, &NativeAnswer::Item(stored.as_deref().map(StoredItem)));
+                let ended = Instant::now();
+                self.server.metrics.requests.count("GetItem", StatusCode::OK, ended - begun);
+                begun = ended;
+            } else {
+                self.open_request(id, decoded, units, begun).await;
+                (begun, reader) = (Instant::now(), None);
             }
             if begun - start > CLIENT_SLICE {
                 yield_now().await;
                 start = Instant::now();
+                (begun, reader) = (start, None);
             }
         }
         if self.last != before {
@@ -264,6 +263,28 @@ impl<'a> Conversation<'a> {
             self.must_arrive_by = Instant::now() + BODY_TIMEOUT;
         }
         Ok(())
+    }
+
+    /// Begins a request that is not answered at once.
+    async fn open_request(
+        &mut self,
+        id: u64,
+        decoded: Result<Decoded, ApiError>,
+        units: Option<SemaphorePermit<'a>>,
+        begun: Instant,
+    ) {
+        let operation = decoded.as_ref().map_or(NO_OPERATION, |it| operation_of(&it.0));
+        let session = decoded.as_ref().ok().and_then(|it| it.1.clone());
+        self.open
+            .insert(self.last, Open { id, operation, begun, _units: units, sent: None, session });
+        match decoded {
+            Ok(decoded) => self.begin(self.last, decoded, begun).await,
+            Err(error) => {
+                let claimed = self.signed_in_with.as_ref().map(|it| &*it.access_key);
+                self.stranger(begun).refused(&error, "Unknown", claimed);
+                self.reply(self.last, &NativeAnswer::<PackedItem>::from(&error));
+            }
+        }
     }
 
     /// Decodes a request within bounded memory; of strangers only those that sign in.
@@ -305,17 +326,22 @@ impl<'a> Conversation<'a> {
         Caller::new(&self.server.access, from)
     }
 
-    async fn begin(&mut self, number: u64, (request, session): Decoded, begun: Instant) {
-        let mut caller = self.stranger(begun);
-        caller.session = session;
+    fn caller(&self, begun: Instant) -> Caller {
+        let caller = self.stranger(begun);
         if self.is_signed_in {
             caller
                 .from
                 .signed_by(self.signed_in_with.as_ref().map(|it| Arc::clone(&it.access_key)));
         }
+        caller
+    }
+
+    async fn begin(&mut self, number: u64, (request, session): Decoded, begun: Instant) {
+        let mut caller = self.caller(begun);
+        caller.session = session;
         let may_wait = !self.server.sends_writes_at_once() || caller.session.is_some();
         let command = match request {
-            NativeRequest::Get(get) => return self.get(number, get, caller, begun),
+            NativeRequest::Get(get) => return self.execute(number, Request::GetItem(get), caller),
             NativeRequest::Json { operation, body } => {
                 return self.json(number, operation, body, caller);
             }
@@ -385,16 +411,6 @@ impl<'a> Conversation<'a> {
         }
         self.is_signed_in = true;
         Ok(())
-    }
-
-    fn get(&mut self, number: u64, get: Get, caller: Caller, begun: Instant) {
-        if caller.session.is_none()
-            && caller.passes_at_once(&Need::of_get(&get), begun)
-            && let Some(Stored(stored)) = self.server.stored(&get, &caller)
-        {
-            return self.reply(number, &NativeAnswer::Item(stored.as_deref().map(StoredItem)));
-        }
-        self.execute(number, Request::GetItem(get), caller);
     }
 
     /// Answers a request on one item by the general path, which includes access and admission control.
@@ -482,15 +498,16 @@ impl<'a> Conversation<'a> {
             | NativeAnswer::SignedIn => StatusCode::OK,
         };
         self.server.metrics.requests.count(open.operation, status, open.begun.elapsed());
-        let written = match open.session.map(|it| self.server.session_token(&it)) {
-            Some(token) => {
-                exchange::answer_into(open.id, &InSession::new(token, answer), &mut self.answers)
-            }
-            None => exchange::answer_into(open.id, answer, &mut self.answers),
-        };
-        if written.is_err() {
+        match open.session.map(|it| self.server.session_token(&it)) {
+            Some(token) => self.write(open.id, &InSession::new(token, answer)),
+            None => self.write(open.id, answer),
+        }
+    }
+
+    fn write(&mut self, id: u64, answer: &impl serde::Serialize) {
+        if exchange::answer_into(id, answer, &mut self.answers).is_err() {
             let error = NativeAnswer::<PackedItem>::from(&ApiError::outcome_unknown());
-            exchange::answer_into(open.id, &error, &mut self.answers)
+            exchange::answer_into(id, &error, &mut self.answers)
                 .expect("an error is shorter than any limit");
         }
     }
