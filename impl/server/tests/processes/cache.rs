@@ -211,7 +211,7 @@ fn concurrent_misses_make_one_read() {
     std::thread::scope(|scope| {
         for _ in 0..16 {
             scope.spawn(|| {
-                assert_eq!(it.call(ROUTER, "GetItem", json!({"Key": key()}))["Item"], item("hot"))
+                assert_eq!(it.call(ROUTER, "GetItem", json!({"Key": key()}))["Item"], item("hot"));
             });
         }
         std::thread::sleep(Duration::from_millis(200));
