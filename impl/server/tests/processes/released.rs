@@ -7,6 +7,7 @@ mod backups;
 mod counts;
 mod global;
 mod partitioned;
+mod recovered;
 
 use crate::cluster::{Cluster, Node, eventually};
 use ringleader_storage::disk::{DirectoryDisk, Disk};
