@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Compares the throughput of a user with a LeadingKeys policy and of a key from the credentials file.
 
-    cargo build --release -p ringleader --bin ringleader
+    cargo build --profile dist --bin ringleader
     benchmarks/access.py
 
 It needs wrk and boto3. Both keys send the same requests, signed beforehand, to the leader of one
@@ -28,7 +28,7 @@ sys.path.insert(0, str(Path(__file__).resolve().parent / "cluster"))
 import signing
 from backups import TABLE
 from clusters import BenchmarkError, Json, Ringleader, Tools
-from large_tables import RELEASE, Run, show
+from large_tables import DIST, Run, show
 
 KEYS = 1_000
 RATIO_MIN = 0.97
@@ -119,7 +119,7 @@ def compare(run: Run, cluster: Ringleader) -> None:
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     add = parser.add_argument
-    add("--server", type=Path, default=RELEASE / "ringleader")
+    add("--server", type=Path, default=DIST / "ringleader")
     add("--seconds", type=int, default=2, help="of each turn")
     add("--rounds", type=int, default=10, help="turns of each key")
     add("--connections", type=int, default=64)

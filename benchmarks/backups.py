@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Measures backups, restores and imports on three nodes with default settings and a folder as the archive.
 
-    cargo build --release -p ringleader --bin ringleader
+    cargo build --profile dist --bin ringleader
     benchmarks/backups.py --megabytes 1000
 
 It loads 1 KB items of random bytes with BatchWriteItem, backs the table up under steady puts, restores it, compares
@@ -33,7 +33,7 @@ from typing import Any
 sys.path.insert(0, str(Path(__file__).resolve().parent / "cluster"))
 
 from clusters import FOUNDERS, BenchmarkError, Json, Ringleader, Tools, fetch
-from large_tables import MEMORY_OVERHEAD, MIB, RELEASE, Run, note, show
+from large_tables import DIST, MEMORY_OVERHEAD, MIB, Run, note, show
 
 # With its key and the attribute names, an item has 1,000 bytes.
 # The default of memory_bytes. The metric of the store leaves out the share of backups.
@@ -284,7 +284,7 @@ class Benchmark:
 def parse() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     add = parser.add_argument
-    add("--server", type=Path, default=RELEASE / "ringleader")
+    add("--server", type=Path, default=DIST / "ringleader")
     add("--megabytes", type=int, default=1_000, help="the size of the table")
     add("--connections", type=int, default=24, help="that send BatchWriteItem")
     add("--rate", type=int, default=300, help="steady puts a second")
@@ -303,7 +303,7 @@ def parse() -> argparse.Namespace:
 
 def main() -> None:
     arguments = parse()
-    run = Run(arguments, Tools(RELEASE / "examples/load", arguments.directory))
+    run = Run(arguments, Tools(DIST / "examples/load", arguments.directory))
     cluster = Ringleader("ringleader", run.tools, arguments.server.resolve())
     folder = cluster.directory.resolve()
     places = {"archive": f"{folder}/archive", "buckets": [f"input={folder}/input"]}

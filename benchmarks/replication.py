@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Measures the replication lag of a global table at half load, with and without a delay between the regions.
 
-    cargo build --release -p ringleader --bin ringleader
+    cargo build --profile dist --bin ringleader
     benchmarks/replication.py
 
 It needs wrk. Two regions of three nodes run on this machine. Full load is the rate of puts that one
@@ -139,7 +139,7 @@ def measure(east: Node, west: Node, seconds: int, rate: float) -> tuple[float, l
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     add = parser.add_argument
-    add("--server", type=Path, default=HERE.parent / "target" / "release" / "ringleader")
+    add("--server", type=Path, default=HERE.parent / "target" / "dist" / "ringleader")
     add("--seconds", type=int, default=15, help="of each measurement")
     add("--delays", type=int, nargs="+", default=[0, 50, 100], help="in milliseconds, in each direction")
     add("--port", type=int, default=8700, help="the first of six")

@@ -13,7 +13,7 @@ jobs:
     steps:
       - uses: actions/checkout@v4
         with:
-          # The compatibility check builds the released commits.
+          # The Python checks skip the files of the first release.
           fetch-depth: 0
       - uses: mamba-org/setup-micromamba@v2
       - run: .ci/run

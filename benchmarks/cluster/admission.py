@@ -305,7 +305,7 @@ def main() -> None:
         description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
     )
     parser.add_argument("run", choices=runs)
-    parser.add_argument("--server", default="target/release/ringleader")
+    parser.add_argument("--server", default="target/dist/ringleader")
     parser.add_argument("--seconds", type=float, default=30)
     parser.add_argument("--scale", type=float, default=1, help="multiplies all capacities and loads")
     parser.add_argument("--modes", default="uniform,global", help="for hot-partition")

@@ -2,8 +2,7 @@
 """Three nodes of Ringleader beside three of etcd, in one run: puts and reads of small values.
 
     apt-get install etcd-server
-    cargo build --release -p ringleader --bin ringleader
-    cargo build --release -p ringleader-client --example load
+    cargo build --profile dist --bin ringleader --example load
     apt-get install wrk && pip install boto3                      # for questions over HTTP
     benchmarks/cluster/beside_etcd.py --seconds 5 --rounds 5
 
@@ -35,7 +34,7 @@ import urllib.request
 from signing import CREDENTIALS, call, write_script
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
-TARGET = pathlib.Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target")) / "release"
+TARGET = pathlib.Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target")) / "dist"
 LOAD = TARGET / "examples" / "load"
 
 KEYS = 10_000

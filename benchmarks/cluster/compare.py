@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """GetItem and PutItem of 900 bytes against another server and against the stub, in one run.
 
-    cargo build --release -p ringleader --bin ringleader --example stub
+    cargo build --profile dist --bin ringleader --example stub
     pip install boto3                                             # for the signatures
     benchmarks/cluster/compare.py --seconds 5 --rounds 5 --peer 'dynoxide --port {port}' \\
         --durable-peer 'dynoxide --port {port} --db-path {data}/peer.db'
@@ -36,7 +36,7 @@ ITEMS = 1_000
 CONNECTIONS = 16
 TEXT = "x" * 760
 ROOT = pathlib.Path(__file__).resolve().parents[2]
-TARGET = pathlib.Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target")) / "release"
+TARGET = pathlib.Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target")) / "dist"
 
 
 def free_port():

@@ -1,8 +1,7 @@
 #!/usr/bin/env python3
 """Compares the throughput of encrypted and unencrypted clusters in one run.
 
-    cargo build --release -p ringleader --bin ringleader
-    cargo build --release -p ringleader-client --example load
+    cargo build --profile dist --bin ringleader --example load
     benchmarks/cluster/encryption.py
 
 An encrypted node uses the B-tree. So the ratio to the default, an LSM tree, is what a user pays, and the
@@ -24,7 +23,7 @@ from contextlib import ExitStack
 from pathlib import Path
 
 from clusters import BenchmarkError, Json, Ringleader, Tools
-from large_tables import RELEASE, Run, failures, fill, show
+from large_tables import DIST, Run, failures, fill, show
 
 KEYS = {"small": 10_000, "large": 3_000_000}
 LOADS = {"puts": ["--put"], "strong reads": []}
@@ -88,8 +87,8 @@ def main() -> None:
     )
     add = parser.add_argument
     add("--only", choices=list(KEYS), help="default: both sizes")
-    add("--server", type=Path, default=RELEASE / "ringleader")
-    add("--load", type=Path, default=RELEASE / "examples/load")
+    add("--server", type=Path, default=DIST / "ringleader")
+    add("--load", type=Path, default=DIST / "examples/load")
     add("--no-btree", action="store_true", help="leave out the unencrypted B-tree")
     add("--seconds", type=float, default=30, help="of load; a tenth in `small`")
     add("--rounds", type=int, default=5, help="turns of each cluster in `small`")

@@ -1,8 +1,7 @@
 #!/usr/bin/env python3
 """Measures eventually consistent reads of one key through a router, with and without its cache.
 
-    cargo build --release -p ringleader --bin ringleader
-    cargo build --release -p ringleader-client --example load
+    cargo build --profile dist --bin ringleader --example load
     benchmarks/cluster/hot_key.py
 
 Three nodes run with admission control and its default limits. The exit code is 1 if a check fails.
@@ -28,7 +27,7 @@ from clusters import (
     fetch,
     free_addresses,
 )
-from large_tables import RELEASE, Run, fill, show
+from large_tables import DIST, Run, fill, show
 
 # A partition admits 3,000 units a second, and each read costs half of one.
 PARTITION_READS = 6_000
@@ -112,8 +111,8 @@ def measure(run: Run, cluster: Ringleader) -> None:
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     add = parser.add_argument
-    add("--server", type=Path, default=RELEASE / "ringleader")
-    add("--load", type=Path, default=RELEASE / "examples/load")
+    add("--server", type=Path, default=DIST / "ringleader")
+    add("--load", type=Path, default=DIST / "examples/load")
     add("--seconds", type=float, default=4, help="of each round")
     add("--rounds", type=int, default=3)
     add("--directory", type=Path, help="where the data is")

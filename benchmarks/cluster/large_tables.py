@@ -1,8 +1,7 @@
 #!/usr/bin/env python3
 """Measures Ringleader on large tables and with many groups, beside etcd on equal data.
 
-    cargo build --release -p ringleader --bin ringleader
-    cargo build --release -p ringleader-client --example load
+    cargo build --profile dist --bin ringleader --example load
     benchmarks/cluster/large_tables.py --baseline OLD/ringleader
     benchmarks/cluster/large_tables.py puts --engine lsm --engine btree
 
@@ -34,7 +33,7 @@ from pathlib import Path
 from clusters import FOUNDERS, BenchmarkError, Cluster, Etcd, Json, Ringleader, Tools
 
 ROOT = Path(__file__).resolve().parents[2]
-RELEASE = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target")) / "release"
+DIST = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target")) / "dist"
 MIB = 1 << 20
 
 # What a node may use beside its memory budget.
@@ -301,8 +300,8 @@ def parse() -> argparse.Namespace:
     )
     add = parser.add_argument
     add("measurements", nargs="*", metavar="MEASUREMENT", help="default: all")
-    add("--server", type=Path, default=RELEASE / "ringleader")
-    add("--load", type=Path, default=RELEASE / "examples/load")
+    add("--server", type=Path, default=DIST / "ringleader")
+    add("--load", type=Path, default=DIST / "examples/load")
     add("--baseline", type=Path, help="the earlier build that `small` compares with")
     add("--engine", action="append", choices=["lsm", "btree"], help="may be repeated")
     add("--setting", action="append", default=[], help="a line of the configuration")

@@ -1,8 +1,7 @@
 #!/usr/bin/env python3
 """Measures what an AWS client gets: signed HTTP, beside etcd's gRPC on equal data.
 
-    cargo build --release -p ringleader --bin ringleader
-    cargo build --release -p ringleader-client --example load
+    cargo build --profile dist --bin ringleader --example load
     benchmarks/cluster/signed_http.py
 
 Measurements:
@@ -31,7 +30,7 @@ from pathlib import Path
 from statistics import median, quantiles
 
 from clusters import FOUNDERS, BenchmarkError, Cluster, Etcd, Json, Signed, Tools
-from large_tables import RELEASE, Run, failures, fill, show
+from large_tables import DIST, Run, failures, fill, show
 
 KEYS = 10_000
 # The table has 1.2 MB, so this makes eight partitions.
@@ -174,8 +173,8 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     add = parser.add_argument
     add("--only", action="append", choices=list(MEASUREMENTS), help="may be repeated")
-    add("--server", type=Path, default=RELEASE / "ringleader")
-    add("--load", type=Path, default=RELEASE / "examples/load")
+    add("--server", type=Path, default=DIST / "ringleader")
+    add("--load", type=Path, default=DIST / "examples/load")
     add("--setting", action="append", default=[], help="a line of the configuration")
     add("--seconds", type=float, default=3, help="of each turn")
     add("--rounds", type=int, default=7)

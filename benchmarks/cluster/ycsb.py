@@ -1,8 +1,7 @@
 #!/usr/bin/env python3
 """Runs YCSB's workloads A to F on Ringleader and on etcd, and draws latency against throughput.
 
-    cargo build --release -p ringleader --bin ringleader
-    cargo build --release -p ringleader-client --example load
+    cargo build --profile dist --bin ringleader --example load
     benchmarks/cluster/ycsb.py --chart ycsb.svg       # the chart needs matplotlib
 
 Both systems hold the same 1 KB items, and take turns. Clients send to all three nodes: signed HTTP to
@@ -16,7 +15,7 @@ import sys
 from pathlib import Path
 
 from clusters import BenchmarkError, Cluster, Etcd, Json, Signed, Tools
-from large_tables import RELEASE, failures, fill, show
+from large_tables import DIST, failures, fill, show
 
 VALUE_BYTES = 1_000
 PARTITIONS = 8
@@ -82,8 +81,8 @@ def draw(results: Results, path: Path) -> None:
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     add = parser.add_argument
-    add("--server", type=Path, default=RELEASE / "ringleader")
-    add("--load", type=Path, default=RELEASE / "examples/load")
+    add("--server", type=Path, default=DIST / "ringleader")
+    add("--load", type=Path, default=DIST / "examples/load")
     add("--keys", type=int, default=500_000)
     add("--seconds", type=float, default=4, help="of each point")
     add("--chart", type=Path, help="the picture to write")

@@ -1,6 +1,6 @@
 //! One shopping cart in two tables of a real three-node cluster, during a network partition.
 //!
-//! `cargo run --release -p jepsen-harness --example cart [-- PATH-OF-RINGLEADER]`
+//! `cargo run -p jepsen-harness --example cart [-- PATH-OF-RINGLEADER]`
 //!
 //! The table with siblings keeps both sides' additions, and the application merges them by union. The
 //! last-write-wins table drops one addition, although it was acknowledged.

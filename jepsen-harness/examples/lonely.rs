@@ -5,8 +5,8 @@
 //! not know, and a killed node forgets everything. A checker that never fails proves nothing.
 //!
 //! ```sh
-//! cargo build --release -p jepsen-harness --example lonely
-//! cargo jepsen run --server target/release/examples/lonely --faults kill-all --seconds 5
+//! cargo build -p jepsen-harness --example lonely
+//! cargo jepsen run --server target/debug/examples/lonely --faults kill-all --seconds 5
 //! ```
 
 use std::collections::BTreeMap;

@@ -65,7 +65,7 @@ def installed(name):
 @pytest.fixture(scope="session")
 def server():
     target = os.environ.get("CARGO_TARGET_DIR", ROOT / "target")
-    return os.environ.get("RINGLEADER", str(pathlib.Path(target) / "release" / "ringleader"))
+    return os.environ.get("RINGLEADER", str(pathlib.Path(target) / "debug" / "ringleader"))
 
 
 def pytest_generate_tests(metafunc):

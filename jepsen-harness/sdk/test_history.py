@@ -252,9 +252,9 @@ def value_of(item):
 @pytest.fixture(scope="session")
 def lincheck():
     target = os.environ.get("CARGO_TARGET_DIR", ROOT / "target")
-    path = pathlib.Path(os.environ.get("LINCHECK", pathlib.Path(target) / "release" / "lincheck"))
+    path = pathlib.Path(os.environ.get("LINCHECK", pathlib.Path(target) / "debug" / "lincheck"))
     if not path.exists():
-        pytest.skip("lincheck is not built: cargo build --release -p lincheck --bin lincheck")
+        pytest.skip("lincheck is not built: cargo build --workspace --bin lincheck")
     return path
 
 

@@ -23,9 +23,6 @@ pub const SERVER: Program = Program { package: "ringleader", name: "ringleader" 
 /// The model checker.
 pub const MODEL: Program = Program { package: "ringleader-checker", name: "model" };
 
-/// The package behind `cargo verify`.
-const LAUNCHER: &str = "ringleader-launcher";
-
 /// Where each of these programs is, in the same order.
 ///
 /// # Errors
@@ -33,23 +30,43 @@ const LAUNCHER: &str = "ringleader-launcher";
 /// If cargo cannot build them, or, without cargo, if one is not beside this program.
 pub fn find(programs: &[Program]) -> Result<Vec<PathBuf>> {
     let installed = || -> Result<Vec<_>> { programs.iter().map(|it| neighbour(it.name)).collect() };
-    match env::var_os("CARGO") {
-        // The launcher has just built them.
-        Some(_) if is_run_as(LAUNCHER) => installed(),
-        Some(cargo) if is_run_from_checkout() => build(Path::new(&cargo), programs),
-        // Another project's cargo, running a test or a task that calls an installed program.
-        Some(cargo) => installed().or_else(|_| build(Path::new(&cargo), programs)),
-        None => installed(),
+    if let Some(command) = build_in_checkout(programs) {
+        return build(command, programs);
     }
+    // Another project's cargo may run a test or a task that calls this code, and may have the packages as dependencies.
+    installed().or_else(|missing| {
+        let mut command = cargo_build().ok_or(missing)?;
+        command.arg("--release");
+        command.args(programs.iter().flat_map(|it| ["-p", it.package, "--bin", it.name]));
+        build(command, programs)
+    })
+}
+
+/// Returns the command that builds these programs as part of the build that this program came from. Returns `None`
+/// unless cargo started this program from Ringleader's workspace.
+#[doc(hidden)]
+#[must_use]
+pub fn build_in_checkout(programs: &[Program]) -> Option<Command> {
+    let mut command = cargo_build().filter(|_| is_run_from_checkout())?;
+    let this = env::current_exe().unwrap_or_default();
+    // With `--workspace`, every program gets the same features, so no dependency is compiled again.
+    command.args(["--workspace", "--profile"]).arg(profile_of(&this));
+    command.args(programs.iter().flat_map(|it| ["--bin", it.name]));
+    command.arg("--manifest-path").arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("Cargo.toml"));
+    Some(command)
+}
+
+/// Returns the name of the cargo profile that a program, a test or an example was built in.
+fn profile_of(program: &Path) -> &OsStr {
+    let mut directories = program.ancestors().skip(1).filter_map(Path::file_name);
+    let directory = directories.find(|name| *name != "deps" && *name != "examples");
+    directory.filter(|name| *name != "debug").unwrap_or(OsStr::new("dev"))
 }
 
 /// Whether cargo started this program from Ringleader's workspace.
 fn is_run_from_checkout() -> bool {
-    is_run_as(env!("CARGO_PKG_NAME")) || is_run_as(LAUNCHER)
-}
-
-fn is_run_as(package: &str) -> bool {
-    env::var_os("CARGO").is_some() && env::var_os("CARGO_PKG_NAME").is_some_and(|it| it == package)
+    let is_ours = env::var_os("CARGO_PKG_NAME").is_some_and(|it| it == env!("CARGO_PKG_NAME"));
+    is_ours && env::var_os("CARGO").is_some()
 }
 
 /// The command that starts a program for this user: its cargo alias in a checkout, otherwise its name.
@@ -58,21 +75,25 @@ pub fn invocation(name: &str) -> String {
     if is_run_from_checkout() { format!("cargo {name}") } else { name.to_owned() }
 }
 
-/// Builds the programs in one cargo run, with its progress on standard error, and returns their paths.
-fn build(cargo: &Path, programs: &[Program]) -> Result<Vec<PathBuf>> {
-    if programs.is_empty() {
-        return Ok(Vec::new());
-    }
-    let mut command = Command::new(cargo);
+/// Returns `cargo build`, if cargo started this program.
+fn cargo_build() -> Option<Command> {
+    let mut command = Command::new(env::var_os("CARGO")?);
     for (name, _) in env::vars_os().filter(|(name, _)| is_of_a_package(name)) {
         command.env_remove(name);
     }
-    let output = command
-        .args(["build", "--release", "--message-format=json-render-diagnostics"])
-        .args(programs.iter().flat_map(|it| ["-p", it.package, "--bin", it.name]))
-        .stderr(Stdio::inherit())
-        .output()
-        .with_context(|| format!("cannot start {}", cargo.display()))?;
+    command.arg("build");
+    Some(command)
+}
+
+/// Runs cargo, with its progress on standard error, and returns the paths of the programs that it has built.
+fn build(mut cargo: Command, programs: &[Program]) -> Result<Vec<PathBuf>> {
+    if programs.is_empty() {
+        return Ok(Vec::new());
+    }
+    cargo.arg("--message-format=json-render-diagnostics").stderr(Stdio::inherit());
+    let output = cargo.output();
+    let output =
+        output.with_context(|| format!("cannot start {}", cargo.get_program().display()))?;
     if !output.status.success() {
         let names: Vec<_> = programs.iter().map(|program| program.name).collect();
         bail!("cargo could not build {}", names.join(" and "));
@@ -126,12 +147,12 @@ fn neighbour(name: &str) -> Result<PathBuf> {
 }
 
 /// Where results go by default: `target/<name>` of the build this program comes from
-/// (it runs as `target/release/verify`), else `<name>` in the current directory.
+/// (it runs as `target/debug/verify`), else `<name>` in the current directory.
 #[must_use]
 pub fn results_directory(name: &str) -> PathBuf {
     let profile = env::current_exe().ok().and_then(|this| this.parent().map(Path::to_owned));
     match profile {
-        Some(profile) if profile.ends_with("release") || profile.ends_with("debug") => {
+        Some(profile) if ["debug", "release", "dist"].iter().any(|it| profile.ends_with(it)) => {
             profile.with_file_name(name)
         }
         _ => PathBuf::from(name),
@@ -152,5 +173,17 @@ not a message at all
         assert_eq!(executable(messages, "ringleader"), Some("/t/release/ringleader".into()));
         assert_eq!(executable(messages, "model"), Some("/t/release/model".into()));
         assert_eq!(executable(messages, "other"), None);
+    }
+
+    #[test]
+    fn a_program_builds_the_others_in_its_own_profile() {
+        for (program, profile) in [
+            ("/t/debug/verify", "dev"),
+            ("/t/debug/deps/harness-12ab", "dev"),
+            ("/t/release/examples/cart", "release"),
+            ("/t/aarch64-unknown-linux-gnu/dist/jepsen", "dist"),
+        ] {
+            assert_eq!(profile_of(Path::new(program)), profile);
+        }
     }
 }

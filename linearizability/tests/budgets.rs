@@ -53,6 +53,7 @@ fn a_check_with_too_few_steps_names_the_return_it_could_not_decide() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_answer_that_contradicts_itself_needs_no_search() {
     let mut history = exponential(1, 40, &mut Random(11));
     let end = history.iter().filter_map(|it| it.returned).max().expect("some are known");

@@ -75,7 +75,7 @@ fn passes(copy: &Path, target: &Path, test: &str) -> bool {
     let status = Command::new(env!("CARGO"))
         .args(["test", "--release", "--offline", "-p", "lincheck", "--test", "main"])
         // The tests of that module, and not those of one whose name ends the same.
-        .args(["--", &format!("{test}::"), "--skip", &format!("_{test}::")])
+        .args(["--", "--include-ignored", &format!("{test}::"), "--skip", &format!("_{test}::")])
         .current_dir(copy)
         .env("CARGO_TARGET_DIR", target)
         .env("LINCHECK_FUZZ_CASES", "300000")

@@ -269,7 +269,7 @@ fn bytes(json: Json<'_>) -> Result<Vec<u8>, ApiError> {
         ),
         base64::DecodeError::InvalidByte(..)
         | base64::DecodeError::InvalidLength(_)
-        | base64::DecodeError::InvalidLastSymbol(..)
+        | base64::DecodeError::InvalidLastSymbol { .. }
         | base64::DecodeError::InvalidPadding => {
             ApiError::serialization("Invalid last non-pad Base64 character dectected")
         }

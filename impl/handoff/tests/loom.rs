@@ -1,6 +1,6 @@
 //! Every interleaving of a few operations on two or three threads.
 //!
-//! `RUSTFLAGS="--cfg loom" cargo test -p ringleader-handoff --release`. A lost wake-up shows as a
+//! `RUSTFLAGS="--cfg loom" cargo test -p ringleader-handoff --test loom`. A lost wake-up shows as a
 //! deadlock, which loom reports.
 #![cfg(loom)]
 

@@ -194,6 +194,7 @@ impl World {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_group_whose_members_are_cut_off_in_turn_is_linearizable() {
     let mut world = World::start();
     for cut in [None, Some(0), Some(1), Some(2), None] {

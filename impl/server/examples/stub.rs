@@ -5,7 +5,7 @@
 //! One thread, the same runtime and the same HTTP library with the same settings as the server.
 //!
 //! ```text
-//! cargo run --release -p ringleader --example stub -- 127.0.0.1:8900
+//! cargo run --profile dist --example stub -- 127.0.0.1:8900
 //! ```
 
 use bytes::Bytes;

@@ -15,12 +15,14 @@ mod secret;
 pub(crate) mod seeds;
 mod threads;
 pub(crate) mod tls;
+pub(crate) mod toml_format;
 
 use crate::auth::credentials::Credentials;
 use crate::auth::signature::Verifier;
 use crate::config::admission::{AdmissionMode, Settings};
 use crate::config::flags::Flags;
 use crate::config::tls::{ApiTls, NodeTls};
+use crate::config::toml_format::Toml;
 use crate::exit::Failure;
 use crate::limits::{
     CACHE_BYTES, GROUPS_MAX, MEMORY_BYTES_MIN, PEER_SECRET_LENGTH_MIN, REPLICAS_MAX,
@@ -29,7 +31,7 @@ use crate::system::{Limit, files, limit};
 use access::WhenFull;
 use address::Address;
 use figment::Figment;
-use figment::providers::{Format, Toml};
+use figment::providers::Format;
 use ringleader_core::group::{self, Drift, Lease, Timing};
 use ringleader_core::ids::{ReplicaId, Tick};
 use ringleader_core::quorum::ReplicaSet;

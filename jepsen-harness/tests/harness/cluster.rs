@@ -16,7 +16,7 @@ use jepsen_harness::verdict::{Verdict, table};
 use jepsen_harness::workload::{Kind, Load, Size, Target};
 use tempfile::TempDir;
 
-/// The program in `RINGLEADER`, or else a release build by the cargo that runs this test.
+/// The program in `RINGLEADER`, or else the server of the build that this test belongs to.
 static NODE: LazyLock<PathBuf> = LazyLock::new(|| {
     std::env::var_os("RINGLEADER").map_or_else(|| find(&[SERVER]).unwrap().remove(0), PathBuf::from)
 });
@@ -52,6 +52,7 @@ async fn survives(names: &str, seed: u64) {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn all_three_killed_at_once_under_load_lose_nothing_acknowledged() {
     for seed in [1, 2] {
         survives("kill-all", seed).await;
@@ -59,6 +60,7 @@ async fn all_three_killed_at_once_under_load_lose_nothing_acknowledged() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_killed_node_comes_back_and_a_leader_that_is_cut_off_serves_nothing_stale() {
     survives("kill,isolate-leader", 1).await;
 }

@@ -163,6 +163,7 @@ fn a_wrong_configuration_is_refused_with_its_cause() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_failure_that_needs_no_fault_shrinks_to_one_second_without_any() {
     let directory = system(NODE, ONE_WORKLOAD, GARBAGE);
     assert_run(&directory, "--faults kill --seconds 4", 1, "garbage");

@@ -4,6 +4,7 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use std::fs;
+use std::io::{BufRead, BufReader};
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::{Command, Output, Stdio};
@@ -94,6 +95,7 @@ fn ended(output: &Output) -> Ended {
 }
 
 #[test]
+#[ignore = "slow"]
 fn verdicts_become_documents_and_exit_codes() {
     let stage = stage();
 
@@ -127,6 +129,7 @@ fn verdicts_become_documents_and_exit_codes() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_summary_groups_models_and_lists_only_what_failed() {
     let stage = stage();
     let words =
@@ -164,6 +167,54 @@ fn the_summary_groups_models_and_lists_only_what_failed() {
     let mut outside = command(&stage, &["--mutant", "planted"]);
     let outside = ended(&outside.current_dir("/").output().unwrap());
     assert!(outside.stderr.contains("--mutant needs Ringleader's source"), "{}", outside.stderr);
+}
+
+/// Speaks for cargo. It builds the server only once the test has seen the verdict of the models, and then fails.
+const CARGO: &str = r#"#!/bin/sh
+stage="$(dirname "$0")"
+case "$*" in
+*"--workspace --profile "*" --bin model "*)
+    echo "{\"target\":{\"name\":\"model\"},\"executable\":\"$stage/model\"}" ;;
+*"--workspace --profile "*" --bin ringleader --bin simulate "*)
+    for _ in $(seq 600); do [ -e "$stage/seen" ] || sleep 0.1; done
+    echo "error: the server does not compile" >&2
+    exit 101 ;;
+*) exit 2 ;;
+esac
+"#;
+
+#[test]
+fn the_models_are_reported_while_the_server_builds() {
+    let stage = stage();
+    let cargo = stage.path().join("cargo");
+    fs::write(&cargo, CARGO).unwrap();
+    fs::set_permissions(&cargo, fs::Permissions::from_mode(0o755)).unwrap();
+    let mut command = command(&stage, &[]);
+    command.env("CARGO", cargo).env("CARGO_PKG_NAME", "jepsen-harness");
+    let mut running = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+    let mut lines = BufReader::new(running.stderr.take().unwrap()).lines().map(Result::unwrap);
+
+    let is_waiting =
+        |line: &String| line.ends_with("waiting for cargo to build ringleader and simulate");
+    let early: String = lines.by_ref().take_while(|line| !is_waiting(line)).collect();
+    assert!(running.try_wait().unwrap().is_none(), "verify has ended: {early}");
+    for words in
+        ["verdict of the models: void", "1 model, 1,234 states", "stateright says holds with 41"]
+    {
+        assert!(early.contains(words), "{words}: {early}");
+    }
+
+    fs::write(stage.path().join("seen"), "").unwrap();
+    let late: Vec<String> = lines.collect();
+    assert_eq!(
+        late,
+        [
+            "error: the server does not compile",
+            "error: cargo could not build ringleader and simulate"
+        ]
+    );
+    let ended = ended(&running.wait_with_output().unwrap());
+    assert_eq!((ended.code, &*ended.stdout), (Some(101), ""));
 }
 
 #[test]

@@ -9,7 +9,7 @@
 //! CPU time (minimum and median over rounds of rounds).
 #![expect(clippy::disallowed_types, reason = "a bench measures time")]
 
-#[path = "../tests/cluster/mod.rs"]
+#[path = "../tests/properties/cluster.rs"]
 mod cluster;
 
 use cluster::{BATCH, Cluster};

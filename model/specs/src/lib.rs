@@ -2,7 +2,7 @@
 //!
 //! Each module holds the models of one protocol and lists them as [`Spec`]s. The checker adds
 //! [`all`] to its catalog, so `cargo model` lists, checks, replays and mutates them like its own.
-//! This crate does not depend on the checker and therefore compiles in seconds.
+//! This crate does not depend on the checker, so a change to a model here does not wait for the checker to compile.
 #![forbid(unsafe_code)]
 
 // For the tests that replay these models on the server. It is no part of the stable interface.

@@ -3,9 +3,9 @@
 //! servers.
 //!
 //! ```text
-//! cargo run --release -p ringleader-client --example load -- native 127.0.0.1:8000 --put
-//! cargo run --release -p ringleader-client --example load -- http 127.0.0.1:8000,127.0.0.1:8001 --workload a
-//! cargo run --release -p ringleader-client --example load -- etcd 127.0.0.1:2379 --put --rate 5000
+//! cargo run --profile dist --example load -- native 127.0.0.1:8000 --put
+//! cargo run --profile dist --example load -- http 127.0.0.1:8000,127.0.0.1:8001 --workload a
+//! cargo run --profile dist --example load -- etcd 127.0.0.1:2379 --put --rate 5000
 //! ```
 //!
 //! Without `--rate` each client asks again as soon as it is answered. With it, operations begin at fixed

@@ -2,7 +2,7 @@
 //! replication group takes. Of this workspace `host.rs` imports the core alone; copy it.
 //!
 //! ```text
-//! cargo run --release -p ringleader-replica --example journal -- 1000
+//! cargo run -p ringleader-replica --example journal -- 1000
 //! ```
 //!
 //! It starts three replicas, writes that many lines, and kills the leader halfway, which then

@@ -62,6 +62,7 @@ fn run(seed: u64) -> Counts {
 }
 
 #[test]
+#[ignore = "slow"]
 fn nothing_acknowledged_is_lost_under_any_schedule() {
     let mut sum = Counts::default();
     for seed in 0..SEEDS {

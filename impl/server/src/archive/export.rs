@@ -112,7 +112,7 @@ fn describe(name: &str, file: &[u8]) -> Result<String, Error> {
     let line = json!({
         "itemCount": count,
         "md5Checksum": STANDARD.encode(digest),
-        "etag": format!("{digest:x}"),
+        "etag": format!("{:032x}", u128::from_be_bytes(digest.into())),
         "dataFileS3Key": name,
     });
     Ok(format!("{line}\n"))

@@ -9,10 +9,11 @@
 
 use super::address::Address;
 use super::placement::{JOINED, has_joined};
+use super::toml_format::Toml;
 use super::{Config, Replica};
 use crate::system::files;
 use figment::Figment;
-use figment::providers::{Format, Toml};
+use figment::providers::Format;
 use std::path::{Path, PathBuf};
 
 /// Marks the store of the node that `ringleader init` has chosen. Its content does not matter. It never

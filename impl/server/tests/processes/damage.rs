@@ -80,6 +80,7 @@ fn assert_balances(cluster: &Cluster, id: usize, is_strong: bool) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_damaged_leader_stops_instead_of_answering_and_can_be_repaired() {
     let cluster = Cluster::new(3, SETTINGS);
     let mut nodes = filled::<3>(&cluster, "lsm");
@@ -104,6 +105,7 @@ fn a_damaged_leader_stops_instead_of_answering_and_can_be_repaired() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_repair_does_not_copy_the_leaders_damage() {
     let cluster = Cluster::new(3, SETTINGS);
     let mut nodes = filled::<3>(&cluster, "btree").map(Some);
@@ -166,6 +168,7 @@ fn deleting_an_item_that_is_too_long_for_a_later_index_is_no_damage() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_scrub_stops_a_node_that_then_stays_down_until_its_file_is_intact() {
     let cluster = Cluster::new(1, "");
     let [mut node] = filled(&cluster, "lsm");

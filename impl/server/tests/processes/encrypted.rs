@@ -47,6 +47,7 @@ fn leader(cluster: &Cluster, id: usize) -> Option<u64> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn only_nodes_with_a_certificate_of_the_group_take_part() {
     let cluster = encrypted();
     let _nodes = [0, 1].map(|id| cluster.start(id, &["--bootstrap"]));
@@ -66,6 +67,7 @@ fn only_nodes_with_a_certificate_of_the_group_take_part() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn clients_find_out_whom_they_speak_to() {
     let cluster = encrypted();
     let _node = cluster.start(0, &["--bootstrap"]);

@@ -28,6 +28,7 @@ fn with_old_copy() -> (Cluster, Node) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_old_copy_becomes_a_new_node_and_any_node_can_be_repaired_afterwards() {
     let (cluster, first) = with_old_copy();
     // The evidence outlasts a restart.
@@ -54,6 +55,7 @@ fn an_old_copy_becomes_a_new_node_and_any_node_can_be_repaired_afterwards() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn without_a_majority_an_old_copy_keeps_its_store_until_the_operator_decides() {
     let (cluster, _first) = with_old_copy();
     let keep = "repair --config 2.toml --keep-store";

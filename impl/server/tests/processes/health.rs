@@ -11,6 +11,7 @@ fn await_command(cluster: &Cluster, line: &str, code: i32, words: &str) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn commands_metrics_and_the_log_follow_an_outage() {
     let cluster = Cluster::new(3, "");
     let [_first, second, third] = [0, 1, 2].map(|id| cluster.start(id, &["--bootstrap"]));

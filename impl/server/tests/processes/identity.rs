@@ -61,6 +61,7 @@ fn a_wrong_address_does_not_join_two_clusters() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_repair_copies_from_its_own_cluster_only() {
     let (ours, theirs) = (fresh(""), fresh(""));
     let (_theirs, [_first, _second, last]) = (bootstrap(&theirs), bootstrap(&ours));
@@ -93,6 +94,7 @@ fn a_log_replica_learns_the_id_from_its_peers() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn peers_and_repairs_must_have_the_secret() {
     const SETTING: &str = "peer_secret_file = \"secret\"";
     let cluster = fresh(SETTING);

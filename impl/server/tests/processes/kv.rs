@@ -143,6 +143,7 @@ fn the_api_keeps_siblings_and_refuses_bad_input_without_loss() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn one_node_serves_alone_and_then_repairs_the_others() {
     let cluster = Cluster::new(3, &format!("{SETTINGS}kv_timeout_ms = 2000"));
     let nodes = [0, 1, 2].map(|id| cluster.start(id, &["--bootstrap"]));

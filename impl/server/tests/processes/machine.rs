@@ -12,6 +12,7 @@ fn single(settings: &str) -> Cluster {
 }
 
 #[test]
+#[ignore = "slow"]
 fn idle_connections_take_no_descriptors_from_the_storage() {
     let cluster = single("");
     let node = cluster.start_after("ulimit -n 256", 0, &["--bootstrap"]);

@@ -2,10 +2,10 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod admission;
+mod allocation;
 mod backups;
 mod cache;
 mod clocks;
-#[path = "../cluster/mod.rs"]
 mod cluster;
 mod command_line;
 mod counting;
@@ -14,6 +14,7 @@ mod dev;
 mod encrypted;
 mod encryption_at_rest;
 mod forgetting;
+mod fuzz;
 mod health;
 mod identity;
 mod kv;

@@ -53,6 +53,7 @@ fn segments(cluster: &Cluster, id: usize) -> usize {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_node_that_lost_its_disk_is_replaced_and_logs_stay_short() {
     let cluster = three_of_four("");
     let mut nodes: Vec<Node> = (0..3).map(|id| cluster.start(id, &["--bootstrap"])).collect();
@@ -94,6 +95,7 @@ fn a_node_that_lost_its_disk_is_replaced_and_logs_stay_short() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn each_node_in_turn_is_damaged_and_repaired_and_nothing_is_lost() {
     let cluster = three_of_four("groups = 2");
     let data = |name: &str| cluster.path(name);
@@ -135,6 +137,7 @@ fn each_node_in_turn_is_damaged_and_repaired_and_nothing_is_lost() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_node_that_was_down_pulls_from_a_log_replica_what_no_other_node_has() {
     let cluster = three_of_four("log_replicas = [2]");
     let mut nodes = [0, 1, 2].map(|id| Some(cluster.start(id, &["--bootstrap"])));

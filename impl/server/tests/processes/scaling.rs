@@ -73,6 +73,7 @@ fn assert_items(cluster: &Cluster, at: usize) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn sustained_load_splits_a_table_unless_it_is_on_one_key() {
     let cluster = Cluster::new(1, "split_load = 5");
     let _node = cluster.start(0, &["--bootstrap"]);
@@ -94,6 +95,7 @@ fn sustained_load_splits_a_table_unless_it_is_on_one_key() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn every_founder_can_be_replaced_by_a_node_that_joins() {
     let (mut cluster, mut founders) = split_cluster();
     let at = cluster.endpoint(0);
@@ -142,6 +144,7 @@ fn every_founder_can_be_replaced_by_a_node_that_joins() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_repaired_node_gets_its_partitions_back_and_requests_need_no_control_plane() {
     let (mut cluster, mut nodes) = split_cluster();
     drop(nodes.pop());

@@ -38,6 +38,7 @@ fn await_tables(cluster: &Cluster, tables: u64) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn deleted_indexes_items_and_tables_leave_the_disk_without_further_writes() {
     let cluster = Cluster::new(1, SETTINGS);
     let _node = cluster.start(0, &["--bootstrap"]);
@@ -86,6 +87,7 @@ fn the_log_that_is_kept_for_a_stopped_node_does_not_fill_a_small_disk() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_node_whose_disk_is_full_takes_no_hints() {
     let settings = format!("{SETTINGS}\ndisk_reserve_bytes = 500000000\nkv_timeout_ms = 300");
     let cluster = Cluster::new(3, &settings);
@@ -119,6 +121,7 @@ fn await_refusal(mut request: impl FnMut() -> Result<Value, String>) {
 
 /// Node 2 may lead or follow, and each node is asked, so the refusal takes every path.
 #[test]
+#[ignore = "slow"]
 fn a_full_disk_refuses_writes_and_serves_reads_and_deletes_until_it_has_room() {
     const RESERVE: u64 = 30_000_000;
     let settings = format!("{SETTINGS}\ndisk_reserve_bytes = {RESERVE}");

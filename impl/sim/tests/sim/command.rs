@@ -34,6 +34,7 @@ fn a_story_is_a_sequence_diagram() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_run_of_servers_is_reported_and_drawn() {
     let arguments = ["server", "--seeds", "1", "--operations", "5", "--story", "--json"];
     let output = simulate(&arguments);

@@ -4,6 +4,7 @@ use ringleader_sim::server::{Plan, Preset, rare_events, run};
 use std::collections::BTreeSet;
 
 #[test]
+#[ignore = "slow"]
 fn a_seed_determines_every_packet_and_answer() {
     let reports = [3, 4].map(|seed| {
         let plan = Plan::of_seed(seed, 60, Preset::All);

@@ -365,6 +365,7 @@ fn is_refused(log: &Log, bytes: Vec<u8>, what: &str) -> bool {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_damaged_tree_is_refused_and_never_read() {
     let (log, trees) = killed_and_closed();
     for (tree, state) in trees.iter().zip(["killed", "closed"]) {

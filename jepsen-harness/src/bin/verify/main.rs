@@ -1,6 +1,7 @@
 //! `verify`: checks the models, injects faults into a real cluster, checks its client histories, and
 //! gives one verdict.
 
+mod building;
 mod scenarios;
 mod simulation;
 mod summary;
@@ -11,9 +12,11 @@ use std::time::Duration;
 
 use anyhow::Context;
 use clap::{CommandFactory, Parser};
-use jepsen_harness::binaries::{MODEL, find, invocation, results_directory};
+use jepsen_harness::binaries::{
+    MODEL, SERVER, build_in_checkout, find, invocation, results_directory,
+};
 use jepsen_harness::cluster::Reads;
-use jepsen_harness::command::{self, Failure, UNUSABLE, VOID};
+use jepsen_harness::command::{self, BROKEN, Failure, UNUSABLE, VOID};
 use jepsen_harness::cross_check::{self, Exploration};
 use jepsen_harness::models::{self, CheckedMutant, MutantFile};
 use jepsen_harness::nemesis::Fault;
@@ -27,7 +30,10 @@ use jepsen_harness::verdict::{Row, Verdict, junit, overall, table};
 use jepsen_harness::workload::{Kind, Load, Size, Target};
 use serde_json::{Value, json};
 
-/// Simulate whole servers and model-check the protocols, then inject faults into a three-node cluster and check its client
+use building::Building;
+use simulation::SIMULATOR;
+
+/// Model-check the protocols and simulate whole servers, then inject faults into a three-node cluster and check its client
 /// histories for consistency violations.
 #[derive(Parser)]
 #[command(
@@ -112,6 +118,8 @@ struct Findings {
     scenarios: Vec<Row>,
     /// The scenarios that the server does not support.
     unsupported: Vec<String>,
+    /// The time spent waiting for cargo, which does not count as checking.
+    build_seconds: f64,
 }
 
 impl Findings {
@@ -140,20 +148,10 @@ async fn verify(arguments: Arguments) -> Result<u8, Failure> {
     let out = arguments.out.clone().unwrap_or_else(|| results_directory("verify"));
     command::writable(&out, arguments.junit.as_deref())?;
     let mut findings = Findings::default();
-    let mut progress = Progress::start();
+    let progress = Progress::start();
     let exit_code = match mutant {
         None => {
-            let (server, found) = command::programs(arguments.server.as_ref(), &[MODEL])?;
-            // An installation from before the simulator was part of this may lack it.
-            let simulator = find(&[simulation::SIMULATOR]).unwrap_or_default();
-            // Building is not verifying: the clock starts here.
-            progress = Progress::start();
-            if let Some(simulator) = simulator.first() {
-                progress.say("simulating whole servers");
-                simulation::run(simulator, arguments.seed, arguments.encrypted, &mut findings)
-                    .await;
-            }
-            clean(&arguments, &found[0], &server, &out, progress, &mut findings).await;
+            clean(&arguments, &out, progress, &mut findings).await?;
             overall(&findings.rows).exit_code()
         }
         Some((name, file)) => {
@@ -167,15 +165,51 @@ async fn verify(arguments: Arguments) -> Result<u8, Failure> {
     Ok(exit_code)
 }
 
-/// The clean tree: models, cluster, history.
+/// Checks the unchanged code: the models, the simulator and real clusters. In a checkout, cargo builds the server and the
+/// simulator while the models are checked.
 async fn clean(
     arguments: &Arguments,
-    model: &Path,
-    server: &Path,
     out: &Path,
     progress: Progress,
     findings: &mut Findings,
-) {
+) -> Result<(), Failure> {
+    let given = arguments.server.as_ref();
+    let find_server = || command::programs(given, &[]).map(|(server, _)| server);
+    // A server that cannot be used is refused before anything is built or checked.
+    let is_built_later = given.is_none() && build_in_checkout(&[]).is_some();
+    let server = (!is_built_later).then(find_server).transpose()?;
+    let model = command::program(MODEL)?;
+    let later = if is_built_later { &[SERVER, SIMULATOR][..] } else { &[SIMULATOR] };
+    let building = Building::start(later).map_err(Failure::with(BROKEN))?;
+    findings.build_seconds = progress.seconds();
+
+    check_models(&model, out, progress, findings).await;
+    progress.say(&format!("verdict of the models: {}", overall(&findings.rows)));
+    let idle_since = progress.seconds();
+    if let Some(mut building) = building
+        && !building.has_succeeded()
+    {
+        output::tell(summary::of_models(findings).trim_end());
+        progress.say(&format!("waiting for cargo to build {}", building.names));
+        building.finish().await.map_err(Failure::with(BROKEN))?;
+    }
+    let server = server.map_or_else(find_server, Ok)?;
+    // An installation from before the simulator was part of this may lack it.
+    let simulator = find(&[SIMULATOR]).unwrap_or_default();
+    findings.build_seconds += progress.seconds() - idle_since;
+
+    if let Some(simulator) = simulator.first() {
+        progress.say("simulating whole servers");
+        let verdict =
+            simulation::run(simulator, arguments.seed, arguments.encrypted, findings).await;
+        progress.say(&format!("verdict of the simulator: {verdict}"));
+    }
+    check_clusters(arguments, &server, out, progress, findings).await;
+    Ok(())
+}
+
+/// Explores the quick models, and repeats some of them on stateright.
+async fn check_models(model: &Path, out: &Path, progress: Progress, findings: &mut Findings) {
     progress.say("checking the models at quick bounds");
     let traces = out.join("traces");
     match cross_check::explore(model, &traces).await {
@@ -196,6 +230,16 @@ async fn clean(
         findings.cross_checks = cross_check::cross_check(model, &findings.models, &traces).await;
         findings.rows.extend(findings.cross_checks.iter().cloned());
     }
+}
+
+/// Injects faults into real clusters, and checks their histories.
+async fn check_clusters(
+    arguments: &Arguments,
+    server: &Path,
+    out: &Path,
+    progress: Progress,
+    findings: &mut Findings,
+) {
     progress.say("injecting faults into a three-node cluster");
     let plan = plan(arguments, arguments.seed, server, out, (&WORKLOADS, &faults(FAULTS)));
     let log =
@@ -319,7 +363,7 @@ fn conclude(
     progress: Progress,
     findings: &Findings,
 ) -> Result<String, Failure> {
-    let seconds = progress.seconds();
+    let seconds = progress.seconds() - findings.build_seconds;
     let file = out.join("report.html");
     let mut command = format!(
         "{} --seconds {} --seed {}",
@@ -350,10 +394,7 @@ fn conclude(
     if arguments.json {
         return Ok(format!("{}\n", document(arguments, findings, &file, seconds)));
     }
-    let mut text = String::new();
-    for (headline, drawing) in &findings.diagrams {
-        text.extend([headline, ":\n\n", drawing, "\n"]);
-    }
+    let mut text = summary::diagrams(findings);
     if arguments.mutant.is_some() {
         text += &table(&findings.rows);
     } else {

@@ -32,8 +32,13 @@ struct Violation {
     replay: String,
 }
 
-/// Runs some seeds from `first` on, and adds their verdict to the findings.
-pub(crate) async fn run(simulator: &Path, first: u64, encrypted: bool, findings: &mut Findings) {
+/// Runs some seeds from `first` on, adds their row to the findings as the first, and returns their verdict.
+pub(crate) async fn run(
+    simulator: &Path,
+    first: u64,
+    encrypted: bool,
+    findings: &mut Findings,
+) -> Verdict {
     let row = match simulate(simulator, first.min(u64::MAX - SEEDS), encrypted).await {
         Ok(document) => {
             let headline = "The failing run of the simulator".to_owned();
@@ -42,8 +47,8 @@ pub(crate) async fn run(simulator: &Path, first: u64, encrypted: bool, findings:
         }
         Err(error) => Row::new("server", Verdict::Void, format!("{error:#}")),
     };
-    findings.rows.push(row.clone());
-    findings.simulation = Some(row);
+    findings.rows.insert(0, row.clone());
+    findings.simulation.insert(row).verdict
 }
 
 async fn simulate(simulator: &Path, first: u64, encrypted: bool) -> Result<Document> {

@@ -8,11 +8,28 @@ use jepsen_harness::verdict::{Row, Verdict, grouped, overall, table};
 
 use crate::{Arguments, Findings};
 
-pub(crate) fn text(findings: &Findings, arguments: &Arguments) -> String {
-    let mut models = protocols(&findings.models);
-    if !findings.cross_checks.is_empty() {
-        models.push(stateright(&findings.cross_checks));
+const MODELS: &str = "Models, explored exhaustively within the quick bounds";
+
+/// Returns the report on the models alone, with their counterexamples, for the time in which the server still builds.
+pub(crate) fn of_models(findings: &Findings) -> String {
+    let mut text = format!("{}{MODELS}\n{}", diagrams(findings), table(&model_rows(findings)));
+    let failed = findings.rows.iter().filter(|row| row.verdict != Verdict::Holds);
+    let failed: Vec<Row> = failed.cloned().collect();
+    if !failed.is_empty() {
+        text.extend(["Failed checks\n", &table(&failed)]);
     }
+    text
+}
+
+/// Returns the diagram of each counterexample, under its headline.
+pub(crate) fn diagrams(findings: &Findings) -> String {
+    let parts = findings.diagrams.iter();
+    parts.flat_map(|(headline, drawing)| [headline, ":\n\n", drawing, "\n"]).collect()
+}
+
+/// Returns the summary of a whole run.
+pub(crate) fn text(findings: &Findings, arguments: &Arguments) -> String {
+    let models = model_rows(findings);
     let mut cluster = findings.outcome.as_ref().map(cluster).unwrap_or_default();
     cluster.extend(findings.scenarios.iter().cloned());
     let hint = if arguments.verbose { "" } else { " (--verbose lists each with its bounds)" };
@@ -20,7 +37,7 @@ pub(crate) fn text(findings: &Findings, arguments: &Arguments) -> String {
     // One table, so that the columns of both sections line up.
     let lines = table(&[&models[..], &cluster].concat());
     let mut lines = lines.split_inclusive('\n');
-    let mut text = format!("Models, explored exhaustively within the quick bounds{hint}\n");
+    let mut text = format!("{MODELS}{hint}\n");
     text.extend(lines.by_ref().take(models.len()));
     let unserved = findings.models.iter().filter(|it| it.row().is_none()).count();
     if unserved > 0 {
@@ -39,6 +56,14 @@ pub(crate) fn text(findings: &Findings, arguments: &Arguments) -> String {
         text += &table(&listed);
     }
     text
+}
+
+fn model_rows(findings: &Findings) -> Vec<Row> {
+    let mut rows = protocols(&findings.models);
+    if !findings.cross_checks.is_empty() {
+        rows.push(stateright(&findings.cross_checks));
+    }
+    rows
 }
 
 /// One row per protocol, and one for the served models of any other.

@@ -1,9 +1,9 @@
 //! The tutorial's lock service, explored, simulated and run: see `docs/guide/tutorial.md`.
 //!
 //! ```text
-//! cargo run --release -p ringleader-checker --example lock_service
-//! cargo run --release -p ringleader-checker --example lock_service -- simulate 0
-//! cargo run --release -p ringleader-checker --example lock_service -- node ID DIRECTORY ADDRESS...
+//! cargo run -p ringleader-checker --example lock_service
+//! cargo run -p ringleader-checker --example lock_service -- simulate 0
+//! cargo run -p ringleader-checker --example lock_service -- node ID DIRECTORY ADDRESS...
 //! ```
 #![allow(unreachable_pub, reason = "the modules read as they would in a library")]
 

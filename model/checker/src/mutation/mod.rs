@@ -4,21 +4,22 @@
 //! file, its replacement, and the check that must kill it: a model's property, the simulator or a
 //! test. Production sources contain no mutant code.
 //!
-//! Mutants are built in a copy of the workspace with its own target directory. With a shared one,
-//! cargo would consider the clean artifacts fresh and the checks would run on unmutated code. Only
-//! files that differ are written, so only what changed is rebuilt. Most mutants share one build
-//! ([`Workshop::plant_together`]).
+//! Mutants are built in a copy of the workspace, the [`Workshop`]. Nearly all of them share one build, in which the
+//! environment variable [`SWITCH`] selects a mutant at run time.
 
 mod schemata;
+mod switched;
+mod workshop;
 
 pub use schemata::SWITCH;
+#[doc(hidden)]
+pub use switched::SwitchedBuild;
+pub use workshop::Workshop;
 
 use anyhow::{Context, Result, bail, ensure};
 use serde::Deserialize;
-use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
 
 /// One broken rule.
 #[derive(Clone, Debug)]
@@ -199,203 +200,6 @@ impl Mutant {
     }
 }
 
-/// A copy of the workspace in which mutants are built.
-pub struct Workshop {
-    root: PathBuf,
-    copy: PathBuf,
-    target: PathBuf,
-}
-
-/// What of a workspace is copied: all that cargo needs to build it.
-const PARTS: [&str; 9] = [
-    "model",
-    "impl",
-    "linearizability",
-    "jepsen-harness",
-    "Cargo.toml",
-    "Cargo.lock",
-    "clippy.toml",
-    "rust-toolchain.toml",
-    ".cargo",
-];
-
-impl Workshop {
-    /// Makes the copy, or brings it up to date.
-    ///
-    /// # Errors
-    ///
-    /// If a file cannot be read or written.
-    pub fn open(root: &Path) -> Result<Self> {
-        let base = std::env::var_os("CARGO_TARGET_DIR").map_or(root.join("target"), PathBuf::from);
-        let base = if base.is_absolute() { base } else { root.join(base) };
-        let base = base.join("mutants");
-        let (copy, target) = (base.join("workspace"), base.join("target"));
-        let workshop = Self { root: root.to_owned(), copy, target };
-        workshop.restore()?;
-        Ok(workshop)
-    }
-
-    /// Undoes every change.
-    ///
-    /// # Errors
-    ///
-    /// If a file cannot be read or written.
-    pub fn restore(&self) -> Result<()> {
-        for part in PARTS {
-            let (from, to) = (self.root.join(part), self.copy.join(part));
-            if from.exists() {
-                mirror(&from, &to).with_context(|| format!("cannot copy {}", from.display()))?;
-            }
-        }
-        Ok(())
-    }
-
-    /// Changes the copy, and nothing else in it.
-    ///
-    /// # Errors
-    ///
-    /// If the mutant does not apply, or a file cannot be read or written.
-    pub fn plant(&self, mutant: &Mutant) -> Result<()> {
-        self.restore()?;
-        let path = self.copy.join(&mutant.file);
-        let text = std::fs::read_to_string(&path);
-        let text = text.with_context(|| format!("mutant {}: {}", mutant.name, path.display()))?;
-        std::fs::write(&path, mutant.apply(&text)?)?;
-        Ok(())
-    }
-
-    /// Changes the copy so that it holds as many of these mutants as one build can, each behind its number,
-    /// and returns the numbers: they count from 1. Programs of that build look at [`SWITCH`].
-    ///
-    /// # Errors
-    ///
-    /// If a mutant does not apply, or a file cannot be read or written.
-    pub fn plant_together(&self, mutants: &[Mutant]) -> Result<BTreeSet<usize>> {
-        self.restore()?;
-        let mut files: BTreeMap<&Path, Vec<(usize, &Mutant)>> = BTreeMap::new();
-        for (number, mutant) in (1..).zip(mutants) {
-            files.entry(&mutant.file).or_default().push((number, mutant));
-        }
-        let (mut planted, mut crates) = (BTreeSet::new(), BTreeSet::new());
-        for (file, mutants) in files {
-            let path = self.copy.join(file);
-            let text = std::fs::read_to_string(&path);
-            let text = text.with_context(|| path.display().to_string())?;
-            for (_, mutant) in &mutants {
-                mutant.apply(&text)?;
-            }
-            let (text, numbers) = schemata::plant(&text, &mutants);
-            std::fs::write(&path, text)?;
-            planted.extend(numbers);
-            crates.extend(first_file(&path));
-        }
-        for first in crates {
-            let text = std::fs::read_to_string(&first)?;
-            std::fs::write(&first, text + schemata::ASKS)?;
-        }
-        Ok(planted)
-    }
-
-    /// Builds a binary of the copy, with cargo's progress on standard error.
-    ///
-    /// # Errors
-    ///
-    /// If cargo cannot be started, or does not build it.
-    pub fn build(&self, package: &str, binary: &str) -> Result<PathBuf> {
-        self.cargo(&["build", "--profile", "mutant", "--package", package, "--bin", binary])?;
-        Ok(self.target.join("mutant").join(format!("{binary}{}", std::env::consts::EXE_SUFFIX)))
-    }
-
-    /// Runs a test of the copy, with the mutant of this number or none. Returns whether it passed.
-    ///
-    /// # Errors
-    ///
-    /// If cargo cannot be started, the test does not build, or there is no such test.
-    pub fn passes(&self, test: &Test, mutant: Option<usize>) -> Result<bool> {
-        // In the profile of all tests: fully optimised they take far longer to build than to run.
-        let mut arguments = vec!["test", "--package", &test.package];
-        match test.target.as_str() {
-            "lib" => arguments.push("--lib"),
-            "bins" => arguments.push("--bins"),
-            "examples" => arguments.push("--examples"),
-            target => arguments.extend(["--test", target]),
-        }
-        let mut build = arguments.clone();
-        build.push("--no-run");
-        self.cargo(&build)?;
-        let mut command = self.command(&arguments);
-        command.args(["--", "--exact", &test.name]);
-        let output = command.envs(mutant.map(|it| (SWITCH, it.to_string()))).output();
-        let output = output.context("cannot start cargo")?;
-        let said = String::from_utf8_lossy(&output.stdout);
-        ensure!(said.contains("running 1 test"), "{} has no test {}", test.target, test.name);
-        Ok(output.status.success())
-    }
-
-    fn command(&self, arguments: &[&str]) -> Command {
-        let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
-        let mut command = Command::new(cargo);
-        command.args(arguments).env("CARGO_PROFILE_TEST_DEBUG", "false");
-        command.current_dir(&self.copy).env("CARGO_TARGET_DIR", &self.target);
-        command.stdin(Stdio::null()).stderr(Stdio::piped()).stdout(Stdio::piped());
-        command
-    }
-
-    /// Has cargo build something, with its progress on standard error.
-    fn cargo(&self, arguments: &[&str]) -> Result<()> {
-        let mut command = self.command(arguments);
-        let status = command.stdout(Stdio::null()).stderr(Stdio::inherit()).status();
-        if !status.context("cannot start cargo")?.success() {
-            bail!("cargo {} fails in {}", arguments.join(" "), self.copy.display());
-        }
-        Ok(())
-    }
-}
-
-/// The first file of the crate that a source file belongs to.
-fn first_file(path: &Path) -> Option<PathBuf> {
-    let sources = path.ancestors().find(|it| it.ends_with("src"))?;
-    ["lib.rs", "main.rs"].map(|name| sources.join(name)).into_iter().find(|it| it.is_file())
-}
-
-/// Makes `to` the same as `from`, and writes only what differs.
-fn mirror(from: &Path, to: &Path) -> std::io::Result<()> {
-    if from.is_file() {
-        let text = std::fs::read(from)?;
-        if std::fs::read(to).is_ok_and(|known| known == text) {
-            return Ok(());
-        }
-        if let Some(parent) = to.parent() {
-            std::fs::create_dir_all(parent)?;
-        }
-        return std::fs::write(to, text);
-    }
-    std::fs::create_dir_all(to)?;
-    let mut names = BTreeSet::new();
-    for entry in std::fs::read_dir(from)? {
-        let entry = entry?;
-        let name = entry.file_name();
-        // Directories named like this hold what was built, not what is built.
-        if entry.file_type()?.is_dir() && name.to_string_lossy().starts_with("target") {
-            continue;
-        }
-        mirror(&entry.path(), &to.join(&name))?;
-        names.insert(name);
-    }
-    for entry in std::fs::read_dir(to)? {
-        let entry = entry?;
-        if names.contains(&entry.file_name()) {
-            continue;
-        }
-        if entry.file_type()?.is_dir() {
-            std::fs::remove_dir_all(entry.path())?;
-        } else {
-            std::fs::remove_file(entry.path())?;
-        }
-    }
-    Ok(())
-}
-
 /// The root of the workspace: where the program was built, when cargo runs it, or above the
 /// current directory.
 ///
@@ -456,19 +260,5 @@ mod tests {
         let error = mutant.apply("xx").unwrap_err().to_string();
         assert_eq!(error, "mutant m: its text occurs 2 times in f, not once");
         assert!(mutant.apply("").is_err());
-    }
-
-    #[test]
-    fn a_mirror_writes_only_what_differs_and_removes_what_is_gone() {
-        let base = tempfile::tempdir().unwrap();
-        let (from, to) = (base.path().join("from"), base.path().join("to"));
-        std::fs::create_dir_all(from.join("a/target")).unwrap();
-        std::fs::write(from.join("a/one"), "1").unwrap();
-        mirror(&from, &to).unwrap();
-        let written = std::fs::metadata(to.join("a/one")).unwrap().modified().unwrap();
-        std::fs::write(to.join("a/two"), "2").unwrap();
-        mirror(&from, &to).unwrap();
-        assert_eq!(std::fs::metadata(to.join("a/one")).unwrap().modified().unwrap(), written);
-        assert!(!to.join("a/two").exists() && !to.join("a/target").exists());
     }
 }

@@ -1,71 +1,104 @@
-//! Mutant schemata: many mutants in one build. Each mutated function is duplicated behind the mutant's
-//! number, and an environment variable selects one. A build takes a minute and a run takes a second.
+//! Mutant schemata: many mutants in one build. The body of each mutated function is repeated once for each of its
+//! mutants, and an environment variable selects a copy at run time.
 //!
-//! Functions are found by their rustfmt indentation. A mutant outside a function, or in one that
-//! cannot be duplicated, gets its own build.
+//! Functions are found by their rustfmt indentation. A change outside a function's body, or in a body that cannot be
+//! repeated, cannot be switched.
 
 use super::Mutant;
 use std::ops::Range;
 
-/// The environment variable with the number of the mutant that is meant; none is without it.
+/// The environment variable that selects a mutant. Without the variable, no mutant is active.
 pub const SWITCH: &str = "RINGLEADER_MUTANT";
 
-/// What asks for the number, for the end of a crate's first file. Crates without the standard library have it
-/// in this build.
-pub(super) const ASKS: &str = "
+/// The module that reads [`SWITCH`]. A `no_std` crate gains the standard library with it.
+const SWITCH_MODULE: &str = "
 mod planted_mutant {
     extern crate std;
-    use std::sync::OnceLock;
+    use std::{string::String, sync::OnceLock};
 
-    pub(crate) fn is(number: usize) -> bool {
-        static MEANT: OnceLock<usize> = OnceLock::new();
-        let asked = || std::env::var(\"RINGLEADER_MUTANT\").ok()?.parse().ok();
-        *MEANT.get_or_init(|| asked().unwrap_or(0)) == number
+    #[inline]
+    pub(crate) fn is(label: &str) -> bool {
+        static SELECTED: OnceLock<String> = OnceLock::new();
+        SELECTED.get_or_init(|| std::env::var(\"RINGLEADER_MUTANT\").unwrap_or_default()) == label
     }
 }
 ";
+
+/// The copy of a function's body that holds one mutant.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Branch {
+    /// The value of [`SWITCH`] that selects the copy.
+    pub(super) label: String,
+    /// The lines of the copy in the changed file, counted from 1.
+    pub(super) lines: Range<usize>,
+}
 
 /// A function with mutants in it.
 struct Changed<'m> {
     /// Where its body is in the file.
     body: Range<usize>,
-    mutants: Vec<(usize, &'m Mutant)>,
+    /// The label of each mutant, and the body with that mutant.
+    copies: Vec<(&'m str, String)>,
 }
 
-/// A file with as many of these mutants as fit into it, each behind its number, and the numbers of those.
-pub(super) fn plant(text: &str, mutants: &[(usize, &Mutant)]) -> (String, Vec<usize>) {
+/// Adds the switch to the root file of a crate, and silences the warnings that mutants cause. No line moves.
+pub(super) fn with_switch(root_file: &str) -> String {
+    format!(
+        "#![allow(warnings, reason = \"mutants leave code unused\")] {root_file}{SWITCH_MODULE}"
+    )
+}
+
+/// Puts each mutant that can be switched into the text of its file, behind its label.
+pub(super) fn plant(text: &str, mutants: &[(String, &Mutant)]) -> (String, Vec<Branch>) {
     let mut functions: Vec<Changed<'_>> = Vec::new();
-    for &(number, mutant) in mutants {
-        let Some(start) = text.find(&mutant.find) else { continue };
-        let Some(body) = body_around(text, &(start..start + mutant.find.len())) else { continue };
+    for (label, mutant) in mutants {
+        let Some((body, copy)) = changed_body(text, mutant) else { continue };
         let meets = |it: &&mut Changed<'_>| it.body.start < body.end && body.start < it.body.end;
         match functions.iter_mut().find(meets) {
-            Some(same) if same.body == body => same.mutants.push((number, mutant)),
-            // One within the other.
+            Some(same) if same.body == body => same.copies.push((label, copy)),
+            // One function lies within the other.
             Some(_) => {}
-            None => functions.push(Changed { body, mutants: vec![(number, mutant)] }),
+            None => functions.push(Changed { body, copies: vec![(label, copy)] }),
         }
     }
     functions.sort_unstable_by_key(|it| it.body.start);
-    let (mut planted, mut numbers, mut end) = (String::new(), Vec::new(), 0);
-    for Changed { body, mutants } in functions {
+    let next_line = |text: &str| text.matches('\n').count() + 1;
+    let (mut planted, mut branches, mut end) = (String::new(), Vec::new(), 0);
+    for Changed { body, copies } in functions {
         planted.push_str(&text[end..body.start]);
         end = body.end;
-        let original = &text[body];
-        for (number, mutant) in mutants {
-            let changed = original.replacen(&mutant.find, &mutant.replace, 1);
-            let condition = format!("if crate::planted_mutant::is({number}) ");
-            planted.extend([&condition, "{\n", &changed, "} else "]);
-            numbers.push(number);
+        for (label, copy) in copies {
+            let first = next_line(&planted);
+            planted.extend([format!("if crate::planted_mutant::is({label:?}) {{\n"), copy]);
+            branches.push(Branch { label: label.to_owned(), lines: first..next_line(&planted) });
+            planted.push_str("} else ");
         }
-        planted.extend(["{\n", original, "}\n"]);
+        planted.extend(["{\n", &text[body], "}\n"]);
     }
     planted.push_str(&text[end..]);
-    (planted, numbers)
+    (planted, branches)
 }
 
-/// The body of the innermost function around a place, without its braces. None if it cannot be there twice:
-/// a constant function cannot ask, and each closure that is returned has a type of its own.
+/// Returns the place of the function body that a mutant changes, and that body with the change. The lines that `find`
+/// holds only to be unique may lie outside the body.
+fn changed_body(text: &str, mutant: &Mutant) -> Option<(Range<usize>, String)> {
+    let changed = mutant.apply(text).ok()?;
+    let (old, new) = (text.split_inclusive('\n'), changed.split_inclusive('\n'));
+    let start = equal_length(old.zip(new));
+    let (old, new) = (text[start..].split_inclusive('\n'), changed[start..].split_inclusive('\n'));
+    let body = body_around(text, &(start..text.len() - equal_length(old.rev().zip(new.rev()))))?;
+    let copy = changed[body.start..changed.len() - (text.len() - body.end)].to_owned();
+    Some((body, copy))
+}
+
+/// Returns the length in bytes of the leading lines that are the same in both texts.
+fn equal_length<'t>(lines: impl Iterator<Item = (&'t str, &'t str)>) -> usize {
+    lines.take_while(|(old, new)| old == new).map(|(line, _)| line.len()).sum()
+}
+
+/// Returns the body of the innermost function around a place, without its braces. Two kinds of body cannot be
+/// repeated: a `const fn` cannot read the switch, and the copies in a function that returns `impl Trait` would return
+/// different types.
 fn body_around(text: &str, place: &Range<usize>) -> Option<Range<usize>> {
     let mut lines = Vec::new();
     let mut start = 0;
@@ -146,15 +179,20 @@ impl Group {
             mutant("LIMIT + 1", "LIMIT"),
             mutant("0..self.size", "1..self.size"),
         ];
-        let numbered: Vec<_> = (1..).zip(&mutants).collect();
-        let (planted, numbers) = plant(SOURCE, &numbered);
-        assert_eq!(numbers, [1, 2], "a constant and what cannot be there twice are left");
+        let labelled: Vec<_> = ('a'..).map(String::from).zip(&mutants).collect();
+        let (planted, branches) = plant(SOURCE, &labelled);
+        let branch = |label: &str, lines| Branch { label: label.to_owned(), lines };
+        assert_eq!(
+            branches,
+            [branch("a", 5..8), branch("b", 8..11)],
+            "the others cannot be switched"
+        );
         let expected = "\
     pub(super) fn votes(&self, count: u32) -> bool {
-if crate::planted_mutant::is(1) {
+if crate::planted_mutant::is(\"a\") {
         let half = self.size / 2;
         count >= half
-} else if crate::planted_mutant::is(2) {
+} else if crate::planted_mutant::is(\"b\") {
         let half = self.size / 3;
         count > half
 } else {
@@ -164,7 +202,18 @@ if crate::planted_mutant::is(1) {
     }
 ";
         assert!(planted.contains(expected), "{planted}");
-        assert!(ASKS.contains(SWITCH));
+        assert!(SWITCH_MODULE.contains(SWITCH));
         assert!(planted.ends_with(&SOURCE[SOURCE.find("    const fn").unwrap()..]));
+    }
+
+    #[test]
+    fn only_the_lines_that_change_must_lie_in_a_body() {
+        let copy = |find, replace| changed_body(SOURCE, &mutant(find, replace)).map(|it| it.1);
+        let inserted = copy("-> bool {", "-> bool {\n        return true;").unwrap();
+        assert!(inserted.starts_with("        return true;\n        let half"), "{inserted}");
+        let last = copy("half\n    }\n\n    const fn", "0\n    }\n\n    const fn").unwrap();
+        assert!(last.ends_with("count > 0\n"), "{last}");
+        assert_eq!(copy("votes(&self", "votes(&mut self"), None);
+        assert_eq!(copy("no such text", ""), None);
     }
 }

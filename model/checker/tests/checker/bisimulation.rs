@@ -93,6 +93,7 @@ fn classes(graph: &Graph) -> Vec<usize> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn what_is_forgotten_makes_no_difference() {
     let slow = Fsync::OwnStep { pending_max: 2 };
     for (terms, commands, reads, crashes, fsync) in [

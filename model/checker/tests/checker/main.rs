@@ -9,3 +9,7 @@ mod quorum;
 mod reductions;
 mod second_machine;
 mod time;
+mod tutorial;
+
+// The tutorial's files import this module from the root of their program.
+use tutorial::lock;

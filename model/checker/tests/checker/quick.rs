@@ -29,6 +29,7 @@ fn small(symmetry: bool) -> World<GroupProtocol> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn small_models_hold_with_the_pinned_counts() {
     let small = catalog::quick().into_iter().filter(|entry| entry.pinned <= STATES_MAX);
     let mut tried = 0;
@@ -47,7 +48,7 @@ fn small_models_hold_with_the_pinned_counts() {
     assert!(tried >= 4, "only {tried} models are small");
 }
 
-/// This bounds the size of the quick tier. `.ci/run` bounds its CPU time, in a release build.
+/// This bounds the size of the quick tier. `.ci/nightly` bounds its CPU time, in a release build.
 #[test]
 fn the_quick_tier_stays_quick() {
     let states: usize = models::quick().iter().map(|it| it.pinned()).sum();

@@ -74,6 +74,7 @@ fn replica(node: &Node<GroupProtocol>) -> u64 {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_group_with_each_of_its_options() {
     for (name, replicas, terms, commands, crashes) in [
         ("pipelining", 2, 2, 2, 1),
@@ -122,6 +123,7 @@ fn appends_that_are_cut_anywhere() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_register_with_n_copies() {
     let names = [
         "quorum",

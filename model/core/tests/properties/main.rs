@@ -2,6 +2,8 @@
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on panics")]
 
+mod allocations;
+mod cluster;
 mod control;
 mod dynamo;
 mod host;

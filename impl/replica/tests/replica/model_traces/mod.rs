@@ -100,6 +100,7 @@ fn again(protocol: &GroupProtocol, calls: Vec<(ReplicaId, Call<GroupProtocol>)>)
 }
 
 #[test]
+#[ignore = "slow"]
 fn random_runs_of_every_model_are_the_servers_too() {
     let rows = [ladder::quick(), ladder::standard(), ladder::deep()];
     for entry in

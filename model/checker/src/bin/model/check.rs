@@ -10,6 +10,7 @@ use ringleader_checker::models::Listed;
 use ringleader_checker::search::{Engine, Options, Report, Verdict};
 use ringleader_trace::{Trace, diagram};
 use serde_json::{Value, json};
+use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -169,10 +170,11 @@ impl Check {
         if self.checkpoint.is_some() && (entries.len() != 1 || self.engine != EngineName::Own) {
             bail!("--checkpoint is for one model and our own engine");
         }
-        let mut checked = Vec::new();
-        for entry in entries {
-            checked.push(self.check(entry, options.clone())?);
-        }
+        let checked = if self.json && self.names.is_empty() {
+            self.check_by_protocol(entries, &options)?
+        } else {
+            entries.into_iter().map(|it| self.check(it, options.clone())).collect::<Result<_>>()?
+        };
         if self.json {
             say(&format!("{:#}\n", document(&checked, self.bounds)))?;
         } else if checked.len() > 1 {
@@ -183,6 +185,33 @@ impl Check {
                 .with_context(|| format!("cannot write {}", path.display()))?;
         }
         Ok(ExitCode::from(overall(checked.iter().map(verdict_name)).1))
+    }
+
+    /// Checks the protocols with the fewest states first, and reports each protocol's verdict on standard error, because
+    /// the JSON document appears only at the end. Returns the results in the order of `entries`.
+    fn check_by_protocol(
+        &self,
+        entries: Vec<Box<dyn Listed>>,
+        options: &Options,
+    ) -> Result<Vec<Checked>> {
+        let mut protocols: BTreeMap<_, Vec<_>> = BTreeMap::new();
+        for (place, entry) in entries.into_iter().enumerate() {
+            protocols.entry(entry.subject()).or_default().push((place, entry));
+        }
+        let mut protocols: Vec<_> = protocols.into_iter().collect();
+        protocols.sort_by_key(|(_, models)| models.iter().map(|it| it.1.pinned()).sum::<usize>());
+        let mut checked = BTreeMap::new();
+        for (protocol, models) in protocols {
+            let (count, mut verdicts) = (models.len(), Vec::new());
+            for (place, entry) in models {
+                let result = self.check(entry, options.clone())?;
+                verdicts.push(verdict_name(&result));
+                checked.insert(place, result);
+            }
+            let noun = if count == 1 { "model" } else { "models" };
+            remark(&format!("{protocol}: {}, {count} {noun}\n", overall(verdicts).0));
+        }
+        Ok(checked.into_values().collect())
     }
 
     fn check(&self, entry: Box<dyn Listed>, options: Options) -> Result<Checked> {

@@ -5,7 +5,7 @@ use anyhow::{Context, Result, bail, ensure};
 use clap::{Args, ValueEnum};
 use ringleader_checker::models;
 use ringleader_checker::mutant::{
-    Check, Mutant, SWITCH, Test, Workshop, all, server_seeds, workspace_root,
+    Check, Mutant, SwitchedBuild, Test, all, server_seeds, workspace_root,
 };
 use serde_json::{Value, json};
 use std::cell::RefCell;
@@ -22,7 +22,7 @@ pub(crate) struct Mutants {
     /// Run only the mutants that this kind of check should kill.
     #[arg(long, value_enum, value_name = "CHECK")]
     by: Option<By>,
-    /// Run only the mutants that can share one build. Each of the others takes a minute to compile.
+    /// Skip the few mutants that cannot be switched at run time, each of which needs a build of its own.
     #[arg(long)]
     together: bool,
     /// Also check that no smaller model with the same property kills the mutant.
@@ -103,7 +103,8 @@ impl Mutants {
         let root = workspace_root()?;
         let all = all(&root)?;
         if let Some(name) = &self.build_server {
-            return build_server(&root, &select(&all, std::slice::from_ref(name))?[0]);
+            let mutant = select(&all, std::slice::from_ref(name))?.remove(0);
+            return build_server(&root, all, &mutant);
         }
         let mut mutants = select(&all, &self.names)?;
         for mutant in &mut mutants {
@@ -125,37 +126,19 @@ impl Mutants {
             }
             return Ok(ExitCode::SUCCESS);
         }
-        let workshop = Workshop::open(&root)?;
-        let mut planted = workshop.plant_together(&mutants)?;
-        if let Err(error) = self.control(&workshop, &mutants) {
-            if self.together {
-                return Err(error.context("before any mutant, with all in one build"));
-            }
-            remark(&format!("{error:#}\nfalling back to one build per mutant\n"));
-            planted.clear();
-            workshop.restore()?;
-            self.control(&workshop, &mutants).context("before any mutant")?;
-        }
-        let (together, mut alone): (Vec<_>, Vec<_>) =
-            (1..).zip(&mutants).partition(|(number, _)| planted.contains(number));
+        let mut build = SwitchedBuild::open(&root, all)?;
         if self.together {
-            alone.clear();
+            mutants.retain(|it| build.is_switched(it));
         }
-        // First those of the build that is there.
-        let mut tried = Vec::new();
-        for (number, mutant) in together {
-            tried.push(self.attempt(&workshop, (mutant, Some(number)))?);
+        ensure!(!mutants.is_empty(), "no mutant matches these options");
+        self.control(&mut build, &mutants).context("before any mutant")?;
+        let (switched, patched): (Vec<_>, Vec<_>) =
+            mutants.into_iter().partition(|it| build.is_switched(it));
+        let attempts = switched.iter().chain(&patched).map(|it| self.attempt(&mut build, it));
+        let tried = attempts.collect::<Result<Vec<_>>>()?;
+        if !patched.is_empty() {
+            self.control(&mut build, &patched).context("after the last mutant")?;
         }
-        if !alone.is_empty() {
-            self.control(&workshop, &mutants).context("after the mutants of one build")?;
-            let alone: Vec<Mutant> = alone.into_iter().map(|(_, it)| it.clone()).collect();
-            for mutant in &alone {
-                tried.push(self.attempt(&workshop, (mutant, None))?);
-            }
-            workshop.restore()?;
-            self.control(&workshop, &alone).context("after the last mutant")?;
-        }
-        ensure!(!tried.is_empty(), "no mutant matches these options");
         if self.json {
             say(&format!("{:#}\n", document(&tried)))?;
         } else {
@@ -168,15 +151,13 @@ impl Mutants {
         Ok(exit_code(&tried))
     }
 
-    /// Tries a mutant and says what came of it: the one of this number in the build that is there, or alone in
-    /// a build of its own.
-    fn attempt(
-        &self,
-        workshop: &Workshop,
-        (mutant, number): (&Mutant, Option<usize>),
-    ) -> Result<Tried> {
+    /// Tries a mutant, and prints the outcome.
+    fn attempt(&self, build: &mut SwitchedBuild, mutant: &Mutant) -> Result<Tried> {
+        if !build.is_switched(mutant) {
+            remark(&format!("{} cannot be switched, and gets a build of its own\n", mutant.name));
+        }
         let started = Instant::now();
-        let outcome = self.try_one(workshop, mutant, number);
+        let outcome = self.try_one(build, mutant);
         let outcome = outcome.unwrap_or_else(|error| Outcome::Broken(format!("{error:#}")));
         let seconds = started.elapsed().as_secs_f64();
         let tried = Tried { mutant: mutant.clone(), outcome, seconds };
@@ -197,11 +178,11 @@ impl Mutants {
     }
 
     /// The control run: every check must pass without a mutant, or a kill would prove nothing.
-    fn control(&self, workshop: &Workshop, mutants: &[Mutant]) -> Result<()> {
+    fn control(&self, build: &mut SwitchedBuild, mutants: &[Mutant]) -> Result<()> {
         let checks = || mutants.iter().map(|mutant| &mutant.check);
         let simulated = mutants.iter().filter(|it| matches!(it.check, Check::Simulator { .. }));
         for subcommand in simulated.map(|it| self.subcommand(it)).collect::<BTreeSet<_>>() {
-            let simulated = simulate(workshop, (subcommand, CONTROL_SEEDS), None)?;
+            let simulated = simulate(build, (subcommand, CONTROL_SEEDS), None)?;
             if simulated["verdict"] != "holds" {
                 bail!("control: the simulator says {} without a mutant", simulated["verdict"]);
             }
@@ -215,7 +196,7 @@ impl Mutants {
             }
         }
         for test in tests {
-            if !workshop.passes(test, None)? {
+            if !build.passes(test, None)? {
                 bail!("control: test {} fails without a mutant", test.name);
             }
         }
@@ -230,8 +211,7 @@ impl Mutants {
         if models.is_empty() {
             return Ok(());
         }
-        let binary = workshop.build("ringleader-checker", "model")?;
-        let checked = run(&binary, models.iter().copied(), None, None)?;
+        let checked = run(build, models.iter().copied(), None)?;
         for model in checked["models"].as_array().into_iter().flatten() {
             if model["verdict"] != "holds" {
                 bail!("control: model {} is {} without a mutant", model["name"], model["verdict"]);
@@ -240,21 +220,13 @@ impl Mutants {
         Ok(())
     }
 
-    fn try_one(
-        &self,
-        workshop: &Workshop,
-        mutant: &Mutant,
-        number: Option<usize>,
-    ) -> Result<Outcome> {
-        if number.is_none() {
-            workshop.plant(mutant)?;
-        }
+    fn try_one(&self, build: &mut SwitchedBuild, mutant: &Mutant) -> Result<Outcome> {
         match &mutant.check {
-            Check::Model { model, .. } => self.try_models(workshop, (mutant, model), number),
+            Check::Model { model, .. } => self.try_models(build, mutant, model),
             Check::Simulator { seeds } => {
-                try_simulator(workshop, (self.subcommand(mutant), *seeds), number)
+                try_simulator(build, (self.subcommand(mutant), *seeds), mutant)
             }
-            Check::Test(test) => Ok(if workshop.passes(test, number)? {
+            Check::Test(test) => Ok(if build.passes(test, Some(mutant))? {
                 Outcome::Survived(test.target.clone())
             } else {
                 Outcome::Killed(Kill {
@@ -269,12 +241,11 @@ impl Mutants {
     /// Tries a mutant where it must survive, then where it must be killed: last in `named`, for its counterexample.
     fn try_models(
         &self,
-        workshop: &Workshop,
-        (mutant, named): (&Mutant, &str),
-        number: Option<usize>,
+        build: &mut SwitchedBuild,
+        mutant: &Mutant,
+        named: &str,
     ) -> Result<Outcome> {
-        let binary = workshop.build("ringleader-checker", "model")?;
-        let try_in = |model: &str| try_model(&binary, (model, mutant.check.expected()), number);
+        let mut try_in = |model: &str| try_model(build, model, mutant);
         for model in self.smaller_models(&mutant.check) {
             match try_in(model)? {
                 Outcome::Survived(_) => {}
@@ -314,10 +285,8 @@ fn select(all: &[Mutant], names: &[String]) -> Result<Vec<Mutant>> {
     names.iter().map(find).collect()
 }
 
-fn build_server(root: &Path, mutant: &Mutant) -> Result<ExitCode> {
-    let workshop = Workshop::open(root)?;
-    workshop.plant(mutant)?;
-    let server = workshop.build("ringleader", "ringleader")?;
+fn build_server(root: &Path, all: Vec<Mutant>, mutant: &Mutant) -> Result<ExitCode> {
+    let server = SwitchedBuild::open(root, all)?.keep_program("ringleader", mutant)?;
     say(&format!("{:#}\n", json!({ "version": 1, "server": server })))?;
     Ok(ExitCode::SUCCESS)
 }
@@ -342,12 +311,9 @@ fn fit(text: &str) -> String {
     text.chars().take(24).collect()
 }
 
-fn try_model(
-    binary: &Path,
-    (model, property): (&str, &str),
-    number: Option<usize>,
-) -> Result<Outcome> {
-    let checked = run(binary, [model], Some(property), number)?;
+fn try_model(build: &mut SwitchedBuild, model: &str, mutant: &Mutant) -> Result<Outcome> {
+    let property = mutant.check.expected();
+    let checked = run(build, [model], Some(mutant))?;
     let report = &checked["models"][0];
     Ok(match report["verdict"].as_str() {
         Some("violated") if report["property"] == property => Outcome::Killed(Kill {
@@ -361,11 +327,11 @@ fn try_model(
 }
 
 fn try_simulator(
-    workshop: &Workshop,
+    build: &mut SwitchedBuild,
     run: (Option<&str>, u64),
-    number: Option<usize>,
+    mutant: &Mutant,
 ) -> Result<Outcome> {
-    let simulated = simulate(workshop, run, number)?;
+    let simulated = simulate(build, run, Some(mutant))?;
     Ok(match simulated["verdict"].as_str() {
         Some("violated") => Outcome::Killed(Kill {
             property: text_of(&simulated["violations"][0]["check"]),
@@ -381,45 +347,39 @@ fn text_of(value: &Value) -> String {
     value.as_str().unwrap_or_default().to_owned()
 }
 
-/// Runs the first seeds of the simulator of the workshop, up to the first that fails, with the mutant of this
-/// number or none.
+/// Runs the first seeds of the simulator, with a mutant or without, and stops at the first seed that fails.
 fn simulate(
-    workshop: &Workshop,
+    build: &mut SwitchedBuild,
     (subcommand, seeds): (Option<&str>, u64),
-    number: Option<usize>,
+    mutant: Option<&Mutant>,
 ) -> Result<Value> {
-    let binary = workshop.build("ringleader-sim", "simulate")?;
-    let mut command = Command::new(&binary);
+    let mut command = build.program("simulate", mutant)?;
     command.args(subcommand).args(["--seeds", &seeds.to_string(), "--json", "--shrink-runs", "40"]);
     command.args(["--story-steps", "30"]);
-    command.envs(number.map(|it| (SWITCH, it.to_string())));
-    document_of(&binary, command)
+    document_of(command)
 }
 
-/// Runs `model check` of a build in the workshop: for all properties, or for one and not for ever, with the
-/// mutant of this number or none.
+/// Runs `model check`. With a mutant, the search looks only for the expected violation, and has a time limit.
 fn run<'a>(
-    binary: &Path,
+    build: &mut SwitchedBuild,
     models: impl IntoIterator<Item = &'a str>,
-    property: Option<&str>,
-    number: Option<usize>,
+    mutant: Option<&Mutant>,
 ) -> Result<Value> {
-    let mut command = Command::new(binary);
-    command.arg("check").args(models).arg("--json");
-    command.arg("--traces").arg(binary.with_file_name("traces"));
-    if let Some(property) = property {
-        command.args(["--property", property, "--time-limit", TIME_LIMIT_SECONDS]);
+    let mut command = build.program("model", mutant)?;
+    let traces = Path::new(command.get_program()).with_file_name("traces");
+    command.arg("check").args(models).arg("--json").arg("--traces").arg(traces);
+    if let Some(Mutant { check, .. }) = mutant {
+        command.args(["--property", check.expected(), "--time-limit", TIME_LIMIT_SECONDS]);
     }
-    command.envs(number.map(|it| (SWITCH, it.to_string())));
-    document_of(binary, command)
+    document_of(command)
 }
 
-/// What a program of the workshop prints.
-fn document_of(binary: &Path, mut command: Command) -> Result<Value> {
+/// Runs a program, and parses the JSON document that it prints.
+fn document_of(mut command: Command) -> Result<Value> {
     let output = command.stdin(Stdio::null()).stderr(Stdio::inherit()).output()?;
     let text = String::from_utf8_lossy(&output.stdout);
     serde_json::from_str(&text).with_context(|| {
-        format!("{} ended with {} and no verdict", binary.display(), output.status)
+        format!("{} ended with {} and no verdict", command.get_program().display(), output.status)
     })
 }
 

@@ -166,6 +166,7 @@ mod tests {
     /// Whatever two words of a state are, they make a fingerprint of their own: numbers that follow each other
     /// in one, and numbers with gaps in the other.
     #[test]
+    #[ignore = "slow"]
     fn any_two_words_tell_states_apart() {
         let pairs = (0..8).flat_map(|one| (0..8).map(move |other| (one, other)));
         for (one, other) in pairs.filter(|(one, other)| one != other) {

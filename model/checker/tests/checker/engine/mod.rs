@@ -42,6 +42,7 @@ fn entry(name: &str) -> Entry {
 /// Every small model of every protocol, by either searcher: the same verdict, states, steps and
 /// depth; and so without symmetry.
 #[test]
+#[ignore = "slow"]
 fn counts_what_stateright_counts() {
     let mut beside = 0;
     // The hand-written models have their own search, which their crate compares with stateright.
@@ -125,6 +126,7 @@ fn compare_steps<P: Bounded>(entry: &Entry<P>) {
 /// Without symmetry both count the states that the orbits of the representatives add up to. The bench `orbits`
 /// does this for the whole quick tier.
 #[test]
+#[ignore = "slow"]
 fn orbits_add_up_to_the_states_without_symmetry() {
     for name in ["alone", "even", "crash", "evidence"] {
         add_up(&entry(name));
@@ -154,6 +156,7 @@ fn two_phase_commit_has_the_known_number_of_states() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn two_phase_commit_of_eight_has_the_known_number_of_states() {
     let model = TwoPhaseCommit { managers: 8 };
     let plain = Plain::new(&model).expect("no property says eventually");

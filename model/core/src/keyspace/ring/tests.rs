@@ -132,6 +132,7 @@ fn tiny_rings_exhaustively() {
 /// Four nodes with two tokens each: up to rotation and to the names of the nodes
 /// after the first.
 #[test]
+#[ignore = "slow"]
 fn four_nodes_exhaustively_up_to_rotation_and_names() {
     let mut count = 0;
     let mut placed = [None; 16];

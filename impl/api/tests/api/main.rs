@@ -1,0 +1,11 @@
+//! The integration tests of the API's requests and answers.
+#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+mod allocation;
+mod dialogue;
+mod golden;
+mod hostile;
+mod model;
+mod operations;
+mod properties;
+mod tables;

@@ -1,0 +1,105 @@
+//! `embed` as an application uses it: real directories, sockets, threads and processes.
+
+mod cluster;
+mod guide;
+mod processes;
+mod starting;
+
+use ringleader_node::embed::{BYTES_MAX, BoxError, Config, Member, StateMachine};
+use std::net::TcpListener;
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::time::{Duration, Instant};
+use tempfile::TempDir;
+
+/// Long enough for a busy machine; a test that waits longer has failed.
+const TIMEOUT: Duration = Duration::from_secs(90);
+
+/// Appends each command, and answers with the length so far. Some commands and queries misbehave.
+#[derive(Default)]
+struct Tape(Vec<u8>);
+
+impl StateMachine for Tape {
+    fn apply(&mut self, command: &[u8]) -> Vec<u8> {
+        self.0.extend(command);
+        self.query(command)
+    }
+
+    fn query(&self, query: &[u8]) -> Vec<u8> {
+        match query {
+            b"panic" => panic!("as requested"),
+            b"long" => vec![0; BYTES_MAX + 1],
+            b"all" => self.0.clone(),
+            _ => self.0.len().to_string().into_bytes(),
+        }
+    }
+
+    fn snapshot(&self) -> Vec<u8> {
+        self.0.clone()
+    }
+
+    fn restore(&mut self, snapshot: &[u8]) -> Result<(), BoxError> {
+        self.0 = snapshot.to_vec();
+        Ok(())
+    }
+}
+
+/// A free loopback address. Its port is below those of outgoing connections, so it stays free while its
+/// member restarts. Each process has a loopback address of its own.
+fn free_address() -> String {
+    static NEXT: AtomicU32 = AtomicU32::new(0);
+    let [_, a, b, c] = std::process::id().to_be_bytes();
+    let next = || format!("127.{a}.{b}.{c}:{}", 27_000 + NEXT.fetch_add(1, Ordering::Relaxed));
+    std::iter::repeat_with(next).take(100).find(|it| TcpListener::bind(it).is_ok()).unwrap()
+}
+
+fn until(mut holds: impl FnMut() -> bool) {
+    let began = Instant::now();
+    while !holds() {
+        assert!(began.elapsed() < TIMEOUT, "the test is stuck");
+        std::thread::sleep(Duration::from_millis(10));
+    }
+}
+
+/// The directories and addresses of some founders, and of two members that may join.
+struct Site {
+    directory: TempDir,
+    addresses: Vec<String>,
+    founders: usize,
+}
+
+impl Site {
+    fn new(founders: usize) -> Self {
+        let addresses = (0..founders + 2).map(|_| free_address()).collect();
+        Self { directory: TempDir::new().unwrap(), addresses, founders }
+    }
+
+    fn address(&self, id: u8) -> &str {
+        &self.addresses[usize::from(id)]
+    }
+
+    fn path(&self, id: u8) -> std::path::PathBuf {
+        self.directory.path().join(id.to_string())
+    }
+
+    fn config(&self, id: u8) -> Config {
+        let config = Config::new("tape", &self.addresses[..self.founders], id, self.path(id));
+        config.address(id, self.address(id)).timeout(TIMEOUT).snapshot_interval(64 << 10)
+    }
+
+    fn first_start(&self, id: u8) -> Member {
+        first_start(self.config(id))
+    }
+
+    fn restart(&self, id: u8) -> Member {
+        start(self.config(id)).unwrap()
+    }
+}
+
+fn start(config: Config) -> Result<Member, ringleader_node::embed::Error> {
+    Member::start(config, Tape::default())
+}
+
+fn first_start(config: Config) -> Member {
+    config.init().unwrap();
+    start(config).unwrap()
+}

@@ -1,0 +1,36 @@
+//! The embedding guide shows only code that tests run, and the example stays short.
+
+use std::path::Path;
+
+fn read(path: &str) -> String {
+    std::fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").join(path)).unwrap()
+}
+
+fn squeezed(text: &str) -> String {
+    text.split_whitespace().collect()
+}
+
+const COUNTER: &str = "impl/node/examples/counter.rs";
+
+#[test]
+fn every_rust_block_is_part_of_a_tested_file() {
+    let tested = [
+        COUNTER,
+        "impl/node/tests/node/embed/cluster.rs",
+        "impl/sim/tests/sim/embed.rs",
+        "impl/replica/tests/replica/conformance.rs",
+    ];
+    let (tested, guide) = (tested.map(|it| squeezed(&read(it))), read("docs/guide/embedding.md"));
+    let blocks = guide.split("```rust\n").skip(1).map(|it| it.split("```").next().unwrap());
+    let blocks: Vec<_> = blocks.map(squeezed).collect();
+    assert!(tested[0].ends_with(&blocks[0]) && blocks[0].starts_with("use"), "the whole counter");
+    for block in blocks {
+        assert!(tested.iter().any(|file| file.contains(&block)), "{block}");
+    }
+}
+
+#[test]
+fn the_counter_has_at_most_60_lines_of_code() {
+    let is_code = |line: &&str| !line.is_empty() && !line.starts_with("//");
+    assert!(read(COUNTER).lines().map(str::trim).filter(is_code).count() <= 60);
+}

@@ -1,0 +1,96 @@
+//! Three processes of the counter example survive the death of their leader.
+
+#[path = "../../../examples/counter.rs"]
+#[expect(dead_code, reason = "the test calls `run` in place of `main`")]
+mod counter;
+
+use crate::embed::{Site, until};
+use std::io::{BufRead, BufReader, Lines, Write};
+use std::process::{Child, ChildStdout, Command, Stdio};
+
+/// If it is set, this test binary is a counter with these arguments, one on each line.
+const ARGUMENTS: &str = "COUNTER_ARGUMENTS";
+
+struct Process {
+    child: Child,
+    answers: Lines<BufReader<ChildStdout>>,
+}
+
+fn arguments(site: &Site, action: &str, id: u8) -> Vec<String> {
+    let own = [action.to_owned(), id.to_string(), site.path(id).display().to_string()];
+    [&own[..], &site.addresses[..3]].concat()
+}
+
+impl Process {
+    fn start(site: &Site, id: u8) -> Self {
+        let mut child = Command::new(std::env::current_exe().unwrap())
+            .args(["--nocapture", "the_count_is_right_after_the_leader_is_killed"])
+            .env(ARGUMENTS, arguments(site, "run", id).join("\n"))
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .spawn()
+            .unwrap();
+        let mut answers = BufReader::new(child.stdout.take().unwrap()).lines();
+        assert!(answers.any(|line| line.unwrap().ends_with("ready")));
+        Self { child, answers }
+    }
+
+    fn send(&mut self, line: &str) {
+        writeln!(self.child.stdin.as_ref().unwrap(), "{line}").unwrap();
+    }
+
+    fn answer(&mut self) -> String {
+        self.answers.next().unwrap().unwrap()
+    }
+
+    fn ask(&mut self, line: &str) -> String {
+        self.send(line);
+        self.answer()
+    }
+}
+
+/// Sends `SIGKILL`.
+impl Drop for Process {
+    fn drop(&mut self) {
+        let _ = self.child.kill();
+        let _ = self.child.wait();
+    }
+}
+
+#[test]
+fn the_count_is_right_after_the_leader_is_killed() {
+    const INCREMENTS: usize = 100;
+    if let Ok(arguments) = std::env::var(ARGUMENTS) {
+        return counter::run(&arguments.lines().map(str::to_owned).collect::<Vec<_>>()).unwrap();
+    }
+    let site = Site::new(3);
+    (0..3).for_each(|id| counter::run(&arguments(&site, "init", id)).unwrap());
+    let mut processes: Vec<_> = (0..3).map(|id| Process::start(&site, id)).collect();
+    let mut counts = Vec::new();
+    for _ in 0..3 {
+        let mut leader = None;
+        until(|| {
+            leader = (0..3)
+                .find(|&id| processes[usize::from(id)].ask("leader") == format!("Some({id})"));
+            leader.is_some()
+        });
+        let leader = leader.unwrap();
+        let mut victim = Some(processes.remove(leader.into()));
+        (0..INCREMENTS).for_each(|_| processes.iter_mut().for_each(|it| it.send("1")));
+        for _ in 0..INCREMENTS {
+            counts.extend(processes.iter_mut().map(Process::answer));
+            // Both followers have increments in flight.
+            drop(victim.take());
+        }
+        processes.insert(leader.into(), Process::start(&site, leader));
+    }
+    let mut counts: Vec<usize> = counts.iter().map(|it| it.parse().expect(it)).collect();
+    counts.sort_unstable();
+    assert_eq!(counts, (1..=6 * INCREMENTS).collect::<Vec<_>>());
+
+    processes.clear();
+    processes.extend((0..3).map(|id| Process::start(&site, id)));
+    for process in &mut processes {
+        assert_eq!(process.ask("get"), counts.len().to_string());
+    }
+}
