@@ -358,7 +358,11 @@ class Uses:
         if trait and trait["path"].split("::")[-1] in UNCHECKED_TRAITS:
             return
         named = replace(self.syntax, elided="'elided")
-        owner = named.type(block["for"])
+        try:
+            owner = named.type(block["for"])
+        except UnnameableError:
+            # No program can rely on what a private type implements.
+            return
         syntax = replace(self.syntax, names={"Self": owner})
         generics = syntax.generics(block["generics"])
         members = [(it["name"], *kind_of(it)) for it in map(self.item, block["items"])]

@@ -1,7 +1,10 @@
-"""Writes the crate that `.ci/compat` checks: a release's programs, with today's crates as dependencies.
+"""Writes the crates that `.ci/compat` checks.
 
-Usage: compat_crate.py WORK CHECKOUT, where WORK/release holds the release's source and WORK/rustdoc its
-rustdoc JSON. The crate is written to WORK/crate.
+    compat_crate.py programs WORK COMMIT
+        Writes a release's programs as the package WORK/COMMIT. WORK/release holds the release's source, and
+        WORK/rustdoc its rustdoc JSON.
+    compat_crate.py workspace FOLDER CHECKOUT
+        Makes the packages in FOLDER a workspace, in which Ringleader's crates are those of CHECKOUT.
 """
 
 from __future__ import annotations
@@ -33,9 +36,12 @@ def members(root: Path) -> dict[str, Path]:
     return {read_manifest(it)["package"]["name"]: it for it in folders}
 
 
-def dependencies(release: Path, checkout: Path) -> Iterator[str]:
-    """Third-party crates keep the release's versions: their types are part of its API."""
-    released, today = members(release), members(checkout)
+def dependencies(release: Path, source: str) -> Iterator[str]:
+    """Yields the release's libraries, and the third-party crates that its programs name.
+
+    Third-party crates keep the release's versions, because their types are part of its API.
+    """
+    released = members(release)
     manifests = [read_manifest(it) for it in released.values()]
     sections = [
         it.get(kind, {})
@@ -43,24 +49,28 @@ def dependencies(release: Path, checkout: Path) -> Iterator[str]:
         for kind in ("dependencies", "dev-dependencies")
     ]
     for name, entry in read_manifest(release)["workspace"]["dependencies"].items():
-        if name not in released and name != "loom":
+        if name not in released and re.search(rf"\b{name.replace('-', '_')}::", source):
             table = entry if isinstance(entry, dict) else {"version": entry}
             added = (it.get(name, {}).get("features", []) for it in sections)
             table["features"] = sorted(set(table.get("features", [])).union(*added))
             yield f"{name} = {inline_table(table)}"
     for name, folder in released.items():
         if (folder / "src/lib.rs").exists():
-            if name not in today:
-                sys.exit(f"the library crate {name} is gone")
             features = list(read_manifest(folder).get("features", {}))
-            table = {"path": str(today[name]), "features": features}
-            yield f"{name} = {inline_table(table)}"
+            yield f"{name} = {inline_table({'workspace': True, 'features': features})}"
 
 
-def examples(release: Path) -> Iterator[tuple[str, Path]]:
-    for folder in members(release).values():
-        yield from ((it.stem, it) for it in folder.glob("examples/*.rs"))
-        yield from ((it.parent.name, it) for it in folder.glob("examples/*/main.rs"))
+def copy_examples(release: Path, target: Path) -> int:
+    """Copies the examples of all packages into one folder, and returns their number."""
+    found = [it for folder in members(release).values() for it in folder.glob("examples/*")]
+    for path in found:
+        if (target / path.name).exists():
+            sys.exit(f"two examples are called {path.name}")
+        if path.is_dir():
+            shutil.copytree(path, target / path.name)
+        else:
+            shutil.copy(path, target)
+    return len(found)
 
 
 def doc_examples(api: Api) -> Iterator[str]:
@@ -81,36 +91,57 @@ def write_program(path: Path, parts: list[str]) -> None:
     path.write_text(text)
 
 
-def main() -> None:
-    work, checkout = (Path(it) for it in sys.argv[1:])
-    release, crate = work / "release", work / "crate"
-    (crate / "examples").mkdir(parents=True, exist_ok=True)
-    api = Api(
-        [json.loads(it.read_text()) for it in sorted(work.glob("rustdoc/*.json"))]
-    )
+def write_programs(work: Path, commit: str) -> None:
+    release, package = work / "release", work / commit
+    examples = package / "examples"
+    examples.mkdir(parents=True)
+    api = Api([json.loads(it.read_text()) for it in sorted(work.glob("rustdoc/*.json"))])
     uses, snippets = list(api.program()), list(doc_examples(api))
-    programs = list(examples(release))
-    write_program(crate / "examples/public_api.rs", uses)
-    write_program(crate / "examples/doc_examples.rs", snippets)
-    # With the checkout's profile and lock file, third-party crates are not checked again.
-    settings = read_manifest(checkout).get("profile", {}).get("dev", {})
-    profile = inline_table(
-        {k: v for k, v in settings.items() if not isinstance(v, dict)}
-    )
+    count = copy_examples(release, examples)
+    write_program(examples / "public_api.rs", uses)
+    write_program(examples / "doc_examples.rs", snippets)
+    source = "".join(it.read_text() for it in examples.rglob("*.rs"))
+    description = f"{len(uses)} uses of public items, {count} examples and {len(snippets)} doc examples"
     manifest = [
-        f"profile.dev = {profile}",
-        '[workspace]\n[package]\nname = "compat"\nedition = "2024"',
+        f'[package]\nname = "compat-{commit}"\nedition = "2024"\ndescription = "{description}"',
         '[lints.rust]\nwarnings = "allow"',
         "[dependencies]",
-        *dependencies(release, checkout),
-        *(f'[[example]]\nname = "{name}"\npath = "{path}"' for name, path in programs),
+        *dependencies(release, source),
     ]
-    (crate / "Cargo.toml").write_text("\n".join(manifest) + "\n")
-    shutil.copy(checkout / "Cargo.lock", crate)
-    print(
-        f"checking {len(uses)} uses of public items, {len(programs)} examples "
-        f"and {len(snippets)} doc examples"
+    (package / "Cargo.toml").write_text("\n".join(manifest) + "\n")
+
+
+def write_workspace(folder: Path, checkout: Path) -> None:
+    """With the checkout's profile, features and lock file, no third-party crate is compiled again."""
+    packages = sorted(it.parent for it in folder.glob("*/Cargo.toml") if it.parent.name != "features")
+    (folder / "features").mkdir(exist_ok=True)
+    (folder / "features/lib.rs").touch()
+    (folder / "features/Cargo.toml").write_text(
+        'package = { name = "features", edition = "2024" }\nlib.path = "lib.rs"\n'
+        "dependencies.ringleader-features.workspace = true\n"
     )
+    ours = members(checkout)
+    profiles = (checkout / "Cargo.toml").read_text().split("\n[profile.dev]\n")[1]
+    manifest = [
+        f'[workspace]\nresolver = "3"\nmembers = {json.dumps(["features", *(it.name for it in packages)])}',
+        "[workspace.dependencies]",
+        *(f"{name} = {inline_table({'path': str(path)})}" for name, path in ours.items()),
+        f"[profile.dev]\n{profiles}",
+    ]
+    (folder / "Cargo.toml").write_text("\n".join(manifest))
+    shutil.copy(checkout / "Cargo.lock", folder)
+    for package in packages:
+        print(f"checking {package.name}: {read_manifest(package)['package']['description']}")
+
+
+def main() -> None:
+    match sys.argv[1:]:
+        case ["programs", work, commit]:
+            write_programs(Path(work), commit)
+        case ["workspace", folder, checkout]:
+            write_workspace(Path(folder), Path(checkout))
+        case _:
+            sys.exit(__doc__)
 
 
 if __name__ == "__main__":
