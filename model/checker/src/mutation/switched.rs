@@ -27,6 +27,8 @@ pub struct SwitchedBuild {
     branches: Vec<(PathBuf, Branch)>,
     /// The runs of cargo that have succeeded since the copy last changed.
     built: BTreeSet<String>,
+    /// Where cargo's progress goes.
+    progress: fn() -> Stdio,
     /// Keeps another process from changing the copy.
     _lock: File,
 }
@@ -38,7 +40,14 @@ impl SwitchedBuild {
     ///
     /// If a file cannot be read or written.
     pub fn open(root: &Path, mutants: Vec<Mutant>) -> Result<Self> {
-        let workshop = Workshop::of(root);
+        Self::in_workshop(Workshop::of(root), mutants, Stdio::inherit)
+    }
+
+    fn in_workshop(
+        workshop: Workshop,
+        mutants: Vec<Mutant>,
+        progress: fn() -> Stdio,
+    ) -> Result<Self> {
         let lock = lock(&workshop.directory);
         let lock = lock.with_context(|| format!("cannot lock {}", workshop.directory.display()))?;
         let mut build = Self {
@@ -48,6 +57,7 @@ impl SwitchedBuild {
             patched: None,
             branches: Vec::new(),
             built: BTreeSet::new(),
+            progress,
             _lock: lock,
         };
         build.plant(None)?;
@@ -110,7 +120,7 @@ impl SwitchedBuild {
                 return Ok(());
             }
             let mut cargo = self.workshop.cargo(arguments);
-            let output = cargo.arg("--message-format=json").stderr(Stdio::inherit()).output();
+            let output = cargo.arg("--message-format=json").stderr((self.progress)()).output();
             let output = output.context("cannot start cargo")?;
             if output.status.success() {
                 self.built.insert(line);
@@ -275,7 +285,9 @@ fn main() {
             mutant("outdated", "no such text", ""),
         ];
         let [two, minus, constant, ill_typed, outdated] = &mutants;
-        let mut build = SwitchedBuild::open(root.path(), mutants.to_vec()).unwrap();
+        let workshop = Workshop::with_target(root.path(), Path::new("target"));
+        let mut build =
+            SwitchedBuild::in_workshop(workshop, mutants.to_vec(), Stdio::null).unwrap();
         let program = build.workshop.program("switched-sum");
         let linked = || program.metadata().unwrap().modified().unwrap();
         let mut run = |mutant| build.program("switched-sum", mutant).map(printed);

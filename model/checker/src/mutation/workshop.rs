@@ -58,6 +58,11 @@ impl Workshop {
     /// Locates the copy of a workspace, and writes nothing.
     pub(super) fn of(root: &Path) -> Self {
         let target = std::env::var_os("CARGO_TARGET_DIR").unwrap_or_else(|| "target".into());
+        Self::with_target(root, Path::new(&target))
+    }
+
+    /// Locates the copy below this target directory, which may be relative to the root.
+    pub(super) fn with_target(root: &Path, target: &Path) -> Self {
         let root = std::path::absolute(root).unwrap_or_else(|_| root.to_owned());
         let checkout_target = root.join(target);
         let manifests = with_own_version(&root).unwrap_or_default();
