@@ -1,4 +1,4 @@
-//! Runs of whole servers. `.ci/run sim` runs many more seeds, with optimization.
+//! Runs of whole servers. `.ci/run sim` runs many more seeds.
 
 use ringleader_sim::server::{Plan, Preset, rare_events, run};
 use std::collections::BTreeSet;

@@ -18,6 +18,9 @@ pub(super) const RETRY_MS: u64 = 500;
 /// An item is removed so long after it has expired at the latest.
 const EXPIRY_SECONDS_MAX: u64 = 3;
 
+/// The pause before the audit outlasts a cache's entries if their TTL is at most this long.
+const OUTLASTED_TTL_SECONDS: u64 = 2;
+
 /// Evaluates a request until it gives something, and otherwise fails the run and returns.
 macro_rules! served {
     ($client:expr, $request:expr) => {{
@@ -85,10 +88,15 @@ impl Client {
             self.compare(("INDEX-2", index), &entries.rows, expected);
         }
         if table.index.get().0 == Some(true) {
+            // A router may serve a page from before the last writes until its TTL has passed.
+            let may_be_stale =
+                self.world.setup.cache.is_some_and(|it| it.1 > OUTLASTED_TTL_SECONDS);
+            self.only_machine = may_be_stale.then(|| self.world.nodes()[0].number);
             let mut rows = Vec::new();
             for number in 0..CATEGORIES {
                 rows.extend(served!(self, self.query_category(table, number).await).rows);
             }
+            self.only_machine = None;
             self.compare(("INDEX-2", "the queries of all categories"), &rows, &categorized);
         }
         let mut rows = Vec::new();
