@@ -27,12 +27,11 @@ mod engine;
 mod marker;
 pub(crate) mod metrics;
 mod repair;
-mod reserved_id;
+pub(crate) mod reserved_id;
 pub(crate) mod runs;
 mod space;
 
 pub(crate) use repair::{Renewal, set_aside};
-pub(crate) use reserved_id::reserve_id;
 
 use crate::config::{Config, Engine};
 use crate::exit::Failure;

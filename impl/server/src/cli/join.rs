@@ -243,7 +243,7 @@ async fn attempt(config: &Config, client: &Node<NodeState>) -> Result<Joined, Fa
     shared.admit(config)?;
     let registry = Registry::new(client.clone(), Vec::new());
     // The store's id makes the request repeatable, also after a restart.
-    let info = control::node_info(config, store::reserve_id(&config.data_dir)?);
+    let info = control::node_info(config, store::reserved_id::reserve_id(&config.data_dir)?);
     let answer = registry.ask(&Request::Join(info), ATTEMPT).await;
     match (answer, client.cluster().identity().cluster) {
         (Some(Response::Joined { node, home_groups, peers }), Some(cluster)) => Ok(Joined {

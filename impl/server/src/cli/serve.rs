@@ -145,11 +145,16 @@ pub(super) async fn serve(
         })?;
     }
     recovery::refuse_if_fenced(&config.data_dir)?;
+    let found_a_reservation = store::reserved_id::reserved(&config.data_dir).is_some();
     let joining = Box::pin(async {
         let forgotten = Forgotten::rejoin(config).await?;
         init::join_or_found(config, &peers).await.map(|it| (forgotten, it))
     });
     let (forgotten, (joined, founds)) = refusing_clients(&api, joining).await?;
+    if found_a_reservation {
+        // The directory may be a snapshot from before a store had that id. A second such store would reuse its dots.
+        store::reserved_id::release(&config.data_dir)?;
+    }
     let config = &match &joined {
         // Once more, because a node that has just joined has inherited settings.
         Some(joined) => Config { groups: joined.groups, ..arguments.load()? },

@@ -1,7 +1,9 @@
 //! The id that a joining node gives its store before it makes it.
 //!
 //! The cluster registers a node with the id of its store, and takes another id for a loss of data. So the id of the
-//! request must outlast a restart, and must be that of exactly one store that serves.
+//! request must outlast a restart, so that the node gets the same node id again. It must also be the id of at most one
+//! store that serves. A process that finds a reservation cannot know whether its directory is an old copy, whose
+//! original has used that id since. So only the process that has made a reservation may give that id to a store.
 
 use super::{Directory, write_durably};
 use crate::exit::Failure;
@@ -20,12 +22,13 @@ pub(crate) fn reserve_id(data_dir: &Path) -> Result<u64, Failure> {
     written.map(|()| id).map_err(|it| Directory(data_dir).failed("write joining.txt:", it))
 }
 
-pub(super) fn reserved(data_dir: &Path) -> Option<u64> {
+/// Returns the id that is reserved in this directory.
+pub(crate) fn reserved(data_dir: &Path) -> Option<u64> {
     files().read_text(&data_dir.join(FILE)).ok()?.parse().ok()
 }
 
-/// Ends a reservation, once its store exists and before that store serves.
-pub(super) fn release(data_dir: &Path) -> Result<(), Failure> {
+/// Ends a reservation. A store that is made afterwards gets a new id.
+pub(crate) fn release(data_dir: &Path) -> Result<(), Failure> {
     let path = data_dir.join(FILE);
     if !files().exists(&path) {
         return Ok(());

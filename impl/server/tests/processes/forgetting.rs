@@ -73,3 +73,44 @@ fn without_a_majority_an_old_copy_keeps_its_store_until_the_operator_decides() {
     assert_eq!(cluster.call(2, "Scan", &scan)["Count"], 1);
     assert_eq!(cluster.status(2)["id"], 2);
 }
+
+#[test]
+#[ignore = "slow"]
+fn a_snapshot_of_a_node_that_waited_to_join_loses_no_later_write() {
+    let mut cluster = Cluster::new(2, "election_timeout_ms = 1000");
+    let _founders = [0, 1].map(|id| cluster.start(id, &["--bootstrap"]));
+    let place = cluster.configure_joining("");
+    let (cluster, seed) = (&cluster, cluster.endpoint(0));
+    let start = || cluster.start(place, &["--join", &seed]);
+    let write_all = |value| {
+        until(|| cluster.text(place, "GET /readyz").starts_with("HTTP/1.1 200"));
+        for key in 0..10 {
+            eventually(|| cluster.route_with(place, &format!("PUT /kv/carts/{key}?w=3"), value));
+        }
+    };
+    let first = start();
+    eventually(|| cluster.route(0, "PUT /kv/carts"));
+    write_all("early");
+    drop(first);
+
+    // An empty node at the same address waits until its predecessor counts as silent.
+    fs::remove_dir_all(cluster.path("data-2")).unwrap();
+    let second = std::thread::scope(|scope| {
+        let starting = scope.spawn(start);
+        until(|| cluster.path("data-2/joining.txt").exists());
+        copy(cluster, "data-2", "old");
+        starting.join().unwrap()
+    });
+    assert!(!cluster.path("old/node.toml").exists(), "the snapshot has no store");
+    write_all("middle");
+    drop(second);
+
+    copy(cluster, "old", "data-2");
+    let _third = start();
+    write_all("last");
+    for key in 0..10 {
+        let read = eventually(|| cluster.route(0, &format!("GET /kv/carts/{key}?r=3")));
+        // The value `last` in base64.
+        assert!(read["values"].as_array().unwrap().contains(&json!("bGFzdA==")), "{key}: {read}");
+    }
+}
