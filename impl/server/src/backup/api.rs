@@ -240,10 +240,11 @@ impl Coordinator {
     /// Waits briefly until a job has left its first stage, and then until it has ended. Returns its failure.
     async fn await_job(&self, job: &Job) -> Option<(String, String)> {
         for (stage, limit) in [(Stage::Copying, WAIT_MAX), (Stage::Ended, SMALL_JOB_MAX)] {
-            self.until(limit, &|| {
-                self.ledger.documents().jobs.get(&job.id).is_none_or(|it| it.stage >= stage)
-            })
-            .await;
+            let has_reached =
+                || self.ledger.documents().jobs.get(&job.id).is_none_or(|it| it.stage >= stage);
+            if !self.until(limit, &has_reached).await {
+                break;
+            }
         }
         self.ledger.job(&job.id)?.failure
     }

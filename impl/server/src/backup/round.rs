@@ -149,7 +149,12 @@ impl Coordinator {
             // Every write that was acknowledged before this round has at most the time of the latest clock.
             for job in waiting.iter().filter_map(|id| documents.jobs.get(id)) {
                 if is_complete && timeline.is_journaled && matches!(job.source, Source::NextRound) {
-                    changes.job(job).source = Source::Time(series.timeline.clock_ms);
+                    let job = changes.job(job);
+                    job.source = Source::Time(series.timeline.clock_ms);
+                    if !job.is_system_backup() {
+                        // The backup's date must not precede any write that the backup holds.
+                        job.started_ms = job.started_ms.max(series.timeline.clock_ms);
+                    }
                 }
             }
         })

@@ -254,3 +254,35 @@ fn the_journals_of_a_lost_ledger_can_be_replaced_and_closed() {
         case.assert_restores(&after[LATEST], 0..16).await;
     });
 }
+
+/// The outage begins later in each attempt, so it meets every step between the request and the table's first round.
+#[test]
+fn a_confirmed_backup_outlasts_an_outage_and_the_deletion_of_its_table() {
+    run(AMPLE_BACKLOG_BYTES, |mut case| async move {
+        let (mut delay_ms, mut withdrawn, mut confirmed) = (0, 0, 0);
+        while confirmed < 3 {
+            delay_ms += 1 + delay_ms / 4;
+            let (table, world) = (format!("table-{delay_ms}"), case.world.clone());
+            case.create(&table).await;
+            tokio::task::spawn_local(async move {
+                sleep_ms(delay_ms).await;
+                world.objects.inject(Fault::BucketOutage, 8_000);
+            });
+            let (name, at) = (json!({ "TableName": table }), case.coordinator());
+            let request = json!({ "TableName": table, "BackupName": "last" }).to_string();
+            let mut client = Connections::new(&case.world, "client".to_owned());
+            let reply = client.native(at, "CreateBackup", request.as_bytes()).await.unwrap();
+            case.call("DeleteTable", &name).await;
+            sleep_ms(20_000).await;
+            let backups = case.call("ListBackups", &name).await["BackupSummaries"].take();
+            if reply.status == 200 {
+                assert_eq!(backups[0]["BackupStatus"], "AVAILABLE", "after {delay_ms} ms");
+                confirmed += 1;
+            } else {
+                assert_eq!(backups, json!([]), "after {delay_ms} ms");
+                withdrawn += u32::from(reply.status == 503);
+            }
+        }
+        assert!(withdrawn > 0, "no outage began between the check of the archive and the guard");
+    });
+}

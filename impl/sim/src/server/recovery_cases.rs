@@ -121,7 +121,7 @@ impl Case {
         panic!("{method} {path}: {last:?}");
     }
 
-    async fn create(&mut self, table: &str) {
+    pub(super) async fn create(&mut self, table: &str) {
         let key = |name| json!([{ "AttributeName": name, "KeyType": "HASH" }]);
         let request = json!({
             "TableName": table,

@@ -6,8 +6,13 @@ use crate::backup::coordinator::Coordinator;
 use crate::backup::records::{Archived, Job, Kind, Source, Stage, schema_of};
 use ringleader_api::{ApiError, ErrorKind};
 use serde_json::{Value, json};
+use std::time::Duration;
+use tokio::time::timeout;
 
 const PAGE_LENGTH: usize = 1_000;
+
+/// How long `CreateBackup` waits to hear from the home group that the table is guarded.
+const GUARD_READ_MAX: Duration = Duration::from_secs(1);
 
 impl Job {
     fn backup_type(&self) -> &'static str {
@@ -36,7 +41,45 @@ impl Coordinator {
         added.await??;
         self.wake(id);
         self.await_job(&job).await;
-        Ok(json!({ "BackupDetails": self.details(&job) }))
+        let started_ms = self.confirm(&job).await?;
+        Ok(json!({ "BackupDetails": self.details(&Job { started_ms, ..job }) }))
+    }
+
+    /// Returns the date of a new backup that a deletion of its table cannot undo. Withdraws any other backup, because a
+    /// client may delete the table as soon as `CreateBackup` has succeeded.
+    async fn confirm(&self, job: &Job) -> Result<u64, ApiError> {
+        // The round that fixes a backup's time has guarded the table.
+        let has_time = |job: &Job| !matches!(job.source, Source::NextRound);
+        if let Some(job) = self.ledger.job(&job.id).filter(|it| it.failure.is_none())
+            && (has_time(&job)
+                || timeout(GUARD_READ_MAX, self.is_guarded(&job.table.description)).await
+                    == Ok(true))
+        {
+            return Ok(job.started_ms);
+        }
+        let refusal = |cause: &str| {
+            ApiError::new(
+                ErrorKind::ServiceUnavailable,
+                format!("The backup has not begun: {cause}"),
+            )
+        };
+        let settled = self.ledger.update(|documents, changes| {
+            let job = documents.jobs.get(&job.id).ok_or_else(|| refusal("it was deleted"))?;
+            match &job.failure {
+                Some((code, cause)) if code == "TableNotFound" => {
+                    Err(ApiError::new(ErrorKind::TableNotFound, cause.clone()))
+                }
+                Some((_, cause)) => Err(refusal(cause)),
+                None if has_time(job) => Ok(job.started_ms),
+                None => {
+                    changes.jobs.insert(job.id.clone(), None);
+                    let task = self.task(job.table.description.id);
+                    let cause = task.and_then(|task| task.error.borrow().clone());
+                    Err(refusal(cause.as_deref().unwrap_or("the archive is busy or slow")))
+                }
+            }
+        });
+        settled.await.map_err(|_| ApiError::outcome_unknown())?
     }
 
     pub(super) fn find_backup(&self, input: Input<'_>) -> Result<Job, ApiError> {

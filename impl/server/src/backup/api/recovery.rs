@@ -80,7 +80,8 @@ impl Coordinator {
         Ok(description)
     }
 
-    async fn is_guarded(&self, table: &TableDescription) -> bool {
+    /// Returns whether the table's home group has a journal, and so makes a deletion of the table wait for the archive.
+    pub(super) async fn is_guarded(&self, table: &TableDescription) -> bool {
         let home = self.backups.service.router.home(&table.definition.name);
         let status = self.backups.status(home, table.id, crate::router::Consistency::Strong).await;
         status.is_ok_and(|it| {
