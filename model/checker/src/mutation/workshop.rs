@@ -273,13 +273,16 @@ fn mirror((from, to): (&Path, &Path), path: &Path, changes: &Changes) -> std::io
     if source.is_file() {
         let replacement = changes.get(path).map(|text| Ok(text.clone().into_bytes()));
         let bytes = replacement.unwrap_or_else(|| fs::read(&source))?;
-        if fs::read(&copy).is_ok_and(|known| known == bytes) {
-            return Ok(());
+        if !fs::read(&copy).is_ok_and(|known| known == bytes) {
+            if let Some(parent) = copy.parent() {
+                fs::create_dir_all(parent)?;
+            }
+            // An earlier copy may be read-only.
+            let _ = fs::remove_file(&copy);
+            fs::write(&copy, bytes)?;
         }
-        if let Some(parent) = copy.parent() {
-            fs::create_dir_all(parent)?;
-        }
-        return fs::write(copy, bytes);
+        // Cargo runs the compiler through a script of the workspace.
+        return fs::set_permissions(copy, source.metadata()?.permissions());
     }
     fs::create_dir_all(&copy)?;
     let mut names = BTreeSet::new();
@@ -318,6 +321,8 @@ mod tests {
         fs::create_dir_all(from.join("a/target")).unwrap();
         fs::write(from.join("a/one"), "1").unwrap();
         fs::write(from.join("a/changed"), "before").unwrap();
+        let executable = std::env::current_exe().unwrap().metadata().unwrap().permissions();
+        fs::set_permissions(from.join("a/one"), executable.clone()).unwrap();
         let changes = [("a/changed".into(), "after".to_owned())].into();
         let written =
             || ["a/one", "a/changed"].map(|it| to.join(it).metadata().unwrap().modified().unwrap());
@@ -326,6 +331,7 @@ mod tests {
         fs::write(to.join("a/two"), "2").unwrap();
         mirror((&from, &to), Path::new("a"), &changes).unwrap();
         assert_eq!(written(), first);
+        assert_eq!(to.join("a/one").metadata().unwrap().permissions(), executable);
         assert_eq!(fs::read_to_string(to.join("a/changed")).unwrap(), "after");
         assert!(!to.join("a/two").exists() && !to.join("a/target").exists());
     }
