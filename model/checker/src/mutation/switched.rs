@@ -10,6 +10,13 @@ use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
+/// Cargo's arguments for the checker. A model's property must kill a mutant, so no assertion of the core may end the
+/// search before the property is violated.
+const WITHOUT_CORE_ASSERTIONS: [&str; 2] = [
+    "--config=profile.dev.package.ringleader-core.debug-assertions=false",
+    "--config=profile.dev.package.ringleader-core.overflow-checks=false",
+];
+
 /// The programs and tests of a workspace, with every mutant behind [`SWITCH`].
 ///
 /// The build holds all mutants, whichever of them are tried, so that a later run compiles nothing. A mutant that
@@ -77,7 +84,8 @@ impl SwitchedBuild {
     ///
     /// If the mutant does not apply, or the program does not build.
     pub fn program(&mut self, name: &str, mutant: Option<&Mutant>) -> Result<Command> {
-        self.build(&["build", "--workspace", "--bin", name], mutant)?;
+        let settings = if name == "model" { &WITHOUT_CORE_ASSERTIONS[..] } else { &[] };
+        self.build(&[&["build", "--workspace", "--bin", name], settings].concat(), mutant)?;
         let mut command = Command::new(self.workshop.program(name));
         command.env(SWITCH, label(mutant));
         Ok(command)

@@ -63,7 +63,7 @@ impl By {
 }
 
 /// A mutant may make the state space larger: a survivor must not run for ever.
-const TIME_LIMIT_SECONDS: &str = "240";
+const TIME_LIMIT_SECONDS: &str = "720";
 
 /// Seeds that must hold where nothing is broken.
 const CONTROL_SEEDS: u64 = 50;
