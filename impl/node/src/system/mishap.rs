@@ -44,7 +44,7 @@ pub enum Mishap {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Hint {
-    /// A strong read that the local replica can answer without a request.
+    /// A read that the local replica can answer without a request.
     DirectRead,
     /// A one-way message to a node's service.
     Message,
@@ -52,6 +52,8 @@ pub enum Hint {
     Commit,
     /// A router's cached map of the partitions.
     Map,
+    /// Another attempt after a failure. The caller then gets the failure, as if it had lasted through all attempts.
+    Retry,
 }
 
 /// Returns what goes wrong with a call. Nothing does outside a simulator.

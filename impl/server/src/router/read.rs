@@ -4,6 +4,7 @@ use super::encoding;
 use super::link::Link;
 use super::retry::{Retries, is_transient};
 use super::{Router, Target, eventual, tracking};
+use crate::system::{Hint, loses};
 use crate::workers;
 use ringleader_api::ApiError;
 use ringleader_core::host::GroupId;
@@ -188,7 +189,9 @@ impl Router {
         let direct =
             if is_strong { link.reader.read(look) } else { link.reader.read_eventual(look) };
         // The queued read knows who leads, waits for the disk, and ends the node if the store has failed.
-        if let Some(Ok(found)) = direct {
+        if let Some(Ok(found)) = direct
+            && (is_strong || !loses(Hint::DirectRead))
+        {
             return Ok(found);
         }
         let mut query = self.encoder().positioned_read(read, tables)?;

@@ -4,6 +4,7 @@ use super::Router;
 use super::encoding;
 use super::link::Link;
 use crate::clock;
+use crate::system::{Hint, loses};
 use ringleader_api::{ApiError, ErrorKind};
 use ringleader_node::RefusedBecause;
 use ringleader_replica::Refusal;
@@ -42,7 +43,7 @@ impl Retries {
         }
         self.delay = (self.delay * 2).clamp(DELAY_MIN, DELAY_MAX);
         sleep(self.delay).await;
-        true
+        !loses(Hint::Retry)
     }
 
     /// Waits before the attempt that follows a redirect, unless the map has changed since the last one.

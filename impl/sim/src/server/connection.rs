@@ -49,6 +49,8 @@ pub(super) struct Connections {
     pub(super) key: Option<(String, String)>,
     /// Its session token, if it has a session.
     pub(super) token: Option<String>,
+    /// How long it waits for an answer.
+    pub(super) answer_timeout: Duration,
     /// By machine, and by whether they are native.
     open: BTreeMap<(usize, bool), Box<dyn SimulatedStream>>,
 }
@@ -56,7 +58,8 @@ pub(super) struct Connections {
 impl Connections {
     pub(super) fn new(world: &Rc<World>, name: String) -> Self {
         let key = (world.setup.users > 0).then(|| (ROOT.0.to_owned(), ROOT.1.to_owned()));
-        Self { world: Rc::clone(world), name, key, token: None, open: BTreeMap::new() }
+        let (answer_timeout, open) = (ANSWER_TIMEOUT, BTreeMap::new());
+        Self { world: Rc::clone(world), name, key, token: None, answer_timeout, open }
     }
 
     /// Sends an HTTP request. `None` if the machine takes no connection, so that nothing was sent.
@@ -158,7 +161,7 @@ impl Connections {
             }
             None
         };
-        let answer = timeout(ANSWER_TIMEOUT, asking).await.ok().flatten();
+        let answer = timeout(self.answer_timeout, asking).await.ok().flatten();
         if answer.is_some() {
             self.open.insert(to, stream);
         }

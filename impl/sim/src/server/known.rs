@@ -87,6 +87,13 @@ const KNOWN: &[Known] = &[
         mentions: "The restore has failed",
         properties: &["VALID-1"],
     },
+    // A restore that fails discards its table.
+    Known {
+        kind: WRONG_ANSWERS,
+        after: &[EMPTY_REPLY, SHORT_LISTING],
+        mentions: "not found: Table: copy",
+        properties: &["VALID-1"],
+    },
 ];
 
 impl Report {

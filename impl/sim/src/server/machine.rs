@@ -89,6 +89,8 @@ pub(super) struct Machine {
     pub(super) slow_ms: Cell<u64>,
     /// How many faults make its disk hang now.
     pub(super) disk_hangs: Cell<u32>,
+    /// How many such faults have ended.
+    pub(super) ended_hangs: Cell<u32>,
     pub(super) lags_until: Cell<Instant>,
     pub(super) overloaded_until: Cell<Instant>,
     /// How many faults fill its disk now.
@@ -144,6 +146,7 @@ impl Machine {
             slow_until: Cell::new(now),
             slow_ms: Cell::new(0),
             disk_hangs: Cell::new(0),
+            ended_hangs: Cell::new(0),
             lags_until: Cell::new(now),
             overloaded_until: Cell::new(now),
             fillers: Cell::new(0),
@@ -212,6 +215,12 @@ impl Machine {
 
     pub(super) fn wake(&self) {
         self.waker.take().into_iter().for_each(Waker::wake);
+    }
+
+    /// Ends one of the faults that make the disk hang.
+    pub(super) fn end_hang(&self) {
+        self.disk_hangs.update(|it| it - 1);
+        self.ended_hangs.update(|it| it + 1);
     }
 }
 

@@ -5,6 +5,7 @@
 
 use super::record::Record;
 use crate::random::Random;
+use ringleader_core::host::GroupId;
 use ringleader_node::system::{Call, Hint, Mishap};
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -16,7 +17,13 @@ const STALL_MS_MAX: u64 = 1_200;
 /// A little longer than a router tries again. No mishap has an effect for longer after its period.
 pub(super) const CUT_OFF_MS: u64 = 3_200;
 
-pub(super) const EVENTS: [&str; 11] = [
+/// How many percent of the direct reads take the way of a request while reads have mishaps. Only a request can fail.
+const INDIRECT_PERCENT: u64 = 60;
+
+/// Steady mishaps strike the calls to nodes for this long, and then spare those calls for as long.
+const SERVICE_PHASE_MS: u64 = 5_000;
+
+pub(super) const EVENTS: [&str; 13] = [
     "mishap: a refused call",
     "mishap: a lost call",
     "mishap: an unanswered call",
@@ -28,6 +35,8 @@ pub(super) const EVENTS: [&str; 11] = [
     "mishap: a lost message",
     "mishap: a forgotten map",
     "mishap: a read of the stalest replica",
+    "mishap: a failure that is not retried",
+    "mishap: an outage of a group",
 ];
 
 /// The periods of mishaps in a run.
@@ -37,6 +46,44 @@ pub(super) struct Mishaps {
     periods: RefCell<Vec<Period>>,
     /// The machines that cannot write to a group until some time. The outcome of their last write there stays unknown.
     cut_off: RefCell<Vec<(usize, Call, u64)>>,
+    /// The groups that refuse all calls until some time. An outage without a group takes that of a later call.
+    outages: RefCell<Vec<(Option<ClusterGroup>, u64)>>,
+}
+
+/// A group, with the first machine of its cluster.
+type ClusterGroup = (usize, GroupId);
+
+/// The percentages of a run's steady mishaps.
+#[derive(Clone, Copy)]
+pub(super) struct Rates {
+    writes: u64,
+    reads: u64,
+    services: u64,
+    /// Of the failed attempts, those after which a router gives up.
+    surrenders: u64,
+    /// Of the periods, those in which the outage of a group begins.
+    outages: u64,
+}
+
+impl Rates {
+    /// Chooses rates at which most requests still succeed. Most requests read more often than they write, and must get
+    /// as far as their writes.
+    pub(super) fn mild(random: &mut Random) -> Self {
+        let writes = random.pick(&[8, 16, 24]);
+        let (surrenders, outages) = (random.pick(&[0, 0, 50]), random.pick(&[0, 0, 15]));
+        Self { writes, reads: writes / 4, services: writes / 4, surrenders, outages }
+    }
+
+    /// Chooses rates at which the callers of the router often see its failures.
+    pub(super) fn harsh(random: &mut Random) -> Self {
+        Self {
+            writes: random.pick(&[6, 12, 20]),
+            reads: random.pick(&[6, 12, 20]),
+            services: random.pick(&[0, 4, 12]),
+            surrenders: random.pick(&[50, 90]),
+            outages: random.pick(&[10, 25, 40]),
+        }
+    }
 }
 
 struct Period {
@@ -50,6 +97,12 @@ struct Period {
     cut_off_percent: u64,
 }
 
+impl Period {
+    fn covers(&self, machine: usize, place: Place) -> bool {
+        self.machine.is_none_or(|it| it == machine) && self.places.contains(&place)
+    }
+}
+
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Place {
     Write,
@@ -58,12 +111,13 @@ enum Place {
     Region,
     Message,
     Map,
+    Retry,
 }
 
 impl Mishaps {
     pub(super) fn new(record: Rc<Record>, random: Random) -> Self {
-        let (periods, cut_off) = Default::default();
-        Self { record, random: RefCell::new(random), periods, cut_off }
+        let (periods, cut_off, outages) = Default::default();
+        Self { record, random: RefCell::new(random), periods, cut_off, outages }
     }
 
     /// Begins a period, which mostly strikes all machines and otherwise this one. Dynamo mode runs on one-way
@@ -76,11 +130,11 @@ impl Mishaps {
         random: &mut Random,
     ) {
         use Mishap::{Lost, Overloaded, Refused, SlowAnswer, SlowRequest, Unanswered};
-        use Place::{Map, Message, Read, Region, Service, Write};
+        use Place::{Map, Message, Read, Region, Retry, Service, Write};
         let mut places = vec![random.pick(&[Write, Write, Write, Write, Read, Service])];
         places.extend(has_kv.then_some(Message));
         places.extend(
-            [Write, Read, Service, Region, Message, Map, Map]
+            [Write, Read, Service, Region, Message, Map, Map, Retry]
                 .iter()
                 .filter(|_| random.below(3) == 0),
         );
@@ -100,33 +154,65 @@ impl Mishaps {
     }
 
     /// Begins a period of quick failures at all places of all machines.
-    pub(super) fn begin_steady(&self, duration_ms: u64, percent: u64) {
+    pub(super) fn begin_steady(&self, duration_ms: u64, rates: Rates) {
         use Mishap::{Lost, Overloaded, Refused, SlowAnswer, SlowRequest, Unanswered};
-        use Place::{Map, Message, Read, Region, Service, Write};
+        use Place::{Map, Message, Read, Region, Retry, Service, Write};
         let stall = Duration::from_millis(150);
         let mut kinds = vec![Refused, Overloaded, Lost, SlowRequest(stall), SlowAnswer(stall)];
         kinds.extend([Unanswered; 3]);
-        let until_ms = self.record.now_ms() + duration_ms;
-        // Most requests read more often than they write, and must still get as far as their writes.
-        let others = vec![Read, Service, Region];
-        for (places, percent) in [(vec![Write, Message, Map], percent), (others, percent / 4)] {
-            let (machine, kinds) = (None, kinds.clone());
+        let (now_ms, mut random) = (self.record.now_ms(), self.random.borrow_mut());
+        // A walk over the ring of Dynamo mode makes hundreds of calls to nodes, and must get through now and then.
+        let services =
+            if (now_ms / SERVICE_PHASE_MS).is_multiple_of(2) { rates.services } else { 0 };
+        // An outage of the messages lets requests of Dynamo mode time out.
+        let messages = if random.below(100) < rates.outages { 90 } else { rates.writes };
+        for (places, percent) in [
+            (vec![Write, Map], rates.writes),
+            (vec![Message], messages),
+            (vec![Read, Region], rates.reads),
+            (vec![Service], services),
+            (vec![Retry], rates.surrenders),
+        ] {
+            let (machine, until_ms, kinds) = (None, now_ms + duration_ms, kinds.clone());
             let period = Period { machine, until_ms, percent, places, kinds, cut_off_percent: 12 };
             self.periods.borrow_mut().push(period);
         }
+        if random.below(100) < rates.outages {
+            self.outages.borrow_mut().push((None, now_ms + random.pick(&[400, 1_000, 2_500])));
+        }
+    }
+
+    /// Returns whether a group has an outage. All that needs the group then fails together, as when it has no leader.
+    fn is_out(&self, group: ClusterGroup) -> bool {
+        let mut outages = self.outages.borrow_mut();
+        outages.retain(|it| self.record.now_ms() < it.1);
+        // The home groups get most calls, and their outages hide those of partitions.
+        let one_in = if group.1.is_home() { 30 } else { 5 };
+        if let Some(outage) = outages.iter_mut().find(|it| it.0.is_none())
+            && self.random.borrow_mut().below(one_in) == 0
+        {
+            outage.0 = Some(group);
+            self.record.count(EVENTS[12]);
+        }
+        outages.iter().any(|it| it.0 == Some(group))
+    }
+
+    fn is_struck(&self, machine: usize, place: Place) -> bool {
+        let now_ms = self.record.now_ms();
+        self.periods.borrow().iter().any(|it| now_ms < it.until_ms && it.covers(machine, place))
     }
 
     /// Returns a kind of mishap if a period strikes this place now, and whether it may cut the machine off.
     fn strike(&self, machine: usize, place: Place) -> Option<(Mishap, bool)> {
         let (mut periods, mut random) = (self.periods.borrow_mut(), self.random.borrow_mut());
         periods.retain(|it| self.record.now_ms() < it.until_ms);
-        let covers =
-            |it: &&Period| it.machine.is_none_or(|it| it == machine) && it.places.contains(&place);
-        let period = periods.iter().filter(covers).find(|it| random.below(100) < it.percent)?;
+        let mut covering = periods.iter().filter(|it| it.covers(machine, place));
+        let period = covering.find(|it| random.below(100) < it.percent)?;
         Some((random.pick(&period.kinds), random.below(100) < period.cut_off_percent))
     }
 
-    pub(super) fn of_call(&self, machine: usize, call: Call) -> Option<Mishap> {
+    /// Returns what goes wrong with a call of a machine. The cluster is named by its first machine.
+    pub(super) fn of_call(&self, (cluster, machine): (usize, usize), call: Call) -> Option<Mishap> {
         let (place, event) = match call {
             Call::Write(_) => (Place::Write, EVENTS[4]),
             Call::Read(_) => (Place::Read, EVENTS[5]),
@@ -135,7 +221,9 @@ impl Mishaps {
         };
         let (mut cut_off, now_ms) = (self.cut_off.borrow_mut(), self.record.now_ms());
         cut_off.retain(|it| now_ms < it.2);
-        if cut_off.iter().any(|it| (it.0, it.1) == (machine, call)) {
+        if cut_off.iter().any(|it| (it.0, it.1) == (machine, call))
+            || matches!(call, Call::Write(group) | Call::Read(group) if self.is_out((cluster, group)))
+        {
             return Some(Mishap::Refused);
         }
         let (mishap, isolates) = self.strike(machine, place)?;
@@ -155,15 +243,17 @@ impl Mishaps {
 
     pub(super) fn loses(&self, machine: usize, hint: Hint) -> bool {
         let (place, event) = match hint {
-            Hint::DirectRead => (Place::Read, None),
-            Hint::Message => (Place::Message, Some(EVENTS[8])),
-            Hint::Map => (Place::Map, Some(EVENTS[9])),
+            Hint::DirectRead => {
+                return self.is_struck(machine, Place::Read)
+                    && self.random.borrow_mut().below(100) < INDIRECT_PERCENT;
+            }
+            Hint::Message => (Place::Message, EVENTS[8]),
+            Hint::Map => (Place::Map, EVENTS[9]),
+            Hint::Retry => (Place::Retry, EVENTS[11]),
             Hint::Commit | _ => return false,
         };
         let is_lost = self.strike(machine, place).is_some();
-        if let Some(event) = event {
-            self.record.add(event, is_lost.into());
-        }
+        self.record.add(event, is_lost.into());
         is_lost
     }
 }

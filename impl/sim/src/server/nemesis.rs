@@ -2,8 +2,8 @@
 //! machine loses data. The faults that take data from several are in `disaster`.
 
 use super::machine::{Ending, HOUR_MS, Machine, Order, Role, Sequel};
-use super::mishaps::CUT_OFF_MS;
-use super::plan::{CLOCK_SETTLING_MS, Fault, Impairment, PlannedFault, REGION_MACHINES};
+use super::mishaps::{CUT_OFF_MS, Rates};
+use super::plan::{CLOCK_SETTLING_MS, Fault, Impairment, PlannedFault, REGION_MACHINES, Theme};
 use super::supervisor::{self, RESERVE_BYTES};
 use super::world::{Lasting, World, sleep_ms};
 use super::{identity, operator};
@@ -158,7 +158,7 @@ impl Strike {
             Fault::HungDisk => {
                 machine.disk_hangs.update(|it| it + 1);
                 self.delay(0).await;
-                machine.disk_hangs.update(|it| it - 1);
+                machine.end_hang();
             }
             Fault::Mishaps => {
                 let has_kv = world.setup.kv_tables > 0;
@@ -269,18 +269,23 @@ impl Strike {
         self.cut(&ways.collect::<Vec<_>>()).await;
     }
 
-    /// Clients that fall behind their plan would do the rest of their work in peace, so the mishaps follow them for up
-    /// to twice the planned time.
+    /// Keeps inner calls failing. Clients that fall behind their plan would do the rest of their work in peace, so the
+    /// mishaps follow them for a while.
     async fn keep_up_mishaps(&mut self) {
-        let (world, percent) = (&self.world, self.random.pick(&[8, 16, 24]));
-        let planned_ms = world.record.now_ms() + self.duration_ms;
+        let (world, now_ms) = (Rc::clone(&self.world), self.world.record.now_ms());
+        let is_harsh = matches!(world.setup.theme, Theme::Errors | Theme::Regions);
+        let rates = if is_harsh { Rates::harsh } else { Rates::mild }(&mut self.random);
+        let latest_ms = now_ms + self.duration_ms * if is_harsh { 3 } else { 2 };
         self.note();
-        while world.record.now_ms() < planned_ms
-            || Rc::strong_count(&world.at_work) > 1
-                && world.record.now_ms() < planned_ms + self.duration_ms
+        while world.record.now_ms() < now_ms + self.duration_ms
+            || Rc::strong_count(&world.at_work) > 1 && world.record.now_ms() < latest_ms
         {
-            world.mishaps.begin_steady(STEADY_STEP_MS, percent);
+            world.mishaps.begin_steady(STEADY_STEP_MS, rates);
             world.faults_until_ms.update(|it| it.max(world.record.now_ms() + CUT_OFF_MS));
+            for node in world.nodes().iter().filter(|_| is_harsh && self.random.below(5) == 0) {
+                let until = Instant::now() + Duration::from_millis(2 * STEADY_STEP_MS);
+                node.lags_until.update(|it| it.max(until));
+            }
             sleep_ms(STEADY_STEP_MS).await;
         }
     }
@@ -348,7 +353,7 @@ impl Strike {
         self.note();
         let end = Box::new(move || {
             world.network.cut(&ways, false);
-            machine.disk_hangs.update(|it| it - hangs);
+            (0..hangs).for_each(|_| machine.end_hang());
             machine.paused_until.set(Instant::now());
             machine.wake();
             world.delayed_until_ms.set(delayed_until_ms.max(world.record.now_ms()));

@@ -158,6 +158,8 @@ pub(super) enum Kind {
     Describe,
     /// Creates a user with a key.
     NewUser,
+    /// Creates a table that no other client knows, replaces it, and deletes it.
+    Scratch,
     Kv,
     /// A change of the table with this number. One client makes all changes of a table.
     Schema(Change, usize),
@@ -214,10 +216,13 @@ impl Plan {
         }
         let gap_ms = if is_crowded { CROWDED_OPERATION_GAP_MS } else { OPERATION_GAP_MS };
         let end_ms = FIRST_OPERATION_MS + u64::from(operations) * gap_ms;
-        let is_bulky = matches!(theme, Theme::Large | Theme::Wide);
-        let count = if is_bulky { operations.div_ceil(5) } else { operations };
-        let mishaps = plan_mishaps(seed, &MISHAP_TRIGGERS, end_ms);
-        if is_ordinary && !mishaps.is_empty() && setup.tables > 0 {
+        let count = match theme {
+            Theme::Large | Theme::Wide => operations.div_ceil(5),
+            Theme::Errors => operations + operations / 2,
+            Theme::Plain | Theme::Regions | Theme::Around(_) => operations,
+        };
+        let mishaps = plan_mishaps(&setup, &MISHAP_TRIGGERS, end_ms);
+        if is_ordinary && !mishaps.is_empty() && setup.tables > 0 && theme != Theme::Errors {
             // Each kind of request has its own ways to fail, and those of several parts have the most.
             kinds.extend([
                 Kind::Write,
@@ -244,13 +249,14 @@ impl Plan {
         plan.add_backups(preset, end_ms);
         plan.faults.extend(mishaps);
         match single {
-            _ if theme.rewinds() => {}
+            _ if theme.rewinds() || theme == Theme::Errors => {}
             Some(single) => plan.faults.push(single),
             None => plan_old_disk(&mut plan.setup, &mut plan.faults),
         }
         plan.add_theme(end_ms);
         if is_ordinary {
             plan.add_users(end_ms);
+            plan.add_scratch_tables(end_ms);
         }
         plan.operations.sort_by_key(|it| it.at_ms);
         plan.faults.sort_by_key(|it| it.at_ms);
@@ -265,7 +271,7 @@ impl Plan {
     /// Makes some clusters check signatures, and have users.
     fn add_users(&mut self, end_ms: u64) {
         let (random, setup) = (&mut Random::fork(self.setup.seed, 40), &mut self.setup);
-        let one_in = if setup.theme.rewinds() { 2 } else { 5 };
+        let one_in = if setup.theme.rewinds() || setup.theme == Theme::Errors { 2 } else { 5 };
         if random.below(one_in) > 0 || setup.tables == 0 || setup.spares_nodes {
             return;
         }
@@ -274,6 +280,24 @@ impl Plan {
             at_ms: random.between(FIRST_OPERATION_MS, end_ms),
             client: random.index(CLIENTS),
             kind: Kind::NewUser,
+            seed: random.draw(),
+        }));
+    }
+
+    /// Gives some runs tables that only one client uses. No request of another client then refreshes a stale cache.
+    fn add_scratch_tables(&mut self, end_ms: u64) {
+        let (random, setup) = (&mut Random::fork(self.setup.seed, 41), &self.setup);
+        let count = match setup.theme {
+            Theme::Errors => 2,
+            Theme::Plain if setup.has_router && setup.tables > 0 && !setup.spares_nodes => {
+                random.index(2)
+            }
+            Theme::Plain | Theme::Regions | Theme::Large | Theme::Wide | Theme::Around(_) => 0,
+        };
+        self.operations.extend((0..count).map(|number| PlannedOperation {
+            at_ms: random.between(FIRST_OPERATION_MS, end_ms),
+            client: number,
+            kind: Kind::Scratch,
             seed: random.draw(),
         }));
     }
@@ -349,6 +373,9 @@ fn kinds(random: &mut Random, preset: Preset, theme: Theme) -> Vec<Kind> {
         Preset::All if matches!(theme, Theme::Large | Theme::Wide) => {
             [&writes[..], &some_of(random, &reads, 2), &some_of(random, &statements, 3)].concat()
         }
+        Preset::All if theme == Theme::Errors => {
+            [&writes[..], &statements, &reads, &[Write, BatchGet, Describe, Describe, Kv]].concat()
+        }
         Preset::All if random.below(8) == 0 => vec![Kv],
         Preset::All => {
             let mut kinds = some_of(random, &writes, 2);
@@ -383,7 +410,9 @@ fn plan_operations(
 fn plan_changes(random: &mut Random, setup: &Setup, end_ms: u64) -> Vec<PlannedOperation> {
     use Change::{Capacity, EnableExpiry, Recreate, ToggleIndex, ToggleStream};
     let all = [Recreate, Recreate, ToggleIndex, ToggleIndex, ToggleStream, EnableExpiry, Capacity];
-    let changes = if random.below(3) == 0 || setup.spares_nodes {
+    let changes = if setup.theme == Theme::Errors {
+        all.to_vec()
+    } else if random.below(3) == 0 || setup.spares_nodes {
         vec![Recreate]
     } else {
         some_of(random, &all, 4)
@@ -397,7 +426,8 @@ fn plan_changes(random: &mut Random, setup: &Setup, end_ms: u64) -> Vec<PlannedO
         let at_ms = random.between(FIRST_OPERATION_MS, end_ms);
         PlannedOperation { at_ms, client: CLIENTS + table, kind, seed: random.draw() }
     };
-    let counts: &[usize] = if setup.is_crowded { &[3, 5] } else { &[0, 3, 5, 8] };
+    let counts: &[usize] =
+        if setup.is_crowded || setup.theme == Theme::Errors { &[3, 5] } else { &[0, 3, 5, 8] };
     (0..Random::fork(setup.seed, 3).pick(counts)).map(plan).collect()
 }
 

@@ -222,7 +222,7 @@ impl System for Process {
     }
 
     fn mishap(&self, call: Call) -> Option<Mishap> {
-        self.world.mishaps.of_call(self.machine.number, call)
+        self.world.mishaps.of_call((self.world.setup.first_machine, self.machine.number), call)
     }
 
     fn loses(&self, hint: Hint) -> bool {

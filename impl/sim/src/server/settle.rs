@@ -179,6 +179,7 @@ pub(super) fn check_replicas(world: &World, index_counts: &BTreeMap<String, usiz
             world.record.fail("ORPHAN", format!("group {group} holds nothing"));
         }
         for it in partitions.into_iter().filter(|it| !it.is_deleted) {
+            world.record.add("partitions: in the second home group", (group == GroupId(1)).into());
             let (name, source) = (it.name.to_string(), it.placement.source);
             if !index_counts.contains_key(&name) {
                 world.record.fail("ORPHAN", format!("group {group} holds a part of {name}"));

@@ -21,6 +21,8 @@ pub(in crate::server) enum Job {
     Export,
     /// Exports a time, and imports that.
     Import,
+    /// Backs up a new table of Dynamo mode, and restores it.
+    Kv,
 }
 
 impl Plan {
@@ -31,6 +33,7 @@ impl Plan {
         let fifths = match setup.theme {
             // Much of what depends on the time is in the archive.
             Theme::Around(Fault::ClockSteps | Fault::DaysPass) => 4,
+            Theme::Errors => 3,
             Theme::Large | Theme::Wide => 1,
             Theme::Plain | Theme::Regions | Theme::Around(_) => 2,
         };
@@ -55,6 +58,11 @@ impl Plan {
                 (setup.clients() - 1 - random.index(BACKUP_CLIENTS), Kind::Job(random.pick(&jobs)))
             };
             let at_ms = random.between(FIRST_OPERATION_MS, end_ms);
+            self.operations.push(PlannedOperation { at_ms, client, kind, seed: random.draw() });
+        }
+        if setup.kv_tables > 0 && matches!(setup.theme, Theme::Plain | Theme::Errors) {
+            let (client, kind) = (setup.clients() - 1, Kind::Job(Job::Kv));
+            let at_ms = random.between(FIRST_OPERATION_MS, end_ms.midpoint(FIRST_OPERATION_MS));
             self.operations.push(PlannedOperation { at_ms, client, kind, seed: random.draw() });
         }
         // The coordinator sleeps through the end of a job that it has begun.

@@ -1,6 +1,6 @@
 //! The kinds of faults, and when those of a seed strike.
 
-use super::{FIRST_OPERATION_MS, Kind, RegionFault, Setup, some_of};
+use super::{FIRST_OPERATION_MS, Kind, RegionFault, Setup, Theme, some_of};
 use crate::random::Random;
 
 /// The kinds of faults, and the operator's changes of the cluster.
@@ -221,6 +221,9 @@ pub(super) fn plan_faults(setup: &Setup, operations: &[Kind], end_ms: u64) -> Ve
         // The longest is enough for the control plane to replace a node's replicas.
         durations = &[50, 50, 300, 300, 900, 900, 2_000, 5_000];
     }
+    if setup.theme == Theme::Errors {
+        count = count.min(random.pick(&[0, 3]));
+    }
     if setup.spares_nodes {
         (kinds, count, durations) = (vec![Crash], 64, &[1]);
     }
@@ -235,15 +238,24 @@ pub(super) fn plan_faults(setup: &Setup, operations: &[Kind], end_ms: u64) -> Ve
 }
 
 /// Periods of mishaps, for most seeds. Many begin just as some work of several steps does, and one may span the run.
-pub(super) fn plan_mishaps(seed: u64, triggers: &[&'static str], end_ms: u64) -> Vec<PlannedFault> {
-    let random = &mut Random::fork(seed, 70);
+pub(super) fn plan_mishaps(
+    setup: &Setup,
+    triggers: &[&'static str],
+    end_ms: u64,
+) -> Vec<PlannedFault> {
+    let random = &mut Random::fork(setup.seed, 70);
     let (count, is_steady) =
         random.pick(&[(0, false), (0, false), (4, false), (1, true), (2, true)]);
+    // The times of a run with regions count from when it has its table.
+    let first_ms = if setup.theme == Theme::Regions { 0 } else { FIRST_OPERATION_MS };
+    let is_steady = is_steady
+        || setup.theme == Theme::Errors
+        || setup.theme == Theme::Regions && count == 0 && random.below(2) == 0;
     let steady = is_steady.then(|| PlannedFault {
-        at_ms: FIRST_OPERATION_MS,
+        at_ms: first_ms,
         trigger: None,
         fault: Fault::SteadyMishaps,
-        duration_ms: end_ms.saturating_sub(FIRST_OPERATION_MS),
+        duration_ms: end_ms.saturating_sub(first_ms),
         seed: random.draw(),
     });
     let plan = |_| PlannedFault {

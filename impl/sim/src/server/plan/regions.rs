@@ -118,7 +118,7 @@ impl Plan {
             } else if is_heavy {
                 48
             } else {
-                4
+                12
             },
             old_padding_bytes: if is_heavy { LARGEST_PADDING_BYTES } else { 1 },
         };
@@ -159,6 +159,9 @@ impl Plan {
                 operation.at_ms += ADDING_MS;
             }
         }
+        // Some tables have split by the time that they become global.
+        let delay_ms = Random::fork(seed, 54).pick(&[0, ADDING_MS, ADDING_MS]);
+        operations.iter_mut().for_each(|it| it.at_ms += delay_ms);
         if is_heavy || !is_large && random.below(4) == 0 {
             let (at_ms, kind) = (random.between(0, end_ms), Kind::Regional(Action::Purge));
             operations.push(PlannedOperation {
@@ -170,7 +173,7 @@ impl Plan {
         }
         operations.sort_by_key(|it| it.at_ms);
         let mut faults = plan_faults(random, end_ms);
-        faults.extend(plan_mishaps(seed, &TRIGGERS, end_ms));
+        faults.extend(plan_mishaps(&setup, &TRIGGERS, end_ms));
         if random.below(10) == 0 {
             let (at_ms, fault) = (random.between(end_ms / 4, end_ms / 2), Fault::ClockSteps);
             faults.push(PlannedFault {

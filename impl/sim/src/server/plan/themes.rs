@@ -23,14 +23,16 @@ pub(in crate::server) enum Theme {
     Large,
     /// A table has many indexes, and requests have up to the most items that they may have.
     Wide,
+    /// All features are on and all operations are used, while inner calls fail often and machines seldom do.
+    Errors,
     /// The run has this fault once.
     Around(Fault),
 }
 
 impl Theme {
     /// The events that say which themes the runs of a batch had, apart from those of faults.
-    pub(in crate::server) const EVENTS: [&'static str; 3] =
-        ["theme: regions", "theme: large items", "theme: many items and indexes"];
+    pub(in crate::server) const EVENTS: [&'static str; 4] =
+        ["theme: regions", "theme: large items", "theme: many items and indexes", "theme: errors"];
 
     pub(super) fn of_seed(seed: u64) -> Self {
         match Random::fork(seed, 80).below(100) {
@@ -42,6 +44,7 @@ impl Theme {
             27..29 => Self::Around(Fault::Clone),
             29..33 => Self::Around(Fault::ClockSteps),
             33..38 => Self::Around(Fault::DaysPass),
+            40..55 => Self::Errors,
             _ => Self::Plain,
         }
     }
@@ -51,6 +54,7 @@ impl Theme {
             Self::Regions => Some(Self::EVENTS[0]),
             Self::Large => Some(Self::EVENTS[1]),
             Self::Wide => Some(Self::EVENTS[2]),
+            Self::Errors => Some(Self::EVENTS[3]),
             Self::Plain | Self::Around(_) => None,
         }
     }
@@ -93,6 +97,16 @@ impl Setup {
                 self.split_bytes =
                     if self.extra_indexes > 3 { 0 } else { random.pick(&[0, 8_000]) };
                 self.limits.extend([(Limit::Segment, 4 << 20), (Limit::Memory, 8 << 20)]);
+            }
+            Theme::Errors => {
+                (self.home_groups, self.tables, self.kv_tables) = (2, 2, 1);
+                (self.has_router, self.favorite) = (true, self.router());
+                (self.roaming_percent, self.partition_keys) = (random.pick(&[6, 50]), 6);
+                (self.split_bytes, self.features_percent) =
+                    (4 * self.padding_bytes as u64, [80; 3]);
+                self.split_bytes = self.split_bytes.max(1024);
+                // Frequent flushes and fetches would only make the run slow.
+                self.limits.extend([(Limit::Checkpoint, 200_000), (Limit::Memory, 8 << 20)]);
             }
             Theme::Around(fault) if fault.is_disaster() => {
                 (self.joiners, self.has_router) = (random.pick(&[0, 2]), true);

@@ -4,6 +4,7 @@ use super::client::Client;
 use super::faults::ways_between;
 use super::items::{CONTENDED, LAST_KEY, OLD, read_of, values_of};
 use super::{Life, Replica, Run, TABLE};
+use crate::server::connection::Reply;
 use crate::server::machine::{Ending, Sequel};
 use crate::server::plan::REGION_NAMES;
 use crate::server::settle::each_replica;
@@ -21,6 +22,9 @@ const SEPARATION_MS_MIN: u64 = 5_000;
 
 /// By then a request with an unknown outcome has ended, and cannot undo the next change.
 const DOUBT_MS: u64 = 3_000;
+
+/// How often the operator looks whether a new replica is active.
+const POLL_MS: u64 = 20;
 
 /// The status of each other region in a table's description.
 fn statuses(table: &Value) -> BTreeMap<&str, &str> {
@@ -80,8 +84,11 @@ impl Run {
 impl Client {
     async fn request(&mut self, region: usize, operation: &str, body: &Value) {
         let reply = self.call(region, operation, body).await;
-        if reply.as_ref().is_some_and(|it| it.outcome() == Outcome::Unknown) {
-            sleep_ms(DOUBT_MS).await;
+        match reply.as_ref().map(Reply::outcome) {
+            // What the operator finds next must not have had time to heal.
+            Some(Outcome::Done) => return sleep_ms(POLL_MS).await,
+            Some(Outcome::Unknown) => sleep_ms(DOUBT_MS).await,
+            Some(Outcome::Refused) | None => {}
         }
         self.wait(
             "GLOBAL-6",
@@ -130,7 +137,8 @@ impl Client {
         for replica in added {
             let name = REGION_NAMES[replica.region];
             while statuses(&self.describe(sponsor.region).await).get(name) != Some(&"ACTIVE") {
-                self.wait("GLOBAL-6", format!("{name} does not become active")).await;
+                run.pending.replace(("GLOBAL-6", format!("{name} does not become active")));
+                sleep_ms(POLL_MS).await;
             }
             replica.life.set(Life::Active);
             let found = values_of(&self.scan(replica.region, None).await)

@@ -6,7 +6,9 @@
 //! * `ACCESS-4` the cluster lists the keys that were created and not deleted, and no machine knows any other.
 
 use super::audit::{ATTEMPTS_MAX, RETRY_MS, served};
+use super::reads::premises_of;
 use super::table::{Life, Table};
+use super::validity::Outcome;
 use super::{Client, Outgoing, Workload};
 use crate::server::connection::Reply;
 use crate::server::history::Key;
@@ -25,7 +27,7 @@ pub(in crate::server) const ACCESS_EVENTS: [&str; 5] = [
     "access: a table asks for encryption",
 ];
 
-/// The user with this number gets its right from the table's policy, which other clients may delete.
+/// The user with this number gets its right from the table's policy, or loses it by that policy.
 const BY_RESOURCE: usize = 0;
 
 /// An access key and its secret.
@@ -86,7 +88,7 @@ impl Client {
     }
 
     /// Returns the name and the key of a new user, who may do nothing.
-    pub(super) async fn create_user(&mut self) -> Option<(String, Credentials)> {
+    async fn create_user(&mut self) -> Option<(String, Credentials)> {
         let user = format!("user{}", self.world.next_moment());
         self.manage(json!({ "command": "create-user", "user": user })).await?;
         let key = self.manage(json!({ "command": "create-key", "user": user })).await?;
@@ -95,6 +97,18 @@ impl Client {
         let credentials = id.zip(secret)?;
         self.shared.keys.0.borrow_mut().push((credentials.clone(), true));
         Some((user, credentials))
+    }
+
+    /// Creates a user, and checks that the cluster lists the keys of all users so far.
+    pub(super) async fn add_user(&mut self) {
+        self.create_user().await;
+        let count = self.shared.keys.0.borrow().len();
+        let Some(listed) = self.manage(json!({ "command": "list" })).await else { return };
+        let (listed, keys) = (listed.to_string(), self.shared.keys.0.borrow());
+        self.world.record.count("check: a list of keys");
+        if let Some((key, _)) = keys[..count].iter().find(|it| it.1 && !listed.contains(&it.0.0)) {
+            self.world.record.fail("ACCESS-4", format!("the key {} is not listed", key.0));
+        }
     }
 
     /// `ACCESS-4`, for a cluster that has settled.
@@ -146,17 +160,32 @@ impl Client {
         policy["Statement"]["Principal"] =
             json!({ "AWS": format!("arn:aws:iam::000000000000:user/{user}") });
         let body = json!({ "ResourceArn": table.arn(), "Policy": policy.to_string() });
-        (self.call("PutResourcePolicy", &body).await.status == 200).then_some(())
+        self.change_policy("PutResourcePolicy", &body).await
+    }
+
+    async fn change_policy(&mut self, operation: &str, body: &Value) -> Option<()> {
+        let reply = self.call(operation, body).await;
+        if reply.outcome() == Outcome::Unknown {
+            self.unknown_change_ms = Some(self.world.record.now_ms());
+        }
+        (reply.status == 200).then_some(())
     }
 
     async fn grant_and_revoke(&mut self, number: usize) -> Option<()> {
+        self.await_pending_change().await;
         let (world, table) = (Rc::clone(&self.world), self.any_table());
         let (user, key) = &self.create_user().await?;
         self.set_right((number, user), &table, "Allow").await?;
+        // The table's denial must then outweigh the user's own policy.
+        let has_both = number == BY_RESOURCE && self.percent(50);
         if number == BY_RESOURCE {
             self.manage(json!({ "command": "audit", "table": table.name })).await;
             self.ask_for_encryption(&table).await;
-        } else {
+        }
+        if has_both {
+            self.set_right((BY_RESOURCE + 1, user), &table, "Allow").await?;
+        }
+        if number != BY_RESOURCE || has_both {
             self.manage(json!({ "command": "attach", "user": user, "policy": user })).await?;
         }
         let mut tenant = Client::new(&world, Rc::clone(&self.shared), 80 + number);
@@ -184,6 +213,10 @@ impl Client {
             3 => drop(
                 self.manage(json!({ "command": "detach", "user": user, "policy": user })).await?,
             ),
+            BY_RESOURCE if !has_both && self.percent(50) => {
+                let body = json!({ "ResourceArn": table.arn() });
+                self.change_policy("DeleteResourcePolicy", &body).await?;
+            }
             _ => self.set_right((number, user), &table, "Deny").await?,
         }
         if number == BY_RESOURCE {
@@ -193,7 +226,8 @@ impl Client {
         }
         for (_, reply) in tenant.probe(&table, 2 * GRACE_MS).await.into_iter().filter(|it| it.0) {
             world.record.add(ACCESS_EVENTS[3], is_denied(&reply).into());
-            if reply.status == 200 {
+            // The next table of this name has no policy.
+            if reply.status == 200 && (!has_both || table.life.get() == Life::Active) {
                 world
                     .record
                     .fail("ACCESS-2", format!("{user} reads long after its right was revoked"));
@@ -218,7 +252,7 @@ impl Client {
     }
 
     /// Reads for a while. Returns the answers for its own key, each with whether the grace period had passed.
-    async fn probe(&mut self, table: &Table, duration_ms: u64) -> Vec<(bool, Reply)> {
+    async fn probe(&mut self, table: &Rc<Table>, duration_ms: u64) -> Vec<(bool, Reply)> {
         let (world, mut replies) = (Rc::clone(&self.world), Vec::new());
         let (begun_ms, name) = (world.record.now_ms(), &table.name);
         while world.record.now_ms() < begun_ms + duration_ms {
@@ -240,7 +274,11 @@ impl Client {
                 _ => ("GetItem", json!({ "TableName": name, "Key": key })),
             };
             self.only_machine = Some(machines[self.random.index(machines.len())].number);
-            let reply = self.call(operation, &body).await;
+            let (premises, reply) =
+                (premises_of([table], false), self.call(operation, &body).await);
+            if is_own && !is_denied(&reply) {
+                self.judge(operation, &premises, &reply);
+            }
             if is_own {
                 replies.push((is_late, reply));
             } else if reply.status == 200 {

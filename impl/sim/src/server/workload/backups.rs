@@ -106,6 +106,9 @@ fn unix_ms(seconds: &Value) -> Option<u64> {
 
 impl Client {
     pub(super) async fn run_job(&mut self, job: Job) {
+        if job == Job::Kv {
+            return self.copy_kv_table().await;
+        }
         let source = Source::of(&self.any_table(), &self.world);
         if job == Job::OnDemand {
             return self.back_up(&source.table).await;

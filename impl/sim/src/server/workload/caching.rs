@@ -104,6 +104,11 @@ impl Client {
         has_passed_cache: bool,
     ) {
         let (world, has_session) = (Rc::clone(&self.world), self.connections.token.is_some());
+        // A read in a session replaces a stale entry, which would hide that the cache has kept the entry.
+        let waits_first = self.cache_machine().is_some() && has_session && self.percent(50);
+        if waits_first {
+            self.await_eviction(&planted, gone_ms).await;
+        }
         for machine in world.machines() {
             let is_cached = Some(machine.number) == self.cache_machine();
             let has_expired = world.record.now_ms() - gone_ms >= world.setup.cache_age_max_ms();
@@ -119,7 +124,7 @@ impl Client {
             }
         }
         self.only_machine = None;
-        if self.cache_machine().is_some() {
+        if self.cache_machine().is_some() && !waits_first {
             self.await_eviction(&planted, gone_ms).await;
         }
     }
@@ -129,15 +134,18 @@ impl Client {
         let (world, token) = (Rc::clone(&self.world), self.connections.token.take());
         self.only_machine = self.cache_machine();
         world.sleep_until_ms(gone_ms + LEARNING_MS).await;
-        while number_in(&self.call("GetItem", &planted.read).await.body["Item"], "v")
-            == planted.value
+        while let reply = self.call("GetItem", &planted.read).await
+            && let is_kept = number_in(&reply.body["Item"], "v") == planted.value
+            && (is_kept || reply.is_unavailable())
         {
             let calm_ms =
                 world.faults_until_ms.get().max(world.delayed_until_ms.get()) + RECOVERY_MS;
             if world.record.now_ms() > calm_ms.max(gone_ms) + LEARNING_MS {
-                world
-                    .record
-                    .fail("CACHE-1", "the cache keeps an item of a deleted table".to_owned());
+                if is_kept {
+                    let detail = "the cache keeps an item of a deleted table".to_owned();
+                    world.record.fail("CACHE-1", detail);
+                }
+                break;
             }
             sleep_ms(500).await;
         }

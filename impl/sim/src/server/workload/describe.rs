@@ -2,7 +2,7 @@
 
 use super::table::Life;
 use super::validity::{IndexUse, Premises};
-use super::{Client, Outgoing, list};
+use super::{Client, Outgoing};
 use serde_json::json;
 
 /// What the body of such an operation names.
@@ -77,16 +77,26 @@ const ROUTES: [&str; 9] = [
 
 impl Client {
     pub(super) async fn describe(&mut self) {
-        if self.percent(25) {
-            let path = self.random.pick(&ROUTES);
-            let reply = self
-                .send("request: a route for operators", Outgoing::Http(("GET", path), &[], b""))
-                .await;
-            if reply.status == 500 {
-                self.world.record.fail("VALID-1", format!("GET {path} fails: {}", reply.body));
-            }
-            return;
+        let tables: Vec<_> = self.shared.tables.borrow().values().cloned().collect();
+        match self.random.below(12) {
+            0 | 1 => self.visit_route().await,
+            2 => self.list_tables(&tables).await,
+            3 => self.list_streams(&tables).await,
+            4..7 => self.use_tag().await,
+            _ => self.describe_any().await,
         }
+    }
+
+    async fn visit_route(&mut self) {
+        let path = self.random.pick(&ROUTES);
+        let request = Outgoing::Http(("GET", path), &[], b"");
+        let reply = self.send("request: a route for operators", request).await;
+        if reply.status == 500 {
+            self.world.record.fail("VALID-1", format!("GET {path} fails: {}", reply.body));
+        }
+    }
+
+    async fn describe_any(&mut self) {
         let ((name, subject, absent), table) = (self.random.pick(&DESCRIPTIONS), self.any_table());
         let (counted, name) = (name, name.trim_start_matches("request: "));
         let mut body = match subject {
@@ -102,6 +112,8 @@ impl Client {
                     json!([{ "Key": "team", "Value": self.random.below(9).to_string() }]);
             }
             "UntagResource" => body["TagKeys"] = json!(["team"]),
+            // That is up to the client that gives a user a right.
+            "DeleteResourcePolicy" if self.world.setup.users > 0 => return,
             // That is up to the client that changes the table.
             "UpdateContinuousBackups" if self.world.setup.has_archive() => return,
             "UpdateContinuousBackups" => {
@@ -120,15 +132,8 @@ impl Client {
         if !absent.is_empty() && reply.error() == absent {
             return self.world.record.count(counted);
         }
-        if table.life.get() != Life::Active {
-            return;
-        }
-        self.judge(name, &premises, &reply);
-        if name == "ListTables"
-            && reply.status == 200
-            && !list(&reply.body["TableNames"]).contains(&json!(table.name))
-        {
-            self.world.record.fail("STALE", format!("ListTables lacks {}", table.name));
+        if table.life.get() == Life::Active {
+            self.judge(name, &premises, &reply);
         }
     }
 }

@@ -1,5 +1,7 @@
 //! Dynamo mode: its tables and keys, and the guarantee of each kind of table.
 
+mod backups;
+
 use super::audit::{ATTEMPTS_MAX, RETRY_MS, served};
 use super::schema::POLL_MS;
 use super::table::Life;
@@ -8,6 +10,7 @@ use super::{Client, Outgoing, list};
 use crate::server::connection::{NO_ANSWER, Reply};
 use crate::server::history::{Access, Key, Level};
 use crate::server::kv_history::{KvHistory, Promise, Read, Write};
+use crate::server::plan::{Fault, Theme};
 use crate::server::world::sleep_ms;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -21,6 +24,17 @@ const REPLICAS: usize = 3;
 
 const STRONG: &str = "strong";
 const SIBLINGS: &str = "siblings";
+
+/// The kinds of tables, each as often as it is chosen.
+const CONFLICTS: [&str; 7] = [
+    SIBLINGS,
+    SIBLINGS,
+    SIBLINGS,
+    STRONG,
+    STRONG,
+    "last-write-wins",
+    "last-write-wins-per-attribute",
+];
 
 /// One table, from its creation to that of the next one of its name.
 struct Table {
@@ -76,15 +90,7 @@ fn outcome_of(reply: &Reply) -> Outcome {
 
 impl Client {
     pub(super) async fn create_kv_table(&mut self, slot: usize) {
-        let conflicts = self.random.pick(&[
-            SIBLINGS,
-            SIBLINGS,
-            SIBLINGS,
-            STRONG,
-            STRONG,
-            "last-write-wins",
-            "last-write-wins-per-attribute",
-        ]);
+        let conflicts = self.random.pick(&CONFLICTS);
         let (number, path) = (self.shared.next_table_number(), format!("/kv/table{slot}"));
         let definition =
             json!({ "n": REPLICAS, "conflicts": conflicts, "hints": self.percent(80) }).to_string();
@@ -244,8 +250,12 @@ impl Client {
             context.as_slice(),
             body.as_deref().unwrap_or_default().as_bytes(),
         );
+        let hung = self.hung_disks();
         let reply = self.ask_kv(table, name, request).await;
         let outcome = outcome_of(&reply);
+        if outcome == Outcome::Done && value.is_some() && table.conflicts == SIBLINGS {
+            self.check_durable(&reply, &hung);
+        }
         // A write that the next table of this name refuses may have reached the deleted one before.
         if outcome == Outcome::Refused && table.life.get() == Life::Active {
             return None;
@@ -273,6 +283,31 @@ impl Client {
             clocks: (earliest, self.world.clock_range().1),
         });
         returned.map(|_| reply)
+    }
+
+    /// The machines whose disks hang, each with the number of its hangs that have ended.
+    fn hung_disks(&self) -> Vec<(usize, u32)> {
+        let nodes = self.world.nodes().into_iter().filter(|it| it.disk_hangs.get() > 0);
+        nodes.map(|it| (it.number, it.ended_hangs.get())).collect()
+    }
+
+    /// `KV-3`: a node whose disk has hung throughout a write is not among those that have acknowledged the write.
+    fn check_durable(&self, reply: &Reply, hung_before: &[(usize, u32)]) {
+        let world = &self.world;
+        let hung = self.hung_disks().iter().filter(|it| hung_before.contains(it)).count();
+        if hung == 0 || world.setup.theme == Theme::Around(Fault::Clone) {
+            return;
+        }
+        let sound = world.nodes().len() + world.retired().len() - hung;
+        let copies: u64 = ["owners", "fallbacks"]
+            .iter()
+            .filter_map(|it| reply.body["replicas"][it].as_u64())
+            .sum();
+        world.record.count("check: a write beside a hung disk");
+        if copies > sound as u64 {
+            let detail = format!("a write has {copies} copies, and only {sound} disks have worked");
+            world.record.fail("KV-3", detail);
+        }
     }
 
     /// Each key takes a write and answers a read, both with a strict quorum, unless its table is being deleted.

@@ -6,6 +6,7 @@ mod backups;
 mod caching;
 mod describe;
 mod kv;
+mod lists;
 mod reads;
 mod remains;
 mod schema;
@@ -13,6 +14,7 @@ mod service;
 mod statements;
 mod streams;
 mod table;
+mod tags;
 mod validity;
 mod writes;
 
@@ -140,7 +142,8 @@ impl Workload {
         (plan, end_ms): (Vec<PlannedOperation>, u64),
     ) {
         let mut client = Client::new(&world, Rc::clone(&self), number);
-        let _at_work = (number < CLIENTS).then(|| Rc::clone(&world.at_work));
+        let is_followed = number < CLIENTS || world.setup.theme == Theme::Errors;
+        let _at_work = is_followed.then(|| Rc::clone(&world.at_work));
         if world.setup.has_sessions && number < CLIENTS + world.setup.tables {
             client.connections.token = Some(session::NEW.to_owned());
         }
@@ -254,7 +257,8 @@ impl Client {
             Kind::TransactStatements => self.transact_statements().await,
             Kind::ReadStream => self.read_stream().await,
             Kind::Describe => self.describe().await,
-            Kind::NewUser => drop(self.create_user().await),
+            Kind::NewUser => self.add_user().await,
+            Kind::Scratch => Box::pin(self.use_scratch_tables()).await,
             Kind::Job(job) => Box::pin(self.run_job(job)).await,
             Kind::Regional(_) => unreachable!("regions have clients of their own"),
         }

@@ -32,19 +32,84 @@ fn has_stream(reply: &Reply) -> bool {
 }
 
 impl Client {
-    pub(super) async fn create_table(&mut self, slot: usize) {
-        let earlier = self.shared.tables.borrow().get(&slot).cloned();
-        let origin = (self.shared.next_table_number(), slot, self.world.next_moment());
-        let table =
-            Rc::new(Table::new(origin, earlier.as_deref(), &self.world.setup, &mut self.random));
-        let [with_index, with_stream, expires] =
-            self.world.setup.features_percent.map(|it| self.percent(it));
+    /// Makes up the next table of a name.
+    fn new_table(&mut self, slot: usize, earlier: Option<&Table>) -> Table {
+        let numbers = [(); 2].map(|()| self.shared.next_table_number());
+        let origin = (numbers, slot, self.world.next_moment());
+        Table::new(origin, earlier, &self.world.setup, &mut self.random)
+    }
+
+    async fn create(&mut self, table: &Table, with_index: bool, with_stream: bool) {
         let body = table.definition(with_index, with_stream);
         let described =
             self.converge(("CreateTable", &body), "DescribeTable", &|it| it.status == 200).await;
         table.id.replace(described.body["Table"]["TableId"].clone());
         table.set_index(Some(with_index));
-        self.note_stream(&table, &described);
+        self.note_stream(table, &described);
+    }
+
+    /// Deletes a table, and returns the time at which it was found to be gone.
+    async fn delete(&mut self, table: &Rc<Table>) -> u64 {
+        self.has_changed_through_cache = false;
+        table.life.set(Life::Deleting);
+        let now = self.world.next_moment();
+        for number in [table.number, table.tag_number] {
+            self.shared.history.borrow_mut().end(number, now);
+        }
+        if table.recovery.get().0 == Some(true) {
+            self.shared.archive.deleted.borrow_mut().push((Rc::clone(table), now));
+        }
+        let (body, is_gone) =
+            (json!({ "TableName": table.name }), |it: &Reply| it.error() == "ResourceNotFound");
+        self.converge(("DeleteTable", &body), "DescribeTable", &is_gone).await;
+        table.life.set(Life::Gone);
+        self.world.record.now_ms()
+    }
+
+    /// Chooses the machine for a change of a table. A router's cache learns at once of the changes that pass through
+    /// it, and of the others only later.
+    fn choose_favorite(&mut self) {
+        let (setup, nodes) = (&self.world.setup, self.world.nodes());
+        let bypasses = setup.cache.is_some() && self.random.below(3) > 0;
+        self.favorite =
+            if bypasses { nodes[self.random.index(nodes.len())].number } else { setup.favorite };
+    }
+
+    /// Creates and deletes two tables of one name. Every machine must know each at once, and forget the first.
+    pub(super) async fn use_scratch_tables(&mut self) {
+        let (name, mut earlier) = (format!("scratch{}", self.world.next_moment()), None);
+        let mut left_behind = None;
+        self.choose_favorite();
+        for _ in 0..2 {
+            let table = self.new_table(0, earlier.as_deref());
+            let table = Rc::new(Table { name: name.clone(), ..table });
+            self.create(&table, false, false).await;
+            for _ in 0..self.random.pick(&[0, 4, 4]) {
+                self.fill_caches(&table).await;
+            }
+            if let Some((planted, gone_ms)) = left_behind.take() {
+                self.check_deleted(planted, gone_ms, self.has_changed_through_cache).await;
+            }
+            self.list_tables(&[Rc::clone(&table)]).await;
+            self.await_pending_change().await;
+            let planted = self.plant(&table).await;
+            let gone_ms = self.delete(&table).await;
+            left_behind = planted.map(|it| (it, gone_ms));
+            self.list_tables(&[Rc::clone(&table)]).await;
+            self.await_pending_change().await;
+            table.life.set(Life::Replaced);
+            earlier = Some(table);
+        }
+        self.favorite = self.world.setup.favorite;
+        self.world.record.count("schema: scratch table");
+    }
+
+    pub(super) async fn create_table(&mut self, slot: usize) {
+        let earlier = self.shared.tables.borrow().get(&slot).cloned();
+        let table = Rc::new(self.new_table(slot, earlier.as_deref()));
+        let [with_index, with_stream, expires] =
+            self.world.setup.features_percent.map(|it| self.percent(it));
+        self.create(&table, with_index, with_stream).await;
         self.shared.tables.borrow_mut().insert(slot, Rc::clone(&table));
         // The table is large enough to split once it has all its items.
         let keys: Vec<_> = table.keys().collect();
@@ -69,30 +134,14 @@ impl Client {
         if self.percent(50) || self.world.setup.spares_nodes {
             self.fill_caches(&table).await;
         }
-        // A router's cache learns at once of the changes that pass through it, and of the others only later.
-        let (setup, nodes) = (&self.world.setup, self.world.nodes());
-        let bypasses = setup.cache.is_some() && self.random.below(3) > 0;
-        self.favorite =
-            if bypasses { nodes[self.random.index(nodes.len())].number } else { setup.favorite };
+        self.choose_favorite();
         let mut body = json!({ "TableName": table.name });
         match change {
             Change::Recreate => {
                 let planted = self.plant(&table).await;
                 let is_kept = self.world.setup.has_archive() && self.percent(70);
                 let backup = if is_kept { self.begin_last_backup(&table).await } else { None };
-                self.has_changed_through_cache = false;
-                table.life.set(Life::Deleting);
-                let now = self.world.next_moment();
-                self.shared.history.borrow_mut().end(table.number, now);
-                if table.recovery.get().0 == Some(true) {
-                    self.shared.archive.deleted.borrow_mut().push((Rc::clone(&table), now));
-                }
-                self.converge(("DeleteTable", &body), "DescribeTable", &|it| {
-                    it.error() == "ResourceNotFound"
-                })
-                .await;
-                table.life.set(Life::Gone);
-                let gone_ms = self.world.record.now_ms();
+                let gone_ms = self.delete(&table).await;
                 sleep_ms(self.random.pick(&[0, 0, 300])).await;
                 self.await_pending_change().await;
                 table.life.set(Life::Replaced);

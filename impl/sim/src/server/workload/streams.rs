@@ -32,6 +32,22 @@ impl Client {
         }
     }
 
+    /// Checks that a stream has shown every write that was acknowledged before the client began to read it.
+    fn check_complete(&self, stream: &Stream, changes: &Changes) {
+        let since = stream.since.max(self.world.skipped.get().1);
+        let writes = self.shared.history.borrow().writes();
+        for (key, writes) in writes.iter().filter(|it| it.0.table == stream.table.number) {
+            let changes = changes.get(key).map_or(&[][..], Vec::as_slice);
+            let acknowledged =
+                writes.iter().filter(|it| it.invoked > since && it.returned < stream.opened);
+            let is_missing = |value: &u64| !changes.iter().skip(1).any(|it| *it == Some(*value));
+            if let Some(value) = acknowledged.filter_map(|it| it.value).find(is_missing) {
+                let detail = format!("the write of {value} to item {key:?} is not in {changes:?}");
+                self.world.record.fail("STREAM-1", detail);
+            }
+        }
+    }
+
     /// Checks the stream of a table that no longer changes, and has these values. False if it could not be read.
     pub(super) async fn audit_stream(
         &mut self,
@@ -63,17 +79,6 @@ impl Client {
                     );
                 }
                 latest_invoked = write.map_or(0, |it| it.invoked).max(latest_invoked);
-            }
-            let since = stream.since.max(self.world.skipped.get().1);
-            let acknowledged =
-                writes.iter().filter(|it| it.invoked > since && it.returned < u64::MAX);
-            if let Some(value) =
-                acknowledged.filter_map(|it| it.value).find(|it| !recorded.contains(it))
-            {
-                record.fail(
-                    "STREAM-1",
-                    format!("the write of {value} to item {key:?} is not in {changes:?}"),
-                );
             }
         }
         true
@@ -124,6 +129,7 @@ impl Client {
         if !unread.is_empty() {
             self.world.record.fail("STREAM-4", format!("the parent of {} is missing", unread[0]));
         }
+        self.check_complete(stream, &changes);
         Some(changes)
     }
 

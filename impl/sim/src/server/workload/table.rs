@@ -32,6 +32,8 @@ pub(super) enum Life {
 /// One table, from its creation to that of the next one of its name.
 pub(super) struct Table {
     pub(super) number: usize,
+    /// The number under which the history has its tag.
+    pub(super) tag_number: usize,
     pub(super) name: String,
     /// Its `TableId`.
     pub(super) id: RefCell<Value>,
@@ -99,7 +101,7 @@ fn key_part(name: &str, kind: &str) -> Value {
 impl Table {
     /// A table mostly has the keys of `earlier`, the last table of its name.
     pub(super) fn new(
-        (number, slot, since): (usize, usize, u64),
+        ([number, tag_number], slot, since): ([usize; 2], usize, u64),
         earlier: Option<&Self>,
         setup: &Setup,
         random: &mut Random,
@@ -111,7 +113,9 @@ impl Table {
         let is_small = slot > 0 && random.below(2) == 0;
         Self {
             number,
-            name: format!("table{slot}"),
+            tag_number,
+            // These names have different home groups if there are two.
+            name: format!("table{}", 2 * slot),
             id: RefCell::default(),
             since,
             partition_attribute: earlier.map_or(attribute, |it| it.partition_attribute),
