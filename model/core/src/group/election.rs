@@ -103,8 +103,11 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         }
     }
 
+    /// Leads if a majority has voted. A pulled entry of this term shows that the term has a leader, whose
+    /// configurations may have shrunk until the votes of the losing side are a majority.
     fn tally(&mut self, effects: &mut Effects<Self>) {
         if let Role::Candidate { votes, .. } = self.role
+            && self.log.end().term < self.term
             && votes.is_majority_of(self.voters())
         {
             self.lead(effects);

@@ -18,13 +18,14 @@
 //!                          <--   Vote
 //! ```
 //!
-//! Pulling is safe under five conditions, each of which a mutant breaks:
+//! Pulling is safe under six conditions, each of which a mutant breaks:
 //! 1. It goes only towards a log that is *later*, by last term and then length.
 //! 2. It begins at an entry that both hold with one term: the last one known to be committed. (The
 //!    candidate's last entry would not do, because no other log may hold it.)
 //! 3. Conflicting entries are truncated in the same I/O, and matching entries are kept.
 //! 4. Pulled entries keep their terms, and are never acknowledged to a leader of those.
 //! 5. Votes compare the log as it is in memory, pulled entries included.
+//! 6. A candidate that has pulled an entry of its own term does not lead that term.
 //!
 //! Source: Ongaro & Ousterhout 2014, section 5.4.1, for the comparison of logs; Lamport 1998, for
 //! taking over what the promise quorum holds. Differences from both: entries are pulled before the

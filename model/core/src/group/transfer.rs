@@ -9,7 +9,8 @@
 //! answers. Without that wait, clients would get unknown outcomes although nothing failed.
 //!
 //! * `TRANSFER-1` `TimeoutNow` is sent only to a peer that holds the leader's whole log, and a leader
-//!   accepts no writes during a transfer.
+//!   accepts no writes during a transfer. A membership change is the exception: its entry leaves the
+//!   target behind, so the transfer may fail. Safety does not depend on the transfer.
 //! * `TRANSFER-2` it is not sent before every client write is answered.
 
 use super::{Answer, Campaign, Group, Message, Rename, Role, Timer};

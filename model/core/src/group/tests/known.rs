@@ -138,9 +138,9 @@ fn words_keep_their_meaning_with_other_commands() {
 /// The next leader gets one `TakeOver`; a heartbeat repeats it.
 #[test]
 fn who_is_to_lead_is_told_once() {
-    let mut one = One::leads(1, &[1]);
+    let mut one = One::leads(2, &[1]);
     one.persist();
-    one.hears(1, appended(1, 1));
+    one.hears(1, appended(2, 1));
     let tells = |happened: &[Effect<_>]| {
         let told = |it: &&Effect<_>| {
             matches!(it, Effect::Send { message: Message::<char>::TakeOver { .. }, .. })
@@ -150,7 +150,7 @@ fn who_is_to_lead_is_told_once() {
     let request = Request::Transfer { to: ReplicaId(1) };
     let begun = one.step(Input::Request { id: RequestId(1), request });
     assert_eq!(tells(&begun), 1);
-    assert_eq!(tells(&one.hears(2, appended(1, 1))), 0);
+    assert_eq!(tells(&one.hears(2, appended(2, 1))), 0);
     assert_eq!(tells(&one.step(Input::Timer(Timer::Heartbeat))), 1);
 }
 

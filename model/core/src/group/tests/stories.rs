@@ -95,5 +95,6 @@ stories! {
     one_of_two_leaves
     a_learner_gets_the_state
     a_candidate_pulls
+    a_pulled_configuration_elects_nobody
     a_log_replica_joins
 }
