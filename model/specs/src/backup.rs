@@ -1,10 +1,11 @@
 //! The model of consistent backups. Two groups hold one item each. A transaction writes both, and single writes
 //! change either, at times that their proposers choose freely. Meanwhile the coordinator switches the journals on,
-//! runs its rounds and copies the items. After every step, each restorable time is restored.
+//! runs its rounds and copies the items. After every step, each restorable time is restored. A round may fail: the
+//! coordinator is replaced before it commits the round, or it gives up on a group that does not answer.
 //!
 //! An item's value is the set of the writes that it has had. Each group is one atomic state.
 
-use crate::Spec;
+use crate::{Spec, Tier};
 use ringleader_core::backup::{Base, Choice, Clock, Timeline, commit_time, is_settled};
 use stateright::{Model, Property};
 
@@ -33,6 +34,7 @@ pub(crate) fn specs() -> Vec<Spec> {
                 rounds: 4,
                 copies_again: false,
                 splits: false,
+                failures: 0,
             },
             32_599,
         )
@@ -47,9 +49,26 @@ pub(crate) fn specs() -> Vec<Spec> {
                 rounds: 6,
                 copies_again: true,
                 splits: true,
+                failures: 0,
             },
             54_153,
         )
+        .build(),
+        spec(
+            "backup-failure",
+            "whether a restore is right after a round that has failed",
+            "2 partitions, 1 transaction, 1 single write, 5 rounds, 1 copy, 1 failover or silent group",
+            Backups {
+                has_transaction: true,
+                writes: 1,
+                rounds: 5,
+                copies_again: false,
+                splits: false,
+                failures: 1,
+            },
+            272_026,
+        )
+        .tier(Tier::Standard)
         .build(),
     ]
 }
@@ -61,6 +80,8 @@ struct Backups {
     copies_again: bool,
     /// Whether the first group begins with both items.
     splits: bool,
+    /// How many rounds may fail.
+    failures: u8,
 }
 
 #[derive(Clone, Copy, Debug, Default, Hash)]
@@ -114,6 +135,7 @@ struct State {
     /// The timeline after each round that can restore something.
     rounds: Vec<Timeline>,
     copies: Vec<(Base, [Option<u8>; 2])>,
+    failures: u8,
 }
 
 #[derive(Clone, Debug)]
@@ -127,6 +149,10 @@ enum Action {
     Archive(usize),
     Copy(usize),
     EndRound,
+    /// Another coordinator repeats the round, whose uploads the ledger does not name.
+    Failover,
+    /// The round ends without the groups that have not answered.
+    EndPartialRound,
 }
 
 impl State {
@@ -152,6 +178,11 @@ impl State {
         let commit_ms = self.commit_ms;
         self.parts[item] = Part::Finished;
         self.write(item, TRANSACTION, |clock| clock.finish(commit_ms));
+    }
+
+    fn abandon_round(&mut self) {
+        (self.failures, self.clock_ms) = (self.failures + 1, 0);
+        self.groups.iter_mut().for_each(|group| group.visit = Visit::Due);
     }
 
     /// The coordinator's own clock stands still.
@@ -225,6 +256,8 @@ impl Model for Backups {
         if state.groups.iter().all(|it| it.visit == Visit::Archived) {
             let uncopied = state.copies.last().and_then(|it| it.1.iter().position(Option::is_none));
             actions.push(uncopied.map_or(Action::EndRound, Action::Copy));
+        } else if state.failures < self.failures {
+            actions.extend([Action::Failover, Action::EndPartialRound]);
         }
     }
 
@@ -279,6 +312,16 @@ impl Model for Backups {
                 state.rounds.extend(state.timeline.base.map(|_| state.timeline));
                 state.groups.iter_mut().for_each(|group| group.visit = Visit::Due);
             }
+            Action::Failover => {
+                for write in state.items.iter_mut().flatten() {
+                    write.round.take_if(|round| *round == state.timeline.round);
+                }
+                state.abandon_round();
+            }
+            Action::EndPartialRound => {
+                state.timeline.end_partial_round();
+                state.abandon_round();
+            }
         }
         Some(state)
     }
@@ -310,6 +353,14 @@ impl Model for Backups {
                 state.restores().all(|(_, [first, second])| (first ^ second) & TRANSACTION == 0)
             }));
         }
+        if self.failures > 0 {
+            all.push(Property::sometimes(
+                "a write is restored despite a failure",
+                |_, state: &State| {
+                    state.failures > 0 && state.restores().any(|(_, values)| values != [0, 0])
+                },
+            ));
+        }
         if self.copies_again {
             all.push(Property::sometimes(
                 "a second copy replaces the first",
@@ -325,7 +376,10 @@ impl Model for Backups {
 #[cfg(test)]
 mod tests {
     #[test]
-    fn the_models_hold() {
-        super::specs().iter().for_each(crate::Spec::assert);
+    fn the_quick_models_hold() {
+        super::specs()
+            .iter()
+            .filter(|it| it.tier == crate::Tier::Quick)
+            .for_each(crate::Spec::assert);
     }
 }

@@ -22,7 +22,9 @@ mod recovery;
 mod resend;
 mod session_token;
 mod sleep;
-mod transaction;
+// For the check that the coordinator refines its proved protocol. It is no part of the stable interface.
+#[doc(hidden)]
+pub mod transaction;
 
 pub use ringleader_engine::{Spec, Tier, generate, spec};
 

@@ -7,10 +7,12 @@
 //! tenth slow and the others are a tenth fast, which is the drift that the defaults allow. Timers are not bound to
 //! their delays. A sync of the log is a packet from a node to itself, so it can be late, and a crash can precede it.
 
-use crate::Spec;
 use crate::cluster::{self, Bound, Bounded, Cluster, Kind, Letter, Shared, World};
+use crate::{Spec, Tier};
 use ringleader_core::group::invariant::{self, Committed};
-use ringleader_core::group::{Ask, Config, Durable, Group, Message, Payload, Request, Timer, Told};
+use ringleader_core::group::{
+    Ask, Change, Config, Durable, Group, Message, Payload, Request, Timer, Told,
+};
 use ringleader_core::ids::{IoNumber, LogIndex, ReplicaId, RequestId, Tick};
 use ringleader_core::machine::{Effect, Effects, Input, Machine, Recovered};
 use ringleader_core::quorum::ReplicaSet;
@@ -30,7 +32,13 @@ type State = cluster::State<Production>;
 /// A command is the number of its request.
 type Command = u64;
 
-struct Production;
+/// The id of the request that changes the members. It has no command.
+const CHANGE: u64 = 3;
+
+struct Production {
+    /// What the hosts ask of the group: each at any moment, but in this order.
+    script: &'static [Event],
+}
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 enum Packet {
@@ -45,6 +53,8 @@ enum Event {
     /// Two writes, of which the second does not wait for the first.
     Writes,
     Read,
+    /// The leader is asked to remove itself.
+    Leave,
     /// Every replica makes its state durable.
     Checkpoint,
     GivesUpOn(u8),
@@ -69,9 +79,6 @@ struct Node {
     awaiting: Vec<(LogIndex, Option<Command>)>,
 }
 
-/// What the hosts ask of the group: each at any moment, but in this order.
-const SCRIPT: [Event; 3] = [Event::Writes, Event::Checkpoint, Event::Read];
-
 /// A situation that the model must reach.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum Mark {
@@ -89,7 +96,7 @@ struct Nodes {
     answered: LogIndex,
     /// What that was when the read began.
     read_after: Option<LogIndex>,
-    /// How much of [`SCRIPT`] has happened.
+    /// How much of the script has happened.
     position: usize,
     /// What the last step has shown.
     shown: Option<Mark>,
@@ -130,6 +137,7 @@ impl Node {
                 self.applied = upto;
                 return vec![Told::Applied(upto)];
             }
+            Ask::AnswerFrom { id: RequestId(CHANGE), .. } => {}
             Ask::AnswerFrom { id, index } => self.awaiting.push((index, Some(id.0))),
             Ask::ReadReady { index, .. } => self.awaiting.push((index, None)),
             Ask::SendRange { to, term, prev, last, commit } => {
@@ -209,7 +217,10 @@ fn step(state: &mut State, at: u8, input: Input<Group<Command>>) {
                     node.issued = io;
                 }
                 Effect::Send { to, message, after } if after > durable => {
-                    node.held.push((to, message));
+                    // While a sync is late, timers repeat the same messages without end.
+                    if !node.held.contains(&(to, message.clone())) {
+                        node.held.push((to, message));
+                    }
                 }
                 Effect::Send { to, message, .. } => sent.push((to, message)),
                 Effect::Ask(ask) => {
@@ -311,7 +322,8 @@ impl Cluster for Production {
             events.extend(is_allowed.then_some((kind, node, event)));
         };
         let may_elect = nodes.groups().all(|group| group.term().0 < TERMS_MAX);
-        let (done, next) = (&SCRIPT[..nodes.position], SCRIPT.get(nodes.position).copied());
+        let (done, next) =
+            (&self.script[..nodes.position], self.script.get(nodes.position).copied());
         let is_checkpointed = done.contains(&Event::Checkpoint);
         allow(Kind::Fair, 0, Event::TimePasses, nodes.expires_within(HORIZON));
         allow(Kind::Optional, 0, Event::Checkpoint, next == Some(Event::Checkpoint));
@@ -334,7 +346,7 @@ impl Cluster for Production {
                 || nodes.groups().any(needs_snapshot);
             allow(Kind::Fair, at, Event::Timer(Timer::Heartbeat), may_beat);
             allow(Kind::Fair, at, Event::Timer(Timer::Quorum), is_cut_off);
-            for request in [Event::Writes, Event::Read] {
+            for request in [Event::Writes, Event::Read, Event::Leave] {
                 allow(Kind::Optional, at, request, next == Some(request));
             }
             if let Some(peer) = nodes.cut_off.filter(|_| !is_cut_off && is_checkpointed) {
@@ -348,7 +360,7 @@ impl Cluster for Production {
         let request = |id, request| Input::Request { id: RequestId(id), request };
         let (nodes, index) = (&mut state.nodes, usize::from(at));
         nodes.shown = None;
-        nodes.position += usize::from(SCRIPT.contains(&event));
+        nodes.position += usize::from(self.script.contains(&event));
         match event {
             Event::Timer(timer) => {
                 if timer == Timer::Election {
@@ -365,6 +377,9 @@ impl Cluster for Production {
                 nodes.shown =
                     nodes.all[index].group.holds_lease(Tick(0)).then_some(Mark::LeaseRead);
                 step(state, at, request(0, Request::Read));
+            }
+            Event::Leave => {
+                step(state, at, request(CHANGE, Request::Change(Change::Remove(ReplicaId(at)))));
             }
             Event::Checkpoint => {
                 for at in 0..3 {
@@ -399,7 +414,7 @@ impl Cluster for Production {
     }
 
     fn properties(&self) -> Vec<Property<Bounded<Self>>> {
-        vec![
+        let mut properties = vec![
             Property::always("ELECTION-1", |_, state: &State| state.upholds("ELECTION-1")),
             Property::always("ELECTION-2", |_, state: &State| state.upholds("ELECTION-2")),
             Property::always("LOG-4", |_, state: &State| state.upholds("LOG-4")),
@@ -422,21 +437,69 @@ impl Cluster for Production {
                 state.nodes.shown == Some(Mark::LeaseRead)
                     && state.nodes.read_after > Some(LogIndex::ZERO)
             }),
-            Property::sometimes("a snapshot is installed", |_, state: &State| {
+        ];
+        if self.script.contains(&Event::Checkpoint) {
+            properties.push(Property::sometimes("a snapshot is installed", |_, state: &State| {
                 state.nodes.shown == Some(Mark::Installed)
-            }),
-        ]
+            }));
+        }
+        if self.script.contains(&Event::Leave) {
+            properties.push(Property::sometimes(
+                "a leader of the smaller group serves a read",
+                |_, state: &State| {
+                    let is_smaller =
+                        |it: &Group<Command>| it.is_leader() && it.voters().size() == 2;
+                    state.nodes.shown == Some(Mark::LeaseRead)
+                        && state.nodes.groups().any(|it| is_smaller(it) && it.holds_lease(Tick(0)))
+                },
+            ));
+        }
+        properties
     }
 }
 
 pub(crate) fn specs() -> Vec<Spec> {
-    let title = ("production", "whether Raft is safe with all of the server's options together");
-    let bounds = format!(
-        "3 replicas, {TERMS_MAX} terms, lease renewals per term: {ROUNDS_MAX}, 2 pipelined writes, then 1 checkpoint, \
-         then 1 read"
-    );
-    let builder = Bounded::spec_with_slow_disks(title, (3, &bounds), Production, Bound::Faults(1))
-        .trigger("READ-1", |_, state| state.nodes.shown == Some(Mark::LeaseRead))
-        .trigger("LEASE-1", |_, state| state.nodes.groups().any(|it| it.holds_lease(Tick(0))));
-    vec![builder.subject("replication").states(64_125).build()]
+    let spec = |title, (script, requests): (&'static [Event], &str), bound| {
+        let bounds = format!(
+            "3 replicas, {TERMS_MAX} terms, lease renewals per term: {ROUNDS_MAX}, {requests}"
+        );
+        Bounded::spec_with_slow_disks(title, (3, &bounds), Production { script }, bound)
+            .trigger("READ-1", |_, state| state.nodes.shown == Some(Mark::LeaseRead))
+            .trigger("LEASE-1", |_, state| state.nodes.groups().any(|it| it.holds_lease(Tick(0))))
+            .subject("replication")
+    };
+    vec![
+        spec(
+            ("production", "whether Raft is safe with all of the server's options together"),
+            (
+                &[Event::Writes, Event::Checkpoint, Event::Read],
+                "2 pipelined writes, then 1 checkpoint, then 1 read",
+            ),
+            Bound::Faults(1),
+        )
+        .states(64_125)
+        .build(),
+        spec(
+            (
+                "production-lossy",
+                "whether the server's options are safe if a packet is lost or late",
+            ),
+            (&[Event::Writes, Event::Read], "2 pipelined writes, then 1 read"),
+            Bound::Deviations(1),
+        )
+        .tier(Tier::Standard)
+        .states(30_515)
+        .build(),
+        spec(
+            ("production-leave", "whether the server's options are safe while the leader leaves"),
+            (
+                &[Event::Writes, Event::Leave, Event::Read],
+                "2 pipelined writes, then the leader's removal, then 1 read",
+            ),
+            Bound::Faults(1),
+        )
+        .tier(Tier::Standard)
+        .states(32_854)
+        .build(),
+    ]
 }

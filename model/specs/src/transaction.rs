@@ -7,6 +7,8 @@
 //!
 //! The *logical* values change atomically when a commit is decided. Every read must agree with them, which makes
 //! the history strictly serializable.
+//!
+//! The catalog explores two items. Random walks use more, each in a group of its own.
 
 use crate::spec::Fairness;
 use crate::{Spec, Tier};
@@ -17,7 +19,6 @@ use ringleader_core::transaction::{
 use stateright::{Model, Property};
 use std::collections::BTreeSet;
 
-const ITEMS: usize = 2;
 /// What the single write adds. Transaction `n` adds `1 << n`.
 const SINGLE_AMOUNT: u8 = 4;
 
@@ -30,7 +31,7 @@ enum Bystander {
 }
 
 #[derive(Clone, Copy, Debug)]
-struct TwoPhase {
+pub struct TwoPhase<const ITEMS: usize> {
     transactions: usize,
     splits: bool,
     bystander: Bystander,
@@ -58,8 +59,8 @@ struct Transaction {
 }
 
 /// A read transaction.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-struct Reader {
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+struct Reader<const ITEMS: usize> {
     /// The value of each item, and its count of writes.
     observed: [Option<(u8, u64)>; ITEMS],
     validation: Validation,
@@ -73,20 +74,21 @@ struct Reader {
     valid: BTreeSet<[u8; ITEMS]>,
 }
 
-#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-struct State {
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct State<const ITEMS: usize> {
     items: [Item; ITEMS],
-    floors: [Floor; 2],
+    floors: [Floor; ITEMS],
     transactions: Vec<Transaction>,
     /// The transaction that is being recovered.
     recovery: Option<(usize, Coordinator)>,
     has_written: bool,
-    reader: Reader,
+    reader: Reader<ITEMS>,
     logical: [u8; ITEMS],
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-enum Action {
+#[non_exhaustive]
+pub enum Action {
     /// The coordinator's next step reaches the group of this part.
     Step {
         transaction: usize,
@@ -120,13 +122,10 @@ enum Action {
     },
 }
 
-fn id(transaction: usize) -> TransactionId {
+/// The id of the transaction with this number.
+#[must_use]
+pub fn id(transaction: usize) -> TransactionId {
     TransactionId::new(transaction as u64 + 1, 0)
-}
-
-/// The two transactions have different primaries.
-fn item_of(transaction: usize, part: usize) -> usize {
-    (transaction + part) % ITEMS
 }
 
 fn only(part: usize) -> Parts {
@@ -143,7 +142,31 @@ impl Item {
     }
 }
 
-impl State {
+impl<const ITEMS: usize> State<ITEMS> {
+    /// The item of a part. Consecutive transactions have different primaries.
+    #[must_use]
+    pub fn item_of(transaction: usize, part: usize) -> usize {
+        (transaction + part) % ITEMS
+    }
+
+    /// The lock on an item, its count of writes, and the floor of its group.
+    #[must_use]
+    pub fn item(&self, item: usize) -> (Option<Lock>, u64, Floor) {
+        let Item { group, prepared, writes, .. } = self.items[item];
+        (prepared.map(|(lock, _)| lock), writes, self.floors[group])
+    }
+
+    /// The coordinator of each transaction, and whether the transaction has a commit record.
+    pub fn transactions(&self) -> impl Iterator<Item = (Option<Coordinator>, bool)> {
+        self.transactions.iter().map(|it| (it.coordinator, it.has_commit_record))
+    }
+
+    /// The transaction that is being recovered, with the coordinator that does so.
+    #[must_use]
+    pub fn recovery(&self) -> Option<(usize, Coordinator)> {
+        self.recovery
+    }
+
     fn change_logically(&mut self, change: impl FnOnce(&mut [u8; ITEMS])) {
         change(&mut self.logical);
         if !self.reader.valid.is_empty() {
@@ -152,7 +175,7 @@ impl State {
     }
 
     fn prepare(&mut self, transaction: usize, part: usize) -> bool {
-        let item = &mut self.items[item_of(transaction, part)];
+        let item = &mut self.items[Self::item_of(transaction, part)];
         let is_admitted = part > 0 || self.floors[item.group].admits(id(transaction));
         let holds = is_admitted && !item.refuses(Access::Write);
         if holds {
@@ -163,7 +186,7 @@ impl State {
     }
 
     fn finish(&mut self, transaction: usize, part: usize, decision: Decision) {
-        let item = &mut self.items[item_of(transaction, part)];
+        let item = &mut self.items[Self::item_of(transaction, part)];
         if let Some((_, new)) = item.prepared.take_if(|(lock, _)| lock.is_held_by(id(transaction)))
         {
             self.transactions[transaction].outcomes.insert(decision);
@@ -180,7 +203,7 @@ impl State {
         proposal: Decision,
         known: usize,
     ) -> (Decision, Parts) {
-        let primary = self.items[item_of(transaction, 0)];
+        let primary = self.items[Self::item_of(transaction, 0)];
         let (lock, floor) =
             (primary.prepared.map(|(lock, _)| lock), &mut self.floors[primary.group]);
         let record = &mut self.transactions[transaction].has_commit_record;
@@ -191,7 +214,8 @@ impl State {
                 *values = values.map(|it| it + (1 << transaction));
             });
         }
-        let is_here = |&part: &usize| self.items[item_of(transaction, part)].group == primary.group;
+        let is_here =
+            |&part: &usize| self.items[Self::item_of(transaction, part)].group == primary.group;
         let finished: Parts = (0..known).filter(is_here).collect();
         finished.iter().for_each(|part| self.finish(transaction, part, decision));
         (decision, finished)
@@ -233,7 +257,7 @@ impl State {
     }
 
     fn recover(&mut self, transaction: usize, part: usize) -> Option<()> {
-        let lock = self.items[item_of(transaction, part)].prepared.map(|(lock, _)| lock);
+        let lock = self.items[Self::item_of(transaction, part)].prepared.map(|(lock, _)| lock);
         let coordinator = if part == 0 && self.transactions[transaction].has_commit_record {
             Coordinator::recover(ITEMS, true)
         } else {
@@ -290,19 +314,42 @@ impl State {
     }
 }
 
-impl Model for TwoPhase {
-    type State = State;
+impl<const ITEMS: usize> TwoPhase<ITEMS> {
+    /// So many transactions on items that are all in different groups.
+    #[must_use]
+    pub const fn apart(transactions: usize) -> Self {
+        Self { transactions, splits: false, bystander: Bystander::Nobody }
+    }
+}
+
+impl<const ITEMS: usize> Model for TwoPhase<ITEMS> {
+    type State = State<ITEMS>;
     type Action = Action;
 
-    fn init_states(&self) -> Vec<State> {
+    fn init_states(&self) -> Vec<Self::State> {
         let new =
             Transaction { coordinator: Some(Coordinator::begin(ITEMS)), ..Transaction::default() };
-        let mut state = State { transactions: vec![new; self.transactions], ..State::default() };
-        state.items[1].group = usize::from(!self.splits);
-        vec![state]
+        let item = |at| Item { group: if self.splits { 0 } else { at }, ..Item::default() };
+        let reader = Reader {
+            observed: [None; ITEMS],
+            validation: Validation::default(),
+            asked: [false; ITEMS],
+            writers: [None; ITEMS],
+            is_spoiled: false,
+            valid: BTreeSet::new(),
+        };
+        vec![State {
+            items: std::array::from_fn(item),
+            floors: [Floor::default(); ITEMS],
+            transactions: vec![new; self.transactions],
+            recovery: None,
+            has_written: false,
+            reader,
+            logical: [0; ITEMS],
+        }]
     }
 
-    fn actions(&self, state: &State, actions: &mut Vec<Action>) {
+    fn actions(&self, state: &Self::State, actions: &mut Vec<Action>) {
         for part in 0..ITEMS {
             for transaction in 0..self.transactions {
                 actions.extend([
@@ -326,7 +373,7 @@ impl Model for TwoPhase {
         }
     }
 
-    fn next_state(&self, state: &State, action: Action) -> Option<State> {
+    fn next_state(&self, state: &Self::State, action: Action) -> Option<Self::State> {
         let mut next = state.clone();
         match action {
             Action::Step { transaction, part } => {
@@ -371,11 +418,11 @@ impl Model for TwoPhase {
 
     fn properties(&self) -> Vec<Property<Self>> {
         let mut properties = vec![
-            Property::always("TXN-1", |_, state: &State| {
+            Property::always("TXN-1", |_, state: &Self::State| {
                 state.transactions.iter().all(|it| it.outcomes.len() <= 1)
             }),
             // A strong read of any item, at any moment, and the read transaction.
-            Property::always("TXN-2", |_, state: &State| {
+            Property::always("TXN-2", |_, state: &Self::State| {
                 let mut items = state.items.iter().zip(state.logical);
                 let Reader { observed, validation, valid, .. } = &state.reader;
                 let seen = observed.map(|it| it.unwrap_or_default().0);
@@ -383,29 +430,88 @@ impl Model for TwoPhase {
                     item.refuses(Access::StrongRead) || item.value == logical
                 }) && (*validation != Validation::Valid || valid.contains(&seen))
             }),
-            Property::sometimes("every transaction commits", |model: &Self, state: &State| {
-                state.is_clean() && state.items[0].value == (1 << model.transactions) - 1
-            }),
-            Property::sometimes("recovery finishes a commit", |_, state: &State| {
+            Property::sometimes(
+                "every transaction commits",
+                |model: &Self, state: &Self::State| {
+                    state.is_clean() && state.items[0].value == (1 << model.transactions) - 1
+                },
+            ),
+            Property::sometimes("recovery finishes a commit", |_, state: &Self::State| {
                 state.recovery.is_some_and(|(_, it)| it.decision() == Some(Decision::Commit))
             }),
         ];
         if self.bystander == Bystander::ReadTransaction {
-            properties.push(Property::sometimes("a read passes a lock", |_, state: &State| {
-                state.reader.validation == Validation::Valid
-                    && state.reader.writers != [None; ITEMS]
-            }));
+            properties.push(Property::sometimes(
+                "a read passes a lock",
+                |_, state: &Self::State| {
+                    state.reader.validation == Validation::Valid
+                        && state.reader.writers != [None; ITEMS]
+                },
+            ));
         }
         properties
     }
 }
 
+/// A model of the catalog.
+#[non_exhaustive]
+pub struct Entry {
+    pub name: &'static str,
+    pub model: TwoPhase<2>,
+    pub tier: Tier,
+    pub states: usize,
+    question: &'static str,
+    bounds: &'static str,
+}
+
+/// The models of the catalog.
+#[must_use]
+pub fn catalog() -> Vec<Entry> {
+    let entry = |name, question, (transactions, splits, bystander), bounds, states| {
+        let model = TwoPhase { transactions, splits, bystander };
+        Entry { name, model, tier: Tier::Quick, states, question, bounds }
+    };
+    vec![
+        entry(
+            "txn-write",
+            "whether a transaction is atomic and isolated across a split, beside a single write",
+            (1, true, Bystander::SingleWrite),
+            "1 transaction, 1 split, 1 single write",
+            1_158,
+        ),
+        entry(
+            "txn-compete",
+            "whether two transactions on the same items are serializable",
+            (2, false, Bystander::Nobody),
+            "2 transactions",
+            24_193,
+        ),
+        entry(
+            "txn-read",
+            "whether a read transaction sees all of a transaction or nothing",
+            (1, true, Bystander::ReadTransaction),
+            "1 transaction, 1 split, 1 read transaction",
+            13_039,
+        ),
+        Entry {
+            tier: Tier::Standard,
+            ..entry(
+                "txn-all",
+                "whether two transactions and a single write are serializable across a split",
+                (2, true, Bystander::SingleWrite),
+                "2 transactions, 1 split, 1 single write",
+                148_896,
+            )
+        },
+    ]
+}
+
 pub(crate) fn specs() -> Vec<Spec> {
-    let spec = |name, question, (transactions, splits, bystander), bounds: &str, states| {
-        Spec::new(name, question, TwoPhase { transactions, splits, bystander })
+    let spec = |Entry { name, model, tier, states, question, bounds }| {
+        Spec::new(name, question, model)
             .subject("transaction")
             .bounds(format!("2 items, {bounds}; crashes, timeouts and recovery at every step"))
-            .goal("TXN-3", |_, state: &State| state.is_clean())
+            .goal("TXN-3", |_, state: &State<2>| state.is_clean())
             .leads_to("TXN-4", |_, _| true, |_, state| state.is_clean())
             .fairness(|action| {
                 let is_due = matches!(
@@ -417,43 +523,11 @@ pub(crate) fn specs() -> Vec<Spec> {
                 );
                 if is_due { Fairness::weak(action) } else { Fairness::NONE }
             })
+            .tier(tier)
             .states(states)
+            .build()
     };
-    vec![
-        spec(
-            "txn-write",
-            "whether a transaction is atomic and isolated across a split, beside a single write",
-            (1, true, Bystander::SingleWrite),
-            "1 transaction, 1 split, 1 single write",
-            1_158,
-        )
-        .build(),
-        spec(
-            "txn-compete",
-            "whether two transactions on the same items are serializable",
-            (2, false, Bystander::Nobody),
-            "2 transactions",
-            24_193,
-        )
-        .build(),
-        spec(
-            "txn-read",
-            "whether a read transaction sees all of a transaction or nothing",
-            (1, true, Bystander::ReadTransaction),
-            "1 transaction, 1 split, 1 read transaction",
-            13_039,
-        )
-        .build(),
-        spec(
-            "txn-all",
-            "whether two transactions and a single write are serializable across a split",
-            (2, true, Bystander::SingleWrite),
-            "2 transactions, 1 split, 1 single write",
-            148_896,
-        )
-        .tier(Tier::Standard)
-        .build(),
-    ]
+    catalog().into_iter().map(spec).collect()
 }
 
 #[cfg(test)]

@@ -10,7 +10,7 @@ use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-/// Cargo's arguments for the checker. A model's property must kill a mutant, so no assertion of the core may end the
+/// Cargo's arguments for the checker and for `prove`. A property must kill a mutant, so no assertion of the core may end the
 /// search before the property is violated.
 const WITHOUT_CORE_ASSERTIONS: [&str; 2] = [
     "--config=profile.dev.package.ringleader-core.debug-assertions=false",
@@ -85,7 +85,7 @@ impl SwitchedBuild {
     /// If the mutant does not apply, or the program does not build.
     pub fn program(&mut self, name: &str, mutant: Option<&Mutant>) -> Result<Command> {
         let (settings, profile) = match name {
-            "model" => (&WITHOUT_CORE_ASSERTIONS[..], "debug"),
+            "model" | "prove" => (&WITHOUT_CORE_ASSERTIONS[..], "debug"),
             // The simulator runs for much longer than it takes to optimize it.
             "simulate" => (&["--profile=seeds"][..], "seeds"),
             _ => (&[][..], "debug"),

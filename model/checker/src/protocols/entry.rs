@@ -3,7 +3,7 @@
 use super::group::GroupProtocol;
 use crate::check::liveness::Goal;
 use crate::check::safety::{Options, Progress, Report};
-use crate::world::protocol::{Bounded, Protocol};
+use crate::world::protocol::{Bounded, Protocol, Snapshot};
 use crate::world::{Bounds, World};
 use ringleader_engine::check::Listed;
 use ringleader_world::WorldSpec;
@@ -22,17 +22,26 @@ pub struct Entry<P: Protocol = GroupProtocol> {
     pub(crate) unreachable: &'static [&'static str],
     /// What must stay reachable, if this model looks for traps.
     pub(crate) goal: Option<Goal<P>>,
+    /// The situation that the model exists for, unless its protocol's own conditions cover that. The model fails
+    /// if no state shows the situation.
+    pub(crate) purpose: Option<Purpose<P>>,
     /// The property that must fail, if the model shows what goes wrong without a rule.
     pub expected: Option<&'static str>,
     /// How many states it has.
     pub pinned: usize,
 }
 
+/// The name of a situation, and whether a state shows it.
+pub(crate) type Purpose<P> = (&'static str, fn(&P, &Snapshot<'_, P>) -> bool);
+
 impl<P: Bounded> Entry<P> {
     /// The model as the checker runs it.
     pub(crate) fn spec(&self) -> WorldSpec<P> {
         let spec = WorldSpec::new(self.name, self.question, self.protocol.clone(), self.bounds);
         let mut spec = spec.unreachable(self.unreachable).states(self.pinned);
+        if let Some((name, is_shown)) = self.purpose {
+            spec = spec.sometimes(name, is_shown);
+        }
         if let Some(property) = self.expected {
             spec = spec.expect(property);
         }

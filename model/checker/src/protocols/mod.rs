@@ -8,7 +8,7 @@
 //!
 //! The models of splits and moves are in [`ringleader_specs`].
 
-mod entry;
+pub(crate) mod entry;
 pub mod group;
 pub mod quorum;
 pub(crate) mod wording;

@@ -23,7 +23,7 @@ pub(crate) fn applicable(phrases: &[(bool, &str)]) -> Vec<String> {
 pub(crate) fn timing(clocks: Clocks, every_rate: bool) -> Vec<String> {
     match clocks {
         Clocks::Off => Vec::new(),
-        Clocks::Prompt => vec!["messages and timers on time".to_owned()],
+        Clocks::Prompt => vec!["restricted network: messages and timers on time".to_owned()],
         Clocks::Free { fastest, pauses, .. } => applicable(&[
             (fastest <= 1, "no clock drift"),
             (fastest > 1, &format!("clock rates 1 or {fastest}")),

@@ -22,10 +22,9 @@ fn every_mutant_applies_to_the_sources_as_they_are() {
                 for model in mutant.also_in.iter().chain([model]) {
                     let found = models.iter().find(|it| it.name() == *model);
                     let found = found.unwrap_or_else(|| panic!("{name}: no model {model}"));
-                    // A mutant may reach a trigger that the correct code cannot.
-                    let properties = [found.properties(), found.disclaimed()].concat();
-                    let known = properties.contains(&property.as_str());
-                    assert!(known, "{name}: {model} has no property {property}");
+                    // A model that only disclaims the property never runs the rule that the mutant breaks.
+                    let is_claimed = found.properties().contains(&property.as_str());
+                    assert!(is_claimed, "{name}: {model} does not claim {property}");
                 }
             }
             Check::Simulator { seeds } => assert!((1..=10_000).contains(seeds), "{name}"),

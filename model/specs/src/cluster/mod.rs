@@ -118,7 +118,12 @@ impl Display for Bound {
             Self::Deviations(count) => (count, "deviation"),
             Self::Faults(count) => (count, "fault"),
         };
-        write!(f, "{count} {noun}{}", if count == 1 { "" } else { "s" })
+        let network = match *self {
+            Self::Deviations(0) | Self::Faults(_) => "no packet is lost or reordered",
+            Self::Deviations(_) => "each lost or late packet is a deviation",
+        };
+        let plural = if count == 1 { "" } else { "s" };
+        write!(f, "{count} {noun}{plural}, restricted network: {network}")
     }
 }
 
@@ -137,7 +142,7 @@ impl<C: Cluster> Bounded<C> {
         cluster: C,
         bound: Bound,
     ) -> Builder<Self> {
-        let described = format!("{bounds}, {bound}, instant log fsync");
+        let described = format!("{bounds}, instant log fsync, {bound}");
         Self::spec_with_slow_disks(title, (nodes, bounds), cluster, bound).bounds(described)
     }
 

@@ -63,6 +63,11 @@ const FAMILIES: &[Family] = &[
         model: Partitions { faults: &[Restart, Wipe], ..PLAIN },
     },
     Family {
+        names: &[("split-crash-client", Deviations(1), Standard, 87_004)],
+        question: "whether a write and a read survive a restart or a lost disk at any point of a split",
+        model: Partitions { faults: &[Restart, Wipe], clients: &[&[Put(20, 1), Get(20)]], ..PLAIN },
+    },
+    Family {
         names: &[("split-deposed", Faults(1), Standard, 62_756)],
         question: "whether a deposed parent answers for keys that its child has changed",
         model: Partitions { faults: &[Depose], clients: &[&[Put(20, 1)], &[Get(20)]], ..PLAIN },

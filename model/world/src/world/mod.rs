@@ -437,7 +437,8 @@ impl<P: Protocol> World<P> {
 
     /// The state after an action, under the names of the state before; nothing if that is the
     /// same state.
-    pub(crate) fn successor(&self, state: &State, action: &Action) -> Option<State> {
+    #[doc(hidden)]
+    pub fn successor(&self, state: &State, action: &Action) -> Option<State> {
         if *action == Action::LoseAll {
             return self.without_messages(state);
         }

@@ -418,9 +418,23 @@ impl<P: Protocol> Node<P> {
         what: &Stimulus<P>,
         fsync: Fsync,
     ) -> (Self, Vec<Call<P>>) {
+        let (node, _, calls) = self.after_in_full(protocol, what, fsync);
+        (node, calls)
+    }
+
+    /// Returns the results of both [`Node::after`] and [`Node::after_noting`].
+    #[doc(hidden)]
+    #[must_use]
+    pub fn after_in_full(
+        &self,
+        protocol: &P,
+        what: &Stimulus<P>,
+        fsync: Fsync,
+    ) -> (Self, Outbox<P>, Vec<Call<P>>) {
         let mut out = Outbox::noting();
         let node = self.next(protocol, what, fsync, &mut out);
-        (node, out.calls.unwrap_or_default())
+        let calls = out.calls.take().unwrap_or_default();
+        (node, out, calls)
     }
 
     fn next(&self, protocol: &P, what: &Stimulus<P>, fsync: Fsync, out: &mut Outbox<P>) -> Self {

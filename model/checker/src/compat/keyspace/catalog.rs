@@ -54,7 +54,17 @@ fn entry(
     unreachable: &'static [&'static str],
     pinned: usize,
 ) -> Entry<KeyspaceProtocol> {
-    Entry { name, question, protocol, bounds, unreachable, goal: None, expected: None, pinned }
+    Entry {
+        name,
+        question,
+        protocol,
+        bounds,
+        unreachable,
+        goal: None,
+        purpose: None,
+        expected: None,
+        pinned,
+    }
 }
 
 /// The models of the `quick` tier.

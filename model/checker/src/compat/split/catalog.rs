@@ -41,7 +41,17 @@ fn entry(
     pinned: usize,
 ) -> Entry<StoreProtocol> {
     let bounds = Bounds { crashes, fsync, collect: true, symmetry: true };
-    Entry { name, question, protocol, bounds, unreachable, goal: None, expected: None, pinned }
+    Entry {
+        name,
+        question,
+        protocol,
+        bounds,
+        unreachable,
+        goal: None,
+        purpose: None,
+        expected: None,
+        pinned,
+    }
 }
 
 /// The models of the `quick` tier.

@@ -34,7 +34,8 @@ pub struct Timed {
     pub every_rate: bool,
     /// Whether replica `k` alone campaigns for term `k + 1`, unless it is told to by a leader, and is
     /// asked there for command `k + 1`; the first alone is asked to read, and to renew its lease. In
-    /// prompt worlds, only the first campaign is in turn.
+    /// prompt worlds, only the first campaign is in turn. Where membership changes come in any order, the first two
+    /// replicas alternate.
     pub in_turn: bool,
     /// Whether links may be cut.
     pub cuts: bool,
@@ -87,7 +88,9 @@ pub(super) fn is_its_turn(protocol: &GroupProtocol, machine: &Group<Value>, term
 pub(super) fn may_campaign(protocol: &GroupProtocol, machine: &Group<Value>) -> bool {
     let Timed { polls, in_turn, cuts, .. } = protocol.time;
     let in_turn = in_turn && (!cuts || machine.term().0 == 0);
-    let is_its_turn = u64::from(machine.id().0) == machine.term().0;
+    // Competing changes matter only if the first leader can return.
+    let turn = if protocol.members.in_order { machine.term().0 } else { machine.term().0 % 2 };
+    let is_its_turn = u64::from(machine.id().0) == turn;
     machine.term().0 < protocol.terms && machine.polls() < polls && (!in_turn || is_its_turn)
 }
 
@@ -148,7 +151,9 @@ pub(super) fn on_send(
     }
     let matched = machine.progress(to).map(|peer| peer.matched);
     let gives_way = matches!(message, Message::TakeOver { .. });
-    if gives_way && matched != Some(machine.log().last()) {
+    // A leader whose removal commits steps down in the step that sends the message, and forgets its peers' progress.
+    let has_left = !machine.is_leader() && !machine.voters().contains(from.id);
+    if gives_way && !has_left && matched != Some(machine.log().last()) {
         return Some("TRANSFER-1: who is told to campaign holds the whole log");
     }
     if gives_way && machine.owes_answers() {

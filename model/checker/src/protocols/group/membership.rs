@@ -2,11 +2,12 @@
 //! properties that must hold meanwhile.
 
 use super::{Event, Ghost, GroupProtocol, always, sometimes, unbroken};
+use crate::protocols::entry::Purpose;
 use crate::world::history::Value;
 use crate::world::node::Node;
 use crate::world::protocol::{Property, Snapshot};
 use ringleader_core::group::{Change, Group, Membership, Message, Payload, Request, invariant};
-use ringleader_core::ids::{LogIndex, ReplicaId, RequestId, Tick};
+use ringleader_core::ids::{LogIndex, ReplicaId, RequestId, Term, Tick};
 use ringleader_core::machine::{Effect, Effects, Input, Machine};
 use ringleader_core::quorum::ReplicaSet;
 
@@ -20,7 +21,8 @@ pub struct Members {
     pub outside: u8,
     /// The changes.
     pub plan: &'static [Change],
-    /// Whether the next change is asked for only once a leader has those before in its log.
+    /// Whether the next change is asked for only once a leader has those before in its log, and is not
+    /// transferring its leadership.
     pub in_order: bool,
     /// How often clients ask for a change: a leader that is deposed may take one with it.
     pub requests: u8,
@@ -53,7 +55,8 @@ pub(super) fn requests(
 ) -> Vec<(RequestId, Request<Value>)> {
     let Members { plan, in_order, requests, .. } = protocol.members;
     let machine = &node.machine;
-    if ghost.changes >= requests || !machine.is_leader() {
+    let awaits_a_transfer = in_order && machine.gives_way_to().is_some();
+    if ghost.changes >= requests || !machine.is_leader() || awaits_a_transfer {
         return Vec::new();
     }
     let id = RequestId(FIRST_CHANGE + u64::from(ghost.changes));
@@ -179,6 +182,50 @@ pub(super) fn properties(protocol: &GroupProtocol) -> Vec<Property<GroupProtocol
     }
     properties
 }
+
+/// Two leaders have built on the same configuration, and the first campaigns again with its own change.
+pub(super) const CHANGES_COMPETE: Purpose<GroupProtocol> =
+    ("a replica campaigns with a change that competes with a later leader's", |_, it| {
+        let change_of = |group: &Group<Value>| {
+            let index = group.members_index();
+            group.log().term_at(index).filter(|_| index > LogIndex::ZERO)
+        };
+        let groups = || it.nodes.iter().map(|node| &node.machine);
+        groups().filter(|group| group.is_candidate()).any(|first| {
+            groups().any(|rival| {
+                let terms = change_of(first).zip(change_of(rival));
+                terms.is_some_and(|(own, other)| own < other && other < first.term())
+                    && rival.log().term_at(first.members_index()) != change_of(first)
+            })
+        })
+    });
+
+/// A leader has appended a removal, and no replica holds it any more. No later leader can have replaced the entry.
+pub(super) const CHANGE_IS_LOST: Purpose<GroupProtocol> =
+    ("a crash lost a configuration", |_, it| {
+        let lacks_it = |group: &Group<Value>| {
+            group.term() <= Term(1) && group.members_index() == LogIndex::ZERO
+        };
+        it.ghost.changes > 0 && it.nodes.iter().all(|node| lacks_it(&node.machine))
+    });
+
+/// A deposed leader still waits for confirmations of a read, while its successor has changed the members.
+pub(super) const READ_SPANS_A_CHANGE: Purpose<GroupProtocol> =
+    ("a read spans an election and a change", |_, it| {
+        let groups = || it.nodes.iter().map(|node| &node.machine);
+        groups().filter(|group| group.has_open_round()).any(|reader| {
+            groups().any(|it| {
+                it.is_leader() && it.term() > reader.term() && it.voters() != reader.voters()
+            })
+        })
+    });
+
+/// A leader transfers its leadership while its latest configuration is not committed.
+pub(super) const TRANSFER_SPANS_A_CHANGE: Purpose<GroupProtocol> =
+    ("a transfer spans a change", |_, it| {
+        let mut groups = it.nodes.iter().map(|node| &node.machine);
+        groups.any(|it| it.gives_way_to().is_some() && it.members_index() > it.commit())
+    });
 
 /// A leader has committed in its own term, and every member of its configuration has applied all that
 /// it holds.

@@ -4,6 +4,7 @@
 use super::GroupProtocol;
 use crate::world::protocol::{Kind, Outlines, Property, Trigger, sometimes};
 use ringleader_core::group::{AtElection, Change, Payload};
+use ringleader_core::ids::ReplicaId;
 
 pub(super) fn of(protocol: &GroupProtocol) -> Vec<Trigger<GroupProtocol>> {
     type Reached = fn(&GroupProtocol, &Outlines<'_, GroupProtocol>) -> bool;
@@ -11,11 +12,14 @@ pub(super) fn of(protocol: &GroupProtocol) -> Vec<Trigger<GroupProtocol>> {
     let commits = protocol.commands > 0 || protocol.at_election == AtElection::AppendNoOp;
     // Among more than three replicas, too few links fail to depose the first leader.
     let changes_leader = protocol.terms > 1 && !(protocol.time.cuts && protocol.replicas > 3);
-    let is_founder =
-        |it: &Change| matches!(*it, Change::Remove(id) if protocol.first_voters().contains(id));
+    // Where replicas lead in turn, those after the second never lead.
+    let may_lead = |id: ReplicaId| {
+        protocol.first_voters().contains(id) && (!protocol.time.in_turn || id.0 < 2)
+    };
+    let removes_a_leader = |it: &Change| matches!(*it, Change::Remove(id) if may_lead(id));
     let mut triggers = vec![
         Trigger::new(
-            &["LOG-4", "COMMIT-1", "COMMIT-3", "APPLY-1", "MEMBER-1", "MEMBER-2"],
+            &["LOG-4", "COMMIT-1", "COMMIT-3", "APPLY-1"],
             outlined("an entry is committed", |_, it| !it.ghost.committed.is_empty()),
             commits,
         ),
@@ -36,6 +40,14 @@ pub(super) fn of(protocol: &GroupProtocol) -> Vec<Trigger<GroupProtocol>> {
         ),
     ];
     if protocol.members.may_change() {
+        // No bounds excuse this one: a model of membership changes must make one.
+        triggers.push(Trigger::new(
+            &["MEMBER-1", "MEMBER-2"],
+            outlined("a configuration is committed", |_, it| {
+                it.ghost.committed.iter().any(|it| matches!(it.entry.payload, Payload::Members(_)))
+            }),
+            true,
+        ));
         triggers.push(Trigger::new(
             &["MEMBER-3", "MEMBER-4"],
             sometimes("a leader removes itself", |_: &GroupProtocol, it| {
@@ -43,7 +55,7 @@ pub(super) fn of(protocol: &GroupProtocol) -> Vec<Trigger<GroupProtocol>> {
                     .iter()
                     .any(|it| it.machine.is_leader() && !it.machine.voters().contains(it.id))
             }),
-            commits && protocol.members.plan.iter().any(is_founder),
+            commits && protocol.members.plan.iter().any(removes_a_leader),
         ));
     }
     triggers

@@ -75,6 +75,7 @@ fn entry(
         bounds: bounds(0, Fsync::Immediate),
         unreachable,
         goal: None,
+        purpose: None,
         expected: None,
         pinned,
     }

@@ -198,7 +198,8 @@ impl<P: Protocol> World<P> {
 
     /// The representative of a state among those that differ only in names, and the permutation
     /// that leads there. Without symmetry every state represents itself.
-    pub(crate) fn representative(&self, state: &State) -> (State, usize) {
+    #[doc(hidden)]
+    pub fn representative(&self, state: &State) -> (State, usize) {
         if self.symmetry.is_trivial() {
             return (state.clone(), 0);
         }

@@ -31,6 +31,7 @@ fn row(name: &'static str, limits: (u8, u64, u8, u8), pinned: usize) -> Entry {
         // Two entries at one index need two commands, or empty entries.
         unreachable: if commands < 2 { &[REPLACED] } else { &[] },
         goal: None,
+        purpose: None,
         expected: None,
         pinned,
     }

@@ -22,8 +22,6 @@ const ONE_JOINS: &[Change] = &[Change::Add(ReplicaId(2))];
 const JOINS_OR_NOT: &[Change] = &[Change::Add(ReplicaId(2)), Change::Remove(ReplicaId(2))];
 /// A log replica joins three.
 const LOG_JOINS: &[Change] = &[Change::AddLog(ReplicaId(3))];
-/// Two of four leave.
-const TWO_LEAVE: &[Change] = &[Change::Remove(ReplicaId(3)), Change::Remove(ReplicaId(2))];
 /// Two of three leave.
 const ONE_STAYS: &[Change] = &[Change::Remove(ReplicaId(2)), Change::Remove(ReplicaId(1))];
 /// One of two leaves.
@@ -41,15 +39,23 @@ fn entry(
     pinned: usize,
 ) -> Entry {
     let bounds = bounds(crashes, Fsync::Immediate);
-    Entry { name, question, protocol, bounds, unreachable, goal: None, expected: None, pinned }
+    Entry {
+        name,
+        question,
+        protocol,
+        bounds,
+        unreachable,
+        goal: None,
+        purpose: None,
+        expected: None,
+        pinned,
+    }
 }
 
 /// Membership: one change at a time.
 pub(super) fn membership() -> Vec<Entry> {
     let members = |outside, plan| Members { outside, plan, in_order: true, requests: 2 };
     let join = GroupProtocol { replicas: 4, members: members(1, JOIN_THEN_LEAVE), ..group(1, 1) };
-    let any_first = Members { in_order: false, ..members(0, TWO_LEAVE) };
-    let leave = GroupProtocol { replicas: 4, members: any_first, ..group(3, 0) };
     let shrink = GroupProtocol { members: members(0, ONE_STAYS), ..group(2, 1) };
     let one_leaves = GroupProtocol {
         replicas: 2,
@@ -72,7 +78,6 @@ pub(super) fn membership() -> Vec<Entry> {
     vec![
         entry("join", "a replica joins, then another leaves", join, 0, &ONE_TERM, 37_474),
         entry("cancel", "an add is cancelled and repeated", cancel, 1, &ONE_TERM_OF_TWO, 2_664),
-        entry("leave", "two of four leave, if elections let them", leave, 0, &NO_COMMIT, 155_218),
         entry("shrink", "two of three leave, one by one", shrink, 1, &NO_CONFLICT, 37_323),
         Entry {
             goal: Some(Goal { name: "PROGRESS-1", reached: is_good, judged: is_within_bounds }),
@@ -171,6 +176,7 @@ pub(super) fn snapshots() -> Vec<Entry> {
         bounds: bounds(crashes, fsync),
         unreachable,
         goal: None,
+        purpose: None,
         expected: None,
         pinned,
     };
@@ -310,9 +316,6 @@ const NO_CRASH: [&str; 5] = [CRASH, LOST_WRITE, PERSIST, LATE_LEADER, REPLACED];
 const NO_CONFLICT: [&str; 4] = [LOST_WRITE, PERSIST, LATE_LEADER, REPLACED];
 /// Nor is there a second leader.
 const ONE_TERM: [&str; 7] = [CRASH, LOST_WRITE, PERSIST, LATE_LEADER, REPLACED, "hear", DEPOSED];
-/// No command, so nothing is committed in any term, and no change may begin.
-const NO_COMMIT: [&str; 8] =
-    [CRASH, LOST_WRITE, PERSIST, LATE_LEADER, REPLACED, "request", OBJECTED, DEPOSED];
 /// Nor, with two replicas, can one candidate win against another.
 const ONE_TERM_OF_TWO: [&str; 7] =
     [LOST_WRITE, PERSIST, LATE_LEADER, REPLACED, "hear", DEPOSED, GAVE_WAY];
@@ -320,7 +323,6 @@ const ONE_TERM_OF_TWO: [&str; 7] =
 const SLOW_TERM_OF_TWO: [&str; 6] = [CRASH, LOST_WRITE, REPLACED, "hear", DEPOSED, GAVE_WAY];
 const GAVE_WAY: &str = "a candidate gave way to a leader of its term";
 const DEPOSED: &str = "a leader was deposed with open requests";
-const OBJECTED: &str = "a follower objected to an append";
 
 /// No read waits for others to confirm that its leader still leads.
 fn has_read(world: &World<GroupProtocol>, state: &State) -> bool {

@@ -3,6 +3,7 @@
 //! A pinned count detects an accidental change of the protocol or the world. A deliberate change updates
 //! the number in the same commit.
 
+mod changes;
 pub mod ladder;
 mod logs;
 pub(crate) mod timed;
@@ -76,6 +77,7 @@ pub fn quick() -> Vec<Entry> {
         with_slow_disks(),
         with_calm_disks(),
         logs::membership(),
+        changes::quick(),
         logs::snapshots(),
         logs::log_replicas(),
         logs::sessions(),
@@ -91,6 +93,7 @@ pub fn quick() -> Vec<Entry> {
 pub fn standard() -> Vec<Entry> {
     logs::standard()
         .into_iter()
+        .chain(changes::standard())
         .chain(logs::wider())
         .chain(logs::longer())
         .chain(timed::standard())
@@ -148,6 +151,7 @@ fn with_slow_disks() -> Vec<Entry> {
             bounds: bounds(1, OWN_STEP),
             unreachable: &ALONE,
             goal: None,
+            purpose: None,
             expected: None,
             pinned: 30,
         },
@@ -158,6 +162,7 @@ fn with_slow_disks() -> Vec<Entry> {
             bounds: bounds(1, OWN_STEP),
             unreachable: &[REPLACED],
             goal: None,
+            purpose: None,
             expected: None,
             pinned: 22_116,
         },
@@ -168,6 +173,7 @@ fn with_slow_disks() -> Vec<Entry> {
             bounds: bounds(1, OWN_STEP),
             unreachable: &[],
             goal: None,
+            purpose: None,
             expected: None,
             pinned: 253_572,
         },
@@ -178,6 +184,7 @@ fn with_slow_disks() -> Vec<Entry> {
             bounds: bounds(0, OWN_STEP),
             unreachable: &[CRASH, LOST_WRITE],
             goal: None,
+            purpose: None,
             expected: None,
             pinned: 48_711,
         },
@@ -188,6 +195,7 @@ fn with_slow_disks() -> Vec<Entry> {
             bounds: bounds(0, OWN_STEP),
             unreachable: &[CRASH, LOST_WRITE, REPLACED],
             goal: None,
+            purpose: None,
             expected: None,
             pinned: 43_577,
         },
@@ -204,6 +212,7 @@ fn with_calm_disks() -> Vec<Entry> {
         bounds: calm,
         unreachable: &CALM,
         goal: None,
+        purpose: None,
         expected: None,
         pinned,
     };

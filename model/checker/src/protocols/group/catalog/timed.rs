@@ -74,6 +74,7 @@ const fn plain(name: &'static str, question: &'static str, protocol: GroupProtoc
         bounds: bounds(0, Fsync::Immediate),
         unreachable: &CALM_ONE_ENTRY,
         goal: None,
+        purpose: None,
         expected: None,
         pinned: 0,
     }
@@ -85,8 +86,8 @@ const NAMED: Bounds = Bounds { symmetry: false, ..bounds(0, Fsync::Immediate) };
 const ON_TIME: Bounds = Bounds { collect: false, ..NAMED };
 
 /// One campaigns in each term, and so none gives way.
-const GAVE_WAY: &str = "a candidate gave way to a leader of its term";
-const IN_TURN: [&str; 5] = [CRASH, LOST_WRITE, PERSIST, LATE_LEADER, GAVE_WAY];
+pub(super) const GAVE_WAY: &str = "a candidate gave way to a leader of its term";
+pub(super) const IN_TURN: [&str; 5] = [CRASH, LOST_WRITE, PERSIST, LATE_LEADER, GAVE_WAY];
 pub(super) const IN_TURN_ONE_ENTRY: [&str; 6] =
     [CRASH, LOST_WRITE, PERSIST, LATE_LEADER, GAVE_WAY, REPLACED];
 pub(super) const IN_TURN_CRASH: [&str; 5] = [LOST_WRITE, PERSIST, LATE_LEADER, REPLACED, GAVE_WAY];

@@ -1,0 +1,120 @@
+//! The models in which a membership change meets another change, a crash, a read or a leadership transfer.
+
+use super::timed::{GAVE_WAY, IN_TURN as ONE_CANDIDATE};
+use super::{CALM, CALM_ONE_ENTRY, Entry, OWN_STEP, REPLACED, bounds, group};
+use crate::protocols::entry::Purpose;
+use crate::protocols::group::membership::{
+    CHANGE_IS_LOST, CHANGES_COMPETE, READ_SPANS_A_CHANGE, TRANSFER_SPANS_A_CHANGE,
+};
+use crate::protocols::group::{GroupProtocol, Members, Timed};
+use crate::world::node::Fsync;
+use ringleader_core::group::{AnnounceCommit, Change};
+use ringleader_core::ids::ReplicaId;
+
+/// Two of four leave, in either order.
+const TWO_OF_FOUR: Members = Members {
+    outside: 0,
+    plan: &[Change::Remove(ReplicaId(3)), Change::Remove(ReplicaId(2))],
+    in_order: false,
+    requests: 2,
+};
+/// Two of three leave, in either order.
+const TWO_OF_THREE: Members =
+    Members { plan: &[Change::Remove(ReplicaId(2)), Change::Remove(ReplicaId(1))], ..TWO_OF_FOUR };
+/// The first leader of three replicas leaves.
+const FIRST_LEAVES: Members =
+    Members { outside: 0, plan: &[Change::Remove(ReplicaId(0))], in_order: true, requests: 1 };
+/// The second leader does.
+const SECOND_LEAVES: Members = Members { plan: &[Change::Remove(ReplicaId(1))], ..FIRST_LEAVES };
+
+const IN_TURN: Timed = Timed { in_turn: true, ..Timed::OFF };
+
+/// A group whose followers learn of a commit with the next append, as in the server.
+const fn changing(members: Members, terms: u64, commands: u8) -> GroupProtocol {
+    let announce_commit = AnnounceCommit::WithNextAppend;
+    GroupProtocol { members, announce_commit, ..group(terms, commands) }
+}
+
+/// A model without crashes, whose writes take no time.
+fn calm(
+    (name, question): (&'static str, &'static str),
+    protocol: GroupProtocol,
+    purpose: Purpose<GroupProtocol>,
+    pinned: usize,
+) -> Entry {
+    Entry {
+        name,
+        question,
+        bounds: bounds(0, Fsync::Immediate),
+        unreachable: if protocol.time.in_turn { &ONE_CANDIDATE } else { &CALM },
+        protocol,
+        goal: None,
+        purpose: Some(purpose),
+        expected: None,
+        pinned,
+    }
+}
+
+/// The models of the `quick` tier.
+pub(super) fn quick() -> Vec<Entry> {
+    let transferring = |members| GroupProtocol {
+        time: Timed { transfers: 1, ..IN_TURN },
+        ..changing(members, 2, 1)
+    };
+    vec![
+        // The size of the bug of 2015. Each of the first two leaders needs a command before its change.
+        calm(
+            ("leave", "two leaders of four replicas remove different replicas"),
+            GroupProtocol { replicas: 4, time: IN_TURN, ..changing(TWO_OF_FOUR, 3, 2) },
+            CHANGES_COMPETE,
+            287_507,
+        ),
+        Entry {
+            bounds: bounds(1, OWN_STEP),
+            unreachable: &[REPLACED, GAVE_WAY],
+            ..calm(
+                ("change-crash", "a crash loses a configuration that is not durable"),
+                GroupProtocol { time: IN_TURN, ..changing(FIRST_LEAVES, 2, 1) },
+                CHANGE_IS_LOST,
+                14_339,
+            )
+        },
+        calm(
+            ("change-read", "a read across an election and a change"),
+            GroupProtocol { reads: 1, time: IN_TURN, ..changing(SECOND_LEAVES, 2, 2) },
+            READ_SPANS_A_CHANGE,
+            10_952,
+        ),
+        Entry {
+            unreachable: &CALM_ONE_ENTRY,
+            ..calm(
+                ("change-transfer", "a leadership transfer begins during a change"),
+                transferring(FIRST_LEAVES),
+                TRANSFER_SPANS_A_CHANGE,
+                2_877,
+            )
+        },
+        Entry {
+            expected: Some("TRANSFER-1"),
+            ..calm(
+                (
+                    "transfer-change",
+                    "a change during a leadership transfer leaves the target behind",
+                ),
+                transferring(Members { in_order: false, ..SECOND_LEAVES }),
+                TRANSFER_SPANS_A_CHANGE,
+                0,
+            )
+        },
+    ]
+}
+
+/// The models of the `standard` tier.
+pub(super) fn standard() -> Vec<Entry> {
+    vec![calm(
+        ("leave-of-three", "any leaders of three replicas remove different replicas"),
+        changing(TWO_OF_THREE, 3, 2),
+        CHANGES_COMPETE,
+        295_798,
+    )]
+}
