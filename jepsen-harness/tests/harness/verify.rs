@@ -195,7 +195,7 @@ fn the_models_are_reported_while_the_server_builds() {
     let mut lines = BufReader::new(running.stderr.take().unwrap()).lines().map(Result::unwrap);
 
     let is_waiting =
-        |line: &String| line.ends_with("waiting for cargo to build ringleader and simulate");
+        |line: &String| line.ends_with("waiting for cargo to build ringleader, simulate, prove");
     let early: String = lines.by_ref().take_while(|line| !is_waiting(line)).collect();
     assert!(running.try_wait().unwrap().is_none(), "verify has ended: {early}");
     for words in
@@ -210,7 +210,7 @@ fn the_models_are_reported_while_the_server_builds() {
         late,
         [
             "error: the server does not compile",
-            "error: cargo could not build ringleader and simulate"
+            "error: cargo could not build ringleader, simulate, prove"
         ]
     );
     let ended = ended(&running.wait_with_output().unwrap());

@@ -97,6 +97,12 @@ impl State {
         self.rms.iter().any(|it| it.stage == stage)
     }
 
+    /// Whether an RM has committed, and whether it has aborted.
+    #[must_use]
+    pub fn outcome(&self, rm: usize) -> (bool, bool) {
+        (self.rms[rm].stage == Committed, self.rms[rm].stage == Aborted)
+    }
+
     fn is_decided(&self, rm: usize) -> bool {
         self.rms[rm].stage >= Committed
     }

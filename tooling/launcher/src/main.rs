@@ -11,10 +11,11 @@ use std::path::Path;
 use std::process::{Command, ExitCode};
 
 /// Each program with its package.
-const PROGRAMS: [(&str, &str); 7] = [
+const PROGRAMS: [(&str, &str); 8] = [
     ("jepsen", "jepsen-harness"),
     ("lincheck", "lincheck"),
     ("model", "ringleader-checker"),
+    ("prove", "ringleader-refinement"),
     ("ringleader", "ringleader"),
     ("simulate", "ringleader-sim"),
     ("simulate-dynamo", "ringleader-sim"),

@@ -1,4 +1,4 @@
-//! Builds the server and the simulator in a checkout, while `verify` checks the models.
+//! Builds the other programs in a checkout, while `verify` checks the models.
 
 use std::process::Stdio;
 
@@ -32,7 +32,7 @@ impl Building {
             let _ = setpriority_process(Some(pid), NICE);
         }
         let names: Vec<_> = programs.iter().map(|program| program.name).collect();
-        Ok(Some(Self { cargo, names: names.join(" and ") }))
+        Ok(Some(Self { cargo, names: names.join(", ") }))
     }
 
     /// Returns whether cargo has built all programs already.

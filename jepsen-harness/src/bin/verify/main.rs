@@ -2,6 +2,7 @@
 //! gives one verdict.
 
 mod building;
+mod refinement;
 mod scenarios;
 mod simulation;
 mod summary;
@@ -31,6 +32,7 @@ use jepsen_harness::workload::{Kind, Load, Size, Target};
 use serde_json::{Value, json};
 
 use building::Building;
+use refinement::PROVER;
 use simulation::SIMULATOR;
 
 /// Model-check the protocols and simulate whole servers, then inject faults into a three-node cluster and check its client
@@ -112,11 +114,13 @@ struct Findings {
     cross_checks: Vec<Row>,
     /// The verdict of the simulator, if it is installed; it is in `rows` too.
     simulation: Option<Row>,
+    /// Whether the code refines the proved protocols, if `prove` is installed; it is in `rows` too.
+    refinement: Option<Row>,
     mutant: Option<CheckedMutant>,
     outcome: Option<Outcome>,
-    /// One row for each further scenario; its parts are in `rows`.
+    /// One row for the refinement on the cluster's recordings, and one for each further scenario. Their parts are in `rows`.
     scenarios: Vec<Row>,
-    /// The scenarios that the server does not support.
+    /// What the installed programs cannot check.
     unsupported: Vec<String>,
     /// The time spent waiting for cargo, which does not count as checking.
     build_seconds: f64,
@@ -165,8 +169,8 @@ async fn verify(arguments: Arguments) -> Result<u8, Failure> {
     Ok(exit_code)
 }
 
-/// Checks the unchanged code: the models, the simulator and real clusters. In a checkout, cargo builds the server and the
-/// simulator while the models are checked.
+/// Checks the unchanged code: the models, the refinement, the simulator and real clusters. In a checkout, cargo builds the
+/// other programs while the models are checked.
 async fn clean(
     arguments: &Arguments,
     out: &Path,
@@ -179,7 +183,8 @@ async fn clean(
     let is_built_later = given.is_none() && build_in_checkout(&[]).is_some();
     let server = (!is_built_later).then(find_server).transpose()?;
     let model = command::program(MODEL)?;
-    let later = if is_built_later { &[SERVER, SIMULATOR][..] } else { &[SIMULATOR] };
+    let later =
+        if is_built_later { &[SERVER, SIMULATOR, PROVER][..] } else { &[SIMULATOR, PROVER] };
     let building = Building::start(later).map_err(Failure::with(BROKEN))?;
     findings.build_seconds = progress.seconds();
 
@@ -194,17 +199,25 @@ async fn clean(
         building.finish().await.map_err(Failure::with(BROKEN))?;
     }
     let server = server.map_or_else(find_server, Ok)?;
-    // An installation from before the simulator was part of this may lack it.
+    // An installation from before the simulator was part of this may lack it, and likewise `prove`.
     let simulator = find(&[SIMULATOR]).unwrap_or_default();
+    let prover = find(&[PROVER]).unwrap_or_default().pop();
     findings.build_seconds += progress.seconds() - idle_since;
 
+    if let Some(prover) = &prover {
+        progress.say("checking that the code refines the proved protocols");
+        let verdict = refinement::of_models(prover, arguments.seed, findings).await;
+        progress.say(&format!("verdict of the refinement: {verdict}"));
+    } else {
+        findings.unsupported.push("the refinement: the program `prove` was not found".into());
+    }
     if let Some(simulator) = simulator.first() {
         progress.say("simulating whole servers");
         let verdict =
             simulation::run(simulator, arguments.seed, arguments.encrypted, findings).await;
         progress.say(&format!("verdict of the simulator: {verdict}"));
     }
-    check_clusters(arguments, &server, out, progress, findings).await;
+    check_clusters(arguments, (&server, prover.as_deref()), out, progress, findings).await;
     Ok(())
 }
 
@@ -235,7 +248,7 @@ async fn check_models(model: &Path, out: &Path, progress: Progress, findings: &m
 /// Injects faults into real clusters, and checks their histories.
 async fn check_clusters(
     arguments: &Arguments,
-    server: &Path,
+    (server, prover): (&Path, Option<&Path>),
     out: &Path,
     progress: Progress,
     findings: &mut Findings,
@@ -260,6 +273,9 @@ async fn check_clusters(
             findings.rows.extend(outcome.rows.iter().cloned());
             findings.diagrams.extend(outcome.counterexamples());
             findings.outcome = Some(outcome);
+            if let Some(prover) = prover.filter(|_| scenario.validates) {
+                refinement::of_cluster(prover, &plan.directory, findings).await;
+            }
         }
         Err(error) => findings.void("cluster", &error),
     }
@@ -422,6 +438,7 @@ fn skipped(findings: &Findings) -> Vec<String> {
         format!("other faults and workloads, including file corruption: `{jepsen} list`"),
         format!("partitions that drop packets silently: `{jepsen} run --faults unplug`, as root"),
         format!("larger models: `{model} check --bounds standard`"),
+        format!("the proofs for every size, which need a solver: `{}`", invocation("prove")),
     ]
     .into_iter()
     .chain(findings.unsupported.iter().cloned())

@@ -7,12 +7,17 @@ use jepsen_harness::run::{Outcome, Played};
 use jepsen_harness::verdict::{Row, Verdict, grouped, overall, table};
 
 use crate::{Arguments, Findings};
+use std::collections::BTreeMap;
 
 const MODELS: &str = "Models, explored exhaustively within the quick bounds";
+
+/// In a model's bounds, this precedes what its network does not do.
+const RESTRICTED: &str = "restricted network: ";
 
 /// Returns the report on the models alone, with their counterexamples, for the time in which the server still builds.
 pub(crate) fn of_models(findings: &Findings) -> String {
     let mut text = format!("{}{MODELS}\n{}", diagrams(findings), table(&model_rows(findings)));
+    text += &restricted_networks(&findings.models);
     let failed = findings.rows.iter().filter(|row| row.verdict != Verdict::Holds);
     let failed: Vec<Row> = failed.cloned().collect();
     if !failed.is_empty() {
@@ -46,6 +51,7 @@ pub(crate) fn text(findings: &Findings, arguments: &Arguments) -> String {
             count(unserved, "model")
         )]);
     }
+    text += &restricted_networks(&findings.models);
     text.extend([format!("Cluster of 3 nodes, {seconds} s of load under faults, seed {seed}\n")]);
     text.extend(lines);
 
@@ -63,7 +69,25 @@ fn model_rows(findings: &Findings) -> Vec<Row> {
     if !findings.cross_checks.is_empty() {
         rows.push(stateright(&findings.cross_checks));
     }
+    rows.extend(findings.refinement.clone());
     rows
+}
+
+/// Returns a line for each way in which models restrict their network, with the names of those models.
+fn restricted_networks(models: &[Exploration]) -> String {
+    let mut names: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+    for Exploration { checked, .. } in models {
+        if let Some((_, rest)) = checked.bounds.split_once(RESTRICTED) {
+            names
+                .entry(rest.split([',', ';']).next().unwrap_or(rest))
+                .or_default()
+                .push(&checked.name);
+        }
+    }
+    let line = |(restriction, names): (&str, Vec<&str>)| {
+        format!("  Restricted network ({restriction}): {}\n", names.join(", "))
+    };
+    names.into_iter().map(line).collect()
 }
 
 /// One row per protocol, and one for the served models of any other.
@@ -135,4 +159,28 @@ fn cluster(outcome: &Outcome) -> Vec<Row> {
 
 fn count(number: usize, noun: &str) -> String {
     format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn models_with_a_restricted_network_are_named() {
+        let model = |(name, bounds): (&str, &str)| {
+            let document = json!({"name": name, "bounds": bounds, "states": 1, "depth": 1, "seconds": 0.1, "verdict": "holds"});
+            serde_json::from_value(document).unwrap()
+        };
+        let models = [
+            ("split", "3 nodes, restricted network: no loss"),
+            ("crash", "3 replicas"),
+            ("churn", "restricted network: on time, 2 terms"),
+            ("move", "restricted network: no loss"),
+        ];
+        assert_eq!(
+            restricted_networks(&models.map(model)),
+            "  Restricted network (no loss): split, move\n  Restricted network (on time): churn\n"
+        );
+    }
 }

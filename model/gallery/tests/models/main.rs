@@ -2,6 +2,8 @@
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+mod refinement;
+
 use ringleader_engine::Spec;
 use ringleader_engine::spec::Outcome;
 use ringleader_gallery::two_phase::TwoPhase;

@@ -6,7 +6,7 @@ use cargo_metadata::Metadata;
 use std::collections::BTreeMap;
 
 /// Every alias that the documentation names, and the program behind it.
-const PROMISED: [(&str, &str, &str); 7] = [
+const PROMISED: [(&str, &str, &str); 8] = [
     ("model", "ringleader-checker", "model"),
     ("sim", "ringleader-sim", "simulate"),
     ("sim-dynamo", "ringleader-sim", "simulate-dynamo"),
@@ -14,6 +14,7 @@ const PROMISED: [(&str, &str, &str); 7] = [
     ("ringleader", "ringleader", "ringleader"),
     ("jepsen", "jepsen-harness", "jepsen"),
     ("verify", "jepsen-harness", "verify"),
+    ("prove", "ringleader-refinement", "prove"),
 ];
 
 /// The aliases in cargo's configuration, word by word.

@@ -20,6 +20,7 @@ const ENGINE: &str = "ringleader-engine";
 const WORLD: &str = "ringleader-world";
 const SPECS: &str = "ringleader-specs";
 const CHECKER: &str = "ringleader-checker";
+const PROOF: &str = "ringleader-proof";
 const WIRE: &str = "ringleader-wire";
 const STORAGE: &str = "ringleader-storage";
 const ITEM: &str = "ringleader-item";
@@ -55,6 +56,13 @@ const RULES: &[Rule] = &[
     Rule {
         package: CHECKER,
         imports: &[CORE, TRACE, ENGINE, WORLD, SPECS, LINCHECK],
+        never: &["tokio"],
+    },
+    Rule { package: PROOF, imports: &[], never: &["tokio"] },
+    // It needs the wire format only to read the recordings of a cluster.
+    Rule {
+        package: "ringleader-refinement",
+        imports: &[CORE, ENGINE, WORLD, SPECS, CHECKER, PROOF, WIRE],
         never: &["tokio"],
     },
     Rule { package: WIRE, imports: &[CORE], never: &["tokio"] },

@@ -1,0 +1,230 @@
+//! Executes a protocol's actions on concrete values. A value is a number below the size of its sort. `false` is 0,
+//! `true` is 1, and an ordered sort has the order of its numbers.
+
+use crate::syntax::{
+    ARITY_MAX, Expression, Meaning, Operator, Protocol, Sort, Symbol, Variable, tuples,
+};
+use anyhow::{Context, Result, bail, ensure};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// One instance of a protocol: the sizes of its sorts, and the values of its constants.
+pub trait Structure {
+    /// The number of elements of a sort. Quantifiers range over the numbers below it.
+    fn size(&self, sort: &str) -> u64;
+
+    /// The value of a constant at these arguments.
+    ///
+    /// # Panics
+    ///
+    /// By default, because a protocol with constants needs its own implementation.
+    fn constant(&self, name: &str, _arguments: &[u64]) -> u64 {
+        panic!("the structure gives no value to the constant `{name}`")
+    }
+
+    /// Shows an element in an error.
+    fn describe(&self, _sort: &str, value: u64) -> String {
+        value.to_string()
+    }
+}
+
+type Place = [u64; ARITY_MAX];
+
+/// The values of a protocol's `state` symbols. A clone shares what neither side changes.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct State {
+    /// By symbol, the places that an action has assigned. Every other place has its initial value.
+    assigned: Vec<Option<Arc<BTreeMap<Place, u64>>>>,
+}
+
+fn place(arguments: &[u64]) -> Place {
+    std::array::from_fn(|at| arguments.get(at).copied().unwrap_or_default())
+}
+
+impl Protocol {
+    /// The initial state. A `state` without an initial value begins with the element 0.
+    #[must_use]
+    pub fn initial(&self) -> State {
+        State { assigned: vec![None; self.symbols.len()] }
+    }
+
+    /// Takes an action.
+    ///
+    /// # Errors
+    ///
+    /// If a guard is false, or the protocol has no such action. The state is then unchanged.
+    pub fn step(
+        &self,
+        state: &mut State,
+        structure: &dyn Structure,
+        action: &str,
+        arguments: &[u64],
+    ) -> Result<()> {
+        let found = self.actions.iter().find(|it| it.name == action);
+        let found = found.with_context(|| format!("no action is called `{action}`"))?;
+        let (wanted, given) = (found.parameters.len(), arguments.len());
+        ensure!(wanted == given, "`{action}` has {wanted} parameters, but got {given} arguments");
+        let mut evaluator = Evaluator::new(self, state, structure, arguments);
+        if let Some((guard, _)) = found.guards.iter().find(|it| !evaluator.holds(&it.1, 0)) {
+            let show = |(parameter, value): (&Variable, &u64)| {
+                let value = structure.describe(self.sort_name(parameter.sort), *value);
+                format!("{} = {value}", parameter.name)
+            };
+            let shown: Vec<_> = found.parameters.iter().zip(arguments).map(show).collect();
+            bail!("{action}({}) violates the guard `{guard}`", shown.join(", "));
+        }
+        let mut assignments = Vec::new();
+        for update in &found.updates {
+            for values in tuples(evaluator.sizes(&update.variables)) {
+                evaluator.stack.extend(values);
+                let mut place = Place::default();
+                for (component, argument) in place.iter_mut().zip(&update.arguments) {
+                    *component = evaluator.value(argument, 0);
+                }
+                assignments.push((update.symbol, place, evaluator.value(&update.value, 0)));
+                evaluator.stack.truncate(given);
+            }
+        }
+        for (symbol, place, value) in assignments {
+            Arc::make_mut(state.assigned[symbol].get_or_insert_default()).insert(place, value);
+        }
+        Ok(())
+    }
+
+    /// The value of a state, a definition or a constant.
+    ///
+    /// # Panics
+    ///
+    /// If the protocol has no symbol with this name and so many parameters.
+    #[must_use]
+    pub fn value(
+        &self,
+        state: &State,
+        structure: &dyn Structure,
+        name: &str,
+        arguments: &[u64],
+    ) -> u64 {
+        let is_meant = |it: &Symbol| it.name == name && it.parameters.len() == arguments.len();
+        let Some(symbol) = self.symbols.iter().position(is_meant) else {
+            panic!("no symbol `{name}` has {} parameters", arguments.len());
+        };
+        Evaluator::new(self, state, structure, arguments).apply(symbol, 0)
+    }
+
+    /// The first axiom, invariant, lemma or theorem that is false in a state. This tries every value of every
+    /// variable, so it suits small structures. Use it to test that a structure satisfies the axioms.
+    #[must_use]
+    pub fn violated(&self, state: &State, structure: &dyn Structure) -> Option<&str> {
+        let mut evaluator = Evaluator::new(self, state, structure, &[]);
+        let mut claims = self.claims.iter();
+        claims
+            .find(|it| evaluator.is_ever(false, &it.variables, &it.body, 0))
+            .map(|it| it.name.as_str())
+    }
+}
+
+struct Evaluator<'a> {
+    protocol: &'a Protocol,
+    state: &'a State,
+    structure: &'a dyn Structure,
+    /// The values of variables. A `frame` is the position of the outermost variable of the current declaration.
+    stack: Vec<u64>,
+}
+
+impl<'a> Evaluator<'a> {
+    fn new(
+        protocol: &'a Protocol,
+        state: &'a State,
+        structure: &'a dyn Structure,
+        arguments: &[u64],
+    ) -> Self {
+        let mut stack = Vec::with_capacity(16);
+        stack.extend(arguments);
+        Self { protocol, state, structure, stack }
+    }
+
+    fn size(&self, sort: Sort) -> u64 {
+        if sort == Sort::Bool { 2 } else { self.structure.size(self.protocol.sort_name(sort)) }
+    }
+
+    fn sizes(&self, variables: &[Variable]) -> Vec<u64> {
+        variables.iter().map(|it| self.size(it.sort)).collect()
+    }
+
+    fn holds(&mut self, formula: &Expression, frame: usize) -> bool {
+        self.value(formula, frame) != 0
+    }
+
+    /// Whether some values of the variables give a formula this truth value.
+    fn is_ever(
+        &mut self,
+        truth: bool,
+        variables: &[Variable],
+        formula: &Expression,
+        frame: usize,
+    ) -> bool {
+        let Some((first, rest)) = variables.split_first() else {
+            return self.holds(formula, frame) == truth;
+        };
+        (0..self.size(first.sort)).any(|value| {
+            self.stack.push(value);
+            let is_found = self.is_ever(truth, rest, formula, frame);
+            self.stack.pop();
+            is_found
+        })
+    }
+
+    fn value(&mut self, expression: &Expression, frame: usize) -> u64 {
+        match expression {
+            Expression::Literal(truth) => u64::from(*truth),
+            Expression::Zero(_) => 0,
+            Expression::Variable(position) => self.stack[frame + position],
+            Expression::Apply(symbol, arguments) => {
+                // An argument may bind variables, so none is pushed before all are evaluated.
+                let values: Vec<u64> = arguments.iter().map(|it| self.value(it, frame)).collect();
+                let inner = self.stack.len();
+                self.stack.extend(values);
+                let value = self.apply(*symbol, inner);
+                self.stack.truncate(inner);
+                value
+            }
+            Expression::Not(operand) => u64::from(!self.holds(operand, frame)),
+            Expression::Binary(operator, operands) => {
+                let [left, right] = &**operands;
+                u64::from(match operator {
+                    Operator::And => self.holds(left, frame) && self.holds(right, frame),
+                    Operator::Or => self.holds(left, frame) || self.holds(right, frame),
+                    Operator::Implies => !self.holds(left, frame) || self.holds(right, frame),
+                    Operator::Equal => self.value(left, frame) == self.value(right, frame),
+                    Operator::AtMost(_) => self.value(left, frame) <= self.value(right, frame),
+                })
+            }
+            Expression::If(operands) => {
+                let branch = if self.holds(&operands[0], frame) { 1 } else { 2 };
+                self.value(&operands[branch], frame)
+            }
+            Expression::Forall(variables, body) => {
+                u64::from(!self.is_ever(false, variables, body, frame))
+            }
+            Expression::Exists(variables, body) => {
+                u64::from(self.is_ever(true, variables, body, frame))
+            }
+        }
+    }
+
+    /// Applies a symbol to the arguments that lie on the stack from `frame` on.
+    fn apply(&mut self, symbol: usize, frame: usize) -> u64 {
+        let Symbol { name, meaning, .. } = &self.protocol.symbols[symbol];
+        let arguments = &self.stack[frame..];
+        match meaning {
+            Meaning::Constant => self.structure.constant(name, arguments),
+            Meaning::Definition(body) => self.value(body, frame),
+            Meaning::State(initial) => {
+                let assigned = self.state.assigned[symbol].as_ref();
+                let assigned = assigned.and_then(|it| it.get(&place(arguments))).copied();
+                assigned.unwrap_or_else(|| initial.as_ref().map_or(0, |it| self.value(it, frame)))
+            }
+        }
+    }
+}

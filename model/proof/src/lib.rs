@@ -1,0 +1,50 @@
+//! A small language for abstract protocols. One source serves two purposes:
+//!
+//! * [`Protocol::prove`] has an SMT solver prove its invariants inductive, for any number of elements of each sort.
+//! * [`Protocol::step`] executes one of its actions, so that a test can hold each step of real code against it.
+//!
+//! The language is many-sorted first-order logic, as in Ivy (Padon et al., PLDI 2016) and mypyvy (Wilcox et al., CAV
+//! 2024). `docs/guide/proofs.md` describes it.
+//!
+//! ```
+//! use ringleader_proof::{Protocol, Structure};
+//!
+//! let lock = Protocol::parse(
+//!     "sort client
+//!      state holds(c: client): bool = false
+//!      action acquire(c: client) {
+//!        require free: forall d: client. !holds(d)
+//!        holds(c) := true
+//!      }
+//!      invariant exclusive: forall c, d: client. holds(c) & holds(d) -> c == d",
+//! )?;
+//!
+//! struct TwoClients;
+//! impl Structure for TwoClients {
+//!     fn size(&self, _sort: &str) -> u64 {
+//!         2
+//!     }
+//! }
+//!
+//! let mut state = lock.initial();
+//! lock.step(&mut state, &TwoClients, "acquire", &[0])?;
+//! let refusal = lock.step(&mut state, &TwoClients, "acquire", &[1]).unwrap_err();
+//! assert_eq!(refusal.to_string(), "acquire(c = 1) violates the guard `free`");
+//! # Ok::<(), anyhow::Error>(())
+//! ```
+#![forbid(unsafe_code)]
+
+mod counterexample;
+mod execute;
+mod lexer;
+mod obligation;
+mod parser;
+mod prove;
+mod smt;
+mod solver;
+mod syntax;
+
+pub use execute::{State, Structure};
+pub use prove::{Guard, Proof, Verdict};
+pub use solver::Solver;
+pub use syntax::Protocol;

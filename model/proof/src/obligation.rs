@@ -1,0 +1,118 @@
+//! The questions that a proof asks the solver.
+//!
+//! The invariants hold initially, and each action preserves them. Lemmas and theorems follow from the invariants
+//! within one state, so the proof that an action preserves an invariant may assume them for the state before it.
+
+use crate::syntax::{Action, Claim, ClaimKind, Protocol};
+
+/// One question about a protocol.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Question<'p> {
+    /// Can the invariant with this index be false in an initial state?
+    Initiation(usize),
+    /// Can this action make the invariant with this index false?
+    Consecution(&'p Action, usize),
+    /// Can the lemma or theorem with this index be false where the invariants hold?
+    Consequence(usize),
+    /// Do the axioms allow a state with the invariants, in which this action is enabled?
+    Enabled(&'p Action),
+    /// Do the axioms have a model?
+    Consistency,
+}
+
+impl<'p> Question<'p> {
+    /// The index of the claim in question.
+    pub(crate) fn goal(self) -> Option<usize> {
+        match self {
+            Self::Initiation(goal) | Self::Consecution(_, goal) | Self::Consequence(goal) => {
+                Some(goal)
+            }
+            Self::Enabled(_) | Self::Consistency => None,
+        }
+    }
+
+    pub(crate) fn action(self) -> Option<&'p Action> {
+        match self {
+            Self::Consecution(action, _) | Self::Enabled(action) => Some(action),
+            Self::Initiation(_) | Self::Consequence(_) | Self::Consistency => None,
+        }
+    }
+}
+
+impl Protocol {
+    /// Whether the proof of one claim may assume another, without being circular.
+    pub(crate) fn may_assume(&self, user: usize, used: usize) -> bool {
+        match self.claims[used].kind {
+            ClaimKind::Axiom => false,
+            ClaimKind::Invariant => true,
+            ClaimKind::Lemma | ClaimKind::Theorem => {
+                used < user || self.claims[user].kind == ClaimKind::Invariant
+            }
+        }
+    }
+
+    fn claims_where(&self, is_meant: fn(ClaimKind) -> bool) -> impl Iterator<Item = usize> {
+        (0..self.claims.len()).filter(move |&claim| is_meant(self.claims[claim].kind))
+    }
+
+    /// The questions that must all have the answer no.
+    pub(crate) fn obligations(&self) -> Vec<Question<'_>> {
+        let initiations =
+            self.claims_where(|it| it == ClaimKind::Invariant).map(Question::Initiation);
+        let consequences =
+            self.claims_where(|it| matches!(it, ClaimKind::Lemma | ClaimKind::Theorem));
+        let consecutions = self.actions.iter().flat_map(|action| self.consecutions(action));
+        initiations.chain(consequences.map(Question::Consequence)).chain(consecutions).collect()
+    }
+
+    /// The obligations of one action. It trivially preserves an invariant that reads nothing that it assigns.
+    pub(crate) fn consecutions<'p>(
+        &'p self,
+        action: &'p Action,
+    ) -> impl Iterator<Item = Question<'p>> {
+        let is_affected = |claim: &usize| {
+            let read = self.state_read_by(&self.claims[*claim].body);
+            action.updates.iter().any(|update| read.contains(&update.symbol))
+        };
+        let invariants = self.claims_where(|it| it == ClaimKind::Invariant);
+        invariants.filter(is_affected).map(move |claim| Question::Consecution(action, claim))
+    }
+
+    /// The claims that a question assumes. A finite instance ignores `using` and omits what the invariants imply,
+    /// so that its counterexample satisfies all invariants.
+    pub(crate) fn assumptions(
+        &self,
+        question: Question<'_>,
+        is_finite: bool,
+    ) -> impl Iterator<Item = &Claim> {
+        let is_assumed = move |at: usize, claim: &Claim| match question {
+            Question::Initiation(_) | Question::Consistency => false,
+            Question::Consecution(_, goal) | Question::Consequence(goal) if !is_finite => {
+                let is_preserved = at == goal && claim.kind == ClaimKind::Invariant;
+                let is_named = self.claims[goal].using.as_ref().is_none_or(|it| it.contains(&at));
+                is_preserved || is_named && self.may_assume(goal, at)
+            }
+            Question::Consecution(..) | Question::Consequence(_) | Question::Enabled(_) => {
+                claim.kind == ClaimKind::Invariant
+            }
+        };
+        let claims = self.claims.iter().enumerate();
+        claims
+            .filter(move |(at, it)| it.kind == ClaimKind::Axiom || is_assumed(*at, it))
+            .map(|it| it.1)
+    }
+
+    /// Says in words what is to be shown.
+    pub(crate) fn describe(&self, question: Question<'_>) -> String {
+        let name = |claim: usize| &self.claims[claim].name;
+        match question {
+            Question::Initiation(goal) => format!("`{}` holds initially", name(goal)),
+            Question::Consecution(action, goal) => {
+                format!("`{}` preserves `{}`", action.name, name(goal))
+            }
+            Question::Consequence(goal) => format!("`{}` follows from the invariants", name(goal)),
+            Question::Enabled(action) => format!("`{}` is enabled in some state", action.name),
+            Question::Consistency => "the axioms have a model".to_owned(),
+        }
+    }
+}

@@ -1,0 +1,198 @@
+//! Runs a proof: discharges the obligations, guards against vacuity, and weakens guards.
+
+use crate::counterexample::{SIZE_MAX, Search};
+use crate::obligation::Question;
+use crate::smt::Encoder;
+use crate::solver::{Answer, Solver};
+use crate::syntax::{Action, Protocol};
+use anyhow::Result;
+use std::sync::Mutex;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+
+/// A solver rarely refutes a quantified formula, so its first attempt is short, and small instances come next.
+const FIRST_ATTEMPT: Duration = Duration::from_secs(3);
+/// Most obligations are proved within this time, which spares them the search for a counterexample.
+const GLANCE: Duration = Duration::from_millis(150);
+/// How often the solver tries again with other heuristics.
+const RETRIES: u32 = 2;
+
+/// How a proof ends.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Verdict {
+    /// Every obligation is proved, and the proof is not vacuous.
+    Holds,
+    /// An obligation is false.
+    Fails,
+    /// The solver could neither prove nor refute an obligation.
+    Unknown,
+    /// The protocol claims nothing, its axioms have no small model, or an action is enabled in no small state.
+    Vacuous,
+}
+
+/// The result of [`Protocol::prove`].
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Proof {
+    /// How it ends.
+    pub verdict: Verdict,
+    /// How many obligations it has.
+    pub obligations: usize,
+    /// Why it does not hold, with a counterexample if a small one exists. Empty if it holds.
+    pub explanation: String,
+}
+
+/// The result of dropping one guard.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Guard {
+    /// The action and the guard, as `action.guard`.
+    pub name: String,
+    /// The verdict on the action's obligations without the guard. The proof needs the guard if this is
+    /// [`Verdict::Fails`], and does not if this is [`Verdict::Holds`].
+    pub verdict: Verdict,
+}
+
+/// Applies `work` to the items on several threads, and starts no further item after one has a result. Returns the
+/// result of the earliest item that has one, which does not depend on the threads.
+fn first_result<T: Sync, R: Send>(
+    items: &[T],
+    threads: usize,
+    work: impl Fn(&T) -> Result<Option<R>> + Sync,
+) -> Result<Option<R>> {
+    let (next, results) = (AtomicUsize::new(0), Mutex::new(Vec::new()));
+    let worker = || loop {
+        let at = next.fetch_add(1, Ordering::Relaxed);
+        let Some(item) = items.get(at) else { return };
+        if let Some(result) = work(item).transpose() {
+            next.store(items.len(), Ordering::Relaxed);
+            results.lock().expect("no worker panics here").push((at, result));
+        }
+    };
+    std::thread::scope(|scope| {
+        for _ in 0..threads.min(items.len()) {
+            scope.spawn(worker);
+        }
+    });
+    let results = results.into_inner().expect("no worker has panicked");
+    results.into_iter().min_by_key(|it| it.0).map(|it| it.1).transpose()
+}
+
+impl Protocol {
+    /// Proves the invariants, lemmas and theorems for all sizes. Stops at the first obligation that is not proved.
+    ///
+    /// # Errors
+    ///
+    /// If the solver cannot be started, or gives no answer.
+    pub fn prove(&self, solver: &Solver) -> Result<Proof> {
+        let obligations = self.obligations();
+        let proof = |verdict, explanation| {
+            Ok(Proof { verdict, obligations: obligations.len(), explanation })
+        };
+        if obligations.is_empty() || self.actions.is_empty() {
+            return proof(
+                Verdict::Vacuous,
+                "the protocol needs an action, and an invariant or a theorem\n".to_owned(),
+            );
+        }
+        if let Some((verdict, text)) =
+            first_result(&obligations, solver.threads, |it| self.discharge(solver, *it))?
+        {
+            return proof(verdict, text);
+        }
+        let enabled = self.actions.iter().map(Question::Enabled);
+        let witnesses: Vec<_> = [Question::Consistency].into_iter().chain(enabled).collect();
+        let missing = first_result(&witnesses, solver.threads, |&question| {
+            let size = Search { protocol: self, solver, question }.least_size()?;
+            Ok(size.is_none().then(|| self.describe(question)))
+        })?;
+        match missing {
+            Some(claim) => proof(
+                Verdict::Vacuous,
+                format!(
+                    "no instance with up to {SIZE_MAX} elements of each sort shows that {claim}\n"
+                ),
+            ),
+            None => proof(Verdict::Holds, String::new()),
+        }
+    }
+
+    /// Returns a verdict with its explanation, unless the obligation is proved.
+    fn discharge(
+        &self,
+        solver: &Solver,
+        question: Question<'_>,
+    ) -> Result<Option<(Verdict, String)>> {
+        let (script, claim) = (Encoder::script(self, question, None), self.describe(question));
+        let mut answer = solver.ask(&script, 0, FIRST_ATTEMPT)?;
+        if answer == Answer::Unsatisfiable {
+            return Ok(None);
+        }
+        if let Some(shown) = (Search { protocol: self, solver, question }).counterexample()? {
+            return Ok(Some((
+                Verdict::Fails,
+                format!("it is false that {claim}. A counterexample:\n{shown}"),
+            )));
+        }
+        for attempt in 1..=RETRIES {
+            if answer == Answer::Unknown {
+                answer = solver.ask(&script, attempt, solver.time_limit)?;
+            }
+        }
+        let none =
+            format!("no counterexample with up to {SIZE_MAX} elements of each sort was found");
+        Ok(match answer {
+            Answer::Unsatisfiable => None,
+            Answer::Unknown => Some((
+                Verdict::Unknown,
+                format!("the solver cannot decide whether {claim}, and {none}\n"),
+            )),
+            Answer::Satisfiable(_) => Some((
+                Verdict::Fails,
+                format!(
+                    "the proof that {claim} fails, but {none}. If the claim has `using`, that list may be too short\n"
+                ),
+            )),
+        })
+    }
+
+    /// Drops each guard in turn, and repeats the obligations of its action. This is meaningful once the proof holds.
+    ///
+    /// # Errors
+    ///
+    /// If the solver cannot be started, or gives no answer.
+    pub fn weaken_each_guard(&self, solver: &Solver) -> Result<Vec<Guard>> {
+        let mut guards = Vec::new();
+        for action in &self.actions {
+            for at in 0..action.guards.len() {
+                let mut weakened = action.clone();
+                let name = format!("{}.{}", action.name, weakened.guards.remove(at).0);
+                guards.push(Guard { name, verdict: self.verdict_on(solver, &weakened)? });
+            }
+        }
+        Ok(guards)
+    }
+
+    /// Judges an action that probably breaks an invariant, and so looks for a small counterexample first.
+    fn verdict_on(&self, solver: &Solver, action: &Action) -> Result<Verdict> {
+        let mut obligations = Vec::new();
+        for question in self.consecutions(action) {
+            if solver.ask(&Encoder::script(self, question, None), 0, GLANCE)?
+                != Answer::Unsatisfiable
+            {
+                obligations.push(question);
+            }
+        }
+        for size in 2..=SIZE_MAX {
+            let refuted = first_result(&obligations, solver.threads, |&question| {
+                Ok(Search { protocol: self, solver, question }.has_instance_of(size)?.then_some(()))
+            })?;
+            if refuted.is_some() {
+                return Ok(Verdict::Fails);
+            }
+        }
+        let open = first_result(&obligations, solver.threads, |it| self.discharge(solver, *it))?;
+        Ok(open.map_or(Verdict::Holds, |it| it.0))
+    }
+}

@@ -1,0 +1,152 @@
+//! Installs an SMT solver with `pip`, and runs it as a process.
+
+use anyhow::{Context, Result, bail, ensure};
+use std::fs::{self, File};
+use std::io::Write;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use std::time::Duration;
+
+/// The versions are pinned, because the time that a proof takes depends on a solver's heuristics.
+const Z3: &str = "z3-solver==5.5.0.0";
+const CVC5: &str = "cvc5==1.4.2";
+
+/// An SMT solver.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Solver {
+    /// z3 itself, or the Python that has cvc5.
+    program: PathBuf,
+    is_cvc5: bool,
+    pub(crate) time_limit: Duration,
+    pub(crate) threads: usize,
+}
+
+/// What a solver says about a script.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Answer {
+    /// With the output of the commands after `check-sat`.
+    Satisfiable(String),
+    Unsatisfiable,
+    Unknown,
+}
+
+impl Solver {
+    /// Returns z3. Unless an earlier call has done so, installs it into a Python environment below `directory`.
+    ///
+    /// # Errors
+    ///
+    /// If the installation fails. The error names the command to run.
+    pub fn z3(directory: &Path) -> Result<Self> {
+        Ok(Self::z3_at(install(directory, Z3)?.join("z3")))
+    }
+
+    /// Returns cvc5, which it installs as [`Solver::z3`] does.
+    ///
+    /// # Errors
+    ///
+    /// If the installation fails.
+    pub fn cvc5(directory: &Path) -> Result<Self> {
+        Ok(Self { is_cvc5: true, ..Self::z3_at(install(directory, CVC5)?.join("python")) })
+    }
+
+    /// Returns a z3 that is installed already.
+    pub fn z3_at(program: impl Into<PathBuf>) -> Self {
+        let threads = std::thread::available_parallelism().map_or(1, usize::from);
+        Self {
+            program: program.into(),
+            is_cvc5: false,
+            time_limit: Duration::from_mins(1),
+            threads,
+        }
+    }
+
+    /// Sets how long one run of the solver may take. The default is a minute.
+    #[must_use]
+    pub fn time_limit(self, time_limit: Duration) -> Self {
+        Self { time_limit, ..self }
+    }
+
+    /// Sets how many solver processes run at once. The default is one for each core.
+    #[must_use]
+    pub fn threads(self, threads: usize) -> Self {
+        Self { threads: threads.max(1), ..self }
+    }
+
+    /// Runs a script. Each `attempt` uses other heuristics.
+    pub(crate) fn ask(&self, script: &str, attempt: u32, time_limit: Duration) -> Result<Answer> {
+        let mut command = Command::new(&self.program);
+        let milliseconds = time_limit.min(self.time_limit).as_millis().clamp(1, u32::MAX.into());
+        if self.is_cvc5 {
+            command.args(["-c", include_str!("cvc5.py"), "produce-models=true"]);
+            command.arg(format!("tlimit-per={milliseconds}")).arg(format!("seed={attempt}"));
+            command.arg(if attempt == 1 { "finite-model-find=true" } else { "enum-inst=true" });
+        } else {
+            command.args([
+                "-in",
+                &format!("-t:{milliseconds}"),
+                &format!("smt.random_seed={attempt}"),
+            ]);
+        }
+        let name = self.program.display();
+        let child =
+            command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn();
+        let mut child = child.with_context(|| format!("cannot start the solver {name}"))?;
+        let mut input = child.stdin.take().context("the solver has no standard input")?;
+        let output = std::thread::scope(|scope| {
+            // A solver that stops reading has failed, and its output says why.
+            scope.spawn(move || input.write_all(script.as_bytes()));
+            child.wait_with_output()
+        })?;
+        let said = String::from_utf8_lossy(&output.stdout);
+        // An error in the script is printed before the answer, so only the first line can be one.
+        let (answer, rest) = said.split_once('\n').unwrap_or((&said, ""));
+        match answer.split(' ').next().unwrap_or_default() {
+            "sat" => Ok(Answer::Satisfiable(rest.to_owned())),
+            "unsat" => Ok(Answer::Unsatisfiable),
+            "unknown" | "timeout" => Ok(Answer::Unknown),
+            _ => {
+                let complaint = String::from_utf8_lossy(&output.stderr);
+                bail!(
+                    "the solver {name} gave no answer ({}): {answer} {}",
+                    output.status,
+                    complaint.trim()
+                )
+            }
+        }
+    }
+}
+
+/// Installs a package into an environment of its own, and returns the directory of that environment's programs.
+fn install(directory: &Path, package: &str) -> Result<PathBuf> {
+    let environment = directory.join(package.replace("==", "-"));
+    let (programs, marker) = (environment.join("bin"), environment.join("installed"));
+    if marker.exists() {
+        return Ok(programs);
+    }
+    let run = |command: &mut Command| {
+        let output = command.stdin(Stdio::null()).output();
+        let output =
+            output.with_context(|| format!("cannot start {}", command.get_program().display()))?;
+        let said = [output.stdout, output.stderr].concat();
+        ensure!(output.status.success(), "{}", String::from_utf8_lossy(&said).trim());
+        Ok(())
+    };
+    let install = || {
+        fs::create_dir_all(directory)?;
+        let lock = File::create(directory.join("lock"))?;
+        lock.lock()?;
+        if !marker.exists() {
+            eprintln!("installing {package} from PyPI into {}", environment.display());
+            run(Command::new("python3").args(["-m", "venv"]).arg(&environment))?;
+            run(Command::new(programs.join("pip")).args(["install", "--quiet", package]))?;
+            fs::write(&marker, "")?;
+        }
+        anyhow::Ok(())
+    };
+    install().with_context(|| {
+        let environment = environment.display();
+        format!("cannot install the solver with `python3 -m venv {environment} && {environment}/bin/pip install {package}`")
+    })?;
+    Ok(programs)
+}

@@ -1,0 +1,184 @@
+//! A protocol after parsing: every name is resolved, and every expression is well sorted.
+
+use std::collections::BTreeSet;
+
+/// The most parameters of a `state`.
+pub(crate) const ARITY_MAX: usize = 4;
+
+/// An abstract protocol with its invariants and theorems.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Protocol {
+    pub(crate) sorts: Vec<DeclaredSort>,
+    pub(crate) symbols: Vec<Symbol>,
+    pub(crate) actions: Vec<Action>,
+    pub(crate) claims: Vec<Claim>,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct DeclaredSort {
+    pub(crate) name: String,
+    /// Whether the sort is well-ordered, with the least element 0.
+    pub(crate) is_ordered: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Sort {
+    Bool,
+    /// An index into [`Protocol::sorts`].
+    Declared(usize),
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct Variable {
+    pub(crate) name: String,
+    pub(crate) sort: Sort,
+}
+
+/// A function or a relation.
+#[derive(Clone, Debug)]
+pub(crate) struct Symbol {
+    pub(crate) name: String,
+    pub(crate) parameters: Vec<Variable>,
+    pub(crate) result: Sort,
+    pub(crate) meaning: Meaning,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) enum Meaning {
+    /// It never changes, and only axioms constrain it.
+    Constant,
+    /// Actions change it. Without an initial value, it begins with any.
+    State(Option<Expression>),
+    /// It abbreviates this expression.
+    Definition(Expression),
+}
+
+#[derive(Clone, Debug)]
+pub(crate) enum Expression {
+    Literal(bool),
+    /// The least element of the ordered sort with this index.
+    Zero(usize),
+    /// A position among the variables in scope, counted from the outermost.
+    Variable(usize),
+    /// An index into [`Protocol::symbols`], and the arguments.
+    Apply(usize, Vec<Self>),
+    Not(Box<Self>),
+    Binary(Operator, Box<[Self; 2]>),
+    If(Box<[Self; 3]>),
+    Forall(Vec<Variable>, Box<Self>),
+    Exists(Vec<Variable>, Box<Self>),
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Operator {
+    And,
+    Or,
+    Implies,
+    Equal,
+    /// `<=` in the ordered sort with this index.
+    AtMost(usize),
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct Action {
+    pub(crate) name: String,
+    pub(crate) parameters: Vec<Variable>,
+    pub(crate) guards: Vec<(String, Expression)>,
+    /// All of them read the state before the action. Where two assign the same place, the later one counts.
+    pub(crate) updates: Vec<Update>,
+}
+
+/// `forall variables. symbol(arguments) := value`. Each variable is one of the arguments.
+#[derive(Clone, Debug)]
+pub(crate) struct Update {
+    pub(crate) variables: Vec<Variable>,
+    pub(crate) symbol: usize,
+    pub(crate) arguments: Vec<Expression>,
+    pub(crate) value: Expression,
+}
+
+/// A named formula: `forall variables. body`.
+#[derive(Clone, Debug)]
+pub(crate) struct Claim {
+    pub(crate) kind: ClaimKind,
+    pub(crate) name: String,
+    pub(crate) variables: Vec<Variable>,
+    pub(crate) body: Expression,
+    /// The proof may assume the claim wherever these expressions are lexicographically smaller. Each comes with the
+    /// index of its ordered sort.
+    pub(crate) measure: Vec<(Expression, usize)>,
+    /// The only invariants, lemmas and theorems that the proof assumes, as indexes into [`Protocol::claims`].
+    pub(crate) using: Option<Vec<usize>>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ClaimKind {
+    /// It is assumed, and mentions no state.
+    Axiom,
+    /// It holds initially, and every action preserves it.
+    Invariant,
+    /// It follows from the invariants, and from earlier lemmas and theorems.
+    Lemma,
+    /// A lemma that the report names.
+    Theorem,
+}
+
+impl Protocol {
+    /// The names of the actions.
+    pub fn actions(&self) -> impl Iterator<Item = &str> {
+        self.actions.iter().map(|action| action.name.as_str())
+    }
+
+    /// The names of the theorems, or of the invariants if there is no theorem.
+    #[must_use]
+    pub fn results(&self) -> Vec<&str> {
+        let has_theorem = self.claims.iter().any(|claim| claim.kind == ClaimKind::Theorem);
+        let kind = if has_theorem { ClaimKind::Theorem } else { ClaimKind::Invariant };
+        self.claims.iter().filter(|it| it.kind == kind).map(|it| it.name.as_str()).collect()
+    }
+
+    pub(crate) fn sort_name(&self, sort: Sort) -> &str {
+        match sort {
+            Sort::Bool => "bool",
+            Sort::Declared(sort) => &self.sorts[sort].name,
+        }
+    }
+
+    /// Returns the `state` symbols that an expression reads, also through definitions.
+    pub(crate) fn state_read_by(&self, expression: &Expression) -> BTreeSet<usize> {
+        let (mut read, mut open) = (BTreeSet::new(), vec![expression]);
+        while let Some(expression) = open.pop() {
+            match expression {
+                Expression::Literal(_) | Expression::Zero(_) | Expression::Variable(_) => {}
+                Expression::Apply(symbol, arguments) => {
+                    open.extend(arguments);
+                    match &self.symbols[*symbol].meaning {
+                        Meaning::Definition(body) if read.insert(*symbol) => open.push(body),
+                        Meaning::State(_) => read.extend([*symbol]),
+                        Meaning::Definition(_) | Meaning::Constant => {}
+                    }
+                }
+                Expression::Binary(_, operands) => open.extend(operands.iter()),
+                Expression::If(operands) => open.extend(operands.iter()),
+                Expression::Not(body)
+                | Expression::Forall(_, body)
+                | Expression::Exists(_, body) => open.push(body),
+            }
+        }
+        read.retain(|symbol| matches!(self.symbols[*symbol].meaning, Meaning::State(_)));
+        read
+    }
+}
+
+/// Returns every tuple whose components are below these sizes, in lexicographic order.
+pub(crate) fn tuples(sizes: Vec<u64>) -> impl Iterator<Item = Vec<u64>> {
+    let first = (!sizes.contains(&0)).then(|| vec![0; sizes.len()]);
+    std::iter::successors(first, move |tuple| {
+        let at = (0..sizes.len()).rfind(|&at| tuple[at] + 1 < sizes[at])?;
+        let mut next = tuple.clone();
+        next[at] += 1;
+        next[at + 1..].fill(0);
+        Some(next)
+    })
+}

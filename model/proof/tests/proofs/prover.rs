@@ -1,0 +1,112 @@
+//! What the prover accepts, and above all what it refuses.
+
+use crate::LOCK;
+use ringleader_proof::{Proof, Protocol, Solver, Verdict};
+use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
+
+fn z3() -> Solver {
+    Solver::z3(&Path::new(env!("CARGO_TARGET_TMPDIR")).with_file_name("solvers")).unwrap()
+}
+
+fn prove(source: &str) -> Proof {
+    Protocol::parse(source).unwrap().prove(&z3()).unwrap()
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_failed_proof_shows_a_smallest_counterexample() {
+    assert_eq!(prove(LOCK).verdict, Verdict::Holds);
+    let proof = prove(&LOCK.replace("forall d: client. !holds(d)", "!holds(c)"));
+    assert_eq!(proof.verdict, Verdict::Fails);
+    for text in
+        ["it is false that `acquire` preserves `exclusive`", "client: 2, ticket: 2", "last := 1"]
+    {
+        assert!(proof.explanation.contains(text), "{}", proof.explanation);
+    }
+    let proof = prove(&LOCK.replace("bool = false", "bool"));
+    assert!(
+        proof.explanation.contains("false that `exclusive` holds initially"),
+        "{}",
+        proof.explanation
+    );
+    let proof = prove(&LOCK.replace("holds(d) := false", "holds(d) := true"));
+    assert!(proof.explanation.contains("false that `revoke` preserves"), "{}", proof.explanation);
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_proof_that_judges_nothing_is_vacuous() {
+    for (source, text) in [
+        (format!("{LOCK} axiom absurd: exists t: ticket. t < 0"), "the axioms have a model"),
+        (LOCK.replace("t > last", "t < 0"), "`acquire` is enabled"),
+        ("sort s action a {}".to_owned(), "needs an action, and an invariant"),
+    ] {
+        let proof = prove(&source);
+        assert!(proof.verdict == Verdict::Vacuous && proof.explanation.contains(text), "{proof:?}");
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn induction_assumes_only_smaller_cases() {
+    let head = "ordered sort n constant bad(a: n): bool action a {}";
+    let descends = "axiom descends: forall a: n. bad(a) -> exists b: n. b < a & bad(b)";
+    let theorem = "theorem none: forall a: n. !bad(a) by induction on a";
+    assert_eq!(prove(&format!("{head} {descends} {theorem}")).verdict, Verdict::Holds);
+    assert_eq!(
+        prove(&format!("{head} {} {theorem}", descends.replace('<', "<="))).verdict,
+        Verdict::Fails
+    );
+    assert_eq!(
+        prove(&format!("{head} {} {theorem}", descends.replace("b < a", "b != a"))).verdict,
+        Verdict::Fails
+    );
+    // Two lemmas must not prove each other.
+    assert_eq!(
+        prove(&format!("{head} lemma one: !bad(0) lemma two: !bad(0)")).verdict,
+        Verdict::Fails
+    );
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_guard_that_the_proof_does_not_need_is_named() {
+    let lock = Protocol::parse(
+        &LOCK.replace("  holds(c) := true", "require idle: !holds(c) holds(c) := true"),
+    )
+    .unwrap();
+    let guards = lock.weaken_each_guard(&z3()).unwrap();
+    let guards: Vec<_> = guards.iter().map(|it| (it.name.as_str(), it.verdict)).collect();
+    let expected = [
+        ("acquire.free", Verdict::Fails),
+        ("acquire.fresh", Verdict::Fails),
+        ("acquire.idle", Verdict::Holds),
+    ];
+    assert_eq!(guards, expected);
+}
+
+#[test]
+fn only_a_clear_answer_is_a_proof() {
+    let (lock, directory) = (Protocol::parse(LOCK).unwrap(), tempfile::tempdir().unwrap());
+    let with = |name: &str, output: &str| {
+        let program = directory.path().join(name);
+        std::fs::write(&program, format!("#!/bin/sh\nprintf '{output}'\n")).unwrap();
+        std::fs::set_permissions(&program, PermissionsExt::from_mode(0o755)).unwrap();
+        lock.prove(&Solver::z3_at(program).threads(1))
+            .map(|it| it.verdict)
+            .map_err(|it| it.to_string())
+    };
+    assert_eq!(with("unsure", "unknown\\n"), Ok(Verdict::Unknown));
+    assert_eq!(with("agreeable", "unsat\\n"), Ok(Verdict::Vacuous));
+    assert!(with("confused", "(error)\\nunsat\\n").unwrap_err().contains("gave no answer"));
+    let missing = lock.prove(&Solver::z3_at(directory.path().join("missing"))).unwrap_err();
+    assert!(missing.to_string().starts_with("cannot start the solver"), "{missing}");
+}
+
+#[test]
+fn a_failed_installation_names_the_command() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let error = Solver::z3(file.path()).unwrap_err().to_string();
+    assert!(error.contains("/bin/pip install z3-solver=="), "{error}");
+}

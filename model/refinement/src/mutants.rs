@@ -1,0 +1,103 @@
+//! `prove --mutant`: checks the refinement in the build that holds every mutant behind a switch.
+
+use crate::refinement::{Bounds, Part};
+use crate::report::{Row, Verdict};
+use anyhow::{Context, Result, ensure};
+use clap::ValueEnum;
+use ringleader_checker::mutation::{self, Mutant, SwitchedBuild};
+use serde_json::Value;
+use std::path::PathBuf;
+use std::process::Stdio;
+
+/// The mutants to try, from a checkout.
+pub(crate) struct Selection {
+    root: PathBuf,
+    all: Vec<Mutant>,
+    chosen: Vec<Mutant>,
+}
+
+impl Selection {
+    pub(crate) fn of(names: &[String]) -> Result<Self> {
+        let root = mutation::workspace_root()?;
+        let all = mutation::all(&root)?;
+        let find = |name: &String| {
+            let mutant = all.iter().find(|it| it.name == *name).cloned();
+            let mutant = mutant.with_context(|| {
+                format!("no mutant is called {name:?}: see `cargo model mutants --list`")
+            })?;
+            let file = mutant.file.display();
+            ensure!(
+                mutant.file.starts_with("model"),
+                "the mutant {name} changes {file}, which the refinement does not run"
+            );
+            Ok(mutant)
+        };
+        let chosen = names.iter().map(find).collect::<Result<_>>()?;
+        Ok(Self { root, all, chosen })
+    }
+
+    /// Reports one row for each mutant. A row is violated if its mutant breaks the refinement, and void otherwise.
+    pub(crate) fn run(
+        self,
+        bounds: Bounds,
+        threads: usize,
+        report: &mut dyn FnMut(Row) -> Result<()>,
+    ) -> Result<()> {
+        let mut build = SwitchedBuild::open(&self.root, self.all)?;
+        let mut check = |part: Part, mutant: Option<&Mutant>| -> Result<Value> {
+            let mut command = build.program("prove", mutant)?;
+            command.args(["--json", "--only", &part.name(), "--threads", &threads.to_string()]);
+            command.args([
+                "--states",
+                &bounds.states.to_string(),
+                "--walks",
+                &bounds.walks.to_string(),
+            ]);
+            let output = command
+                .args(["--seed", &bounds.seed.to_string()])
+                .stderr(Stdio::inherit())
+                .output()?;
+            let document = serde_json::from_slice::<Value>(&output.stdout);
+            Ok(document.with_context(|| {
+                format!("the check ended with {} and no verdict", output.status)
+            })?["parts"][0]
+                .take())
+        };
+        let mut controlled = Vec::new();
+        for mutant in &self.chosen {
+            let detail = "SURVIVED: every checked step refines the proved protocol".to_owned();
+            let mut row = Row {
+                part: mutant.name.clone(),
+                verdict: Verdict::Void,
+                detail,
+                steps: 0,
+                explanation: String::new(),
+            };
+            for &part in Part::value_variants() {
+                let found = check(part, Some(mutant))?;
+                if found["verdict"] != "violated" {
+                    continue;
+                }
+                // A violation shows nothing unless the same check holds without the mutant.
+                if !controlled.contains(&part) {
+                    ensure!(
+                        check(part, None)?["verdict"] == "holds",
+                        "{} does not hold without a mutant",
+                        part.name()
+                    );
+                    controlled.push(part);
+                }
+                (row.verdict, row.detail) =
+                    (Verdict::Violated, format!("killed by {}", part.name()));
+                row.explanation = format!(
+                    "broken rule: {}\n{}",
+                    mutant.rule,
+                    found["explanation"].as_str().unwrap_or_default()
+                );
+                break;
+            }
+            report(row)?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,91 @@
+//! The proofs, and the solver that they need.
+
+use crate::report::{Row, Verdict};
+use anyhow::{Context, Result, ensure};
+use clap::ValueEnum;
+use ringleader_proof::{self as proof, Protocol, Solver};
+use std::env;
+use std::path::PathBuf;
+use std::time::Duration;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+enum Name {
+    Z3,
+    Cvc5,
+}
+
+/// Which solver runs, and for how long.
+#[derive(Debug, clap::Args)]
+pub(crate) struct Choice {
+    /// The solver. The first run installs it with pip: into target/solvers in a checkout, otherwise into the user's cache.
+    #[arg(long, value_enum, default_value = "z3")]
+    solver: Name,
+    /// Use this z3 program, and install nothing.
+    #[arg(long, value_name = "PATH", conflicts_with = "solver")]
+    z3: Option<PathBuf>,
+    /// The seconds for one run of the solver.
+    #[arg(long, value_name = "SECONDS", default_value_t = 60, value_parser = clap::value_parser!(u64).range(1..))]
+    time_limit: u64,
+}
+
+impl Choice {
+    pub(crate) fn solver(&self, threads: usize) -> Result<Solver> {
+        let solver = match (&self.z3, self.solver) {
+            (Some(program), _) => Solver::z3_at(program),
+            (None, Name::Z3) => Solver::z3(&directory()?)?,
+            (None, Name::Cvc5) => Solver::cvc5(&directory()?)?,
+        };
+        Ok(solver.threads(threads).time_limit(Duration::from_secs(self.time_limit)))
+    }
+}
+
+/// Returns the directory of the solvers: in the target directory that holds this program, or else in the user's cache.
+fn directory() -> Result<PathBuf> {
+    let this = env::current_exe()?;
+    // Cargo keeps this file in the directory of each profile.
+    if let Some(profile) = this.parent().filter(|it| it.join(".cargo-lock").exists()) {
+        return Ok(profile.with_file_name("solvers"));
+    }
+    let cache = env::var_os("XDG_CACHE_HOME").filter(|it| !it.is_empty()).map(PathBuf::from);
+    let cache = cache.or_else(|| Some(env::home_dir()?.join(".cache")));
+    Ok(cache
+        .context("there is no home directory for the solver: pass --z3")?
+        .join("ringleader/solvers"))
+}
+
+pub(crate) fn prove(name: &str, protocol: &Protocol, solver: &Solver) -> Result<Row> {
+    let proof = protocol.prove(solver)?;
+    let (verdict, detail) = match proof.verdict {
+        proof::Verdict::Holds => {
+            let results = protocol.results().join(", ");
+            (
+                Verdict::Holds,
+                format!("for every size: {results}; {} obligations", proof.obligations),
+            )
+        }
+        proof::Verdict::Fails => (Verdict::Violated, "the proof fails".to_owned()),
+        proof::Verdict::Vacuous => (Verdict::Void, "the proof is vacuous".to_owned()),
+        proof::Verdict::Unknown | _ => (Verdict::Void, "the solver answers unknown".to_owned()),
+    };
+    Ok(Row { part: name.to_owned(), verdict, detail, steps: 0, explanation: proof.explanation })
+}
+
+/// Checks that the proof of a protocol needs each of its guards.
+pub(crate) fn weaken(name: &str, protocol: &Protocol, solver: &Solver) -> Result<Row> {
+    let guards = protocol.weaken_each_guard(solver)?;
+    ensure!(!guards.is_empty(), "{name} has no guard");
+    let (mut verdict, mut explanation) = (Verdict::Holds, String::new());
+    for guard in guards.iter().filter(|it| it.verdict != proof::Verdict::Fails) {
+        let (worse, text) = if guard.verdict == proof::Verdict::Holds {
+            (Verdict::Violated, "the proof holds without")
+        } else {
+            (Verdict::Void, "the solver cannot decide whether the proof needs")
+        };
+        verdict = verdict.max(worse);
+        explanation.extend([text, " `", &guard.name, "`\n"]);
+    }
+    let needed = guards.iter().filter(|it| it.verdict == proof::Verdict::Fails).count();
+    let detail =
+        format!("dropping a guard gives a counterexample for {needed} of {} guards", guards.len());
+    Ok(Row { part: format!("{name}-guards"), verdict, detail, steps: 0, explanation })
+}

@@ -1,0 +1,144 @@
+//! The structure in which the abstract Raft is executed. A `log` is a node of a tree of entries, and a `nodeset` is a
+//! bit mask. Nothing here calls the core's own rules, because they are what is being checked.
+
+use anyhow::{Result, ensure};
+use ringleader_core::group::{Entry, Payload};
+use ringleader_core::quorum::ReplicaSet;
+use ringleader_proof::Structure;
+use rustc_hash::FxHashMap;
+
+/// The number of a log.
+pub(super) type LogId = u64;
+
+pub(super) const EMPTY: LogId = 0;
+
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Log {
+    pub(super) length: u64,
+    pub(super) last_term: u64,
+    /// The longest prefix that ends with a configuration, and the voters of that configuration.
+    config: LogId,
+    pub(super) voters: u64,
+    parent: LogId,
+    /// An ancestor, chosen so that any prefix is a logarithmic number of hops away (Myers 1983).
+    jump: LogId,
+}
+
+/// Every log that has occurred. Equal sequences of entries have the same number.
+pub(super) struct Logs {
+    pub(super) nodes: u8,
+    all: Vec<Log>,
+    numbers: FxHashMap<(LogId, Entry<u32>), LogId>,
+}
+
+pub(super) fn mask(set: ReplicaSet) -> u64 {
+    set.iter().map(|id| 1 << id.0).sum()
+}
+
+impl Logs {
+    pub(super) fn new(nodes: u8, first_voters: ReplicaSet) -> Self {
+        let voters = mask(first_voters);
+        let empty =
+            Log { length: 0, last_term: 0, config: EMPTY, voters, parent: EMPTY, jump: EMPTY };
+        Self { nodes, all: vec![empty], numbers: FxHashMap::default() }
+    }
+
+    pub(super) fn get(&self, log: LogId) -> Log {
+        self.all[usize::try_from(log).expect("it is a position in a vector")]
+    }
+
+    pub(super) fn is_config(&self, log: LogId) -> bool {
+        self.get(log).config == log
+    }
+
+    /// Returns a log with one more entry.
+    pub(super) fn extended(&mut self, parent: LogId, entry: Entry<u32>) -> Result<LogId> {
+        let (before, term, new) = (self.get(parent), entry.term.0, self.all.len() as u64);
+        ensure!(
+            term >= before.last_term,
+            "an entry of term {term} follows one of term {}",
+            before.last_term
+        );
+        let (config, voters) = match entry.payload {
+            Payload::Members(members) => (new, mask(members.voters)),
+            Payload::NoOp | Payload::Command(_) => (before.config, before.voters),
+        };
+        let log = *self.numbers.entry((parent, entry)).or_insert(new);
+        if log == new {
+            let hop = self.get(before.jump);
+            let is_even = before.length - hop.length == hop.length - self.get(hop.jump).length;
+            let jump = if is_even { hop.jump } else { parent };
+            self.all.push(Log {
+                length: before.length + 1,
+                last_term: term,
+                config,
+                voters,
+                parent,
+                jump,
+            });
+        }
+        Ok(log)
+    }
+
+    /// Returns the prefix with this length, or the whole log if it is shorter.
+    pub(super) fn truncated(&self, mut log: LogId, length: u64) -> LogId {
+        while self.get(log).length > length {
+            let Log { parent, jump, .. } = self.get(log);
+            log = if self.get(jump).length >= length { jump } else { parent };
+        }
+        log
+    }
+
+    pub(super) fn is_prefix(&self, prefix: LogId, log: LogId) -> bool {
+        self.truncated(log, self.get(prefix).length) == prefix
+    }
+}
+
+impl Structure for Logs {
+    /// The guards quantify only over replicas. The other sizes serve a test of the axioms and invariants.
+    fn size(&self, sort: &str) -> u64 {
+        let beyond = |of: fn(&Log) -> u64| self.all.iter().map(of).max().unwrap_or_default() + 2;
+        match sort {
+            "node" => self.nodes.into(),
+            "nodeset" => 1 << self.nodes,
+            "log" => self.all.len() as u64,
+            "term" => beyond(|it| it.last_term),
+            _ => beyond(|it| it.length),
+        }
+    }
+
+    fn constant(&self, name: &str, arguments: &[u64]) -> u64 {
+        match (name, arguments) {
+            ("member", &[node, set]) => set >> node & 1,
+            ("majority", &[quorum, set]) => {
+                u64::from(2 * (quorum & set).count_ones() > set.count_ones())
+            }
+            ("adjacent", &[one, other]) => u64::from((one ^ other).count_ones() <= 1),
+            ("empty", []) => EMPTY,
+            ("prefix", &[prefix, log]) => u64::from(self.is_prefix(prefix, log)),
+            ("extends", &[log, parent]) => {
+                u64::from(log != EMPTY && self.get(log).parent == parent)
+            }
+            ("length", &[log]) => self.get(log).length,
+            ("last_term", &[log]) => self.get(log).last_term,
+            ("is_config", &[log]) => u64::from(self.is_config(log)),
+            ("config", &[log]) => self.get(log).config,
+            ("voters", &[log]) => self.get(log).voters,
+            _ => panic!("the abstract Raft has no constant `{name}`"),
+        }
+    }
+
+    fn describe(&self, sort: &str, value: u64) -> String {
+        match sort {
+            "log" if value == EMPTY => "the empty log".to_owned(),
+            "log" => {
+                format!("the log up to {}@t{}", self.get(value).length, self.get(value).last_term)
+            }
+            "nodeset" => {
+                let members = (0..self.nodes).filter(|node| value >> node & 1 == 1);
+                format!("{{{}}}", members.map(|it| it.to_string()).collect::<Vec<_>>().join(","))
+            }
+            _ => value.to_string(),
+        }
+    }
+}

@@ -1,0 +1,322 @@
+//! Random walks of seven replicas. Each walk draws its own options and its own rates of faults, so that some walks are
+//! calm and get far, and others are not (swarm testing: Groce et al., ISSTA 2012).
+
+use super::mapping::{Mapping, Run};
+use super::node;
+use crate::report::Finding;
+use crate::search::{Subject, walk};
+use anyhow::Result;
+use ringleader_checker::group::{AfterLoss, Clients, Ghost, GroupProtocol, Members, Timed};
+use ringleader_core::group::{
+    AnnounceCommit, AtElection, Change, Drift, Lease, Message, Request, Timer, Timing, Trim,
+};
+use ringleader_core::ids::{ReplicaId, Tick};
+use ringleader_engine::search::random::Random;
+use ringleader_world::clock::Clocks;
+use ringleader_world::node::{Fsync, Node, Stimulus};
+use ringleader_world::protocol::Protocol;
+use std::collections::BTreeSet;
+use std::rc::Rc;
+
+pub(crate) const REPLICAS: u8 = 7;
+/// How many steps a walk proposes.
+const LENGTH: usize = 3_000;
+/// When more messages are in flight, the oldest are lost.
+const IN_FLIGHT_MAX: usize = 80;
+const FSYNC: Fsync = Fsync::OwnStep { pending_max: 4 };
+
+/// Any replica may leave or join. In the second plan, the last two are log replicas.
+static PLANS: [[Change; 2 * REPLICAS as usize]; 2] = [plan(REPLICAS), plan(REPLICAS - 2)];
+
+const fn plan(storage_replicas: u8) -> [Change; 2 * REPLICAS as usize] {
+    let (mut plan, mut id) = ([Change::Remove(ReplicaId(0)); 2 * REPLICAS as usize], 0);
+    while id < REPLICAS {
+        let add = if id < storage_replicas {
+            Change::Add(ReplicaId(id))
+        } else {
+            Change::AddLog(ReplicaId(id))
+        };
+        (plan[2 * id as usize], plan[2 * id as usize + 1]) = (Change::Remove(ReplicaId(id)), add);
+        id += 1;
+    }
+    plan
+}
+
+/// Pre-vote, check-quorum and leases.
+const TIMING: Timing = Timing {
+    evidence: Some(Tick(2)),
+    quorum_timeout: Some(Tick(3)),
+    lease: Some(Lease { span: Tick(1), drift: Drift { parts: 1, of: 3 } }),
+    promise: None,
+};
+
+pub(crate) fn check(seed: u64) -> Finding {
+    let random = &mut Random::new(seed);
+    let mut walker = Walker::new(draw_protocol(random));
+    let mut schedule = Schedule::draw(random);
+    walk(&mut walker, (random, LENGTH), |walker, cluster, random| {
+        schedule.next(&walker.protocol, cluster, random)
+    })
+}
+
+fn one_of<T>(random: &mut Random, items: impl IntoIterator<Item = T>) -> Option<T> {
+    let mut items: Vec<T> = items.into_iter().collect();
+    (!items.is_empty()).then(|| items.swap_remove(random.below(items.len())))
+}
+
+fn draw<T: Copy, const N: usize>(random: &mut Random, values: [T; N]) -> T {
+    values[random.below(N)]
+}
+
+fn draw_protocol(random: &mut Random) -> GroupProtocol {
+    let (plan, log_replicas) = draw(random, [(&PLANS[0], 0), (&PLANS[1], 0b110_0000)]);
+    let untimed = Timed { transfers: 1, ..Timed::OFF };
+    let clocks = Clocks::Free { fastest: 2, pauses: 0, longest: 7 };
+    GroupProtocol {
+        replicas: REPLICAS,
+        terms: u64::MAX,
+        commands: 100,
+        commands_together: 3,
+        reads: 1,
+        heartbeats: true,
+        at_election: draw(random, [AtElection::AppendNoOp, AtElection::Wait]),
+        announce_commit: draw(random, [AnnounceCommit::WithNextAppend, AnnounceCommit::AtOnce]),
+        append_entries_max: draw(random, [1, 2, 64]),
+        cut_anywhere: false,
+        inflight_entries_max: draw(random, [1, 1024]),
+        members: Members {
+            outside: draw(random, [0, 0, 1, 3]),
+            plan,
+            in_order: false,
+            requests: draw(random, [0, 1, 1]),
+        },
+        trim: draw(random, [Trim::BelowEveryCheckpoint, Trim::Never]),
+        time: draw(random, [untimed, Timed { timing: TIMING, clocks, ..untimed }]),
+        log_replicas,
+        mortal: 0,
+        after_loss: AfterLoss::Gone,
+        retries: 0,
+        clients: Clients::Unrelated,
+        hearsay: false,
+    }
+}
+
+struct Walker {
+    protocol: GroupProtocol,
+    mapping: Mapping,
+}
+
+struct Envelope {
+    from: ReplicaId,
+    to: ReplicaId,
+    message: Message<u8>,
+}
+
+#[derive(Clone)]
+struct Cluster {
+    nodes: Vec<Rc<Node<GroupProtocol>>>,
+    network: Vec<Rc<Envelope>>,
+    /// Only its count of commands advances, so the budgets of all other requests last for ever.
+    ghost: Ghost,
+    run: Run,
+}
+
+struct Step {
+    node: ReplicaId,
+    stimulus: Stimulus<GroupProtocol>,
+    /// The position of a message that leaves the network.
+    consumed: Option<usize>,
+}
+
+impl Walker {
+    fn new(protocol: GroupProtocol) -> Self {
+        Self { mapping: node::mapping_for(&protocol), protocol }
+    }
+}
+
+impl Subject for Walker {
+    type State = Cluster;
+    type Step = Step;
+
+    fn initial(&self) -> Cluster {
+        let nodes = (0..self.protocol.replicas)
+            .map(|id| Rc::new(Node::start(&self.protocol, ReplicaId(id))));
+        Cluster {
+            nodes: nodes.collect(),
+            network: Vec::new(),
+            ghost: Ghost::default(),
+            run: self.mapping.initial(),
+        }
+    }
+
+    fn take(&mut self, cluster: &Cluster, step: &Step) -> Result<Option<Cluster>> {
+        let (mut next, at) = (cluster.clone(), usize::from(step.node.0));
+        let abstraction = (&mut self.mapping, &mut next.run);
+        let (node, outbox) =
+            node::step(abstraction, (&self.protocol, FSYNC), &cluster.nodes[at], &step.stimulus)?;
+        next.nodes[at] = Rc::new(node);
+        if let Some(position) = step.consumed {
+            next.network.remove(position);
+        }
+        let sent =
+            outbox.sends.into_iter().map(|(to, message)| Envelope { from: step.node, to, message });
+        next.network.extend(sent.map(Rc::new));
+        next.network.drain(..next.network.len().saturating_sub(IN_FLIGHT_MAX));
+        if let Stimulus::Request { request: Request::Write(_) | Request::WriteAll(_), .. } =
+            step.stimulus
+        {
+            next.ghost.commands += self.protocol.commands_together;
+        }
+        Ok(Some(next))
+    }
+
+    fn describe(&self, _: &Cluster, step: &Step) -> String {
+        node::describe(&self.protocol, step.node, &step.stimulus)
+    }
+
+    fn coverage(&self) -> BTreeSet<&'static str> {
+        self.mapping.coverage.clone()
+    }
+}
+
+#[derive(Clone, Copy)]
+enum Kind {
+    Deliver,
+    /// Delivers a message, and leaves a copy in the network.
+    Repeat,
+    Persist,
+    Election,
+    LeaderTimer,
+    Request,
+    Chore,
+    Time,
+    Crash,
+    Partition,
+}
+
+/// How one walk chooses its steps.
+struct Schedule {
+    /// Each kind, as often as its weight says.
+    kinds: Vec<Kind>,
+    /// The replicas on one side of a network partition, as a bit mask. Messages wait until it heals.
+    side: usize,
+}
+
+impl Schedule {
+    fn draw(random: &mut Random) -> Self {
+        let weights = [
+            (Kind::Deliver, 300),
+            (Kind::Repeat, draw(random, [0, 30, 100])),
+            (Kind::Persist, draw(random, [60, 200])),
+            (Kind::Election, draw(random, [2, 5, 15])),
+            (Kind::LeaderTimer, 10),
+            (Kind::Request, draw(random, [15, 50])),
+            (Kind::Chore, 40),
+            (Kind::Time, 30),
+            (Kind::Crash, draw(random, [0, 2, 8])),
+            (Kind::Partition, draw(random, [0, 2, 6])),
+        ];
+        let kinds =
+            weights.into_iter().flat_map(|(kind, weight)| std::iter::repeat_n(kind, weight));
+        Self { kinds: kinds.collect(), side: 0 }
+    }
+
+    fn next(
+        &mut self,
+        protocol: &GroupProtocol,
+        cluster: &Cluster,
+        random: &mut Random,
+    ) -> Option<Step> {
+        let nodes = || cluster.nodes.iter();
+        let kind = self.kinds[random.below(self.kinds.len())];
+        let (node, stimulus) = match kind {
+            Kind::Deliver | Kind::Repeat => {
+                let is_linked =
+                    |it: &Envelope| self.side >> it.from.0 & 1 == self.side >> it.to.0 & 1;
+                let (at, envelope) = one_of(
+                    random,
+                    cluster.network.iter().enumerate().filter(|it| is_linked(it.1)),
+                )?;
+                let stimulus =
+                    Stimulus::Deliver { from: envelope.from, message: envelope.message.clone() };
+                let consumed = matches!(kind, Kind::Deliver).then_some(at);
+                return Some(Step { node: envelope.to, stimulus, consumed });
+            }
+            Kind::Persist => {
+                (one_of(random, nodes().filter(|it| !it.pending.is_empty()))?, Stimulus::Persist)
+            }
+            Kind::Election => {
+                let is_armed =
+                    |node: &&Rc<Node<GroupProtocol>>| node.armed().any(|it| it == Timer::Election);
+                (one_of(random, nodes().filter(is_armed))?, Stimulus::Fire(Timer::Election))
+            }
+            Kind::LeaderTimer => {
+                let leader = one_of(random, nodes().filter(|it| it.machine.is_leader()))?;
+                // The other timers end a leadership or a transfer, so they fire less often.
+                let is_any = random.below(5) == 0;
+                (
+                    leader,
+                    Stimulus::Fire(one_of(
+                        random,
+                        leader.armed().filter(|it| is_any || *it == Timer::Heartbeat),
+                    )?),
+                )
+            }
+            Kind::Request => {
+                let leader = one_of(random, nodes().filter(|it| it.machine.is_leader()))?;
+                let is_any = random.below(3) == 0;
+                let requests = protocol.requests(&cluster.ghost, leader).into_iter();
+                let is_write =
+                    |it: &Request<u8>| matches!(it, Request::Write(_) | Request::WriteAll(_));
+                let (id, request) =
+                    one_of(random, requests.filter(|it| is_any || is_write(&it.1)))?;
+                (leader, Stimulus::Request { id, request })
+            }
+            Kind::Chore => {
+                let node = one_of(random, nodes())?;
+                (node, Stimulus::Chore(one_of(random, protocol.chores(node))?))
+            }
+            Kind::Time if protocol.time.clocks == Clocks::Off => return None,
+            Kind::Time => (one_of(random, nodes())?, Stimulus::Pass(Tick(2))),
+            Kind::Crash => (one_of(random, nodes())?, Stimulus::Crash),
+            Kind::Partition => {
+                self.side = if self.side == 0 { random.below(1 << protocol.replicas) } else { 0 };
+                return None;
+            }
+        };
+        Some(Step { node: node.id, stimulus, consumed: None })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The solver trusts the axioms. This evaluates them for real logs and sets, and the invariants with them.
+    #[test]
+    fn the_states_of_walks_satisfy_the_axioms_and_the_invariants() {
+        let mut coverage = BTreeSet::new();
+        for seed in 0..12 {
+            let random = &mut Random::new(seed);
+            let members =
+                Members { outside: 0, plan: &PLANS[0][..8], in_order: false, requests: 1 };
+            let small = GroupProtocol {
+                replicas: 4,
+                commands: 6,
+                log_replicas: 0,
+                members,
+                ..draw_protocol(random)
+            };
+            let (mut walker, mut schedule) = (Walker::new(small), Schedule::draw(random));
+            let mut cluster = walker.initial();
+            for _ in 0..800 {
+                if let Some(step) = schedule.next(&walker.protocol, &cluster, random) {
+                    cluster = walker.take(&cluster, &step).unwrap().unwrap();
+                }
+            }
+            assert_eq!(walker.mapping.violated(&cluster.run), None, "seed {seed}");
+            coverage.extend(walker.coverage());
+        }
+        assert!(super::super::PROTOCOL.actions().all(|it| coverage.contains(it)), "{coverage:?}");
+    }
+}

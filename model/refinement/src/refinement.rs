@@ -1,0 +1,118 @@
+//! The checks of the refinement that need neither a solver nor a cluster.
+
+use crate::raft::{self, edges, walks};
+use crate::report::{Finding, Row, Verdict};
+use crate::transaction;
+use clap::ValueEnum;
+use ringleader_engine::cli::output::grouped;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Mutex;
+
+/// One check. The quicker ones come first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(crate) enum Part {
+    TransactionWalks,
+    TransactionEdges,
+    RaftWalks,
+    RaftEdges,
+}
+
+/// How much is checked.
+#[derive(Clone, Copy, Debug, clap::Args)]
+pub(crate) struct Bounds {
+    /// Check every edge of the models that have at most so many states.
+    #[arg(long, value_name = "N", default_value_t = 40_000)]
+    pub(crate) states: usize,
+    /// The number of random walks of each protocol.
+    #[arg(long, value_name = "N", default_value_t = 500)]
+    pub(crate) walks: u32,
+    /// The seed of the first walk.
+    #[arg(long, default_value_t = 1)]
+    pub(crate) seed: u32,
+}
+
+impl Part {
+    pub(crate) fn name(self) -> String {
+        self.to_possible_value().map(|it| it.get_name().to_owned()).unwrap_or_default()
+    }
+
+    pub(crate) fn check(self, Bounds { states, walks, seed }: Bounds, threads: usize) -> Row {
+        let seeds = (u64::from(seed)..).take(walks as usize);
+        let seeds: Vec<_> =
+            seeds.map(|seed| (format!("the walk with --seed {seed}"), seed)).collect();
+        let of_models = |count: usize| {
+            format!("every edge of {count} models with up to {} states", grouped(states))
+        };
+        let (mut finding, scope) = match self {
+            Self::TransactionWalks => (
+                check_all(&seeds, threads, |seed| transaction::check_walk(*seed)),
+                format!("{walks} random walks with {} participants", transaction::PARTICIPANTS),
+            ),
+            Self::TransactionEdges => {
+                let models = ringleader_specs::transaction::catalog()
+                    .into_iter()
+                    .filter(|it| it.states <= states);
+                let models: Vec<_> =
+                    models.map(|it| (format!("the model {}", it.name), it)).collect();
+                let scope = of_models(models.len());
+                (check_all(&models, threads, transaction::check_edges), scope)
+            }
+            Self::RaftWalks => (
+                check_all(&seeds, threads, |seed| walks::check(*seed)),
+                format!("{walks} random walks with {} replicas", walks::REPLICAS),
+            ),
+            Self::RaftEdges => {
+                let models = edges::models(states).into_iter();
+                let models: Vec<_> =
+                    models.map(|it| (format!("the model {}", it.name), it)).collect();
+                let scope = of_models(models.len());
+                (check_all(&models, threads, edges::check), scope)
+            }
+        };
+        match self {
+            Self::TransactionWalks | Self::TransactionEdges => {
+                finding.require(transaction::PROTOCOL.actions())
+            }
+            Self::RaftWalks | Self::RaftEdges => {
+                finding.require(raft::PROTOCOL.actions().chain(raft::SITUATIONS))
+            }
+        }
+        let detail = format!("{} steps: {scope}", grouped(finding.steps));
+        Row::of(&self.name(), finding, detail)
+    }
+}
+
+/// Checks named jobs on several threads, until one is violated. The result does not depend on the threads.
+fn check_all<T: Sync>(
+    jobs: &[(String, T)],
+    threads: usize,
+    check: impl Fn(&T) -> Finding + Sync,
+) -> Finding {
+    let shared = Mutex::new((0..jobs.len(), Vec::new()));
+    let lock = || shared.lock().expect("no thread panics while it holds the lock");
+    let work = || {
+        while let Some(at) = { lock().0.next() } {
+            let finding = catch_unwind(AssertUnwindSafe(|| check(&jobs[at].1)));
+            let finding = finding.unwrap_or_else(|_| {
+                Finding::failed(Verdict::Void, "a step has panicked\n".to_owned())
+            });
+            let (open, done) = &mut *lock();
+            if finding.verdict == Verdict::Violated {
+                *open = 0..0;
+            }
+            done.push((at, finding));
+        }
+    };
+    std::thread::scope(|scope| {
+        for _ in 0..threads {
+            scope.spawn(work);
+        }
+    });
+    let mut done = std::mem::take(&mut lock().1);
+    done.sort_by_key(|it| it.0);
+    let mut total = Finding::default();
+    for (at, finding) in done {
+        total.add(&jobs[at].0, finding);
+    }
+    total
+}

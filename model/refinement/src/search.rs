@@ -1,0 +1,118 @@
+//! Takes the steps of real code, either on every edge of a model or on random walks, and holds each step against the
+//! abstract protocol.
+
+use crate::report::{Finding, Verdict};
+use anyhow::{Error, Result};
+use ringleader_engine::search::random::Random;
+use rustc_hash::FxHashSet;
+use std::collections::{BTreeSet, VecDeque};
+use std::hash::Hash;
+
+/// How many of the steps before a violation are shown.
+const SHOWN_MAX: usize = 30;
+
+/// Real code in an environment, together with the abstract state that it maps to.
+pub(crate) trait Subject {
+    type State;
+    type Step;
+
+    fn initial(&self) -> Self::State;
+
+    /// Takes a step, unless the step is not enabled. Fails if no abstract actions account for the step.
+    fn take(&mut self, state: &Self::State, step: &Self::Step) -> Result<Option<Self::State>>;
+
+    fn describe(&self, state: &Self::State, step: &Self::Step) -> String;
+
+    /// The abstract actions and the situations that the steps so far have led to.
+    fn coverage(&self) -> BTreeSet<&'static str>;
+}
+
+/// A subject with finitely many states.
+pub(crate) trait Finite: Subject {
+    type Key: Hash + Eq;
+
+    fn steps(&self, state: &Self::State) -> Vec<Self::Step>;
+
+    /// The model's own state. It lacks the history that the abstract state has.
+    fn key(&self, state: &Self::State) -> Self::Key;
+}
+
+/// Checks every edge of a model that has `expected` states. Each state has the history of a shortest path to it.
+pub(crate) fn explore<S: Finite>(subject: &mut S, expected: usize) -> Finding {
+    let initial = subject.initial();
+    let mut seen = FxHashSet::from_iter([subject.key(&initial)]);
+    // For each state but the first: the number of its predecessor, and the step from there.
+    let mut origins: Vec<(usize, S::Step)> = Vec::new();
+    let (mut open, mut edges) = (VecDeque::from([(0, initial)]), 0);
+    // A mutant may have infinitely many states.
+    while let Some((number, state)) = open.pop_front().filter(|_| seen.len() <= 2 * expected) {
+        for step in subject.steps(&state) {
+            match subject.take(&state, &step) {
+                Ok(None) => {}
+                Ok(Some(next)) => {
+                    edges += 1;
+                    if seen.insert(subject.key(&next)) {
+                        origins.push((number, step));
+                        open.push_back((origins.len(), next));
+                    }
+                }
+                Err(error) => {
+                    let origin = |number: usize| number.checked_sub(1).map(|it| &origins[it]);
+                    let earlier = std::iter::successors(origin(number), |it| origin(it.0));
+                    let mut path: Vec<_> =
+                        [&step].into_iter().chain(earlier.map(|it| &it.1)).collect();
+                    path.reverse();
+                    return violation(subject, &path, &error);
+                }
+            }
+        }
+    }
+    if seen.len() != expected {
+        return Finding::failed(
+            Verdict::Void,
+            format!("found {} states, but the model has {expected}\n", seen.len()),
+        );
+    }
+    Finding::holds(edges, subject.coverage())
+}
+
+/// Takes one walk of at most `length` steps, which `choose` proposes.
+pub(crate) fn walk<S: Subject>(
+    subject: &mut S,
+    (random, length): (&mut Random, usize),
+    mut choose: impl FnMut(&S, &S::State, &mut Random) -> Option<S::Step>,
+) -> Finding {
+    let (mut state, mut path) = (subject.initial(), Vec::new());
+    for _ in 0..length {
+        let Some(step) = choose(subject, &state, random) else { continue };
+        match subject.take(&state, &step) {
+            Ok(None) => {}
+            Ok(Some(next)) => {
+                state = next;
+                path.push(step);
+            }
+            Err(error) => {
+                return violation(subject, &path.iter().chain([&step]).collect::<Vec<_>>(), &error);
+            }
+        }
+    }
+    Finding::holds(path.len(), subject.coverage())
+}
+
+/// Replays a path whose last step has failed, and tells its end.
+fn violation<S: Subject>(subject: &mut S, path: &[&S::Step], error: &Error) -> Finding {
+    let (mut state, mut lines) = (subject.initial(), Vec::new());
+    for (number, step) in (1..).zip(path) {
+        if number + SHOWN_MAX > path.len() {
+            lines.push(format!("{number:>6}  {}\n", subject.describe(&state, step)));
+        }
+        if let Ok(Some(next)) = subject.take(&state, step) {
+            state = next;
+        }
+    }
+    let story = lines.concat();
+    Finding::failed(
+        Verdict::Violated,
+        format!("{story}The last step is no step of the proved protocol: {error:#}\n"),
+    )
+}

@@ -1,0 +1,114 @@
+//! `prove`, from its arguments to its exit code.
+
+#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use tempfile::TempDir;
+
+fn root() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
+}
+
+/// Runs the program, demands an exit code, and returns all output.
+#[track_caller]
+fn prove(arguments: &[&str], code: i32) -> String {
+    let output = Command::new(env!("CARGO_BIN_EXE_prove"))
+        .args(arguments)
+        .current_dir(root())
+        .output()
+        .unwrap();
+    let said = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+    assert_eq!(output.status.code(), Some(code), "{said}");
+    said
+}
+
+#[test]
+#[ignore = "slow"]
+fn dropping_any_guard_fails_its_proof() {
+    let said = prove(&["--proofs", "--guards"], 0);
+    assert!(said.contains("for 39 of 39 guards") && said.contains("for 19 of 19 guards"), "{said}");
+}
+
+#[test]
+#[ignore = "slow"]
+fn the_guide_shows_what_the_program_prints() {
+    let (file, directory) = ("model/gallery/proofs/two_phase.proof", TempDir::new().unwrap());
+    let guide = fs::read_to_string(root().join("docs/guide/proofs.md")).unwrap();
+    let said = prove(&[file], 0);
+    assert!(guide.contains(said.lines().next().unwrap()), "{said}");
+
+    let source = fs::read_to_string(root().join(file)).unwrap();
+    let first = directory.path().join("two_phase.proof");
+    fs::write(&first, &source[..source.find("invariant commit_was_sent").unwrap()]).unwrap();
+    let said = prove(&[first.to_str().unwrap()], 1);
+    assert!(guide.contains(&said[..said.find("\nprove: violated").unwrap()]), "{said}");
+}
+
+#[test]
+fn a_check_that_takes_too_few_steps_is_void() {
+    assert!(
+        prove(&["--only", "transaction-walks", "--walks", "100"], 0).contains("7 participants")
+    );
+    assert!(prove(&["--only", "raft-walks", "--walks", "0"], 3).contains("never reached: follow"));
+    assert!(prove(&["--only", "raft-edges", "--states", "200"], 3).contains("reconfigure"));
+}
+
+/// The recordings are those of real clusters: one unchanged, and two with a mutant of the server's driver.
+#[test]
+fn recordings_of_real_clusters_are_judged() {
+    let directory = TempDir::new().unwrap();
+    let archive = root().join("impl/server/tests/processes/fixtures/recordings-v1.tar.gz");
+    assert!(
+        Command::new("tar")
+            .arg("-xzf")
+            .arg(archive)
+            .current_dir(&directory)
+            .status()
+            .unwrap()
+            .success()
+    );
+    let check = |name: &str, code| {
+        prove(&["--recordings", directory.path().join(name).to_str().unwrap()], code)
+    };
+    assert!(check("unchanged", 0).contains("1,182 turns; nodes: 3, groups: 2"));
+    for mutant in ["said-before-the-disk", "vote-not-written"] {
+        assert!(check(mutant, 1).contains("before `sync_vote`"));
+    }
+
+    let file = |name: &str| directory.path().join(format!("unchanged/{name}.recording"));
+    fs::remove_file(file("node-2-1")).unwrap();
+    assert!(check("unchanged", 3).contains("the recording before process 2 of node 2 is missing"));
+    fs::remove_file(file("node-2-2")).unwrap();
+    assert!(check("unchanged", 3).contains("receives a message that no recording sends"));
+    fs::write(file("node-2-1"), "text").unwrap();
+    assert!(check("unchanged", 2).contains("this is not a full flight recording"));
+}
+
+#[test]
+fn bad_input_is_refused_before_any_work() {
+    assert!(prove(&["no-such.proof"], 2).contains("cannot read no-such.proof"));
+    assert!(
+        prove(&["Cargo.toml"], 2).contains("Cargo.toml: line 1, column 1: unexpected character")
+    );
+    assert!(
+        prove(&["--proofs", "--z3", "no-such-z3"], 2)
+            .contains("cannot start the solver no-such-z3")
+    );
+    assert!(prove(&["--mutant", "no-such"], 2).contains("no mutant is called"));
+    assert!(
+        prove(&["--mutant", "said-before-the-disk"], 2)
+            .contains("which the refinement does not run")
+    );
+}
+
+#[test]
+fn the_listed_mutants_exist() {
+    let list = fs::read_to_string(root().join("model/refinement/mutants.txt")).unwrap();
+    let names: Vec<&str> = list.lines().filter(|line| !line.starts_with('#')).collect();
+    assert!(names.len() >= 15);
+    for name in names {
+        assert!(root().join(format!("model/mutants/{name}.toml")).is_file(), "{name}");
+    }
+}
