@@ -7,6 +7,8 @@
 //! | [`paxos`] | A stateright model | Refinement, and a published bug |
 //! | [`chord`] | A stateright model | "Eventually always", and a published bug |
 //! | [`lease`] | A `Process` | Clocks, a disk, crashes, and a published bug |
+//!
+//! `proofs/two_phase.proof` proves the first of them for any number of processes.
 #![forbid(unsafe_code)]
 
 pub mod chord;

@@ -65,7 +65,7 @@ impl Selection {
         };
         let mut controlled = Vec::new();
         for mutant in &self.chosen {
-            let detail = "SURVIVED: every checked step refines the proved protocol".to_owned();
+            let detail = "SURVIVED: no checked step breaks the refinement".to_owned();
             let mut row = Row {
                 part: mutant.name.clone(),
                 verdict: Verdict::Void,

@@ -15,9 +15,11 @@ mod cluster;
 mod control;
 mod dynamo;
 mod forgetting;
+mod founding;
 mod global;
 mod partition;
 mod production;
+mod rebuild;
 mod recovery;
 mod resend;
 mod session_token;
@@ -42,6 +44,8 @@ pub fn all() -> Vec<Spec> {
         changes::specs,
         resend::specs,
         recovery::specs,
+        rebuild::specs,
+        founding::specs,
         forgetting::specs,
         backup::specs,
         global::specs,

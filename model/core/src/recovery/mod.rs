@@ -9,6 +9,8 @@
 //! * `RECOVER-2` a group is left alone exactly if its survivors can elect a leader.
 //! * `RECOVER-3` every voter of a forced configuration has survived, and holds no such entry that the chosen replica
 //!   lacks.
+//! * `RECOVER-4` no id of a node or a partition is given out twice, although the state that gave it out may be lost.
+//! * `RECOVER-5` after a rebuild, every cache learns the rebuilt state, and that state has removed every lost node.
 
 mod rebuild;
 mod survivors;

@@ -1,0 +1,168 @@
+//! The design of `ringleader init`. The server's code, `ringleader_node::founding`, is a dialogue on sockets and no
+//! state machine, so this model shares none of it.
+//!
+//! An initiator locks every waiting node, and orders the one with the least incarnation to found the cluster. A lock
+//! may time out or end with its node's process, and the initiator notices that only on the node that it orders.
+//!
+//! * `FOUND-1` at most one node founds a cluster.
+
+use crate::Spec;
+use stateright::{Model, Property};
+
+const NODES: usize = 3;
+const INITIATORS: usize = 2;
+
+pub(crate) fn specs() -> Vec<Spec> {
+    let spec = |name, question, model: Founding| {
+        let locks = if model.has_timeouts { "any lock may time out" } else { "no lock times out" };
+        let bounds = format!(
+            "{NODES} nodes, {INITIATORS} initiators, restarts: {}, {locks}",
+            model.restarts
+        );
+        Spec::new(name, question, model).subject("partitions").bounds(bounds).unserved()
+    };
+    vec![
+        spec(
+            "founding",
+            "whether racing initiators found one cluster although locks time out",
+            Founding { restarts: 0, has_timeouts: true },
+        )
+        .states(704)
+        .build(),
+        spec(
+            "founding-restart",
+            "racing initiators found two clusters if a node restarts between their visits",
+            Founding { restarts: 1, has_timeouts: false },
+        )
+        .expect("FOUND-1")
+        .build(),
+    ]
+}
+
+struct Founding {
+    restarts: u8,
+    has_timeouts: bool,
+}
+
+#[derive(Clone, Copy, Debug, Hash)]
+struct Node {
+    /// A process draws it at random, so only the order matters.
+    incarnation: usize,
+    locked_by: Option<usize>,
+    has_founded: bool,
+}
+
+#[derive(Clone, Debug, Hash)]
+struct State {
+    nodes: [Node; NODES],
+    /// For each initiator, the incarnation that it has locked on each node in its current attempt.
+    seen: [[Option<usize>; NODES]; INITIATORS],
+    restarts: u8,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Action {
+    Lock {
+        initiator: usize,
+        node: usize,
+    },
+    /// The attempt ends, with or without an order. The initiator may begin another.
+    Order {
+        initiator: usize,
+    },
+    GiveUp {
+        initiator: usize,
+    },
+    TimeOut {
+        node: usize,
+    },
+    Restart {
+        node: usize,
+        incarnation: usize,
+    },
+}
+
+impl State {
+    fn end_attempt(&mut self, initiator: usize) {
+        self.seen[initiator] = [None; NODES];
+        for node in &mut self.nodes {
+            node.locked_by.take_if(|holder| *holder == initiator);
+        }
+    }
+}
+
+impl Model for Founding {
+    type State = State;
+    type Action = Action;
+
+    fn init_states(&self) -> Vec<State> {
+        // The even numbers are left for a process that restarts.
+        let node = |at| Node { incarnation: 2 * at + 1, locked_by: None, has_founded: false };
+        vec![State { nodes: std::array::from_fn(node), seen: Default::default(), restarts: 0 }]
+    }
+
+    fn actions(&self, state: &State, actions: &mut Vec<Action>) {
+        for (initiator, seen) in state.seen.iter().enumerate() {
+            let is_free =
+                |&at: &usize| state.nodes[at].locked_by.is_none() && !state.nodes[at].has_founded;
+            let unvisited = (0..NODES).filter(|&node| seen[node].is_none());
+            actions.extend(unvisited.filter(is_free).map(|node| Action::Lock { initiator, node }));
+            actions.extend((!seen.contains(&None)).then_some(Action::Order { initiator }));
+            actions.push(Action::GiveUp { initiator });
+        }
+        for node in (0..NODES).filter(|&at| !state.nodes[at].has_founded) {
+            actions.extend(self.has_timeouts.then_some(Action::TimeOut { node }));
+            if state.restarts < self.restarts {
+                actions.extend(
+                    (0..=NODES).map(|rank| Action::Restart { node, incarnation: 2 * rank }),
+                );
+            }
+        }
+    }
+
+    fn next_state(&self, state: &State, action: Action) -> Option<State> {
+        let mut next = state.clone();
+        match action {
+            Action::Lock { initiator, node } => {
+                next.nodes[node].locked_by = Some(initiator);
+                next.seen[initiator][node] = Some(state.nodes[node].incarnation);
+            }
+            Action::Order { initiator } => {
+                let chosen =
+                    &mut next.nodes[(0..NODES).min_by_key(|&node| state.seen[initiator][node])?];
+                chosen.has_founded |= chosen.locked_by == Some(initiator);
+                next.end_attempt(initiator);
+            }
+            Action::GiveUp { initiator } => next.end_attempt(initiator),
+            Action::TimeOut { node } => next.nodes[node].locked_by = None,
+            Action::Restart { node, incarnation } => {
+                next.nodes[node] = Node { incarnation, locked_by: None, has_founded: false };
+                next.restarts += 1;
+            }
+        }
+        Some(next)
+    }
+
+    fn properties(&self) -> Vec<Property<Self>> {
+        vec![
+            Property::always("FOUND-1", |_, state: &State| {
+                state.nodes.iter().filter(|it| it.has_founded).count() <= 1
+            }),
+            Property::sometimes(
+                "a node founds while another attempt is under way",
+                |_, state: &State| {
+                    state.nodes.iter().any(|it| it.has_founded)
+                        && state.seen.iter().flatten().any(Option::is_some)
+                },
+            ),
+        ]
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn the_models_end_as_expected() {
+        super::specs().iter().for_each(crate::Spec::assert);
+    }
+}
