@@ -125,9 +125,9 @@ impl Search<'_> {
             lines.extend(facts.chunks(4).map(|chunk| chunk.join("  ")));
             if action.is_some() && matches!(symbol.meaning, Meaning::State(_)) {
                 let after = self.table((symbol, Moment::After), sizes, value).into_iter();
-                let changed = after.filter(|row| !before.contains(row));
+                let differing = after.filter(|row| !before.contains(row));
                 changes.extend(
-                    changed.map(|(place, it)| {
+                    differing.map(|(place, it)| {
                         format!("{place} := {}", self.element(symbol.result, it))
                     }),
                 );

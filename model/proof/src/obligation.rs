@@ -41,12 +41,12 @@ impl<'p> Question<'p> {
 
 impl Protocol {
     /// Whether the proof of one claim may assume another, without being circular.
-    pub(crate) fn may_assume(&self, user: usize, used: usize) -> bool {
+    pub(crate) fn may_assume(&self, goal: usize, used: usize) -> bool {
         match self.claims[used].kind {
             ClaimKind::Axiom => false,
             ClaimKind::Invariant => true,
             ClaimKind::Lemma | ClaimKind::Theorem => {
-                used < user || self.claims[user].kind == ClaimKind::Invariant
+                used < goal || self.claims[goal].kind == ClaimKind::Invariant
             }
         }
     }

@@ -71,10 +71,10 @@ impl Part {
         };
         match self {
             Self::TransactionWalks | Self::TransactionEdges => {
-                finding.require(transaction::PROTOCOL.actions())
+                finding.require(transaction::PROTOCOL.actions());
             }
             Self::RaftWalks | Self::RaftEdges => {
-                finding.require(raft::PROTOCOL.actions().chain(raft::SITUATIONS))
+                finding.require(raft::PROTOCOL.actions().chain(raft::SITUATIONS));
             }
         }
         let detail = format!("{} steps: {scope}", grouped(finding.steps));

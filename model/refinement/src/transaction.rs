@@ -50,7 +50,11 @@ pub(crate) fn check_walk(seed: u64) -> Finding {
         |subject, state, random| {
             let actions = subject.steps(state);
             let action = actions[random.below(actions.len())];
-            let rarity = if let Action::Step { transaction, .. } = action {
+            // The short time before a commit is decided is the most interesting one for a fault.
+            let proposes = |it: Coordinator| it.step() == Step::Decide(Decision::Commit);
+            let rarity = if state.0.transactions().any(|it| it.0.is_some_and(proposes)) {
+                1
+            } else if let Action::Step { transaction, .. } = action {
                 let is_running = state.0.transactions().nth(first).is_some_and(|it| it.0.is_some());
                 if transaction != first && is_running { rivals } else { 1 }
             } else if matches!(

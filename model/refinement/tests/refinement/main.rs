@@ -48,9 +48,7 @@ fn the_guide_shows_what_the_program_prints() {
 
 #[test]
 fn a_check_that_takes_too_few_steps_is_void() {
-    assert!(
-        prove(&["--only", "transaction-walks", "--walks", "100"], 0).contains("7 participants")
-    );
+    assert!(prove(&["--only", "transaction-walks"], 0).contains("7 participants"));
     assert!(prove(&["--only", "raft-walks", "--walks", "0"], 3).contains("never reached: follow"));
     assert!(prove(&["--only", "raft-edges", "--states", "200"], 3).contains("reconfigure"));
 }

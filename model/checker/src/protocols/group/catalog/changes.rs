@@ -32,7 +32,7 @@ const IN_TURN: Timed = Timed { in_turn: true, ..Timed::OFF };
 /// A group whose followers learn of a commit with the next append, as in the server.
 const fn changing(members: Members, terms: u64, commands: u8) -> GroupProtocol {
     let announce_commit = AnnounceCommit::WithNextAppend;
-    GroupProtocol { members, announce_commit, ..group(terms, commands) }
+    GroupProtocol { announce_commit, members, ..group(terms, commands) }
 }
 
 /// A model without crashes, whose writes take no time.
