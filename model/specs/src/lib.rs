@@ -15,14 +15,18 @@ mod cluster;
 mod control;
 mod dynamo;
 mod forgetting;
+mod founding;
 mod global;
 mod partition;
 mod production;
+mod rebuild;
 mod recovery;
 mod resend;
 mod session_token;
 mod sleep;
-mod transaction;
+// For the check that the coordinator refines its proved protocol. It is no part of the stable interface.
+#[doc(hidden)]
+pub mod transaction;
 
 pub use ringleader_engine::{Spec, Tier, generate, spec};
 
@@ -40,6 +44,8 @@ pub fn all() -> Vec<Spec> {
         changes::specs,
         resend::specs,
         recovery::specs,
+        rebuild::specs,
+        founding::specs,
         forgetting::specs,
         backup::specs,
         global::specs,
