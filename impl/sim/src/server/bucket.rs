@@ -7,7 +7,7 @@ use super::world::sleep_ms;
 use crate::random::Random;
 use bytes::Bytes;
 use ringleader::simulated::{Bucket, BucketError, Opener, Reply};
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::rc::Rc;
@@ -34,6 +34,8 @@ pub(super) struct ObjectStore {
     puts: RefCell<Vec<(u64, String, Bytes)>>,
     /// Each fault so far, and when it ends.
     faults: RefCell<Vec<(Fault, u64)>>,
+    /// How many percent of the requests steady mishaps refuse, and until when.
+    refusals: Cell<Option<(u64, u64)>>,
 }
 
 /// One bucket of the store.
@@ -44,8 +46,16 @@ struct View {
 
 impl ObjectStore {
     pub(super) fn new(record: Rc<Record>, random: Random, usual_ms: u64) -> Rc<Self> {
-        let (objects, puts, faults) = Default::default();
-        Rc::new(Self { record, random: RefCell::new(random), usual_ms, objects, puts, faults })
+        let (objects, puts, faults, refusals) = Default::default();
+        Rc::new(Self {
+            record,
+            random: RefCell::new(random),
+            usual_ms,
+            objects,
+            puts,
+            faults,
+            refusals,
+        })
     }
 
     pub(super) fn opener(self: &Rc<Self>) -> Opener {
@@ -61,7 +71,14 @@ impl ObjectStore {
     }
 
     pub(super) fn has_had_fault(&self) -> bool {
-        !self.faults.borrow().is_empty()
+        !self.faults.borrow().is_empty() || self.refusals.get().is_some()
+    }
+
+    /// Refuses a share of the requests for a while.
+    pub(super) fn refuse_some(&self, percent: u64, duration_ms: u64) {
+        if percent > 0 {
+            self.refusals.set(Some((percent, self.record.now_ms() + duration_ms)));
+        }
     }
 
     pub(super) fn get(&self, name: &str) -> Option<Bytes> {
@@ -95,7 +112,10 @@ impl ObjectStore {
     }
 
     fn refuses(&self) -> bool {
-        self.suffers(Fault::BucketOutage) || self.is_struck(Fault::RefusingBucket, 70)
+        let steady = self.refusals.get().filter(|it| self.record.now_ms() < it.1);
+        self.suffers(Fault::BucketOutage)
+            || self.is_struck(Fault::RefusingBucket, 70)
+            || steady.is_some_and(|it| self.random.borrow_mut().below(100) < it.0)
     }
 
     fn delay_ms(&self) -> u64 {

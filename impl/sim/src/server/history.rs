@@ -72,7 +72,7 @@ pub(super) struct Write {
 /// A violation, and the moment at which the operation that shows it returned, if there is one.
 pub(super) type Finding = (Violation, Option<u64>);
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct History {
     operations: Vec<Operation>,
     /// For some tables, the moment from which reads promise nothing. A request that overlaps the deletion of its
@@ -139,6 +139,35 @@ impl History {
     }
 
     pub(super) fn check(&self) -> Result<(), Finding> {
+        self.with_observed_writes().check_reads()
+    }
+
+    /// Returns the history in which a write of unknown outcome has returned with the first read that shows its value.
+    /// Even an eventual read proves that the write has taken effect. A transaction is left as it is, because it may
+    /// still hold locks, or be repeated.
+    fn with_observed_writes(&self) -> Self {
+        let mut observed = BTreeMap::<_, u64>::new();
+        for (operation, at) in self.operations.iter().filter_map(|it| Some((it, it.returned?))) {
+            for &(key, access) in &operation.accesses {
+                if let Access::Read(Some(value)) = access {
+                    observed.entry((key, value)).and_modify(|it| *it = at.min(*it)).or_insert(at);
+                }
+            }
+        }
+        let mut history = self.clone();
+        for write in history.operations.iter_mut().filter(|it| it.returned.is_none()) {
+            if let Some(&(key, Access::Write(Some(value)))) = write.accesses.last()
+                && write.level == Level::Strict
+                && !write.name.contains("Transact")
+            {
+                write.returned =
+                    observed.get(&(key, value)).copied().filter(|&at| at > write.invoked);
+            }
+        }
+        history
+    }
+
+    fn check_reads(&self) -> Result<(), Finding> {
         let writes = self.writes();
         let writes_of = |key: &Key| writes.get(key).map_or(&[][..], Vec::as_slice);
         let mut strict = Vec::new();

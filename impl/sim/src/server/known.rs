@@ -40,15 +40,15 @@ const KNOWN: &[Known] = &[
         kind: "caches, indexes and journals trust a source that has gone back",
         after: &["fault: loss of several nodes", "fault: old disks on several nodes"],
         mentions: "",
-        properties: &["ACCESS-4", "ARCHIVE", "INDEX-2"],
+        properties: &["ACCESS-4", "ARCHIVE", "INDEX-2", "INDEX-4"],
     },
     Known {
         kind: "a wrong time becomes durable, or deletes data",
         after: &["fault: step of most clocks"],
         mentions: "",
         properties: &[
-            "ARCHIVE", "CLOCK", "GLOBAL-2", "GLOBAL-3", "INDEX-2", "INDEX-4", "QUIET", "RESTORE",
-            "STALE", "STREAM-1", "STREAM-4",
+            "ARCHIVE", "CLOCK", "GLOBAL-2", "GLOBAL-3", "GLOBAL-5", "INDEX-2", "INDEX-4", "QUIET",
+            "RESTORE", "STALE", "STREAM-1", "STREAM-4",
         ],
     },
     Known {

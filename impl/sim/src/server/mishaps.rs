@@ -59,6 +59,10 @@ pub(super) struct Rates {
     writes: u64,
     reads: u64,
     services: u64,
+    /// Of the requests, those before which a router forgets its map. A map that is often forgotten is never stale.
+    maps: u64,
+    /// Of the requests to the object store, those that it refuses.
+    pub(super) objects: u64,
     /// Of the failed attempts, those after which a router gives up.
     surrenders: u64,
     /// Of the periods, those in which the outage of a group begins.
@@ -71,7 +75,8 @@ impl Rates {
     pub(super) fn mild(random: &mut Random) -> Self {
         let writes = random.pick(&[8, 16, 24]);
         let (surrenders, outages) = (random.pick(&[0, 0, 50]), random.pick(&[0, 0, 15]));
-        Self { writes, reads: writes / 4, services: writes / 4, surrenders, outages }
+        let (reads, services) = (writes / 4, writes / 4);
+        Self { writes, reads, services, maps: writes, objects: 0, surrenders, outages }
     }
 
     /// Chooses rates at which the callers of the router often see its failures.
@@ -80,6 +85,8 @@ impl Rates {
             writes: random.pick(&[6, 12, 20]),
             reads: random.pick(&[6, 12, 20]),
             services: random.pick(&[0, 4, 12]),
+            maps: random.pick(&[0, 0, 12]),
+            objects: random.pick(&[0, 5, 12]),
             surrenders: random.pick(&[50, 90]),
             outages: random.pick(&[10, 25, 40]),
         }
@@ -153,13 +160,14 @@ impl Mishaps {
         });
     }
 
-    /// Begins a period of quick failures at all places of all machines.
-    pub(super) fn begin_steady(&self, duration_ms: u64, rates: Rates) {
+    /// Begins a period of quick failures at all places of all machines. The calls of `machine` to other nodes and regions may
+    /// have an outage.
+    pub(super) fn begin_steady(&self, duration_ms: u64, rates: Rates, machine: usize) {
         use Mishap::{Lost, Overloaded, Refused, SlowAnswer, SlowRequest, Unanswered};
         use Place::{Map, Message, Read, Region, Retry, Service, Write};
         let stall = Duration::from_millis(150);
         let mut kinds = vec![Refused, Overloaded, Lost, SlowRequest(stall), SlowAnswer(stall)];
-        kinds.extend([Unanswered; 3]);
+        kinds.extend([Lost, Unanswered, Unanswered, Unanswered]);
         let (now_ms, mut random) = (self.record.now_ms(), self.random.borrow_mut());
         // A walk over the ring of Dynamo mode makes hundreds of calls to nodes, and must get through now and then.
         let services =
@@ -167,9 +175,11 @@ impl Mishaps {
         // An outage of the messages lets requests of Dynamo mode time out.
         let messages = if random.below(100) < rates.outages { 90 } else { rates.writes };
         for (places, percent) in [
-            (vec![Write, Map], rates.writes),
+            (vec![Write], rates.writes),
+            (vec![Map], rates.maps),
             (vec![Message], messages),
-            (vec![Read, Region], rates.reads),
+            (vec![Read], rates.reads),
+            (vec![Region], 2 * rates.reads),
             (vec![Service], services),
             (vec![Retry], rates.surrenders),
         ] {
@@ -179,6 +189,16 @@ impl Mishaps {
         }
         if random.below(100) < rates.outages {
             self.outages.borrow_mut().push((None, now_ms + random.pick(&[400, 1_000, 2_500])));
+        }
+        if random.below(100) < rates.outages / 2 {
+            self.periods.borrow_mut().push(Period {
+                machine: Some(machine),
+                until_ms: now_ms + random.pick(&[1_000, CUT_OFF_MS]),
+                percent: 100,
+                places: vec![Service, Region],
+                kinds: vec![random.pick(&[Refused, Lost, Unanswered])],
+                cut_off_percent: 0,
+            });
         }
     }
 

@@ -280,7 +280,12 @@ impl Strike {
         while world.record.now_ms() < now_ms + self.duration_ms
             || Rc::strong_count(&world.at_work) > 1 && world.record.now_ms() < latest_ms
         {
-            world.mishaps.begin_steady(STEADY_STEP_MS, rates);
+            let machines = world.machines();
+            let Some(machine) = machines.get(self.random.index(machines.len().max(1))) else {
+                return;
+            };
+            world.mishaps.begin_steady(STEADY_STEP_MS, rates, machine.number);
+            world.objects.refuse_some(rates.objects, STEADY_STEP_MS);
             world.faults_until_ms.update(|it| it.max(world.record.now_ms() + CUT_OFF_MS));
             for node in world.nodes().iter().filter(|_| is_harsh && self.random.below(5) == 0) {
                 let until = Instant::now() + Duration::from_millis(2 * STEADY_STEP_MS);

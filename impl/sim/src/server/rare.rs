@@ -20,7 +20,7 @@ const OTHERS: &[&str] = &[
     "check: a needed node may not stop",
     "check: a node may stop",
     "check: a reused token",
-    "check: a tag",
+    "check: a tag or a policy",
     "check: a write beside a hung disk",
     "check: an item after a disaster",
     "check: deletion of a commit record",

@@ -50,12 +50,17 @@ impl Plan {
         setup.skew_ms = random.pick(&[1, setup.skew_ms, setup.skew_ms]);
 
         let jobs = [OnDemand, Restore, Restore, Import, Export, Export, Export, Export, Export];
-        for _ in 0..if preset == Preset::Backups { 14 } else { 5 } {
+        let (jobs, count) = match (preset, setup.theme) {
+            (Preset::Backups, _) => (&jobs[..], 14),
+            (_, Theme::Errors) => (&jobs[..6], 8),
+            _ => (&jobs[..], 5),
+        };
+        for _ in 0..count {
             let (client, kind) = if random.below(12) == 0 {
                 let table = random.index(setup.tables);
                 (CLIENTS + table, Kind::Schema(Change::ToggleRecovery, table))
             } else {
-                (setup.clients() - 1 - random.index(BACKUP_CLIENTS), Kind::Job(random.pick(&jobs)))
+                (setup.clients() - 1 - random.index(BACKUP_CLIENTS), Kind::Job(random.pick(jobs)))
             };
             let at_ms = random.between(FIRST_OPERATION_MS, end_ms);
             self.operations.push(PlannedOperation { at_ms, client, kind, seed: random.draw() });
@@ -79,7 +84,7 @@ impl Plan {
                 let fault = random.pick(&[Fault::Crash, Fault::Pause, Fault::Partition]);
                 (fault, random.pick(&["entry: load", "entry: load", "entry: seal", "bucket: put"]))
             } else {
-                (any_of_buckets(random), "bucket: put")
+                (any_of_buckets(random, setup.theme), "bucket: put")
             };
             self.faults.push(PlannedFault {
                 at_ms: random.between(FIRST_OPERATION_MS, end_ms),
@@ -101,7 +106,7 @@ impl Plan {
                 fault: if random.below(2) == 0 {
                     Fault::BucketOutage
                 } else {
-                    any_of_buckets(random)
+                    any_of_buckets(random, setup.theme)
                 },
                 duration_ms: random.pick(&[900, 5_000, 5_000]),
                 seed: random.draw(),
@@ -111,9 +116,9 @@ impl Plan {
 }
 
 /// A fault of the object store. The store seldom gives a wrong answer, and more often none.
-fn any_of_buckets(random: &mut Random) -> Fault {
+fn any_of_buckets(random: &mut Random, theme: Theme) -> Fault {
     let mut all = Fault::OF_BUCKETS.map(|it| it.0).to_vec();
-    if random.below(3) > 0 {
+    if random.below(3) > 0 || theme == Theme::Errors {
         all.retain(|it| !matches!(it, Fault::EmptyReplies | Fault::ShortListings));
     }
     random.pick(&all)

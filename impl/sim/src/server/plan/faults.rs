@@ -234,7 +234,13 @@ pub(super) fn plan_faults(setup: &Setup, operations: &[Kind], end_ms: u64) -> Ve
         duration_ms: random.pick(durations),
         seed: random.draw(),
     };
-    (0..count).map(plan).collect()
+    let mut faults: Vec<_> = (0..count).map(plan).collect();
+    // A hung disk shows whether Dynamo mode waits for its disks. A power loss seldom strikes between answer and sync.
+    if operations == [Kind::Kv] && random.below(2) == 0 {
+        let (at_ms, fault, seed) = (end_ms / 2, Fault::HungDisk, random.draw());
+        faults.push(PlannedFault { at_ms, trigger: None, fault, duration_ms: 2_000, seed });
+    }
+    faults
 }
 
 /// Periods of mishaps, for most seeds. Many begin just as some work of several steps does, and one may span the run.

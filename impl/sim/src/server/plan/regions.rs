@@ -196,7 +196,7 @@ fn plan_operations(random: &mut Random, count: u32, end_ms: u64) -> Vec<PlannedO
     use Setting::{Class, Expiry, Index, Stream, Throughput};
     let mut all =
         vec![(0, OPERATOR, AddReplica), (random.below(end_ms / 3 + 1), OPERATOR, AddReplica)];
-    for _ in 0..random.pick(&[0, 1, 1, 2]) {
+    for _ in 0..random.pick(&[1, 1, 2, 2]) {
         let at_ms = random.between(end_ms / 8, end_ms * 3 / 4);
         all.push((at_ms, OPERATOR, RemoveReplica));
         all.extend(

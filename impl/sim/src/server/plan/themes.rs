@@ -36,7 +36,7 @@ impl Theme {
 
     pub(super) fn of_seed(seed: u64) -> Self {
         match Random::fork(seed, 80).below(100) {
-            0..10 | 38..40 => Self::Regions,
+            0..10 | 38..40 | 55..59 => Self::Regions,
             10..14 => Self::Large,
             14..17 => Self::Wide,
             17..23 => Self::Around(Fault::LostNodes),
@@ -44,7 +44,7 @@ impl Theme {
             27..29 => Self::Around(Fault::Clone),
             29..33 => Self::Around(Fault::ClockSteps),
             33..38 => Self::Around(Fault::DaysPass),
-            40..55 => Self::Errors,
+            40..55 | 59..66 => Self::Errors,
             _ => Self::Plain,
         }
     }
@@ -122,8 +122,14 @@ impl Setup {
 impl Plan {
     /// Adds the fault of the seed's theme.
     pub(super) fn add_theme(&mut self, end_ms: u64) {
-        let Theme::Around(fault) = self.setup.theme else { return };
         let random = &mut Random::fork(self.setup.seed, 82);
+        if self.setup.theme == Theme::Errors && random.below(3) == 0 {
+            // Moving replicas and keys takes inner calls of other kinds.
+            let (at_ms, fault) = (end_ms / 2, random.pick(&[Fault::Join, Fault::Drain]));
+            let seed = random.draw();
+            self.faults.push(PlannedFault { at_ms, trigger: None, fault, duration_ms: 50, seed });
+        }
+        let Theme::Around(fault) = self.setup.theme else { return };
         let at_ms = FIRST_OPERATION_MS + random.between(end_ms / 5, end_ms / 2);
         let duration_ms = if fault == Fault::ClockSteps {
             random.pick(&[1_000, 6_000, 6_000])

@@ -10,7 +10,7 @@ use ringleader_api::{header, streams};
 use serde_json::{Value, json};
 use std::rc::Rc;
 
-const RETRY_MS: u64 = 200;
+pub(super) const RETRY_MS: u64 = 200;
 
 pub(super) struct Client {
     pub(super) run: Rc<Run>,
@@ -31,6 +31,7 @@ impl Client {
     }
 
     pub(super) async fn perform(mut self, operations: Vec<PlannedOperation>) {
+        let _at_work: Vec<_> = self.run.worlds.iter().map(|it| Rc::clone(&it.at_work)).collect();
         for PlannedOperation { at_ms, kind, seed, .. } in operations {
             let Kind::Regional(action) = kind else {
                 unreachable!("{kind:?} needs a single cluster")

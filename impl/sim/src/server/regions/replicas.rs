@@ -1,6 +1,6 @@
 //! The operator, who adds and removes replicas. Each change ends in all regions before the next begins.
 
-use super::client::Client;
+use super::client::{Client, RETRY_MS};
 use super::faults::ways_between;
 use super::items::{CONTENDED, LAST_KEY, OLD, read_of, values_of};
 use super::{Life, Replica, Run, TABLE};
@@ -82,19 +82,19 @@ impl Run {
 }
 
 impl Client {
-    async fn request(&mut self, region: usize, operation: &str, body: &Value) {
+    async fn request(&mut self, region: usize, operation: &str, body: &Value) -> Outcome {
         let reply = self.call(region, operation, body).await;
-        match reply.as_ref().map(Reply::outcome) {
-            // What the operator finds next must not have had time to heal.
-            Some(Outcome::Done) => return sleep_ms(POLL_MS).await,
-            Some(Outcome::Unknown) => sleep_ms(DOUBT_MS).await,
-            Some(Outcome::Refused) | None => {}
-        }
-        self.wait(
-            "GLOBAL-6",
-            format!("{operation} {body} in {} gets {reply:?}", REGION_NAMES[region]),
-        )
+        let outcome = reply.as_ref().map_or(Outcome::Refused, Reply::outcome);
+        let why = format!("{operation} {body} in {} gets {reply:?}", REGION_NAMES[region]);
+        self.run.pending.replace(("GLOBAL-6", why));
+        // What the operator finds after a success must not have had time to heal.
+        sleep_ms(match outcome {
+            Outcome::Done => POLL_MS,
+            Outcome::Refused => RETRY_MS,
+            Outcome::Unknown => DOUBT_MS + RETRY_MS,
+        })
         .await;
+        outcome
     }
 
     /// Waits until each replica lists exactly the others, as active.
@@ -129,9 +129,17 @@ impl Client {
         regions.truncate(self.random.pick(&[1, 2]));
         let is_again = run.replicas.borrow().iter().any(|it| regions.contains(&it.region));
         let added: Vec<_> = regions.iter().map(|&it| run.new_replica(it, Life::Creating)).collect();
+        let mut is_refused = true;
         while !regions.is_empty() {
-            self.request(sponsor.region, "UpdateTable", &updates("Create", &regions)).await;
+            let body = updates("Create", &regions);
+            is_refused &=
+                self.request(sponsor.region, "UpdateTable", &body).await == Outcome::Refused;
             let table = self.describe(sponsor.region).await;
+            if is_refused
+                && regions.iter().any(|&it| statuses(&table).contains_key(REGION_NAMES[it]))
+            {
+                run.record.fail("EFFECT", format!("the refused {body} has taken effect"));
+            }
             regions.retain(|&it| !statuses(&table).contains_key(REGION_NAMES[it]));
         }
         for replica in added {

@@ -99,16 +99,22 @@ impl Client {
         Some((user, credentials))
     }
 
-    /// Creates a user, and checks that the cluster lists the keys of all users so far.
+    /// Creates a user, and checks that every machine lists the keys of all users so far.
     pub(super) async fn add_user(&mut self) {
         self.create_user().await;
         let count = self.shared.keys.0.borrow().len();
-        let Some(listed) = self.manage(json!({ "command": "list" })).await else { return };
-        let (listed, keys) = (listed.to_string(), self.shared.keys.0.borrow());
-        self.world.record.count("check: a list of keys");
-        if let Some((key, _)) = keys[..count].iter().find(|it| it.1 && !listed.contains(&it.0.0)) {
-            self.world.record.fail("ACCESS-4", format!("the key {} is not listed", key.0));
+        for machine in self.world.machines() {
+            self.only_machine = Some(machine.number);
+            let Some(listed) = self.manage(json!({ "command": "list" })).await else { continue };
+            let (listed, keys) = (listed.to_string(), self.shared.keys.0.borrow());
+            self.world.record.count("check: a list of keys");
+            if let Some((key, _)) =
+                keys[..count].iter().find(|it| it.1 && !listed.contains(&it.0.0))
+            {
+                self.world.record.fail("ACCESS-4", format!("the key {} is not listed", key.0));
+            }
         }
+        self.only_machine = None;
     }
 
     /// `ACCESS-4`, for a cluster that has settled.

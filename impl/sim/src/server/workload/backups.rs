@@ -45,6 +45,8 @@ pub(super) struct Archive {
     pub(super) deleted: RefCell<Vec<(Rc<Table>, u64)>>,
     /// The ids of the restored and imported tables from which a client has deleted all items.
     emptied: RefCell<BTreeSet<String>>,
+    /// The names of the backups whose creation was refused.
+    refused: RefCell<Vec<Value>>,
     /// When a request last ended with an unknown outcome.
     unknown_ms: Cell<Option<u64>>,
 }
@@ -129,15 +131,20 @@ impl Client {
     /// Repeats a request until it succeeds or is refused for a reason.
     pub(super) async fn insist(&mut self, operation: &str, body: &Value) -> Reply {
         loop {
-            let reply = self.call(operation, body).await;
-            if reply.outcome() == Outcome::Unknown && !operation.starts_with("Describe") {
-                self.shared.archive.unknown_ms.set(Some(self.world.record.now_ms()));
-            }
+            let reply = self.attempt(operation, body).await;
             if !self.is_passing(&reply) {
                 return reply;
             }
             sleep_ms(POLL_MS).await;
         }
+    }
+
+    async fn attempt(&mut self, operation: &str, body: &Value) -> Reply {
+        let reply = self.call(operation, body).await;
+        if reply.outcome() == Outcome::Unknown && !operation.starts_with("Describe") {
+            self.shared.archive.unknown_ms.set(Some(self.world.record.now_ms()));
+        }
+        reply
     }
 
     fn is_passing(&self, reply: &Reply) -> bool {
@@ -280,8 +287,18 @@ impl Client {
     }
 
     async fn begin_backup(&mut self, table: &Table) -> Option<Begun> {
-        let body = json!({ "TableName": table.name, "BackupName": "nightly" });
-        let reply = self.insist("CreateBackup", &body).await;
+        let reply = loop {
+            let name = json!(format!("backup{}", self.world.next_moment()));
+            let body = json!({ "TableName": table.name, "BackupName": name });
+            let reply = self.attempt("CreateBackup", &body).await;
+            if reply.outcome() == Outcome::Refused {
+                self.shared.archive.refused.borrow_mut().push(name);
+            }
+            if !self.is_passing(&reply) {
+                break reply;
+            }
+            sleep_ms(POLL_MS).await;
+        };
         let (invoked, met_deletion) = (reply.invoked, table.life.get() != Life::Active);
         let created = self.accepted("CreateBackup", reply, met_deletion)?;
         Some(Begun { arn: created["BackupDetails"]["BackupArn"].clone(), invoked, met_deletion })

@@ -64,8 +64,7 @@ impl Client {
         let table = self.shared.tables.borrow().values().find(|it| it.number == key.table).cloned();
         let Some(table) = table else { return };
         for _ in 0..self.random.below(3) {
-            let machines = self.world.machines();
-            let any = machines[self.random.index(machines.len())].number;
+            let any = self.stale_machine();
             let cache = self.cache_machine().filter(|_| self.percent(70));
             self.only_machine = Some(cache.unwrap_or(any));
             if self.percent(70) {
@@ -76,6 +75,15 @@ impl Client {
         }
         self.only_machine = None;
         self.last_key.take();
+    }
+
+    /// Reads an item through the cache, if there is one, and outside the session, which would pass over most entries.
+    pub(super) async fn read_cached(&mut self, table: &Rc<Table>, key: Key) {
+        if let Some(machine) = self.cache_machine() {
+            let usual = (self.only_machine.replace(machine), self.connections.token.take());
+            self.get_key(table, key, false).await;
+            (self.only_machine, self.connections.token) = usual;
+        }
     }
 
     /// Writes an item and reads it back, through the cache if there is one.

@@ -82,7 +82,7 @@ impl Client {
             0 | 1 => self.visit_route().await,
             2 => self.list_tables(&tables).await,
             3 => self.list_streams(&tables).await,
-            4..7 => self.use_tag().await,
+            4..8 => self.use_register().await,
             _ => self.describe_any().await,
         }
     }
@@ -112,8 +112,10 @@ impl Client {
                     json!([{ "Key": "team", "Value": self.random.below(9).to_string() }]);
             }
             "UntagResource" => body["TagKeys"] = json!(["team"]),
-            // That is up to the client that gives a user a right.
-            "DeleteResourcePolicy" if self.world.setup.users > 0 => return,
+            // The policy is a register, or gives a user a right.
+            "DeleteResourcePolicy" if self.world.setup.users > 0 || table.is_first_of_name => {
+                return;
+            }
             // That is up to the client that changes the table.
             "UpdateContinuousBackups" if self.world.setup.has_archive() => return,
             "UpdateContinuousBackups" => {

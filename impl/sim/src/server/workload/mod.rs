@@ -8,13 +8,13 @@ mod describe;
 mod kv;
 mod lists;
 mod reads;
+mod registers;
 mod remains;
 mod schema;
 mod service;
 mod statements;
 mod streams;
 mod table;
-mod tags;
 mod validity;
 mod writes;
 
@@ -26,6 +26,7 @@ pub(super) use validity::Outcome;
 
 use super::connection::{Connections, NO_ANSWER, Reply};
 use super::history::{Access, Finding, History, Key, Level, Operation};
+use super::machine::Machine;
 use super::plan::{CLIENTS, Change, Kind, PlannedOperation, Theme};
 use super::world::{World, sleep_ms};
 use crate::random::Random;
@@ -35,6 +36,7 @@ use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use table::{Life, SORT_KEYS, Table};
+use tokio::time::Instant;
 
 /// The number of the client that reads everything once the cluster has settled.
 const AUDITOR: usize = 99;
@@ -117,6 +119,8 @@ struct Client {
     last_unserved: &'static str,
     /// The machine that gets most of its requests.
     favorite: usize,
+    /// The only table that it uses for now, if there is one.
+    only_table: Option<Rc<Table>>,
     /// The machine that gets all its requests, if it has one.
     only_machine: Option<usize>,
     /// When its last change of a table ended with an unknown outcome, if it did.
@@ -227,6 +231,7 @@ impl Client {
             has_failed: false,
             last_unserved: "request",
             favorite: world.setup.favorite,
+            only_table: None,
             only_machine: None,
             doubted: RefCell::default(),
             unknown_change_ms: None,
@@ -270,6 +275,9 @@ impl Client {
 
     /// The latest table of some name. It may be gone.
     fn any_table(&mut self) -> Rc<Table> {
+        if let Some(table) = &self.only_table {
+            return Rc::clone(table);
+        }
         let tables: Vec<_> = self.shared.tables.borrow().values().cloned().collect();
         Rc::clone(&tables[self.random.index(tables.len())])
     }
@@ -313,6 +321,16 @@ impl Client {
         let roams = roams && !setup.spares_nodes;
         let favorite = machines.iter().find(|it| !roams && it.number == self.favorite);
         favorite.unwrap_or(&machines[self.random.index(machines.len())]).number
+    }
+
+    /// Chooses a machine for a read that follows a change. It is mostly one that lags, if any does.
+    fn stale_machine(&mut self) -> usize {
+        let mut machines = self.world.machines();
+        let lags = |it: &Rc<Machine>| Instant::now() < it.lags_until.get();
+        if machines.iter().any(lags) && self.percent(70) {
+            machines.retain(lags);
+        }
+        machines[self.random.index(machines.len())].number
     }
 
     /// Sends a request to the first machine that takes a connection. It is counted if it succeeds.

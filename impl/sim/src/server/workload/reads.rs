@@ -61,10 +61,13 @@ impl Client {
     }
 
     pub(super) async fn batch_get(&mut self) {
-        let (name, keys, is_strong) =
-            ("BatchGetItem", self.many_keys(6, [100, 100]), self.reads_strongly(70));
-        let mut tables = json!({});
-        for (table, _) in &keys {
+        let (keys, is_strong) = (self.many_keys(6, [100, 100]), self.reads_strongly(70));
+        self.batch_get_keys(&keys, is_strong).await;
+    }
+
+    pub(super) async fn batch_get_keys(&mut self, keys: &[(Rc<Table>, Key)], is_strong: bool) {
+        let (name, mut tables) = ("BatchGetItem", json!({}));
+        for (table, _) in keys {
             let wanted: Vec<_> = keys
                 .iter()
                 .filter(|it| it.0.name == table.name)
@@ -81,7 +84,7 @@ impl Client {
         if self.judge(name, &premises, &reply) != Outcome::Done {
             return;
         }
-        for (table, key) in &keys {
+        for (table, key) in keys {
             let among = |all| list(all).iter().find(|it| key_in(it) == Some(*key));
             if among(&reply.body["UnprocessedKeys"][&table.name]["Keys"]).is_none() {
                 let item = among(&reply.body["Responses"][&table.name]).unwrap_or(&Value::Null);
@@ -91,13 +94,18 @@ impl Client {
     }
 
     pub(super) async fn transact_get(&mut self) -> Outcome {
-        let (name, keys) = ("TransactGetItems", self.many_keys(5, [100, 10]));
+        let keys = self.many_keys(5, [100, 10]);
+        self.transact_get_keys(&keys).await
+    }
+
+    pub(super) async fn transact_get_keys(&mut self, keys: &[(Rc<Table>, Key)]) -> Outcome {
+        let name = "TransactGetItems";
         let get = |(table, key): &(Rc<Table>, Key)| json!({ "Get": { "TableName": table.name, "Key": table.key(*key) } });
         let premises = premises_of(keys.iter().map(|it| &it.0), true);
         let reply = self
             .call(name, &json!({ "TransactItems": keys.iter().map(get).collect::<Value>() }))
             .await;
-        self.record_snapshot(name, &premises, &reply, &keys);
+        self.record_snapshot(name, &premises, &reply, keys);
         reply.outcome()
     }
 

@@ -5,7 +5,7 @@ use super::validity::Outcome;
 use super::writes::Form;
 use super::{Client, list};
 use crate::server::connection::Reply;
-use crate::server::plan::Change;
+use crate::server::plan::{Change, Theme};
 use crate::server::world::sleep_ms;
 use serde_json::{Value, json};
 use std::rc::Rc;
@@ -53,7 +53,7 @@ impl Client {
         self.has_changed_through_cache = false;
         table.life.set(Life::Deleting);
         let now = self.world.next_moment();
-        for number in [table.number, table.tag_number] {
+        for number in [table.number, table.register_number] {
             self.shared.history.borrow_mut().end(number, now);
         }
         if table.recovery.get().0 == Some(true) {
@@ -90,6 +90,7 @@ impl Client {
             if let Some((planted, gone_ms)) = left_behind.take() {
                 self.check_deleted(planted, gone_ms, self.has_changed_through_cache).await;
             }
+            self.use_everywhere(&table).await;
             self.list_tables(&[Rc::clone(&table)]).await;
             self.await_pending_change().await;
             let planted = self.plant(&table).await;
@@ -190,6 +191,27 @@ impl Client {
             }
             Change::EnableExpiry | Change::Capacity => {}
         }
+        if self.world.setup.theme == Theme::Errors {
+            let table = Rc::clone(&self.shared.tables.borrow()[&slot]);
+            Box::pin(self.use_everywhere(&table)).await;
+        }
+    }
+
+    /// Sends a request in several parts through every machine. Each may still have the table from before a change.
+    async fn use_everywhere(&mut self, table: &Rc<Table>) {
+        self.only_table = Some(Rc::clone(table));
+        for machine in self.world.machines().iter().filter(|it| it.is_running.get()) {
+            self.only_machine = Some(machine.number);
+            match self.random.below(8) {
+                0..3 => self.batch_write().await,
+                3 => _ = self.transact_write().await,
+                4 => _ = self.transact_get().await,
+                5 => self.batch_get().await,
+                6 => self.batch_statements().await,
+                _ => self.query().await,
+            }
+        }
+        (self.only_table, self.only_machine) = (None, None);
     }
 
     /// Reads a table through every machine, so that each has a definition and a map that a change outdates.

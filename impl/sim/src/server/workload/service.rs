@@ -8,6 +8,7 @@ use super::table::Life;
 use super::validity::Outcome;
 use super::writes::Form;
 use super::{Client, Workload, list};
+use crate::server::machine::{Machine, Role};
 use crate::server::world::{World, sleep_ms};
 use serde_json::json;
 use std::rc::Rc;
@@ -72,7 +73,9 @@ impl Client {
         mut attempt: impl AsyncFnMut(&mut Self) -> bool,
     ) {
         let (world, mut sound) = (Rc::clone(&self.world), self.world.machines());
-        sound.retain(|it| Some(it.number) != unsound && !it.is_draining.get());
+        // A new machine cannot join while its seed is away.
+        let is_member = |it: &Machine| it.role != Role::Joiner || it.id.get().is_some();
+        sound.retain(|it| Some(it.number) != unsound && !it.is_draining.get() && is_member(it));
         let machine = sound[self.random.index(sound.len())].number;
         self.only_machine = Some(machine);
         let (begun_ms, mut healthy_since_ms) = (world.record.now_ms(), None);

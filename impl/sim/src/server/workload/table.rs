@@ -32,8 +32,9 @@ pub(super) enum Life {
 /// One table, from its creation to that of the next one of its name.
 pub(super) struct Table {
     pub(super) number: usize,
-    /// The number under which the history has its tag.
-    pub(super) tag_number: usize,
+    /// The number under which the history has its tag and its policy.
+    pub(super) register_number: usize,
+    pub(super) is_first_of_name: bool,
     pub(super) name: String,
     /// Its `TableId`.
     pub(super) id: RefCell<Value>,
@@ -101,11 +102,12 @@ fn key_part(name: &str, kind: &str) -> Value {
 impl Table {
     /// A table mostly has the keys of `earlier`, the last table of its name.
     pub(super) fn new(
-        ([number, tag_number], slot, since): ([usize; 2], usize, u64),
+        ([number, register_number], slot, since): ([usize; 2], usize, u64),
         earlier: Option<&Self>,
         setup: &Setup,
         random: &mut Random,
     ) -> Self {
+        let is_first_of_name = earlier.is_none();
         let earlier = earlier.filter(|_| random.below(5) < 3 && !setup.spares_nodes);
         let has_sort_key = earlier.map_or_else(|| random.below(3) > 0, |it| it.has_sort_key);
         let attribute = PARTITION_ATTRIBUTES[2 * usize::from(has_sort_key) + random.index(2)];
@@ -113,7 +115,8 @@ impl Table {
         let is_small = slot > 0 && random.below(2) == 0;
         Self {
             number,
-            tag_number,
+            register_number,
+            is_first_of_name,
             // These names have different home groups if there are two.
             name: format!("table{}", 2 * slot),
             id: RefCell::default(),

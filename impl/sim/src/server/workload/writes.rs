@@ -137,7 +137,10 @@ impl Client {
             padding_bytes = self.random.pick(&[padding_bytes, 20_000, LARGEST_PADDING_BYTES]);
         }
         (item["v"], item["pad"]) = (number(value), text("~".repeat(padding_bytes)));
+        // Whether such an item is valid depends on the index, so it shows a stale schema just after a change.
+        let is_mistyped = self.only_table.is_some() && self.percent(20);
         match self.random.below(25) {
+            _ if is_mistyped => item["g"] = number(value),
             0 => item["g"] = number(value),
             1..=3 => {}
             _ => item["g"] = category(self.random.below(CATEGORIES)),
@@ -193,8 +196,19 @@ impl Client {
             return;
         }
         sleep_ms(self.random.pick(&[20, 60])).await;
+        doubted.sort_by_key(|it| it.1);
+        doubted.dedup_by_key(|it| it.1);
+        // A transaction may have left some of its items locked, which each way of reading must handle.
+        for _ in 0..if (2..10).contains(&doubted.len()) { self.random.below(4) } else { 0 } {
+            if self.percent(75) {
+                self.transact_get_keys(&doubted).await;
+            } else {
+                self.batch_get_keys(&doubted, true).await;
+            }
+        }
         for _ in 0..doubted.len().min(3) {
             let (table, key) = doubted.swap_remove(self.random.index(doubted.len()));
+            self.read_cached(&table, key).await;
             if !self.get_key(&table, key, true).await {
                 break;
             }
@@ -362,6 +376,10 @@ impl Client {
             {
                 break;
             }
+            if outcome == Outcome::Unknown && self.percent(50) {
+                self.doubt(writes);
+                Box::pin(self.read_doubted()).await;
+            }
             sleep_ms(self.random.pick(&[0, 20, 300])).await;
         }
         let span = span.expect("there was an attempt");
@@ -386,7 +404,10 @@ impl Client {
                 .extend(writes.iter().filter_map(|it| number_in(&it.item, "v")));
         }
         // Clients often read what they have just written, above all after some trouble.
-        if outcome == Outcome::Done && (attempts > 1 || self.percent(10)) {
+        if outcome == Outcome::Done
+            && (attempts > 1
+                || self.percent(if self.world.setup.theme == Theme::Errors { 50 } else { 10 }))
+        {
             for write in writes.iter().rev().take(4) {
                 self.query_key(&write.table, write.key, true).await;
             }

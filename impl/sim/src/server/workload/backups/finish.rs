@@ -25,6 +25,7 @@ impl Workload {
     ) {
         let mut client = Client::new(world, Rc::clone(self), 96);
         client.await_jobs(report).await;
+        client.check_refused_backups().await;
         client.check_system_backups().await;
         let sources: Vec<_> =
             self.tables.borrow().values().map(|it| Source::of(it, world)).collect();
@@ -58,7 +59,18 @@ impl Client {
         }
     }
 
-    /// Restores one of them.
+    /// Checks that no backup exists whose creation was refused.
+    async fn check_refused_backups(&mut self) {
+        let listed = self.demand("ListBackups", &json!({})).await;
+        let refused = self.shared.archive.refused.take();
+        if let Some(it) =
+            list(&listed["BackupSummaries"]).iter().find(|it| refused.contains(&it["BackupName"]))
+        {
+            self.world.record.fail("EFFECT", format!("a refused CreateBackup has made {it}"));
+        }
+    }
+
+    /// Checks that each deleted table has its system backup, and restores one of those.
     async fn check_system_backups(&mut self) {
         let listed = self.demand("ListBackups", &json!({ "BackupType": "SYSTEM" })).await;
         let deleted = self.shared.archive.deleted.take();
