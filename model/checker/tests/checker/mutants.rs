@@ -59,7 +59,10 @@ fn every_mutant_applies_to_the_sources_as_they_are() {
 /// What `mutants --smallest` tries. `wait-too-short` has LEASE-1 too, but fails without any mutant.
 #[test]
 fn smaller_models_hold_have_the_property_and_come_by_size() {
-    assert_eq!(models::smaller("lease", "LEASE-1"), ["lease-members", "lease-of-one"]);
+    assert_eq!(
+        models::smaller("lease", "LEASE-1"),
+        ["lease-members", "production-lossy", "production-leave", "lease-of-one"]
+    );
     assert!(models::smaller("lease-members", "LEASE-1").is_empty());
     assert!(models::smaller("nosuch", "LEASE-1").is_empty());
 }
