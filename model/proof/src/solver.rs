@@ -78,7 +78,7 @@ impl Solver {
         let mut command = Command::new(&self.program);
         let milliseconds = time_limit.min(self.time_limit).as_millis().clamp(1, u32::MAX.into());
         if self.is_cvc5 {
-            command.args(["-c", include_str!("cvc5.py"), "produce-models=true"]);
+            command.args(["-c", include_str!("run_cvc5.py"), "produce-models=true"]);
             command.arg(format!("tlimit-per={milliseconds}")).arg(format!("seed={attempt}"));
             command.arg(if attempt == 1 { "finite-model-find=true" } else { "enum-inst=true" });
         } else {

@@ -320,6 +320,7 @@ impl Model for Backups {
             }
             Action::EndPartialRound => {
                 state.timeline.end_partial_round();
+                state.rounds.extend(state.timeline.base.map(|_| state.timeline));
                 state.abandon_round();
             }
         }

@@ -18,11 +18,11 @@ pub(crate) const PROVER: Program = Program { package: "ringleader-refinement", n
 #[derive(Deserialize)]
 struct Document {
     verdict: String,
-    parts: Vec<Part>,
+    parts: Vec<Check>,
 }
 
 #[derive(Deserialize)]
-struct Part {
+struct Check {
     part: String,
     verdict: String,
     steps: u64,
@@ -78,7 +78,7 @@ fn record((name, claim): (&str, &str), document: Result<Document>, findings: &mu
             let failed: Vec<String> =
                 parts.iter().map(|it| format!("{} is {}", it.part, it.verdict)).collect();
             let explained =
-                |it: Part| (format!("The refinement check {}", it.part), it.explanation);
+                |it: Check| (format!("The refinement check {}", it.part), it.explanation);
             findings.diagrams.extend(parts.into_iter().map(explained));
             let verdict = if verdict == "violated" { Verdict::Violated } else { Verdict::Void };
             Row::new(name, verdict, failed.join(", "))
