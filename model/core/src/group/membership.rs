@@ -30,7 +30,8 @@
 //! * `MEMBER-3` the campaign of a removed replica that lacks the entry that removed it changes nothing
 //!   on a replica that holds that entry.
 //! * `MEMBER-4` a leader outside its own configuration steps down once that is committed.
-//! * `MEMBER-5` a leader can always cancel an add whose learner is not promoted yet.
+//! * `MEMBER-5` a leader that is not transferring leadership can always cancel an add whose learner is
+//!   not promoted yet.
 
 use super::{Answer, Config, Group, Leader, Message, Payload, Progress, Rename, Role};
 use crate::ids::{IoNumber, LogIndex, ReplicaId, RequestId};
@@ -235,6 +236,13 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
 
     /// Handles a request for a membership change.
     pub(super) fn on_change(&mut self, id: RequestId, change: Change, effects: &mut Effects<Self>) {
+        // A change is refused like a write during a leadership transfer, because its entry would
+        // leave the target behind (`TRANSFER-1`).
+        if let Some(target) = self.gives_way_to() {
+            let answer = Answer::NotLeader { leader: Some(target) };
+            effects.push(Effect::Answer { id, answer, after: IoNumber::NONE });
+            return;
+        }
         if let Role::Leader(Leader { learner: Some(learner), .. }) = &mut self.role {
             if change == learner.change {
                 // The add goes on, and its outcome is reported to the latest request.
@@ -329,8 +337,11 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
     }
 
     /// Promotes the learner once it, and a majority of the new configuration, hold every committed
-    /// entry.
+    /// entry. The promotion waits during a leadership transfer (`TRANSFER-1`).
     pub(super) fn promote_learner(&mut self, effects: &mut Effects<Self>) {
+        if self.gives_way_to().is_some() {
+            return;
+        }
         let Role::Leader(leader) = &self.role else { return };
         let Some(Learner { id, change, replica }) = leader.learner else { return };
         let next = change.applied_to(self.members()).expect("what changes nothing is refused");

@@ -261,7 +261,7 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Machine for Group<C> {
             Input::Timer(Timer::Election) => self.on_election_timeout(effects),
             Input::Timer(Timer::Heartbeat) => self.on_heartbeat(effects),
             Input::Timer(Timer::Quorum) => self.on_quorum_timeout(effects),
-            Input::Timer(Timer::Transfer) => self.on_transfer_timeout(),
+            Input::Timer(Timer::Transfer) => self.on_transfer_timeout(effects),
             Input::Receive { from, message } => self.on_message(from, message, effects),
             Input::Request { id, request: Request::Write(command) } => {
                 self.on_writes(id, [command], effects);

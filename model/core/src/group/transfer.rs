@@ -9,8 +9,8 @@
 //! answers. Without that wait, clients would get unknown outcomes although nothing failed.
 //!
 //! * `TRANSFER-1` `TimeoutNow` is sent only to a peer that holds the leader's whole log, and a leader
-//!   accepts no writes during a transfer. A membership change is the exception: its entry leaves the
-//!   target behind, so the transfer may fail. Safety does not depend on the transfer.
+//!   appends nothing during a transfer: it refuses writes and membership changes, and promotes no
+//!   learner.
 //! * `TRANSFER-2` it is not sent before every client write is answered.
 
 use super::{Answer, Campaign, Group, Message, Rename, Role, Timer};
@@ -119,10 +119,12 @@ impl<C: Clone + Debug + Eq + Ord + Hash> Group<C> {
         }
     }
 
-    /// Aborts the transfer. If `TimeoutNow` was sent, the lease stays given up.
-    pub(super) fn on_transfer_timeout(&mut self) {
+    /// Aborts the transfer. If `TimeoutNow` was sent, the lease stays given up. A learner that caught
+    /// up meanwhile is promoted now.
+    pub(super) fn on_transfer_timeout(&mut self, effects: &mut Effects<Self>) {
         if let Role::Leader(leader) = &mut self.role {
             leader.tenure.transfer = None;
         }
+        self.promote_learner(effects);
     }
 }

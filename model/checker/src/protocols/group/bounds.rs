@@ -81,7 +81,6 @@ impl Bounded for GroupProtocol {
             (requests == 0, "fixed membership"),
             (requests > 0, &changes),
             (requests > 1 && in_order, "changes in order"),
-            (requests > 0 && in_order && transfers > 0, "no change begins during a transfer"),
             (log_replicas != 0, &count(log_replicas.count_ones(), "log replica")),
             (mortal != 0, &format!("disk loss on {losses}")),
             (mortal != 0 && after_loss == AfterLoss::Gone, "no repair"),

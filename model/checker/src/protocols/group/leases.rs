@@ -133,7 +133,14 @@ pub(super) fn watch(
         out.violate("PREVOTE-2: a campaign that no leader asked for begins with a poll");
     }
     let gave_way = before.gives_way_to().is_some();
-    if gave_way && after.is_leader() && after.log().last() > before.log().last() {
+    // The step that aborts a transfer promotes the learner that waited for it.
+    let promotes_afterwards =
+        after.gives_way_to().is_none() && before.learner().is_some() && after.learner().is_none();
+    if gave_way
+        && !promotes_afterwards
+        && after.is_leader()
+        && after.log().last() > before.log().last()
+    {
         out.violate("TRANSFER-1: a leader that gives way takes no writes");
     }
 }

@@ -21,8 +21,7 @@ pub struct Members {
     pub outside: u8,
     /// The changes.
     pub plan: &'static [Change],
-    /// Whether the next change is asked for only once a leader has those before in its log, and is not
-    /// transferring its leadership.
+    /// Whether the next change is asked for only once a leader has those before in its log.
     pub in_order: bool,
     /// How often clients ask for a change: a leader that is deposed may take one with it.
     pub requests: u8,
@@ -55,8 +54,7 @@ pub(super) fn requests(
 ) -> Vec<(RequestId, Request<Value>)> {
     let Members { plan, in_order, requests, .. } = protocol.members;
     let machine = &node.machine;
-    let awaits_a_transfer = in_order && machine.gives_way_to().is_some();
-    if ghost.changes >= requests || !machine.is_leader() || awaits_a_transfer {
+    if ghost.changes >= requests || !machine.is_leader() {
         return Vec::new();
     }
     let id = RequestId(FIRST_CHANGE + u64::from(ghost.changes));
@@ -115,6 +113,9 @@ fn is_not_disturbed(ours: &Group<Value>, theirs: &Node<GroupProtocol>) -> bool {
 /// leaves the voters as they are.
 fn can_cancel_its_add(leader: &Group<Value>) -> bool {
     let Some(learner) = leader.learner() else { return true };
+    if leader.gives_way_to().is_some() {
+        return true;
+    }
     let (mut after, mut effects) = (leader.clone(), Effects::new());
     let (id, request) = (RequestId(0), Request::Change(Change::Remove(learner)));
     after.step(Tick(0), Input::Request { id, request }, &mut effects);
@@ -225,6 +226,25 @@ pub(super) const TRANSFER_SPANS_A_CHANGE: Purpose<GroupProtocol> =
     ("a transfer spans a change", |_, it| {
         let mut groups = it.nodes.iter().map(|node| &node.machine);
         groups.any(|it| it.gives_way_to().is_some() && it.members_index() > it.commit())
+    });
+
+/// A leader that has committed in its own term transfers its leadership before any change is requested.
+/// Only the transfer keeps it from accepting one.
+pub(super) const CHANGE_MEETS_A_TRANSFER: Purpose<GroupProtocol> =
+    ("only a transfer holds a change back", |_, it| {
+        let is_ready = |it: &Group<Value>| it.log().term_at(it.commit()) == Some(it.term());
+        let mut groups = it.nodes.iter().map(|node| &node.machine);
+        it.ghost.changes == 0 && groups.any(|it| it.gives_way_to().is_some() && is_ready(it))
+    });
+
+/// A learner has caught up with a leader that transfers its leadership.
+pub(super) const PROMOTION_MEETS_A_TRANSFER: Purpose<GroupProtocol> =
+    ("a transfer holds a promotion back", |_, it| {
+        it.nodes.iter().map(|node| &node.machine).any(|leader| {
+            let learner = leader.learner().and_then(|learner| leader.progress(learner));
+            leader.gives_way_to().is_some()
+                && learner.is_some_and(|it| it.matched == leader.log().last())
+        })
     });
 
 /// A leader has committed in its own term, and every member of its configuration has applied all that

@@ -4,7 +4,8 @@ use super::timed::{GAVE_WAY, IN_TURN as ONE_CANDIDATE};
 use super::{CALM, CALM_ONE_ENTRY, Entry, OWN_STEP, REPLACED, bounds, group};
 use crate::protocols::entry::Purpose;
 use crate::protocols::group::membership::{
-    CHANGE_IS_LOST, CHANGES_COMPETE, READ_SPANS_A_CHANGE, TRANSFER_SPANS_A_CHANGE,
+    CHANGE_IS_LOST, CHANGE_MEETS_A_TRANSFER, CHANGES_COMPETE, PROMOTION_MEETS_A_TRANSFER,
+    READ_SPANS_A_CHANGE, TRANSFER_SPANS_A_CHANGE,
 };
 use crate::protocols::group::{GroupProtocol, Members, Timed};
 use crate::world::node::Fsync;
@@ -26,6 +27,9 @@ const FIRST_LEAVES: Members =
     Members { outside: 0, plan: &[Change::Remove(ReplicaId(0))], in_order: true, requests: 1 };
 /// The second leader does.
 const SECOND_LEAVES: Members = Members { plan: &[Change::Remove(ReplicaId(1))], ..FIRST_LEAVES };
+/// A third replica joins two.
+const THIRD_JOINS: Members =
+    Members { outside: 1, plan: &[Change::Add(ReplicaId(2))], ..FIRST_LEAVES };
 
 const IN_TURN: Timed = Timed { in_turn: true, ..Timed::OFF };
 
@@ -95,15 +99,21 @@ pub(super) fn quick() -> Vec<Entry> {
             )
         },
         Entry {
-            expected: Some("TRANSFER-1"),
+            unreachable: &CALM_ONE_ENTRY,
             ..calm(
-                (
-                    "transfer-change",
-                    "a change during a leadership transfer leaves the target behind",
-                ),
-                transferring(Members { in_order: false, ..SECOND_LEAVES }),
-                TRANSFER_SPANS_A_CHANGE,
-                0,
+                ("transfer-change", "a change is requested during a leadership transfer"),
+                GroupProtocol { commands: 2, ..transferring(SECOND_LEAVES) },
+                CHANGE_MEETS_A_TRANSFER,
+                6_662,
+            )
+        },
+        Entry {
+            unreachable: &CALM_ONE_ENTRY,
+            ..calm(
+                ("transfer-add", "a learner catches up during a leadership transfer"),
+                transferring(THIRD_JOINS),
+                PROMOTION_MEETS_A_TRANSFER,
+                1_012,
             )
         },
     ]
