@@ -76,6 +76,12 @@ const KNOWN: &[Known] = &[
         properties: &["ACTIVE-1"],
     },
     Known {
+        kind: "a removed replica acknowledges writes while its table waits for its system backup",
+        after: &["theme: regions"],
+        mentions: "",
+        properties: &["DRAINED-1"],
+    },
+    Known {
         kind: WRONG_ANSWERS,
         after: &[EMPTY_REPLY, SHORT_LISTING],
         mentions: "",

@@ -68,6 +68,8 @@ struct Replica {
     number: usize,
     region: usize,
     life: Cell<Life>,
+    /// Whether it is leaving, and has sent its last records.
+    is_drained: Cell<bool>,
     /// The operations on the items that only it writes.
     history: RefCell<History>,
 }
@@ -195,6 +197,7 @@ impl Run {
             number: all.len(),
             region,
             life: life.into(),
+            is_drained: Cell::new(false),
             history: RefCell::default(),
         });
         all.push(Rc::clone(&replica));

@@ -1,7 +1,7 @@
 //! The rare events of runs with several regions.
 
-use super::Run;
-use crate::server::plan::RegionFault;
+use super::{Life, Run};
+use crate::server::plan::{REGION_MACHINES, RegionFault};
 use crate::server::settle::each_replica;
 use ringleader_core::global::{Pass, Receipt};
 use ringleader_table::global::Step;
@@ -45,6 +45,9 @@ pub fn rare_events_of_regions() -> impl Iterator<Item = &'static str> {
     REQUIRED.into_iter().chain(RegionFault::ALL.map(RegionFault::name))
 }
 
+/// The entry with which a leaving replica, whose writes have all been delivered, begins to delete its table.
+const DRAINED: &str = "entry: deletion of a drained replica";
+
 /// The name under which a log entry is counted.
 pub(in crate::server) fn name_of(step: &Step) -> &'static str {
     match step {
@@ -60,7 +63,8 @@ pub(in crate::server) fn name_of(step: &Step) -> &'static str {
         Step::Relay(..) => "entry: relay",
         Step::Seal(_) => "entry: seal of stamps",
         Step::RaiseFloor(_) => "entry: floor of stamps",
-        Step::Advance(..) | Step::Delete | _ => "entry: state of a replica",
+        Step::Delete => DRAINED,
+        Step::Advance(..) | _ => "entry: state of a replica",
     }
 }
 
@@ -74,6 +78,11 @@ pub(super) fn watch(run: &Rc<Run>) {
             }
         });
     };
+    on(DRAINED, |run, machine| {
+        for replica in run.present().iter().filter(|it| it.region == machine / REGION_MACHINES) {
+            replica.is_drained.set(replica.life.get() == Life::Leaving);
+        }
+    });
     on("entry: expiry", |run, _| run.expired_ms.set(run.fastest_ms()));
     on("entry: tidying", |run, at| {
         run.record

@@ -164,7 +164,13 @@ impl Client {
         body: &Value,
         writes: &[Write],
     ) -> bool {
+        let is_drained = replica.is_drained.get();
         let Some(reply) = self.attempt(replica, name, body).await else { return false };
+        // After the removal, the request may have reached the region's next table.
+        if is_drained && reply.outcome() == Outcome::Done && replica.life.get() == Life::Leaving {
+            let detail = format!("a replica that has sent its last records acknowledges {name}");
+            self.run.record.fail("DRAINED-1", detail);
+        }
         replica.note("a write", &reply, writes.iter().map(|it| (it.key, Access::Write(it.value))));
         self.run.end(writes, reply.outcome());
         reply.outcome() == Outcome::Done
