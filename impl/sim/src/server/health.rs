@@ -81,6 +81,19 @@ pub(super) async fn watch(world: Rc<World>, end_ms: u64) {
     }
 }
 
+/// `ROUTER-1`: waits until the router of a settled cluster gets an answer from the control plane.
+pub(super) async fn await_router(world: &Rc<World>, report: impl Fn(Pending)) {
+    let mut connections = Connections::new(world, "monitor".to_owned());
+    while world.setup.has_router
+        && let route = ("GET", "/ringleader/partitions")
+        && let reply = connections.http(world.setup.router(), route, &[], b"").await
+        && reply.is_none_or(|it| it.status != 200)
+    {
+        report(("ROUTER-1", "the router does not reach the control plane".to_owned()));
+        sleep_ms(500).await;
+    }
+}
+
 /// Waits until every machine is ready and calls the cluster healthy, and says meanwhile what it waits for.
 pub(super) async fn await_healthy(world: &Rc<World>, report: impl Fn(Pending)) {
     let client = &mut Connections::new(world, "monitor".to_owned());

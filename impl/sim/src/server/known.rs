@@ -58,6 +58,12 @@ const KNOWN: &[Known] = &[
         properties: &["HEALTH-2", "SERVED-1"],
     },
     Known {
+        kind: "a router never learns the address of a control leader that it has not heard of",
+        after: &["mishap: of a call to a node"],
+        mentions: "",
+        properties: &["ROUTER-1"],
+    },
+    Known {
         kind: "a write of Dynamo mode does not go around a coordinator whose disk hangs",
         after: &["fault: lasting hung disk"],
         mentions: "PUT /kv/",

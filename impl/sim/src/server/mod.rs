@@ -320,6 +320,7 @@ async fn run_phases(world: Rc<World>, mut plan: Plan) {
         settle::settle(&world, |it| drop(pending.replace(it))).await;
         settle::check_log_sizes(&world);
         settle::check_replicas(&world, &workload.index_counts());
+        health::await_router(&world, |it| drop(pending.replace(it))).await;
         pending.replace(("LIVENESS", "the audit has not finished".to_owned()));
         workload.audit(&world).await;
         identity::check_drains(&world, world.nodes()[0].number).await;

@@ -18,6 +18,7 @@ use serde_json::{Value, json};
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
+use std::time::Duration;
 
 const KEYS: u64 = 6;
 const REPLICAS: usize = 3;
@@ -63,6 +64,19 @@ const ONE: Quorums = Quorums { query: "sloppy=true&r=1&w=1", is_strict: false };
 pub(super) struct Tables {
     latest: RefCell<BTreeMap<usize, Rc<Table>>>,
     pub(super) history: RefCell<KvHistory>,
+    /// The write that each client is waiting for.
+    open: RefCell<BTreeMap<usize, Write>>,
+}
+
+impl Tables {
+    /// Records that the open writes may take effect, because their clients have been stopped. Returns their keys and
+    /// values.
+    pub(super) fn interrupt(&self) -> Vec<(Key, Option<u64>)> {
+        let open = self.open.take();
+        let written = open.values().map(|it| (it.key, it.value)).collect();
+        self.history.borrow_mut().writes.extend(open.into_values());
+        written
+    }
 }
 
 fn values_in(reply: &Reply) -> BTreeSet<u64> {
@@ -250,8 +264,13 @@ impl Client {
             context.as_slice(),
             body.as_deref().unwrap_or_default().as_bytes(),
         );
-        let hung = self.hung_disks();
+        let (hung, seen) =
+            (self.hung_disks(), read.map(values_in).or(value.map(|_| BTreeSet::new())));
+        let (is_strict, clocks) = (quorums.is_strict, (earliest, Duration::MAX));
+        let open = Write { key, value, seen, invoked: 0, returned: None, is_strict, clocks };
+        self.shared.kv.open.borrow_mut().insert(self.number, open);
         let reply = self.ask_kv(table, name, request).await;
+        let open = self.shared.kv.open.borrow_mut().remove(&self.number)?;
         let outcome = outcome_of(&reply);
         if outcome == Outcome::Done && value.is_some() && table.conflicts == SIBLINGS {
             self.check_durable(&reply, &hung);
@@ -272,15 +291,12 @@ impl Client {
                 vec![(key, Access::Write(value))],
             );
         }
-        let seen = read.map(values_in).or(value.map(|_| BTreeSet::new()));
+        let clocks = (earliest, self.world.clock_range().1);
         self.shared.kv.history.borrow_mut().writes.push(Write {
-            key,
-            value,
-            seen,
             invoked,
             returned,
-            is_strict: quorums.is_strict,
-            clocks: (earliest, self.world.clock_range().1),
+            clocks,
+            ..open
         });
         returned.map(|_| reply)
     }

@@ -8,7 +8,7 @@ use super::audit::values;
 use super::schema::{PENDING_MS, POLL_MS};
 use super::table::{GLOBAL_INDEX, Life, Table, key_in, number_in};
 use super::{Client, Workload, list};
-use crate::server::history::{History, Key, Level, Operation};
+use crate::server::history::{Access, History, Key, Level, Operation};
 use crate::server::machine::Machine;
 use crate::server::settle::Pending;
 use crate::server::world::{World, sleep_ms};
@@ -61,16 +61,19 @@ impl Workload {
     /// promise nothing from now on.
     pub(in crate::server) fn interrupt(&self, world: &World) {
         let (mut history, now) = (self.history.borrow_mut(), world.next_moment());
+        let unknown = |key, access, invoked| Operation {
+            name: "an interrupted write",
+            level: Level::Transaction,
+            invoked,
+            returned: None,
+            accesses: vec![(key, access)],
+        };
         for (key, access, invoked) in self.open.take().into_values().flatten() {
-            let (name, accesses) = ("an interrupted write", vec![(key, access)]);
-            history.record(Operation {
-                name,
-                level: Level::Transaction,
-                invoked,
-                returned: None,
-                accesses,
-            });
+            history.record(unknown(key, access, invoked));
             self.note_expiry(&mut history, key, access, world);
+        }
+        for (key, value) in self.kv.interrupt() {
+            history.record(unknown(key, Access::Write(value), 0));
         }
         (0..self.table_count.get()).for_each(|table| history.end(table, now));
         self.archive.deleted.take();
