@@ -53,7 +53,8 @@ impl Protocol {
     ///
     /// # Errors
     ///
-    /// If a guard is false, or the protocol has no such action. The state is then unchanged.
+    /// If a guard is false, or the protocol has no such action. Also if a sort is empty, or if an argument or an assigned
+    /// value is beyond the size of its sort, because no quantifier would see it. The state is then unchanged.
     pub fn step(
         &self,
         state: &mut State,
@@ -66,6 +67,12 @@ impl Protocol {
         let (wanted, given) = (found.parameters.len(), arguments.len());
         ensure!(wanted == given, "`{action}` has {wanted} parameters, but got {given} arguments");
         let mut evaluator = Evaluator::new(self, state, structure, arguments);
+        if let Some(sort) = self.sorts.iter().find(|it| structure.size(&it.name) == 0) {
+            bail!("the structure gives the sort `{}` no element", sort.name);
+        }
+        for (parameter, value) in found.parameters.iter().zip(arguments) {
+            evaluator.check_range(action, parameter.sort, *value)?;
+        }
         if let Some((guard, _)) = found.guards.iter().find(|it| !evaluator.holds(&it.1, 0)) {
             let show = |(parameter, value): (&Variable, &u64)| {
                 let value = structure.describe(self.sort_name(parameter.sort), *value);
@@ -84,6 +91,13 @@ impl Protocol {
                 }
                 assignments.push((update.symbol, place, evaluator.value(&update.value, 0)));
                 evaluator.stack.truncate(given);
+            }
+        }
+        for (symbol, place, value) in &assignments {
+            let Symbol { parameters, result, .. } = &self.symbols[*symbol];
+            let components = parameters.iter().map(|it| it.sort).zip(place);
+            for (sort, value) in components.chain([(*result, value)]) {
+                evaluator.check_range(action, sort, *value)?;
             }
         }
         for (symbol, place, value) in assignments {
@@ -146,6 +160,15 @@ impl<'a> Evaluator<'a> {
 
     fn size(&self, sort: Sort) -> u64 {
         if sort == Sort::Bool { 2 } else { self.structure.size(self.protocol.sort_name(sort)) }
+    }
+
+    fn check_range(&self, action: &str, sort: Sort, value: u64) -> Result<()> {
+        let (size, name) = (self.size(sort), self.protocol.sort_name(sort));
+        ensure!(
+            value < size,
+            "`{action}` uses the element {value} of `{name}`, whose size is {size}"
+        );
+        Ok(())
     }
 
     fn sizes(&self, variables: &[Variable]) -> Vec<u64> {

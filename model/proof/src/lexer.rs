@@ -4,9 +4,9 @@ use anyhow::{Error, Result, anyhow};
 use std::fmt::Display;
 
 /// Longer ones come before their prefixes.
-const PUNCTUATION: [&str; 19] = [
-    ":=", "->", "==", "!=", "<=", ">=", "<", ">", "=", "!", "&", "|", "(", ")", "{", "}", ",", ".",
-    ":",
+const PUNCTUATION: [&str; 20] = [
+    "<->", ":=", "->", "==", "!=", "<=", ">=", "<", ">", "=", "!", "&", "|", "(", ")", "{", "}",
+    ",", ".", ":",
 ];
 
 #[derive(Clone, Copy, Debug)]
@@ -34,8 +34,14 @@ impl Token<'_> {
 
 /// Returns the tokens, and an empty one for the end.
 pub(crate) fn tokens(source: &str) -> Result<Vec<Token<'_>>> {
+    let source = source.strip_prefix('\u{feff}').unwrap_or(source);
     let mut tokens = Vec::new();
     for (line, text) in (1..).zip(source.lines()) {
+        // An editor may show a lone carriage return as a line break. A comment would then hide the claim after it.
+        if let Some(column) = text.trim_end().chars().position(|it| it == '\r') {
+            let place = Token { text: "", line, column: column + 1 };
+            return Err(place.error("a line must end with LF or CRLF, not with CR alone"));
+        }
         let code = text.split('#').next().unwrap_or_default();
         let mut rest = code.trim_start();
         while let Some(first) = rest.chars().next() {

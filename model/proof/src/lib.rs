@@ -43,6 +43,7 @@ mod prove;
 mod smt;
 mod solver;
 mod syntax;
+mod vacuity;
 
 pub use execute::{State, Structure};
 pub use prove::{Guard, Proof, Verdict};

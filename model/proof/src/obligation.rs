@@ -16,6 +16,8 @@ pub(crate) enum Question<'p> {
     Consequence(usize),
     /// Do the axioms allow a state with the invariants, in which this action is enabled?
     Enabled(&'p Action),
+    /// Can the claim with this index be false in any state at all?
+    Substance(usize),
     /// Do the axioms have a model?
     Consistency,
 }
@@ -24,9 +26,10 @@ impl<'p> Question<'p> {
     /// The index of the claim in question.
     pub(crate) fn goal(self) -> Option<usize> {
         match self {
-            Self::Initiation(goal) | Self::Consecution(_, goal) | Self::Consequence(goal) => {
-                Some(goal)
-            }
+            Self::Initiation(goal)
+            | Self::Consecution(_, goal)
+            | Self::Consequence(goal)
+            | Self::Substance(goal) => Some(goal),
             Self::Enabled(_) | Self::Consistency => None,
         }
     }
@@ -34,7 +37,9 @@ impl<'p> Question<'p> {
     pub(crate) fn action(self) -> Option<&'p Action> {
         match self {
             Self::Consecution(action, _) | Self::Enabled(action) => Some(action),
-            Self::Initiation(_) | Self::Consequence(_) | Self::Consistency => None,
+            Self::Initiation(_) | Self::Consequence(_) | Self::Substance(_) | Self::Consistency => {
+                None
+            }
         }
     }
 }
@@ -86,7 +91,7 @@ impl Protocol {
         is_finite: bool,
     ) -> impl Iterator<Item = &Claim> {
         let is_assumed = move |at: usize, claim: &Claim| match question {
-            Question::Initiation(_) | Question::Consistency => false,
+            Question::Initiation(_) | Question::Substance(_) | Question::Consistency => false,
             Question::Consecution(_, goal) | Question::Consequence(goal) if !is_finite => {
                 let is_preserved = at == goal && claim.kind == ClaimKind::Invariant;
                 let is_named = self.claims[goal].using.as_ref().is_none_or(|it| it.contains(&at));
@@ -112,6 +117,7 @@ impl Protocol {
             }
             Question::Consequence(goal) => format!("`{}` follows from the invariants", name(goal)),
             Question::Enabled(action) => format!("`{}` is enabled in some state", action.name),
+            Question::Substance(goal) => format!("`{}` rules out some state", name(goal)),
             Question::Consistency => "the axioms have a model".to_owned(),
         }
     }

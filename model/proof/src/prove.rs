@@ -1,4 +1,4 @@
-//! Runs a proof: discharges the obligations, guards against vacuity, and weakens guards.
+//! Runs a proof: discharges the obligations, and weakens guards.
 
 use crate::counterexample::{SIZE_MAX, Search};
 use crate::obligation::Question;
@@ -27,7 +27,8 @@ pub enum Verdict {
     Fails,
     /// The solver could neither prove nor refute an obligation.
     Unknown,
-    /// The protocol claims nothing, its axioms have no small model, or an action is enabled in no small state.
+    /// The protocol claims nothing, its axioms have no small model, a result is true of every small state, or an
+    /// action cannot happen.
     Vacuous,
 }
 
@@ -56,7 +57,7 @@ pub struct Guard {
 
 /// Applies `work` to the items on several threads, and starts no further item after one has a result. Returns the
 /// result of the earliest item that has one, which does not depend on the threads.
-fn first_result<T: Sync, R: Send>(
+pub(crate) fn first_result<T: Sync, R: Send>(
     items: &[T],
     threads: usize,
     work: impl Fn(&T) -> Result<Option<R>> + Sync,
@@ -90,7 +91,7 @@ impl Protocol {
         let proof = |verdict, explanation| {
             Ok(Proof { verdict, obligations: obligations.len(), explanation })
         };
-        if obligations.is_empty() || self.actions.is_empty() {
+        if self.results().is_empty() || self.actions.is_empty() {
             return proof(
                 Verdict::Vacuous,
                 "the protocol needs an action, and an invariant or a theorem\n".to_owned(),
@@ -101,19 +102,8 @@ impl Protocol {
         {
             return proof(verdict, text);
         }
-        let enabled = self.actions.iter().map(Question::Enabled);
-        let witnesses: Vec<_> = [Question::Consistency].into_iter().chain(enabled).collect();
-        let missing = first_result(&witnesses, solver.threads, |&question| {
-            let size = Search { protocol: self, solver, question }.least_size()?;
-            Ok(size.is_none().then(|| self.describe(question)))
-        })?;
-        match missing {
-            Some(claim) => proof(
-                Verdict::Vacuous,
-                format!(
-                    "no instance with up to {SIZE_MAX} elements of each sort shows that {claim}\n"
-                ),
-            ),
+        match self.vacuity(solver)? {
+            Some(cause) => proof(Verdict::Vacuous, cause),
             None => proof(Verdict::Holds, String::new()),
         }
     }

@@ -91,7 +91,9 @@ impl<'a> Encoder<'a> {
                     .for_each(|it| encoder.declare_after(it, question.action()));
                 encoder.refute(&protocol.claims[goal], Moment::After);
             }
-            Question::Consequence(goal) => encoder.refute(&protocol.claims[goal], Moment::Before),
+            Question::Consequence(goal) | Question::Substance(goal) => {
+                encoder.refute(&protocol.claims[goal], Moment::Before)
+            }
             Question::Enabled(_) | Question::Consistency => {}
         }
         encoder.lines.join("\n") + "\n(check-sat)\n"

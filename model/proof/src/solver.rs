@@ -85,6 +85,8 @@ impl Solver {
             command.args([
                 "-in",
                 &format!("-t:{milliseconds}"),
+                // z3 does not notice the first limit in every phase. The second one ends the process.
+                &format!("-T:{}", milliseconds / 1_000 + 5),
                 &format!("smt.random_seed={attempt}"),
             ]);
         }

@@ -133,9 +133,14 @@ impl Protocol {
     /// The names of the theorems, or of the invariants if there is no theorem.
     #[must_use]
     pub fn results(&self) -> Vec<&str> {
+        self.result_indexes().map(|it| self.claims[it].name.as_str()).collect()
+    }
+
+    /// The positions of [`Self::results`] among the claims.
+    pub(crate) fn result_indexes(&self) -> impl Iterator<Item = usize> {
         let has_theorem = self.claims.iter().any(|claim| claim.kind == ClaimKind::Theorem);
         let kind = if has_theorem { ClaimKind::Theorem } else { ClaimKind::Invariant };
-        self.claims.iter().filter(|it| it.kind == kind).map(|it| it.name.as_str()).collect()
+        (0..self.claims.len()).filter(move |&it| self.claims[it].kind == kind)
     }
 
     pub(crate) fn sort_name(&self, sort: Sort) -> &str {

@@ -58,10 +58,9 @@ pub(crate) fn prove(name: &str, protocol: &Protocol, solver: &Solver) -> Result<
     let (verdict, detail) = match proof.verdict {
         proof::Verdict::Holds => {
             let results = protocol.results().join(", ");
-            (
-                Verdict::Holds,
-                format!("for every size: {results}; {} obligations", proof.obligations),
-            )
+            let (count, plural) =
+                (proof.obligations, if proof.obligations == 1 { "" } else { "s" });
+            (Verdict::Holds, format!("for every size: {results}; {count} obligation{plural}"))
         }
         proof::Verdict::Fails => (Verdict::Violated, "the proof fails".to_owned()),
         proof::Verdict::Vacuous => (Verdict::Void, "the proof is vacuous".to_owned()),

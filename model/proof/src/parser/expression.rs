@@ -131,6 +131,9 @@ impl<'s> Parser<'s> {
 
     fn comparison(&mut self) -> Result<Sorted> {
         let (left, sign) = (self.nested(Self::operand)?, self.peek());
+        if ["=", "<->"].contains(&sign.text) {
+            return Err(sign.error(format!("write `==` to compare, not `{}`", sign.text)));
+        }
         if !["==", "!=", "<=", ">=", "<", ">"].into_iter().any(|it| self.accept(it)) {
             return Ok(left);
         }

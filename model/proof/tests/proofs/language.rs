@@ -38,6 +38,49 @@ fn a_step_checks_the_guards_and_assigns() {
     assert_eq!(lock.violated(&state, &Three), None);
 }
 
+/// Client 3 would hold the lock where the guard `free` does not look.
+#[test]
+fn a_step_outside_the_structure_is_refused() {
+    struct Misspelled;
+    impl Structure for Misspelled {
+        fn size(&self, sort: &str) -> u64 {
+            if sort == "clients" { 3 } else { 0 }
+        }
+    }
+    struct Beyond;
+    impl Structure for Beyond {
+        fn size(&self, _sort: &str) -> u64 {
+            3
+        }
+        fn constant(&self, _name: &str, _arguments: &[u64]) -> u64 {
+            7
+        }
+    }
+    let extra = "constant first: client action seize { holds(first) := true }";
+    let lock = Protocol::parse(&format!("{LOCK} {extra}")).unwrap();
+    let error = |structure: &dyn Structure, action, arguments: &[u64]| {
+        lock.step(&mut lock.initial(), structure, action, arguments).unwrap_err().to_string()
+    };
+    assert_eq!(
+        error(&Three, "acquire", &[3, 1]),
+        "`acquire` uses the element 3 of `client`, whose size is 3"
+    );
+    assert_eq!(
+        error(&Beyond, "seize", &[]),
+        "`seize` uses the element 7 of `client`, whose size is 3"
+    );
+    assert_eq!(
+        error(&Misspelled, "revoke", &[]),
+        "the structure gives the sort `client` no element"
+    );
+}
+
+#[test]
+fn a_file_from_windows_is_read() {
+    let source = format!("\u{feff}# A lock.{}", LOCK.replace('\n', "\r\n"));
+    assert_eq!(Protocol::parse(&source).unwrap().results(), ["exclusive", "issued"]);
+}
+
 #[test]
 fn a_false_invariant_is_found_in_a_state() {
     let lock =
@@ -96,6 +139,12 @@ fn errors_name_their_place_and_cause() {
         ("invariant i: 0 == 0", "column 16: the sort of this `0` is unknown"),
         ("invariant i: forall a, a: s. true", "column 24: `a` is declared already"),
         ("invariant i: true é", "column 19: unexpected character 'é'"),
+        ("invariant i: forall a, b: s. a = b", "column 32: write `==` to compare, not `=`"),
+        ("invariant i: c <-> c", "column 16: write `==` to compare, not `<->`"),
+        (
+            "# Hidden:\rinvariant i: c",
+            "column 10: a line must end with LF or CRLF, not with CR alone",
+        ),
         ("axiom i: forall a: s. f(a)", "column 23: an axiom must not read the state `f`"),
         ("state g(a: s): bool = f(a)", "column 23: an initial value must not read the state `f`"),
         ("action x { c := true }", "column 12: `c` is no state, so it cannot be assigned"),

@@ -34,6 +34,10 @@ fn a_failed_proof_shows_a_smallest_counterexample() {
     assert!(proof.explanation.contains("false that `revoke` preserves"), "{}", proof.explanation);
 }
 
+const CLOSED: &str = "state is_open: bool = false
+action reopen { require was_used: last != 0  is_open := true }
+action acquire(c: client, t: ticket) { require open: is_open";
+
 #[test]
 #[ignore = "slow"]
 fn a_proof_that_judges_nothing_is_vacuous() {
@@ -41,10 +45,29 @@ fn a_proof_that_judges_nothing_is_vacuous() {
         (format!("{LOCK} axiom absurd: exists t: ticket. t < 0"), "the axioms have a model"),
         (LOCK.replace("t > last", "t < 0"), "`acquire` is enabled"),
         ("sort s action a {}".to_owned(), "needs an action, and an invariant"),
+        ("action a {} lemma l: true".to_owned(), "needs an action, and an invariant"),
+        (LOCK.replace("-> c == d", "-> c == c"), "`exclusive` rules out some state"),
+        (format!("{LOCK} axiom one: forall c, d: client. c == d"), "`exclusive` rules out"),
+        (
+            "state asked: bool = false  state free: bool = false  state held: bool = false
+             action ask { asked := true }
+             action grant { require a: asked  require f: free  held := true  free := false }
+             invariant i: !(held & free)"
+                .to_owned(),
+            "no run ever enables `grant`",
+        ),
+        // Nothing opens the lock, and only an open lock can be acquired.
+        (
+            LOCK.replace("action acquire(c: client, t: ticket) {", CLOSED),
+            "no run ever enables `reopen`, `acquire`",
+        ),
     ] {
         let proof = prove(&source);
         assert!(proof.verdict == Verdict::Vacuous && proof.explanation.contains(text), "{proof:?}");
     }
+    let opens = CLOSED.replace("last != 0", "last == 0");
+    let alive = LOCK.replace("action acquire(c: client, t: ticket) {", &opens);
+    assert_eq!(prove(&alive).verdict, Verdict::Holds);
 }
 
 #[test]

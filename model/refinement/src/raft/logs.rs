@@ -28,6 +28,9 @@ pub(super) struct Log {
 pub(super) struct Logs {
     pub(super) nodes: u8,
     all: Vec<Log>,
+    /// The latest term that has occurred, and the length of the longest log.
+    term_max: u64,
+    length_max: u64,
     numbers: FxHashMap<(LogId, Entry<u32>), LogId>,
 }
 
@@ -40,11 +43,16 @@ impl Logs {
         let voters = mask(first_voters);
         let empty =
             Log { length: 0, last_term: 0, config: EMPTY, voters, parent: EMPTY, jump: EMPTY };
-        Self { nodes, all: vec![empty], numbers: FxHashMap::default() }
+        Self { nodes, all: vec![empty], term_max: 0, length_max: 0, numbers: FxHashMap::default() }
     }
 
     pub(super) fn get(&self, log: LogId) -> Log {
         self.all[usize::try_from(log).expect("it is a position in a vector")]
+    }
+
+    /// Makes a term an element of its sort.
+    pub(super) fn note_term(&mut self, term: u64) {
+        self.term_max = self.term_max.max(term);
     }
 
     pub(super) fn is_config(&self, log: LogId) -> bool {
@@ -65,6 +73,8 @@ impl Logs {
         };
         let log = *self.numbers.entry((parent, entry)).or_insert(new);
         if log == new {
+            self.note_term(term);
+            self.length_max = self.length_max.max(before.length + 1);
             let hop = self.get(before.jump);
             let is_even = before.length - hop.length == hop.length - self.get(hop.jump).length;
             let jump = if is_even { hop.jump } else { parent };
@@ -95,15 +105,14 @@ impl Logs {
 }
 
 impl Structure for Logs {
-    /// The guards quantify only over replicas. The other sizes serve a test of the axioms and invariants.
+    /// The guards quantify only over replicas. The other sorts grow with what has occurred.
     fn size(&self, sort: &str) -> u64 {
-        let beyond = |of: fn(&Log) -> u64| self.all.iter().map(of).max().unwrap_or_default() + 2;
         match sort {
             "node" => self.nodes.into(),
-            "nodeset" => 1 << self.nodes,
+            "nodeset" => 1_u64.checked_shl(self.nodes.into()).unwrap_or(u64::MAX),
             "log" => self.all.len() as u64,
-            "term" => beyond(|it| it.last_term),
-            _ => beyond(|it| it.length),
+            "term" => self.term_max.saturating_add(2),
+            _ => self.length_max + 2,
         }
     }
 

@@ -167,6 +167,7 @@ impl Turn<'_> {
     fn write(&mut self, write: Write<u32>) -> Result<Pending> {
         match write {
             Write::Ballot { term, vote } => {
+                self.mapping.logs.note_term(term.0);
                 if term.0 != self.own("term_of") {
                     self.commit_what_is_held()?;
                     self.step(

@@ -1,7 +1,7 @@
 //! One step of a node of the checker's worlds, as a turn of the mapping. Edges and walks share this.
 
 use super::mapping::{Event, Mapping, Memory, Run};
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use ringleader_checker::group::GroupProtocol;
 use ringleader_core::ids::{LogEnd, ReplicaId};
 use ringleader_core::machine::{Effect, Input};
@@ -46,6 +46,8 @@ pub(super) fn step(
         }
     }
     turn.finish()?;
+    // A halt changes no abstract state, so it would hide the wrong step that the replica has refused to take.
+    ensure!(!group.is_halted(), "it halts, because it has found one of its invariants broken");
     for (to, message) in &outbox.sends {
         turn.check_promise(*to, message)?;
     }

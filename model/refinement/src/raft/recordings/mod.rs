@@ -22,6 +22,7 @@ use std::path::PathBuf;
 pub(crate) fn check(paths: &[PathBuf]) -> Result<Row> {
     let cluster = load::read(paths)?;
     let (mut finding, groups, mut partial) = (Finding::default(), cluster.groups.len(), 0);
+    let recorded: usize = cluster.groups.values().flatten().map(|it| it.batches.len()).sum();
     if let Some(gap) = cluster.gap {
         finding = Finding::failed(Verdict::Void, format!("{gap}\n"));
     } else {
@@ -36,12 +37,15 @@ pub(crate) fn check(paths: &[PathBuf]) -> Result<Row> {
         }
     }
     finding.require(["lead", "commit"]);
-    let mut detail =
-        format!("{} turns; nodes: {}, groups: {groups}", grouped(finding.steps), cluster.nodes);
-    detail.extend(
-        (partial > 0)
-            .then(|| format!(", of which {partial} only until a repair or the reuse of a slot")),
-    );
+    let (checked, nodes) = (grouped(finding.steps), cluster.nodes);
+    let detail = if partial == 0 {
+        format!("{checked} turns; nodes: {nodes}, groups: {groups}")
+    } else {
+        format!(
+            "{checked} of {} turns; nodes: {nodes}, groups: {groups}, of which {partial} only until a repair or the reuse of a slot",
+            grouped(recorded)
+        )
+    };
     Ok(Row::of("raft-recordings", finding, detail))
 }
 
