@@ -1,0 +1,97 @@
+//! What clients and faults do to the regions, and what the properties remember of that.
+
+use crate::region::{Order, Value, region_of};
+use crate::{REGIONS, Scenario, World};
+use ringleader_core::global::{MemberId, State};
+use std::collections::BTreeSet;
+use std::mem::discriminant;
+
+/// The first number is the region. A script waits until its next event is accepted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(crate) enum Event {
+    /// Creates an ordinary table with the name of the global one.
+    Create(usize),
+    /// Writes a new item.
+    Put(usize),
+    /// Changes a shared setting, with the region's clock.
+    Set(usize, Value, u64),
+    Protect(usize),
+    DeleteTable(usize),
+    /// Adds a replica in the second region.
+    Invite(usize, usize),
+    /// Asks the replica in the second region to leave. The question about its protection times out.
+    Remove(usize, usize),
+    /// The region reaches no other.
+    Cut(usize),
+    Restore(usize),
+    /// For a scenario's beginning: the servers finish their work.
+    Settle,
+}
+
+/// What has happened, apart from the state of the servers.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub(crate) struct History {
+    writes: u8,
+    invitations: u8,
+    /// The values that clients have set, unless a client has replaced them knowingly.
+    pub(crate) latest: BTreeSet<Value>,
+    /// For each region, whether a client has asked for its table to go, here or in another region.
+    pub(crate) is_unwanted: [bool; REGIONS],
+    /// For each region, whether a client has asked that very region to delete its table.
+    pub(crate) is_deleted_here: [bool; REGIONS],
+    /// Whether an invitation has created a table after its sponsor had stopped sending it.
+    pub(crate) has_late_creation: bool,
+    /// Whether a region has removed a silent one.
+    pub(crate) has_given_up: bool,
+}
+
+impl Scenario {
+    /// `None` if the event is not possible now.
+    pub(crate) fn undergo(&self, world: &mut World, event: Event) -> Option<()> {
+        let history = &mut world.history;
+        let (at, order) = match event {
+            Event::Create(at) => (at, Order::Create(u8::try_from(at).ok()?)),
+            Event::Put(at) => {
+                history.writes += 1;
+                (at, Order::Put(history.writes - 1))
+            }
+            Event::Set(at, value, now) => {
+                let seen = world.regions[at].values();
+                history
+                    .latest
+                    .retain(|it| discriminant(it) != discriminant(&value) || !seen.contains(it));
+                history.latest.insert(value);
+                (at, Order::Set(value, now))
+            }
+            Event::Protect(at) => (at, Order::Protect),
+            Event::DeleteTable(at) => {
+                (history.is_unwanted[at], history.is_deleted_here[at]) = (true, true);
+                (at, Order::DeleteTable)
+            }
+            Event::Invite(at, other) => {
+                // The server first asks the other region whether the name is free.
+                world.regions[other].table.is_none().then_some(())?;
+                history.invitations += 1;
+                (history.is_unwanted[other], history.is_deleted_here[other]) = (false, false);
+                let fresh = |region| MemberId(10 * u64::from(history.invitations) + region as u64);
+                world.peer_knows[at].iter_mut().for_each(|it| *it &= !(1 << other));
+                (at, Order::Invite { own: fresh(at), member: fresh(other) })
+            }
+            Event::Remove(at, other) => {
+                let view = &world.regions[at].replication()?.view;
+                let member = view.peers().map(|it| it.0).find(|it| region_of(*it) == other)?;
+                history.is_unwanted[other] = true;
+                (at, Order::Advance { own: view.own, member, state: State::Leaving })
+            }
+            Event::Cut(at) | Event::Restore(at) => {
+                world.is_cut[at] = event == Event::Cut(at);
+                return Some(());
+            }
+            Event::Settle => {
+                self.settle(world);
+                return Some(());
+            }
+        };
+        self.order(world, at, order)
+    }
+}

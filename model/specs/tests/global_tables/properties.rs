@@ -1,0 +1,117 @@
+//! What must hold.
+//!
+//! * `GLOBAL-7` at rest, the replicas of a table have the same settings. Each has a value that a client has set, and
+//!   that no client has replaced since;
+//! * `GLOBAL-8` at rest, every replica is active, all agree on who takes part, and all hold the same items;
+//! * `GLOBAL-9` a replica drops out only if a client has asked for that, or if its region does not have its table;
+//! * `GLOBAL-10` a table is deleted only if a client has asked for that, and only without deletion protection. Its items
+//!   are then in another region, unless a client has deleted the table in its own region and no other one is to stay;
+//! * `GLOBAL-11` at rest, a table that a client has deleted in its own region is gone, unless it is protected. So is a
+//!   replica that was removed, unless it was silent, no other region stays, or a late invitation has created it;
+//! * `GLOBAL-6` in every weakly fair run the servers' work ends.
+
+use crate::region::{Region, Value, region_of};
+use crate::{Action, REGIONS, Scenario, World};
+use ringleader_core::global::State;
+use stateright::Property;
+use std::mem::discriminant;
+
+pub(crate) fn invariants() -> Vec<Property<Scenario>> {
+    vec![
+        Property::always("GLOBAL-7", |model: &Scenario, world| {
+            settings_agree(world) || !model.is_at_rest(world)
+        }),
+        Property::always("GLOBAL-8", |model: &Scenario, world| {
+            replicas_agree(world) || !model.is_at_rest(world)
+        }),
+        Property::always("GLOBAL-11", |model: &Scenario, world| {
+            unwanted_are_gone(world) || !model.is_at_rest(world)
+        }),
+    ]
+}
+
+fn replicas(world: &World) -> impl Iterator<Item = &Region> {
+    world.regions.iter().filter(|it| it.own().is_some())
+}
+
+fn settings_agree(world: &World) -> bool {
+    let latest = &world.history.latest;
+    replicas(world).all(|region| {
+        let values = region.values();
+        let has_such = |set: &Value| values.iter().any(|it| discriminant(it) == discriminant(set));
+        values.is_subset(latest)
+            && latest.iter().all(has_such)
+            && replicas(world).all(|other| other.values() == values)
+    })
+}
+
+fn replicas_agree(world: &World) -> bool {
+    replicas(world).all(|region| {
+        let view = &region.replication().unwrap().view;
+        let agrees = |(id, _)| {
+            let other = &world.regions[region_of(id)];
+            view.state(id) == State::Active
+                && other.own() == Some(id)
+                && other.replication().is_some_and(|it| it.view.roll() == view.roll())
+                && other.items == region.items
+        };
+        view.state(view.own) == State::Active && !view.is_alone() && view.peers().all(agrees)
+    })
+}
+
+fn unwanted_are_gone(world: &World) -> bool {
+    let history = &world.history;
+    let has_successor =
+        (0..REGIONS).any(|at| !history.is_unwanted[at] && world.regions[at].table.is_some());
+    (0..REGIONS).filter(|&at| history.is_unwanted[at]).all(|at| {
+        let region = &world.regions[at];
+        let may_be_kept = !history.is_deleted_here[at]
+            && (history.has_given_up || history.has_late_creation || !has_successor);
+        region.table.is_none() || region.own().is_none() && (region.is_protected() || may_be_kept)
+    })
+}
+
+/// `GLOBAL-9`.
+pub(crate) fn removes_only_the_unwanted(
+    _: &Scenario,
+    before: &World,
+    _: &Action,
+    after: &World,
+) -> bool {
+    (0..REGIONS).all(|at| {
+        let Some(old) = before.regions[at].replication() else { return true };
+        let new = after.regions[at].replication();
+        let has_dropped = |id| new.is_none_or(|it| it.view.state(id) == State::Removed);
+        // A region that is asked to go forgets all others.
+        let is_excused = |id| {
+            let region = region_of(id);
+            after.history.is_unwanted[region]
+                || after.history.is_unwanted[at] && new.is_none()
+                || after.regions[region].own() != Some(id)
+        };
+        old.view.peers().all(|(id, _)| !has_dropped(id) || is_excused(id))
+    })
+}
+
+/// `GLOBAL-10`.
+pub(crate) fn deletes_only_what_may_go(
+    _: &Scenario,
+    before: &World,
+    _: &Action,
+    after: &World,
+) -> bool {
+    let history = &after.history;
+    (0..REGIONS).all(|at| {
+        let old = &before.regions[at];
+        if old.id().is_none_or(|id| after.regions[at].id() == Some(id)) {
+            return true;
+        }
+        let survives = |item| after.regions.iter().any(|it| it.items.contains(item));
+        let stays =
+            |other: usize| after.regions[other].own().is_some() && !history.is_unwanted[other];
+        history.is_unwanted[at]
+            && !old.is_protected()
+            && (old.items.iter().all(survives)
+                || history.is_deleted_here[at] && !(0..REGIONS).any(stays))
+    })
+}

@@ -1,0 +1,236 @@
+//! The scenarios, with their numbers of states.
+
+use crate::coordinator::{Late, Rule};
+use crate::events::Event::{
+    self, Create, Cut, DeleteTable, Invite, Protect, Put, Remove, Restore, Set,
+};
+use crate::properties::{deletes_only_what_may_go, removes_only_the_unwanted};
+use crate::region::Value::{Expiry, Limit};
+use crate::{Action, Scenario, World};
+use ringleader_specs::Spec;
+use ringleader_specs::spec::{Builder, Fairness};
+
+/// So many replicas, and one late message.
+fn scenario(replicas: usize, scripts: &'static [&'static [Event]]) -> Scenario {
+    Scenario { replicas, scripts, delays: 1, ..Scenario::default() }
+}
+
+fn spec(name: &'static str, question: &'static str, model: Scenario) -> Builder<Scenario> {
+    Spec::new(name, question, model)
+        .always_step("GLOBAL-9", removes_only_the_unwanted)
+        .always_step("GLOBAL-10", deletes_only_what_may_go)
+        .always_eventually("GLOBAL-6", Scenario::is_idle)
+        .fairness(|action| match action {
+            Action::Server(_) | Action::Arrive => Fairness::weak(action),
+            Action::Script(..) | Action::Delay(_) | Action::Lose => Fairness::NONE,
+        })
+}
+
+/// Demands that some run takes all scripts to their ends, and comes to rest in such a state.
+fn ending(
+    builder: Builder<Scenario>,
+    name: &'static str,
+    is_meant: fn(&World) -> bool,
+) -> Builder<Scenario> {
+    builder.sometimes(name, move |model, world| {
+        let mut scripts = model.scripts.iter().zip(world.done);
+        scripts.all(|(script, done)| script.len() == usize::from(done))
+            && is_meant(world)
+            && model.is_at_rest(world)
+    })
+}
+
+/// For each region: `G` for a replica, `o` for an ordinary table, and `-` for none.
+fn tables(world: &World) -> String {
+    let sign = |(own, id)| match (own, id) {
+        (Some(_), _) => 'G',
+        (None, Some(_)) => 'o',
+        (None, None) => '-',
+    };
+    world.regions.iter().map(|it| (it.own(), it.id())).map(sign).collect()
+}
+
+#[test]
+fn settings_converge_although_clocks_disagree() {
+    let scripts: &[&[Event]] = &[
+        &[Set(0, Limit(1), 9), Set(0, Expiry('a'), 9)],
+        &[Set(1, Limit(2), 3), Set(1, Expiry('b'), 3)],
+    ];
+    let spec =
+        spec("global-settings", "whether two regions agree on settings", scenario(2, scripts))
+            .sometimes("an answer is older than its sender's settings", |_, world| {
+                matches!(&world.late, Some(Late::Response { answer: Some(old), peer, .. })
+                if old.values() != world.regions[crate::region::region_of(*peer)].values())
+            });
+    let spec = ending(spec, "the fast clock wins", |it| it.regions[1].values().contains(&Limit(1)));
+    ending(spec, "the slow clock wins", |it| it.regions[0].values().contains(&Limit(2)))
+        .states(3_510)
+        .build()
+        .assert();
+}
+
+#[test]
+fn a_new_region_gets_the_settings() {
+    let model = Scenario {
+        beginning: &[Set(0, Expiry('a'), 1)],
+        ..scenario(1, &[&[Invite(0, 1), Set(1, Limit(2), 2)], &[Set(0, Limit(1), 5)]])
+    };
+    let spec = spec("global-settings-add", "whether a new region agrees on settings", model);
+    ending(spec, "the new region's value wins", |it| it.regions[0].values().contains(&Limit(2)))
+        .states(4_490)
+        .build()
+        .assert();
+}
+
+#[test]
+fn an_invitation_leaves_another_table_alone() {
+    let model = scenario(1, &[&[Invite(0, 1)], &[Create(1), Put(1)], &[Put(0)]]);
+    let spec = spec("global-name-taken", "whether an invitation meets a table of its name", model)
+        .always("the other table stays apart", |_, world| {
+            let is_other = world.done[1] > 0;
+            !is_other || world.regions[1].own().is_none() && !world.regions[1].items.contains(&0)
+        })
+        .sometimes("the invitation is accepted", |_, world| tables(world) == "GG-");
+    ending(spec, "the invitation is withdrawn", |it| tables(it) == "oo-")
+        .states(533)
+        .build()
+        .assert();
+}
+
+#[test]
+fn two_regions_invite_the_same_one() {
+    let model = Scenario { delays: 0, ..scenario(2, &[&[Invite(0, 2)], &[Invite(1, 2)]]) };
+    let spec = spec("global-invite-twice", "whether one of two invitations wins", model);
+    ending(spec, "the third region has joined", |it| tables(it) == "GGG")
+        .states(13_161)
+        .build()
+        .assert();
+}
+
+const SPONSOR_LEAVES: &[&[Event]] = &[&[Invite(0, 2), DeleteTable(0)]];
+
+/// The new region and the one that stays never end up with separate tables.
+fn stay_together(model: &Scenario, world: &World) -> bool {
+    tables(world) != "-oo" || world.history.has_late_creation || !model.is_at_rest(world)
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_sponsor_leaves() {
+    let model = scenario(2, SPONSOR_LEAVES);
+    let spec =
+        spec("global-sponsor-leaves", "whether an invitation ends without its sponsor", model)
+            .always("TOGETHER", stay_together);
+    let spec = ending(spec, "the new region has joined", |it| tables(it) == "-GG");
+    ending(spec, "the invitation is withdrawn", |it| tables(it) == "-o-")
+        .states(100_626)
+        .build()
+        .assert();
+}
+
+#[test]
+fn an_invitation_must_wait_for_the_other_regions() {
+    let model =
+        Scenario { delays: 0, lacks: Some(Rule::KnownToAll), ..scenario(2, SPONSOR_LEAVES) };
+    spec("global-early-invitation", "why all hear of an invitation before it is sent", model)
+        .always("TOGETHER", stay_together)
+        .expect("TOGETHER")
+        .build()
+        .assert();
+}
+
+/// Region 0 decides on its deletion while no other region stays, so it has delivered nothing. The command then finds a
+/// new replica in the view, and takes that for a successor.
+#[test]
+fn a_late_deletion_loses_a_write() {
+    let model = scenario(2, &[&[Put(0), Remove(0, 1)], &[Remove(1, 0), Invite(1, 2)]]);
+    spec("global-late-delete", "how a table is deleted with a write that no other has", model)
+        .expect("GLOBAL-10")
+        .build()
+        .assert();
+}
+
+#[test]
+fn an_invitation_is_cancelled() {
+    let model = scenario(1, &[&[Invite(0, 1), Remove(0, 1)], &[Put(0)]]);
+    let spec = spec("global-cancel", "whether a region is removed while it is added", model);
+    ending(spec, "the new table is gone", |it| tables(it) == "o--").states(2_371).build().assert();
+}
+
+#[test]
+fn a_late_invitation_leaves_a_table_behind() {
+    let model = scenario(1, &[&[Invite(0, 1), Remove(0, 1)]]);
+    spec("global-late-invitation", "how a late invitation leaves an empty table behind", model)
+        .always("NO-LEFTOVER", |model, world| {
+            world.done[0] < 2 || tables(world) == "o--" || !model.is_at_rest(world)
+        })
+        .expect("NO-LEFTOVER")
+        .build()
+        .assert();
+}
+
+#[test]
+fn a_silent_region_is_dismissed_and_returns() {
+    let model = scenario(2, &[&[Cut(1), Restore(1)], &[Remove(0, 1)], &[Put(1)]]);
+    let spec = spec("global-dismiss", "whether a dismissed region keeps its writes", model);
+    let spec = ending(spec, "it has left in order", |it| tables(it) == "o--");
+    ending(spec, "it keeps a write that the other lacks", |it| {
+        tables(it) == "oo-" && it.regions[0].items != it.regions[1].items
+    })
+    .states(1_031)
+    .build()
+    .assert();
+}
+
+const OUTAGE: &[&[Event]] = &[&[Cut(1), Restore(1)], &[Put(1), DeleteTable(1)]];
+
+#[test]
+fn a_region_that_is_cut_off_deletes_its_table() {
+    let spec = spec("global-delete", "whether a deletion waits for an outage", scenario(2, OUTAGE));
+    ending(spec, "the other has its write", |it| {
+        tables(it) == "o--" && it.regions[0].items.len() == 2
+    })
+    .states(567)
+    .build()
+    .assert();
+}
+
+#[test]
+fn silence_alone_must_not_remove_a_region() {
+    let model = Scenario { lacks: Some(Rule::OnlyIfDismissed), ..scenario(2, OUTAGE) };
+    spec("global-any-silence", "why only a dismissed region is given up", model)
+        .expect("GLOBAL-9")
+        .build()
+        .assert();
+}
+
+#[test]
+fn two_regions_remove_each_other() {
+    let model = scenario(2, &[&[Put(0), Remove(0, 1)], &[Remove(1, 0)]]);
+    let spec = spec("global-mutual", "whether two removals delete the last copy", model);
+    ending(spec, "both keep their tables", |it| tables(it) == "oo-").states(1_089).build().assert();
+}
+
+#[test]
+fn a_region_removes_the_other_and_deletes_its_own_table() {
+    let model = scenario(2, &[&[Remove(0, 1), DeleteTable(0)], &[Put(1)]]);
+    let spec = spec("global-delete-all", "whether a table can be deleted everywhere", model)
+        .always("nothing is left", |model, world| {
+            world.done[0] < 2 || tables(world) == "---" || !model.is_at_rest(world)
+        });
+    ending(spec, "no table is left", |it| tables(it) == "---").states(254).build().assert();
+}
+
+#[test]
+fn both_regions_delete_their_tables() {
+    let model = scenario(2, &[&[DeleteTable(0)], &[DeleteTable(1)], &[Put(1)]]);
+    let spec = spec("global-delete-both", "whether two deletions wait for each other", model);
+    ending(spec, "no table is left", |it| tables(it) == "---").states(1_756).build().assert();
+}
+
+#[test]
+fn a_protected_replica_is_kept() {
+    let model = scenario(2, &[&[Remove(0, 1)], &[Protect(1)]]);
+    let spec = spec("global-protected", "whether a removal deletes a protected table", model);
+    ending(spec, "it is an ordinary table", |it| tables(it) == "oo-").states(144).build().assert();
+}
