@@ -28,12 +28,12 @@ pub(crate) fn check(paths: &[PathBuf]) -> Result<Row> {
     } else {
         for (group, mut histories) in cluster.groups {
             // The proved protocol has no replica that starts anew under an old id.
-            let count = histories.len();
             histories.sort_by_key(|it| (it.seat.slot, it.seat.serial));
+            let pairs = histories.windows(2).map(|it| (it[0].seat.slot, it[1].seat.slot));
+            let reused: Vec<ReplicaId> = pairs.filter(|it| it.0 == it.1).map(|it| it.0).collect();
             histories.dedup_by_key(|it| it.seat.slot);
-            let is_partial = histories.len() < count;
-            partial += usize::from(is_partial);
-            finding.add(&format!("group {}", group.0), replay(histories, is_partial));
+            partial += usize::from(!reused.is_empty());
+            finding.add(&format!("group {}", group.0), replay(histories, &reused));
         }
     }
     finding.require(["lead", "commit"]);
@@ -90,7 +90,7 @@ fn beginning(histories: &[History]) -> Result<(LogEnd, ReplicaSet)> {
     Ok((origin, founders.next().map(|it| it.voters).unwrap_or_default()))
 }
 
-fn replay(histories: Vec<History>, is_partial: bool) -> Finding {
+fn replay(histories: Vec<History>, reused: &[ReplicaId]) -> Finding {
     let (origin, voters) = match beginning(&histories) {
         Ok(found) => found,
         Err(error) => return Finding::failed(Verdict::Void, format!("{error}\n")),
@@ -104,7 +104,7 @@ fn replay(histories: Vec<History>, is_partial: bool) -> Finding {
         for replica in &mut replicas {
             let id = replica.history.seat.slot;
             while let Some(batch) =
-                replica.history.batches.pop_front_if(|it| group.is_ready(id, it))
+                replica.history.batches.pop_front_if(|it| group.awaited(id, it).is_none())
             {
                 let place = batch.place;
                 if let Err(error) = group.replay(replica, batch) {
@@ -118,20 +118,35 @@ fn replay(histories: Vec<History>, is_partial: bool) -> Finding {
             }
         }
     }
-    match replicas.iter().find_map(|it| it.history.batches.front()).filter(|_| !is_partial) {
-        Some(stuck) => Finding::failed(
+    let wait_of = |replica: &Replica| {
+        let (id, batch) = (replica.history.seat.slot, replica.history.batches.front()?);
+        Some((id, group.awaited(id, batch)?, batch.place))
+    };
+    match unexplained(&replicas.iter().filter_map(wait_of).collect::<Vec<_>>(), reused) {
+        Some(place) => Finding::failed(
             Verdict::Void,
-            format!("{} receives a message that no recording sends\n", stuck.place),
+            format!("{place} receives a message that no recording sends\n"),
         ),
         None => Finding::holds(turns, group.mapping.coverage),
     }
 }
 
+/// Takes each replica that cannot go on, with the sender that it waits for and its place. Returns the place of one whose
+/// wait does not lead back to a reused slot, whose later replicas are not replayed.
+fn unexplained<P: Copy>(waits: &[(ReplicaId, ReplicaId, P)], reused: &[ReplicaId]) -> Option<P> {
+    let next = |id: &ReplicaId| waits.iter().find(|it| it.0 == *id).map(|it| it.1);
+    let is_explained = |sender| {
+        std::iter::successors(Some(sender), next).take(waits.len()).any(|it| reused.contains(&it))
+    };
+    waits.iter().find(|it| !is_explained(it.1)).map(|it| it.2)
+}
+
 impl Group {
-    fn is_ready(&self, to: ReplicaId, batch: &Batch) -> bool {
-        batch.events.iter().all(|event| {
-            let Recorded::Received(from, message) = event else { return true };
-            self.sent.contains(&(*from, to, message.clone()))
+    /// The sender of a message that a turn receives, and that has not been sent yet.
+    fn awaited(&self, to: ReplicaId, batch: &Batch) -> Option<ReplicaId> {
+        batch.events.iter().find_map(|event| {
+            let Recorded::Received(from, message) = event else { return None };
+            (!self.sent.contains(&(*from, to, message.clone()))).then_some(*from)
         })
     }
 
@@ -184,5 +199,19 @@ impl Group {
         turn.sync_until(term, disk.vote, end)?;
         turn.event(Event::Crashed)?;
         turn.finish()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_reused_slot_explains_only_the_waits_that_lead_to_it() {
+        let [a, b, c, missing] = [0, 1, 2, 3].map(ReplicaId);
+        assert_eq!(unexplained(&[(a, b, 'a'), (b, c, 'b')], &[c]), None);
+        assert_eq!(unexplained(&[(a, b, 'a'), (b, c, 'b')], &[]), Some('a'));
+        assert_eq!(unexplained(&[(a, c, 'a'), (b, missing, 'b')], &[c]), Some('b'));
+        assert_eq!(unexplained(&[(a, b, 'a'), (b, a, 'b')], &[c]), Some('a'));
     }
 }
