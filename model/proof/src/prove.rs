@@ -91,12 +91,6 @@ impl Protocol {
         let proof = |verdict, explanation| {
             Ok(Proof { verdict, obligations: obligations.len(), explanation })
         };
-        if self.results().is_empty() || self.actions.is_empty() {
-            return proof(
-                Verdict::Vacuous,
-                "the protocol needs an action, and an invariant or a theorem\n".to_owned(),
-            );
-        }
         if let Some((verdict, text)) =
             first_result(&obligations, solver.threads, |it| self.discharge(solver, *it))?
         {

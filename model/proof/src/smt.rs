@@ -92,7 +92,7 @@ impl<'a> Encoder<'a> {
                 encoder.refute(&protocol.claims[goal], Moment::After);
             }
             Question::Consequence(goal) | Question::Substance(goal) => {
-                encoder.refute(&protocol.claims[goal], Moment::Before)
+                encoder.refute(&protocol.claims[goal], Moment::Before);
             }
             Question::Enabled(_) | Question::Consistency => {}
         }

@@ -34,6 +34,11 @@ fn reasons_to_be_dead(action: &Action) -> Vec<Claim> {
 impl Protocol {
     /// Says why a proof whose obligations hold is vacuous, if it is.
     pub(crate) fn vacuity(&self, solver: &Solver) -> Result<Option<String>> {
+        if self.results().is_empty() || self.actions.is_empty() {
+            return Ok(Some(
+                "the protocol needs an action, and an invariant or a theorem\n".to_owned(),
+            ));
+        }
         let enabled = self.actions.iter().map(Question::Enabled);
         // A theorem about constants alone has to follow from the axioms.
         let reads_state = |claim: &usize| !self.state_read_by(&self.claims[*claim].body).is_empty();

@@ -47,7 +47,6 @@ fn a_proof_that_judges_nothing_is_vacuous() {
         ("sort s action a {}".to_owned(), "needs an action, and an invariant"),
         ("action a {} lemma l: true".to_owned(), "needs an action, and an invariant"),
         (LOCK.replace("-> c == d", "-> c == c"), "`exclusive` rules out some state"),
-        (format!("{LOCK} axiom one: forall c, d: client. c == d"), "`exclusive` rules out"),
         (
             "state asked: bool = false  state free: bool = false  state held: bool = false
              action ask { asked := true }

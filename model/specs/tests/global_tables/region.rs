@@ -270,7 +270,9 @@ impl Region {
             Order::Advance { own, member, state } => step(own, Step::Advance(member, state)),
             Order::Merge(own, ref sender, activated) => {
                 let mut other = Box::new(sender.replication()?.clone());
-                activated.into_iter().for_each(|it| other.view.advance(it, State::Active));
+                if let Some(member) = activated {
+                    other.view.advance(member, State::Active);
+                }
                 step(own, Step::Merge(other))
             }
             Order::Follow(own) => {
