@@ -16,7 +16,7 @@ const BYTES_MAX: u64 = 16 << 20;
 
 const LOOK_INTERVAL_MS: u64 = 200;
 
-/// Looks at the costs of all replicas until the run ends.
+/// Looks at the costs of all replicas until the run ends, or a cost exceeds its bound.
 pub(super) async fn watch(world: Rc<World>) {
     loop {
         sleep_ms(LOOK_INTERVAL_MS).await;
@@ -38,9 +38,12 @@ pub(super) async fn watch(world: Rc<World>) {
                 } else {
                     continue;
                 };
-                world
-                    .record
-                    .fail(check, format!("group {group} on machine {} {what}", machine.number));
+                let detail = format!("group {group} on machine {} {what}", machine.number);
+                // The repeated work of many indexes would make the rest of the run take minutes.
+                if world.setup.extra_indexes > 3 {
+                    return world.record.fail(check, detail);
+                }
+                return world.record.fail_later(check, detail);
             }
         }
     }

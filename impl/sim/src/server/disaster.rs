@@ -60,6 +60,7 @@ pub(super) async fn strike(
     settle::settle(world, report).await;
     world.raft.replace(Raft::new(Rc::clone(&world.record)));
     workload.check_remains(world, &remains, report).await;
+    world.record.count(super::known::NEW_TABLES);
 }
 
 impl Disaster<'_> {
@@ -109,7 +110,7 @@ impl Disaster<'_> {
         // What the first machine has applied is on a majority of the disks from now on.
         let held = self.workload.held_by(&self.struck[..1]);
         for machine in &self.struck {
-            machine.old_disk.replace(machine.disk.borrow().copied());
+            machine.old_disk.replace(machine.copy_disk());
             sleep_ms(self.random.below(2 * spread_ms / self.struck.len() as u64 + 1)).await;
         }
         sleep_ms(self.random.below(DISASTER_TAIL_MS)).await;

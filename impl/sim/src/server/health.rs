@@ -4,6 +4,7 @@
 mod cases;
 
 use super::connection::{Connections, Reply};
+use super::plan::{Fault, Theme};
 use super::settle::Pending;
 use super::world::{World, sleep_ms};
 use crate::random::Random;
@@ -31,7 +32,9 @@ fn groups_that_need(world: &World, node: NodeId) -> BTreeSet<GroupId> {
         let voters = leader.status.voters.iter().map(|it| Some(peers.in_slot(it)?.node));
         let voters: Vec<NodeId> = voters.collect::<Option<_>>()?;
         let left = running.iter().filter(|it| it.id() != node && voters.contains(&it.id()));
-        (voters.contains(&node) && left.count() * 2 <= voters.len()).then_some(group)
+        // A clone is not among the world's machines, and may have joined as a voter.
+        let clones = usize::from(world.setup.theme == Theme::Around(Fault::Clone));
+        (voters.contains(&node) && (left.count() + clones) * 2 <= voters.len()).then_some(group)
     };
     let homes = (0..world.setup.home_groups).map(|it| GroupId(it.into()));
     homes.chain([GroupId::CONTROL]).filter_map(needs).collect()

@@ -168,7 +168,7 @@ impl Machine {
     /// Returns a machine with this one's configuration and a copy of its disk, at the place of `position`.
     pub(super) fn cloned(&self, setup: &Setup, position: usize, now_ms: u64) -> Self {
         let other = Self::new(setup, position, Role::Joiner, now_ms);
-        other.disk.replace(self.disk.borrow().copied());
+        other.disk.replace(self.copy_disk());
         other.id.set(self.id.get());
         other.key.set(self.key.get());
         Self { position: self.position, role: self.role, is_clone: true, ..other }
@@ -215,6 +215,13 @@ impl Machine {
 
     pub(super) fn wake(&self) {
         self.waker.take().into_iter().for_each(Waker::wake);
+    }
+
+    /// Returns a copy of its disk, without the faults that are about to strike the disk.
+    pub(super) fn copy_disk(&self) -> SimulatedDisk {
+        let copy = self.disk.borrow().copied();
+        copy.restart();
+        copy
     }
 
     /// Ends one of the faults that make the disk hang.

@@ -7,7 +7,7 @@ use super::record::Record;
 use crate::random::Random;
 use ringleader_core::host::GroupId;
 use ringleader_node::system::{Call, Hint, Mishap};
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -48,6 +48,8 @@ pub(super) struct Mishaps {
     cut_off: RefCell<Vec<(usize, Call, u64)>>,
     /// The groups that refuse all calls until some time. An outage without a group takes that of a later call.
     outages: RefCell<Vec<(Option<ClusterGroup>, u64)>>,
+    /// Whether the router of the next request forgets its map.
+    pub(super) forgets_map: Cell<bool>,
 }
 
 /// A group, with the first machine of its cluster.
@@ -123,8 +125,8 @@ enum Place {
 
 impl Mishaps {
     pub(super) fn new(record: Rc<Record>, random: Random) -> Self {
-        let (periods, cut_off, outages) = Default::default();
-        Self { record, random: RefCell::new(random), periods, cut_off, outages }
+        let (periods, cut_off, outages, forgets_map) = Default::default();
+        Self { record, random: RefCell::new(random), periods, cut_off, outages, forgets_map }
     }
 
     /// Begins a period, which mostly strikes all machines and otherwise this one. Dynamo mode runs on one-way
@@ -268,6 +270,7 @@ impl Mishaps {
                     && self.random.borrow_mut().below(100) < INDIRECT_PERCENT;
             }
             Hint::Message => (Place::Message, EVENTS[8]),
+            Hint::Map if self.forgets_map.take() => return true,
             Hint::Map => (Place::Map, EVENTS[9]),
             Hint::Retry => (Place::Retry, EVENTS[11]),
             Hint::Commit | _ => return false,

@@ -408,7 +408,7 @@ impl Strike {
     async fn restore_disk(&mut self) {
         let is_copied = self.world.setup.copied_at_start.is_some();
         if !is_copied && (self.machine.role != Role::Founder || self.random.below(4) > 0) {
-            self.machine.old_disk.replace(self.machine.disk.borrow().copied());
+            self.machine.old_disk.replace(self.machine.copy_disk());
         }
         sleep_ms(self.duration_ms).await;
         self.end(Ending::Kill, Sequel::RestoreDisk).await;

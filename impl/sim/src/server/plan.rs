@@ -81,7 +81,7 @@ pub(super) struct Setup {
     /// The number of the cluster's first machine. Lower ones belong to other regions.
     pub(super) first_machine: usize,
     /// Whether the run has transactions, splits, streams, schema changes and frequent faults together.
-    is_crowded: bool,
+    pub(super) is_crowded: bool,
     /// Whether such a run sends all requests and faults to the router. The nodes then keep their stale caches, and
     /// finish what the router has begun.
     pub(super) spares_nodes: bool,
@@ -480,6 +480,8 @@ impl Setup {
         (self.favorite, self.roaming_percent) = (FOUNDERS + self.joiners, 2);
         if Random::fork(self.seed, 20).below(2) == 0 {
             (self.spares_nodes, self.roaming_percent, self.admission) = (true, 0, None);
+            // A router without a map then takes all items of a transaction for those of one group.
+            self.home_groups = 1;
         }
         let [indexes, _, expiry] = self.features_percent;
         (self.tables, self.features_percent) = (2, [indexes, 100, expiry]);

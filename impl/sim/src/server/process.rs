@@ -120,7 +120,7 @@ pub(super) async fn run(
             && std::mem::replace(&mut operations, disk.operations()) != operations
         {
             machine.copied_after.set((turns > 1).then(|| turns - 1));
-            machine.old_disk.replace(disk.copied());
+            machine.old_disk.replace(machine.copy_disk());
         }
         if is_killed() { Poll::Ready(None) } else { polled.map(Some) }
     })

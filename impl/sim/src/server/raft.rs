@@ -19,6 +19,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use tokio::sync::Notify;
 
+/// No run reaches this time, even with a jump of days. The items that must not expire have a later one.
+const NEVER_SECOND: u64 = super::machine::FIRST_SECOND + 100 * 86_400;
+
 /// A leader proposes the same background work at most so often, with no pause between two attempts.
 const REPETITIONS_MAX: u32 = 12;
 const PAUSE_MS: u64 = 200;
@@ -251,6 +254,15 @@ impl Raft {
         {
             self.forgotten.push(*transaction);
             self.forgets.notify_one();
+        }
+        if let Some(Operation::TwoPhase(two_phase::Operation::Decide { .. })) = &operation {
+            self.record.trigger(machine, "entry: decision");
+        }
+        if let Some(Operation::Expire { items, .. }) = &operation
+            && let Some((second, _)) = items.iter().find(|it| it.0 > NEVER_SECOND)
+        {
+            self.record
+                .fail("EXPIRY-2", format!("group {group} expires an item whose time is {second}"));
         }
         if let Some(load @ Operation::Backup(backup::Operation::Load(table, ..))) = &operation {
             self.loads.insert(table.to_string(), (group, load.clone()));

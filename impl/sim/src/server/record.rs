@@ -23,6 +23,8 @@ pub(super) type Log = fn(&str);
 pub(super) struct Record {
     started: Instant,
     violation: RefCell<Option<Violation>>,
+    /// The first violation after which the run went on.
+    harmless: RefCell<Option<Violation>>,
     violated: Notify,
     counts: RefCell<BTreeMap<&'static str, u64>>,
     digest: RefCell<Digest>,
@@ -51,6 +53,7 @@ impl Record {
         let record = Rc::new(Self {
             started: Instant::now(),
             violation: RefCell::default(),
+            harmless: RefCell::default(),
             violated: Notify::new(),
             counts: RefCell::default(),
             digest: RefCell::new(Digest::new()),
@@ -72,6 +75,11 @@ impl Record {
     pub(super) fn fail(&self, check: &str, detail: String) {
         self.violation.borrow_mut().get_or_insert(Violation::new(check, detail));
         self.violated.notify_one();
+    }
+
+    /// Notes a violation that leaves the other checks valid. The run goes on, and reports it unless another follows.
+    pub(super) fn fail_later(&self, check: &str, detail: String) {
+        self.harmless.borrow_mut().get_or_insert(Violation::new(check, detail));
     }
 
     /// The same for a violation in the past. The diagram then ends at its time.
@@ -145,7 +153,7 @@ impl Record {
     }
 
     pub(super) fn violation(&self) -> Option<Violation> {
-        self.violation.borrow().clone()
+        self.violation.borrow().clone().or_else(|| self.harmless.borrow().clone())
     }
 
     pub(super) fn counts(&self) -> BTreeMap<&'static str, u64> {

@@ -203,6 +203,10 @@ impl Supervisor {
             if founders.is_empty() {
                 founders.extend(self.world.nodes().into_iter().find(|it| it.number != number));
             }
+            // The only survivor of a disaster still names a node that is lost.
+            if founders.is_empty() {
+                founders.extend(self.world.retired().into_iter().find(|it| it.number != number));
+            }
             let mut random = machine.random.borrow_mut();
             let seed = host_name(founders[random.index(founders.len())].number);
             lines.push(format!("join = \"{seed}:{}\"", random.pick(&[API_PORT, PEER_PORT])));

@@ -40,8 +40,8 @@ pub(crate) struct Arguments {
     /// Encrypt the data at rest in every seed, and not only in a quarter of them.
     #[arg(long)]
     encrypted: bool,
-    /// Skip the seeds whose settings and faults lack this text, such as `hung disk` or `theme: Large`. It may be
-    /// repeated.
+    /// Skip the seeds whose settings and faults lack this text, such as `hung disk`, `loss of several` or
+    /// `theme: large`. Case is ignored. It may be repeated.
     #[arg(long, value_name = "TEXT")]
     having: Vec<String>,
     /// Fail on the known faults of the server too.
@@ -127,7 +127,8 @@ impl Arguments {
     fn run_all(&self, preset: Preset) -> Result<Vec<(u64, Report)>> {
         let run = |seed| {
             let plan = self.plan(seed, preset);
-            let is_chosen = self.having.iter().all(|it| plan.summary().contains(it));
+            let has = |text: &String| plan.summary().to_lowercase().contains(&text.to_lowercase());
+            let is_chosen = self.having.iter().all(has);
             is_chosen
                 .then(|| (seed, server::run(&plan, self.log.then_some(|line| eprintln!("{line}")))))
         };
@@ -154,10 +155,15 @@ impl Arguments {
             "--seed {first} --seeds {seeds}: beyond the last seed"
         );
         if let Some(path) = &self.trace {
-            write_trace(path, "")?;
+            // A file that cannot be written is reported before the run, and one that exists is kept until after it.
+            let opened = std::fs::File::options().create(true).append(true).open(path);
+            opened.with_context(|| format!("cannot write {}", path.display()))?;
         }
         let (preset, start) = (self.preset.unwrap_or(usual), Instant::now());
         let reports = self.run_all(preset)?;
+        if let Some(path) = &self.trace {
+            write_trace(path, "")?;
+        }
         let seconds = start.elapsed().as_secs_f64();
         let sum = Sum::of(&reports);
         let must_reach_all = self.operations >= OPERATIONS

@@ -226,6 +226,8 @@ pub(super) fn plan_faults(setup: &Setup, operations: &[Kind], end_ms: u64) -> Ve
     }
     if setup.spares_nodes {
         (kinds, count, durations) = (vec![Crash], 64, &[1]);
+        // Few crashes would otherwise fall between a transaction's decision and its end.
+        triggers.extend(["entry: decision"; 2]);
     }
     let plan = |_| PlannedFault {
         at_ms: random.between(FIRST_OPERATION_MS / 4, end_ms.max(FIRST_OPERATION_MS)),

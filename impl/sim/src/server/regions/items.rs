@@ -4,7 +4,7 @@ use super::client::Client;
 use super::writes::Write;
 use super::{Life, Replica, TABLE};
 use crate::random::Random;
-use crate::server::connection::Reply;
+use crate::server::connection::{NO_ANSWER, Reply};
 use crate::server::history::{Access, Key, Level, Operation};
 use crate::server::workload::{Outcome, list};
 use crate::server::world::sleep_ms;
@@ -146,7 +146,8 @@ impl Client {
             {
                 let detail =
                     format!("a replica that is listed as active refuses {name}: {}", reply.body);
-                self.run.record.fail("ACTIVE-1", detail);
+                self.run.record.fail_later("ACTIVE-1", detail);
+                return None;
             }
             self.fail_refused(replica.region, name, &reply);
         }
@@ -165,11 +166,13 @@ impl Client {
         writes: &[Write],
     ) -> bool {
         let is_drained = replica.is_drained.get();
-        let Some(reply) = self.attempt(replica, name, body).await else { return false };
+        let Some(mut reply) = self.attempt(replica, name, body).await else { return false };
         // After the removal, the request may have reached the region's next table.
         if is_drained && reply.outcome() == Outcome::Done && replica.life.get() == Life::Leaving {
             let detail = format!("a replica that has sent its last records acknowledges {name}");
-            self.run.record.fail("DRAINED-1", detail);
+            self.run.record.fail_later("DRAINED-1", detail);
+            // The other checks would find that write lost.
+            reply.status = NO_ANSWER;
         }
         replica.note("a write", &reply, writes.iter().map(|it| (it.key, Access::Write(it.value))));
         self.run.end(writes, reply.outcome());

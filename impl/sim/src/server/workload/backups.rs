@@ -213,8 +213,9 @@ impl Client {
     /// An end of a window, a time that was read before, or any.
     fn some_time(&mut self, table: &Table, (from, to): Window) -> u64 {
         // Once the window is as long as it may be, its beginning moves on while a request is repeated.
-        let from =
-            if self.world.skipped.get().0 > RETENTION_MS { to.min(from + 3_600_000) } else { from };
+        let is_full =
+            self.world.skipped.get().0 > RETENTION_MS || to - from + 3_600_000 > RETENTION_MS;
+        let from = if is_full { to.min(from + 3_600_000) } else { from };
         let times = self.shared.archive.times.borrow();
         let known: Vec<_> =
             times.range((table.number, from)..=(table.number, to)).map(|it| it.0.1).collect();

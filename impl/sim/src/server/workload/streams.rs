@@ -123,6 +123,7 @@ impl Client {
             }
             for record in records {
                 self.add_record(&mut changes, &record["eventName"], &record["dynamodb"]);
+                self.check_time(&stream.table, &record["dynamodb"]);
             }
             finished.insert(name(&shard["ShardId"]));
         }
@@ -188,8 +189,14 @@ impl Client {
                 .record
                 .fail("STREAM-1", format!("a change from {old:?} to {new:?} is called {event}"));
         }
-        // The records from before a jump of days have expired.
-        let first = FIRST_SECOND + self.world.skipped.get().0 / 1_000;
+    }
+
+    /// Checks that a record has about the true time. The records from before a jump of days have expired, except that
+    /// those which an index had not got by then are kept for another minute.
+    fn check_time(&self, table: &Table, record: &Value) {
+        let has_had_index = table.index.get() != (Some(false), 1) || table.extra_indexes > 0;
+        let first =
+            FIRST_SECOND + if has_had_index { 0 } else { self.world.skipped.get().0 / 1_000 };
         let times = first - SKEW_SECONDS..self.world.unix_seconds() + SKEW_SECONDS;
         if !record["ApproximateCreationDateTime"].as_u64().is_some_and(|it| times.contains(&it)) {
             self.world

@@ -112,7 +112,7 @@ impl Table {
         let has_sort_key = earlier.map_or_else(|| random.below(3) > 0, |it| it.has_sort_key);
         let attribute = PARTITION_ATTRIBUTES[2 * usize::from(has_sort_key) + random.index(2)];
         // A second table may be too small to split, so that its home group keeps its items.
-        let is_small = slot > 0 && random.below(2) == 0;
+        let is_small = slot > 0 && (random.below(2) == 0 || setup.spares_nodes);
         Self {
             number,
             register_number,

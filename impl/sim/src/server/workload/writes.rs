@@ -376,11 +376,15 @@ impl Client {
             {
                 break;
             }
-            if outcome == Outcome::Unknown && self.percent(50) {
+            let is_crowded = self.world.setup.is_crowded;
+            if outcome == Outcome::Unknown && !is_crowded && self.percent(50) {
                 self.doubt(writes);
                 Box::pin(self.read_doubted()).await;
             }
             sleep_ms(self.random.pick(&[0, 20, 300])).await;
+            // A repetition may take another route than the first attempt, as it does at a router that has just started.
+            let forgets_map = is_crowded && self.percent(50);
+            self.world.mishaps.forgets_map.set(forgets_map);
         }
         let span = span.expect("there was an attempt");
         self.record_writes(name, writes, outcome, span);
