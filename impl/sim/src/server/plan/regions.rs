@@ -161,7 +161,9 @@ impl Plan {
         }
         // Some tables have split by the time that they become global.
         let delay_ms = Random::fork(seed, 54).pick(&[0, ADDING_MS, ADDING_MS]);
-        operations.iter_mut().for_each(|it| it.at_ms += delay_ms);
+        for operation in &mut operations {
+            operation.at_ms += delay_ms;
+        }
         if is_heavy || !is_large && random.below(4) == 0 {
             let (at_ms, kind) = (random.between(0, end_ms), Kind::Regional(Action::Purge));
             operations.push(PlannedOperation {
