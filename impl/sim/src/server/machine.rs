@@ -217,10 +217,11 @@ impl Machine {
         self.waker.take().into_iter().for_each(Waker::wake);
     }
 
-    /// Returns a copy of its disk, without the faults that are about to strike the disk.
+    /// Returns a copy of its disk, without the faults that fill the disk or are about to strike it.
     pub(super) fn copy_disk(&self) -> SimulatedDisk {
         let copy = self.disk.borrow().copied();
         copy.restart();
+        copy.set_capacity(None);
         copy
     }
 
